@@ -74,9 +74,8 @@ async def open_parts(
         store = stack.enter_context(_open_store(config, genesis, program))
         chain = await open_chain(genesis, store, SerialWriter(), program.rulebook)
         blob_store, columns = _open_files(stack, config, chain)
-        network = await stack.enter_async_context(
-            open_network(guarded(network_config(config, chain.chain_id, identity), chain))
-        )
+        peering = guarded(network_config(config, chain.chain_id, identity), chain)
+        network = await stack.enter_async_context(open_network(peering))
         finality = Finality(chain)
         finality.listen(lambda _final, _certificate: network.host.enforce_gate())
         follow_checkpoint(chain, finality, checkpoint)

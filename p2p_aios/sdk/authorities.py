@@ -27,7 +27,7 @@ def read_authorities(ca_file: Path | str | None = None) -> ssl.SSLContext:
     A file may also have self-signed certificates of nodes. Raises Invalid(`ca_file_unusable`).
     """
     context = ssl.create_default_context()
-    for file in filter(None, (ca_file, os.environ.get("AIOS_CA_FILE"))):
+    for file in (each for each in (ca_file, os.environ.get("AIOS_CA_FILE")) if each):
         try:
             context.load_verify_locations(cadata=read_certificates(Path(file)))
         except (FileMissing, FileUnreadable, FileMalformed) as fault:
