@@ -11,7 +11,6 @@ from p2p_aios.ledger.environment import Environment
 from p2p_aios.ledger.membership import allowance, influence, invitations, naming, reading, records
 from p2p_aios.ledger.membership.chapter import MEMBERSHIP, check_seat, decide_membership
 from p2p_aios.ledger.membership.guards import only_members
-from p2p_aios.ledger.membership.queries import list_invitations
 from p2p_aios.ledger.membership.roles import check_permission
 from p2p_aios.ledger.registry.records import CHAIN
 from p2p_aios.ledger.state import State
@@ -133,7 +132,6 @@ MEMBERSHIP_2: Final = replace(
         records.MEMBER_NAMES,
         records.ROSTER,
     ),
-    queries=(*MEMBERSHIP.queries, list_invitations),
     parameters=membership.MembershipParameters,
     has_defaults=True,
     at_genesis=_name_founders,

@@ -107,4 +107,4 @@ def list_invitations(state: State, _: Params, __: NoParameters) -> tuple[Invitat
     return tuple(state.require(INVITATIONS, ticket) for ticket in tickets)
 
 
-QUERIES: Final = (list_members,)
+QUERIES: Final = (list_members, list_invitations)
