@@ -73,7 +73,6 @@ WITHOUT_PARAMETERS = (
     "chapter.list",
     "learn.list",
     "model.bases",
-    "network.invitations",
     "network.members",
     "node.peers",
     "node.status",
@@ -278,6 +277,7 @@ async def test_answers_satisfy_their_schemas(tmp_path: Path) -> None:
             assert answer not in (None, [], {}), f"{name} says nothing that could be wrong"
             check(name, asked, answer)
     elsewhere = {
+        "network.invitations",
         "pash.epoch",
         "state.proof",
         "state.range",
