@@ -16,6 +16,7 @@ from tests.cli.test_cli_network import refusal
 from tests.ledger.registry.test_registration import registration_of
 from tests.ledger.world import key
 from tests.rpc import world
+from tests.rpc.test_openrpc import check
 
 SIGNED = ("--key", "validator")
 
@@ -47,6 +48,7 @@ def test_members_and_guests_go_by_their_names(run, closed):
 
     trio.run(invite)
     assert run("network", "name", "North Clinic", *SIGNED).code == 0
+    check("network.invitations", {}, run("network", "invitations", "--json").json)
     listed = run("network", "invitations").out
     assert all(text in listed for text in ("North Clinic", format_address(guest.address)))
     assert "open until" in run("network", "admit", "west clinic", *SIGNED).out
