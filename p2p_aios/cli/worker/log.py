@@ -49,7 +49,9 @@ def log(
     site: SiteFolder,
     id: Annotated[
         str | None,
-        typer.Argument(help="The first digits of a task, study or approved request, or `site`."),
+        typer.Argument(
+            metavar="ID", help="The first digits of a task, study or approved request, or `site`."
+        ),
     ] = None,
     csv: Annotated[
         Path | None, typer.Option(metavar="FILE", help="Write the entries to this file.")
