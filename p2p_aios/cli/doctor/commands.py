@@ -195,6 +195,8 @@ def _check_node(place: str, chain_id: Hash | None, token: str | None) -> Iterato
     try:
         status, now_s = _status(place, token), time.time()
     except Invalid as fault:
+        if fault.code in ("url_malformed", "proxy_malformed"):  # no node has answered
+            raise
         yield Finding("node", "warning", f"you cannot read {place}", fault.message)
         return
     if chain_id not in (None, status.chain_id):
