@@ -118,7 +118,11 @@ class OwnRows:
         names = list(filter(None, (outline.label, *outline.features)))
         if features is None:
             return names
-        return choose_columns(names, outline.label, decode_features(features))
+        document = decode_features(features)
+        try:
+            return choose_columns(names, outline.label, document)
+        except Invalid:  # Only mitigation needs the sensitive columns.
+            return choose_columns(names, outline.label, replace(document, fairness=None))
 
     def plain(self) -> LocalData:
         """Raises Invalid(`features_needed`)."""
