@@ -1,6 +1,7 @@
 """What sites have said about their tables, so that nobody pays for a request that must fail."""
 
 from collections.abc import Iterable, Sequence
+from dataclasses import replace
 
 from p2p_aios.codec.cid import matches
 from p2p_aios.crypto.keys import format_address
@@ -58,6 +59,8 @@ async def check_task_offered(client: Client, task: SubmitTask, uploads: Iterable
 
     own = (blob for blob in uploads if task.features and matches(task.features, blob))
     document = next(map(decode_features, own), None)
+    if document is not None and task.plan.mitigation is None:
+        document = replace(document, fairness=None)
     columns = () if document is None or chat_columns_of(document) else document.column_names
     named, faults = [each.address for each in task.contributors], []
     for sites in [named] if named else [[each.address] for each in await client.workers()]:
