@@ -8,15 +8,17 @@
 Each organisation has a working folder and an AIOS_HOME of its own.
 """
 
+import os
 import subprocess
 import time
 from collections.abc import Callable
 from contextlib import ExitStack
 from pathlib import Path
-from typing import Any, Final
+from typing import Final
 
 from p2p_aios.errors import Unavailable
 from p2p_aios.system.children import child_environment
+from p2p_aios.system.files import make_parents
 from testnet.ensemble.roster import AIOS
 from testnet.folder.ports import choose_ports
 
@@ -61,22 +63,17 @@ class PrivateNetwork(ExitStack):
 
     def run(self, who: str, *words: object) -> str:
         """The output of `aios WORDS`. Raises Unavailable(`qa_command_failed`)."""
-        ended = subprocess.run(
-            **self._command(who, words), capture_output=True, timeout=WAIT_S_MAX, check=False
-        )
-        if ended.returncode:
-            raise Unavailable("qa_command_failed", f"{who}: {ended.stderr or ended.stdout}")
-        return str(ended.stdout)
+        process = self._start(who, words, subprocess.PIPE)
+        output, errors = process.communicate(timeout=WAIT_S_MAX)
+        if process.returncode:
+            raise Unavailable("qa_command_failed", f"{who}: {errors or output}")
+        return output
 
     def serve(self, who: str, *words: object, **variables: str) -> Path:
         """Start a command in the background. Returns its log."""
-        command, path = (
-            self._command(who, words, **variables),
-            self.folder / who / f"{words[0]}.log",
-        )
+        make_parents(path := self.folder / who / f"{words[0]}.log")
         with path.open("a") as log:
-            process = self.enter_context(subprocess.Popen(**command, stdout=log, stderr=log))
-        self.callback(process.terminate)
+            self._start(who, words, log.fileno(), **variables)
         return path
 
     def until(self, what: str, holds: Callable[[], object]) -> None:
@@ -87,9 +84,15 @@ class PrivateNetwork(ExitStack):
                 raise Unavailable("testnet_slow", f"waited in vain until {what}")
             time.sleep(0.2)
 
-    def _command(self, who: str, words: tuple[object, ...], **variables: str) -> dict[str, Any]:
+    def _start(
+        self, who: str, words: tuple[object, ...], out: int, **variables: str
+    ) -> subprocess.Popen[str]:
         (place := self.folder / who).mkdir(parents=True, exist_ok=True)
-        kept = {name: text for name, text in child_environment().items() if name[:5] != "AIOS_"}
-        env = kept | {"AIOS_HOME": str(place / "home")} | variables
+        kept = {name: text for name, text in os.environ.items() if not name.startswith("AIOS_")}
+        env = child_environment(kept | {"AIOS_HOME": str(place / "home")} | variables)
         line = [*AIOS, *map(str, words)]
-        return {"args": line, "cwd": place, "env": env, "stdin": subprocess.DEVNULL, "text": True}
+        process = subprocess.Popen(
+            line, cwd=place, env=env, stdin=subprocess.DEVNULL, stdout=out, stderr=out, text=True
+        )
+        self.callback(self.enter_context(process).terminate)
+        return process

@@ -331,7 +331,7 @@ def test_examples_in_help_texts_exist() -> None:
     ("line", "fault"),
     [
         ("aios tx send bob", "1 of the required arguments"),
-        ("aios node init x --peer y", "no --genesis"),
+        ("aios network found x --name y", "no --announce"),
         ("aios node init x --genesis=y", None),
         ("aios tx send --help", None),
         ("aios worker join --data x", None),

@@ -95,7 +95,7 @@ async def _issue(
         out.unlink()
         raise
     except Unavailable:
-        warn(f"{out} may still become valid: see `aios network members`")
+        warn(f"{out} may still become valid: see `aios network invitations`")
         raise
     listed = await client.read(list_invitations, NoParameters())
     return any(record.terms == terms and record.is_granted for record in listed)
