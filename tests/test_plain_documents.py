@@ -11,6 +11,8 @@ from tests.sources import DOCUMENTS, ROOT, shown
 SENTENCE_WORDS_MAX = 40
 PAGE_LINES_MAX = 320
 """A page should have at most 300 lines. A few more are no reason to split it."""
+LIST_LINES_MAX = 420
+"""A page that is made from the code lists one whole group of commands or methods."""
 TERMS = {
     "federated learning": "rounds",
     "secure aggregation": "secure-aggregation",
@@ -42,7 +44,9 @@ def test_sentences_are_short(path: Path) -> None:
 
 @pytest.mark.parametrize("path", DOCUMENTS, ids=shown)
 def test_pages_are_short(path: Path) -> None:
-    assert len(path.read_text().splitlines()) <= PAGE_LINES_MAX, "give each topic a page"
+    text = path.read_text()
+    most = LIST_LINES_MAX if text.startswith("<!-- From here on") else PAGE_LINES_MAX
+    assert len(text.splitlines()) <= most, "give each topic a page"
 
 
 @pytest.mark.parametrize(("term", "page"), TERMS.items())

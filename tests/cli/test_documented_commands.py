@@ -121,7 +121,9 @@ def split(command: Any, words: list[str]) -> tuple[list[str], str | None]:
     positional: list[str] = []
     rest = iter(words)
     for word in rest:
-        if not word.startswith("-") or word == "--":
+        if word == "--":
+            return [*positional, *rest], None
+        if not word.startswith("-"):
             positional.append(word)
             if hasattr(command, "commands"):
                 break
@@ -189,7 +191,7 @@ def _value_of(found: re.Match[str]) -> str:
         "task": "5f" * 32,
         "round": "7",
         "number": "7",
-        "origin": "http://192.0.2.1:8645",
+        "NODE_URL": "http://192.0.2.1:8645",
     }[found[1]]
 
 

@@ -84,6 +84,7 @@ WITHOUT_PARAMETERS = (
 OWN_TESTS = (
     "learn.budget",
     "learn.sites",
+    "network.invitations",
     "agent.",
     "study.",
     "gov.",
@@ -277,7 +278,6 @@ async def test_answers_satisfy_their_schemas(tmp_path: Path) -> None:
             assert answer not in (None, [], {}), f"{name} says nothing that could be wrong"
             check(name, asked, answer)
     elsewhere = {
-        "network.invitations",
         "pash.epoch",
         "state.proof",
         "state.range",

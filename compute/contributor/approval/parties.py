@@ -8,23 +8,25 @@ from collections.abc import Sequence
 from dataclasses import dataclass
 from functools import lru_cache
 from struct import unpack
-from typing import TYPE_CHECKING, Annotated
+from typing import Annotated, Protocol
 
 from cryptography.hazmat.primitives.kdf.scrypt import Scrypt
 
 from compute.contributor.approval.request import RequestParty, SiteRequest
+from compute.contributor.orders import ProvenRecord
 from p2p_aios.codec import schema
 from p2p_aios.codec.limits import Size
 from p2p_aios.ledger.membership.records import MEMBER_RECORDS, PRIVATE
 from p2p_aios.ledger.registry.records import VALIDATOR_INDEX
+from p2p_aios.ledger.table import Record, Table
 from p2p_aios.tables.names import fold_letters
 from p2p_aios.units import Address, Hash
 
-if TYPE_CHECKING:
-    from compute.contributor.orders import ProvenOrders
-    from compute.contributor.standalone.watch import DutyWatch
-
 Parties = Annotated[tuple[RequestParty, ...], Size(0, 1 << 16)]
+
+
+class RecordProver(Protocol):
+    async def prove(self, table: Table[Record], key: bytes = b"") -> ProvenRecord[Record]: ...
 
 
 @dataclass(frozen=True, slots=True)
@@ -66,7 +68,7 @@ class KnownParties:
 
 
 async def prove_circle(
-    chain: "ProvenOrders | DutyWatch", submitter: Address, sites: Sequence[Address]
+    chain: RecordProver, submitter: Address, sites: Sequence[Address]
 ) -> RequestCircle:
     """Raises as `chain.prove`."""
 

@@ -18,11 +18,12 @@ from p2p_aios.cli.doctor.diagnosis import Finding, finding_of
 from p2p_aios.cli.doctor.judging import check_modules, judge_work, read_metrics
 from p2p_aios.cli.shell.display import emit_json
 from p2p_aios.cli.shell.session import ask, current
-from p2p_aios.codec.url import format_url
+from p2p_aios.codec.url import format_url, parse_url
 from p2p_aios.errors import AiosError, Invalid, Trait, Unavailable
 from p2p_aios.node.diagnosis.progress import SET_CLOCK
 from p2p_aios.storage.retention import describe_period
 from p2p_aios.store.formats import is_old_genesis, migration_due
+from p2p_aios.system.proxies import find_proxy
 from p2p_aios.system.terminal import escape, say
 from p2p_aios.types.retention import Retention
 from p2p_aios.types.views import NodeStatus, SeatState
@@ -192,11 +193,10 @@ def _migration_due(place: Path) -> Finding:
 
 def _check_node(place: str, chain_id: Hash | None, token: str | None) -> Iterator[Finding]:
     """Check a running node. Raises as the client if the node does not answer."""
+    find_proxy(parse_url(place))  # If either is malformed, no node is asked.
     try:
         status, now_s = _status(place, token), time.time()
     except Invalid as fault:
-        if fault.code in ("url_malformed", "proxy_malformed"):  # no node has answered
-            raise
         yield Finding("node", "warning", f"you cannot read {place}", fault.message)
         return
     if chain_id not in (None, status.chain_id):

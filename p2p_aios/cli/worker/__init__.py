@@ -1,1 +1,2 @@
-"""`aios worker`. Read in this order: `commands`, `options`, `rows` (for examiners)."""
+"""`aios worker`. Read in this order: `commands`, `joining` with its `options` and `tables`,
+`approvals`, `log`, `rows` (for examiners)."""

@@ -6,6 +6,9 @@ import { Card, Command, Fields, Page } from "../frame/parts.js";
 import { Mark } from "../frame/provenance.js";
 import { html } from "../frame/view.js";
 
+/** With the path prefix of a reverse proxy. */
+const NODE_URL = new URL(".", location).href.slice(0, -1);
+
 const ORIGINS = {
   link: "The committee in the link with which you opened this page.",
   genesis: "The founders of the chain. If the chain id is right, so are they.",
@@ -57,7 +60,7 @@ const Opened = ({ opened: { checker: { light }, served, former, forget } }) => h
     ${served.local
       ? html`<p>Your own installation. The node <code>${served.node}</code> cannot change the page.</p>`
       : html`<p>The node that it checks, so its signs prove little. This command serves it from your own installation:</p>
-        <${Command} text=${`aios explorer --rpc ${new URL(".", location).href.slice(0, -1)}`} />`}
+        <${Command} text=${`aios explorer --rpc ${NODE_URL}`} />`}
   <//>
 `;
 
