@@ -14,7 +14,8 @@ docs/how-to/extending.md says how to add or change a chapter. All functions are 
 
 from collections.abc import Callable, Iterable, Sequence
 from dataclasses import replace
-from typing import Any, Generic, TypeVar
+from functools import partial
+from typing import Any, Generic, Literal, TypeVar
 
 from p2p_aios.codec.versions import FIRST_SCHEMA
 from p2p_aios.errors import Invalid
@@ -52,6 +53,9 @@ RuleCheck = Callable[[Situation, Address, A], object]
 """Raises if the action may not be taken. Its result does not count."""
 NeededMembers = Callable[[State, Address, A], Iterable[tuple[Address, Invalid]]]
 """Who must be a member of a closed network for an action, each with the error if it is none."""
+Sender = Literal["validator", "site", "researcher", "auditor", "owner", "seat", "anybody"]
+"""Beside the roles of members, `owner` is the owner of an active validator. `seat` is a key that is
+or was a validator: a quorum may need it after its removal, so the rule must check its seat."""
 
 
 def _nothing_to_check(_: Situation, __: Address, ___: Any) -> None:
@@ -113,6 +117,8 @@ class Rule(Generic[A]):
     is_prepaid: bool = False
     """Whether it is free because an earlier fee has paid for its weight. It then competes by that
     price, and takes none of the places that mempool and blocks keep for free transactions."""
+    senders: tuple[Sender, ...] = ()
+    """Who may send it on a private network. Without any, `membership.roles.SENDERS` decides."""
 
     def paid_bytes(self, params: Params, action: A) -> int:
         """What the fee pays for, besides the bytes of the transaction."""
@@ -225,8 +231,8 @@ class Chapter:
     """Which blobs nodes keep beyond the challenge window."""
     uploaders: Callable[[State], Iterable[Uploader]] = lambda _: ()
     """Each has the upload quota of an account with a bond, and one more blob for each seat."""
-    permits: Callable[[State, Address, Any], None] | None = None
-    """A `Guard.check` for every action of every chapter. It runs first."""
+    permits: Callable[[Rule[Any], State, Address, Any], None] | None = None
+    """Given a rule of any chapter, the `Guard.check` that runs first."""
     at_genesis: Callable[[State, Genesis], None] = lambda _, __: None
     """Called after `first_records`, if the chain begins with this chapter."""
 
@@ -234,7 +240,7 @@ class Chapter:
         """The conditions that this chapter sets for a rule."""
         guards = [guard for guard in self.guards if guard.action is rule.action]
         admits, members = self.admits, rule.members
-        outermost = [Guard(rule.action, self.permits)] if self.permits else []
+        outermost = [Guard(rule.action, partial(self.permits, rule))] if self.permits else []
         if admits is None or members is None:
             return guards + outermost
 

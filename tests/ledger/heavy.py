@@ -20,10 +20,19 @@ from p2p_aios.ledger.datasets import checks
 from p2p_aios.ledger.fairness import records as fairness
 from p2p_aios.ledger.jury import Juror, Jury
 from p2p_aios.ledger.learning import mask_groups
-from p2p_aios.ledger.learning.records import ROUNDS, TASKS, RoundPhase, round_key
+from p2p_aios.ledger.learning.approvals import TASK_APPROVALS, TaskApprovals
+from p2p_aios.ledger.learning.records import (
+    ROUNDS,
+    TASK_INDEX,
+    TASKS,
+    LearningTask,
+    RoundPhase,
+    TaskStatus,
+    round_key,
+)
 from p2p_aios.ledger.registry import records as registered
 from p2p_aios.ledger.rulebook import Rulebook
-from p2p_aios.ledger.schedule import Due
+from p2p_aios.ledger.schedule import Due, with_due, without_due
 from p2p_aios.ledger.state import State
 from p2p_aios.ledger.storage import records as stored
 from p2p_aios.ledger.storage.grants import GRANTS, PASSED_MAX, FileGrants
@@ -141,7 +150,7 @@ class HeavyChain:
             make_task(),
             learning.CommitUpdate(task, 0, ZERO_HASH),
             learning.DeclineSeat(task, 0, REFUSAL),
-            learning.DecideTask(task, REFUSAL),
+            learning.DecideTask(sha256(b"held %d" % number), REFUSAL),
             learning.CancelTask(task),
             learning.RevealUpdate(task, 0, cid("update"), ZERO_HASH),
             rows.RevealRows(task, 0, cid("rows"), ()),
@@ -280,11 +289,22 @@ class HeavyChain:
         spec = replace(task.spec, contributors=tuple(map(learning.NamedContributor, others)))
         largest = replace(task, submitter=sender, spec=spec, declined=others, version=2, settled=0)
         state.put(TASKS, task.id, largest)
+        self._fill_held(state, number, largest)
         place = round_key(task.id, 0)
         found = state.require(ROUNDS, place)
         declined = (replace(seat, refusal=REFUSAL) for seat in found.seats[2:])
         seats = (*declined, found.seats[1], replace(found.seats[0], worker=sender))
         state.put(ROUNDS, place, replace(found, seats=seats))
+
+    def _fill_held(self, state: State, number: int, task: LearningTask) -> None:
+        """A waiting task that all workers have approved."""
+        id, index = sha256(b"held %d" % number), state.require(TASK_INDEX)
+        named = (*task.spec.contributors[1:], learning.NamedContributor(task.submitter))
+        spec = replace(task.spec, contributors=named)
+        state.put(TASKS, id, replace(task, id=id, spec=spec, version=3, status=TaskStatus.WAITING))
+        state.put(TASK_APPROVALS, id, TaskApprovals(tuple(map(crowd, range(WORKERS_MAX)))))
+        dues = without_due(index.open, sha256(b"task %d" % (255 - number)))
+        state.put(TASK_INDEX, b"", replace(index, open=with_due(dues, Due(FAR, id, MUCH))))
 
     def _fill_masked(self, state: State, number: int, step: masking.MaskStep) -> None:
         """Four full groups. The sender is the last one for which its group waits."""

@@ -30,7 +30,8 @@ UNMEASURED: Final = {
     *("CastVote", "DelegateVotes", "CancelProposal", "DecideMembership"),
     *("InviteMember", "AcceptInvitation", "RevokeInvitation", "NameMember", "ClaimNode"),
 }
-"""With these, a stranger reaches only small records, or the same one in the whole block."""
+"""With these, a stranger reaches only small records, or the same one in the whole block.
+`membership/test_work.py` measures the last five."""
 METERED: Final = {"DeployContract", "CallContract", "SubmitProposal", "ExecuteProposal"}
 """They pay with gas. `aios bench contracts` measures it, and `governance/test_work.py`."""
 EXTEND = ExtendStorage(ZERO_HASH, 1)

@@ -42,6 +42,7 @@ from p2p_aios.ledger.learning.records import (
 )
 from p2p_aios.ledger.learning.rows import release_rows, row_seats
 from p2p_aios.ledger.learning.seating import Seating, check_contributors
+from p2p_aios.ledger.membership.records import may_submit
 from p2p_aios.ledger.money.accounts import credit
 from p2p_aios.ledger.money.supply import add
 from p2p_aios.ledger.registry.records import CHAIN
@@ -121,6 +122,9 @@ def try_round(env: Environment, task: LearningTask, pool: WorkerPool) -> bool:
 
     If there are too few workers, the task waits longer, or ends.
     """
+    if not may_submit(env.state, task.submitter):
+        finish_task(env, task, Ending.CANCELLED.value)
+        return False
     found, needed = pool.candidates(task), seats_needed(task.spec)
     if found.is_held and _hold(env, task):
         return False
@@ -177,7 +181,7 @@ def _hold(env: Environment, task: LearningTask) -> bool:
 
     A decision wakes it. The rare looks in between notice workers that have come or gone.
     """
-    blocks = APPROVAL_DAYS * 86_400_000 // env.context.params.block_interval_ms
+    blocks = APPROVAL_DAYS * 86_400_000 // max(1, env.context.params.block_interval_ms)
     last = task.waiting_until - WAIT_BLOCKS_MAX + blocks
     if env.context.height > last:
         return False

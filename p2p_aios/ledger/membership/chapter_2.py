@@ -6,7 +6,7 @@ from typing import Final
 from p2p_aios.crypto.keys import address_of
 from p2p_aios.ledger import weights
 from p2p_aios.ledger.activation.records import ACTIVE
-from p2p_aios.ledger.chapter import Rule, Situation, free_if, keep_state, on_chain, on_state
+from p2p_aios.ledger.chapter import Rule, Situation, free_if, on_chain, on_state
 from p2p_aios.ledger.environment import Environment
 from p2p_aios.ledger.membership import allowance, influence, invitations, naming, reading, records
 from p2p_aios.ledger.membership.chapter import MEMBERSHIP, check_seat, decide_membership
@@ -14,8 +14,9 @@ from p2p_aios.ledger.membership.guards import only_members
 from p2p_aios.ledger.membership.roles import check_permission
 from p2p_aios.ledger.registry.records import CHAIN
 from p2p_aios.ledger.state import State
+from p2p_aios.ledger.studies import lists
 from p2p_aios.ledger.studies.ending import end_study
-from p2p_aios.ledger.studies.records import SITE_OFFERS, STUDIES
+from p2p_aios.ledger.studies.records import SITE_OFFERS, SITE_STUDIES_MAX, STUDIES
 from p2p_aios.types import membership
 from p2p_aios.types.genesis import Genesis
 from p2p_aios.types.membership import DecideMembership, InviteMember, MemberRole, RevokeInvitation
@@ -43,11 +44,19 @@ def _see_off(env: Environment, removed: list[Address]) -> None:
     invitations.revoke_after_removal(env, removed)
     for account in removed:
         state.put(records.MEMBER_RECORDS, account, records.member_record(state, account))
-        # A study needs all its sites, and this one cannot read its questions any more.
-        site = state.get(SITE_OFFERS, account) if records.is_private(state) else None
-        for id in site.open if site else ():
-            if (study := state.require(STUDIES, id)).status.is_open:
-                end_study(env, study, StudyStatus.CANCELLED)
+        if records.is_private(state):
+            _cancel_studies(env, account)
+
+
+def _cancel_studies(env: Environment, account: Address) -> None:
+    """All that need it as a site, and the latest that it has submitted. Older ones end at the next
+    action of a site."""
+    state, site = env.state, env.state.get(SITE_OFFERS, account)
+    numbers = range(1, lists.count_of(state, account) + 1)[-SITE_STUDIES_MAX:]
+    latest = (lists.listed(state, account, number) for number in numbers)
+    for id in (*(site.open if site else ()), *latest):
+        if (study := state.require(STUDIES, id)).status.is_open:
+            end_study(env, study, StudyStatus.CANCELLED)
 
 
 def _check_invitation(here: Situation, sender: Address, action: InviteMember) -> None:
@@ -79,7 +88,8 @@ def _name_founders(state: State, genesis: Genesis) -> None:
 def _begin_block(env: Environment) -> None:
     if env.state.written(ACTIVE):  # an edition begins with this block
         _follow_privacy(env.state)
-        influence.mark_former_members(env)
+        if env.state.written(records.PRIVATE):
+            influence.mark_former_members(env)
     invitations.expire_invitations(env)
     allowance.fill_due(env)
 
@@ -138,5 +148,5 @@ MEMBERSHIP_2: Final = replace(
     begin_block=_begin_block,
     end_block=influence.follow_members,
     end_epoch=influence.forfeit_removed,
-    upgrade=keep_state,
+    upgrade=influence.mark_former_members,
 )

@@ -19,6 +19,8 @@ from p2p_aios.ledger.membership.records import (
     member_record,
     roster_of,
 )
+from p2p_aios.ledger.registry.backing import influence_of
+from p2p_aios.ledger.registry.records import VALIDATORS
 from p2p_aios.ledger.state import State
 from p2p_aios.types import membership
 from p2p_aios.types.committee import is_quorum
@@ -101,8 +103,8 @@ def check_acceptance(
 ) -> MemberRecord:
     """Returns the guest's new record. It finds every fault, because the action pays no fee.
 
-    Raises Invalid: `ticket_proof_wrong`, `member_named`; and as `check_invitation`, `check_room`
-    and `check_free`.
+    Raises Invalid: `ticket_proof_wrong`, `member_named`; and as `check_invitation`, `check_room`,
+    `_check_return` and `check_free`.
     """
     if not is_signed(
         action.ticket, membership.acceptance_digest(chain_id, guest), action.signature
@@ -110,11 +112,20 @@ def check_acceptance(
         raise Invalid("ticket_proof_wrong", "the invitation's key has not signed for the sender")
     terms = check_invitation(state, action.ticket).terms
     if not state.require(MEMBERS).has(guest):
+        _check_return(state, guest)
         check_room(state, 1)
         return naming.check_free(state, guest, MemberRecord(terms.name, terms.roles))
     own = naming.named(state, guest, terms.name)
     roles = tuple(sorted({*own.roles, *terms.roles}))
     return naming.check_free(state, guest, replace(own, roles=roles))
+
+
+def _check_return(state: State, guest: Address) -> None:
+    """One inviter must not undo a removal. Raises: `validator_key_used`, `invitation_pending`."""
+    if state.get(VALIDATORS, guest) is not None:  # It may still have its seat.
+        raise Invalid("validator_key_used", "this key was a validator; join with a new key")
+    if records.is_removed(state, guest) and influence_of(state, guest):  # until the block ends
+        raise Invalid("invitation_pending", "this key is just being removed", Trait.EARLY)
 
 
 def accept_invitation(env: Environment, guest: Address, action: AcceptInvitation) -> None:

@@ -95,7 +95,10 @@ def named(state: State, account: Address, name: str) -> MemberRecord:
 
 def check_naming(state: State, sender: Address, action: NameMember) -> MemberRecord:
     check_name(action.name)
-    return check_free(state, sender, named(state, sender, action.name))
+    record = named(state, sender, action.name)
+    if name_key(record.name, record.roles) in [it.name_key for it in records.roster_of(state).open]:
+        raise Invalid("member_name_taken", f"{record.name!r} has an open invitation")
+    return check_free(state, sender, record)
 
 
 def name_member(env: Environment, sender: Address, action: NameMember) -> None:

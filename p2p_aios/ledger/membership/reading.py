@@ -27,11 +27,17 @@ class ReaderIdentity:
 
 
 def may_read(
-    state: State, params: Params, reader: ReaderIdentity, *, is_closed: bool = False
+    state: State,
+    params: Params,
+    reader: ReaderIdentity,
+    *,
+    is_closed: bool = False,
+    is_stalled: bool = False,
 ) -> bool:
     """A private network is read by its members, their nodes, and the owners of its validators.
 
     is_closed: the node knows that the network is private, though this state is from before.
+    is_stalled: blocks have stopped, so they may need the seat of a removed validator.
     """
     if not (is_closed or is_private(state)):
         return True
@@ -45,7 +51,7 @@ def may_read(
     if claim and members.has(claim.account) and peer in member_record(state, claim.account).nodes:
         return True
     return registered is not None and (
-        members.has(registered.validator) or _must_vote(state, params, peer)
+        members.has(registered.validator) or _must_vote(state, params, peer, is_stalled)
     )
 
 
@@ -63,13 +69,13 @@ def claim_node(env: Environment, sender: Address, claim: ClaimNode) -> None:
     state.put(MEMBER_NODES, claim.peer_id, records.MemberLink(sender))
 
 
-def _must_vote(state: State, params: Params, peer: PeerIdBytes) -> bool:
+def _must_vote(state: State, params: Params, peer: PeerIdBytes, is_stalled: bool) -> bool:
     """A removed validator is cut off at once, unless the chain would stop without its seat."""
     members, epoch = state.require(MEMBERS), epoch_of(state.require(CHAIN).height + 1, params)
     for number in (epoch, epoch + 1):
         seats = state.require(COMMITTEES, epoch_key(number)).members
         left = [seat for seat in seats if members.has(seat.address)]
         suffices = is_quorum(sum(seat.weight for seat in left), sum(seat.weight for seat in seats))
-        if not suffices and any(seat.peer_id == peer for seat in seats):
+        if (is_stalled or not suffices) and any(seat.peer_id == peer for seat in seats):
             return True
     return False

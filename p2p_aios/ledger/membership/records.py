@@ -116,6 +116,15 @@ def member_record(state: State, account: Address) -> MemberRecord:
     return state.get(MEMBER_RECORDS, account) or MemberRecord()
 
 
+def has_role(state: State, account: Address, role: MemberRole) -> bool:
+    return state.require(MEMBERS).has(account) and role in member_record(state, account).roles
+
+
+def may_submit(state: State, account: Address) -> bool:
+    """If not, its open tasks and studies get no further data."""
+    return not is_private(state) or has_role(state, account, MemberRole.RESEARCHER)
+
+
 def is_removed(state: State, account: Address) -> bool:
     return (
         not state.require(MEMBERS).has(account) and state.get(MEMBER_RECORDS, account) is not None

@@ -1,46 +1,93 @@
-"""Who may send which action on a private network. What the table does not name, nobody may send."""
+"""Who may send which action on a private network.
 
-from typing import Final
+A rule can name its senders itself (`Rule.senders`). Those of the chapters of AIOS stand in one
+table, which is part of version 2 of `membership`. What neither names, nobody may send.
+"""
+
+from typing import Any, Final
 
 from p2p_aios.crypto.keys import format_address
 from p2p_aios.errors import Invalid
+from p2p_aios.ledger.chapter import Rule, Sender
 from p2p_aios.ledger.membership import records
 from p2p_aios.ledger.registry.records import VALIDATORS
 from p2p_aios.ledger.state import State
+from p2p_aios.types import (
+    activation,
+    agents,
+    answers,
+    audit,
+    cardchecks,
+    compute,
+    contracts,
+    datasets,
+    governance,
+    grants,
+    learning,
+    masking,
+    membership,
+    model_records,
+    money,
+    oracle,
+    pretrained,
+    registry,
+    rows,
+    sites,
+    standards,
+    storage,
+    studies,
+)
 from p2p_aios.types.action import Action
 from p2p_aios.types.governance import CastVote, DelegateVotes, ExecuteProposal, SubmitProposal
 from p2p_aios.types.membership import MemberRole
-from p2p_aios.types.registry import RegisterValidator
 from p2p_aios.units import Address
 
-_ACTIONS: Final = {
-    "anybody": "AcceptInvitation",
-    "validator site researcher auditor": "NameMember ClaimNode",
-    "validator": """DecideMembership InviteMember RevokeInvitation AdoptChapter RegisterValidator
-        RetireValidator ReturnValidator BackValidator ReportEvidence OfferStorage AcceptBases""",
-    "seat": """SetBeaconAnchor SealDormant ReportDormant SealOutput ReportOutput SealCard ReportCard
-        InspectUpdates SealResult AttestRound SealAudit ReportAudit SealDispute ReportDispute""",
-    "validator owner": "Transfer",
-    "site": """RegisterWorker RetireWorker SubmitReceipt CommitUpdate RevealUpdate
-        DeclineSeat AdvertiseKeys ShareSeeds UnmaskSum OfferRows WithdrawRows RevealRows
-        OfferStudies JoinStudy AnswerStep SignResult StopStudy DescribeSite ReportPresence
-        DecideTask""",
-    "researcher": """SubmitTask CancelTask SubmitStudy CancelStudy SubmitJob ImportModel
-        PublishStandard OrderAudit RegisterAgent RenewAgent RetireAgent WithdrawAgentBond
-        CollectVoucher""",
-    "validator site researcher": """RegisterDataset OrderCheck DeployContract CallContract
-        OrderStorage ExtendStorage EndStorage GrantFile RevokeGrants PassKey WithdrawStorage
-        ConfirmColumn ProveStorage ReportReads FundDeposit CloseDeposit WithdrawDeposit
-        DisputeAnswer""",
-    "validator site researcher owner": """SubmitProposal CastVote DelegateVotes ExecuteProposal
-        CancelProposal""",
+_ACTIONS: Final[dict[tuple[Sender, ...], tuple[type[Action], ...]]] = {
+    ("anybody",): (membership.AcceptInvitation,),
+    ("validator", "site", "researcher", "auditor"): (membership.NameMember, membership.ClaimNode),
+    ("validator",): (
+        *(membership.DecideMembership, membership.InviteMember, membership.RevokeInvitation),
+        *(activation.AdoptChapter, registry.RegisterValidator, registry.RetireValidator),
+        *(registry.ReturnValidator, registry.BackValidator, registry.ReportEvidence),
+        *(storage.OfferStorage, pretrained.AcceptBases),
+    ),
+    ("seat",): (
+        *(registry.SetBeaconAnchor, oracle.SealDormant, oracle.ReportDormant, audit.SealOutput),
+        *(audit.ReportOutput, cardchecks.SealCard, cardchecks.ReportCard, learning.InspectUpdates),
+        *(learning.SealResult, learning.AttestRound, standards.SealAudit, standards.ReportAudit),
+        *(answers.SealDispute, answers.ReportDispute),
+    ),
+    ("validator", "owner"): (money.Transfer,),
+    ("site",): (
+        *(compute.RegisterWorker, compute.RetireWorker, compute.SubmitReceipt),
+        *(learning.CommitUpdate, learning.RevealUpdate, learning.DeclineSeat),
+        *(masking.AdvertiseKeys, masking.ShareSeeds, masking.UnmaskSum, rows.OfferRows),
+        *(rows.WithdrawRows, rows.RevealRows, studies.OfferStudies, studies.JoinStudy),
+        *(studies.AnswerStep, studies.SignResult, studies.StopStudy, sites.DescribeSite),
+        *(sites.ReportPresence, learning.DecideTask),
+    ),
+    ("researcher",): (
+        *(learning.SubmitTask, learning.CancelTask, studies.SubmitStudy, studies.CancelStudy),
+        *(compute.SubmitJob, model_records.ImportModel, standards.PublishStandard),
+        *(standards.OrderAudit, agents.RegisterAgent, agents.RenewAgent, agents.RetireAgent),
+        *(agents.WithdrawAgentBond, agents.CollectVoucher),
+    ),
+    ("validator", "site", "researcher"): (
+        *(datasets.RegisterDataset, cardchecks.OrderCheck, contracts.DeployContract),
+        *(contracts.CallContract, storage.OrderStorage, storage.ExtendStorage, storage.EndStorage),
+        *(grants.GrantFile, grants.RevokeGrants, grants.PassKey, storage.WithdrawStorage),
+        *(storage.ConfirmColumn, storage.ProveStorage, storage.ReportReads, agents.FundDeposit),
+        *(agents.CloseDeposit, agents.WithdrawDeposit, answers.DisputeAnswer),
+    ),
+    ("validator", "site", "researcher", "owner"): (
+        *(governance.SubmitProposal, governance.CastVote, governance.DelegateVotes),
+        *(governance.ExecuteProposal, governance.CancelProposal),
+    ),
 }
-SENDERS: Final = {name: who.split() for who, names in _ACTIONS.items() for name in names.split()}
-"""By action. Beside the roles, `owner` is the owner of an active validator. `seat` is a key that is
-or was a validator: a quorum may need it after its removal, and these rules check its seat."""
+SENDERS: Final = {action: who for who, actions in _ACTIONS.items() for action in actions}
 
 
-def check_permission(state: State, sender: Address, action: Action) -> None:
+def check_permission(rule: Rule[Any], state: State, sender: Address, action: Action) -> None:
     """Raises Invalid: `role_missing`, `power_insufficient`, `proposal_closed`."""
     if isinstance(action, SubmitProposal | CastVote | DelegateVotes) and records.is_removed(
         state, sender
@@ -51,24 +98,30 @@ def check_permission(state: State, sender: Address, action: Action) -> None:
         and action.proposal <= records.roster_of(state).void_proposals
     ):
         raise Invalid("proposal_closed", "the proposal is older than the removal of a voter")
-    name = type(action).__name__
     if records.is_private(state):
-        _require(state, sender, SENDERS.get(name, []), f"send {name}")
+        allowed = rule.senders or SENDERS.get(rule.action, ())
+        _require(state, sender, allowed, f"send {rule.action.__name__}")
         for site in action.named_sites():
-            _require(state, site, ["site"], "be named as a site")
-    elif isinstance(action, RegisterValidator) and state.require(records.MEMBERS).has(sender):
-        # Or one validator could add further ones, by inviting them as sites.
-        _require(state, sender, SENDERS[name], "validate")
+            _require(state, site, ("site",), "be named as a site")
+    elif _gives_weight(state, action) and state.require(records.MEMBERS).has(sender):
+        _require(state, sender, ("validator",), "be or back a validator")
 
 
-def _require(state: State, account: Address, allowed: list[str], wish: str) -> None:
+def _gives_weight(state: State, action: Action) -> bool:
+    """Whether one validator could gain seats or weight by it, through sites that it invites."""
+    if isinstance(action, registry.BackValidator):
+        return action.validator is not None and records.membership_terms(state).one_invites
+    return isinstance(action, registry.RegisterValidator)
+
+
+def _require(state: State, account: Address, allowed: tuple[Sender, ...], wish: str) -> None:
     if not any(_is(state, account, who) for who in allowed):
         why = f"{format_address(account)} cannot {wish}: that is for the role"
         roles = " or ".join(allowed) or "of nobody"
         raise Invalid("role_missing", f"{why} {roles}; see `aios network members`")
 
 
-def _is(state: State, account: Address, who: str) -> bool:
+def _is(state: State, account: Address, who: Sender) -> bool:
     match who:
         case "anybody":
             return True
@@ -76,5 +129,4 @@ def _is(state: State, account: Address, who: str) -> bool:
             return state.get(VALIDATORS, account) is not None
         case "owner":
             return records.is_owner(state, account)
-    roles = records.member_record(state, account).roles
-    return state.require(records.MEMBERS).has(account) and MemberRole[who.upper()] in roles
+    return records.has_role(state, account, MemberRole[who.upper()])

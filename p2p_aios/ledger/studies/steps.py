@@ -11,6 +11,7 @@ from typing import Final, TypeVar
 from p2p_aios.crypto.keys import address_of, is_signed
 from p2p_aios.errors import Invalid, Trait, Unavailable
 from p2p_aios.ledger.environment import Environment
+from p2p_aios.ledger.membership.records import may_submit
 from p2p_aios.ledger.state import State
 from p2p_aios.ledger.studies import records
 from p2p_aios.ledger.studies.ending import end_study
@@ -71,6 +72,8 @@ def take_turn(env: Environment, sender: Address, action: SiteAction) -> None:
     env.events.append(studies.SiteResponded(study.id, sender))
     if isinstance(action, StopStudy):
         end_study(env, replace(study, stopped_by=sender, stop=action), StudyStatus.STOPPED)
+    elif not may_submit(state, study.submitter):
+        end_study(env, study, StudyStatus.CANCELLED)
     elif isinstance(action, JoinStudy):
         _join(env, study, study.sites.index(sender), action)
     elif _differs(study, action):

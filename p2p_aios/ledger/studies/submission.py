@@ -8,13 +8,12 @@ from p2p_aios.errors import Invalid, Trait
 from p2p_aios.ledger.activation.records import read_parameters
 from p2p_aios.ledger.environment import Environment
 from p2p_aios.ledger.membership.guards import not_admitted
-from p2p_aios.ledger.membership.records import MEMBERS, is_private, member_record
+from p2p_aios.ledger.membership.records import is_private, may_submit
 from p2p_aios.ledger.money.accounts import debit
 from p2p_aios.ledger.state import State
 from p2p_aios.ledger.studies import lists, records
 from p2p_aios.ledger.studies.records import SITE_OFFERS, SITE_STUDIES_MAX, SiteOffer
 from p2p_aios.ledger.table import number_key
-from p2p_aios.types.membership import MemberRole
 from p2p_aios.types.studies import (
     OfferStudies,
     StudyParameters,
@@ -55,10 +54,7 @@ def check_submission(state: State, sender: Address, spec: SubmitStudy) -> None:
 
 def _may_ask(state: State, sender: Address, offer: OfferStudies) -> bool:
     return sender in offer.submitters or (
-        offer.takes_researchers
-        and is_private(state)
-        and state.require(MEMBERS).has(sender)
-        and MemberRole.RESEARCHER in member_record(state, sender).roles
+        offer.takes_researchers and is_private(state) and may_submit(state, sender)
     )
 
 

@@ -13,12 +13,22 @@ from p2p_aios.crypto.hashing import sha256
 from p2p_aios.errors import Invalid
 from p2p_aios.ledger.activation.queries import list_chapters
 from p2p_aios.ledger.admission import check_admission
-from p2p_aios.ledger.chapters import RULEBOOK, closed_editions
+from p2p_aios.ledger.chapter import Rule
+from p2p_aios.ledger.chapters import FIRST_EDITIONS, RULEBOOK, closed_editions
 from p2p_aios.ledger.compute.records import WORKERS as WORKER_RECORDS
 from p2p_aios.ledger.governance.lifecycle import ProposalState
 from p2p_aios.ledger.learning.pricing import price_of_work
+from p2p_aios.ledger.learning.records import TASKS
 from p2p_aios.ledger.lookup import read_committee
-from p2p_aios.ledger.membership import allowance, influence, invitations, naming, records, roles
+from p2p_aios.ledger.membership import (
+    allowance,
+    chapter_2,
+    influence,
+    invitations,
+    naming,
+    records,
+    roles,
+)
 from p2p_aios.ledger.membership.queries import NamedMember, list_invitations, list_members
 from p2p_aios.ledger.membership.reading import ReaderIdentity, may_read
 from p2p_aios.ledger.registry.registration import PEER_ID_HEAD
@@ -26,6 +36,7 @@ from p2p_aios.ledger.state import State
 from p2p_aios.ledger.studies.records import STUDIES
 from p2p_aios.params import MAINNET
 from p2p_aios.types import membership, workload
+from p2p_aios.types.action import Action
 from p2p_aios.types.activation import AdoptChapter, Edition
 from p2p_aios.types.genesis import GenesisAccount
 from p2p_aios.types.governance import CastVote, DelegateVotes, Support
@@ -33,12 +44,14 @@ from p2p_aios.types.learning import NamedContributor
 from p2p_aios.types.membership import ALLOWANCE, MemberRole, MembershipParameters, NameMember
 from p2p_aios.types.money import Transfer
 from p2p_aios.types.proposals import SetParameter
-from p2p_aios.types.registry import SetBeaconAnchor, peer_claim
+from p2p_aios.types.registry import BackValidator, RetireValidator, SetBeaconAnchor, peer_claim
+from p2p_aios.types.sites import DescribeSite
 from p2p_aios.types.studies import StudyStatus
 from p2p_aios.units import FIXED_ONE
 from tests.ledger.governance.voting import DAO, DaoWorld
-from tests.ledger.membership.test_membership import WORK, places_of, vote
-from tests.ledger.studies.sites import OFFER, request
+from tests.ledger.membership.test_membership import WORK, new_world, places_of, vote
+from tests.ledger.registry.test_backing import earn
+from tests.ledger.studies.sites import OFFER, join, request
 from tests.ledger.world import (
     ALICE,
     BOB,
@@ -230,15 +243,24 @@ def test_every_action_has_its_senders_and_nobody_else_gets_past_the_table():
     world = Clinics()
     world.join(GUEST, "Board", AUDITOR)
     state = State(world.state)
-    actions = {rule.action for chapter in RULEBOOK.chapters for rule in chapter.rules}
-    assert {action.__name__ for action in actions} == roles.SENDERS.keys()
-    for action in actions - {membership.AcceptInvitation}:
-        blank = type(action.__name__, (), {})()
-        for sender in (BOB,) if action in (NameMember, membership.ClaimNode) else (BOB, GUEST):
-            with pytest.raises(Invalid, match="role_missing"):
-                roles.check_permission(state, sender.address, blank)
-    with pytest.raises(Invalid, match="role_missing"):
-        roles.check_permission(state, NORTH.address, object())
+    for rule in (rule for chapter in RULEBOOK.chapters for rule in chapter.rules):
+        assert rule.senders or rule.action in roles.SENDERS
+        is_for_all = rule.action in (NameMember, membership.ClaimNode)
+        if rule.action is not membership.AcceptInvitation:
+            for sender in (BOB,) if is_for_all else (BOB, GUEST):
+                with pytest.raises(Invalid, match="role_missing"):
+                    roles.check_permission(rule, state, sender.address, Action())
+
+
+def test_a_rule_of_another_package_names_its_senders_or_has_none():
+    def check(sender, *senders):
+        (guard,) = chapter_2.MEMBERSHIP_2.guards_of(Rule(Action, None, senders=senders))
+        guard.check(State(Clinics().state), sender.address, Action())
+
+    check(NORTH, "researcher")
+    for refused in ((NORTH,), (NORTH, "site"), (BOB, "researcher")):
+        with pytest.raises(Invalid, match="role_missing"):
+            check(*refused)
 
 
 def test_each_role_does_its_own_work():
@@ -308,13 +330,18 @@ def test_removal_ends_the_vote_in_the_dao(is_private, monkeypatch):
     assert world.vote(number, Support.YES, WEST, NORTH) == ("power_insufficient", "ok")
 
 
-def test_the_work_of_a_removed_site_ends():
-    world = Clinics()
+def with_sites(**terms):
+    world = Clinics(**terms)
     world.join(ALICE, "University", RESEARCHER)
     for number, site in enumerate(WORKERS):
         world.join(site, f"Site {number}", SITE)
         world.last_id(site, OFFER)
     world.register_workers()
+    return world
+
+
+def test_the_work_of_a_removed_site_ends():
+    world = with_sites()
     study, task = world.last_id(ALICE, request()), world.last_id(ALICE, make_task())
     world.block()
     gone, *others = WORKERS
@@ -407,3 +434,67 @@ def test_a_released_network_becomes_private_for_good(monkeypatch):
         assert world.try_propose(SetParameter(name, 1)) == "unknown_parameter"
     world.adopt(is_private=False)
     assert not world.reads(ALICE)
+
+
+def test_a_removed_key_cannot_keep_its_power_by_returning_in_the_same_block():
+    world = Clinics()
+    world.join(GUEST, "Lake", SITE)
+    earn(world, GUEST, 10**9)
+    back = world.acceptance(GUEST, world.invite("Hill", SITE, seats=[3]))
+    votes = [(it, membership.DecideMembership((GUEST.address,), False)) for it in VALIDATORS[:3]]
+    assert world.do(*votes, (GUEST, back))[-1] == "invitation_pending"
+    world.last_id(GUEST, back)
+    assert world.power(GUEST).own == 0
+
+
+def test_one_founder_cannot_give_a_removed_validator_its_seat_back():
+    world = Clinics(is_private=False)
+    world.remove(WEST)
+    assert world.accept_as(WEST, world.invite("West", AUDITOR, seats=[0])) == "validator_key_used"
+
+
+def test_the_guests_of_one_founder_cannot_add_to_its_weight():
+    world = Clinics(is_private=False)
+    world.join(BOB, "Lake", SITE)
+    assert world.do((BOB, BackValidator(NORTH.address))) == ("role_missing",)
+    vote(world, [ALICE], True)
+    for action in (BackValidator(NORTH.address), NameMember("Hill"), BackValidator(None)):
+        world.last_id(ALICE, action)
+
+
+def test_nobody_takes_the_name_of_a_guest():
+    world = Clinics()
+    vote(world, [BOB], True)
+    terms = world.invite("Lake", SITE)
+    assert world.do((BOB, NameMember("lake"))) == ("member_name_taken",)
+    assert world.accept_as(GUEST, terms) == "ok"
+
+
+def test_an_open_network_that_closes_has_removed_nobody():
+    world = new_world(FIRST_EDITIONS)
+    world.last_id(WEST, RetireValidator())
+    world.say(AdoptChapter(Edition("membership", 2), 2), 0, 1, 2)
+    for _ in range(2 * PARAMS.epoch_blocks):
+        world.block(proposer=0)
+    assert not records.is_removed(State(world.state), WEST.address)
+
+
+@pytest.mark.parametrize("is_private", [True, False])
+def test_the_work_of_a_removed_researcher_ends_if_strangers_cannot_submit(is_private, monkeypatch):
+    monkeypatch.setattr(chapter_2, "SITE_STUDIES_MAX", 1)
+    world = with_sites(is_private=is_private)
+    older, newer, task = (world.last_id(ALICE, it) for it in (request(), request(), make_task()))
+    world.remove(ALICE)
+    world.last_id(WORKERS[0], join(older))
+    world.blocks(8)
+    state = State(world.state)
+    status = StudyStatus.CANCELLED if is_private else StudyStatus.JOINING
+    assert {state.require(STUDIES, id).status for id in (older, newer)} == {status}
+    assert state.require(TASKS, task).ending == ("task_cancelled" if is_private else None)
+
+
+def test_a_task_can_wait_on_a_chain_without_a_pause_between_blocks():
+    world = with_sites()
+    world.params = replace(world.params, block_interval_ms=0)
+    world.do((WORKERS[0], DescribeSite((), needs_approval=True)), (ALICE, make_task()))
+    world.block()
