@@ -21,13 +21,14 @@ from p2p_aios.node.assembly import open_parts
 from p2p_aios.node.chain.candidate import Candidate
 from p2p_aios.node.config import NodeConfig, load_config
 from p2p_aios.node.diagnosis.checkup import Checkup
-from p2p_aios.node.identity import NodeKeys, load_genesis, load_identity
+from p2p_aios.node.identity import ENTRY_FILE, NodeKeys, load_genesis, load_identity
 from p2p_aios.node.logs import configure_logging
 from p2p_aios.node.metrics import Metrics
 from p2p_aios.node.parts import Parts
 from p2p_aios.node.peers.gate import run_scout
 from p2p_aios.node.program import PROGRAM, NodeProgram
 from p2p_aios.node.serving.process import open_rpc_process
+from p2p_aios.node.work.naming import name_founder
 from p2p_aios.sdk.names import NAMES_S, label_members
 from p2p_aios.system.names import remember_names
 from p2p_aios.system.process import ending_signals, spare_collector
@@ -151,6 +152,8 @@ async def serve_node(
             nursery.start_soon(parts.reveals.run)
         if parts.bases is not None:
             nursery.start_soon(parts.bases.run)
+        if parts.key is not None and (key_file := config.node.validator_key) is not None:
+            nursery.start_soon(name_founder, parts, parts.key, key_file.parent / ENTRY_FILE)
         url = await rpc.begin(parts, metrics)
         log.info("rpc=%s", url)
         way = "run `aios explorer`" if config.network.private else f"open {url}/ in a browser"

@@ -87,7 +87,7 @@ def test_one_organisation_begins_alone_and_keeps_its_default_profile(aios, home)
 
 def test_a_closed_genesis_has_no_names_because_old_clients_must_hash_it(aios):
     aios(FOUND.format("a").replace("--private", "--closed"))
-    assert "aios network name" in aios("network join a").out
+    aios("network join a")
     assert '"name"' not in Path("a/genesis.json").read_text()
 
 

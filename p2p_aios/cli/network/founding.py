@@ -200,7 +200,7 @@ def join(
     """
     from p2p_aios.cli.network.folder import join_founders, save_founder
     from p2p_aios.cli.node.folder import CONFIG_FILE
-    from p2p_aios.node.founding import is_closed, terms_of
+    from p2p_aios.node.founding import terms_of
 
     founding = join_founders(folder, files or (), None if expected is None else Hash(expected))
     written = {"config": str(folder / CONFIG_FILE)}
@@ -211,8 +211,6 @@ def join(
     if not current().is_json:
         say("", "If you know all these founders, and each of them has this chain id, run:")
         say(f"  aios node run --config {folder / CONFIG_FILE}")
-        if is_closed(charter) and "profile" not in written:
-            say(f"Then take your name: aios network name NAME --key {folder / 'validator.pem'}")
 
 
 def _rules(charter: Charter) -> dict[str, Any]:

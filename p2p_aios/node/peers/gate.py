@@ -13,6 +13,7 @@ from typing import Final
 import trio
 
 from p2p_aios.codec import schema
+from p2p_aios.ledger.environment import epoch_of
 from p2p_aios.ledger.membership.reading import ReaderIdentity, may_read
 from p2p_aios.ledger.membership.records import NAME, is_private
 from p2p_aios.ledger.state import State
@@ -30,13 +31,29 @@ from p2p_aios.types.genesis import Genesis
 from p2p_aios.types.membership import MembershipParameters
 
 LOOK_S: Final = 1.0
+STALL_S: Final = 60.0
 
 
 def guarded(config: NetworkConfig, chain: Chain) -> NetworkConfig:
+    """If blocks stop, a removed validator is admitted again while it has a seat: another one may be
+    off. That holds until the end of the epoch, or they would stop again after each block."""
+    started_s, stalled_epoch = time.time(), -1
+
     def admits(peer: bytes) -> bool:
+        nonlocal stalled_epoch
+        stall_s = max(STALL_S, QUIET_BLOCKS * chain.params.block_interval_ms / 1000)
+        epoch = epoch_of(chain.tip.height + 1, chain.params)
+        if time.time() - max(started_s, chain.tip.timestamp_ms / 1000) > stall_s:
+            stalled_epoch = epoch
         with chain.state() as state:
             reader = ReaderIdentity(peer=peer)
-            return may_read(State(state), chain.params, reader, is_closed=config.is_private)
+            return may_read(
+                State(state),
+                chain.params,
+                reader,
+                is_closed=config.is_private,
+                is_stalled=epoch == stalled_epoch,
+            )
 
     return replace(config, admits=admits)
 
