@@ -25,6 +25,7 @@ from typing import Any, Final, TypeVar
 
 import trio
 
+from compute.contributor.approval.desk import RequestDesk
 from compute.contributor.approval.request import UsedData
 from compute.contributor.approval.task_gate import TaskGate
 from compute.contributor.data.origin import DataOrigin, find_table
@@ -92,13 +93,15 @@ class Agent:
         None believes whoever asks, and is only for a cluster that belongs to the owner.
         `origins`: its tables, of which `data` is the first.
 
-        Raises as `PrivacyBudget` and `receive`."""
+        Raises as `PrivacyBudget`, `RequestDesk.keep_required` and `receive`."""
         self._key = key
         self._policy = policy
         self.orders = orders
         self.folder = folder
         self.log = SiteLog(folder, key.address)
-        consent = policy.consent
+        self.desk, consent = RequestDesk(folder), policy.consent
+        if policy.kinds or policy.studies.kinds:
+            self.desk.keep_required(policy.needs_approval)
         self.gate = TaskGate(folder) if policy.needs_approval else None
         if policy.needs_approval and not consent.partners:
             # An approval confirms all the sites that its task names.
@@ -229,7 +232,11 @@ class Agent:
             self.consent.check_submitter(self.address, submitter, is_task=is_task)
 
     def may_release(self, work: Hash) -> bool:
-        return self.gate is None or self.gate.desk.may_release(work)
+        """A decision also holds after the approvals were switched off."""
+        filed = self.desk.latest(work)
+        if self.gate is None and not (filed and filed.decisions):
+            return True
+        return self.desk.may_release(work)
 
     def check_release(self, work: Hash) -> None:
         """Before anything of a task leaves. Raises Invalid(`task_not_approved`)."""

@@ -79,6 +79,7 @@ class RoundWork:
         # The same work with another proof gets no second try after a refusal.
         asked = replace(asked, proof=None)
         try:
+            agent.desk.check_not_rejected(asked.task)
             if agent.gate is not None:
                 agent.gate.check_order(asked, order)
             if order is not None:

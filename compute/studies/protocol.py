@@ -135,16 +135,22 @@ class StudyMember:
         self.opened: OpenedStudy | None = None
         """None until step 0 has given the study's key."""
 
-    def answer(self, rows: SiteRows) -> tuple[AnswerStep | SignResult, bytes]:
+    def answer(
+        self, rows: SiteRows, rows_hash: bytes = b""
+    ) -> tuple[AnswerStep | SignResult, bytes]:
         """The action of the open step, and its message. The caller stores both before it sends
         them, and never asks twice: two vectors under the same masks show their difference.
+
+        The message of step 0 follows from `rows_hash`, and does not show it. So a site
+        that comes back with other rows finds a message on the chain that is not its own.
 
         Raises Invalid, as the algorithm does.
         """
         opened = self.opened
         if opened is None:
             receivers = [join.cipher_key for join in _joins(self._agreement)]
-            message = seal_box(self._derive(b"share"), receivers, self._derive(b"share box"))
+            seed = self._derive(b"share box" + rows_hash)
+            message = seal_box(self._derive(b"share"), receivers, seed)
         elif opened.course.result is None:
             message = self._mask(opened, opened.course.measure(replace(rows, site=self._place)))
         else:

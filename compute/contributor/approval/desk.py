@@ -112,8 +112,23 @@ class RequestDesk:
         states = {filed.state for filed in self._read(work.hex(), WorkRequests).filed}
         return states - {RequestState.WAITING} == {RequestState.APPROVED}
 
+    def check_not_rejected(self, task: Hash) -> None:
+        """Raises Invalid(`task_not_approved`)."""
+        if (filed := self.latest(task)) and filed.state is RequestState.REJECTED:
+            raise Invalid("task_not_approved", f"the request is {filed.status}")
+
+    def keep_required(self, needs_approval: bool) -> None:
+        """A lost option or profile must not end approvals. Raises Invalid(`task_not_approved`)."""
+        mark = self._place / "required"
+        if mark.exists() and not needs_approval:
+            why = "this site has run with approvals: add --require-approval, or switch them off "
+            raise Invalid("task_not_approved", f"{why}by deleting {mark}")
+        if needs_approval and not mark.exists():
+            with self._locked():
+                replace_file(mark, b"")
+
     def close(self, work: Hash) -> None:
-        """Note that a task or study has ended. Its requests are kept."""
+        """Note that no decision can change a task or study any more. Its requests are kept."""
         with self._locked():
             if (filed := self.latest(work)) and filed.is_open:
                 self._update(replace(filed, is_open=False))
@@ -239,7 +254,8 @@ class RequestDesk:
 
 def _require_status(filed: FiledRequest, *wanted: str) -> FiledRequest:
     if not filed.is_open:
-        raise Invalid("request_settled", f"request {filed.id} has ended, or has been replaced")
+        why = f"request {filed.id} has ended or has been replaced, or its result has left"
+        raise Invalid("request_settled", why)
     if filed.status not in wanted:
         hint = "; `aios worker withdraw` takes that back" * (filed.status == "approved")
         raise Invalid("request_settled", f"request {filed.id} is {filed.status} already{hint}")

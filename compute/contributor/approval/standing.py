@@ -4,11 +4,12 @@ from dataclasses import dataclass
 from typing import Annotated
 
 from compute.contributor.approval.parties import Parties
-from compute.contributor.approval.request import SiteRequest
+from compute.contributor.approval.request import RequestParty, SiteRequest
 from p2p_aios.codec import schema
 from p2p_aios.codec.limits import Size
 from p2p_aios.crypto.hashing import sha256
 from p2p_aios.crypto.keys import format_address
+from p2p_aios.ledger.membership.naming import fold_name
 from p2p_aios.tables.dataset import DataTexts
 from p2p_aios.tables.names import column_key
 from p2p_aios.types.privacy import Guarantee
@@ -20,7 +21,6 @@ class StandingRule:
     """A request must meet all of its conditions. An empty one allows everything."""
 
     submitters: Parties = ()
-    """Only their addresses count."""
     kinds: DataTexts = ()
     tables: DataTexts = ()
     columns: DataTexts = ()
@@ -33,12 +33,12 @@ class StandingRule:
         return sha256(schema.encode(self)).hex()[:8]
 
     def covers(self, request: SiteRequest) -> bool:
-        submitters, columns = {s.address for s in self.submitters}, {*map(column_key, self.columns)}
+        columns = {*map(column_key, self.columns)}
         most, given = self.weakest, request.guarantee
         if most and not (given and given.epsilon <= most.epsilon and given.delta <= most.delta):
             return False
         return (
-            (not submitters or request.submitter.address in submitters)
+            (not self.submitters or any(_means(s, request.submitter) for s in self.submitters))
             and (not self.kinds or request.kind in self.kinds)
             and (not self.tables or request.data.table in self.tables)
             and (not columns or columns.issuperset(map(column_key, request.data.columns)))
@@ -62,3 +62,9 @@ class StandingRule:
 @dataclass(frozen=True, slots=True)
 class StandingRules:
     rules: Annotated[tuple[StandingRule, ...], Size(0, 1024)] = ()
+
+
+def _means(given: RequestParty, proven: RequestParty) -> bool:
+    """A node may have given a false address for the name, which can end in a role in brackets."""
+    name, own = fold_name(given.name), fold_name(proven.name)
+    return given.address == proven.address and (name in ("", own) or name.startswith(f"{own}("))

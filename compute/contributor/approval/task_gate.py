@@ -33,7 +33,6 @@ class TaskGate:
         """Also raises Invalid(`order_differs`), and `approval_awaited`."""
         if order is None or order.version < 3:
             raise Invalid("task_not_approved", "only tasks of version 3 can wait for an approval")
-        self.check_not_rejected(asked.task)
         if asked.task not in self.signed:
             raise self._awaited(asked.task)
         spec, _ = self.signed[asked.task]
@@ -53,10 +52,6 @@ class TaskGate:
             raise Invalid("order_differs", "this site has trained this round, or a later one")
         self._rounds.mkdir(0o700, exist_ok=True)
         replace_file(file, place)
-
-    def check_not_rejected(self, task: TaskId) -> None:
-        if (filed := self.desk.latest(task)) and filed.state is RequestState.REJECTED:
-            raise Invalid("task_not_approved", f"the request is {filed.status}")
 
     def _awaited(self, task: TaskId) -> AiosError:
         """A seat is declined only when no further one follows. Each would waste a round."""

@@ -134,7 +134,7 @@ class RequestedTask:
         """Nobody is asked about what the owner's limits or the table's columns rule out."""
         agent, gate, task = self._agent, self._gate, self._task
         try:
-            gate.check_not_rejected(task.id)
+            gate.desk.check_not_rejected(task.id)
             if trio.current_time() < self._reads_at_s:
                 return NEUTRAL
             agent.check_submitter(task.submitter, is_task=True)
@@ -159,7 +159,8 @@ class RequestedTask:
     def _describe(self, circle: RequestCircle, data: UsedData) -> SiteRequest:
         agent, spec = self._agent, self._task.spec
         protection, guarantee = spec.protection or agent.protection, spec.guarantee
-        if guarantee is None and agent.table(spec.table).trainer.is_strict(None):
+        is_strict = guarantee is not None or agent.table(spec.table).trainer.is_strict(None)
+        if guarantee is None and is_strict:
             guarantee = _guarantee_of(cost_of(protection, spec.rounds * spec.plan.epochs))
         question = f"Train a model ({spec.model.kind.name.lower()}) for the first of these columns."
         if groups := ", ".join(column.name for column in columns_of(spec.fairness)):
@@ -183,8 +184,8 @@ class RequestedTask:
             leaves=f"One {update} of {count_parameters(spec.model):,} model weights in each round. "
             f"Rounds: at most {spec.rounds}. Clip {protection.clip / FIXED_ONE:g}, noise "
             f"{protection.noise / FIXED_ONE:g}."
-            + " The updates may reveal single rows."
-            * (not is_meaningful(guarantee)),
+            + " Also how much of its privacy budget the table has spent." * is_strict
+            + " The updates may reveal single rows." * (not is_meaningful(guarantee)),
             readers=f"{circle.audience.capitalize()} can read {seen}, the model, and the task's "
             f"test rows. {circle.standing if circle.sites else 'The submitter may be a site.'}",
             is_masked=masks is not None,

@@ -2,7 +2,8 @@
 
 The proven nonce of an account counts its transactions. Once a transaction is proven for each lower
 nonce, no node can hide another one. A light client proves only recent blocks. So a contributor
-proves its transactions while it runs, and a later check relies on that where it has to.
+proves its transactions while it runs, and a later check relies on that where it has to, and for
+the signs of life, of which a year has 100,000.
 """
 
 import json
@@ -15,7 +16,14 @@ from typing import Final
 
 import trio
 
-from compute.contributor.log.kinds import LABELS, UNSIGNED, SentMessage, read_message
+from compute.contributor.log.kinds import (
+    ALWAYS_LOGGED,
+    LABELS,
+    SIGN_OF_LIFE,
+    UNSIGNED,
+    SentMessage,
+    read_message,
+)
 from compute.contributor.log.listing import format_time, read_beginning
 from compute.contributor.log.store import SiteLog
 from p2p_aios.crypto.keys import address_of, parse_address
@@ -23,6 +31,7 @@ from p2p_aios.errors import Invalid, Trait, Unavailable
 from p2p_aios.ledger.money.queries import GetAccount, get_account
 from p2p_aios.sdk.client import Client
 from p2p_aios.sdk.histories import walk_history
+from p2p_aios.sdk.names import label_members, learn_names
 from p2p_aios.types.views import TransactionState
 from p2p_aios.units import Address, Hash
 
@@ -42,6 +51,8 @@ class LogCheck:
     proven_now: int = 0
     proven_earlier: int = 0
     unproven: int = 0
+    unknown: int = 0
+    """Those of the unproven that the log lacks. They may be commands of the owner."""
     before_the_log: int = 0
     owner_commands: dict[str, int] = field(default_factory=dict)
     entries_in_no_block: list[int] = field(default_factory=list)
@@ -60,25 +71,28 @@ async def check_log(log: SiteLog, client: Client) -> LogCheck:
     account, header = await client.prove(get_account, GetAccount(address))
     if any(block > header.height for block, _ in earlier.values()):
         raise Unavailable("answer_stale", "the node is behind the log; ask another one")
-    proven = await _prove(log, client, address, set(range(account.nonce)), sys.maxsize)
+    signs = {nonce for nonce, (_, message) in earlier.items() if message.kind == SIGN_OF_LIFE}
+    proven = await _prove(log, client, address, set(range(account.nonce)) - signs, sys.maxsize)
     check = LogCheck(header.height, format_time(header.timestamp_ms // 1000), account.nonce)
-    included, signed = _read_included(log), dict(log.run("SELECT * FROM signed"))
+    included, signed = _read_included(log), dict(log.run("SELECT nonce, id FROM signed"))
     entries = {row[1]: row for row in log.run("SELECT * FROM entries")}
     check.proven_now, check.proven_earlier = len(proven), len(earlier.keys() - proven)
+    # The chain can show that there was a log before this one.
+    logged = (nonce for nonce, (_, message) in included.items() if message.kind in ALWAYS_LOGGED)
+    first_nonce = min([account.nonce if first_nonce is None else first_nonce, *logged])
     for nonce in range(account.nonce):
-        is_before = first_nonce is None or nonce < first_nonce
+        is_before = nonce < first_nonce
         if nonce not in included:
             check.unproven += 1
-            if nonce not in signed and not is_before:
-                check.mismatches.append(f"neither log nor node shows the key's transaction {nonce}")
+            check.unknown += nonce not in signed
             continue
         block, message = included[nonce]
         digest, kind = message.digest, message.kind
         if kind not in LABELS:
             check.owner_commands[kind] = check.owner_commands.get(kind, 0) + 1
-        elif digest not in entries and is_before:
+        elif nonce not in signed and is_before:
             check.before_the_log += 1
-        elif digest not in entries:
+        elif nonce not in signed or digest not in entries:
             check.mismatches.append(f"the log lacks what block {block} has: {LABELS[kind]}")
         elif entries[digest][1:7] != message or (nonce in earlier and earlier[nonce][0] != block):
             check.mismatches.append(f"entry {entries[digest][0]} differs from block {block}")
@@ -111,6 +125,9 @@ async def keep_blocks(
             await _prove(
                 log, client, address, set(range(tried, count)[-RECENT_MAX:]) - known, RECENT_MAX
             )
+            if count != tried:
+                with suppress(Invalid), log.understanding():  # An open network has no names.
+                    log.add_names(label_members(await learn_names(client)))
             tried = count
         except (Invalid, Unavailable) as fault:
             logger.debug("the log's blocks are not proven yet: %s", fault)
@@ -137,8 +154,8 @@ async def _prove(
         if is_final and address_of(body.sender) == address and body.nonce in nonces:
             message = read_message(body.action) if kind in LABELS else SentMessage("", kind)
             proven.add(body.nonce)
-            values = (body.nonce, id.hex(), status.height, message.digest, json.dumps(message))
-            log.run("REPLACE INTO included VALUES (?, ?, ?, ?, ?)", *values)
+            values = (body.nonce, id.hex(), status.height, json.dumps(message))
+            log.run("REPLACE INTO included VALUES (?, ?, ?, ?)", *values)
 
     unknown = set()
     for nonce in sorted(nonces, reverse=True):

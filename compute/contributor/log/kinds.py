@@ -40,13 +40,16 @@ WITHOUT_ROWS: Final = {
     "ReportPresence": "sign of life",
 }
 LABELS: Final = FROM_ROWS | REASONS | WITHOUT_ROWS
+SIGN_OF_LIFE: Final = "ReportPresence"
+ALWAYS_LOGGED: Final = ("DescribeSite", "OfferStudies", SIGN_OF_LIFE)
+"""No release without a log has sent these."""
 
 
 class SentMessage(NamedTuple):
     """The part of an entry that the chain can confirm."""
 
     digest: str
-    """Of its content. So a message that is sent again gets no second entry."""
+    """Of its content. So a retry gets no second entry."""
     kind: str
     request: str = ""
     """The id of the task, study or job."""

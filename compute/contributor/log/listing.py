@@ -85,15 +85,16 @@ def read_entries(log: SiteLog, request: str | None = None) -> list[SiteEntry]:
     rows = log.run("SELECT * FROM entries WHERE request = coalesce(?, request)", request)
     parse = lru_cache(json.loads)
     notes = dict(log.run("SELECT note, facts FROM notes"))
-    included = log.run("SELECT digest, block, id FROM included ORDER BY nonce DESC")
-    places = {digest: (block, id) for digest, block, id in included}
+    first = "SELECT entry, min(block), id, count(*) FROM signed JOIN included USING (nonce, id)"
+    places = {entry: place for entry, *place in log.run(f"{first} GROUP BY entry")}
     entries = []
-    for number, digest, kind, work, step, cid, detail, time_s, size, note in rows:
+    for number, _, kind, work, step, cid, detail, time_s, size, note in rows:
         what = LABELS.get(kind, kind) + f": {detail}" * bool(detail)
         sent = {"request": work, "step": step, "bytes": size, "cid": cid}
         facts = parse(notes.get(note, "{}"))
         entry = SiteEntry(entry=number, time=format_time(time_s), what=what, **sent, **facts)
-        entry.block, entry.transaction = places.get(digest, (None, ""))
+        entry.block, entry.transaction, times = places.get(number, (None, "", 0))
+        entry.what += f" ({times:,} times)" * (times > 1)
         if kind in WITHOUT_ROWS or (kind in REASONS and entry.cost == UNBOUNDED):
             entry.cost = 0
         entry.epsilon = _qualify(entry.cost, [entry]) or (

@@ -9,7 +9,7 @@ import os
 import sqlite3
 import threading
 import time
-from collections.abc import Iterator, Sequence
+from collections.abc import Iterator, Mapping, Sequence
 from contextlib import contextmanager, suppress
 from pathlib import Path
 from typing import Any, Final
@@ -30,6 +30,7 @@ from p2p_aios.units import Address, Hash
 LOG: Final = "log.sqlite"
 SPARE_BYTES: Final = 1 << 19
 """Room that is given up when the disk is full, so that a reveal or a refusal can still leave."""
+_NAMELESS: Final = '"submitter_name": ""'
 _SCHEMA: Final = """
 PRAGMA journal_mode = WAL; PRAGMA synchronous = FULL; PRAGMA fullfsync = ON;
 PRAGMA wal_autocheckpoint = 64;
@@ -38,10 +39,11 @@ CREATE TABLE IF NOT EXISTS site (address PRIMARY KEY, began_s, first_nonce);
 CREATE TABLE IF NOT EXISTS notes (note INTEGER PRIMARY KEY, request, step, facts);
 CREATE TABLE IF NOT EXISTS entries (
     entry INTEGER PRIMARY KEY AUTOINCREMENT,
-    digest UNIQUE, kind, request, step, cid, detail, time_s, bytes, note);
-CREATE TABLE IF NOT EXISTS signed (nonce, id, PRIMARY KEY (nonce, id)) WITHOUT ROWID;
-CREATE TABLE IF NOT EXISTS included (nonce INTEGER PRIMARY KEY, id, block, digest, message);
+    digest, kind, request, step, cid, detail, time_s, bytes, note);
+CREATE TABLE IF NOT EXISTS signed (nonce, id, entry, PRIMARY KEY (nonce, id)) WITHOUT ROWID;
+CREATE TABLE IF NOT EXISTS included (nonce INTEGER PRIMARY KEY, id, block, message);
 CREATE INDEX IF NOT EXISTS notes_by_request ON notes (request, step);
+CREATE INDEX IF NOT EXISTS entries_by_request ON entries (request, kind, step);
 CREATE INDEX IF NOT EXISTS entries_by_cid ON entries (cid);
 COMMIT;
 """
@@ -75,6 +77,15 @@ class SiteLog:
         name = filed.request.submitter.name if filed else with_names(address).replace(address, "")
         self.note(work, submitter=address, submitter_name=name)
 
+    def add_names(self, names: Mapping[str, str]) -> None:
+        """By address. A new member can submit work before this process has heard of its name."""
+        for note, text in self.run(
+            "SELECT note, facts FROM notes WHERE instr(facts, ?)", _NAMELESS
+        ):
+            if name := names.get((facts := json.loads(text))["submitter"]):
+                named = json.dumps(facts | {"submitter_name": name})
+                self.run("UPDATE notes SET facts = ? WHERE note = ?", named, note)
+
     def note_data(self, work: Hash, step: int | None, data: UsedData, **facts: Any) -> None:
         """With the approval of exactly this data, if there is one. Also raises as `RequestDesk`."""
         filed, approval = self._desk.latest(work), ""
@@ -100,8 +111,9 @@ class SiteLog:
     def record_signed(self, signed: CheckedTransaction, blobs: Sequence[bytes]) -> None:
         action, nonce = signed.body.action, signed.body.nonce
         with self._using() as database:
-            self._enter(read_message(action), _size_of(action, blobs))
-            database.execute("INSERT OR IGNORE INTO signed VALUES (?, ?)", (nonce, signed.id.hex()))
+            entry = self._enter(read_message(action), _size_of(action, blobs))
+            attempt = nonce, signed.id.hex(), entry
+            database.execute("INSERT OR IGNORE INTO signed VALUES (?, ?, ?)", attempt)
             first = "UPDATE site SET first_nonce = :n WHERE first_nonce IS NULL OR first_nonce > :n"
             database.execute(first, {"n": nonce})
 
@@ -130,11 +142,16 @@ class SiteLog:
 
     __del__ = close
 
-    def _enter(self, message: SentMessage, size_bytes: int, noted_as: str = "") -> None:
-        if not self.run("SELECT 1 FROM entries WHERE digest = ?", message.digest):
-            note, _ = self._find_note(noted_as or message.request, message.step)
-            values = (*message, int(time.time()), size_bytes, note)
-            self._open().execute(f"INSERT OR IGNORE INTO entries VALUES (NULL{', ?' * 9})", values)
+    def _enter(self, message: SentMessage, size_bytes: int, noted_as: str = "") -> Any:
+        """Its number. It shares an entry only if it repeats the latest message of its kind."""
+        latest = "SELECT max(entry), digest FROM entries WHERE request = ? AND kind = ? "
+        place = message.request, message.kind, message.step
+        ((entry, digest),) = self.run(latest + "AND step IS ?", *place)
+        if digest == message.digest:
+            return entry
+        note, _ = self._find_note(noted_as or message.request, message.step)
+        row = (*message, int(time.time()), size_bytes, note)
+        return self._open().execute(f"INSERT INTO entries VALUES (NULL{', ?' * 9})", row).lastrowid
 
     def _find_note(self, request: str, step: int | None) -> Any:
         latest = "SELECT note, facts FROM notes WHERE request = ? AND step IS ? "

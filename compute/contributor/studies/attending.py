@@ -82,6 +82,8 @@ class AttendedStudy:
                 return None
             return await self._answer(visit, part, record)
         except StudyStopped:
+            if filed := self._holdings.desk.latest(self._id):
+                visit.performer.log.note_data(self._id, None, filed.request.data)
             return part.stop
 
     async def _look(self, visit: NodeVisit) -> tuple[SitePart, StudyRecord]:

@@ -155,13 +155,13 @@ class SitePart:
     def agree(self, step: int) -> bool:
         """Whether the study may go on. step: as the chain has it.
 
-        The rows follow the table until step 1 opens, which is the first to use them. Later, a site
+        The rows follow the table until the site answers step 0, which binds them. Later, a site
         that was set back to a backup could send two vectors under the same masks.
         """
         site = self._site
         # The journal counts too, because a node may show an old state.
         if not self._journal.has("answer-1") and not self._is_current():
-            if step == 0:
+            if step == 0 and not self._journal.has("answer-0"):
                 self._fix_rows()
             elif site.needs_approval or not self._started.is_agreed:
                 self.decline("its table has changed as the study began; submit it again")
@@ -207,11 +207,14 @@ class SitePart:
             rows = replace(rows, attachment=start.attachment, modules=modules, bases=bases)
             is_last = member.opened is not None and member.opened.course.result is not None
             with self._stopping(StopCause.REFUSED, is_shared=is_last):
-                kept = self._unwritten = self._unwritten or KeptAnswer(*member.answer(rows))
+                kept = self._unwritten or KeptAnswer(*member.answer(rows, start.snapshot))
+            self._unwritten = kept
             if isinstance(kept.action, SignResult):
                 self._journal.keep_result(kept.message)
             self._journal.write(name, kept)
         self._unwritten = None
+        if isinstance(kept.action, SignResult):
+            site.desk.close(self._id)  # A withdrawal comes before the next line, or is refused.
         self._check_not_withdrawn()
         return kept
 
@@ -260,7 +263,7 @@ class SitePart:
             self._keep(replace(self.start, data=gone, is_agreed=False))
         if (folder := self._journal.place / "rows").exists():
             shutil.rmtree(folder)
-        self._request = self._refusal = None
+        self._request = self._refusal = self._unwritten = None
         algorithm, cohort = find_algorithm(spec.kind), read_cohort(spec.cohort)
         needs = algorithm.needs(read_settings(algorithm.settings, spec.settings))
         try:

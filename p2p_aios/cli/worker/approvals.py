@@ -5,6 +5,7 @@ import pwd
 import shutil
 import sys
 import textwrap
+from contextlib import suppress
 from typing import Annotated, Any, Final
 
 import typer
@@ -14,13 +15,14 @@ from compute.contributor.approval.parties import fingerprint_of
 from compute.contributor.approval.request import RequestParty
 from compute.contributor.approval.standing import StandingRule
 from compute.contributor.approval.wording import describe_filed
-from p2p_aios.cli.shell.arguments import checked, is_confirmed, parse_owner
+from p2p_aios.cli.shell.arguments import checked, is_confirmed, parse_account, parse_owner
 from p2p_aios.cli.shell.display import emit_json
 from p2p_aios.cli.shell.optiongroup import spread
 from p2p_aios.cli.shell.session import current
 from p2p_aios.cli.worker.studies import SiteFolder
 from p2p_aios.codec import schema
-from p2p_aios.crypto.keys import format_address, parse_address
+from p2p_aios.crypto.keys import parse_address
+from p2p_aios.errors import Invalid
 from p2p_aios.system.terminal import escape, say, warn
 from p2p_aios.types.membership import NAME_BYTES_MAX
 from p2p_aios.types.privacy import EPSILON_MAX, Guarantee
@@ -169,9 +171,9 @@ def _find_submitter(desk: RequestDesk, text: str) -> RequestParty:
     for party in desk.known().submitters:
         if party.name and party.name.casefold() == text.casefold():
             return party
-    address = parse_owner(text)
-    is_name = text != format_address(address) and len(text.encode()) <= NAME_BYTES_MAX
-    return RequestParty(address, text if is_name else "")
+    with suppress(Invalid):
+        return RequestParty(parse_account(text), "")
+    return RequestParty(parse_owner(text), text if len(text.encode()) <= NAME_BYTES_MAX else "")
 
 
 def _user() -> str:

@@ -4,7 +4,7 @@ import sys
 from contextlib import suppress
 from dataclasses import asdict
 from pathlib import Path
-from typing import TYPE_CHECKING, Annotated, Any
+from typing import TYPE_CHECKING, Annotated, Any, Final
 
 import trio
 import typer
@@ -23,6 +23,7 @@ if TYPE_CHECKING:
     from compute.contributor.log.checking import LogCheck
     from p2p_aios.sdk.proofs import Trusted
 
+MISMATCHES_SHOWN: Final = 20
 PageOption = Annotated[
     int | None,
     typer.Option(
@@ -145,6 +146,7 @@ def _explain(check: "LogCheck") -> list[str]:
         "proven now": check.proven_now,
         "proven earlier, by the site's own record": check.proven_earlier,
         "not proven by this node; their blocks may be dropped or too old": check.unproven,
+        "of these, not in the log either; a node with histories may show them": check.unknown,
         "sent before this log began, and not in it": check.before_the_log,
         "of the owner's own commands, which are not logged": ", ".join(
             f"{count} {kind}" for kind, count in check.owner_commands.items()
@@ -155,11 +157,14 @@ def _explain(check: "LogCheck") -> list[str]:
     verdict = "? No difference was found, but it is not proven that the log is complete."
     if check.is_complete:
         verdict = "✓ The log has every message of this contributor that the chain has."
+    shown = check.mismatches[:MISMATCHES_SHOWN]
+    if more := len(check.mismatches) - len(shown):
+        shown.append(f"and {more:,} more, which --json lists")
     return [
         f"Transactions of this key up to block {check.block} of {check.block_time}: "
         f"{check.transactions}",
         *(f"  {label}: {count}" for label, count in counts.items() if count),
-        *([f"✗ {mismatch}" for mismatch in check.mismatches] or [verdict]),
+        *([f"✗ {mismatch}" for mismatch in shown] or [verdict]),
         "A proof confirms of an entry: what it is, its request, step, CID and block.",
         "The rest is the site's own record: time, submitter, approval, table, version, columns, "
         "rows, bytes and ε.",

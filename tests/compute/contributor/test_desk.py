@@ -9,6 +9,7 @@ import pytest
 from compute.contributor.approval.desk import RequestDesk, RequestState
 from compute.contributor.approval.parties import fingerprint_of
 from compute.contributor.approval.request import RequestParty, SiteRequest, UsedData
+from compute.contributor.approval.standing import StandingRule
 from compute.contributor.enrolment import PIN
 from p2p_aios.cli.main import main
 from p2p_aios.crypto.keys import format_address
@@ -146,3 +147,9 @@ def test_bad_input_and_damaged_files_approve_nothing(desk, aios, tmp_path):
     assert "unknown_request" in aios("approve", "")
     (tmp_path / "requests" / WORK).write_bytes(b"")
     assert "requests_damaged" in aios("approve", ID)
+
+
+def test_a_node_cannot_lead_a_rule_to_a_member_with_another_name():
+    names = {"": True, "university": True, "University (researcher)": True, "Other": False}
+    for name, is_covered in names.items():
+        assert StandingRule((replace(UNI, name=name),)).covers(REQUEST) == is_covered

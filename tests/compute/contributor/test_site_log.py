@@ -21,17 +21,20 @@ from compute.contributor.log import checking
 from compute.contributor.log.kinds import LABELS, SentMessage
 from compute.contributor.log.listing import format_epsilon, read_entries, summarize, write_csv
 from compute.contributor.log.store import LOG, SiteLog
+from compute.contributor.refusals import NEUTRAL
 from compute.contributor.requests import default_answers
 from p2p_aios.codec import schema
 from p2p_aios.codec.cid import format_cid
 from p2p_aios.crypto.keys import format_address
 from p2p_aios.errors import Corrupt, Invalid, Unavailable
+from p2p_aios.ledger.signing import choose_terms
 from p2p_aios.sdk import Client
 from p2p_aios.types.action import Action
 from p2p_aios.types.gateway import AgentCall
 from p2p_aios.types.history import AccountHistory, HistoryEntry, HistoryPlace
+from p2p_aios.types.learning import DecideTask
 from p2p_aios.types.money import Transfer
-from p2p_aios.types.sites import ReportPresence
+from p2p_aios.types.sites import DescribeSite, ReportPresence
 from p2p_aios.types.studies import StudyStatus
 from p2p_aios.units import ZERO_HASH
 from tests.compute.contributor import test_agent as asking
@@ -111,6 +114,14 @@ def test_nothing_is_signed_without_the_log_and_a_retry_is_no_new_entry(tmp_path)
         agent.sign(terms, ReportPresence())
 
 
+def test_a_decision_that_is_made_again_is_a_new_entry(tmp_path):
+    agent = Agent(asking.KEY, POLICY, None, tmp_path, None)
+    for nonce, refusal in enumerate((None, None, NEUTRAL, None)):
+        agent.log.note(ZERO_HASH, approval=str(nonce))
+        agent.sign(replace(asking.TRAIN.terms, nonce=nonce), DecideTask(ZERO_HASH, refusal))
+    assert [entry.approval for entry in read_entries(agent.log)] == ["0", "2", "3"]
+
+
 def test_a_kill_loses_nothing_and_a_torn_end_only_its_own_write(tmp_path):
     program = """if True:
         import os, pathlib, sys
@@ -175,6 +186,15 @@ RESTORED = (
 )
 
 
+async def history(rig, *_):
+    """A solo chain keeps none. This one lies in all but the ids, and has those of others."""
+    async with Client(rig.urls[1]) as client:
+        blocks = [await client.block(at + 1) for at in range(rig.solo.chain.tip.height)]
+    ids = [id for block in blocks for id in block.transaction_ids]
+    told = (HistoryEntry(HistoryPlace(1, 0), 0, "x", id, "ok", 0, 0, 0, None) for id in ids)
+    return AccountHistory(tuple(told), 1, 1)
+
+
 async def test_the_chain_shows_what_the_log_lacks(tmp_path):
     async def check(*edits):
         shutil.rmtree(copy := tmp_path / "copy", ignore_errors=True)
@@ -187,20 +207,13 @@ async def test_the_chain_shows_what_the_log_lacks(tmp_path):
         assert sum(f"\n{mark} " in out for mark in "✓?✗") == 1
         return out
 
-    async def history(*_):
-        """A solo chain keeps none. This one lies in all but the ids, and has those of others."""
-        async with Client(rig.urls[1]) as client:
-            blocks = [await client.block(at + 1) for at in range(rig.solo.chain.tip.height)]
-        ids = [id for block in blocks for id in block.transaction_ids]
-        told = (HistoryEntry(HistoryPlace(1, 0), 0, "x", id, "ok", 0, 0, 0, None) for id in ids)
-        return AccountHistory(tuple(told), 1, 1)
-
     async with open_rig(tmp_path) as rig:
-        rig.first.history = history
         async with rig.contributing():
             await rig.until_seat(await rig.submit(), "update")
         await rig.solo.act((CAROL, Transfer(ALICE.address, 1)))
         folder = tmp_path / "worker"
+        assert "\n? " in await check(), "only a history finds the owner's own command"
+        rig.first.history = partial(history, rig)
         assert re.search("not logged: 1 Transfer\n✓", said := await check()), said
         assert "✗ the log lacks what block" in await check(*RESTORED)
         assert "differs from block" in await check("UPDATE included SET block = 1")
@@ -213,5 +226,22 @@ async def test_the_chain_shows_what_the_log_lacks(tmp_path):
         rig.first.transaction = lambda _: trio.lowlevel.checkpoint()
         assert re.search("(?s)proven earlier.*✓", await check())
         assert "differs from block" in await check(f"UPDATE entries SET cid = '' {UPDATE}")
-        assert "✗ neither log nor node shows" in await check(*RESTORED)
+        assert re.search(r"(?s)not in the log either.*\n\?", await check(*RESTORED))
         assert "no longer be checked: 1\n?" in await check("DELETE FROM included WHERE nonce = 0")
+
+
+async def test_a_sign_of_life_is_counted_and_proven_once_and_shows_a_deleted_log(tmp_path):
+    async with open_rig(tmp_path) as rig, Client(rig.urls[0]) as plain:
+        chain, genesis = await plain.chain()
+        agent = Agent(CAROL, replace(POLICY, chain_id=chain), None, tmp_path, None)
+        for nonce, action in enumerate([DescribeSite((), True), *[ReportPresence()] * 3]):
+            terms = choose_terms(chain, genesis.params, rig.solo.chain.tip.height, nonce, action)
+            await plain.submit(agent.sign(terms, action).answer.raw)
+            await rig.solo.finalize()
+        async with Client(rig.urls[0], checked=genesis) as client:
+            first, second = [await checking.check_log(agent.log, client) for _ in range(2)]
+            assert (first.proven_now, second.proven_now, second.is_complete) == (4, 1, True)
+            assert read_entries(agent.log)[-1].what == "sign of life (3 times)"
+            rig.first.history = partial(history, rig)
+            (anew := SiteLog(tmp_path / "anew", CAROL.address)).record_blob(b"begins it")
+            assert len((await checking.check_log(anew, client)).mismatches) == 4

@@ -1,12 +1,21 @@
 """Studies at a site whose owner approves each of them."""
 
+import shutil
 from dataclasses import replace
 from types import SimpleNamespace
 
 import pytest
+import trio
 
+from compute.contributor.agent import Policy
 from compute.contributor.approval.desk import RequestDesk
 from compute.contributor.approval.parties import prove_circle
+from compute.contributor.data.origin import DataOrigin
+from compute.contributor.data.tables import TableUse
+from compute.contributor.log.listing import read_entries
+from compute.contributor.log.store import SiteLog
+from compute.contributor.studies.holdings import SiteHoldings
+from compute.contributor.studies.part import SitePart
 from compute.sdk.studies import order_study, submit_study
 from compute.sdk.study_folder import save_study
 from compute.studies.course import StudyCourse
@@ -16,7 +25,9 @@ from p2p_aios.ledger.studies.records import AGREEMENTS, STUDIES
 from p2p_aios.ledger.studies.submission import check_submission
 from p2p_aios.types.studies import StopCause, StudyStatus
 from tests.compute.contributor.test_study_site import (  # noqa: F401
+    ALL,
     CONSENT,
+    KEYS,
     SITES,
     hurry,
     open_consortium,
@@ -92,6 +103,8 @@ async def test_a_refusal_leaves_only_with_an_approval(sites):
     assert "cannot answer" in (await wait_for_request(sites, first, 0))["concerns"]
     await approve(sites, second, 0)
     assert (await sites.ending(second))[0] is StopCause.REFUSED
+    (sent,) = read_entries(SiteLog(sites.folders[0]), second.hex())
+    assert sent.approval == sites.desk.latest(second).request.digest.hex()
     await sites.aios("worker", "reject", first.hex())
     assert (await sites.ending(first))[::2] == (StopCause.DECLINED, "its owner has rejected it")
 
@@ -106,6 +119,42 @@ async def test_a_withdrawal_holds_back_the_answer_that_is_being_calculated(sites
     await approve(sites, id := await sites.submit())
     assert "withdrawn" in (await sites.ending(id))[2]
     assert (sites.read(STUDIES, id).step, sites.read(STUDIES, id).messages[0]) == (1, None)
+
+
+async def test_it_finds_the_order_at_its_second_node_and_a_result_cannot_be_withdrawn(sites):
+    sites.rig.first.transaction = lambda _: trio.lowlevel.checkpoint()
+    await approve(sites, id := await sites.submit())
+    log = SiteLog(sites.folders[0])
+    await sites.rig.until(lambda: log.run("SELECT 1 FROM entries WHERE kind = 'SignResult'"))
+    with pytest.raises(Invalid, match="its result has left"):
+        sites.desk.withdraw(id.hex(), "the test")
+    assert await sites.ending(id) is StudyStatus.DONE
+
+
+async def test_no_backup_and_no_old_state_puts_other_rows_under_the_same_masks(sites, tmp_path):
+    await sites.stop(1)
+    await approve(sites, id := await sites.submit())
+    await sites.rig.until(lambda: sites.read(AGREEMENTS, id).joins[0])
+    await sites.stop(0)
+    backup = shutil.copytree(sites.folders[0], tmp_path / "backup")
+    await sites.start(1)
+    await sites.until(id, lambda study: study.status is StudyStatus.RUNNING)
+
+    def answer_step_0(folder):
+        chain = sites.desk.latest(id).request.chain_id
+        policy = Policy(chain, 0, (), CONSENT, replace(ALL, approves_all=True))
+        site = SiteHoldings(KEYS[0], policy, [DataOrigin(sites.files[0], TableUse(), "")], folder)
+        part = SitePart(site, record := sites.read(STUDIES, id), sites.read(AGREEMENTS, id))
+        part.review(record)
+        assert part.agree(0)
+        return part, part.answer(is_trial=True).message
+
+    _, sent = answer_step_0(sites.folders[0])
+    cut_table(sites, 28)
+    assert answer_step_0(sites.folders[0])[0].data.rows == 29
+    restored, _ = answer_step_0(backup)
+    with pytest.raises(Invalid, match="study_state_lost"):
+        restored.absorb([sent, b""])
 
 
 async def test_an_approval_passes_no_limit_that_the_owner_has_given(sites):

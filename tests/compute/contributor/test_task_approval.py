@@ -15,11 +15,15 @@ from compute.contributor.approval.parties import fingerprint_of
 from compute.contributor.approval.standing import StandingRule
 from compute.contributor.approval.task_gate import TaskGate
 from compute.contributor.assigned_jobs import AssignedJobs
+from compute.contributor.log import checking
+from compute.contributor.log.store import SiteLog
 from compute.contributor.orders import OrderedRound
+from compute.contributor.rounds import RoundWork
 from compute.contributor.standalone import watch
 from compute.privacy.accounts import find_accounts, name_place, open_account
 from compute.sdk.contributing import Consent, contribute
 from compute.sdk.learning import TaskWishes, draft_task
+from p2p_aios.crypto.keys import format_address
 from p2p_aios.errors import AiosError, Invalid
 from p2p_aios.ledger.chapters import FIRST_EDITIONS, closed_editions
 from p2p_aios.ledger.learning.approvals import TASK_DECISIONS
@@ -35,6 +39,8 @@ from p2p_aios.types.job_work import RunJob
 from p2p_aios.types.learning import CommitUpdate, Verdict
 from p2p_aios.types.membership import DecideMembership, MembershipParameters, NameMember
 from p2p_aios.units import AIOS, ZERO_HASH
+from tests.compute.contributor import test_agent as asking
+from tests.compute.contributor.test_desk import REQUEST
 from tests.compute.contributor.test_standalone import (
     CAROL,
     LONG,
@@ -229,6 +235,14 @@ async def test_no_order_of_the_chain_goes_beyond_the_approval(tmp_path):
     assert train(1, data=replace(request.data, version=ZERO_HASH)) == "approval_awaited"
 
 
+async def test_the_log_gets_a_name_that_was_not_known_in_time(tmp_path, monkeypatch):
+    monkeypatch.setattr(checking, "PAUSE_S", 0.3)
+    log = SiteLog(tmp_path / EAST.address.hex(), EAST.address)
+    log.note(ZERO_HASH, submitter=format_address(ALICE.address), submitter_name="")
+    async with clinics(tmp_path, EAST) as rig:
+        await rig.until(lambda: log.facts(ZERO_HASH)["submitter_name"] == "University")
+
+
 async def test_a_train_job_does_not_go_round_the_approval(tmp_path):
     policy = Policy(ZERO_HASH, AIOS, (JobKind.TRAIN,), needs_approval=True)
     agent = Agent(EAST, policy, ROWS, tmp_path, None)
@@ -236,6 +250,31 @@ async def test_a_train_job_does_not_go_round_the_approval(tmp_path):
     job = RunJob(EAST.address, TERMS, ZERO_HASH, 0, JobKind.TRAIN, (), b"")
     with pytest.raises(Invalid, match="task_not_approved"):
         await AssignedJobs(agent).run(job, [])
+
+
+async def test_a_restart_forgets_neither_the_approvals_nor_a_withdrawal(tmp_path):
+    policy, desk = Policy(ZERO_HASH, AIOS, (JobKind.TRAIN,)), RequestDesk(tmp_path)
+    Agent(EAST, replace(policy, needs_approval=True), None, tmp_path, None)
+    with pytest.raises(Invalid, match="add --require-approval"):
+        Agent(EAST, policy, None, tmp_path, None)
+    desk.consider(replace(REQUEST, work=asking.TRAIN.task))
+    desk.withdraw(asking.TRAIN.task.hex(), "test")
+    (tmp_path / "requests" / "required").unlink()
+    agent = Agent(asking.KEY, replace(policy, chain_id=asking.CHAIN), None, tmp_path, None)
+    assert not agent.may_release(asking.TRAIN.task)
+    with pytest.raises(Invalid, match="task_not_approved"):
+        await RoundWork(agent).train(asking.TRAIN, [asking.BASE])
+
+
+async def test_it_finds_the_order_at_its_second_node(tmp_path):
+    join = partial(contribute, consent=Consent(is_any_task=True), needs_approval=True)
+    async with open_rig(tmp_path) as rig, trio.open_nursery() as nursery:
+        nursery.start_soon(join, rig.urls, CAROL, tmp_path / "mine.npz", tmp_path / "w")
+        await rig.until(lambda: rig.read(read_worker, CAROL.address))
+        rig.first.transaction = lambda _: trio.lowlevel.checkpoint()
+        task = await rig.submit()
+        await rig.until(lambda: RequestDesk(tmp_path / "w").latest(task))
+        nursery.cancel_scope.cancel()
 
 
 async def test_it_does_not_start_on_a_chain_whose_tasks_cannot_wait(tmp_path):
