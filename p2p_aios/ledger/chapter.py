@@ -53,7 +53,7 @@ RuleCheck = Callable[[Situation, Address, A], object]
 """Raises if the action may not be taken. Its result does not count."""
 NeededMembers = Callable[[State, Address, A], Iterable[tuple[Address, Invalid]]]
 """Who must be a member of a closed network for an action, each with the error if it is none."""
-Sender = Literal["validator", "site", "researcher", "auditor", "owner", "seat", "anybody"]
+SenderKind = Literal["validator", "site", "researcher", "auditor", "owner", "seat", "anybody"]
 """Beside the roles of members, `owner` is the owner of an active validator. `seat` is a key that is
 or was a validator: a quorum may need it after its removal, so the rule must check its seat."""
 
@@ -117,7 +117,7 @@ class Rule(Generic[A]):
     is_prepaid: bool = False
     """Whether it is free because an earlier fee has paid for its weight. It then competes by that
     price, and takes none of the places that mempool and blocks keep for free transactions."""
-    senders: tuple[Sender, ...] = ()
+    senders: tuple[SenderKind, ...] = ()
     """Who may send it on a private network. Without any, `membership.roles.SENDERS` decides."""
 
     def paid_bytes(self, params: Params, action: A) -> int:

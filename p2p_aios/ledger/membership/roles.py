@@ -8,7 +8,7 @@ from typing import Any, Final
 
 from p2p_aios.crypto.keys import format_address
 from p2p_aios.errors import Invalid
-from p2p_aios.ledger.chapter import Rule, Sender
+from p2p_aios.ledger.chapter import Rule, SenderKind
 from p2p_aios.ledger.membership import records
 from p2p_aios.ledger.registry.records import VALIDATORS
 from p2p_aios.ledger.state import State
@@ -42,7 +42,7 @@ from p2p_aios.types.governance import CastVote, DelegateVotes, ExecuteProposal, 
 from p2p_aios.types.membership import MemberRole
 from p2p_aios.units import Address
 
-_ACTIONS: Final[dict[tuple[Sender, ...], tuple[type[Action], ...]]] = {
+_ACTIONS: Final[dict[tuple[SenderKind, ...], tuple[type[Action], ...]]] = {
     ("anybody",): (membership.AcceptInvitation,),
     ("validator", "site", "researcher", "auditor"): (membership.NameMember, membership.ClaimNode),
     ("validator",): (
@@ -114,14 +114,14 @@ def _gives_weight(state: State, action: Action) -> bool:
     return isinstance(action, registry.RegisterValidator)
 
 
-def _require(state: State, account: Address, allowed: tuple[Sender, ...], wish: str) -> None:
+def _require(state: State, account: Address, allowed: tuple[SenderKind, ...], wish: str) -> None:
     if not any(_is(state, account, who) for who in allowed):
         why = f"{format_address(account)} cannot {wish}: that is for the role"
         roles = " or ".join(allowed) or "of nobody"
         raise Invalid("role_missing", f"{why} {roles}; see `aios network members`")
 
 
-def _is(state: State, account: Address, who: Sender) -> bool:
+def _is(state: State, account: Address, who: SenderKind) -> bool:
     match who:
         case "anybody":
             return True
