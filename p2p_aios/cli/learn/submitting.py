@@ -20,7 +20,7 @@ from p2p_aios.cli.shell.session import ask, current
 from p2p_aios.cli.shell.signing import Signing, submit
 from p2p_aios.codec import schema
 from p2p_aios.crypto.keys import format_address
-from p2p_aios.errors import AiosError
+from p2p_aios.errors import AiosError, Unavailable
 from p2p_aios.ledger.learning.bases import list_bases
 from p2p_aios.ledger.query import NoParameters
 from p2p_aios.system.terminal import say, warn
@@ -112,7 +112,7 @@ def submit_task(
         warn(MEMBERS_ROWS if is_private else PUBLIC_ROWS)
     id = submit(signing, draft.task, draft.uploads, shows_fee=not is_private)
     if is_followed or save is not None:
-        ask(lambda client: tell_rounds(client, id))
+        _follow(id)
         # There is no place beside a pipe, or beside a link such as /dev/stdin.
         beside = file.parent if file.is_file() and not file.is_symlink() else Path()
         _save(id, save or beside / f"model-{id.hex()[:8]}", save is not None)
@@ -191,7 +191,8 @@ def tell_trust(task: SubmitTask, is_private: bool = False) -> None:
         else (MEMBERS_ROWS if is_private else PUBLIC_ROWS)
     )
     if task.test_rows < ROWS_FEW:
-        warn(f"only {task.test_rows} test rows in a round: chance decides which updates are paid")
+        fate = "count" if is_private else "are paid"
+        warn(f"only {task.test_rows} test rows in a round: chance decides which updates {fate}")
     if not is_exact(task.model):
         warn("not replayable: a PyTorch module has no exact scores")
 
@@ -219,7 +220,7 @@ def _tell_terms(task: SubmitTask, preview: "TaskPreview", is_private: bool = Fal
         for address, rounds in partly.items()
     ]
     warn(f"can take part: {some_of(able) or 'nobody'}")
-    if able and task.features is not None:
+    if able and task.features is not None and not is_private:
         warn("their columns are not known yet: one that lacks a column declines in the first round")
     by_obstacle: dict[str, list[str]] = defaultdict(list)
     for address, code in preview.obstacles.items():
@@ -231,6 +232,14 @@ def _tell_terms(task: SubmitTask, preview: "TaskPreview", is_private: bool = Fal
         by_obstacle[why].append(site_name(address))
     for why, addresses in by_obstacle.items():
         warn(f"cannot, because {why}: {some_of(addresses)}")
+
+
+def _follow(id: Hash) -> None:
+    try:
+        ask(lambda client: tell_rounds(client, id))
+    except* (Unavailable, KeyboardInterrupt):
+        warn(f"the task goes on without you: see `aios learn follow {id.hex()[:12]}`")
+        raise
 
 
 def _save(id: Hash, folder: Path, is_required: bool) -> None:

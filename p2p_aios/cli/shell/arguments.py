@@ -82,7 +82,7 @@ def parse_owner(text: str, role: "MemberRole | None" = None) -> Address:
         try:
             members = ask_anywhere(learn_names)
         except AiosError as failure:
-            raise (failure if is_no_key else fault) from None
+            raise (failure if is_no_key or current().saved.member else fault) from None
         if not members:
             raise
     return find_member(members, text, role).account
