@@ -49,13 +49,19 @@ class NodeContact:
         self.url = source.url
         """The node in use."""
         self.is_established = False
-        """Whether the contributor has started well. From then on, no answer can end it."""
+        """Whether the contributor has started well. From then on, only a removal ends it."""
         self._failures = 0
         self._since_s = trio.current_time()
         self._ages_s: dict[str, float] = {}
         """How old the latest block of each node was, by the clock of this machine."""
         self._refusing: set[str] = set()
+        self._removing: set[str] = set()
         self._told: dict[str, str] = {}
+
+    @property
+    def is_removed(self) -> bool:
+        """A removed member gets no proofs, so it believes the majority of its nodes."""
+        return 2 * len(self._removing) > len(self.urls)
 
     async def open(self, trusted: Trusted | None) -> Client:
         """A client of the node in use, which checks proofs and signs in.
@@ -122,16 +128,19 @@ class NodeContact:
         others = (self._ages_s.get(url, 0.0) for url in self.urls if url != self.url)
         if age_s > min(others, default=math.inf) + LAG_S_MAX:
             raise Unavailable("answer_stale", "its latest block is old")
+        self._removing.discard(self.url)
         if trio.current_time() > self._since_s + STEADY_S:
             self._failures = 0
             self._told.clear()
 
     async def leave(self, fault: AiosError) -> None:
-        """Change to the next node. Raises `fault` if no node lets the contributor start."""
+        """Change to the next node. Raises `fault` if none lets it start, or it `is_removed`."""
+        if fault.has(Trait.REMOVED):
+            self._removing.add(self.url)
         is_final = isinstance(fault, Invalid) and not fault.has(*PASSING, Trait.EARLY)
         if is_final or fault.has(Trait.GONE):
             self._refusing.add(self.url)
-        if not self.is_established and self._refusing.issuperset(self.urls):
+        if self.is_removed or (not self.is_established and self._refusing.issuperset(self.urls)):
             raise fault
         left, self.url = self.url, self.urls[(self.urls.index(self.url) + 1) % len(self.urls)]
         if self._told.get(left) != str(fault):

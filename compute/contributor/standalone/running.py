@@ -93,9 +93,16 @@ async def _run(
                 errands.start_soon(tasks.attend, visit)
             await site.attend(visit)
 
+    async def follow() -> None:
+        try:
+            await follow_chain(agent, orders, contact, keep, attend)
+        finally:
+            if contact.is_removed:
+                await site.close_all()
+
     async with open_tasks() as nursery, AsyncExitStack() as stack:
         # After a crash, a reveal may be due. It must not wait for the data.
-        nursery.start_soon(follow_chain, agent, orders, contact, keep, attend)
+        nursery.start_soon(follow)
         if config.page is not None:
             from compute.contributor.log.page import serve_page
 
@@ -137,7 +144,7 @@ async def follow_chain(
 ) -> None:
     """Do the duties of the agent until cancelled, through one node after the other.
 
-    Raises Corrupt, and what all nodes have refused at the start: see `NodeContact.leave`.
+    Raises Corrupt, and as `NodeContact.leave`.
     """
     watch = DutyWatch(agent.address, agent.folder, orders, contact)
     performer = DutyPerformer(agent, orders, contact, watch)

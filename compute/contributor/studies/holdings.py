@@ -12,7 +12,7 @@ from compute.contributor.approval.desk import RequestDesk
 from compute.contributor.data.changes import stamp_place
 from compute.contributor.data.origin import DataOrigin, find_table
 from compute.contributor.standalone.own_cluster import ClusterRunner
-from compute.contributor.studies.journal import StudyJournal
+from compute.contributor.studies.journal import StudyJournal, list_journals
 from compute.contributor.studies.source import list_offered, name_data, open_source
 from compute.contributor.studies.used_rows import UsedRows
 from compute.contributor.training_table import BUDGET
@@ -100,6 +100,13 @@ class SiteHoldings:
                 raise Unavailable("data_awaited", fault.message) from None
             log.warning("the data cannot be used (%s); start again to see why", fault.code)
             raise Invalid("data_unreadable", "the site cannot read its data") from None
+
+    def close_all(self) -> None:
+        """For a removed site, which will never read how its work has ended."""
+        for journal in list_journals(self.folder):
+            journal.erase()
+        for filed in self.desk.list_requests():
+            self.desk.close(filed.request.work)
 
     def close(self, journal: StudyJournal, record: StudyRecord) -> None:
         """Erase an ended study. If it has ended in step 0, it has used no rows."""

@@ -53,6 +53,9 @@ class SiteOpening:
                 return
         await self._site.attend(visit)
 
+    async def close_all(self) -> None:
+        await self._site.holdings.in_turn(self._site.holdings.close_all)
+
     @cached_property
     def _site(self) -> "OfferedSite":
         from compute.contributor.studies.holdings import SiteHoldings

@@ -60,7 +60,7 @@ def _find_progress(state: State, params: Params, sent: CheckedTransaction) -> Jo
         return None
     if invitation.used_by == guest:
         if not state.require(MEMBERS).has(guest):
-            raise member_removed(guest)
+            raise member_removed()
         return JoinProgress(is_member=True)
     check_acceptance(state, chain_id, guest, action)
     height = state.require(CHAIN).height

@@ -43,7 +43,7 @@ class Readership:
         who = format_address(account)
         self.refusals.note(f"{who} at {host}", "sign-in")
         if self._is_state_private and await self._backend.read(_was_member, account):
-            raise member_removed(account)
+            raise member_removed()
         raise Unavailable(
             "sign_in_not_member",
             f"{who} is not a member of this private network, or this node is behind; use a "
@@ -73,9 +73,9 @@ class Readership:
             await feed.next_published().wait()
 
 
-def member_removed(account: Address) -> Invalid:
-    why = f"{format_address(account)} has been removed from this network by its validators"
-    return Invalid("member_removed", why)
+def member_removed() -> Invalid:
+    why = "your key has been removed from this network by its validators"
+    return Invalid("member_removed", why, Trait.REMOVED)
 
 
 @query("guest.was_member", Address, bool)
