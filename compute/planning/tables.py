@@ -148,5 +148,5 @@ def refuse_replacing(file: Path, content: bytes) -> None:
             raise Invalid(
                 "file_exists",
                 f"{file} has other content, on which a task or its rows may depend; choose "
-                "another place with --out, or replace it with --force",
+                "another folder with --out, or replace it with --force",
             )

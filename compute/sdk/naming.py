@@ -4,6 +4,7 @@ Names belong to accounts, and anybody can give a model any name. So a name witho
 the user's own model if there is one, and the model of somebody else is never taken without a word.
 """
 
+import re
 from collections.abc import Callable, Collection, Iterable, Sequence
 from contextlib import suppress
 from dataclasses import dataclass
@@ -18,6 +19,7 @@ from p2p_aios.errors import Invalid, Trait
 from p2p_aios.ledger.learning import models
 from p2p_aios.sdk import Client
 from p2p_aios.sdk.governance import promoted_model
+from p2p_aios.sdk.names import complete_work_id
 from p2p_aios.types.model_records import ModelRecord, check_name
 from p2p_aios.types.views import PAGE_MAX
 from p2p_aios.units import Address, Hash
@@ -100,6 +102,9 @@ async def find_source(
     named, name, version = _parse_name(text, keys)
     if named is None:
         own = await _find_owned(client, name, keys)
+        if own is None and re.fullmatch("[0-9a-f]{8,}", text):
+            with suppress(Invalid):
+                return await complete_work_id(client, text)
         named = (own or await _find_foreign(client, name, on_warning)).owner
     record = await _find(client, named, name, version)
     if record is None:

@@ -1,7 +1,7 @@
 """The members of a closed network by their names, and work by the beginning of its id."""
 
 from collections import Counter
-from collections.abc import Awaitable, Callable, Iterable, Sequence
+from collections.abc import Awaitable, Callable, Sequence
 from contextlib import suppress
 from difflib import get_close_matches
 from functools import partial
@@ -70,7 +70,7 @@ async def resolve_member(client: Client, text: str, role: MemberRole | None = No
 
 
 def find_member(
-    members: Iterable[NamedMember], text: str, role: MemberRole | None = None
+    members: Sequence[NamedMember], text: str, role: MemberRole | None = None
 ) -> NamedMember:
     """text: `North Clinic`, or with a role `North Clinic (site)`.
 
@@ -89,6 +89,9 @@ def find_member(
     if found:
         choices = " or ".join(repr(_with_roles(each)[0]) for each in found)
         raise Invalid("member_ambiguous", f"several members have this name; write {choices}")
+    for each in members:
+        if each.is_removed and fold_name(each.name) == fold_name(text):
+            raise Invalid("unknown_member", f"{each.name!r} has been removed from the network")
     near = get_close_matches(text, [each.name for each in fit], 1)
     hint = f"did you mean {near[0]!r}?" if near else "see `aios network members`"
     kind = role.name.lower() if role else "member"

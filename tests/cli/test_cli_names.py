@@ -44,6 +44,7 @@ def test_the_beginning_of_an_id_is_enough(run, private):
     with private.paused():
         (id,) = private.call(private.backend.act, (ALICE, TASK))
     assert run("learn", "show", id.hex()[:6], "--json").json["id"] == id.hex()
+    assert "this task has left no model" in run("model", "show", id.hex()[:40]).err
     assert "no recent tasks" in run("learn", "show", f"{id[0] ^ 1:02x}00").err
 
 
@@ -53,7 +54,7 @@ def test_namesakes_are_told_apart_by_their_roles():
     assert find_member(MEMBERS, "north clinic (validator)") == NODE
     with pytest.raises(Invalid, match="member_ambiguous"):
         find_member(MEMBERS, "North Clinic")
-    with pytest.raises(Invalid, match="unknown_member"):
+    with pytest.raises(Invalid, match="has been removed"):
         find_member(MEMBERS[2:], "North Clinic")
 
 

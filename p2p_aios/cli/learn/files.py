@@ -18,13 +18,14 @@ from p2p_aios.cli.learn.options import (
     TaskOptions,
     parse_wishes,
 )
+from p2p_aios.cli.learn.sites import ask_private
 from p2p_aios.cli.shell.arguments import OutOption, StdoutOption, checked, parse_owner
 from p2p_aios.cli.shell.bases import LABEL_HELP, choose_label, fetch_base_of
 from p2p_aios.cli.shell.display import emit_fields, emit_json, print_table, warn
 from p2p_aios.cli.shell.files import open_output, write_file
 from p2p_aios.cli.shell.model_options import ActivationOption, KindOption, parse_model
 from p2p_aios.cli.shell.optiongroup import spread
-from p2p_aios.cli.shell.session import current
+from p2p_aios.cli.shell.session import ask, current
 from p2p_aios.cli.shell.table_options import TableReading
 from p2p_aios.codec import schema
 from p2p_aios.codec.cid import cid_of, format_cid
@@ -98,7 +99,7 @@ def new(
     if current().is_json:
         emit_fields({"file": str(out), "files": files, "choices": list(written.choices)})
     else:
-        is_private = current().saved.member is not None
+        is_private = current().saved.member or ("node" in current().asked and ask(ask_private))
         lines = (line for line in written.choices if not (is_private and "(--budget)" in line))
         say(*lines, "", f"written: {', '.join(files)}")
         say(f"next: aios learn submit {out} --follow")

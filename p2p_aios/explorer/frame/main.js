@@ -173,7 +173,7 @@ function Top() {
     <section class="top" aria-label="Search and connection">
       <form role="search" onSubmit=${search}>
         <input name="text" type="search" autocomplete="off" spellcheck=${false} maxlength="200"
-          aria-label="Search" placeholder="Height, hash, address, id, model or agent" />
+          aria-label="Search" placeholder="Height, id, address, member, model or agent" />
       </form>
       <${Live} />
       <${Theme} />

@@ -93,11 +93,13 @@ function Study({ record, record: { id, status, ended }, agreement: { spec, joins
         <${Fields} rows=${[
           ["Submitter", html`<${Id} page="account" id=${record.submitter} />`],
           ["Submitted in block", html`<${Height} height=${record.submitted} />`],
+          ["Purpose", spec.purpose ? html`<${Quote} text=${spec.purpose} />` : null],
+          ["Table", spec.table || null],
           ["Version of the algorithm", spec.kind.version],
           ["Settings", html`<${Quote} text=${readable(spec.settings)} />`],
           ["Cohort", spec.cohort ? html`<${Quote} text=${spec.cohort} />` : "All rows"],
           ["Encrypted attachment", spec.attachment && html`<${Plain} id=${spec.attachment} />`],
-          ["Budget", html`<${Amount} units=${spec.budget} />, ${fate}`],
+          ["Budget", Number(spec.budget) === 0 ? null : html`<${Amount} units=${spec.budget} />, ${fate}`],
         ]} />
       <//>
       <${Steps} id=${id} />
