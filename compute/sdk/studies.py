@@ -273,6 +273,10 @@ def explain_ending(view: StudyView, key: KeyPair | None = None) -> Invalid | Non
     """Why a study has ended without a result. The submitter's key opens a site's reason."""
     record, spec = view.record, view.agreement.spec
     if record.status is StudyStatus.CANCELLED:
+        if record.stopped_by is not None:
+            who = {site.address: site.name for site in spec.sites}.get(record.stopped_by)
+            why = f"the validators have removed {who or 'its submitter'} from the network"
+            return Invalid("study_cancelled", f"the study has ended: {why}")
         return Invalid("study_cancelled", "the submitter has cancelled the study")
     if record.status is StudyStatus.DISAGREED:
         return Invalid("study_disagreed", f"the sites have disagreed in step {record.step + 1}")

@@ -16,7 +16,7 @@ const STATUSES = {
   done: ["good", "All sites have signed the result", "signed"],
   stopped: ["bad", "A site has ended it"],
   disagreed: ["bad", "The sites differed. This does not show who was wrong"],
-  cancelled: ["", "Its submitter has ended it"],
+  cancelled: ["", "Its submitter has ended it, or a member that it needs was removed"],
   expired: ["bad", "It had no result at its deadline"],
 };
 const STOP_CAUSES = {
@@ -114,11 +114,11 @@ function Study({ record, record: { id, status, ended }, agreement: { spec, joins
 function Sites({ record: { status, stop, stopped_by: stopper, messages }, sites, joins, awaited }) {
   const stateAt = (place) => {
     if (awaited.includes(sites[place].address)) return "awaited";
-    if (sites[place].address === stopper) return "stopped";
+    if (sites[place].address === stopper) return stop ? "stopped" : "removed";
     if (status === "expired" && joins.every(Boolean) && messages[place] === null) return "no_answer";
     return STATUSES[status][2] ?? (joins[place] ? "agreed" : "not_agreed");
   };
-  const colours = { awaited: "", not_agreed: "", stopped: "bad", no_answer: "bad" };
+  const colours = { awaited: "", not_agreed: "", stopped: "bad", removed: "bad", no_answer: "bad" };
   const columns = [
     ["Site", (place) => Name(sites[place])],
     ["Account", (place) => html`<${Id} page="account" id=${sites[place].address} />`],

@@ -56,7 +56,7 @@ def _cancel_studies(env: Environment, account: Address) -> None:
     latest = (lists.listed(state, account, number) for number in numbers)
     for id in (*(site.open if site else ()), *latest):
         if (study := state.require(STUDIES, id)).status.is_open:
-            end_study(env, study, StudyStatus.CANCELLED)
+            end_study(env, replace(study, stopped_by=account), StudyStatus.CANCELLED)
 
 
 def _check_invitation(here: Situation, sender: Address, action: InviteMember) -> None:

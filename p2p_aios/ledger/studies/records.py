@@ -102,6 +102,7 @@ class StudyRecord:
     """Likewise."""
     signatures: Annotated[tuple[SiteSignature | None, ...], Size(2, SITES_MAX)]
     stopped_by: Address | None = None
+    """The site that has sent `stop`, or the member whose removal has cancelled the study."""
     stop: StopStudy | None = None
     ended: Height | None = None
 

@@ -73,7 +73,7 @@ def take_turn(env: Environment, sender: Address, action: SiteAction) -> None:
     if isinstance(action, StopStudy):
         end_study(env, replace(study, stopped_by=sender, stop=action), StudyStatus.STOPPED)
     elif not may_submit(state, study.submitter):
-        end_study(env, study, StudyStatus.CANCELLED)
+        end_study(env, replace(study, stopped_by=study.submitter), StudyStatus.CANCELLED)
     elif isinstance(action, JoinStudy):
         _join(env, study, study.sites.index(sender), action)
     elif _differs(study, action):

@@ -7,6 +7,7 @@ import pytest
 
 from compute.planning.defaults import SHARED_ROUNDS
 from compute.planning.plan import ROUND_BUDGET
+from compute.sdk.studies import explain_ending
 from p2p_aios.cli.network.privacy import choose_vote
 from p2p_aios.codec import schema
 from p2p_aios.crypto.hashing import sha256
@@ -33,6 +34,7 @@ from p2p_aios.ledger.membership.queries import NamedMember, list_invitations, li
 from p2p_aios.ledger.membership.reading import ReaderIdentity, may_read
 from p2p_aios.ledger.registry.registration import PEER_ID_HEAD
 from p2p_aios.ledger.state import State
+from p2p_aios.ledger.studies.queries import GetStudy, get_study
 from p2p_aios.ledger.studies.records import STUDIES
 from p2p_aios.params import MAINNET
 from p2p_aios.types import membership, workload
@@ -348,6 +350,8 @@ def test_the_work_of_a_removed_site_ends():
     world.remove(gone)
     ended = State(world.state).require(STUDIES, study)
     assert (ended.status, ended.locked) == (StudyStatus.CANCELLED, 0)
+    view = get_study.answer(world.state, world.params, GetStudy(study))
+    assert "have removed site-0" in explain_ending(view).message
     updates = [Update(site, cid(site.address.hex())) for site in others]
     world.do(*((it.worker, world.commit(task, 0, it)) for it in updates))
     world.blocks(12)
