@@ -53,8 +53,6 @@ class Trait(IntEnum):
     """No place is left for it there. Another choice may still have one."""
     ABSENT = 16
     """The chain has no such thing. With a checkpoint, this is proven."""
-    REMOVED = 17
-    """The account is no longer a member of this private network."""
 
 
 class AiosError(Exception):

@@ -135,7 +135,7 @@ class NodeContact:
 
     async def leave(self, fault: AiosError) -> None:
         """Change to the next node. Raises `fault` if none lets it start, or it `is_removed`."""
-        if fault.has(Trait.REMOVED):
+        if "is_removed" in fault.details:
             self._removing.add(self.url)
         is_final = isinstance(fault, Invalid) and not fault.has(*PASSING, Trait.EARLY)
         if is_final or fault.has(Trait.GONE):

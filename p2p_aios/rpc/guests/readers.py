@@ -75,7 +75,7 @@ class Readership:
 
 def member_removed() -> Invalid:
     why = "your key has been removed from this network by its validators"
-    return Invalid("member_removed", why, Trait.REMOVED)
+    return Invalid("member_removed", why, is_removed=True)
 
 
 @query("guest.was_member", Address, bool)
