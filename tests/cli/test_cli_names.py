@@ -44,7 +44,7 @@ def test_the_beginning_of_an_id_is_enough(run, private):
     with private.paused():
         (id,) = private.call(private.backend.act, (ALICE, TASK))
     assert run("learn", "show", id.hex()[:6], "--json").json["id"] == id.hex()
-    assert "this task has left no model" in run("model", "show", id.hex()[:40]).err
+    assert "model_untrained" in run("model", "show", id.hex()[:40]).err
     assert "no recent tasks" in run("learn", "show", f"{id[0] ^ 1:02x}00").err
 
 
