@@ -156,7 +156,7 @@ def test_a_guest_joins_once_despite_a_crash_and_a_node_that_is_off(aios, url, ho
 
     assert trio.run(balance)
     monkeypatch.setenv("AIOS_HOME", "other")
-    aios("init --invite uni", "invitation_used")
+    assert "your key is" not in aios("init --invite uni", "invitation_used").err
 
 
 @pytest.mark.usefixtures("url")

@@ -5,6 +5,7 @@ from dataclasses import replace
 
 import pytest
 
+from p2p_aios.cli.storage.commands import _parse_reader
 from p2p_aios.crypto.keys import format_address
 from p2p_aios.errors import Invalid
 from p2p_aios.ledger.membership.queries import NamedMember
@@ -38,6 +39,7 @@ def test_commands_show_names_and_take_them_while_json_keeps_addresses(run, priva
     assert run("validator", "list", "--json").json[0]["address"] == address
     assert f"{address} (North Clinic)" in run("account", "show", "north clinic").out
     assert "did you mean 'North Clinic'?" in run("account", "show", "Nort Clinic").err
+    assert _parse_reader("North Clinic") == VALIDATOR.address
 
 
 def test_the_beginning_of_an_id_is_enough(run, private):

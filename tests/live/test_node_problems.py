@@ -7,6 +7,7 @@ import sys
 from dataclasses import replace
 from functools import partial
 from pathlib import Path
+from unittest.mock import Mock
 
 import pytest
 import trio
@@ -14,7 +15,8 @@ import trio
 from p2p_aios.codec import schema
 from p2p_aios.crypto.keys import format_address
 from p2p_aios.network import discovery
-from p2p_aios.network.identity import format_peer
+from p2p_aios.network.dialing import turned_away
+from p2p_aios.network.identity import format_peer, parse_address
 from p2p_aios.network.node import open_network
 from p2p_aios.node.config import NetworkSection, NodeConfig, NodeSection, RpcSection
 from p2p_aios.node.diagnosis import checkup, progress
@@ -178,3 +180,13 @@ async def test_a_peer_of_release_023ca4c_tells_its_chain_and_finds_no_fault(
         assert f"follows chain {config.chain_tag}" in problem.message
         await old.stdin.send_all(b"\n")
         assert await old.stdout.receive_some() == b"0"
+
+
+@pytest.mark.parametrize(("tag", "codes"), [(None, ["peers_refuse"]), ("own", [])])
+def test_a_refusal_lasts_through_the_moment_of_the_next_handshake(tag, codes):
+    network, address = Mock(), parse_address(f"/ip4/192.0.2.1/tcp/1/p2p/{PEER}")
+    host, peers = network.host, network.peers
+    host.connections = peers.connected = lambda: [address]
+    host.config.chain_tag, host.chain_of, host.is_foreign = "own", lambda _: tag, lambda _: False
+    peers.failures = lambda: [turned_away(address)]
+    assert [problem.code for problem in check_connections(network, is_stuck=True)] == codes

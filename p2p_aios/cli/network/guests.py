@@ -14,7 +14,7 @@ from p2p_aios.cli.shell.arguments import KEY_DEFAULT, new_passphrase, unlock
 from p2p_aios.cli.shell.keyring import add_key, key_path
 from p2p_aios.cli.shell.session import current, open_session
 from p2p_aios.crypto.keys import KeyPair
-from p2p_aios.crypto.keystore import generate_key
+from p2p_aios.crypto.keystore import generate_key, read_keystore
 from p2p_aios.errors import AiosError, Invalid, Trait, Unavailable
 from p2p_aios.sdk.invitation import Invitation
 from p2p_aios.sdk.joining import redeem
@@ -49,9 +49,11 @@ def accept_invitation(
     before, name = current(), _find_joined(invitation)
     if name is None:
         key = _choose_key(invitation) if key == KEY_DEFAULT else key
-        if not key_path(key).exists():
+        if not (path := key_path(key)).exists():
             _make_key(key, passphrase_file, no_passphrase)
         trio.run(_redeem_anywhere, invitation, unlock(key, passphrase_file))
+        plain = "" if read_keystore(path).is_encrypted else "it is not encrypted; "
+        warn(f"your key is {path}; {plain}keep a safe copy")
         profile = Profile(
             key=str(key_path(key).absolute()) if "/" in key or "." in key else key,
             chain=invitation.checkpoint.chain_id.hex(),
@@ -103,7 +105,6 @@ def _make_key(name: str, file: Path | None, no_passphrase: bool) -> None:
     key = generate_key()
     path = add_key(name, key, passphrase)
     current().unlocked[path] = key
-    warn(f"your key is {path}; {'' if passphrase else 'it is not encrypted; '}keep a safe copy")
 
 
 async def _redeem_anywhere(invitation: Invitation, guest: KeyPair) -> None:

@@ -13,7 +13,7 @@ from urllib.parse import quote
 
 import typer
 
-from p2p_aios.cli.shell.arguments import OutOption, checked, parse_id, signing_name
+from p2p_aios.cli.shell.arguments import OutOption, checked, parse_id, parse_owner, signing_name
 from p2p_aios.cli.shell.display import emit, emit_fields, emit_json, plain_text, print_table, warn
 from p2p_aios.cli.shell.files import open_output
 from p2p_aios.cli.shell.keyring import key_path, key_public
@@ -23,6 +23,7 @@ from p2p_aios.cli.shell.session import current
 from p2p_aios.cli.shell.storage_access import ObjectArgument, Owning, use_storage
 from p2p_aios.codec.cid import DAG_CBOR, format_cid, parse_cid
 from p2p_aios.crypto.keys import KeyPair, format_address, parse_address
+from p2p_aios.errors import Invalid
 from p2p_aios.system.steady import SteadyFile
 from p2p_aios.system.terminal import say
 from p2p_aios.units import Address, Cid, Hash, PublicKey, format_amount
@@ -38,7 +39,7 @@ WARNED_DAYS: Final = 3
 NAMED_MAX: Final = 20
 """A warning names so many of the entries that are left out."""
 PIPE: Final = Path("-")
-READER_HELP: Final = "An address, a public key from `aios key show`, or one of your keys."
+READER_HELP: Final = "An address, a member, a public key from `aios key show`, or one of your keys."
 
 
 @app.command()
@@ -364,7 +365,10 @@ def _parse_reader(text: str) -> Address | PublicKey:
         return parse_address(text)
     if re.fullmatch("0[23][0-9a-fA-F]{64}", text):
         return PublicKey(bytes.fromhex(text))
-    return key_public(text)
+    try:
+        return key_public(text)
+    except Invalid:
+        return parse_owner(text)
 
 
 @app.command()

@@ -45,7 +45,9 @@ def check_connections(network: Network, *, is_stuck: bool) -> Iterator[NodeProbl
     if impostors := [each for each in network.peers.failures() if each.details["found"]]:
         yield wrong_peer_id(impostors, is_fatal=is_alone)
     closed = [each.message for each in network.peers.failures() if "is_turned_away" in each.details]
-    if closed and is_alone:
+    # Not `is_alone`: each attempt is a connection for a moment, whose peer names no chain.
+    tags = [host.chain_of(each.peer) for each in host.connections()]
+    if closed and is_stuck and host.config.chain_tag not in tags:
         yield NodeProblem(
             "peers_refuse",
             f"this node is probably no member of a private network: {name_some(closed)}",
