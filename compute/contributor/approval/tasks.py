@@ -34,6 +34,8 @@ from p2p_aios.units import FIXED_ONE, ZERO_HASH
 
 UNREADABLE_S: Final = 30.0
 """Time until a table that could not be used is read again."""
+UNSERVED: Final = SeatRefusal(NEUTRAL.code, "its table cannot serve this task", is_final=True)
+"""It tells something about the rows, so it needs an approval."""
 _guarantee_of: Final = lru_cache(guarantee_of)
 
 log = logging.getLogger(__name__)
@@ -116,6 +118,9 @@ class RequestedTask:
         is_news = not is_listed if refusal is None else is_listed or refusal.is_final
         if not is_news:
             return None
+        task = (await visit.watch.prove(TASKS, id)).record
+        if task is None or task.status is TaskStatus.FINISHED:
+            return None
         self._agent.log.note_submitter(id, self._task.submitter)
         if filed := self._gate.desk.latest(id):
             self._agent.log.note_data(id, None, filed.request.data)
@@ -135,6 +140,9 @@ class RequestedTask:
         agent, gate, task = self._agent, self._gate, self._task
         try:
             gate.desk.check_not_rejected(task.id)
+            filed = gate.desk.latest(task.id)
+            if filed and filed.decisions and filed.request.data.version == ZERO_HASH:
+                return UNSERVED
             if trio.current_time() < self._reads_at_s:
                 return NEUTRAL
             agent.check_submitter(task.submitter, is_task=True)
@@ -149,7 +157,8 @@ class RequestedTask:
             if gate.desk.latest(task.id) is None:
                 # The cause may lie in the rows, so only the owner hears of it.
                 request = self._describe(circle, UsedData(task.spec.table, ZERO_HASH, (), 0))
-                why = f"Reject the task, or mend this and wait for a new request: {fault.message}"
+                why = "The site cannot train, so an approval declines the task, too. To take part, "
+                why += f"mend this and wait for a new request: {fault.message}"
                 gate.desk.consider(replace(request, concerns=why))
             self._reads_at_s = trio.current_time() + UNREADABLE_S
             return NEUTRAL
@@ -184,6 +193,8 @@ class RequestedTask:
             leaves=f"One {update} of {count_parameters(spec.model):,} model weights in each round. "
             f"Rounds: at most {spec.rounds}. Clip {protection.clip / FIXED_ONE:g}, noise "
             f"{protection.noise / FIXED_ONE:g}."
+            + " Without noise, this table can never get a privacy budget afterwards."
+            * (not protection.noise)
             + " Also how much of its privacy budget the table has spent." * is_strict
             + " The updates may reveal single rows." * (not is_meaningful(guarantee)),
             readers=f"{circle.audience.capitalize()} can read {seen}, the model, and the task's "

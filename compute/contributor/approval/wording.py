@@ -24,7 +24,7 @@ def describe_filed(filed: FiledRequest, known: KnownParties) -> list[tuple[str, 
     )
     rows = [
         ("request", f"{filed.id} of {_when(filed.filed_ms)}"),
-        ("status", filed.status + ", and ended or replaced" * (not filed.is_open)),
+        ("status", filed.status + " (closed)" * (not filed.is_open)),
         ("WARNING", changed and f"NEW KEY for a name that you know: {changed}. Ask them why."),
         ("who asks", str(request.submitter)),
         ("purpose", said),

@@ -30,6 +30,8 @@ class SiteEntry:
     request: str
     step: int | None
     approval: str = ""
+    approver: str = ""
+    purpose: str = ""
     submitter: str = ""
     submitter_name: str = ""
     table: str = ""
@@ -124,7 +126,7 @@ def summarize(entries: Sequence[SiteEntry]) -> dict[str, list[str]]:
 
 def describe_entries(entries: Sequence[SiteEntry]) -> dict[str, str]:
     """What the entries of one request have in common, or else each value that occurs."""
-    names = ("request", "approval", "submitter", "table", "version")
+    names = ("request", "approval", "approver", "purpose", "submitter", "table", "version")
     values = {name: [getattr(entry, name) for entry in entries] for name in names}
     values["submitter"] = [entry.submitter_name or entry.submitter for entry in entries]
     values["columns"] = [column for entry in entries for column in entry.columns]

@@ -75,7 +75,8 @@ class SiteLog:
         """Also raises as `RequestDesk`, which learns the name of a new member first."""
         address, filed = format_address(submitter), self._desk.latest(work)
         name = filed.request.submitter.name if filed else with_names(address).replace(address, "")
-        self.note(work, submitter=address, submitter_name=name)
+        purpose = filed.request.purpose if filed else ""
+        self.note(work, submitter=address, submitter_name=name, purpose=purpose)
 
     def add_names(self, names: Mapping[str, str]) -> None:
         """By address. A new member can submit work before this process has heard of its name."""
@@ -88,12 +89,12 @@ class SiteLog:
 
     def note_data(self, work: Hash, step: int | None, data: UsedData, **facts: Any) -> None:
         """With the approval of exactly this data, if there is one. Also raises as `RequestDesk`."""
-        filed, approval = self._desk.latest(work), ""
+        filed, approval, by = self._desk.latest(work), "", ""
         if filed and filed.state is RequestState.APPROVED and filed.request.data == data:
             self.note_submitter(work, filed.request.submitter.address)
-            approval = filed.request.digest.hex()
+            approval, by = filed.request.digest.hex(), filed.decisions[0].by
         used = {"table": data.table, "version": data.version.hex(), "columns": list(data.columns)}
-        self.note(work, step, **used, rows=data.rows, approval=approval, **facts)
+        self.note(work, step, **used, rows=data.rows, approval=approval, approver=by, **facts)
 
     def facts(self, work: Hash, step: int | None = None) -> dict[str, Any]:
         with self.understanding():

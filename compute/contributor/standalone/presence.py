@@ -15,6 +15,7 @@ from p2p_aios.errors import AiosError
 from p2p_aios.ledger.membership.records import PRIVATE
 from p2p_aios.ledger.studies.records import NAME, SITE_DESCRIPTIONS, SITE_PRESENCES
 from p2p_aios.sdk.chapters import follows_chapter
+from p2p_aios.system.terminal import escape
 from p2p_aios.types import sites
 from p2p_aios.types.sites import DescribeSite, OfferedTable, ReportPresence
 
@@ -76,6 +77,10 @@ class PresenceKeeper:
         bytes_max = sites.DESCRIPTION_BYTES_MAX // len(self._origins) - 16
         try:
             table = OfferedTable(origin.name, list_columns(origin, self._key, self._folder))
+            if table.columns:
+                log.info(
+                    "table %s offers the columns %s", table.name, escape(", ".join(table.columns))
+                )
             return schema.decode(OfferedTable, schema.encode(table), bytes_max)
         except (AiosError, OSError) as fault:
             log.warning("the columns of table %s are not listed: %s", origin.name, fault)

@@ -8,6 +8,7 @@ import trio
 
 from compute.contributor.agent import Agent, Policy
 from compute.contributor.approval.desk import RequestDesk
+from compute.contributor.approval.limits import check_limits
 from compute.contributor.approval.tasks import TaskRequests
 from compute.contributor.data.origin import DataOrigin
 from compute.contributor.enrolment import holding_folder
@@ -59,7 +60,7 @@ async def run_standalone(
     Without kinds of job it is only a site: no worker, with a bond of 0, and no table in memory.
 
     Raises as `holding_folder`, `load_granted`, `Agent.receive`, `open_runner`, `follow_chain`,
-    `StudyConsent.validate` and `SiteOpening.open`.
+    `StudyConsent.validate`, `check_limits` and `SiteOpening.open`.
     """
     policy = config.policy
     policy.studies.validate(policy.consent, needs_approval=policy.needs_approval)
@@ -74,6 +75,7 @@ async def _run(
     orders, contact = ProvenOrders(config.source), NodeContact(config.source, key)
     origins = (config.data, *config.further)
     agent = Agent(key, config.policy, None, config.source.folder, orders, origins)
+    limits = agent.gate and check_limits(agent.folder, origins, config.policy.studies.rules)
     place = PlaceKeeper(agent, contact, registered)
     is_worker = bool(config.policy.kinds)
     keep = place.keep if is_worker and config.offer is not None else None
@@ -108,6 +110,8 @@ async def _run(
 
             nursery.start_soon(serve_page, agent.folder, origins, config.page)
         await stack.enter_async_context(site.open())
+        if limits:  # Only now, so that a mistyped column is not kept.
+            limits.keep(agent.folder)
         if not is_worker:
             await trio.sleep_forever()
         if config.cluster is not None:

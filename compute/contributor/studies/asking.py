@@ -42,9 +42,13 @@ def word_study(
         data=data,
         question="; ".join([QUESTIONS.get(spec.kind.name, spec.kind.name), *settings]),
         leaves="No rows. Exact counts and sums over your rows, masked so that only the total of "
-        "all sites can be read, and the names, types and categories of the columns.",
+        "all sites can be read, and the names, types and categories of the columns. After exact "
+        "sums, this table can never get a privacy budget.",
         readers=f"{totals}. {circle.submitter} sees the result, with a least cell size of "
-        f"{rules.cell_min}{alone}. {circle.standing} Question, purpose, cohort and who takes part "
+        f"{rules.cell_min}{alone}. It can name your site where a column is missing or unlike the "
+        "others'. A question that separates the sites, as with an intercept for each, shows the "
+        "other sites some of your own sums. "
+        f"{circle.standing} Question, purpose, cohort and who takes part "
         f"are open to {circle.audience}.",
         is_masked=len(spec.sites) > 2,
         guarantee=None,

@@ -50,5 +50,6 @@ class StudyConsent:
             why = f"{format_address(min(strangers))} is no --partner of this site"
             raise Invalid("unknown_partner", why)
         if len(others) < 2 and not self.rules.allows_two_sites:
-            why = "of two sites, each sees the other's sums; that needs --allow-two-sites"
+            why = "of two sites, each sees the other's sums; its owner must allow that "
+            why += "with `aios worker join --allow-two-sites`"
             raise Invalid("two_sites_not_allowed", why)

@@ -3,12 +3,13 @@
 import logging
 from collections.abc import Callable, Sequence
 from pathlib import Path
-from typing import Final, TypeVar
+from typing import TypeVar
 
 import trio
 
 from compute.contributor.agent import Policy
 from compute.contributor.approval.desk import RequestDesk
+from compute.contributor.approval.limits import USED
 from compute.contributor.data.changes import stamp_place
 from compute.contributor.data.origin import DataOrigin, find_table
 from compute.contributor.standalone.own_cluster import ClusterRunner
@@ -23,8 +24,6 @@ from p2p_aios.errors import Invalid, Trait, Unavailable
 from p2p_aios.ledger.studies.records import StudyRecord
 from p2p_aios.tables.scanning import ScannedTable
 from p2p_aios.types.privacy import UNBOUNDED
-
-USED: Final = Path("studies", "used")
 
 T = TypeVar("T")
 

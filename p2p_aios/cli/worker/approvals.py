@@ -2,10 +2,12 @@
 
 import os
 import pwd
+import re
 import shutil
 import sys
 import textwrap
 from contextlib import suppress
+from pathlib import Path
 from typing import Annotated, Any, Final
 
 import typer
@@ -147,6 +149,7 @@ def allow(
     weakest = None if epsilon is None else Guarantee(round(epsilon * FIXED_ONE))
     contract = None if policy is None else checked(parse_address)(policy)
     desk.add_rule(StandingRule(who, *what, needs_masks, weakest, contract))
+    _warn_of_unlisted(site.find(), [*(tables or ()), *(columns or ())])
     _print_rules(desk)
 
 
@@ -174,6 +177,19 @@ def _find_submitter(desk: RequestDesk, text: str) -> RequestParty:
     with suppress(Invalid):
         return RequestParty(parse_account(text), "")
     return RequestParty(parse_owner(text), text if len(text.encode()) <= NAME_BYTES_MAX else "")
+
+
+def _warn_of_unlisted(folder: Path, names: list[str]) -> None:
+    """By the latest description in the log, which reads `table (column, column); table (...)`."""
+    from compute.contributor.log.store import SiteLog
+
+    if names and (log := SiteLog(folder)).path.exists():
+        ((_, offered),) = log.run(
+            "SELECT max(entry), detail FROM entries WHERE kind = 'DescribeSite'"
+        )
+        for name in names if offered else ():
+            if not re.search(rf"(?i)(^|\(|[,;] ){re.escape(name)}(,|\)| \()", offered):
+                warn(f"is {name!r} mistyped? The site lists: {escape(offered)}")
 
 
 def _user() -> str:

@@ -340,8 +340,11 @@ def _open_bases(consent: "Consent") -> AcceptedBases | None:
 
 def _work_alone(config: "StandaloneConfig", keys: "KeyPair") -> None:
     from compute.cluster.raylet import run_until_signalled
+    from compute.contributor.approval.limits import inherit_folder
     from compute.contributor.standalone.running import run_standalone
 
+    if _is_invited() and config.source.folder == (folder := _default_folder(keys)):
+        inherit_folder(folder, f"{config.policy.chain_id.hex()} {current().saved.member}")
     _introduce(keys, config.policy, config.source.folder, is_checking=True)
     tell = _tell_registered if config.policy.kinds else _tell_offered
     tell = _tell_ready if _is_invited() else tell

@@ -11,9 +11,11 @@ from compute.contributor.approval.parties import fingerprint_of
 from compute.contributor.approval.request import RequestParty, SiteRequest, UsedData
 from compute.contributor.approval.standing import StandingRule
 from compute.contributor.enrolment import PIN
+from compute.contributor.log.store import SiteLog
 from p2p_aios.cli.main import main
 from p2p_aios.crypto.keys import format_address
 from p2p_aios.types.privacy import Guarantee
+from p2p_aios.types.sites import DescribeSite, OfferedTable
 from tests.live.aios_here import AiosHere
 
 WAITING, APPROVED, REJECTED = RequestState
@@ -153,3 +155,12 @@ def test_a_node_cannot_lead_a_rule_to_a_member_with_another_name():
     names = {"": True, "university": True, "University (researcher)": True, "Other": False}
     for name, is_covered in names.items():
         assert StandingRule((replace(UNI, name=name),)).covers(REQUEST) == is_covered
+
+
+@pytest.mark.usefixtures("desk")
+def test_a_rule_warns_of_names_that_the_site_does_not_list(aios, tmp_path):
+    description = DescribeSite((OfferedTable("labs", ("age", "BMI (kg)")),), True)
+    SiteLog(tmp_path, EAST.address).record_action(description, b"")
+    allow = "allow", "--submitter", format_address(UNI.address)
+    assert "mistyped" not in aios(*allow, "--table=labs", "--column=Age", "--column=BMI (kg)")
+    assert aios(*allow, "--table=lab", "--column=agee").count("mistyped") == 2

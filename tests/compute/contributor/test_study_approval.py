@@ -9,6 +9,7 @@ import trio
 
 from compute.contributor.agent import Policy
 from compute.contributor.approval.desk import RequestDesk
+from compute.contributor.approval.limits import USED, inherit_folder
 from compute.contributor.approval.parties import prove_circle
 from compute.contributor.data.origin import DataOrigin
 from compute.contributor.data.tables import TableUse
@@ -16,6 +17,7 @@ from compute.contributor.log.listing import read_entries
 from compute.contributor.log.store import SiteLog
 from compute.contributor.studies.holdings import SiteHoldings
 from compute.contributor.studies.part import SitePart
+from compute.sdk.contributing import contribute
 from compute.sdk.studies import order_study, submit_study
 from compute.sdk.study_folder import save_study
 from compute.studies.course import StudyCourse
@@ -186,3 +188,24 @@ async def test_every_researcher_of_a_private_network_may_ask_and_is_shown_by_nam
     assert [*map(str, (circle.submitter, *circle.sites))] == ["North", "A", "B", "C"]
     assert circle.standing == "The submitter is not one of the sites. It also runs a validator."
     assert "members" in circle.audience
+
+
+async def test_neither_a_restart_nor_a_new_key_forgets_the_limits(sites, tmp_path):
+    old, new = sites.folders[0], tmp_path / "new"
+    strict = replace(ALL, rules=replace(ALL.rules, cell_min=9))
+    await sites.start(0, needs_approval=True, left_out=["z"], studies=strict)
+    await sites.stop(0)
+    (old / USED).mkdir(exist_ok=True)
+    (old / USED / "a.used").touch()
+    new.mkdir()
+    for folder in (old, new):
+        inherit_folder(folder, "East")
+        with pytest.raises(Invalid, match="had --leave-out 'z', stricter disclosure rules"):
+            await contribute(
+                sites.rig.urls, KEYS[0], sites.files[0], folder, studies=ALL, needs_approval=True
+            )
+    assert (new / USED / "a.used").exists()
+    inherit_folder(sites.folders[1], "West")
+    assert not (sites.folders[1] / "limits").exists()
+    (old / "limits").unlink()
+    await sites.start(0, needs_approval=True)

@@ -16,6 +16,7 @@ from compute.contributor.approval.standing import StandingRule
 from compute.contributor.approval.task_gate import TaskGate
 from compute.contributor.assigned_jobs import AssignedJobs
 from compute.contributor.log import checking
+from compute.contributor.log.listing import read_entries
 from compute.contributor.log.store import SiteLog
 from compute.contributor.orders import OrderedRound
 from compute.contributor.rounds import RoundWork
@@ -165,6 +166,8 @@ async def test_a_task_waits_for_all_sites_and_again_after_a_table_has_changed(tm
         await rig.reach(RoundPhase.INSPECT, 1)
         await examine(rig.solo, rig.task, 1)
         await rig.until(lambda: not rig.desk(EAST).latest(rig.task).is_open)
+    entries = read_entries(SiteLog(rig.file(EAST).with_suffix("")), rig.task.hex())
+    assert (entries[-1].purpose, entries[-1].approver) == ("Plan beds", "test")
 
 
 async def test_approved_sites_share_their_noise_without_being_given_as_partners(tmp_path):
@@ -205,6 +208,9 @@ async def test_it_declines_by_itself_only_if_no_row_is_the_cause(tmp_path):
         await rig.ask()
         assert "300 rows are too few" in (await rig.waiting(EAST)).concerns
         assert rig.refusal(EAST) is None
+        await rig.approve(EAST)
+        await rig.until(lambda: rig.read(read_task, rig.task).ending)
+        assert rig.refusal(EAST).detail == "its table cannot serve this task"
 
 
 async def test_no_order_of_the_chain_goes_beyond_the_approval(tmp_path):
