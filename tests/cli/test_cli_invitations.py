@@ -213,3 +213,8 @@ def test_a_guest_waits_for_votes_also_while_its_node_is_off(aios, monkeypatch):
     monkeypatch.setattr(guests, "VOTES_PAUSE_S", 0)
     Path("i").write_bytes(encode_invitation(replace(SAMPLE, roles=(MemberRole.AUDITOR,))))
     assert aios("init --invite i", "invitation_expired").err.count("waiting until") == 1
+
+
+def test_a_profile_finds_its_key_file_from_any_folder(aios, url, home, tmp_path):
+    aios(f"init --key own.pem --no-passphrase --rpc {url}")
+    assert str(tmp_path / "own.pem") in (home / "config.toml").read_text()

@@ -79,7 +79,7 @@ def init(
         add_key(key, generate_key(), new_passphrase(key, passphrase_file, no_passphrase))
     chosen = Profile(
         session.rpc,
-        key,
+        str(key_path(key).absolute()) if "/" in key or "." in key else key,
         session.token,
         None if session.checkpoint is None else str(session.checkpoint.absolute()),
         None if ca_file is None else str(ca_file.absolute()),

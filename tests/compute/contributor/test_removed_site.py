@@ -40,9 +40,9 @@ async def test_a_removed_site_ends_and_erases_its_copies_of_rows(tmp_path: Path)
     assert not journal.place.exists()
 
 
-@pytest.mark.usefixtures("autojump_clock")
 @pytest.mark.parametrize("nodes", [2, 3])
-async def test_only_a_majority_of_its_nodes_ends_it(nodes: int, tmp_path: Path) -> None:
+async def test_only_a_majority_of_its_nodes_ends_it(nodes, tmp_path, autojump_clock):
+    assert autojump_clock
     urls = [f"https://{number}.invalid" for number in range(nodes)]
     contact = NodeContact(await settle_source(tmp_path, urls, None, ZERO_HASH, None, None), ALICE)
     contact.is_established = True
