@@ -167,7 +167,7 @@ def _find(view: MembersView, text: str, is_admitted: bool) -> Address | InviteMe
         return checked(parse_account)(text)
     if is_admitted:
         with suppress(Invalid):
-            return guests[find_member(guests, text)]
+            return guests[find_member(list(guests), text)]
     member = find_member((*view.named, *guests), text)
     return guests.get(member, member.account)
 

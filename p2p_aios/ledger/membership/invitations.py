@@ -123,9 +123,11 @@ def check_acceptance(
 def _check_return(state: State, guest: Address) -> None:
     """One inviter must not undo a removal. Raises: `validator_key_used`, `invitation_pending`."""
     if state.get(VALIDATORS, guest) is not None:  # It may still have its seat.
-        raise Invalid("validator_key_used", "this key was a validator; join with a new key")
+        raise Invalid(
+            "validator_key_used", "this key was a validator; join with a new key", Trait.PAST
+        )
     if records.is_removed(state, guest) and influence_of(state, guest):  # until the block ends
-        raise Invalid("invitation_pending", "this key is just being removed", Trait.EARLY)
+        raise Invalid("invitation_pending", "this key is just being removed", Trait.LATER)
 
 
 def accept_invitation(env: Environment, guest: Address, action: AcceptInvitation) -> None:
