@@ -60,7 +60,7 @@ async def validate(solo: Solo, url: str, dataset: DatasetId) -> None:
 async def test_a_check_that_takes_long_delays_no_round(monkeypatch: pytest.MonkeyPatch) -> None:
     """A stranger can order hundreds of checks, each with a small file that takes minutes."""
     deal = SimpleNamespace(owner=ALICE.address, leaves=1, needed=1)
-    monkeypatch.setattr(CardWork, "_order", lambda *_: (None, deal))
+    monkeypatch.setattr(CardWork, "_order", lambda *_: (SimpleNamespace(token="any"), deal))
     monkeypatch.setattr(cards, "_run", lambda _: trio.sleep_forever())
     tools: Any = SimpleNamespace(slots=FairSlots(), chain=SimpleNamespace(state=nullcontext))
     kind, _ = CardWork(RpcSection()).kinds()
