@@ -2,6 +2,7 @@
 
 import json
 import os
+import re
 import signal
 import socket
 import subprocess
@@ -15,7 +16,9 @@ from p2p_aios.errors import Unavailable
 from p2p_aios.system.children import PYTHON, child_environment
 from testnet.ensemble.roster import AIOS
 from testnet.lab.qa.isolation import UNSHARE, require_namespaces, trial_environment
+from testnet.lab.qa.proxy import SQUID
 from testnet.lab.qa.testbed import PATIENCE_S
+from tests.live.manual import first_missing, steps_of, text_of
 
 pytestmark = [pytest.mark.slow, pytest.mark.timeout(600)]
 PINGING = """
@@ -54,7 +57,7 @@ def own_network_stays():
 
 
 def own_network():
-    files = ("/proc/net/route", "/proc/sys/net/ipv4/ip_forward")
+    files = ("/proc/net/route", "/proc/sys/net/ipv4/ip_forward", "/etc/hosts")
     return socket.if_nameindex(), [Path(file).read_text() for file in files]
 
 
@@ -120,6 +123,43 @@ def test_a_chain_outlasts_partitions(tmp_path) -> None:
     assert "(qa-partition.png)" in page
     assert (tmp_path / "qa" / "qa-partition.png").is_file()
     assert str(tmp_path) not in page
+    assert remains(tmp_path) == []
+
+
+@pytest.mark.skipif(not SQUID, reason="squid is not installed")
+def test_the_private_story_follows_the_page_for_clinics(tmp_path) -> None:
+    with start_qa(tmp_path, "private") as qa:
+        try:
+            (trial,) = json.loads(qa.communicate()[0])["trials"]
+        finally:
+            qa.kill()
+    assert {name: how for name, how in trial["checks"].items() if how} == {}
+    assert set(trial["checks"]) > {
+        "the report has the figures of the pooled rows",
+        "the site behind the proxy has no direct way",
+        "a study waits beyond its deadline",
+        "a stranger gets only `/health` and a refusal",
+        "a stranger's node gets no block",
+        "a removed site reads nothing",
+    }
+    log = (tmp_path / "qa" / "qa-logs" / "private" / "commands.log").read_text()
+    log = re.sub(r"approve [0-9a-f]{12}", "approve ID", log)
+    log = re.sub(r" --deadline \d+s", "", log)  # no test can outwait the default
+
+    def typed(host):
+        """Without the two queries by which the trial observes."""
+        lines = re.findall(rf"^{host}\$ (.*)", log, re.M)
+        return [line for line in lines if not line.endswith(("study list", "network members"))]
+
+    steps = steps_of("start/clinics.md")
+    found, invite, join, ask, decide, verify, check = (s.commands.splitlines() for s in steps)
+    assert (len(found), len(join + decide), len(ask)) == (3, 3, 2)
+    assert typed("north") == [*found, *invite, 'aios network remove "West Clinic"']
+    assert typed("east") == join + decide + check
+    assert typed("university") == ask + verify
+    assert "Does each read you exactly this fingerprint?" in log
+    (request,) = re.findall(r"```text\n(.*?)```", text_of("start/clinics.md"), re.S)
+    assert first_missing(request, log.split("east$ aios worker requests")[1].split("$")[0]) is None
     assert remains(tmp_path) == []
 
 

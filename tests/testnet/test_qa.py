@@ -154,6 +154,7 @@ def started(monkeypatch: pytest.MonkeyPatch) -> list[str]:
         return TrialFindings(order.trial, order.seconds, {"the chain goes on": violation})
 
     monkeypatch.setattr(campaign, "require_namespaces", lambda: None)
+    monkeypatch.setattr(campaign, "SQUID", "squid")
     monkeypatch.setattr(campaign, "describe_machine", lambda: MACHINE)
     monkeypatch.setattr(campaign, "run_isolated", run_at_once)
     return trials
@@ -190,6 +191,17 @@ def test_two_campaigns_cannot_share_a_folder(tmp_path) -> None:
     wanted = Campaign(tmp_path, ["story"], 5)
     with pytest.raises(Unavailable, match="qa_running"):
         run_campaign(wanted, lambda _: run_campaign(wanted, lambda _: None))
+
+
+def test_without_squid_the_other_scenarios_run(started, tmp_path, monkeypatch) -> None:
+    monkeypatch.setattr(campaign, "SQUID", None)
+    with pytest.raises(Unavailable, match=r"qa_program_missing.*install squid$"):
+        run_campaign(Campaign(tmp_path, ["story", "private"], 5), lambda _: None)
+    assert started == []
+    told = []
+    run_campaign(Campaign(tmp_path, (), 5), told.append)
+    assert "private is left out: squid is not installed" in told[0]
+    assert set(TRIALS) - set(started) == {"private", "upgrade"}
 
 
 def test_wrong_orders_are_refused_before_anything_is_written(tmp_path) -> None:

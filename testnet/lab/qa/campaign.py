@@ -16,9 +16,10 @@ import testnet
 from p2p_aios.errors import Invalid, Unavailable
 from p2p_aios.system.files import replace_file, try_lock
 from testnet.lab.bench.machine import describe_machine
-from testnet.lab.qa.catalogue import SCENARIOS, TRIALS, WITH_RELEASE
+from testnet.lab.qa.catalogue import SCENARIOS, TRIALS, WITH_RELEASE, WITH_SQUID
 from testnet.lab.qa.isolation import require_namespaces, run_isolated
 from testnet.lab.qa.plots import draw_plots
+from testnet.lab.qa.proxy import SQUID
 from testnet.lab.qa.report import write_page
 from testnet.lab.qa.results import TrialFindings, TrialOrder
 from testnet.lab.resuming import ResultFile, sources_of
@@ -26,6 +27,7 @@ from testnet.lab.resuming import ResultFile, sources_of
 PAGE: Final = "qa.md"
 RESULTS: Final = "qa-results.jsonl"
 LOGS: Final = "qa-logs"
+NO_SQUID: Final = "squid is not installed; on Debian or Ubuntu: sudo apt-get install squid"
 
 
 @dataclass(frozen=True, slots=True)
@@ -46,6 +48,8 @@ def run_campaign(campaign: Campaign, tell: Callable[[str], None]) -> list[TrialF
     named = _trials_of(campaign.scenarios)
     release = _check_release(campaign.release, is_needed=WITH_RELEASE in named)
     require_namespaces()
+    if WITH_SQUID in named and not SQUID:
+        raise Unavailable("qa_program_missing", NO_SQUID)
     out = campaign.out.resolve()
     with _locked(out):
         file = ResultFile(out / RESULTS, tuple(sources_of(p2p_aios, compute, testnet)))
@@ -54,6 +58,9 @@ def run_campaign(campaign: Campaign, tell: Callable[[str], None]) -> list[TrialF
         if had_results and not kept:
             tell("the earlier results are from another version of AIOS; the report begins anew")
         due = named or [t for t in TRIALS if _is_due(t, kept.get(t), campaign)]
+        if WITH_SQUID in due and not SQUID:
+            due.remove(WITH_SQUID)
+            tell(f"the scenario {WITH_SQUID} is left out: {NO_SQUID}")
         for number, trial in enumerate(due, 1):
             order = TrialOrder(trial, campaign.seconds, str(out / LOGS / trial), release)
             kept[trial] = _run(order, f"{number}/{len(due)} {trial}", tell)

@@ -4,6 +4,7 @@ from collections.abc import Awaitable, Callable, Mapping, Sequence
 from functools import partial
 from typing import Final
 
+from testnet.lab.qa.clinics import tell_clinics
 from testnet.lab.qa.faults import kills, partition, wipe
 from testnet.lab.qa.results import TrialFindings
 from testnet.lab.qa.speed import measure_finality, measure_throughput
@@ -15,6 +16,7 @@ TrialRun = Callable[[Testbed], Awaitable[None]]
 
 WITH_RELEASE: Final = "upgrade"
 """The scenario, and its trial, that needs an earlier release."""
+WITH_SQUID: Final = "private"
 SCENARIOS: Final[Mapping[str, Mapping[str, TrialRun]]] = {
     "throughput": {"throughput": measure_throughput},
     "finality": {
@@ -32,6 +34,7 @@ SCENARIOS: Final[Mapping[str, Mapping[str, TrialRun]]] = {
         "wipe-checkpoint": partial(wipe, from_checkpoint=True),
     },
     "story": {"story": tell_story},
+    WITH_SQUID: {WITH_SQUID: tell_clinics},
     WITH_RELEASE: {WITH_RELEASE: upgrade_release},
 }
 TRIALS: Final = {name: run for trials in SCENARIOS.values() for name, run in trials.items()}

@@ -27,6 +27,7 @@ from testnet.lab.qa.results import TrialFindings, TrialOrder
 PACKAGES: Final = {
     "unshare": "util-linux",
     "nsenter": "util-linux",
+    "mount": "mount",
     "ip": "iproute2",
     "tc": "iproute2",
     "nft": "nftables",

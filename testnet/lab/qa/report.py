@@ -54,6 +54,10 @@ _INTRODUCTIONS: Final = {
     "story": """Four organisations found a network, with 20 ms between their hosts. A node and a
         contributor join from behind a NAT. They train a model. Then the validators restart
         one by one, with the same program, and adopt a chapter. All use commands of the manual.""",
+    "private": """One clinic founds a private network, and invites three sites and a researcher,
+        who asks for a study. One site can reach only a squid that demands a password. Another
+        approves after the study's deadline would have passed, and is removed in the end. Meanwhile,
+        a stranger who has the genesis asks the RPC, and runs a node of its own.""",
     "upgrade": f"""An earlier release makes a chain, and runs its four validators. While they get
         {faults.LOAD_PER_S} transfers a second, this program replaces one after the other. Then
         they vote for the newest chapters, with `aios chapter upgrade`.""",

@@ -4,8 +4,6 @@ The trial only does what happens outside AIOS: it mails files, issues certificat
 """
 
 import csv
-import time
-from collections.abc import Awaitable, Callable
 from pathlib import Path
 from typing import Any, Final
 
@@ -38,19 +36,8 @@ LISTENING: Final = "0A"
 
 async def tell_story(testbed: Testbed) -> None:
     story = NetworkStory(testbed)
-    steps: dict[str, Callable[[], Awaitable[str]]] = {
-        "found": story.found,
-        "join": story.join,
-        "train": story.train,
-        "export": story.export,
-        "upgrade": story.upgrade,
-    }
     try:
-        for step, act in steps.items():
-            begun_s = testbed.mark(step)
-            outcome = await act()
-            took_s = round(time.time() - begun_s, 1)
-            testbed.result.add("story", {"step": step, "took_s": took_s, "outcome": outcome})
+        await testbed.take_steps(story.found, story.join, story.train, story.export, story.upgrade)
     finally:
         keep_heights(testbed, story.nodes)
 

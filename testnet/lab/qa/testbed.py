@@ -29,6 +29,7 @@ class HostProcess:
         self.variables: Mapping[str, str] = {}
         self.release: Path | None = None
         """Source from which it starts. None: this program."""
+        self.may_end = False
         self._child: subprocess.Popen[bytes] | None = None
 
     @property
@@ -92,6 +93,14 @@ class Testbed:
         self.result.add("events", [round(now_s - self.begun_s, 2), event])
         return now_s
 
+    async def take_steps(self, *steps: Callable[[], Awaitable[str]]) -> None:
+        """The report gets the name of each, and the outcome that it returns."""
+        for step in steps:
+            begun_s = self.mark(step.__name__)
+            outcome = await step()
+            took_s = round(time.time() - begun_s, 1)
+            self.result.add("story", {"step": step.__name__, "took_s": took_s, "outcome": outcome})
+
     def ping(self, source: VirtualHost, target: VirtualHost, name: str) -> HostProcess:
         """Measures the round trip, until it is stopped."""
         words = ("ping", "-n", "-i", str(PING_GAP_S), target.ip)
@@ -129,7 +138,7 @@ class Testbed:
     def require_services(self) -> None:
         """Raises Unavailable(`testnet_failed`) if one has ended by itself."""
         for service in self.services:
-            if service.status is not None:
+            if service.status is not None and not service.may_end:
                 raise Unavailable(
                     "testnet_failed",
                     f"{service.log.stem} has ended with status {service.status}: "

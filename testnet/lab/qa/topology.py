@@ -141,6 +141,15 @@ class Topology:
             f"ip saddr != {inside} ip daddr {inside} drop",
         )
 
+    def confine(self, host: VirtualHost, proxy: VirtualHost) -> None:
+        """Drop all packets of this host but those to the proxy."""
+        self._replace("partition", f"ip saddr {host.ip} ip daddr != {proxy.ip} drop")
+
+    def name_host(self, host: VirtualHost, name: str) -> None:
+        """Call it once. Only the trial's mount namespace sees this /etc/hosts."""
+        (file := self._folder / "hosts").write_text(f"127.0.0.1 localhost\n{host.ip} {name}\n")
+        _run(None, "mount", "--no-mtab", "--bind", str(file), "/etc/hosts")
+
     def heal(self) -> None:
         self._replace("partition")
 

@@ -1,9 +1,12 @@
 """Somebody who types commands of `aios` on a host of their own."""
 
 import json
+import os
 import shlex
 import shutil
+import subprocess
 from collections.abc import Awaitable, Callable, Iterable
+from contextlib import suppress
 from pathlib import Path
 from typing import Any, Final, TypeVar
 
@@ -41,26 +44,26 @@ class HostUser:
         token = load_config(config).rpc.token or ""
         self.variables |= {"AIOS_RPC": f"{origin}:{RPC_PORT}", "AIOS_TOKEN": token}
 
-    async def run(self, line: str) -> str:
-        """line: the words after `aios`. Returns the output.
+    async def run(self, line: str, *, typed: str = "", may_fail: bool = False) -> str:
+        """line: the words after `aios`. typed: an answer at a terminal. Returns the output.
 
         Raises Unavailable: `qa_command_failed`, `testnet_slow`.
         """
+        words = self.host.command(*AIOS, *shlex.split(line))
+        place: dict[str, Any] = {"cwd": self.home, "env": child_environment() | self.variables}
         with trio.move_on_after(COMMAND_S_MAX) as limit:
-            ended = await trio.run_process(
-                self.host.command(*AIOS, *shlex.split(line)),
-                capture_stdout=True,
-                capture_stderr=True,
-                check=False,
-                cwd=self.home,
-                env=child_environment() | self.variables,
-            )
+            if typed:
+                ended = await _run_at_terminal(words, typed, **place)
+            else:
+                ended = await trio.run_process(
+                    words, capture_stdout=True, capture_stderr=True, check=False, **place
+                )
         if limit.cancelled_caught:
             self._record(line, "(it does not end)\n")
             raise Unavailable("testnet_slow", f"`aios {line}` on {self.name} does not end")
         output, errors = (text.decode(errors="replace") for text in (ended.stdout, ended.stderr))
         self._record(line, output + errors)
-        if ended.returncode != 0:
+        if ended.returncode != 0 and not may_fail:
             raise Unavailable(
                 "qa_command_failed",
                 f"`aios {line}` on {self.name} has status {ended.returncode}: "
@@ -68,9 +71,9 @@ class HostUser:
             )
         return output
 
-    async def ask(self, line: str) -> Any:
+    async def ask(self, line: str, *, may_fail: bool = False) -> Any:
         """The same, with `--json`."""
-        return json.loads(await self.run(f"--json {line}"))
+        return json.loads(await self.run(f"--json {line}", may_fail=may_fail))
 
     def serve(self, line: str) -> HostProcess:
         """Start a command that runs until it is stopped."""
@@ -85,6 +88,23 @@ class HostUser:
     def _record(self, line: str, output: str) -> None:
         with self._testbed.log_of("commands").open("a") as log:
             log.write(f"{self.name}$ aios {line}\n{output}\n")
+
+
+async def _run_at_terminal(
+    words: tuple[str, ...], typed: str, cwd: Path, env: dict[str, str]
+) -> subprocess.CompletedProcess[bytes]:
+    outer, inner = os.openpty()
+    async with trio.lowlevel.FdStream(outer) as terminal:
+        child = await trio.lowlevel.open_process(
+            words, stdin=inner, stdout=inner, stderr=inner, cwd=cwd, env=env
+        )
+        os.close(inner)
+        await terminal.send_all(typed.encode())
+        shown = b""
+        with suppress(trio.BrokenResourceError):  # Linux ends a terminal with EIO
+            async for chunk in terminal:
+                shown += chunk
+        return subprocess.CompletedProcess(words, await child.wait(), shown, b"")
 
 
 async def side_by_side(users: Iterable[T], act: Callable[[T], Awaitable[object]]) -> None:
