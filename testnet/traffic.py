@@ -6,6 +6,7 @@ time: from before it signs the transaction until the event of the finalized bloc
 
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass, field
+from pathlib import Path
 from typing import Final
 
 import trio
@@ -33,6 +34,10 @@ class Wallet:
     key: KeyPair
     url: str
     recipient: Address
+    ca_file: Path | None = None
+
+    def open_client(self) -> Client:
+        return Client(self.url, signer=self.key, ca_file=self.ca_file)
 
 
 @dataclass(slots=True)
@@ -61,7 +66,7 @@ class Traffic:
                 await trio.sleep(0.05)
 
     async def _send(self, wallet: Wallet, gap_s: float, offset_s: float) -> None:
-        async with Client(wallet.url) as client, trio.open_nursery() as nursery:
+        async with wallet.open_client() as client, trio.open_nursery() as nursery:
             is_following = trio.Event()
             nursery.start_soon(self._follow, wallet, is_following)
             await is_following.wait()
@@ -85,7 +90,7 @@ class Traffic:
 
     async def _follow(self, wallet: Wallet, is_following: trio.Event) -> None:
         """Record the wallet's final transfers. Sets `is_following` when the subscription works."""
-        async with Client(wallet.url) as client:
+        async with wallet.open_client() as client:
             while True:
                 try:
                     async with client.subscribe_events(

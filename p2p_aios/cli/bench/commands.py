@@ -89,6 +89,9 @@ BENCHES: Final = {
         "learning.train", "models from published tables, beside a training in one place", "data"
     ),
     "study": Bench("study", "studies, beside statsmodels and lifelines on the pooled rows", "data"),
+    "membership": Bench(
+        "network.membership", "a private network beside an open one: finality, studies", "data"
+    ),
     "fairness": Bench(
         "learning.fairness", "gap between women and men, with and without mitigation", "protection"
     ),
@@ -335,6 +338,14 @@ def _study(
     run_bench("study", as_json or current().is_json, data=data, part=[*(part or StudyPart)])
 
 
+def _membership(
+    data: Annotated[Path, typer.Option(help="Has the folder sites/heart.")],
+    pairs: Annotated[int, typer.Option(help="Turns of each network.", min=2)] = 10,
+    as_json: JsonOption = False,
+) -> None:
+    run_bench("membership", as_json or current().is_json, data=data, pairs=pairs)
+
+
 def _join(
     accounts: Annotated[int | None, typer.Option(help="Size of the state.", min=1)] = None,
     as_json: JsonOption = False,
@@ -419,6 +430,7 @@ _OWN: Final[dict[str, Callable[..., None]]] = {
     "hub": _hub,
     "start": _start,
     "study": _study,
+    "membership": _membership,
     "join": _join,
     "contributors": _contributors,
     "private": _private,
