@@ -80,7 +80,7 @@ class WorkRequests:
 
 class RequestDesk:
     """All methods raise OSError and Unavailable(`requests_damaged`). Those that take an id raise
-    Invalid: `unknown_request`, `request_settled`. by: who decides, for the record."""
+    Invalid: `unknown_site_request`, `request_settled`. by: who decides, for the record."""
 
     def __init__(self, folder: Path) -> None:
         """folder: of the contributor."""
@@ -148,7 +148,7 @@ class RequestDesk:
         if len(matches) != 1:
             why = f"{len(matches) or 'no'} requests have this ID, which needs {ID_DIGITS_MIN} "
             why += "digits or more, and changes with the table; see `aios worker requests`"
-            raise Invalid("unknown_request", why)
+            raise Invalid("unknown_site_request", why)
         return matches.popitem()[1]
 
     def note_shown(self, filed: FiledRequest) -> None:

@@ -55,7 +55,9 @@ class TaskGate:
 
     def _awaited(self, task: TaskId) -> AiosError:
         """A seat is declined only when no further one follows. Each would waste a round."""
-        kind = Invalid if task in self.paused else Unavailable
+        why = "the task is not approved for the table as it is now"
         if task not in self.signed:
-            return kind("approval_awaited", "the site has not compared task and table yet")
-        return kind("approval_awaited", "the task is not approved for the table as it is now")
+            why = "the site has not compared task and table yet"
+        if task in self.paused:
+            return Invalid("approval_awaited", why)
+        return Unavailable("approval_awaited", why)

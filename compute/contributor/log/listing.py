@@ -71,14 +71,16 @@ def read_beginning(log: SiteLog) -> tuple[str, str, int | None]:
 
 
 def find_request(log: SiteLog, text: str) -> str:
-    """text: `site`, or the beginning of an id or approval. Raises Invalid(`unknown_request`)."""
+    """text: `site`, or how an id or approval begins. Raises Invalid(`unknown_site_request`)."""
     if text == "site":
         return ""
     start, notes = text.lower(), log.run("SELECT request, facts FROM notes")
     ids = {id for (id,) in log.run("SELECT DISTINCT request FROM entries") if id.startswith(start)}
     ids |= {id for id, facts in notes if json.loads(facts).get("approval", "").startswith(start)}
     if len(ids) != 1:
-        raise Invalid("unknown_request", f"{len(ids) or 'no'} requests of the log have this ID")
+        raise Invalid(
+            "unknown_site_request", f"{len(ids) or 'no'} requests of the log have this ID"
+        )
     return str(ids.pop())
 
 

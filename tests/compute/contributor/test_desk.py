@@ -49,7 +49,7 @@ def aios(tmp_path):
 
 def test_an_approval_binds_the_request_that_was_read(desk, aios):
     desk.consider(SHORTER)
-    assert "unknown_request" in aios("approve", ID)
+    assert "unknown_site_request" in aios("approve", ID)
     assert "request_changed" in aios("approve", WORK)
     assert SHORTER.digest.hex()[:12] in aios("requests")
     assert "by user" in aios("approve", WORK)
@@ -146,7 +146,7 @@ def test_bad_input_and_damaged_files_approve_nothing(desk, aios, tmp_path):
     ):
         assert "error [" in aios("allow", "--submitter", format_address(UNI.address), *bad)
     assert desk.rules() == ()
-    assert "unknown_request" in aios("approve", "")
+    assert "unknown_site_request" in aios("approve", "")
     (tmp_path / "requests" / WORK).write_bytes(b"")
     assert "requests_damaged" in aios("approve", ID)
 
