@@ -56,7 +56,7 @@ def test_the_owner_is_told_of_a_wrong_folder_or_id(tmp_path):
 
     assert "site_folder_missing" in errors_of("worker", "requests")
     (tmp_path / PIN).touch()
-    assert "unknown_request" in errors_of("worker", "approve", "ab" * 32)
+    assert "unknown_site_request" in errors_of("worker", "approve", "ab" * 32)
     assert "study_key_missing" in errors_of("study", "key", "ab" * 32)
     for end in "01":
         (tmp_path / "studies" / "open" / f"{'a' * 63}{end}").mkdir(parents=True)
