@@ -51,9 +51,9 @@ async def make_models(solo):
     await solo.act((WORKER, ImportModel("plans", TASK.model, solo.blobs.put(b"x"), None)))
     (refused,) = await solo.act((ALICE, TASK))
     await solo.finalize()
-    await register_worker(solo, ALICE)  # Otherwise, the task would end with the refusal.
-    await solo.act((WORKER, DeclineSeat(refused, 0, SeatRefusal("column_missing", WORDS, True))))
-    await solo.act((ALICE, CancelTask(refused)))
+    declining = DeclineSeat(refused, 0, SeatRefusal("column_missing", WORDS, True))
+    # In the next block, the task would end by itself.
+    await solo.act((WORKER, declining), (ALICE, CancelTask(refused)))
     return trained, refused
 
 
