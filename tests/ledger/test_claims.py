@@ -11,6 +11,11 @@ from typing import Any, Final, get_args, get_type_hints
 from p2p_aios.ledger.chapters import RULEBOOK
 
 CLAIMS: Final = {
+    "AcceptInvitation.ticket": "its key signs the sender's address",
+    "ClaimNode.peer_id": "its key signs the sender's address",
+    "ClaimNode.peer_proof": "this signature",
+    "InviteMember.ticket": "only validators invite, and any of them could revoke it anyway",
+    "RevokeInvitation.ticket": "any validator with a seat may revoke any invitation",
     "Grant.reader": "a gift: it binds the reader to nothing",
     "JoinStudy.signer": "the other sites check that it is the key of the sender",
     "OfferStudies.signer": "a submitter checks that it is the key of the site",

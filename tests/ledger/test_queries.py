@@ -23,6 +23,7 @@ from p2p_aios.ledger.datasets.checks import get_check
 from p2p_aios.ledger.datasets.queries import GetDataset, GetLineage, get_dataset, get_lineage
 from p2p_aios.ledger.fairness import queries as fairness
 from p2p_aios.ledger.governance import queries as governance
+from p2p_aios.ledger.learning.approvals import list_task_sites
 from p2p_aios.ledger.learning.budgets import GetBudget, get_budget
 from p2p_aios.ledger.learning.models import FindModel, GetModel, find_model, get_model
 from p2p_aios.ledger.learning.queries import (
@@ -236,6 +237,7 @@ def test_what_does_not_exist_is_refused_with_a_reason() -> None:
         get_committee: (GetCommittee(Epoch(99)), "unknown_committee"),
         get_job: (GetJob(none), "unknown_job"),
         get_task: (GetTask(none), "unknown_task"),
+        list_task_sites: (GetTask(none), "unknown_task"),
         get_round: (GetRound(none, 0), "unknown_round"),
         get_budget: (GetBudget(ALICE.address), "unknown_budget"),
         get_row_offer: (GetRowOffer(none), "unknown_offer"),
