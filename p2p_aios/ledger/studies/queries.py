@@ -72,7 +72,7 @@ def _no_study(_: object) -> Invalid:
 
 
 def _no_offer(_: GetStudySite) -> Invalid:
-    return Invalid("unknown_site", "this account has made no such offer")
+    return Invalid("unknown_site", "no such offer of this account")
 
 
 @query("study.get", GetStudy, StudyView, absent=_no_study)
