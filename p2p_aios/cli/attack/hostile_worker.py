@@ -8,10 +8,11 @@ program of honest contributors. So it commits, reveals and is judged like everyb
 
 import sys
 from dataclasses import replace
+from unittest.mock import patch
 
 import numpy as np
 
-from compute.contributor import agent
+from compute.contributor import training_table
 from compute.exact.quantize import Int32s
 from compute.models.local_data import LocalData
 from compute.privacy.budget import PrivacyBudget
@@ -56,5 +57,6 @@ class HostileTrainer(Trainer):
 
 
 if __name__ == "__main__":
-    agent.Trainer = HostileTrainer  # type: ignore[attr-defined]
-    sys.exit(main(["worker", *sys.argv[2:]]))
+    # Unlike an assignment, this fails if the name has moved.
+    with patch.object(training_table, "Trainer", HostileTrainer):
+        sys.exit(main(["worker", *sys.argv[2:]]))
