@@ -213,6 +213,7 @@ LEARNING: Final = Chapter(
         Rule(
             SubmitTask,
             submit_task,
+            senders=("researcher",),
             check=_check_task,
             spends=_spent_on_task,
             stores=_stored_bytes,
@@ -223,6 +224,7 @@ LEARNING: Final = Chapter(
         Rule(
             CommitUpdate,
             commit_update,
+            senders=("site",),
             began=task_version,
             check=_check_commit,
             spends=lambda here, _, commit: here.state.require(TASKS, commit.task).spec.bond,
@@ -232,15 +234,17 @@ LEARNING: Final = Chapter(
         Rule(
             OfferRows,
             offer_rows,
+            senders=("site",),
             members=only_members("offer test rows"),
             check=lambda here, _, offer: check_offer_rows(here.params, offer),
             spends=lambda _, __, offer: offer.bond,
             stores=lambda _, __: ROW_OFFER_BYTES,
         ),
-        Rule(WithdrawRows, withdraw_rows, check=on_state(check_withdraw_rows)),
+        Rule(WithdrawRows, withdraw_rows, senders=("site",), check=on_state(check_withdraw_rows)),
         Rule(
             RevealRows,
             reveal_rows,
+            senders=("site",),
             began=task_version,
             check=_check_rows,
             priority=256,
@@ -249,6 +253,7 @@ LEARNING: Final = Chapter(
         Rule(
             RevealUpdate,
             reveal_update,
+            senders=("site",),
             began=task_version,
             check=_check_reveal,
             priority=256,
@@ -258,6 +263,7 @@ LEARNING: Final = Chapter(
         Rule(
             InspectUpdates,
             inspect_updates,
+            senders=("seat",),
             began=task_version,
             check=_check_inspection,
             is_free=free_if(on_state(check_inspection)),
@@ -266,6 +272,7 @@ LEARNING: Final = Chapter(
         Rule(
             SealResult,
             seal_result,
+            senders=("seat",),
             began=task_version,
             check=_check_seal,
             is_free=free_if(on_state(check_seal)),
@@ -274,6 +281,7 @@ LEARNING: Final = Chapter(
         Rule(
             AttestRound,
             attest_round,
+            senders=("seat",),
             began=task_version,
             check=_check_attestation,
             is_free=free_if(on_chain(check_attestation)),

@@ -82,7 +82,15 @@ def _mask_rule(
             )
         check(here.state, sender, asked)
 
-    return Rule(action, apply, check=check_step, began=task_version, priority=32, **settings)
+    return Rule(
+        action,
+        apply,
+        senders=("site",),
+        check=check_step,
+        began=task_version,
+        priority=32,
+        **settings,
+    )
 
 
 def _check_decline(here: Situation, sender: Address, action: DeclineSeat) -> None:
@@ -105,6 +113,7 @@ LEARNING_2: Final = replace(
         Rule(
             CancelTask,
             cancel_task,
+            senders=("researcher",),
             began=task_version,
             check=_check_cancel,
             weight=weights.always(TASK_WEIGHT),
@@ -112,6 +121,7 @@ LEARNING_2: Final = replace(
         Rule(
             DeclineSeat,
             decline_seat,
+            senders=("site",),
             began=task_version,
             check=_check_decline,
             priority=32,
@@ -137,6 +147,7 @@ LEARNING_2: Final = replace(
         Rule(
             ImportModel,
             import_model,
+            senders=("researcher",),
             check=lambda _, __, action: check_import(action),
             stores=lambda _, __: MODEL_BYTES,
             weight=weights.always(weights.LARGE_RECORD),
@@ -144,6 +155,7 @@ LEARNING_2: Final = replace(
         Rule(
             AcceptBases,
             accept_bases,
+            senders=("validator",),
             check=on_state(check_acceptance),
             is_free=free_if(on_state(check_acceptance)),
         ),

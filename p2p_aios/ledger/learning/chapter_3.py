@@ -69,6 +69,7 @@ def decide_task(env: Environment, sender: Address, action: DecideTask) -> None:
 _DECISION: Final = Rule(
     DecideTask,
     decide_task,
+    senders=("site",),
     check=on_state(check_decision),
     stores=lambda _, __: DECISION_BYTES,
     weight=weights.always(2 * weights.LARGE_RECORD + 2 * weights.INDEX),

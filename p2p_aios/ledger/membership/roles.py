@@ -1,7 +1,7 @@
 """Who may send which action on a private network.
 
-A rule can name its senders itself (`Rule.senders`). Those of the chapters of AIOS stand in one
-table, which is part of version 2 of `membership`. What neither names, nobody may send.
+A rule can name its senders itself (`Rule.senders`), as those of `learning` do. Otherwise they stand
+in the table here. Both are part of version 2 of `membership`. What neither names, nobody may send.
 """
 
 from typing import Any, Final
@@ -23,15 +23,10 @@ from p2p_aios.types import (
     datasets,
     governance,
     grants,
-    learning,
-    masking,
     membership,
-    model_records,
     money,
     oracle,
-    pretrained,
     registry,
-    rows,
     sites,
     standards,
     storage,
@@ -49,26 +44,21 @@ _ACTIONS: Final[dict[tuple[SenderKind, ...], tuple[type[Action], ...]]] = {
         *(membership.DecideMembership, membership.InviteMember, membership.RevokeInvitation),
         *(activation.AdoptChapter, registry.RegisterValidator, registry.RetireValidator),
         *(registry.ReturnValidator, registry.BackValidator, registry.ReportEvidence),
-        *(storage.OfferStorage, pretrained.AcceptBases),
+        storage.OfferStorage,
     ),
     ("seat",): (
         *(registry.SetBeaconAnchor, oracle.SealDormant, oracle.ReportDormant, audit.SealOutput),
-        *(audit.ReportOutput, cardchecks.SealCard, cardchecks.ReportCard, learning.InspectUpdates),
-        *(learning.SealResult, learning.AttestRound, standards.SealAudit, standards.ReportAudit),
-        *(answers.SealDispute, answers.ReportDispute),
+        *(audit.ReportOutput, cardchecks.SealCard, cardchecks.ReportCard, standards.SealAudit),
+        *(standards.ReportAudit, answers.SealDispute, answers.ReportDispute),
     ),
     ("validator", "owner"): (money.Transfer,),
     ("site",): (
         *(compute.RegisterWorker, compute.RetireWorker, compute.SubmitReceipt),
-        *(learning.CommitUpdate, learning.RevealUpdate, learning.DeclineSeat),
-        *(masking.AdvertiseKeys, masking.ShareSeeds, masking.UnmaskSum, rows.OfferRows),
-        *(rows.WithdrawRows, rows.RevealRows, studies.OfferStudies, studies.JoinStudy),
-        *(studies.AnswerStep, studies.SignResult, studies.StopStudy, sites.DescribeSite),
-        *(sites.ReportPresence, learning.DecideTask),
+        *(studies.OfferStudies, studies.JoinStudy, studies.AnswerStep, studies.SignResult),
+        *(studies.StopStudy, sites.DescribeSite, sites.ReportPresence),
     ),
     ("researcher",): (
-        *(learning.SubmitTask, learning.CancelTask, studies.SubmitStudy, studies.CancelStudy),
-        *(compute.SubmitJob, model_records.ImportModel, standards.PublishStandard),
+        *(studies.SubmitStudy, studies.CancelStudy, compute.SubmitJob, standards.PublishStandard),
         *(standards.OrderAudit, agents.RegisterAgent, agents.RenewAgent, agents.RetireAgent),
         *(agents.WithdrawAgentBond, agents.CollectVoucher),
     ),
