@@ -39,7 +39,7 @@ STATUS_S: Final = 1.0
 """Pause of the page between two reads of the status."""
 PROOF_S: Final = 3.0
 """Pause between two proofs of the latest block (`p2p_aios/explorer/frame/checking.js`)."""
-LINK: Final = re.compile(r'(?:src|href|from|import)[= ]*"([^"]+\.(?:js|css|svg))"')
+LINK: Final = re.compile(r'(src|href|from|import)[= ]*"([^"]+\.(?:js|css|svg))"')
 """Files that a page or a module loads at once. `import(…)` loads later."""
 
 
@@ -90,7 +90,11 @@ async def load_page(url: str) -> tuple[int, int]:
                 size += answer.num_bytes_downloaded + sum(
                     len(name) + len(value) + len(": \r\n") for name, value in answer.headers.raw
                 )
-            links = [urljoin(each, link) for link in LINK.findall(text)]
+            # An attribute is relative to the page, and an import to its module.
+            links = [
+                urljoin(found[0] if word in ("src", "href") else each, link)
+                for word, link in LINK.findall(text)
+            ]
             found += [link for link in dict.fromkeys(links) if link not in found]
     return len(found), size
 
@@ -109,6 +113,7 @@ async def show_overview(url: str, *, task_status: Any = trio.TASK_STATUS_IGNORED
         await connection.call("block.range", {"first": first, "count": BLOCKS_SHOWN})
         task_status.started(1000 * (trio.current_time() - begun_s))
         await connection.call("learn.list", {})
+        await connection.call("network.members", {})
         await connection.call("chain.genesis", {})
         await _follow(connection)
 
