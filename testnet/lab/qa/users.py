@@ -50,13 +50,13 @@ class HostUser:
         Raises Unavailable: `qa_command_failed`, `testnet_slow`.
         """
         words = self.host.command(*AIOS, *shlex.split(line))
-        place: dict[str, Any] = {"cwd": self.home, "env": child_environment() | self.variables}
+        cwd, env = self.home, child_environment() | self.variables
         with trio.move_on_after(COMMAND_S_MAX) as limit:
             if typed:
-                ended = await _run_at_terminal(words, typed, **place)
+                ended = await _run_at_terminal(words, typed, cwd, env)
             else:
                 ended = await trio.run_process(
-                    words, capture_stdout=True, capture_stderr=True, check=False, **place
+                    words, capture_stdout=True, capture_stderr=True, check=False, cwd=cwd, env=env
                 )
         if limit.cancelled_caught:
             self._record(line, "(it does not end)\n")
