@@ -13,6 +13,7 @@ CHOOSING = {"TransactionBody", "fee_min"}
 """Calls of whoever writes or prices a transaction."""
 ELSEWHERE = {
     "compute/contributor/agent.py": "signs on the terms that it is given",
+    "p2p_aios/sdk/joining.py": "a guest cannot read the chain: the node names the terms",
     "testnet/lab/economy/market.py": "simulates accounts without signatures",
     "testnet/lab/bench/ledger/chain.py": "makes bytes that no ledger reads",
 }

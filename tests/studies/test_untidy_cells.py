@@ -33,7 +33,7 @@ def test_sites_without_rows_are_counted_but_not_named():
     (warning,) = result.warnings
     assert warning.startswith("Only 2 of the 3 sites")
     assert "site-1" not in warning
-    agreement = SimpleNamespace(spec=SimpleNamespace(sites="abc", cohort=""))
+    agreement = SimpleNamespace(spec=SimpleNamespace(sites="abc", cohort="", table="", purpose=""))
     assert _summary(SimpleNamespace(agreement=agreement), result) == "80 rows at 2 of 3 sites."
 
 
