@@ -109,6 +109,7 @@ def test_test_keys_have_no_passphrase(run: Run, home: Path) -> None:
         (("key", "new", "a"), {}, "passphrase_required"),
         (("key", "new", "a"), {"AIOS_PASSPHRASE": ""}, "passphrase_empty"),
         (("key", "show", "nobody"), {}, "unknown_key"),
+        (("worker", "requests"), {}, "site_folder_missing"),
         (("key", "new", "../evil name", "--no-passphrase"), {}, None),
         (("key", "new", "evil name", "--no-passphrase"), {}, "key_name_malformed"),
     ],
@@ -364,3 +365,12 @@ def test_a_key_through_a_pipe_is_imported(run: Run, home: Path) -> None:
     finally:
         os.close(reader)
     assert load_keystore(home / "keys" / "a.pem", None) == key
+
+
+def test_a_founder_whose_key_is_in_the_node_folder_lacks_none(tmp_path):
+    key = tmp_path / "validator.pem"
+    assert states(check_keys(tmp_path / "keys", str(key))) == ["warning"]
+    key.touch()
+    for mode, state in ((0o600, "ok"), (0o644, "fault")):
+        key.chmod(mode)
+        assert states(check_keys(tmp_path / "keys", str(key))) == [state]

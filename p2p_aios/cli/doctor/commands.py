@@ -116,7 +116,7 @@ def examine(config: Path | None) -> Iterator[Finding]:
     if current().folder is None:
         yield Finding("keys", "fault", "you have no home folder", "set AIOS_HOME to a folder")
     else:
-        yield from diagnosis.check_keys(current().keys)
+        yield from diagnosis.check_keys(current().keys, current().key)
     yield from diagnosis.check_leftovers()
     if config is None:
         yield from _check_here()

@@ -202,9 +202,11 @@ def check_compiler() -> Finding:
     return Finding("compiler", "warning", "no C compiler", remedy)
 
 
-def check_keys(folder: Path) -> Iterator[Finding]:
+def check_keys(folder: Path, profile_key: str | None = None) -> Iterator[Finding]:
     """Check that the user's keys are encrypted, and that nobody else can read them."""
     keys = sorted(folder.glob("*.pem")) if folder.is_dir() else []
+    if profile_key and os.path.isfile(profile_key) and Path(profile_key) not in keys:
+        keys.append(Path(profile_key))  # A founder's key is in the folder of its node.
     if not keys:
         yield Finding(
             "keys", "warning", f"there is no key in {folder}", "aios init, or aios key new"
@@ -213,6 +215,8 @@ def check_keys(folder: Path) -> Iterator[Finding]:
         if stat.S_IMODE(key.stat().st_mode) & 0o077:
             mode = stat.S_IMODE(key.stat().st_mode)
             yield Finding("keys", "fault", f"{key} has mode {mode:o}", f"chmod 600 {key}")
+        elif key.parent != folder:
+            yield Finding("keys", "ok", f"your profile signs with {key}, which only you can read")
         elif not key.with_suffix(".pub").exists():
             remedy = f"aios key export-public {key.stem}"
             yield Finding("keys", "warning", f"the .pub file of {key} is missing", remedy)

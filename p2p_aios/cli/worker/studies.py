@@ -118,10 +118,13 @@ class SiteFolder:
         """Raises Invalid(`site_folder_missing`), and as `key_address`."""
         from compute.contributor.enrolment import PIN, default_folder
         from p2p_aios.cli.shell.arguments import signing_name
-        from p2p_aios.cli.shell.keyring import key_address
+        from p2p_aios.cli.shell.keyring import key_address, key_path
 
-        home = current().home
-        folder = self.folder or default_folder(home, key_address(signing_name(self.key)))
+        home, name = current().home, signing_name(self.key)
+        if not self.folder and self.key == "default" and not key_path(name).exists():
+            why = "no site has joined here; run `aios worker join`, or give its --key or --folder"
+            raise Invalid("site_folder_missing", why)
+        folder = self.folder or default_folder(home, key_address(name))
         if not (folder / PIN).exists():
             why = f"no contributor has run in {folder}; give its --key or --folder"
             raise Invalid("site_folder_missing", why)
