@@ -7,6 +7,7 @@ Read in this order:
 - `health` and `faults`: whether it works, and how to break it on purpose.
 - `demo` and `train`: a testnet trains a model, with digits or with the user's tables.
 - `study`: a testnet calculates statistics of the user's tables.
+- `validators`: transactions with their keys.
 - `upgrade` and `migration`: a testnet moves to newer rules.
 - `lab`: benchmarks, attacks and simulations.
 

@@ -8,8 +8,6 @@ from collections.abc import Callable, Sequence
 from dataclasses import dataclass
 from typing import Final
 
-from p2p_aios.crypto.keys import KeyPair
-from p2p_aios.crypto.keystore import load_keystore
 from p2p_aios.errors import Invalid, Trait, Unavailable
 from p2p_aios.sdk import Client
 from p2p_aios.sdk.adoption import (
@@ -23,9 +21,10 @@ from p2p_aios.types.activation import AdoptChapter, Edition
 from p2p_aios.types.views import NodeStatus
 from p2p_aios.units import Epoch
 from testnet.folder.governance import QUICK_PRESET, quicken
-from testnet.folder.layout import Layout, read_plan
+from testnet.folder.layout import Layout, NodePlan, read_plan
 from testnet.health.inspection import wait_height
 from testnet.health.status import ask_all, open_clients
+from testnet.validators import send_as_validator
 
 BALLOTS_MAX: Final = 4
 """Attempts for one chapter. The votes of an attempt come too late if an epoch ends among them."""
@@ -51,7 +50,6 @@ async def upgrade_testnet(layout: Layout, tell: Tell, *, waits: bool) -> list[Ch
     `testnet_outdated`, `upgrade_failed`; Unavailable: `node_unreachable`, `testnet_slow`.
     """
     plan = read_plan(layout)
-    keys = [load_keystore(layout.node(node.name) / "validator.pem", None) for node in plan.nodes]
     async with open_clients(plan) as clients:
         offered = _common_editions(await ask_all(clients))
         client = clients[plan.nodes[0].name]
@@ -62,7 +60,7 @@ async def upgrade_testnet(layout: Layout, tell: Tell, *, waits: bool) -> list[Ch
             offered = [one if one.chapter in active else quicken(one, params) for one in offered]
         for edition in missing_editions(chapters, offered):
             tell(f"voting for {edition.chapter} {edition.version}")
-            epoch = await _adopt(client, keys, edition)
+            epoch = await _adopt(client, layout, plan.nodes, edition)
             before = active_versions(chapters).get(edition.chapter)
             upgrades.append(ChapterUpgrade(edition.chapter, before, edition.version, epoch))
         if waits and upgrades:
@@ -94,16 +92,18 @@ def _common_editions(statuses: dict[str, NodeStatus | None]) -> list[Edition]:
     ]
 
 
-async def _adopt(client: Client, keys: Sequence[KeyPair], edition: Edition) -> Epoch:
+async def _adopt(
+    client: Client, layout: Layout, nodes: Sequence[NodePlan], edition: Edition
+) -> Epoch:
     """Vote with one key after the other, until it is adopted. Returns its first epoch."""
     chapters = await read_chapters(client)
     last = "too little weight"
-    for key in [*keys] * BALLOTS_MAX:
+    for node in [*nodes] * BALLOTS_MAX:
         if (epoch := adopted_for(chapters, edition)) is not None:
             return epoch
         wanted = with_coming_parameters(chapters, edition)
         try:
-            await client.send_and_wait(key, AdoptChapter(wanted, chapters.epoch_min))
+            await send_as_validator(layout, node, AdoptChapter(wanted, chapters.epoch_min), client)
         except Invalid as refusal:
             # An epoch has ended, the key has no seat, or its vote stands already.
             last = refusal.message

@@ -55,7 +55,7 @@ PARAMS: Final = replace(
 )
 LEARNING_RATE: Final = 0.04
 """Of all rounds together."""
-VOTING_S: Final = 4.0
+VOTING_S: Final = 6.0
 PAYDAY_BLOCKS: Final = 3
 """So long after its end, an epoch has paid its few contributors."""
 HOSTILE_SHARE_MAX: Final = 0.1

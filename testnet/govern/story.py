@@ -23,7 +23,6 @@ from p2p_aios.errors import Invalid, Unavailable, require
 from p2p_aios.ledger.fairness.words import describe_limits
 from p2p_aios.ledger.governance.lifecycle import ProposalState
 from p2p_aios.sdk import Client, governance
-from p2p_aios.sdk.client import require_success
 from p2p_aios.sdk.governance.client import wait_for_state
 from p2p_aios.types.governance import CastVote, DelegateVotes, SubmitProposal, Support
 from p2p_aios.types.learning import METRIC_ONE
@@ -44,6 +43,7 @@ from testnet.train.network import create_network
 from testnet.train.preparation import PreparedTraining, prepare_training
 from testnet.train.request import TrainingNews, TrainingRequest
 from testnet.train.run import TrainingRun
+from testnet.validators import send_as_validator
 
 CHANNEL: Final = "income"
 GROUP: Final = "sex"
@@ -84,8 +84,6 @@ class GovernStory:
         plain = partial(console.print, highlight=False, markup=False, soft_wrap=True)
         self.say: Callable[[str], None] = plain
         self.alice = load_keystore(layout.wallet("alice"), None)
-        folders = (layout.node(node.name) for node in plan.nodes)
-        self.validators = [load_keystore(folder / "validator.pem", None) for folder in folders]
 
     async def play(self, standard: StandardDraft, trainings: Sequence[PreparedTraining]) -> None:
         number, (plain, fair) = await self.set_gate(standard), trainings
@@ -99,7 +97,8 @@ class GovernStory:
 
     async def set_gate(self, standard: StandardDraft) -> int:
         """Returns the number of the standard."""
-        await self.client.send_and_wait(self.validators[0], DelegateVotes(self.alice.address))
+        delegation = DelegateVotes(self.alice.address)
+        await send_as_validator(self.layout, self.plan.nodes[0], delegation, self.client)
         self.tell("aios gov delegate", "a validator lets Alice vote with its influence")
         published = await fairness.publish_standard(self.client, self.alice, standard)
         spec = published.spec
@@ -155,10 +154,11 @@ class GovernStory:
         number = (await governance.submit_proposal(client, alice, title, [change])).proposal.number
         self.tell("aios gov propose", f"proposal {number}: {title}")
         await wait_for_state(client, number, ProposalState.ACTIVE, WAIT_S_MAX)
-        _, second, third = self.validators
-        votes = ((alice, Support.YES), (second, Support.YES), (third, Support.NO))
-        for id in [await client.send(key, CastVote(number, support)) for key, support in votes]:
-            require_success(await client.wait(id, WAIT_S_MAX))
+        votes = CastVote(number, Support.YES), CastVote(number, Support.NO)
+        async with trio.open_nursery() as nursery:
+            for node, vote in zip(self.plan.nodes[1:], votes, strict=True):
+                nursery.start_soon(send_as_validator, self.layout, node, vote, client)
+            await client.send_and_wait(alice, votes[0], timeout_s=WAIT_S_MAX)
         view = await governance.read_proposal(client, number)
         yes, no = view.poll.yes / FIXED_ONE, view.poll.no / FIXED_ONE
         timelock = f"the timelock ends with block {view.ready_from - 1}"

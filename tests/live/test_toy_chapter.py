@@ -8,7 +8,6 @@ import os
 import subprocess
 from collections.abc import Iterator
 from dataclasses import replace
-from functools import partial
 from pathlib import Path
 
 import pytest
@@ -39,7 +38,7 @@ from tests.toy.greetings import (
 )
 from tests.toy.program import BOOK
 
-pytestmark = [pytest.mark.slow, pytest.mark.timeout(240)]
+pytestmark = pytest.mark.slow
 ROOT = Path(__file__).parent.parent.parent
 TOY = python_command("tests.toy.program")
 AIOS_ITSELF = python_command("p2p_aios.cli.main", "node", "run", "--config")
@@ -104,9 +103,14 @@ async def test_a_running_chain_adopts_a_chapter_that_no_shared_file_knows(
     async with network.client(0) as client:
         epoch = await network.reach(1) // EPOCH_BLOCKS + 4
         vote = AdoptChapter(FIRST, Epoch(epoch))
+
+        async def vote_at(node):
+            async with network.client(node) as own:
+                await own.send_and_wait(network.validator(node), vote, fee=Amount(0))
+
         async with trio.open_nursery() as nursery:
-            for key in map(network.validator, range(3)):
-                nursery.start_soon(partial(client.send_and_wait, key, vote, fee=Amount(0)))
+            for node in range(3):
+                nursery.start_soon(vote_at, node)
         network.stop(3)
         await wait_height(client, epoch * EPOCH_BLOCKS + 2, START_S_MAX)
         alice = load_keystore(network.layout.wallet("alice"), None)

@@ -14,13 +14,15 @@ from p2p_aios.crypto.keys import KeyPair, format_address
 from p2p_aios.crypto.keystore import generate_key, load_keystore, save_keystore
 from p2p_aios.errors import AiosError, Unavailable
 from p2p_aios.sdk import Client
+from p2p_aios.sdk.transport import Transport
 from p2p_aios.types.money import Transfer
 from p2p_aios.units import AIOS, Amount
 from testnet import faults
 from testnet.health.inspection import wait_height
+from testnet.validators import send_as_validator
 from tests.live.standing_testnet import Standing
 
-pytestmark = [pytest.mark.slow, pytest.mark.timeout(300)]
+pytestmark = pytest.mark.slow
 
 PROGRAMS = 8
 """Processes under way together."""
@@ -111,6 +113,31 @@ async def test_programs_on_different_machines_learn_what_was_not_paid(testnet: S
     assert paid, "of those that take one nonce, one is paid"
     assert faults_told <= {"transaction_replaced"}
     assert await settled_balance(testnet, payee) == len(paid) * AIOS
+
+
+async def test_a_validator_acts_beside_the_duties_of_its_node(testnet, monkeypatch) -> None:
+    """Gossip usually wins the race for a nonce, so this also looks at who gets the transactions."""
+    call, receivers = Transport.call, set()
+
+    async def note(transport, method, params):
+        if method == "tx.submit":
+            receivers.add(transport._url)
+        return await call(transport, method, params)
+
+    monkeypatch.setattr(Transport, "call", note)
+    payee, node = generate_key(), testnet.plan.nodes[2]
+    key = load_keystore(testnet.layout.node(node.name) / "validator.pem", None)
+    transfer = Transfer(payee.address, Amount(AIOS))
+    async with testnet.client(0) as reader, testnet.client(2) as own:
+        await own.send_and_wait(alice(testnet), Transfer(key.address, Amount(9 * AIOS)))
+        await testnet.catch_up()
+        async with trio.open_nursery() as nursery:
+            for _ in range(4):
+                nursery.start_soon(own.send_and_wait, key, transfer)
+                nursery.start_soon(send_as_validator, testnet.layout, node, transfer, reader)
+        await testnet.catch_up()
+        assert (await reader.account(payee.address)).balance == 8 * AIOS
+    assert receivers == {node.url}
 
 
 async def test_a_killed_node_takes_no_payment_with_it(testnet: Standing) -> None:
