@@ -17,6 +17,7 @@ import pytest
 from p2p_aios.crypto import pkcs8
 from p2p_aios.system.names import remember_names
 from testnet.folder import ports
+from tests import waiting
 from tests.examples import FAST, FULL
 from tests.journal import PromptFailures, Stopwatch
 from tests.schedule import WAITING_WORKERS, Schedule
@@ -67,6 +68,7 @@ def pytest_configure(config: pytest.Config) -> None:
     # xdist would begin with the largest group, whatever the order of the tests.
     config.option.loadscopereorder = False
     config.pluginmanager.register(Schedule(config))
+    config.pluginmanager.register(waiting)
     if times := os.environ.get("AIOS_TEST_TIMES"):
         config.pluginmanager.register(Stopwatch(times))
     if config.getoption("part") and not hasattr(config, "workerinput"):

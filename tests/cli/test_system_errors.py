@@ -69,7 +69,6 @@ def fault_in(outcome: dict[str, Any]) -> str | None:
 
 
 @pytest.mark.slow
-@pytest.mark.timeout(900)
 def test_every_command_in_every_trouble(folder: Path, node: Node) -> None:
     assert node.url
     cases = sorted(choose_cases(), key=turn_of)

@@ -15,7 +15,7 @@ from tests.explorer.visiting import browsing, make_life, needs_chromium, visit
 from tests.rpc.serving import serving
 from tests.rpc.world import await_histories, keeping_histories, open_world
 
-pytestmark = [pytest.mark.slow, pytest.mark.timeout(300), needs_chromium]
+pytestmark = [pytest.mark.slow, needs_chromium]
 
 LOOKS = ((1280, "light"), (1280, "dark"), (760, "light"), (390, "dark"), (320, "light"))
 PHONE = 390

@@ -12,7 +12,7 @@ from tests.explorer.visiting import browsing, needs_chromium
 from tests.rpc.serving import serving
 from tests.rpc.world import make_blocks, open_world
 
-pytestmark = [pytest.mark.slow, pytest.mark.timeout(300), needs_chromium]
+pytestmark = [pytest.mark.slow, needs_chromium]
 
 SPEED: Final = 60
 """How much faster time passes for the page."""

@@ -47,7 +47,6 @@ from tests.rpc.serving import serving
 CHROMIUM = find_chromium()
 pytestmark = [
     pytest.mark.slow,
-    pytest.mark.timeout(300),
     pytest.mark.skipif(CHROMIUM is None, reason="Chromium is not installed"),
 ]
 NOW_MS = int(time.time() * 1000)

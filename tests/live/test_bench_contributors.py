@@ -4,7 +4,7 @@ import pytest
 
 from testnet.lab.bench.learning import contributors
 
-pytestmark = [pytest.mark.slow, pytest.mark.timeout(400)]
+pytestmark = pytest.mark.slow
 
 
 def test_it_counts_what_a_round_costs(monkeypatch):

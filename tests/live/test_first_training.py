@@ -45,7 +45,6 @@ def column(file: Path, name: str) -> list[str]:
     return [row[name] for row in csv.DictReader(file.read_text().splitlines())]
 
 
-@pytest.mark.timeout(400)
 def test_a_reader_trains_a_model_from_tables_and_predicts(tmp_path: Path) -> None:
     write_tables(tmp_path)
     printed, raylets = follow_counting_raylets(tmp_path, *steps_of(PAGE))
@@ -59,7 +58,6 @@ def test_a_reader_trains_a_model_from_tables_and_predicts(tmp_path: Path) -> Non
     assert {"model.safetensors", "model.onnx", "README.md", "proofs.cbor"} <= files
 
 
-@pytest.mark.timeout(400)
 def test_a_reader_trains_with_masks_and_an_epsilon_and_repeats_the_sums(tmp_path: Path) -> None:
     write_tables(tmp_path)
     printed = follow(tmp_path, *steps_of("concepts/privacy.md"))

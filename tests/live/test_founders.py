@@ -13,7 +13,7 @@ from p2p_aios.node import founding
 from testnet.folder.ports import choose_ports
 from tests.live.aios_here import AiosHere
 
-pytestmark = [pytest.mark.slow, pytest.mark.timeout(400)]
+pytestmark = pytest.mark.slow
 NAMES = ("north", "east", "south", "west")
 WAIT_S_MAX = 150
 DAY_NS = 86_400 * 10**9

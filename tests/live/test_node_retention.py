@@ -30,7 +30,7 @@ from tests.live.aios_here import AiosHere
 from tests.node.founders import ALICE, BOB, PARAMS, Founders
 from tests.rpc.world import TASK
 
-pytestmark = [pytest.mark.slow, pytest.mark.timeout(400)]
+pytestmark = pytest.mark.slow
 
 QUICK = replace(
     PARAMS,

@@ -22,7 +22,7 @@ from p2p_aios.node.systemd import render_unit
 from tests.live.test_node_process import NodeProcess
 from tests.node.founders import ALICE
 
-pytestmark = [pytest.mark.slow, pytest.mark.timeout(300)]
+pytestmark = pytest.mark.slow
 SYSTEMD = Path("/lib/systemd/systemd")
 ODD = 'my "node" 100%n $HOME'
 WAIT_S_MAX = 90

@@ -25,7 +25,7 @@ from p2p_aios.units import AIOS, Amount, Hash
 from tests.live.node_cluster import QUICK, Cluster, Member, open_cluster
 from tests.node.founders import ALICE, FEE, key
 
-pytestmark = [pytest.mark.slow, pytest.mark.timeout(900)]
+pytestmark = pytest.mark.slow
 CODE = ErasureCode(2, 4)
 SPARE = NodeKeys(key("spare peer"), key("spare"))
 PRICE = Amount(1 << 30)

@@ -27,7 +27,7 @@ from tests.pump.conftest import serve
 from tests.pump.datasets import PASSWORD, rows_of
 from tests.studies.snapshots import snap
 
-pytestmark = [pytest.mark.slow, pytest.mark.timeout(300)]
+pytestmark = pytest.mark.slow
 ROWS = 4000
 
 

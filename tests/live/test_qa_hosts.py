@@ -20,7 +20,7 @@ from testnet.lab.qa.proxy import SQUID
 from testnet.lab.qa.testbed import PATIENCE_S
 from tests.live.manual import first_missing, steps_of, text_of
 
-pytestmark = [pytest.mark.slow, pytest.mark.timeout(600)]
+pytestmark = pytest.mark.slow
 PINGING = """
 import json, pathlib, subprocess
 from testnet.lab.qa.logs import read_echoes

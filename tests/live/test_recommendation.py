@@ -13,7 +13,6 @@ from tests.live.manual import follow, steps_of
 
 
 @pytest.mark.slow
-@pytest.mark.timeout(400)
 def test_a_reader_trains_a_recommendation_and_asks_it(tmp_path: Path) -> None:
     for seed, (name, users) in enumerate({"shop-a": 500, "shop-b": 500, "test": 100}.items()):
         pyarrow.csv.write_csv(purchases(users, seed), tmp_path / f"{name}.csv")

@@ -37,7 +37,7 @@ from tests.live.changed_testnet import LAGGING
 from tests.live.standing_testnet import Standing, add_digits, standing_testnet
 from tests.live.stored_digits import register_digits, store_digits
 
-pytestmark = [pytest.mark.slow, pytest.mark.timeout(900)]
+pytestmark = pytest.mark.slow
 DELEGATE, STRANGER, WORKER = (KeyPair.from_secret(bytes([number]) * 32) for number in (7, 8, 9))
 FUNDS: Final = Amount(50 * AIOS)
 MARK: Final = b'"name": "p63"'

@@ -40,7 +40,6 @@ from tests.live.manual import run, steps_of, text_of
 from tests.releases.trained.stored import unpacked
 from tests.releases.trained.tables import people, write_csv
 
-pytestmark = pytest.mark.timeout(400)
 PAGE = "how-to/studies.md"
 RARE_TEXT, RARE_NUMBER = "Zzyzx Springs", 9876.54321987
 

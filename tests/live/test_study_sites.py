@@ -30,7 +30,7 @@ from tests.live.aios_here import AiosHere
 from tests.live.standing_testnet import QUICK_BLOCKS, standing_testnet
 from tests.studies.local import frame_of
 
-pytestmark = [pytest.mark.slow, pytest.mark.timeout(400)]
+pytestmark = pytest.mark.slow
 
 ANALYST, STRANGER, *KEYS = (generate_key() for _ in range(5))
 SITES = [StudySite(key.address, f"site-{site}") for site, key in enumerate(KEYS)]

@@ -13,7 +13,7 @@ from testnet.health.inspection import wait_height
 from tests.bitcoin.history import dormant_after, told_blocks
 from tests.live.standing_testnet import SHORT_EPOCHS, Standing, remove_section, standing_testnet
 
-pytestmark = [pytest.mark.slow, pytest.mark.timeout(300)]
+pytestmark = pytest.mark.slow
 FOLLOWS_S_MAX = 150
 
 

@@ -14,7 +14,7 @@ import pytest
 from testnet.ensemble.processes import find_processes
 from testnet.folder.layout import layout_at, read_plan
 
-pytestmark = [pytest.mark.slow, pytest.mark.timeout(600)]
+pytestmark = pytest.mark.slow
 
 AIOS = (sys.executable, "-m", "p2p_aios.cli.main")
 PROMISED = {
@@ -27,7 +27,7 @@ def test_the_demo_trains_and_checks_and_leaves_nothing(tmp_path: Path) -> None:
     root = tmp_path / "net"
     command = [*AIOS, "testnet", "demo", "--rounds", "4", "--dir", str(root), "--json"]
     done = subprocess.run(command, capture_output=True, text=True, timeout=500)
-    assert done.returncode == 0, done.stderr
+    assert done.returncode == 0, done.stderr + done.stdout
     figures = json.loads(done.stdout.splitlines()[-1])
     assert figures.keys() >= PROMISED
     assert figures["verified"]
@@ -54,7 +54,7 @@ def test_two_hostile_of_ten_do_no_harm_in_a_demo_that_opens_its_page(tmp_path: P
     variables = os.environ | {"BROWSER": f"sh -c 'echo $0 > {opened}' %s"}
     try:
         done = subprocess.run(command, env=variables, capture_output=True, text=True, timeout=500)
-        assert done.returncode == 0, done.stderr
+        assert done.returncode == 0, done.stderr + done.stdout
         page = opened.read_text().strip()
         assert page == f"{read_plan(layout_at(root)).nodes[0].url}/"
         assert "AIOS" in httpx.get(page, trust_env=False).text
@@ -72,7 +72,7 @@ def test_a_model_is_followed_back_to_a_database_although_a_node_died(tmp_path: P
     root = tmp_path / "net"
     command = [*AIOS, "testnet", "demo", "--data", "--rounds", "3", "--dir", str(root), "--json"]
     done = subprocess.run(command, capture_output=True, text=True, timeout=500)
-    assert done.returncode == 0, done.stderr
+    assert done.returncode == 0, done.stderr + done.stdout
     figures = json.loads(done.stdout.splitlines()[-1])
     assert figures["verified"]
     assert figures["problems"] == []
@@ -88,7 +88,7 @@ def test_the_dao_refuses_one_model_and_promotes_and_rolls_back_another(
     root, census = tmp_path / "net", ["--census", str(shared / "data" / "adult")]
     command = [*AIOS, "testnet", "demo", "--govern", *census, "--rounds", "2", "--dir", str(root)]
     done = subprocess.run([*command, "--json"], capture_output=True, text=True, timeout=500)
-    assert done.returncode == 0, done.stderr
+    assert done.returncode == 0, done.stderr + done.stdout
     figures = json.loads(done.stdout.splitlines()[-1])
     assert (figures["refusal"], figures["promoted"]) == ("gate_refused", [None, 2, None])
     assert figures["parity_difference"]["fair"] < figures["parity_difference"]["plain"] / 2
@@ -100,7 +100,7 @@ def test_the_whole_whitepaper_leads_from_tables_to_a_verified_answer(tmp_path: P
     root = tmp_path / "net"
     command = [*AIOS, "testnet", "demo", "--full", "--dir", str(root), "--json"]
     done = subprocess.run(command, capture_output=True, text=True, timeout=500)
-    assert done.returncode == 0, done.stderr
+    assert done.returncode == 0, done.stderr + done.stdout
     figures = json.loads(done.stdout.splitlines()[-1])
     assert (figures["verified"], figures["problems"]) == (True, [])
     assert (figures["rows"], figures["rounds"], figures["promoted"]) == (12_800, 2, 1)

@@ -33,7 +33,7 @@ from tests.live.changed_testnet import supervisor_with
 from tests.live.shifting_node import CLOCK
 from tests.live.standing_testnet import Standing, standing_testnet
 
-pytestmark = [pytest.mark.slow, pytest.mark.timeout(300)]
+pytestmark = pytest.mark.slow
 
 SHIFTING = supervisor_with("shifting_node", 0, 1, 2, 3)
 RETURN_S_MAX = 60.0

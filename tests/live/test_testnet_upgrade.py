@@ -28,7 +28,7 @@ from tests.live.test_gateway_ray import BASE, SHARD, TASK_SPEC
 from tests.live.test_toy_chapter import AIOS_ITSELF, START_S_MAX, Network
 from tests.toy.tallies import NEXT, TALLY_BOOK, ResetTally, get_tally
 
-pytestmark = [pytest.mark.slow, pytest.mark.timeout(300)]
+pytestmark = pytest.mark.slow
 TASK = replace(TASK_SPEC, commit_blocks=40, reveal_blocks=40, attest_blocks=120, bond=AIOS)
 NEWER = python_command("tests.toy.tallies")
 

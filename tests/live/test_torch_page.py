@@ -11,7 +11,6 @@ NETWORK = ".torchnet"
 
 pytestmark = [
     pytest.mark.slow,
-    pytest.mark.timeout(500),
     pytest.mark.skipif(find_spec("torch") is None, reason="PyTorch is not installed"),
 ]
 

@@ -39,7 +39,6 @@ print(json.dumps(missing))
 
 pytestmark = [
     pytest.mark.slow,
-    pytest.mark.timeout(2 * COMMAND_S_MAX),
     pytest.mark.skipif(
         not INSTALLED,
         reason="AIOS_WHEEL names no folder from `.ci/install wheel`, which needs gcc and libgmp",

@@ -402,7 +402,6 @@ def move_to_free_ports(root: Path) -> None:
 
 
 @pytest.mark.slow
-@pytest.mark.timeout(300)
 async def test_the_new_testnet_runs_and_old_keys_pay(old: Path) -> None:
     move_to_free_ports(old / ".testnet")
     await trio.to_thread.run_sync(steps.migrate_folder, old / ".testnet", old / "new")

@@ -9,7 +9,7 @@ from testnet.folder.creation import Wish
 from tests.live.standing_testnet import standing_testnet
 from tests.releases.old_program import find_release, refusals
 
-pytestmark = [pytest.mark.slow, pytest.mark.timeout(300), pytest.mark.xdist_group("old_clients")]
+pytestmark = [pytest.mark.slow, pytest.mark.xdist_group("old_clients")]
 
 
 @pytest.fixture(scope="module")

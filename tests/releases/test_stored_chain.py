@@ -91,7 +91,6 @@ async def test_the_open_task_ends_and_pays(frozen: Frozen) -> None:
 
 
 @pytest.mark.slow
-@pytest.mark.timeout(300)
 async def test_a_node_goes_on_with_the_folder(frozen: Frozen, tmp_path: Path) -> None:
     """It votes with the old journal, proves its old column, and serves what it has stored: also
     its archive on the storage network, if the release has made one."""

@@ -58,7 +58,6 @@ def test_the_archive_grows_and_gives_a_latecomer_its_history(frozen):
 
 
 @pytest.mark.slow
-@pytest.mark.timeout(300)
 async def test_the_backup_becomes_a_validator_that_serves_all_and_is_followed(frozen):
     """Commands print at least the fields of the release. Both observers catch up."""
     facts, printed = frozen.facts, frozen.answers["printed"]

@@ -32,7 +32,6 @@ TASK_S_MAX = 150
 
 
 @pytest.mark.slow
-@pytest.mark.timeout(300)
 async def test_contributors_of_both_programs_finish_the_masked_task(release, tmp_path):
     """At today's node. Two were upgraded: one before it has shared its seeds, and one after."""
     frozen = thaw(tmp_path / "frozen", release)

@@ -142,7 +142,6 @@ def test_the_grid_shows_the_worst_attack_of_each_cell(
 
 
 @pytest.mark.slow
-@pytest.mark.timeout(300)
 @pytest.mark.parametrize("attack", POISONS)
 async def test_the_default_rule_keeps_the_accuracy_and_does_not_pay_for_harm(attack: str) -> None:
     """Two of ten contributors are hostile, and all have different data."""

@@ -33,7 +33,6 @@ def test_honest_work_earns_the_budget_and_copies_earn_nothing() -> None:
 
 
 @pytest.mark.slow
-@pytest.mark.timeout(600)
 @pytest.mark.parametrize("alpha", [100.0, 0.5], ids=["even", "uneven"])
 @pytest.mark.parametrize(
     ("attack", "identities"),

@@ -7,7 +7,7 @@ import trio
 
 from p2p_aios.params import PRESETS
 
-pytestmark = [pytest.mark.slow, pytest.mark.timeout(300)]
+pytestmark = pytest.mark.slow
 
 
 def test_a_stranger_replays_the_archive_of_a_running_node(testnet, tmp_path):

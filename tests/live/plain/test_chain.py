@@ -21,7 +21,7 @@ from testnet.health.inspection import (
 )
 from tests.live.standing_testnet import GAP_MS_MAX, Standing, longest_gap_ms
 
-pytestmark = [pytest.mark.slow, pytest.mark.timeout(300)]
+pytestmark = pytest.mark.slow
 
 FAULT_S_MAX = 40.0
 

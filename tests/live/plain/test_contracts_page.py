@@ -11,7 +11,7 @@ from p2p_aios.sdk import contracts
 from tests.live.manual import Step, follow, steps_of, text_of
 from tests.sdk.test_learning import run_example
 
-pytestmark = [pytest.mark.slow, pytest.mark.timeout(600)]
+pytestmark = pytest.mark.slow
 PAGE = "how-to/contracts.md"
 
 

@@ -9,7 +9,7 @@ from testnet.demo.owner import DataOwner
 from tests.live.standing_testnet import Standing
 from tests.live.stored_digits import register_digits, store_digits
 
-pytestmark = [pytest.mark.slow, pytest.mark.timeout(900)]
+pytestmark = pytest.mark.slow
 
 
 def test_validators_confirm_a_card_for_somebody_who_checks_the_node(

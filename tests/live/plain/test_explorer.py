@@ -7,7 +7,7 @@ import pytest
 from tests.explorer.visiting import browsing, needs_chromium, visit
 from tests.live.standing_testnet import Standing
 
-pytestmark = [pytest.mark.slow, needs_chromium, pytest.mark.timeout(240)]
+pytestmark = [pytest.mark.slow, needs_chromium]
 PAGES = {
     "blocks": "Blocks",
     "learning": "Learning",

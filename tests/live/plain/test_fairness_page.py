@@ -14,7 +14,7 @@ from tests.live.manual import Step, follow, steps_of, text_of
 from tests.live.standing_testnet import Standing
 from tests.sdk.test_learning import run_example
 
-pytestmark = [pytest.mark.slow, pytest.mark.timeout(600)]
+pytestmark = pytest.mark.slow
 PAGE, NEXT_PAGE = "how-to/fairness.md", "how-to/governance.md"
 
 

@@ -14,7 +14,7 @@ from p2p_aios.sdk.storage.deals import find_deals
 from p2p_aios.sdk.storage.node_store import NodeStore, open_readable
 from tests.live.standing_testnet import Standing
 
-pytestmark = [pytest.mark.slow, pytest.mark.timeout(300)]
+pytestmark = pytest.mark.slow
 DATA = random.Random(1).randbytes(5_000_000)
 DAYS = 0.05
 

@@ -32,7 +32,7 @@ from testnet.health.inspection import wait_height
 from tests.live.plain.conftest import SharedTestnet
 from tests.live.standing_testnet import Standing, Watch
 
-pytestmark = [pytest.mark.slow, pytest.mark.timeout(300)]
+pytestmark = pytest.mark.slow
 
 MESHSUB = "/meshsub/1.1.0"
 BAN_S_MAX = 15.0

@@ -27,6 +27,7 @@ from p2p_aios.storage.blob_files import path_of
 from p2p_aios.units import Hash, Height
 from tests.mempool.pool_world import account, transaction
 from tests.rpc.world import STATUS
+from tests.waiting import wait_until_idle
 
 
 @dataclass
@@ -194,7 +195,7 @@ async def test_what_was_accepted_counts_in_the_next_nonce_at_once(tmp_path: Path
         assert scene.link.next_nonce(sender, 5) == 5, "others saw more of it final"
         pool.forget_finalized({sender: 3}, Height(1))
         scene.served.tell_final(Height(1))
-        await trio.testing.wait_all_tasks_blocked(0.01)
+        await wait_until_idle()
         assert scene.finals == [1]
         assert scene.link.next_nonce(sender, 0) == 0, "nothing is remembered of what is gone"
 
@@ -224,7 +225,7 @@ async def test_blobs_that_nobody_has_keep_nothing_else_waiting(tmp_path: Path) -
     async with linked(tmp_path) as scene, trio.open_nursery() as nursery:
         for _ in range(50):
             nursery.start_soon(scene.link.lend_blob, cid_of(b"absent"), 1)
-        await trio.testing.wait_all_tasks_blocked(0.01)
+        await wait_until_idle()
         assert scene.node.asked["lend"] == PULLS_MAX < child_link.BLOB_QUESTIONS_MAX
         await scene.link.status()
         await submit(scene, b"pay")
@@ -270,11 +271,11 @@ async def test_blobs_from_peers_keep_no_upload_waiting(tmp_path: Path) -> None:
     async with linked(tmp_path) as scene, trio.open_nursery() as nursery:
         for _ in range(50):
             nursery.start_soon(scene.link.lend_blob, cid_of(b"absent"), 1)
-        await trio.testing.wait_all_tasks_blocked(0.01)
+        await wait_until_idle()
         with trio.fail_after(5):
             await scene.link.adopt_blob(Path("draft"), cid_of(b""))
         nursery.start_soon(scene.link.lend_blob, held, 1)
-        await trio.testing.wait_all_tasks_blocked(0.01)
+        await wait_until_idle()
         assert scene.node.asked == {"lend": PULLS_MAX + 1, "adopt draft": 1}
         scene.link._answers.clear()
         nursery.cancel_scope.cancel()
@@ -287,7 +288,7 @@ async def test_the_node_stops_looking_for_a_blob_when_its_client_leaves(tmp_path
             async with trio.open_nursery() as nursery:
                 for _ in range(PULLS_MAX):
                     nursery.start_soon(scene.link.lend_blob, cid_of(b"absent"), 1)
-                await trio.testing.wait_all_tasks_blocked(0.001)
+                await wait_until_idle()
                 nursery.cancel_scope.cancel()
         with trio.fail_after(5):
             assert await scene.link.status() == STATUS

@@ -26,6 +26,7 @@ from p2p_aios.types.registry import SetBeaconAnchor
 from p2p_aios.units import Amount, Millis, View
 from tests.node.founders import NETWORK, PARAMS, Founders, key
 from tests.node.quiet import open_transactions
+from tests.waiting import wait_until_idle
 
 EPOCH = 4
 LENGTH = 40
@@ -58,7 +59,7 @@ class Proposer:
         final = await chain.finalize([candidate.hash], certificate)
         self.transactions.forget_finalized(final)
         self.beacon.moved()
-        await trio.testing.wait_all_tasks_blocked(0.005)
+        await wait_until_idle()
         return candidate
 
 
