@@ -7,7 +7,8 @@ the speed of the machine hits both. docs/reference/network.md lists what differs
 import json
 import math
 import time
-from collections.abc import Callable, Mapping, Sequence
+from collections.abc import Callable, Iterator, Mapping, Sequence
+from itertools import cycle
 from pathlib import Path
 from statistics import mean, median, stdev
 from tempfile import TemporaryDirectory, mkdtemp
@@ -75,8 +76,8 @@ def _start_private(network: FoundedNetwork, tables: Sequence[Path]) -> list[str]
     network.found(*FOUNDERS)
     network.run(RESEARCHER, "init", "--invite", network.invite(RESEARCHER, "researcher"))
     names = [table.stem for table in tables]
-    for name, table in zip(names, tables, strict=True):
-        network.start_site(name, table, "--invite", network.invite(name, "site"))
+    for name, table, node in zip(names, tables, _own_nodes(network), strict=False):
+        network.start_site(name, table, node, "--invite", network.invite(name, "site"))
     study = _submit_first(network, names)
     for name in names:
         network.until_logged(name, "worker", "waits (regress")
@@ -89,18 +90,24 @@ def _start_private(network: FoundedNetwork, tables: Sequence[Path]) -> list[str]
 
 def _start_open(network: FoundedNetwork, tables: Sequence[Path]) -> list[str]:
     network.found(*FOUNDERS)
-    nodes, names = [f"--rpc={url}" for url in network.urls.values()], [t.stem for t in tables]
+    first, names = next(_own_nodes(network)), [table.stem for table in tables]
     addresses = []
     for name in (RESEARCHER, *names):
-        made = network.run(name, nodes[0], "--json", "init", "--no-passphrase")
+        made = network.run(name, first, "--json", "init", "--no-passphrase")
         addresses.append(address := json.loads(made)["address"])
-        network.run(FOUNDERS[0], nodes[0], "tx", "send", address, 1000, "--key=node/owner.pem")
+        network.run(FOUNDERS[0], first, "tx", "send", address, 1000, "--key=node/owner.pem")
     researcher, *sites = addresses
-    options = [*nodes, "--allow-study=all", "--kinds=train", f"--allow-submitter={researcher}"]
-    for name, table in zip(names, tables, strict=True):
-        network.start_site(name, table, *options, *(f"--partner={site}" for site in sites))
+    options = ["--allow-study=all", "--kinds=train", f"--allow-submitter={researcher}"]
+    for name, table, node in zip(names, tables, _own_nodes(network), strict=False):
+        network.start_site(name, table, node, *options, *(f"--partner={site}" for site in sites))
     network.run(RESEARCHER, "study", "follow", _submit_first(network, names, sites))
     return sites
+
+
+def _own_nodes(network: FoundedNetwork) -> Iterator[str]:
+    """One option for each site. With a choice of nodes, chance would decide which sites share one,
+    and so how many vectors travel between nodes."""
+    return cycle(f"--rpc={url}" for url in network.urls.values())
 
 
 def _submit_first(network: FoundedNetwork, names: list[str], addresses: Sequence[str] = ()) -> str:
