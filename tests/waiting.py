@@ -17,7 +17,7 @@ async def wait_until_idle():
         await trio.testing.wait_all_tasks_blocked()
 
 
-@pytest.hookimpl(wrapper=True)
+@pytest.hookimpl(wrapper=True, optionalhook=True)
 def pytest_timeout_set_timer():
     """Raised in the middle of Trio's loop, a timeout would leave the test's children running, and
     fail all later Trio tests of the process. Raised in a callback, it cancels every task."""
