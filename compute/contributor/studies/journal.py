@@ -14,12 +14,15 @@ from pathlib import Path
 from typing import Final, TypeVar
 
 from p2p_aios.codec import schema
+from p2p_aios.codec.tagged import Vocabulary
 from p2p_aios.crypto.hashing import sha256
 from p2p_aios.errors import Invalid
 from p2p_aios.system.files import replace_file, sync_folder
-from p2p_aios.types.studies import StudyId
+from p2p_aios.types.studies import AnswerStep, SignResult, StudyId
 from p2p_aios.units import Hash
 
+_ANSWERS: Final = Vocabulary((AnswerStep, SignResult))
+"""Without it, a kept answer would come back as an opaque action, and count as another one."""
 OPEN: Final = Path("studies", "open")
 KEYS: Final = Path("studies", "keys")
 
@@ -101,4 +104,4 @@ def _read(path: Path, kind: type[T]) -> T | None:
         return None
     if sha256(data[32:]) != data[:32]:
         raise state_lost("the site's journal is damaged")
-    return schema.decode(kind, data[32:])
+    return schema.decode(kind, data[32:], vocabulary=_ANSWERS)

@@ -14,6 +14,8 @@ import trio
 
 from compute.contributor.agent import Agent, Policy
 from compute.contributor.approval.desk import RequestDesk
+from compute.contributor.log.kinds import LABELS
+from compute.contributor.log.store import SiteLog
 from compute.contributor.registration import withdraw_studies
 from compute.contributor.standalone import errands, watch
 from compute.contributor.studies import attending, journal
@@ -304,6 +306,11 @@ async def test_a_node_that_hides_events_and_drops_transactions_only_delays(tmp_p
         await sites.until(id := await sites.submit(), lambda study: study.step == 1)
         sites.rig.first.submit = drop
         assert await sites.ending(id) is StudyStatus.DONE
+        # An answer that is read from the journal and sent again is still the same entry.
+        for folder in sites.folders:
+            logged = SiteLog(folder).run("SELECT kind, digest FROM entries")
+            assert {kind for kind, _ in logged} <= LABELS.keys()
+            assert len({digest for _, digest in logged}) == len(logged)
 
 
 async def test_messages_that_the_nodes_have_lost_are_uploaded_again(sites, monkeypatch):
