@@ -36,7 +36,8 @@ URGENT_BYTES_MAX: Final = 64 * 1024
 BULK_BYTES_MAX: Final = FRAME_BYTES_MAX
 """Largest frame on a bulk stream."""
 EVENTS_MAX: Final = 64
-"""Largest number of waiting events. Above it, no more data is read from peers."""
+"""Largest number of waiting events. Above it, no more data is read from peers, and nothing is
+written to a peer that joins. So a member must always read `CommitteeStreams.events`."""
 URGENT_QUEUED_MAX: Final = 1024
 URGENT_QUEUED_BYTES_MAX: Final = 4 << 20
 BULK_QUEUED_MAX: Final = 16

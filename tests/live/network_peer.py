@@ -26,6 +26,12 @@ async def accept(_message: GossipMessage) -> ValidationResult:
     return ValidationResult.ACCEPT
 
 
+async def discard_events(network: Network) -> None:
+    """A member must read its events: while they pile up, a new stream of its own sends nothing."""
+    async for _ in network.committee.events:
+        pass
+
+
 async def play_member(network: Network, addresses: tuple[str, ...]) -> None:
     members = [parse_address(address).peer for address in addresses]
     network.committee.set_committee([network.peer, *members])
@@ -70,6 +76,7 @@ async def main(secret: str, role: str, port: str = "0", *addresses: str) -> None
             case "server":
                 nursery.start_soon(play_server, network)
             case "flooder":
+                nursery.start_soon(discard_events, network)
                 nursery.start_soon(play_flooder, network, addresses)
         await trio.to_thread.run_sync(sys.stdin.read, abandon_on_cancel=True)
         nursery.cancel_scope.cancel()

@@ -1,6 +1,7 @@
 """One bad member, or one bug that a transaction reaches, never ends a validator."""
 
 from dataclasses import replace
+from functools import lru_cache
 from pathlib import Path
 from typing import Any
 
@@ -14,11 +15,12 @@ from p2p_aios.network.node import Network, open_network
 from p2p_aios.node.chain import candidate as candidate_module
 from p2p_aios.node.voting.driver import STREAM_EVENTS_MAX
 from p2p_aios.store.journal import open_journal
-from p2p_aios.types.block import Proposal
+from p2p_aios.types.block import Block, Proposal
 from p2p_aios.types.message import encode_message
 from p2p_aios.types.money import Transfer
 from p2p_aios.types.vote import Ballot, Vote, VoteKind
 from p2p_aios.units import Amount, Epoch, Hash, Millis, Signature, View
+from tests.live.network_peer import discard_events
 from tests.live.node_cluster import QUICK, Cluster, open_cluster
 from tests.node.founders import ALICE, BOB
 
@@ -26,15 +28,16 @@ BRISK = replace(QUICK, block_interval_ms=Millis(100))
 FORGED = Signature(b"\x01" * 64)
 
 
-@pytest.mark.parametrize("kind", ["useless", "forged", "garbage"])
+@pytest.mark.parametrize("kind", ["useless", "forged", "garbage", "forged in a later epoch"])
 async def test_a_flood_from_one_member_ends_nobody(tmp_path: Path, kind: str) -> None:
     async with open_cluster(tmp_path, params=BRISK) as cluster, trio.open_nursery() as nursery:
         for seat in range(3):
             await cluster.start_validator(seat)
+        await cluster.until_height(BRISK.epoch_blocks + 1 if "later" in kind else 0, within_s=180)
         villain = await nursery.start(flood, cluster, kind)
-        await cluster.until_height(cluster.height + 3)
         if kind != "useless":
             await cluster.until(lambda: is_banned_everywhere(cluster, villain))
+        await cluster.until_height(cluster.height + 3)
         nursery.cancel_scope.cancel()
 
 
@@ -72,23 +75,31 @@ async def flood(cluster: Cluster, kind: str, *, task_status: Any) -> None:
     addresses = tuple(member.parts.network.addresses[0] for member in cluster.members)
     config = NetworkConfig(founders.peer(3).secret, founders.chain_id, peers=addresses)
     block = (await made(cluster)).block
-    first = 10_000 if kind == "useless" else 1
-    votes = [
-        Vote(Ballot(VoteKind.NOTARIZE, Epoch(0), View(view), Hash(bytes([7]) * 32)), 3, FORGED)
-        for view in range(first, first + 200)
-    ]
-    frames = [b"\xff" * 100] if kind == "garbage" else [encode_message(vote) for vote in votes]
-    proposal = encode_message(Proposal(block, View(first), View(0), votes[0]))
-    async with open_network(config) as network:
+    async with open_network(config) as network, trio.open_nursery() as nursery:
+        nursery.start_soon(discard_events, network)
         peers = [member.parts.network.peer for member in cluster.members]
         network.committee.set_committee([*peers, network.peer])
         await cluster.until(lambda: len(network.committee.joined()) == len(peers))
         task_status.started(network)
         while True:
-            for frame in frames:
+            # Nobody checks a vote of a past epoch or view, so the flood follows the chain.
+            now = cluster.members[0].parts.voting.core.instance
+            first = View(now.view + (10_000 if kind == "useless" else 0))
+            *votes, proposal = forge(block, now.epoch, first)
+            for frame in [b"\xff" * 100] if kind == "garbage" else votes:
                 network.committee.broadcast(frame, urgent=True)
             network.committee.broadcast(proposal, urgent=False)
             await trio.sleep(0.001)
+
+
+@lru_cache(1)
+def forge(block: Block, epoch: Epoch, first: View) -> list[bytes]:
+    """Votes for 200 views, and then a proposal for the first of them."""
+    votes = [
+        Vote(Ballot(VoteKind.NOTARIZE, epoch, View(view), Hash(bytes([7]) * 32)), 3, FORGED)
+        for view in range(first, first + 200)
+    ]
+    return [encode_message(each) for each in (*votes, Proposal(block, first, View(0), votes[0]))]
 
 
 async def made(cluster: Cluster) -> Any:

@@ -29,6 +29,7 @@ from testnet import faults
 from testnet.ensemble.roster import chain_id_of
 from testnet.folder.layout import NodePlan
 from testnet.health.inspection import wait_height
+from tests.live.network_peer import discard_events
 from tests.live.plain.conftest import SharedTestnet
 from tests.live.standing_testnet import Standing, Watch
 
@@ -271,7 +272,8 @@ async def test_a_member_gone_mad_is_left_out_and_the_rest_go_on(doomed_testnet: 
     config = NetworkConfig(key.secret, attack.config.chain_id, peers=addresses)
     faults.send_signal(testnet.layout, member.name, signal.SIGSTOP)
     try:
-        async with open_network(config) as network:
+        async with open_network(config) as network, trio.open_nursery() as nursery:
+            nursery.start_soon(discard_events, network)
             peers = [attack.peer_of(node) for node in honest]
             network.committee.set_committee([*peers, network.peer])
             with trio.fail_after(40):
@@ -283,6 +285,7 @@ async def test_a_member_gone_mad_is_left_out_and_the_rest_go_on(doomed_testnet: 
                 network.committee.broadcast(encode_frame(os.urandom(9_000)), urgent=False)
             for node in honest:
                 await attack.until_banned(network.host, node, "")
+            nursery.cancel_scope.cancel()
         async with testnet.client() as client:
             await wait_height(client, height + 6, limit_s=30)
     finally:
