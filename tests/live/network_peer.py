@@ -28,8 +28,8 @@ async def accept(_message: GossipMessage) -> ValidationResult:
 
 async def discard_events(network: Network) -> None:
     """A member must read its events: while they pile up, a new stream of its own sends nothing."""
-    async for _ in network.committee.events:
-        pass
+    while True:
+        await network.committee.events.receive()
 
 
 async def play_member(network: Network, addresses: tuple[str, ...]) -> None:

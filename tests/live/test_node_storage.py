@@ -111,7 +111,8 @@ async def test_a_provider_that_refuses_reads_is_replaced(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """It proves all that it has, but gives it to nobody."""
-    async with open_cluster(tmp_path, params=replace(QUICK, epoch_blocks=12)) as cluster:
+    # A report counts only within its epoch. Four failed reads take about twelve blocks.
+    async with open_cluster(tmp_path, params=replace(QUICK, epoch_blocks=30)) as cluster:
         members = [await cluster.start_validator(seat) for seat in range(4)]
         for member in members:
             await offer(cluster, member)
