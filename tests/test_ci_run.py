@@ -257,7 +257,11 @@ def test_the_schedule_names_what_there_is() -> None:
 
 def test_a_run_that_dies_has_left_its_failures_and_times(tmp_path: Path) -> None:
     (tmp_path / "test_it.py").write_text(
-        "import os\ndef test_first(): assert 1 + 1 == 3\ndef test_second(): os._exit(9)"
+        "import os, trio, trio.testing\n"
+        "async def wait():\n with trio.fail_after(8): await trio.sleep(6)\n"
+        "def test_first():\n trio.run(wait, clock=trio.testing.MockClock(0, 0))\n"
+        " assert 1 + 1 == 3\n"
+        "def test_second(): os._exit(9)"
     )
     plugins = ("-p", "xdist.plugin", "-p", "tests.conftest")
     own = {"PYTEST_DISABLE_PLUGIN_AUTOLOAD": "1", "AIOS_TEST_TIMES": "times"}
@@ -274,3 +278,4 @@ def test_a_run_that_dies_has_left_its_failures_and_times(tmp_path: Path) -> None
     times = json.loads((tmp_path / "times").read_text())
     assert times["test"] == "test_it.py::test_first"
     assert min(times["start"], times["wall_s"], times["processor_s"]) > 0
+    assert times["closest"] == [0.75, 8, "test_it:3"]
