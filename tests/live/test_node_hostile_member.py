@@ -26,6 +26,8 @@ from tests.node.founders import ALICE, BOB
 
 BRISK = replace(QUICK, block_interval_ms=Millis(100))
 FORGED = Signature(b"\x01" * 64)
+PATIENCE_S = 180
+"""Three validators and the flood share one thread."""
 
 
 @pytest.mark.parametrize("kind", ["useless", "forged", "garbage", "forged in a later epoch"])
@@ -33,11 +35,11 @@ async def test_a_flood_from_one_member_ends_nobody(tmp_path: Path, kind: str) ->
     async with open_cluster(tmp_path, params=BRISK) as cluster, trio.open_nursery() as nursery:
         for seat in range(3):
             await cluster.start_validator(seat)
-        await cluster.until_height(BRISK.epoch_blocks + 1 if "later" in kind else 0, within_s=180)
+        await cluster.until_height(BRISK.epoch_blocks + 1 if "later" in kind else 0, PATIENCE_S)
         villain = await nursery.start(flood, cluster, kind)
         if kind != "useless":
-            await cluster.until(lambda: is_banned_everywhere(cluster, villain))
-        await cluster.until_height(cluster.height + 3)
+            await cluster.until(lambda: is_banned_everywhere(cluster, villain), PATIENCE_S)
+        await cluster.until_height(cluster.height + 3, PATIENCE_S)
         nursery.cancel_scope.cancel()
 
 
