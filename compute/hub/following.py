@@ -100,6 +100,8 @@ class AgentFollower:
     """Gives a model its running batcher."""
     _renewal: int = 0
     """Height from which the entry is renewed."""
+    _listed: int | None = None
+    """The model that the last renewal has described."""
 
     async def run(self) -> None:
         async with trio.open_nursery() as nursery:
@@ -127,17 +129,20 @@ class AgentFollower:
         served.height, agent.served, agent.is_withdrawn = height, served, False
         if served is not old and old.batcher is not None:
             old.batcher.close()
-            self._renewal = 0
 
     async def renew(self) -> None:
-        """When half of its time is over."""
+        """When half of its time is over, or the model has changed."""
         agent, entry = self.agent, self.agent.entry
-        if entry is None or entry.has_ended or (await self.client.status()).height < self._renewal:
+        if entry is None or entry.has_ended:
             return
-        action = RenewAgent(entry.number, listing_of(agent.served.model, self.url))
-        await self.client.send_and_wait(agent.key, action)
+        served = agent.served
+        if served.number == self._listed and (await self.client.status()).height < self._renewal:
+            return
+        action = RenewAgent(entry.number, listing_of(served.model, self.url))
+        renewed = await self.client.send_and_wait(agent.key, action)
         view = await self.client.read(get_agent, GetAgent(entry.number))
-        self._renewal = (view.height + view.record.alive_until) // 2
+        self._renewal = ((renewed.height or view.height) + view.record.alive_until) // 2
+        self._listed = served.number
 
     async def collect(self, *, is_last: bool = False) -> None:
         cashier, entry = self.agent.cashier, self.agent.entry

@@ -1,12 +1,14 @@
 """A registered agent renews its entry and follows the DAO, and its receipts are checked."""
 
 from dataclasses import replace
+from unittest.mock import AsyncMock, Mock, patch
 
 import pytest
 import trio
 
 from compute.answers.receipts import sign_claim
 from compute.answers.skills import canonical
+from compute.hub.following import AgentFollower
 from compute.sdk.agents import HubClient, quote_dispute, recompute_answer, verify_answer
 from compute.sdk.models import export_model
 from p2p_aios.crypto.hashing import sha256
@@ -40,6 +42,15 @@ def signed_again(receipt, key=ALICE, **changes):
     return replace(receipt, signed=sign_claim(key, receipt.signed.chain, claim), envelope=None)
 
 
+async def promote_first_of_two(chain):
+    first = await chain.solo.read(get_model, GetModel(1))
+    await chain.solo.act((ALICE, ImportModel("plans", first.model, first.last, first.features)))
+    await chain.solo.act((ALICE, STANDARD))
+    for number in (1, 2):
+        await audit(chain.solo, number, 1, FAIR)
+    await chain.enact(OPEN, promote(1))
+
+
 async def test_it_is_alive_while_it_is_served_and_stops_when_it_retires(chain):
     agent = await chain.register()
 
@@ -64,18 +75,35 @@ async def test_it_is_alive_while_it_is_served_and_stops_when_it_retires(chain):
             await hub.ask("plans", arguments=ROW)
 
 
+@pytest.mark.parametrize("meanwhile", ["nothing", "half of the time", "another model"])
+async def test_what_happens_during_a_renewal_counts_for_the_next(chain, meanwhile):
+    await promote_first_of_two(chain)
+    agent, send = await chain.register("dao/loans", bond=AIOS), chain.client.send_and_wait
+    agent.served.batcher = Mock()
+    follower = AgentFollower(chain.client, agent, "http://127.0.0.1:1", AsyncMock())
+
+    async def send_slowly(key, action):
+        if meanwhile == "another model":
+            await chain.enact(promote(2))
+            await follower.follow()
+        status = await send(key, action)
+        await make_blocks(chain.solo, PERIOD // 2 if meanwhile == "half of the time" else 0)
+        return status
+
+    with patch.object(chain.client, "send_and_wait", send_slowly):
+        await follower.renew()
+    until = (await chain.view("loans")).record.alive_until
+    await follower.renew()
+    assert ((await chain.view("loans")).record.alive_until > until) == (meanwhile != "nothing")
+
+
 async def test_an_agent_is_called_as_its_folder_so_that_serve_finds_it(chain, tmp_path):
     await export_model(chain.client, 1, folder := tmp_path / "My Plans")
     assert (await chain.register(str(folder))).name == "my-plans"
 
 
 async def test_it_switches_with_the_dao_and_drops_no_request(chain):
-    first = await chain.solo.read(get_model, GetModel(1))
-    await chain.solo.act((ALICE, ImportModel("plans", first.model, first.last, first.features)))
-    await chain.solo.act((ALICE, STANDARD))
-    for number in (1, 2):
-        await audit(chain.solo, number, 1, FAIR)
-    await chain.enact(OPEN, promote(1))
+    await promote_first_of_two(chain)
     agent, receipts = await chain.register("dao/loans", bond=AIOS), []
 
     async def keep_asking():
