@@ -130,7 +130,7 @@ class ColumnInputs:
         column = TableColumns(table, document).require([label.name])[0]
         y, is_labelled = read_labels(label, column, document.missing)
         if isinstance(label, NumberLabel):
-            y = _scaled(y, label, VALUE_MAX)
+            y = scale_numbers(y, label, VALUE_MAX)
         x, groups = self.transform(table), find_groups(document, table)
         if is_labelled.all():
             return LabelledRows(x, y, 0, groups)
@@ -235,7 +235,7 @@ def count_unknown(document: FeaturesDocument, table: pa.Table) -> dict[str, int]
     for feature in document.features:
         if isinstance(feature, CategoryFeature):
             (column,) = columns.require([feature.name])
-            numbers = _category_numbers(replace(feature, marks_missing=True), column, missing)
+            numbers = category_numbers(replace(feature, marks_missing=True), column, missing)
             counts[feature.name] = int((numbers == len(feature.categories)).sum())
     return counts
 
@@ -256,20 +256,20 @@ def _fill(
     match feature:
         case NumberFeature() | DateFeature():
             numbers = read_values(feature, column, missing)
-            inputs[:, 0] = _scaled(numbers, feature, clip)
+            inputs[:, 0] = scale_numbers(numbers, feature, clip)
             if feature.marks_missing:
                 inputs[:, 1] = np.isnan(numbers)
             if isinstance(feature, DateFeature):
                 _fill_cycles(inputs[:, 1 + feature.marks_missing :], feature, numbers)
         case CategoryFeature():
-            inputs[np.arange(len(inputs)), _category_numbers(feature, column, missing)] = 1
+            inputs[np.arange(len(inputs)), category_numbers(feature, column, missing)] = 1
         case TextFeature():
             _fill_words(inputs, feature, column, missing)
         case VectorFeature():
             inputs[:, 0] = _unscaled(column, missing)
 
 
-def _scaled(numbers: Float64s, scaling: ScaledColumn, clip: float) -> Float32s:
+def scale_numbers(numbers: Float64s, scaling: ScaledColumn, clip: float) -> Float32s:
     with np.errstate(over="ignore"):
         scaled = (numbers - float(scaling.center)) / float(scaling.scale)
     # Adding 0 turns -0 into 0, so that equal values have equal bits.
@@ -296,7 +296,7 @@ def _fill_cycles(inputs: Float32s, feature: DateFeature, seconds: Float64s) -> N
         start += steps
 
 
-def _category_numbers(
+def category_numbers(
     feature: CategoryFeature, column: pa.ChunkedArray, missing: Collection[str]
 ) -> Int64s:
     unknown = len(feature.categories)

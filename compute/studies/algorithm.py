@@ -17,8 +17,8 @@
         ...
 
 `measure` may use floating point. `conduct` must give the same bytes on every machine, because each
-site runs it, and all must agree: it uses integers, fractions and decimals, and no library of
-floats.
+site runs it, and all must agree: it uses integers, fractions and decimals, and of floats only
+single operations that IEEE 754 fixes: no BLAS, exp, ln, or sum in an order of a library's choice.
 """
 
 import json
@@ -45,7 +45,8 @@ Settings = TypeVar("Settings")
 class SumQuestion(Protocol):
     """A frozen dataclass of numbers, text, bytes, tuples and such dataclasses.
 
-    Its name and its fields are hashed into masks and commitments.
+    Its name and its fields are hashed into masks and commitments. A large field that follows from
+    earlier questions and totals can be left out with `field(compare=False)`.
     """
 
     @property

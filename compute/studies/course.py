@@ -6,6 +6,8 @@ from collections.abc import Iterator, Sequence
 from dataclasses import fields, replace
 from typing import Any, Final
 
+import numpy as np
+
 from compute.studies.algorithm import Algorithm, Asking, SumQuestion
 from compute.studies.census import CENSUS_STEPS_MAX, take_census
 from compute.studies.result import StudyResult
@@ -116,4 +118,6 @@ def _conduct(
 def _plain(value: Any) -> object:
     if isinstance(value, bytes):
         return value.hex()
-    return {type(value).__name__: [getattr(value, field.name) for field in fields(value)]}
+    if isinstance(value, np.ndarray):
+        return [value.shape, sha256(value.astype(value.dtype.newbyteorder("<")).tobytes())]
+    return {type(value).__name__: [getattr(value, f.name) for f in fields(value) if f.compare]}

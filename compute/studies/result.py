@@ -25,6 +25,8 @@ class StudyResult:
     """Single figures. `course` adds `rows` and `rows_incomplete`."""
     warnings: Sequence[str] = ()
     """Whole sentences."""
+    documents: Mapping[str, str] = field(default_factory=dict, repr=False)
+    """What is not for people to read, such as a model."""
 
 
 def in_quotes(name: object) -> str:
@@ -33,10 +35,11 @@ def in_quotes(name: object) -> str:
 
 
 def encode_result(result: StudyResult) -> bytes:
-    return json.dumps(asdict(result), allow_nan=False, separators=(",", ":")).encode()
+    parts = {name: part for name, part in asdict(result).items() if part or name != "documents"}
+    return json.dumps(parts, allow_nan=False, separators=(",", ":")).encode()
 
 
 def decode_result(data: bytes) -> StudyResult:
     parts = json.loads(data)
     tables = {name: ResultTable(**table) for name, table in parts["tables"].items()}
-    return StudyResult(tables, parts["facts"], parts["warnings"])
+    return StudyResult(tables, parts["facts"], parts["warnings"], parts.get("documents", {}))

@@ -31,11 +31,15 @@ def pack_vector(layout: SumLayout, values: Sequence[int]) -> int:
         if max(map(abs, run), default=0) >> bits - 7:
             raise Invalid("study_overflow", "a sum is too large; give its columns a larger unit")
         parts += ((value + half).to_bytes(bits // 8, "little") for value in run)
-    return int.from_bytes(b"".join(parts), "little") - _halves(layout)
+    return int.from_bytes(b"".join(parts), "little") - halves_of(layout)
 
 
 def unpack_vector(layout: SumLayout, packed: int) -> list[int]:
-    data, start, values = ring_bytes(packed + _halves(layout), layout_bytes(layout)), 0, list[int]()
+    data, start, values = (
+        ring_bytes(packed + halves_of(layout), layout_bytes(layout)),
+        0,
+        list[int](),
+    )
     for count, bits in layout:
         size, half = bits // 8, 1 << bits - 1
         places = range(start, start := start + count * size, size)
@@ -47,6 +51,6 @@ def ring_bytes(packed: int, size: int) -> bytes:
     return (packed & (1 << 8 * size) - 1).to_bytes(size, "little")
 
 
-def _halves(layout: SumLayout) -> int:
+def halves_of(layout: SumLayout) -> int:
     runs = ((bytes(bits // 8 - 1) + b"\x80") * count for count, bits in layout)
     return int.from_bytes(b"".join(runs), "little")

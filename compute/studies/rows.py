@@ -1,7 +1,7 @@
 """A site's rows as an algorithm sees them: fixed for the study, and in chunks."""
 
 from collections.abc import Callable, Collection, Iterable, Iterator, Mapping, Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from itertools import repeat
 from typing import Any, Final, Literal, Protocol, TypeVar
 
@@ -119,6 +119,10 @@ class SiteRows:
     modules: frozenset[str] = frozenset()
     bases: AllowedBases = NONE_ALLOWED
     """The PyTorch modules and pretrained models that the owner allows."""
+    memo: dict[Any, Any] = field(default_factory=dict, compare=False, repr=False)
+    """What questions keep for later steps. It only saves time: a restart empties it."""
+    keep: Callable[[str, bytes], None] = field(default=lambda _name, _data: None, compare=False)
+    """Stores a file for the site's owner alone."""
 
     def kind_of(self, column: str) -> CellKind:
         return self.kinds.get(match_column(column, self.kinds), "absent")

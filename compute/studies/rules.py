@@ -24,6 +24,12 @@ class DisclosureRules:
     """Of two sites, each sees the other's sums."""
     allows_site_figures: bool = False
     """Whether a result may have figures of this site alone."""
+    allows_trees: bool = False
+    """Their exact histograms show single rows to the other sites."""
+    allows_wide_models: bool = False
+    """Whether a training may fit a linear model beyond the limit on parameters."""
+    allows_publishing: bool = False
+    """Whether a trained model may get a record on the chain."""
 
     @property
     def sites_min(self) -> int:
@@ -39,4 +45,7 @@ def strictest(rules: Sequence[DisclosureRules]) -> DisclosureRules:
         min(site.levels_max for site in rules),
         all(site.allows_two_sites for site in rules),
         all(site.allows_site_figures for site in rules),
+        all(site.allows_trees for site in rules),
+        all(site.allows_wide_models for site in rules),
+        all(site.allows_publishing for site in rules),
     )

@@ -5,12 +5,12 @@ nothing, because rounding only takes bits away from a bfloat16 or a float32.
 """
 
 from collections.abc import Callable
-from typing import Any, Final, TypeVar, cast
+from typing import Any, Final, TypeVar
 
-import numba
 import numpy as np
 import numpy.typing as npt
 
+from compute.exact.compiling import compiled
 from compute.exact.quantize import Float64s
 from compute.exact.transformer.architecture import BITS, BOUND_MIN
 from compute.exact.transformer.functions import EXP, NORMAL_CDF, SIGMOID, STEPS, LookupTable
@@ -28,17 +28,9 @@ _LIFT: Final = float(1 << (1023 - 127) // 2)
 after it, nothing overflows or becomes subnormal."""
 
 
-def _compile(function: _F, fastmath: bool = False) -> _F:
-    options = {"fastmath": fastmath, "nogil": True, "error_model": "numpy"}
-    try:
-        return cast(_F, numba.njit(cache=True, **options)(function))
-    except RuntimeError:  # there is no folder to keep the code in
-        return cast(_F, numba.njit(**options)(function))
-
-
 def _any_order(function: _F) -> _F:
     """Only for exact sums and maxima: the compiler may reorder and fuse the operations."""
-    return _compile(function, fastmath=True)
+    return compiled(function, fastmath=True)
 
 
 def round_rows(x: Float64s, bits: int = BITS) -> Float64s:
@@ -69,7 +61,7 @@ def softmax(x: Float64s, factor: float, scales: Float64s, seen: int) -> Float64s
     return _softmax(x, factor, np.ascontiguousarray(scales), seen, EXP)
 
 
-@_compile
+@compiled
 def bounds(x: Float64s) -> Float64s:
     found = np.empty(len(x))
     for token in range(len(x)):
@@ -77,7 +69,7 @@ def bounds(x: Float64s) -> Float64s:
     return found
 
 
-@_compile
+@compiled
 def layer_norm(x: Float64s, gain: Float64s, bias: Float64s, epsilon: float) -> Float64s:
     for token in range(len(x)):
         row = x[token]
@@ -90,7 +82,7 @@ def layer_norm(x: Float64s, gain: Float64s, bias: Float64s, epsilon: float) -> F
     return x
 
 
-@_compile
+@compiled
 def rms_norm(x: Float64s, gain: Float64s, epsilon: float) -> Float64s:
     y = x.copy()
     for token in range(len(x)):
@@ -103,7 +95,7 @@ def rms_norm(x: Float64s, gain: Float64s, epsilon: float) -> Float64s:
     return y
 
 
-@_compile
+@compiled
 def rotate(x: Float64s, heads: int, cos: Float64s, sin: Float64s) -> None:
     half = x.shape[2] // 2
     for token in range(len(x)):
@@ -114,14 +106,14 @@ def rotate(x: Float64s, heads: int, cos: Float64s, sin: Float64s) -> None:
                 a[i], b[i] = a[i] * c[i] - b[i] * s[i], b[i] * c[i] + a[i] * s[i]
 
 
-@_compile
+@compiled
 def _round_rows(x: Float64s, bits: int) -> Float64s:
     for token in range(len(x)):
         _round(x[token], bits)
     return x
 
 
-@_compile
+@compiled
 def _gelu(x: Float64s, table: LookupTable) -> Float64s:
     for token in range(len(x)):
         row = x[token]
@@ -131,7 +123,7 @@ def _gelu(x: Float64s, table: LookupTable) -> Float64s:
     return x
 
 
-@_compile
+@compiled
 def _swiglu(x: Float64s, table: LookupTable, y: Float64s) -> Float64s:
     half = y.shape[1]
     for token in range(len(x)):
@@ -142,7 +134,7 @@ def _swiglu(x: Float64s, table: LookupTable, y: Float64s) -> Float64s:
     return y
 
 
-@_compile
+@compiled
 def _softmax(
     x: Float64s, factor: float, scales: Float64s, seen: int, table: LookupTable
 ) -> Float64s:
@@ -161,12 +153,12 @@ def _softmax(
     return totals
 
 
-@_compile
+@compiled
 def _place(value: float, low: float, high: float) -> np.uint32:
     return np.uint32(np.int32(min(max(value, low), high) * STEPS + (0.5 - low * STEPS)))
 
 
-@_compile
+@compiled
 def _round(row: Float64s, bits: int) -> None:
     shift = _bound(row) * (3 << (51 - bits))
     for i in range(len(row)):
@@ -220,7 +212,7 @@ def _multiply_few(x: Float64s, weights: Words) -> Float64s:
     return y
 
 
-@_compile
+@compiled
 def _widen(weights: Words, wide: Float64s) -> Float64s:
     for output in range(len(weights)):
         words, row = weights[output], wide[output]
@@ -229,7 +221,7 @@ def _widen(weights: Words, wide: Float64s) -> Float64s:
     return wide
 
 
-@_compile
+@compiled
 def _shrunk(word: int, words: Words) -> np.float64:
     """The weight / _LIFT². Moving its bits into a float64 is quicker than converting it."""
     return np.int64(np.int64(word) << (61 - np.iinfo(words.dtype).bits) & _WEIGHT_BITS).view(
