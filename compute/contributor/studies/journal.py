@@ -6,6 +6,7 @@
 | `open/ID/join`, `open/ID/answer-N` | before any byte of them leaves |
 | `keys/ID` | from step 1 on, and after the end |
 | `keys/ID.result` | before the site signs it, and after the end |
+| `keys/ID.NAME` | when the algorithm has something for the owner alone, and after the end |
 """
 
 import shutil
@@ -65,7 +66,13 @@ class StudyJournal:
 
     def keep_result(self, message: bytes) -> None:
         """The owner can upload it again, if all nodes have lost it."""
-        replace_file(self._key_file.with_suffix(".result"), message)
+        self.keep_file("result", message)
+
+    def keep_file(self, name: str, data: bytes) -> None:
+        replace_file(self.kept_file(name), data)
+
+    def kept_file(self, name: str) -> Path:
+        return self._key_file.with_suffix(f".{name}")
 
     def erase(self) -> None:
         shutil.rmtree(self.place)
