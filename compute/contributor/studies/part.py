@@ -108,6 +108,7 @@ class SitePart:
         """Of the table, with its stamp."""
         self._unwritten: KeptAnswer | None = None
         """An answer that could not be stored yet, because the disk is full."""
+        self._memo: dict[object, object] = {}
 
     def attempt(self, work: Callable[[], T]) -> T:
         """Raises StudyStopped and Corrupt. After Unavailable or OSError, try again."""
@@ -205,6 +206,7 @@ class SitePart:
                 self._journal.keep_key(member.opened.key)
             modules, bases = site.consent.modules, site.consent.bases
             rows = replace(rows, attachment=start.attachment, modules=modules, bases=bases)
+            rows = replace(rows, memo=self._memo, keep=self._journal.keep_file)
             is_last = member.opened is not None and member.opened.course.result is not None
             with self._stopping(StopCause.REFUSED, is_shared=is_last):
                 kept = self._unwritten or KeptAnswer(*member.answer(rows, start.snapshot))
@@ -264,6 +266,7 @@ class SitePart:
         if (folder := self._journal.place / "rows").exists():
             shutil.rmtree(folder)
         self._request = self._refusal = self._unwritten = None
+        self._memo.clear()
         algorithm, cohort = find_algorithm(spec.kind), read_cohort(spec.cohort)
         needs = algorithm.needs(read_settings(algorithm.settings, spec.settings))
         try:
