@@ -111,4 +111,4 @@ def _read(path: Path, kind: type[T]) -> T | None:
         return None
     if sha256(data[32:]) != data[:32]:
         raise state_lost("the site's journal is damaged")
-    return schema.decode(kind, data[32:], vocabulary=_ANSWERS)
+    return schema.decode(kind, data[32:], bytes_max=len(data), vocabulary=_ANSWERS)
