@@ -60,7 +60,7 @@ _MEASURE: Final = re.compile(
 _POSTCODE: Final = re.compile(
     r"\b(zip|(zip|post|postal) ?code|postal|plz|postleitzahl|cep|fips)( [0-9])?$"
 )
-_PRIVATE_SHAPE: Final = re.compile(
+PRIVATE_SHAPE: Final = re.compile(
     r"[^@ ]+@[^@ .]+\.[^@ ]+|[0-9a-f]{8}(-[0-9a-f]{4}){3}-[0-9a-f]{12}|[0-9a-f]{16,}"
     r"|\(?\d{3}\)?[- ]\d{2,3}-\d{4}|\+\d[\d ()-]{8,}"
     r"|(patient|pat|subject|subj|user|mrn|id)[-_ ]?\d+",
@@ -68,7 +68,7 @@ _PRIVATE_SHAPE: Final = re.compile(
 )
 _BY_NAME: Final = "an identifier, by its name"
 _BY_MANY: Final = "an identifier, by its name and its many values"
-_BY_SHAPE: Final = "an identifier, by the shape of its values"
+BY_SHAPE: Final = "an identifier, by the shape of its values"
 _BY_TRAIT: Final = "an identifier: the rows of each value agree in sex or date of birth"
 
 
@@ -99,7 +99,7 @@ def identify(column: ColumnSummary, rows_min: int = CATEGORY_ROWS_MIN) -> Identi
         except CellUnfit:
             return None
         values, rows = len(counts), counts.total()
-        why = _why_named(column, values) or _why_texts(column, counts, rows_min)
+        why = why_named(column, values) or _why_texts(column, counts, rows_min)
     else:
         distinct = np.unique(numbers[~np.isnan(numbers)])
         values, rows = len(distinct), int(column.rows[~np.isnan(numbers)].sum())
@@ -116,7 +116,7 @@ def is_code(column: ColumnSummary) -> bool:
     return is_id or column.is_named(_POSTCODE) or _is_padded(column)
 
 
-def _why_named(column: ColumnSummary, values: int) -> str | None:
+def why_named(column: ColumnSummary, values: int) -> str | None:
     if column.is_named(_PERSONAL):
         return _BY_NAME
     is_many = values > CODES_MAX and column.is_named(_ID) and not column.is_named(_THING)
@@ -125,7 +125,7 @@ def _why_named(column: ColumnSummary, values: int) -> str | None:
 
 def _why_numbers(column: ColumnSummary, distinct: Float64s, rows_min: int) -> str | None:
     is_many = len(distinct) > CODES_MAX
-    if why := _why_named(column, len(distinct)):
+    if why := why_named(column, len(distinct)):
         return why
     if column.is_named(_BARE):
         return _BY_NAME
@@ -142,7 +142,7 @@ def _why_numbers(column: ColumnSummary, distinct: Float64s, rows_min: int) -> st
     is_time = len(high) in (10, 13, 16, 19) and high[0] == "1"
     is_serial = len(low) == len(high) and not is_time and np.mean(distinct % 10 == 0) < 0.5
     if _is_padded(column) or (is_serial and len(low) >= 9):
-        return _BY_SHAPE
+        return BY_SHAPE
     is_counted = np.ptp(distinct) < 2 * len(distinct) and re.fullmatch("(10+)?[01]", low)
     is_numbered = is_counted or (is_serial and len(low) >= 6)
     return _BY_TRAIT if is_numbered and column.clues.determines_trait else None
@@ -154,8 +154,8 @@ def _why_texts(column: ColumnSummary, counts: Counter[str], rows_min: int) -> st
     def are_most(pattern: str | re.Pattern[str]) -> bool:
         return 2 * sum(n for text, n in counts.items() if re.fullmatch(pattern, text)) >= rows
 
-    if are_most(_PRIVATE_SHAPE):
-        return _BY_SHAPE
+    if are_most(PRIVATE_SHAPE):
+        return BY_SHAPE
     if column.is_named(_BARE):
         # A subject may also be that of a lesson or of a letter.
         are_names = len(counts) > ROLES_MAX and value_key(column.title) != "subject"
@@ -171,7 +171,7 @@ def _why_texts(column: ColumnSummary, counts: Counter[str], rows_min: int) -> st
         is_serial = alike > 0.9 * len(counts) and re.fullmatch(r"[\w#/-]*000", shape)
         is_month = re.fullmatch(r"\w\w[-/]0000|0000[-/]0000", shape)
         if (is_serial and not is_month) or are_most(r"(?=.*\d[A-Za-z]|.*\d{5})[A-Za-z\d]{8,}"):
-            return _BY_SHAPE
+            return BY_SHAPE
         if not are_most(r"(\S+ ){3}.*") and column.clues.determines_trait:
             return _BY_TRAIT
     if 2 * frequent < rows < len(counts) * rows_min and not are_most(r"\S+ .*"):

@@ -25,7 +25,7 @@ TAIL: Final = 0.005
 JUDGED_VALUES_MAX: Final = 2000
 COMPACT_DATES_MIN: Final = 5
 """So many numbers are hardly all dates by chance."""
-_POINT_CURRENCIES: Final = ("$", "USD", "GBP", "INR", "¥")
+POINT_CURRENCIES: Final = ("$", "USD", "GBP", "INR", "¥")
 _MARKS: Final = {Habit.POINT: ".", Habit.COMMA: ","}
 _DAY_FIRST: Final = {Habit.DAY_FIRST: True, Habit.MONTH_FIRST: False, Habit.CLEAR_DATE: None}
 Chosen = TypeVar("Chosen", AmountNotation, DateNotation)
@@ -39,7 +39,7 @@ def fit_amounts(column: ColumnSummary) -> tuple[Float64s, AmountNotation | None]
         return column.numbers(), AmountNotation(mark) if is_noted else None
     currencies = Counter(filter(None, map(currency_of, column.counts())))
     currency = max(currencies, key=currencies.__getitem__, default=None)
-    usual = mark or ("." if currency in _POINT_CURRENCIES else None)
+    usual = mark or ("." if currency in POINT_CURRENCIES else None)
     ways = [AmountNotation(own, currency) for own in (".", ",", usual)]
     return _choose(column, ways, "--decimal . or --decimal ,")
 
@@ -72,6 +72,10 @@ def scaling_of(numbers: Float64s, rows: Int64s) -> tuple[str, str]:
     mean = float(np.average(values, weights=weights))
     spread = float(np.sqrt(np.average((values - mean) ** 2, weights=weights)))
     deviation = spread if np.ptp(values) > 1e-30 else abs(float(values[0])) or 1.0
+    return round_scaling(mean, deviation)
+
+
+def round_scaling(mean: float, deviation: float) -> tuple[str, str]:
     scale = Context(prec=2).create_decimal(max(deviation, 1e-30))
     digit, wide = Decimal(1).scaleb(scale.adjusted() - 1), Context(prec=80)
     center = Decimal(mean).quantize(digit, context=wide)

@@ -9,8 +9,9 @@ four steps. The key can change the number of steps, but not the result.
 import hmac
 import re
 from collections import Counter
+from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field
-from typing import Final
+from typing import Final, Protocol
 
 import numpy as np
 import pyarrow.compute as pc
@@ -41,6 +42,13 @@ class Levels:
     """If so, the other fields are empty."""
 
 
+class LevelSource(Protocol):
+    @property
+    def values_max(self) -> int: ...
+
+    def tally(self, rows: SiteRows) -> dict[int, tuple[bytes, int]] | None: ...
+
+
 def levels_allowed(study: StudyFacts) -> int:
     return min(study.rules.levels_max, study.rows * study.rules.parameters_percent // 100)
 
@@ -52,9 +60,26 @@ def find_levels(column: str, study: StudyFacts, most: int | None = None) -> Aski
     values, *counts = yield CountBuckets(source)
     if values > source.values_max:
         return Levels(has_too_many=True)
-    buckets, shift = dict(enumerate(counts)), _HASH_BITS - _FIRST_BITS
+    pure = yield from isolate_levels(source, counts, study.rules.cell_min, most)
+    if len(pure) > most:
+        return Levels(has_too_many=True)
+    levels = yield from spell_levels(source, pure)
+    names = sorted(levels, key=lambda n: (0, float(n), n) if _NUMBER.fullmatch(n) else (1, 0, n))
+    if len(set(map(column_key, names))) < len(names):
+        study.warnings.append(
+            f"Column {in_quotes(column)} has levels that differ only in case or blanks, and that "
+            "are counted apart. If they mean the same, all sites must spell them alike."
+        )
+    return Levels(tuple(names), tuple(levels[n] for n in names), sum(counts) - sum(levels.values()))
+
+
+def isolate_levels(
+    source: LevelSource, counts: Sequence[int], least: int, most: int
+) -> Asking[list[tuple[int, int, int]]]:
+    """As `SpellLevels.levels`. It stops when it has more than `most`. counts: of 2^n buckets."""
+    buckets, shift = dict(enumerate(counts)), _HASH_BITS - (len(counts) - 1).bit_length()
     pure: list[tuple[int, int, int]] = []
-    while full := {bucket: n for bucket, n in buckets.items() if n >= study.rules.cell_min}:
+    while full := {bucket: n for bucket, n in buckets.items() if n >= least}:
         total = yield CheckBuckets(source, tuple(full), shift)
         buckets, shift = {}, shift - _NEXT_BITS
         for place, (bucket, count) in enumerate(full.items()):
@@ -64,19 +89,25 @@ def find_levels(column: str, study: StudyFacts, most: int | None = None) -> Aski
             elif 0 <= size <= count * LABEL_BYTES_MAX:
                 pure.append((hashes // count, size // count, count))
         if len(pure) > most:
-            return Levels(has_too_many=True)
+            break
+    return pure
+
+
+def spell_levels(
+    source: LevelSource, pure: Sequence[tuple[int, int, int]]
+) -> Asking[dict[str, int]]:
     spelled = (yield SpellLevels(source, tuple(pure))) if pure else []
-    levels = {
+    return {
         (letters // count).to_bytes(size).decode(): count
         for letters, (_, size, count) in zip(spelled, pure, strict=True)
     }
-    names = sorted(levels, key=lambda n: (0, float(n), n) if _NUMBER.fullmatch(n) else (1, 0, n))
-    if len(set(map(column_key, names))) < len(names):
-        study.warnings.append(
-            f"Column {in_quotes(column)} has levels that differ only in case or blanks, and that "
-            "are counted apart. If they mean the same, all sites must spell them alike."
-        )
-    return Levels(tuple(names), tuple(levels[n] for n in names), sum(counts) - sum(levels.values()))
+
+
+def hash_levels(counts: Mapping[bytes, int], salt: bytes) -> dict[int, tuple[bytes, int]]:
+    return {
+        int.from_bytes(hmac.digest(salt, label, "sha256")) >> 256 - _HASH_BITS: (label, n)
+        for label, n in counts.items()
+    }
 
 
 @dataclass(frozen=True, slots=True)
@@ -92,10 +123,7 @@ class HashedColumn:
             counts.update(part)
             if part is None or len(counts) > self.values_max:
                 return None
-        return {
-            int.from_bytes(hmac.digest(self.salt, label, "sha256")) >> 256 - _HASH_BITS: (label, n)
-            for label, n in counts.items()
-        }
+        return hash_levels(counts, self.salt)
 
     def _count(self, chunk: RowChunk) -> Counter[bytes] | None:
         is_held = self.column in chunk.table.column_names
@@ -110,13 +138,13 @@ class HashedColumn:
 
 @dataclass(frozen=True, slots=True)
 class CountBuckets:
-    source: HashedColumn
+    source: LevelSource
     layout: SumLayout = ((1 + (1 << _FIRST_BITS), COUNT_BITS),)
 
     def measure(self, rows: SiteRows) -> list[int]:
-        tally, counts = self.source.tally(rows), [0] * (1 << _FIRST_BITS)
+        tally, counts = self.source.tally(rows), [0] * (self.layout[0][0] - 1)
         for hashed, (_, count) in (tally or {}).items():
-            counts[hashed >> _HASH_BITS - _FIRST_BITS] += count
+            counts[hashed * len(counts) >> _HASH_BITS] += count
         return [self.source.values_max + 1 if tally is None else len(tally), *counts]
 
 
@@ -124,7 +152,7 @@ class CountBuckets:
 class CheckBuckets:
     """For each bucket Σh, Σh², the bytes of its values, and the rows in each of its parts."""
 
-    source: HashedColumn
+    source: LevelSource
     buckets: tuple[int, ...]
     shift: int
 
@@ -148,7 +176,7 @@ class CheckBuckets:
 class SpellLevels:
     """Every row adds its value, so the total does not show how many sites have it."""
 
-    source: HashedColumn
+    source: LevelSource
     levels: tuple[tuple[int, int, int], ...]
     """The hash, bytes and rows of each."""
 

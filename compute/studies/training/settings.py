@@ -1,13 +1,27 @@
 """What a submitter asks of a training."""
 
+import re
+from collections.abc import Iterable, Mapping
 from dataclasses import dataclass
 from typing import Annotated, Final
 
 from compute.exact.tabular import DEPTH_MAX
+from compute.features.cells import class_key, is_number, tidy, value_key
 from compute.features.document import FeatureText
+from compute.studies.algorithm import write_settings
+from compute.studies.rows import RowNeeds, distinct_columns
 from p2p_aios.codec.limits import Range, Size
+from p2p_aios.errors import Invalid
+from p2p_aios.tables.names import column_key
+from p2p_aios.types.fairness import SENSITIVE_MAX
 
 ROUNDS_MAX: Final = 180
+COLUMNS_MAX: Final = 1000
+MODELS: Final = ("auto", "trees", "linear")
+GOALS: Final = ("classification", "regression", "poisson")
+BALANCED: Final = ("balanced",)
+TrainTexts = Annotated[tuple[FeatureText, ...], Size(0, COLUMNS_MAX)]
+Several = str | Iterable[str] | None
 
 
 @dataclass(frozen=True, slots=True)
@@ -22,10 +36,112 @@ class TreeSettings:
 class TrainSettings:
     label: FeatureText
     model: Annotated[str, Size(1, 16)] = "auto"
-    """auto, trees or linear."""
     trees: TreeSettings = TreeSettings()
     person: FeatureText | None = None
     time: FeatureText | None = None
     seed: Annotated[int, Range(0, 2**32 - 1)] = 0
     publishes: bool = False
     """Whether the submitter asks for the sites' consent to a model record."""
+    goal: FeatureText | None = None
+    columns: TrainTexts = ()
+    """The inputs. Without any, all columns that suit."""
+    ignore: TrainTexts = ()
+    categorical: TrainTexts = ()
+    positive: FeatureText | None = None
+    threshold: FeatureText | None = None
+    class_weight: TrainTexts = ()
+    """`BALANCED`, or NAME=WEIGHT for some classes."""
+    groups: Annotated[tuple[FeatureText, ...], Size(0, SENSITIVE_MAX)] = ()
+    """As `compute.features.groups` takes them."""
+    reweighs: bool = False
+
+    @property
+    def sensitive(self) -> tuple[str, ...]:
+        return tuple(tidy(re.split("[=:]", wish)[0]) for wish in self.groups)
+
+    @property
+    def complete(self) -> tuple[str, ...]:
+        return tuple(filter(None, (self.label, self.person, self.time)))
+
+    def named_weights(self) -> dict[str, float]:
+        """By `class_key`. Raises Invalid(`study_malformed`)."""
+        weights = {}
+        for wish in () if self.class_weight == BALANCED else self.class_weight:
+            name, _, weight = map(class_key, wish.rpartition("="))
+            if not (name and is_number(weight) and 0.001 <= float(weight) <= 1000):
+                why = "--class-weight takes `balanced`, or CLASS=WEIGHT from 0.001 to 1000"
+                raise Invalid("study_malformed", why)
+            weights[name] = float(weight)
+        return weights
+
+
+def make_settings(
+    label: str,
+    *,
+    goal: str | None = None,
+    model: str | None = None,
+    depth: int | None = None,
+    rounds: int | None = None,
+    columns: Several = (),
+    ignore: Several = (),
+    categorical: Several = (),
+    person: str | None = None,
+    time: str | None = None,
+    seed: int = 0,
+    positive: str | int | None = None,
+    threshold: float | str | None = None,
+    class_weight: Several | Mapping[object, float] = None,
+    group: Several = (),
+    reweigh: bool = False,
+    publish: bool = False,
+) -> TrainSettings:
+    """Raises as `needs`."""
+    if isinstance(class_weight, Mapping):
+        class_weight = [f"{name}={weight}" for name, weight in class_weight.items()]
+    settings = TrainSettings(
+        label,
+        model or "auto",
+        TreeSettings(depth) if rounds is None else TreeSettings(depth, rounds),
+        person,
+        time,
+        seed,
+        publish,
+        goal,
+        _several(columns),
+        _several(ignore),
+        _several(categorical),
+        None if positive is None else str(positive),
+        None if threshold is None else value_key(str(threshold)),
+        _several(class_weight),
+        _several(group),
+        reweigh,
+    )
+    write_settings(settings)
+    needs(settings)
+    return settings
+
+
+def needs(settings: TrainSettings) -> RowNeeds:
+    """Raises Invalid(`study_malformed`)."""
+    inputs, threshold = (*settings.columns, *settings.categorical), settings.threshold or "0.5"
+    others = distinct_columns(filter(None, (*inputs, *settings.sensitive, settings.time)))
+    named = tuple(filter(None, (settings.label, settings.person, *others)))
+    is_chance = is_number(threshold) and 0 < float(value_key(threshold)) < 1
+    is_ignored = {*map(column_key, settings.ignore)} & {*map(column_key, (settings.label, *inputs))}
+    for is_wrong, why in (
+        (settings.model not in MODELS, f"--model takes one of {', '.join(MODELS)}"),
+        (settings.goal not in (None, *GOALS), f"--goal takes one of {', '.join(GOALS)}"),
+        (distinct_columns(named) != named, "no other option may name the label or the person"),
+        (is_ignored, "--ignore names a column of --label, --columns or --categorical"),
+        (not is_chance, "--threshold takes a probability above 0 and below 1, such as 0.2"),
+        (settings.reweighs and not settings.groups, "--reweigh needs --group"),
+    ):
+        if is_wrong:
+            raise Invalid("study_malformed", why)
+    settings.named_weights()
+    read, ignore = named if settings.columns else None, settings.ignore
+    return RowNeeds(read, settings.complete, verbatim=True, settled=ignore, named=named + ignore)
+
+
+def _several(texts: Several) -> tuple[str, ...]:
+    return () if texts is None else (texts,) if isinstance(texts, str) else tuple(texts)

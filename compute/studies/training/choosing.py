@@ -1,0 +1,137 @@
+"""Makes a feature of a column from totals, as `compute.features.fit` does from rows."""
+
+from dataclasses import replace
+from typing import Final
+
+import numpy as np
+import pyarrow as pa
+
+from compute.exact.quantize import Float64s, Int64s
+from compute.features import identifiers
+from compute.features.choices import CATEGORY_ROWS_MIN
+from compute.features.document import CATEGORIES_MAX, CYCLE_STEPS, CategoryFeature, DateFeature
+from compute.features.fit import STEP_ROWS_MIN
+from compute.features.scaling import STRAY_SHARE, round_scaling
+from compute.features.summary import CODES_MAX, ColumnSummary, RowClues, ordered
+from compute.studies.algorithm import Asking, StudyFacts, together
+from compute.studies.descriptive.levels import levels_allowed
+from compute.studies.result import in_quotes
+from compute.studies.training.binning import ValueGrid, find_grid
+from compute.studies.training.categories import find_values, summary_of
+from compute.studies.training.counting import RowScope, SiteTable
+from compute.studies.training.profiles import ColumnProfile, Measured
+from p2p_aios.errors import Invalid
+from p2p_aios.tables.names import listed, quoted
+
+ChosenFeature = tuple[Measured | CategoryFeature, Float64s] | str
+"""A feature with the values at which its bins may begin, or why there is none."""
+_CONSTANT: Final = "it is empty or constant, or nearly so"
+
+
+def choose_reading(column: ColumnProfile, is_named: bool) -> Measured | str | None:
+    """None for categories, or why it is left out. Raises Invalid(`study_column_unfit`)."""
+    reading, head = column.reading, summary_of(column.name, {})
+    if not column.filled:
+        return _CONSTANT
+    if isinstance(reading, DateFeature):
+        return reading
+    if not is_named:
+        if why := identifiers.why_named(
+            head, 0 if reading and column.fractions else column.distinct
+        ):
+            return why
+        if 2 * column.private > column.filled:
+            return identifiers.BY_SHAPE
+    is_code = column.padded or (identifiers.is_code(head) and not (reading and column.fractions))
+    is_many = column.distinct > CODES_MAX
+    if reading and not is_code and (is_many or not reading.notation):  # <50 and >50 are bands.
+        return reading
+    if is_many and not is_code and column.numeric > (1 - STRAY_SHARE) * column.filled:
+        raise Invalid(
+            "study_column_unfit",
+            f"column {quoted(column.name)} has numbers or dates, but also other cells, or its "
+            "notation or currency is not clear; let the sites correct it or name gaps with "
+            "--missing, or use --categorical or --ignore",
+        )
+    if 3 * column.distinct > 2 * column.filled:
+        return "most of its values differ, as identifiers and free text do"
+    return None
+
+
+def fit_feature(
+    column: ColumnProfile, use: Measured | None, is_named: bool, scope: RowScope, study: StudyFacts
+) -> Asking[ChosenFeature]:
+    """is_named: whether the user wants it even if it looks like an identifier."""
+    if use is None:
+        return (yield from _fit_categories(column, is_named, scope, study))
+    least, cycles = study.rules.cell_min, CYCLE_STEPS if isinstance(use, DateFeature) else {}
+    grid, *totals = yield from together(
+        find_grid(use, column, scope, least),
+        *(scope.count(cycle[1], _count_cycle, use, *cycle) for cycle in cycles.values()),
+    )
+    if not grid.varies(least) and min(grid.gaps, grid.counts.sum()) < least:
+        return _CONSTANT
+    if isinstance(use, DateFeature):
+        low, high = grid.inner_range(least)
+        seen = (
+            cycle
+            for (cycle, (step_s, steps)), rows in zip(cycles.items(), totals, strict=True)
+            if rows.sum() >= STEP_ROWS_MIN * steps and high - low >= step_s * steps
+            if np.count_nonzero(rows) > 2 and rows[rows > 0].min() >= least
+        )
+        use = replace(use, cycles=tuple(seen))
+    elif not (is_named or column.fractions or use.notation) and (why := _why_serial(column, grid)):
+        return why
+    center, scale = round_scaling(*grid.moments(least))
+    use = replace(use, center=center, scale=scale, marks_missing=grid.gaps >= least)
+    return use, grid.cuts(least)
+
+
+def _fit_categories(
+    column: ColumnProfile, is_named: bool, scope: RowScope, study: StudyFacts
+) -> Asking[ChosenFeature]:
+    name, rules = column.name, study.rules
+    is_wide = rules.allows_trees or rules.allows_wide_models
+    most = CATEGORIES_MAX if is_wide else max(1, levels_allowed(study))
+    summary, (gaps, filled) = yield from together(
+        find_values(name, column.distinct, most, scope, study), scope.count(2, _count_gaps, name)
+    )
+    if not (kept := dict(summary.counts().most_common(most))):
+        return f"none of its values has {rules.cell_min} {'persons' if scope.person else 'rows'}"
+    if gaps + filled - max(kept.values()) < rules.cell_min:
+        return _CONSTANT
+    if not is_named and (identifier := identifiers.identify(summary, 1)):
+        return identifier.why
+    if sum(kept.values()) < filled * (1 if len(kept) == most else 1 - STRAY_SHARE):
+        limit = "which is the limit" + " without --allow-trees or --allow-wide-models" * (
+            not is_wide
+        )
+        study.warnings.append(
+            f"Column {in_quotes(name)} keeps its {len(kept)} most frequent values, "
+            f"{limit if len(kept) == most else 'as the rest are rare'}. Others count as unknown."
+        )
+    if study.sites_with(name, "text") and (sites := study.sites_with(name, "number", "date")):
+        study.warnings.append(
+            f"Column {in_quotes(name)} has only numbers or dates at {listed(sites)}, and text "
+            "elsewhere. Each value is a category, so check that all sites use the same codes."
+        )
+    return CategoryFeature(name, ordered(kept), bool(gaps >= rules.cell_min)), np.zeros(0)
+
+
+def _why_serial(column: ColumnProfile, grid: ValueGrid) -> str | None:
+    """The cells of the grid stand for the values, each for several."""
+    values = np.ceil(grid.lows)
+    is_dense = (np.diff(values) == grid.counts[:-1]).sum() > max(CODES_MAX, 0.9 * len(values))
+    cells = pa.chunked_array([values])
+    summary = ColumnSummary(column.name, cells, grid.counts, clues=RowClues(is_dense))
+    identifier = identifiers.identify(summary, CATEGORY_ROWS_MIN * column.distinct // len(values))
+    return identifier.why if identifier else None
+
+
+def _count_gaps(site: SiteTable, name: str) -> Int64s:
+    return np.bincount(site.map(name, bool))
+
+
+def _count_cycle(site: SiteTable, use: DateFeature, step_s: int, steps: int) -> Int64s:
+    seconds = site.once(SiteTable.values, use)
+    return np.bincount(seconds[~np.isnan(seconds)].astype(np.int64) // step_s % steps)

@@ -1,0 +1,86 @@
+"""What a model learns: the classes of its label, or its center and scale."""
+
+from dataclasses import replace
+from typing import Final
+
+from compute.features.cells import class_key, is_number
+from compute.features.document import ClassLabel, NumberFeature, NumberLabel
+from compute.features.fit import choose_label
+from compute.features.scaling import STRAY_SHARE, round_scaling
+from compute.features.summary import CODES_MAX, ColumnSummary, TableSummary, ordered
+from compute.studies.algorithm import Asking, StudyFacts, together
+from compute.studies.training.binning import find_grid
+from compute.studies.training.categories import find_values
+from compute.studies.training.counting import RowScope
+from compute.studies.training.profiles import ColumnProfile, profile_column
+from compute.studies.training.table import CLASSES_MAX
+from p2p_aios.errors import Invalid
+from p2p_aios.tables.names import listed, quoted
+
+_NO: Final = frozenset({"0", "false", "f", "no", "n"})
+_YES: Final = frozenset({"1", "true", "t", "yes", "y"})
+
+
+def find_label(
+    name: str, goal: str | None, scope: RowScope, study: StudyFacts
+) -> Asking[tuple[ClassLabel | NumberLabel, ColumnProfile, ColumnSummary]]:
+    """A number has no scale yet. Raises Invalid(`label_unfit`)."""
+    values_max = 4 * CLASSES_MAX * len(study.sites) if goal in (None, "classification") else 1
+    profile, summary = yield from together(
+        profile_column(name, scope),
+        find_values(name, CLASSES_MAX, 2 * CLASSES_MAX, scope, study, values_max),
+    )
+    classes, rare = ordered(summary.counts(class_key)), 1 - summary.total / max(1, profile.filled)
+    is_many = len(classes) > CLASSES_MAX or profile.distinct > 2 * CLASSES_MAX
+    reading = profile.reading if isinstance(profile.reading, NumberFeature) else None
+    if not is_many:
+        _check_coding(name, classes, study)
+    is_amount = goal not in (None, "classification")
+    if goal is None and reading and profile.distinct > (CODES_MAX if reading.notation else 2):
+        is_amount = is_many or len(classes) < 2 or rare > STRAY_SHARE * (len(classes) == 2)
+        is_amount = is_amount or _measures(summary)
+    if is_amount:
+        if reading is None:
+            raise _unfit(name, "has cells that are no numbers; the sites name gaps with --missing")
+        return NumberLabel(name, "0", "1", reading.notation), profile, summary
+    if is_many:
+        raise _unfit(name, f"needs at most {CLASSES_MAX} classes, or only numbers for a regression")
+    least = f"{study.rules.cell_min} {'persons' if scope.person else 'rows'}"
+    if len(classes) < 2:
+        raise _unfit(name, f"needs two classes with at least {least} each")
+    if rare:
+        study.warnings.append(f"The rows of classes with fewer than {least} were left out.")
+    return ClassLabel(name, classes), profile, summary
+
+
+def scale_label(
+    scope: RowScope, column: ColumnProfile, goal: str | None, least: int
+) -> Asking[ClassLabel | NumberLabel | None]:
+    """Raises Invalid(`label_unfit`)."""
+    if not isinstance(label := scope.label, NumberLabel):
+        return label
+    grid = yield from find_grid(label, column, scope, least)
+    if not grid.varies(least):
+        raise _unfit(label.name, "is constant, or nearly so")
+    if goal == "poisson" and grid.lows[0] < 0:
+        raise _unfit(label.name, "has negative values, which --goal poisson cannot learn")
+    mean, deviation = grid.moments(least)
+    center, scale = round_scaling(0, mean) if goal == "poisson" else round_scaling(mean, deviation)
+    return replace(label, center=center, scale=scale)
+
+
+def _measures(summary: ColumnSummary) -> bool:
+    return isinstance(choose_label(TableSummary((summary,)), summary.name, None), NumberLabel)
+
+
+def _check_coding(name: str, classes: tuple[str, ...], study: StudyFacts) -> None:
+    """Merging the codes would give a model that cannot score the files of some sites."""
+    keys, codes = {*map(class_key, classes)}, sum(map(is_number, classes))
+    has_synonyms = keys <= _NO | _YES and len(keys) > 2
+    if has_synonyms or (study.sites_with(name, "number") and 2 <= codes <= len(keys) - 2):
+        why = f"is coded in several ways ({listed(classes)}); all sites must use the same codes"
+        raise _unfit(name, why)
+
+
+def _unfit(name: str, why: str) -> Invalid:
+    return Invalid("label_unfit", f"the label {quoted(name)} {why}")
