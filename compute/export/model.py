@@ -14,9 +14,10 @@ import warnings
 from collections.abc import Callable, Iterable, Iterator, Sequence
 from contextlib import AbstractContextManager, contextmanager
 from dataclasses import dataclass, field, replace
+from functools import partial
 from operator import attrgetter
 from pathlib import Path
-from typing import Any, BinaryIO, Final, TypeVar, cast
+from typing import Any, BinaryIO, Final, NoReturn, TypeVar, cast
 
 import numpy as np
 import numpy.typing as npt
@@ -43,6 +44,7 @@ from compute.features.columns import TableColumns, naming_cell
 from compute.features.decision import choose_decision
 from compute.features.document import AnswerLabel, ClassLabel, FeaturesDocument, basket_of
 from compute.features.encoding import read_features, stamp_features
+from compute.features.inputs import read_labels
 from compute.features.model_fit import check_features_fit
 from compute.features.transform import inputs_of, transform
 from compute.models.decision import softmax
@@ -92,7 +94,7 @@ class AllowedFamily:
         return recipe if isinstance(recipe, kind) else None
 
     def traits(self, features: FeaturesDocument) -> ExportTraits:
-        return cast(ExportTraits, load_part(self.registered(features).export)(self))
+        return cast(ExportTraits, load_part(self.registered(features).export)(self, features))
 
     def registered(self, features: FeaturesDocument) -> Family:
         """Raises Invalid as `decode_recipe`."""
@@ -168,6 +170,14 @@ class TrainedModel:
         return np.array(names, object)
 
     @property
+    def classes_(self) -> npt.NDArray[Any]:
+        """`classes`, for scikit-learn."""
+        if (names := self.classes.tolist()) != sorted(names):
+            why = "scikit-learn's roc_auc and log_loss assume sorted classes, and these are not"
+            warnings.warn(f"{why}; reorder the columns of predict_proba for them", stacklevel=2)
+        return self.classes
+
+    @property
     def threshold(self) -> float | None:
         """From this probability on, it predicts its positive class. None: the likeliest class."""
         positive = positive_of(self.features)
@@ -204,6 +214,35 @@ class TrainedModel:
     def predict_proba(self, rows: Any) -> Float64s:
         """The probability of each of `classes`: (rows, classes)."""
         return np.concatenate([*map(attrgetter("probabilities"), self.predict_batches(rows))])
+
+    def score(self, rows: Any, y: Any, sample_weight: Any = None) -> float:
+        """As in scikit-learn: the accuracy, or R². Rows without a label are left out."""
+        label, decided = self.features.label, self.decide(rows)
+        cells = as_table({"y": y, "decided": decided})["y"]
+        labels, is_labelled = read_labels(label, cells, self.features.missing)
+        labels, decided = labels[is_labelled], decided[is_labelled]
+        weights = None if sample_weight is None else np.asarray(sample_weight)[is_labelled]
+        mean = partial(np.average, weights=weights)
+        if isinstance(label, ClassLabel):
+            return float(mean(labels == decided))
+        error, spread = mean((labels - decided) ** 2), mean((labels - mean(labels)) ** 2)
+        return float(1 - error / spread if spread else not error)
+
+    def fit(self, *_: object, **__: object) -> NoReturn:
+        """scikit-learn knows an estimator by this method."""
+        raise TypeError("this model is trained already; wrap it in sklearn.frozen.FrozenEstimator")
+
+    def __sklearn_is_fitted__(self) -> bool:
+        return True
+
+    def __sklearn_tags__(self) -> Any:
+        from sklearn import utils  # Only scikit-learn asks.
+
+        inputs = utils.InputTags(categorical=True, string=True, allow_nan=True)
+        tags = partial(utils.Tags, target_tags=utils.TargetTags(required=True), input_tags=inputs)
+        if len(self.classes):
+            return tags("classifier", classifier_tags=utils.ClassifierTags())
+        return tags("regressor", regressor_tags=utils.RegressorTags())
 
     def predict_batches(
         self, rows: Any, *, on_warning: Callable[[str], None] | None = None
@@ -245,9 +284,13 @@ class TrainedModel:
             self.classes,
             inputs_of(self.features),
         )
-        step = max(1, BATCH_CELLS_MAX // max(self.features.width, len(classes)))
-        step = min(step, inputs.rows_at_once)
+        shortcut = self.traits.table_outputs
+        width = len(self.features.features) if shortcut else self.features.width
+        step = min(max(1, BATCH_CELLS_MAX // max(width, len(classes))), inputs.rows_at_once)
         for start in range(0, max(1, table.num_rows), step):
+            if shortcut:
+                yield shortcut(self.parameters, table.slice(start, step), start), 0
+                continue
             x = transform(self.features, table.slice(start, step), start)
             if len(x):
                 yield self.family.outputs(self.parameters, quantize(x)), inputs.count_cut(x)

@@ -7,6 +7,8 @@ from collections.abc import Callable, Mapping
 from dataclasses import dataclass, field
 from typing import Final
 
+import pyarrow as pa
+
 from compute.exact.quantize import Int32s
 from compute.exact.shard import Shard
 from compute.export.weights import TensorForm
@@ -34,6 +36,8 @@ class ExportTraits:
     """Further files, from the parameters and the folder of a `base` without a name."""
     local_keys: Mapping[str, tuple[str, ...]] = field(default_factory=dict)
     """Those `files` that are compared as JSON, each with the keys that hold this folder."""
+    table_outputs: Callable[[Int32s, pa.Table, int], Int32s] | None = None
+    """A quicker way to the same `outputs`: from parameters, a table, and the rows before it."""
     tensor_form: TensorForm | None = None
     base: PretrainedBase | None = None
     """A pretrained model that it needs, and that is not in its folder."""
@@ -56,5 +60,5 @@ class ExportTraits:
     """Questions in a batch, and in the queue. A full queue should take a few seconds."""
 
 
-def usual_traits(_: object) -> ExportTraits:
+def usual_traits(*_: object) -> ExportTraits:
     return ExportTraits()

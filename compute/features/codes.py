@@ -29,6 +29,12 @@ def input_columns(document: FeaturesDocument) -> tuple[InputColumn, ...]:
     return tuple(column for feature in document.features for _, column in name_columns(feature))
 
 
+def has_columns(document: FeaturesDocument, columns: tuple[InputColumn, ...]) -> bool:
+    kinds = NumberFeature | DateFeature | CategoryFeature
+    is_coded = all(isinstance(feature, kinds) for feature in document.features)
+    return is_coded and input_columns(document) == columns
+
+
 def name_columns(feature: Feature) -> Iterator[tuple[str, InputColumn]]:
     """Raises Invalid(`features_misfit`)."""
     if isinstance(feature, CategoryFeature):

@@ -31,7 +31,7 @@ class Family:
     """A function from a recipe and its `RecipeTerms` to a `ModelFamily`: training and prediction.
     Its `spec` follows from the recipe, and is compared with the one that the task states."""
     export: str = "compute.export.traits:usual_traits"
-    """A function from an `AllowedFamily` to its `ExportTraits`: files and card."""
+    """A function from an `AllowedFamily` and its features to its `ExportTraits`: files and card."""
     skills: str = "compute.answers.decisions:decision_skills"
     """A function from a `TrainedModel` to its `ModelSkill`s. The first answers a plain message."""
 
@@ -57,6 +57,13 @@ FAMILIES: Final = {
         model="compute.models.lora.family:open_model",
         export="compute.families.lora.export:traits_of",
         skills="compute.answers.language:language_skills",
+    ),
+    "tabular": Family(
+        planner="compute.families.tabular.planning:PLANNER",
+        number=3,
+        recipe="compute.models.tabular.recipe:TabularRecipe",
+        model="compute.models.tabular.family:TabularFamily",
+        export="compute.families.tabular.export:traits_of",
     ),
 }
 

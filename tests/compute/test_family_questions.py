@@ -19,6 +19,7 @@ OWN_CODE = (
     "compute/exact/forward.py",
     "compute/answers/language.py",
     "compute/export/recommending.py",
+    "compute/export/tabular.py",
     "compute/sdk/pretrained.py",
 )
 """Each serves one family."""
@@ -88,8 +89,8 @@ def test_only_the_listed_places_ask_for_the_kind_of_a_model():
 
 def test_a_recipe_has_the_number_of_its_family():
     numbered = [family for family in FAMILIES.values() if family.recipe]
-    assert [load_part(family.recipe).FAMILY for family in numbered] == [1, 2]
-    assert [family.number for family in numbered] == [1, 2]
+    assert [load_part(family.recipe).FAMILY for family in numbered] == [1, 2, 3]
+    assert [family.number for family in numbered] == [1, 2, 3]
 
 
 def test_no_family_or_exporter_is_loaded_before_it_is_used():

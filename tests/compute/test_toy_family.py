@@ -123,7 +123,7 @@ def choose_training(_model, _recipes, _x, _rows, wishes):
 PLANNER = Planner(make_model, training=choose_training, describe_training=lambda _: ())
 
 
-def traits_of(_family):
+def traits_of(_family, _features):
     def files(parameters, _):
         return {"stumps.json": json.dumps({"cuts": CUTS, "leaves": parameters.tolist()}).encode()}
 

@@ -58,7 +58,7 @@ _END: Final = """
 The base is not in this folder, and has its own licence. Its id is `{id}`."""
 
 
-def traits_of(family: AllowedFamily) -> ExportTraits:
+def traits_of(family: AllowedFamily, _features: object) -> ExportTraits:
     recipe = require(family.recipe_of(LoraRecipe), "its recipe has chosen this family")
     is_chat, repository = recipe.is_chat, recipe.base.name.partition("@")[0]
     metadata = {"pipeline_tag": "text-generation" if is_chat else "text-classification"}

@@ -13,7 +13,7 @@ There is no `model.onnx` for this kind of model. Its results differ a little bet
 The `.safetensors` files have the tensors that training changes, as float64."""
 
 
-def traits_of(family: AllowedFamily) -> ExportTraits:
+def traits_of(family: AllowedFamily, _features: object) -> ExportTraits:
     """A model of the older kind `torch` has no recipe."""
     recipe = family.recipe_of(ModuleRecipe)
     module = (recipe or family.spec).module

@@ -28,7 +28,7 @@ There is no `model.onnx`. The `.safetensors` files have the exact weights as flo
 outputs are in the order of the classes in `features.json`, and the input of a known item is 1."""
 
 
-def traits_of(_: object) -> ExportTraits:
+def traits_of(*_: object) -> ExportTraits:
     return ExportTraits(
         verb="recommends",
         use=_USE,

@@ -181,7 +181,7 @@ def test_saved_weights_have_all_names_of_tied_ones_and_no_frozen_ones(tmp_path):
     from safetensors.torch import load_file
 
     with opened("Tied") as (spec, recipe, base):
-        form = traits_of(AllowedFamily(spec, documents=(encode_recipe(recipe),))).tensor_form
+        form = traits_of(AllowedFamily(spec, documents=(encode_recipe(recipe),)), None).tensor_form
         layout, path = WeightsLayout(family_of(spec).tensors(), form), tmp_path / "weights"
     path.write_bytes(layout.encode(base))
     left_out = resolve_name(recipe.module)().load_state_dict(load_file(path), strict=False)

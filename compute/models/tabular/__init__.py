@@ -1,0 +1,1 @@
+"""Boosted trees and linear models that a study has fitted: recipe, outputs and ONNX graph."""

@@ -1,0 +1,48 @@
+"""The model in the result of a training.
+
+All sites must make the same bytes, which versions of zlib do not. So only the zero bytes of the
+parameters are left out, and a bitmap says where they were.
+"""
+
+from base64 import b64decode, b64encode
+
+import numpy as np
+
+from compute.exact.tabular import TableModel
+from compute.export.model import TrainedModel
+from compute.export.tabular import as_trained
+from compute.features.document import FeaturesDocument
+from compute.features.encoding import decode_features, encode_features
+from compute.features.model_fit import check_features_fit
+from compute.models.tabular.recipe import TabularRecipe, flatten_model
+from compute.studies.result import StudyResult
+from p2p_aios.codec import schema
+from p2p_aios.errors import Invalid
+from p2p_aios.types.model import DOCUMENT_BYTES_MAX
+
+
+def pack_outcome(features: FeaturesDocument, model: TableModel) -> dict[str, str]:
+    recipe, parameters = flatten_model(model)
+    data = parameters.astype("<i4").view(np.uint8)
+    parts = {
+        "features": encode_features(features),
+        "recipe": schema.encode(recipe),
+        "bitmap": np.packbits(data != 0).tobytes(),
+        "parameters": data[data != 0].tobytes(),
+    }
+    return {name: b64encode(part).decode() for name, part in parts.items()}
+
+
+def unpack_outcome(result: StudyResult) -> TrainedModel:
+    """Raises Invalid(`model_malformed`)."""
+    try:
+        parts = {name: b64decode(text) for name, text in dict(result.documents).items()}
+        recipe = schema.decode(TabularRecipe, parts["recipe"], DOCUMENT_BYTES_MAX)
+        recipe.check()
+        data = np.unpackbits(np.frombuffer(parts["bitmap"], np.uint8))
+        data[data != 0] = np.frombuffer(parts["parameters"], np.uint8)
+        model = as_trained(decode_features(parts["features"]), recipe.unflatten(data.view("<i4")))
+        check_features_fit(model.features, model.family.spec)
+    except (KeyError, TypeError, ValueError, Invalid) as fault:
+        raise Invalid("model_malformed", "the result of this study has no valid model") from fault
+    return model
