@@ -9,8 +9,8 @@ from typing import Final
 from compute.export import first_card
 from compute.export.card_scores import describe_decision, write_metadata, write_scores
 from compute.export.descriptions import (
-    UNCHECKED,
     counted,
+    describe_stated,
     describe_updates,
     figures_of,
     full_name,
@@ -120,19 +120,16 @@ def write_card(review: ModelReview, model: TrainedModel, has_onnx: bool) -> str:
     manifest, features, is_first = review.manifest, model.features, review.manifest.is_first_version
     label, record, task = features.label, manifest.record, review.proven.task
     goal, classes = first_card.label(features) if is_first else inputs_of(features).describe_label()
-    probabilities = " and `probabilities`" if isinstance(label, ClassLabel) else ""
-    formats = _ONNX.format(probabilities=probabilities) if has_onnx else _NO_ONNX
+    stated = review.proven.stated
     traits, title = model.traits, plain(model.family.title)
-    does, use = traits.verb, traits.use or USUAL_USE.format(allow="", more="", formats=formats)
-    has_words = any(isinstance(f, CategoryFeature | TextFeature) for f in features.features)
-    use += _PREPARE * (has_onnx and has_words and not is_first)
+    does, use = traits.verb, describe_use(model, has_onnx, is_first)
     metadata = "" if is_first else write_metadata(review, traits.metadata, has_onnx)
     return metadata + _CARD.format(
         heading=f"{plain(short_name(record))} {does}" if record else f"A model that {does}",
         label=plain(label.name),
         title=traits.opening + title if traits.opening else sentence(title),
         parameters=len(model.parameters),
-        training=_training(review, model, task) if task else f"It was {UNCHECKED}.",
+        training=_training(review, model, task) if task else f"It was {describe_stated(stated)}.",
         use=use,
         columns=_columns(model, has_onnx, is_first),
         goal=goal,
@@ -141,6 +138,15 @@ def write_card(review: ModelReview, model: TrainedModel, has_onnx: bool) -> str:
         checks=first_card.CHECKS if is_first else _CHECKS,
         origin=_origin(manifest, task),
     )
+
+
+def describe_use(model: TrainedModel, has_onnx: bool, is_first: bool = False) -> str:
+    features = model.features
+    probabilities = " and `probabilities`" if isinstance(features.label, ClassLabel) else ""
+    formats = _ONNX.format(probabilities=probabilities) if has_onnx else _NO_ONNX
+    use = model.traits.use or USUAL_USE.format(allow="", more="", formats=formats)
+    has_words = any(isinstance(f, CategoryFeature | TextFeature) for f in features.features)
+    return use + _PREPARE * (has_onnx and has_words and not is_first)
 
 
 def _training(review: ModelReview, model: TrainedModel, task: LearningTask) -> str:

@@ -20,6 +20,7 @@ from p2p_aios.types.model import ModelSpec, count_classes
 from p2p_aios.types.model_records import ModelVersion, check_name
 from p2p_aios.types.privacy import Guarantee
 from p2p_aios.types.protection import Protection
+from p2p_aios.types.studies import StudyId
 from p2p_aios.units import Address, Cid, Hash
 
 ModelSource = TaskId | ModelNumber
@@ -57,6 +58,9 @@ OWN_NAMES: Final = frozenset(
     | {CARD_FILE, CURVE_FILE, FAIRNESS_FILE, PROOFS_FILE, ROUNDS_FOLDER}
     | {ADAPTER_FILE, ADAPTER_CONFIG_FILE, BASE_FILE, CALIBRATION_FILE, REPORT_FILE}
 )
+ADAPTATION_FILE: Final = "adaptation.json"
+ADAPTED_NAMES: Final = {ADAPTATION_FILE, "comparison.csv", "importances.svg", "report.html"}
+"""What the folder of an adapted model has besides."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -88,7 +92,7 @@ class ModelManifest:
     parent: RecordName | None
     """The model from which the training started."""
     task: TaskId | None
-    """None if the model was imported."""
+    """None if the model was imported, or comes from a study."""
     is_finished: bool
     """Whether the task had ended when the folder was written."""
     protection: Protection | None
@@ -109,10 +113,20 @@ class ModelManifest:
     """None if the updates of the task were public."""
     guarantee: Annotated[Guarantee | None, Since(2)] = None
     """Of the task. What its first weights had learned before is not in it."""
+    study: Annotated[StudyId | None, Since(3)] = None
+    """The study that has trained it, or the model that it was adapted from."""
+    adapted_from: Annotated[Cid | None, Since(3)] = None
+    """The weights of that study, if one site has adapted them. Such a folder has no proofs."""
 
     @property
     def source(self) -> ModelSource:
+        """0 if only a study has it."""
         return self.task or (self.record.number if self.record else 0)
+
+    @property
+    def is_study_folder(self) -> bool:
+        """Whether `compute.studies.model_folder` has written it."""
+        return not self.source
 
     @property
     def is_first_version(self) -> bool:
@@ -148,8 +162,10 @@ def read_manifest(folder: Path) -> ModelManifest:
             check_name(record.name)
     except Invalid as fault:
         raise damaged(path, fault.message) from None
-    if not manifest.source:
-        raise damaged(path, "it names neither a task nor a record")
+    if not manifest.source and not manifest.study:
+        raise damaged(path, "it names neither a task nor a record, nor a study")
+    if manifest.adapted_from and manifest.source:
+        raise damaged(path, "an adapted model has no task and no record")
     return manifest
 
 

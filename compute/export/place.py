@@ -23,9 +23,13 @@ def check_place(folder: Path, *, may_replace: bool = False) -> None:
         return
     place = folder.resolve()
     try:
-        read_manifest(place)
+        manifest = read_manifest(place)
     except Invalid:
         raise _taken(folder, "is not empty, and no model folder; choose a new name") from None
+    if manifest.adapted_from:
+        names -= files.ADAPTED_NAMES
+    elif manifest.is_study_folder:
+        raise _taken(folder, "has the signed result of a study; choose a new name")
     if names - files.OWN_NAMES:
         with suppress(Invalid):
             model = load_model(place)

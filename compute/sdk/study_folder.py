@@ -39,6 +39,8 @@ class SavedStudy:
     blocks: int
     has_steps: bool
     """Whether the folder has what a holder of the study's key needs to repeat it."""
+    has_model: bool = False
+    """Whether it is a model folder, too."""
 
 
 def check_study_place(folder: Path) -> None:
@@ -50,12 +52,14 @@ def check_study_place(folder: Path) -> None:
 async def save_study(
     client: Client,
     study: StudyId,
-    key: KeyPair,
+    key: KeyPair | bytes,
     folder: str | os.PathLike[str],
     *,
     with_steps: bool | None = None,
 ) -> SavedStudy:
-    """key: the submitter's. with_steps: by default, if nodes still have them and they are small.
+    """key: the submitter's, or the salted result that a site has kept.
+    with_steps: by default, if nodes still have them and they are small. But not for a training: a
+    model gets passed around, and with the study's key its steps show rows.
 
     Raises Invalid: `study_unproven`, `study_unreadable`; Unavailable(`blob_unavailable`); and as
     `check_study_place`.
@@ -63,11 +67,7 @@ async def save_study(
     proofs = await prove_study(client, study)
     proven = check_study(proofs, study)
     record = proven.record
-    if key.address != record.submitter:
-        owner = format_address(record.submitter)
-        raise Invalid("study_unreadable", f"only the key of {owner} opens the result of this study")
-    box = await client.get_blob(require(record.messages[0], "all have signed"), MESSAGE_BYTES_MAX)
-    salted = open_box(box, result_secret(key, proven.agreement.spec))
+    salted = key if isinstance(key, bytes) else await _open_result(client, proven, key)
     proven.check_result(salted)
     shown = files.present_study(proven, salted[SALT_BYTES:])
     manifest = files.StudyManifest(files.VERSION, proven.chain_id, study, Hash(salted[:SALT_BYTES]))
@@ -76,6 +76,11 @@ async def save_study(
         files.RESULT_FILE: salted[SALT_BYTES:],
         files.PROOFS_FILE: schema.encode(proofs),
     }
+    if shown.has_model:
+        from compute.studies.model_folder import joint_files
+
+        contents |= joint_files(proven, shown.result)
+        with_steps = bool(with_steps)
     with open_draft(Path(folder), check_study_place) as draft:
         for name, content in contents.items():
             write_new(draft / name, content, FILE_MODE)
@@ -85,8 +90,18 @@ async def save_study(
             shutil.rmtree(place, ignore_errors=True)
     pace = record.step + 2, require(record.ended, "it is done") - record.submitted
     return SavedStudy(
-        Path(folder), study, shown.result, shown.report, shown.summary, *pace, has_steps
-    )
+        Path(folder), study, shown.result, shown.report, shown.summary, *pace, has_steps,
+        shown.has_model,
+    )  # fmt: skip
+
+
+async def _open_result(client: Client, proven: ProvenStudy, key: KeyPair) -> bytes:
+    record = proven.record
+    if key.address != record.submitter:
+        owner = format_address(record.submitter)
+        raise Invalid("study_unreadable", f"only the key of {owner} opens the result of this study")
+    box = await client.get_blob(require(record.messages[0], "all have signed"), MESSAGE_BYTES_MAX)
+    return open_box(box, result_secret(key, proven.agreement.spec))
 
 
 async def _save_steps(client: Client, proven: ProvenStudy, place: Path, must: bool | None) -> bool:

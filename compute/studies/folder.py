@@ -6,27 +6,41 @@ So another word or figure in them needs a new `VERSION`, and old folders keep th
 import decimal
 import io
 import re
+from collections.abc import Iterator
+from contextlib import contextmanager
 from dataclasses import dataclass, field, replace
 from importlib import import_module
-from typing import Annotated, Final
+from pathlib import Path
+from typing import Annotated, Any, Final
 
 import pyarrow as pa
 
+from compute.export.record_proofs import PROOFS_BYTES_MAX, ModelProofs
 from compute.studies.algorithm import read_settings
 from compute.studies.algorithms import MODULES, find_algorithm
 from compute.studies.cohort import describe_cohort, read_cohort
 from compute.studies.course import DECIMALS
-from compute.studies.evidence import ProvenStudy
+from compute.studies.evidence import ProvenStudy, check_study
 from compute.studies.protocol import agreed_rules
 from compute.studies.reports.blocks import StudyReport, TextTable
+from compute.studies.reports.card import write_card_files
 from compute.studies.reports.page import write_page
 from compute.studies.result import ResultTable, StudyResult, decode_result
 from compute.studies.rules import strictest
+from p2p_aios.codec import schema
 from p2p_aios.codec.limits import Range
 from p2p_aios.crypto.keys import format_address
+from p2p_aios.documents import (
+    FileMalformed,
+    FileMissing,
+    FileUnreadable,
+    decode_text,
+    parse_json,
+    read_file,
+)
 from p2p_aios.errors import Invalid
 from p2p_aios.tables.writer import CsvWriter
-from p2p_aios.types.studies import StudyId
+from p2p_aios.types.studies import MESSAGE_BYTES_MAX, StudyId
 from p2p_aios.units import Hash
 
 VERSION: Final = 1
@@ -36,6 +50,15 @@ PROOFS_FILE: Final = "proofs.cbor"
 REPORT_FILE: Final = "report.html"
 STEPS_FOLDER: Final = "steps"
 """The sites' messages by CID, as encrypted as on the nodes."""
+NOTE_BYTES_MAX: Final = 4096
+_MISFITS: Final = (
+    ArithmeticError,
+    AttributeError,
+    LookupError,
+    RecursionError,
+    TypeError,
+    ValueError,
+)
 
 
 @dataclass(frozen=True, slots=True)
@@ -54,45 +77,149 @@ class PresentedStudy:
     summary: str
     files: dict[str, bytes]
 
+    @property
+    def has_model(self) -> bool:
+        return bool(self.report.card_metadata)
+
 
 def present_study(proven: ProvenStudy, data: bytes) -> PresentedStudy:
     """data: the signed result. Raises Invalid: `unknown_study_kind`, `study_malformed`."""
-    spec = proven.agreement.spec
-    settings = read_settings(find_algorithm(spec.kind).settings, spec.settings)
-    present = import_module(f"compute.studies.reports.{MODULES[spec.kind]}").present
+    kind, settings = proven.agreement.spec.kind, settings_of(proven)
+    present = import_module(f"compute.studies.reports.{MODULES[kind]}").present
+    why = f"the sites have signed something that is no result of {kind.name}"
+    with presenting(Invalid("study_malformed", why)):
+        result = decode_result(data)
+        report: StudyReport = present(settings, result)
+        report = replace(report, methods=f"{report.methods} {_methods(proven, result)}")
+        return present_report(result, report, _summary(proven, result), _signers(proven))
+
+
+def present_report(
+    result: StudyResult, report: StudyReport, summary: str, origin: TextTable
+) -> PresentedStudy:
+    texts = {REPORT_FILE: write_page(report, summary, result.warnings, [origin])}
+    if report.card_metadata:
+        texts |= write_card_files(report, summary, result.warnings, [origin])
+    files = {name: text.encode() for name, text in texts.items()}
+    files |= {_file_name(name): _csv(table) for name, table in result.tables.items()}
+    return PresentedStudy(result, report, summary, files)
+
+
+@contextmanager
+def presenting(refusal: Invalid) -> Iterator[None]:
+    """For work on a result, which can be any JSON."""
     try:
         with decimal.localcontext(DECIMALS):
-            result = decode_result(data)
-            report: StudyReport = present(settings, result)
-            report = replace(report, methods=f"{report.methods} {_methods(proven)}")
-            summary = _summary(proven, result)
-            page = write_page(report, summary, result.warnings, [_signers(proven)])
-        files = {_file_name(name): _csv(table) for name, table in result.tables.items()}
-    except (ArithmeticError, AttributeError, LookupError, TypeError, ValueError) as fault:
-        why = f"the sites have signed something that is no result of {spec.kind.name}"
-        raise Invalid("study_malformed", why) from fault
-    return PresentedStudy(result, report, summary, {REPORT_FILE: page.encode(), **files})
+            yield
+    except _MISFITS as fault:
+        raise refusal from fault
+
+
+def settings_of(proven: ProvenStudy) -> Any:
+    spec = proven.agreement.spec
+    return read_settings(find_algorithm(spec.kind).settings, spec.settings)
+
+
+def read_study(folder: Path) -> ProvenStudy:
+    """Raises Invalid(`study_folder_damaged`)."""
+    manifest, path = read_study_manifest(folder), folder / PROOFS_FILE
+    data = read_study_file(path, PROOFS_BYTES_MAX)
+    try:
+        proven = check_study(schema.decode(ModelProofs, data, PROOFS_BYTES_MAX), manifest.study)
+    except Invalid as fault:
+        raise study_damaged(path, fault.message) from None
+    if proven.chain_id != manifest.chain:
+        raise study_damaged(path, f"it is of another chain than {MANIFEST_FILE} says")
+    return proven
+
+
+def read_result(folder: Path, proven: ProvenStudy) -> tuple[Hash, bytes]:
+    """The salt, and the result that the sites have signed. Raises as `read_study`."""
+    salt, path = read_study_manifest(folder).salt, folder / RESULT_FILE
+    data = read_study_file(path, MESSAGE_BYTES_MAX)
+    try:
+        proven.check_result(salt + data)
+    except Invalid as fault:
+        raise study_damaged(path, fault.message) from None
+    return salt, data
+
+
+def compare_texts(folder: Path, expected: dict[str, bytes], source: str) -> Iterator[str]:
+    for name, content in expected.items():
+        try:
+            given = read_study_file(folder / name, 2 * len(content))
+        except Invalid as fault:
+            yield fault.message
+            continue
+        # git may have changed the ends of the lines.
+        if given.splitlines() != content.splitlines():
+            yield f"{folder / name} does not follow from {source}"
+
+
+def read_study_manifest(folder: Path) -> StudyManifest:
+    path = folder / MANIFEST_FILE
+    data = read_study_file(path, NOTE_BYTES_MAX)
+    try:
+        document = parse_json(decode_text(data))
+        version = document.get("version") if isinstance(document, dict) else None
+        if not isinstance(version, int) or version <= VERSION:
+            return schema.from_json(StudyManifest, document)
+    except (FileMalformed, Invalid):
+        raise study_damaged(path, "it is not the manifest of a study") from None
+    raise Invalid("study_folder_too_new", f"a later AIOS has written {folder}; update this program")
+
+
+def read_study_file(path: Path, bytes_max: int) -> bytes:
+    try:
+        return read_file(path, bytes_max)
+    except FileMissing:
+        raise study_damaged(path, "it is missing") from None
+    except (FileUnreadable, FileMalformed) as fault:
+        raise study_damaged(path, str(fault)) from None
+
+
+def study_damaged(path: Path, why: str) -> Invalid:
+    return Invalid("study_folder_damaged", f"{path}: {why}")
 
 
 def _summary(proven: ProvenStudy, result: StudyResult) -> str:
-    spec, left = proven.agreement.spec, result.facts["rows_incomplete"]
+    spec, left = proven.agreement.spec, result.facts.get("rows_incomplete")
     where = spec.cohort and f", where {describe_cohort(read_cohort(spec.cohort))}"
     gaps = f" Left out for missing values: {left:,} more." if left else ""
     empty = int(result.facts.get("empty_sites") or 0)
     some = f"{len(spec.sites) - empty} of " if empty else ""
-    rows = f"{result.facts['rows']:,} rows" + (spec.table and f" of the table “{spec.table}”")
+    count, guarantee = result.facts.get("rows"), _guarantee(result)
+    rows = f"{count:,} rows" if count or not guarantee else "Rows"
+    rows = f"About {rows} (a noisy count)" if count and guarantee else rows
+    rows += spec.table and f" of the table “{spec.table}”"
+    outcome = "".join(f" {text}" for text in (result.facts.get("reason"), guarantee) if text)
     purpose = spec.purpose and f" Purpose, in the submitter's words: “{spec.purpose}”"
-    return f"{rows} at {some}{len(spec.sites)} sites{where}.{gaps}{purpose}"
+    return f"{rows} at {some}{len(spec.sites)} sites{where}.{gaps}{outcome}{purpose}"
 
 
-def _methods(proven: ProvenStudy) -> str:
+def _guarantee(result: StudyResult) -> str:
+    if "epsilon" not in result.facts:
+        return ""
+    terms = f"ε = {result.facts['epsilon']:g} and δ = {result.facts['delta']:g}"
+    return f"The sites state differential privacy with {terms} for a row."
+
+
+def _methods(proven: ProvenStudy, result: StudyResult) -> str:
     spec, rules = proven.agreement.spec, strictest(agreed_rules(proven.agreement))
-    return (
+    sums = (
         f"The {len(spec.sites)} sites kept their rows, and combined sums by secure aggregation "
-        f"(AIOS, algorithm {spec.kind.name}, version {spec.kind.version}). Their disclosure rules "
+        f"(AIOS, algorithm {spec.kind.name}, version {spec.kind.version})."
+    )
+    if guarantee := _guarantee(result):
+        return f"{sums} Each added a share of the noise, so no count is exact. {guarantee}"
+    is_waived = bool(result.documents) and (rules.allows_trees or rules.allows_wide_models)
+    but = ", except in the kinds of model that all sites had consented to" * is_waived
+    return (
+        f"{sums} Their disclosure rules "
         f"set the least cell at {rules.cell_min} and the least cohort at {rules.cohort_min} rows, "
-        f"and allowed {rules.parameters_percent} parameters for 100 rows. Counts of missing values "
-        "are exact. No noise was added, so the result has no guarantee of differential privacy."
+        f"and allowed {rules.parameters_percent} parameters for 100 rows{but}. Counts of missing "
+        "values are exact. No noise was added, so the result has no guarantee of differential "
+        "privacy."
     )
 
 

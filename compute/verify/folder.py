@@ -15,8 +15,8 @@ from typing import Annotated, Any, TypeVar, cast
 from compute.export import first_card
 from compute.export import manifest as files
 from compute.export.descriptions import (
-    UNCHECKED,
     describe_protection,
+    describe_stated,
     describe_updates,
     describe_weights,
     full_name,
@@ -37,7 +37,9 @@ from p2p_aios.ledger.learning.queries import RoundView, TaskView
 from p2p_aios.ledger.learning.records import LearningTask, TaskStatus
 from p2p_aios.sdk import Trusted
 from p2p_aios.types.learning import TaskId
+from p2p_aios.types.model_records import StatedResults
 from p2p_aios.types.request import BLOB_BYTES_MAX
+from p2p_aios.types.studies import SITES_MAX, StudyId, StudySite
 from p2p_aios.units import Cid, Hash
 
 T = TypeVar("T")
@@ -54,7 +56,8 @@ class FolderVerification:
     model: Cid
     """The best weights."""
     trusts: Annotated[str, Size(0, 16)]
-    """Where the first committee comes from: `checkpoint`, `genesis`, or only from the `folder`."""
+    """Where the first committee comes from: `checkpoint`, `genesis`, or only from the `folder`.
+    An adapted model has no proofs: `nobody`."""
     has_proven_features: bool
     rounds: int
     """Number of rounds that were calculated again."""
@@ -69,17 +72,28 @@ class FolderVerification:
     """What a user may rely on, but this check does not cover."""
     warnings: Texts = ()
     """Weaknesses of the model, also if its card is too old to name them."""
+    study: StudyId | None = None
+    """For the folder of a training, or of an adapted model."""
+    sites: Annotated[tuple[StudySite, ...], Size(0, SITES_MAX)] = ()
+    """Those that have signed it."""
+    stated: StatedResults | None = None
+    """For the record of a study's model."""
 
     @property
     def confirmed(self) -> str:
         """What is proven, if there are no differences."""
+        if self.trusts == "nobody":
+            return "the files of this adapted model agree with each other; nobody has signed them"
         if self.trusts == "folder":
             return (
                 "the files agree with the folder's proofs, but nothing ties these to a real chain"
             )
+        if self.study is not None:
+            signers = f"the {len(self.sites)} sites of study {self.study.hex()[:16]}"
+            return f"model, card, report and tables are the result that {signers} have signed"
         model = "" if self.record is None else f"model {full_name(self.record)}"
         if self.task is None:
-            return f"the weights are those of {model}, which was {UNCHECKED}"
+            return f"the weights are those of {model}, which was {describe_stated(self.stated)}"
         origin = f"{model} from " * bool(model) + f"task {self.task.hex()}"
         again = f"; its {self.rounds} settled rounds give the same results again"
         return f"weights and scores are those of {origin}{again * bool(self.rounds)}"
@@ -91,9 +105,10 @@ def verify_folder(
     on_progress: Callable[[float], None] = lambda _: None,
     *,
     prove_again: ProveAgain | None = None,
+    prove_study: Callable[[StudyId], ModelProofs] | None = None,
 ) -> FolderVerification:
     """trusted: a committee that the user trusts. on_progress: gets the share of finished rounds.
-    prove_again: is asked only if `trusted` has other validators than the proofs.
+    prove_again, prove_study: one is asked only if `trusted` has other validators than the proofs.
 
     Raises Invalid: `unknown_model`, `model_folder_too_new`, and `model_folder_damaged` if the
     manifest cannot be read. All else that is wrong is a difference.
@@ -105,6 +120,8 @@ def verify_folder(
     )
     findings = FileFindings()
     try:
+        if manifest.is_study_folder:
+            return _verify_study_model(folder, manifest, outcome, trusted, prove_study)
         proven = check_proofs(read_proofs(folder), manifest.source)
         ask_node = prove_again and partial(_compare_records, proven, manifest.source, prove_again)
         outcome = replace(outcome, trusts=confirm_anchor(proven, trusted, "model", ask_node))
@@ -114,7 +131,7 @@ def verify_folder(
         best = load_model(folder)
         counts = read_counts(folder, manifest, best.features)
         review = ModelReview(manifest, best.features, proven, counts)
-        outcome = replace(outcome, proven=manifest, figures=_describe(review))
+        outcome = replace(outcome, proven=manifest, figures=_describe(review), stated=proven.stated)
         findings = compare_files(folder, review, best)
         has_proven_features = manifest.has_proven_features and not findings.differences
         rounds, review = _repeat(folder, review, best, findings, on_progress)
@@ -127,6 +144,32 @@ def verify_folder(
     return replace(
         outcome, differences=tuple(findings.differences), unchecked=tuple(findings.unchecked)
     )
+
+
+def _verify_study_model(
+    folder: Path,
+    manifest: ModelManifest,
+    outcome: FolderVerification,
+    trusted: Trusted | None,
+    prove_study: Callable[[StudyId], ModelProofs] | None,
+) -> FolderVerification:
+    from compute.studies.model_folder import read_training
+    from compute.verify.study import verify_study
+    from compute.verify.study_model import compare_adapted
+
+    if manifest.adapted_from:
+        findings = compare_adapted(folder)
+        differences, unchecked = tuple(findings.differences), tuple(findings.unchecked)
+        figures = (f"parent: the weights {format_cid(manifest.adapted_from)}",)
+        outcome = replace(outcome, trusts="nobody", figures=figures)
+    else:
+        read_training(folder)
+        study = verify_study(folder, trusted, prove_again=prove_study)
+        differences, unchecked = study.differences, study.unchecked
+        outcome = replace(outcome, trusts=study.trusts, sites=study.sites)
+        if not differences:
+            outcome = replace(outcome, proven=manifest, has_proven_features=True)
+    return replace(outcome, study=manifest.study, differences=differences, unchecked=unchecked)
 
 
 def _repeat(

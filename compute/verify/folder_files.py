@@ -48,14 +48,7 @@ def compare_files(folder: Path, review: ModelReview, best: TrainedModel) -> File
         findings.differences.append(
             f"{files.MANIFEST_FILE}: its version is older than its features"
         )
-    onnx = encode_onnx(best, has_metadata=not manifest.is_first_version)
-    derived = {files.ONNX_FILE: onnx} if onnx else {}
-    derived |= traits.files(best.parameters, "")
-    for name, content in derived.items():
-        if not (path := folder / name).is_file():
-            findings.differences.append(f"{path} is missing")
-        elif not _has_content(path, content, traits.local_keys.get(name)):
-            findings.differences.append(f"{path} does not follow from the weights and the features")
+    derived = compare_exports(folder, manifest, best, findings)
     own = {files.MANIFEST_FILE, files.FEATURES_FILE, files.PROOFS_FILE, files.CARD_FILE, *derived}
     own |= {files.BEST_FILE, manifest.weights_file(is_last=True), *review.pictures}
     optional = {
@@ -64,11 +57,27 @@ def compare_files(folder: Path, review: ModelReview, best: TrainedModel) -> File
         files.ROUNDS_FOLDER: manifest.task and (folder / files.ROUNDS_FOLDER).is_dir(),
         files.BASE_FILE: traits.base and not traits.base.name,
     }
-    _name_others(folder, own | {name for name, fits in optional.items() if fits}, findings)
-    _compare_card(folder, review, best, onnx is not None, findings)
+    name_others(folder, own | {name for name, fits in optional.items() if fits}, findings)
+    _compare_card(folder, review, best, files.ONNX_FILE in derived, findings)
     _compare_pictures(folder, review, findings)
     findings.unchecked.extend(traits.unchecked)
     return findings
+
+
+def compare_exports(
+    folder: Path, manifest: files.ModelManifest, best: TrainedModel, findings: FileFindings
+) -> set[str]:
+    """The files for other programs. Returns their names."""
+    traits = best.traits
+    onnx = encode_onnx(best, has_metadata=not manifest.is_first_version)
+    derived = {files.ONNX_FILE: onnx} if onnx else {}
+    derived |= traits.files(best.parameters, "")
+    for name, content in derived.items():
+        if not (path := folder / name).is_file():
+            findings.differences.append(f"{path} is missing")
+        elif not _has_content(path, content, traits.local_keys.get(name)):
+            findings.differences.append(f"{path} does not follow from the weights and the features")
+    return set(derived)
 
 
 def _has_content(path: Path, expected: bytes, local_keys: tuple[str, ...] | None) -> bool:
@@ -111,7 +120,7 @@ def _compare_pictures(folder: Path, review: ModelReview, findings: FileFindings)
         findings.unchecked.append(f"what the pictures show: {', '.join(review.pictures)}")
 
 
-def _name_others(folder: Path, own: set[str], findings: FileFindings) -> None:
+def name_others(folder: Path, own: set[str], findings: FileFindings) -> None:
     reserved = {name.lower() for name in files.OWN_NAMES}
     harmless: list[str] = []
     foreign: list[str] = []
@@ -130,11 +139,11 @@ def _name_others(folder: Path, own: set[str], findings: FileFindings) -> None:
 
 def _list_others(folder: Path, own: set[str]) -> Iterator[Path]:
     """Also in subfolders, without following links."""
-    waiting = [folder]
+    waiting, known = [folder], {folder / name for name in own}
     while waiting:
         place = waiting.pop()
         try:
-            paths = sorted(set(place.iterdir()) - {folder / name for name in own})
+            paths = sorted(set(place.iterdir()) - known)
         except OSError:
             raise files.damaged(place, "its files cannot be listed") from None
         for path in paths:

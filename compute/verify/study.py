@@ -11,14 +11,16 @@ from collections.abc import Callable, Iterator
 from dataclasses import dataclass, replace
 from functools import partial
 from pathlib import Path
-from typing import Annotated, Final
+from typing import Annotated
 
-from compute.export.record_proofs import PROOFS_BYTES_MAX, ModelProofs, confirm_anchor
+from compute.export.manifest import is_model_folder
+from compute.export.record_proofs import ModelProofs, confirm_anchor
 from compute.studies import folder as files
 from compute.studies.algorithms import find_algorithm
 from compute.studies.evidence import ProvenStudy, check_study
+from compute.studies.folder import read_study as read_study
+from compute.studies.folder import read_study_file, read_study_manifest, study_damaged
 from compute.studies.protocol import OpenedStudy
-from p2p_aios.codec import schema
 from p2p_aios.codec.cid import format_cid, matches
 from p2p_aios.codec.limits import Size
 from p2p_aios.documents import (
@@ -27,7 +29,6 @@ from p2p_aios.documents import (
     FileUnreadable,
     absence,
     decode_text,
-    parse_json,
     read_file,
     shown,
 )
@@ -37,7 +38,6 @@ from p2p_aios.tables.names import listed
 from p2p_aios.types.studies import MESSAGE_BYTES_MAX, SITES_MAX, StudyId, StudySite
 from p2p_aios.units import Hash
 
-NOTE_BYTES_MAX: Final = 4096
 _Sentences = Annotated[tuple[Annotated[str, Size(0, 1 << 16)], ...], Size(0, 1 << 16)]
 ProveStudy = Callable[[StudyId], ModelProofs]
 """`prove_study`, with a client that checks its answers by the user's checkpoint."""
@@ -78,11 +78,17 @@ def verify_study(
     """trusted: a committee that the user trusts. key: the study's, from one of its sites.
     prove_again: is asked only if `trusted` has other validators than the proofs.
 
-    Raises Invalid: `study_folder_damaged` if the manifest cannot be read, `study_folder_too_new`,
-    `unknown_study_kind`. All else that is wrong is a difference.
+    Raises Invalid: `study_folder_damaged` if the manifest cannot be read or a key finds no steps,
+    `study_folder_too_new`, `unknown_study_kind`. All else that is wrong is a difference.
     """
     folder = Path(folder)
-    manifest = _read_manifest(folder)
+    if is_model_folder(str(folder)) and not (folder / files.MANIFEST_FILE).exists():
+        raise study_damaged(folder / files.MANIFEST_FILE, "it is missing; try `aios verify model`")
+    manifest = read_study_manifest(folder)
+    has_steps = (folder / files.STEPS_FOLDER).is_dir()
+    if key is not None and not has_steps:
+        why = "it is missing, so a key has nothing to open; a training saves it only on request"
+        raise study_damaged(folder / files.STEPS_FOLDER, why)
     outcome = StudyVerification(manifest.chain, manifest.study)
     try:
         proven = read_study(folder)
@@ -92,47 +98,42 @@ def verify_study(
     try:
         ask_node = prove_again and partial(_compare_record, proven, prove_again)
         trusts = confirm_anchor(proven.block, trusted, "study", ask_node)
-        result = _read(folder / files.RESULT_FILE, MESSAGE_BYTES_MAX)
-        proven.check_result(manifest.salt + result)
-        expected = files.present_study(proven, result).files
-        differences = tuple(_compare(folder, expected))
+        presented = files.present_study(proven, files.read_result(folder, proven)[1])
+        differences = tuple(files.compare_texts(folder, presented.files, "the signed result"))
         steps = 0
         for steps, _ in enumerate(() if key is None else repeat_steps(folder, proven, key), 1):
             on_progress(steps / (len(proven.steps) - 1))
     except Invalid as fault:
         return replace(outcome, differences=(fault.message,))
-    own = {*expected, files.MANIFEST_FILE, files.RESULT_FILE, files.PROOFS_FILE, files.STEPS_FOLDER}
-    others = sorted(name for name in os.listdir(folder) if name not in own and name[0] != ".")
+    own = {files.MANIFEST_FILE, files.RESULT_FILE, files.PROOFS_FILE, *presented.files}
+    if presented.has_model:
+        # Only a model needs ONNX, which is slow to import.
+        from compute.verify.study_model import compare_joint
+
+        findings = compare_joint(folder, proven, own)
+        differences, unchecked = (*differences, *findings.differences), tuple(findings.unchecked)
+    else:
+        others = sorted({*os.listdir(folder)} - own - {files.STEPS_FOLDER})
+        others = [name for name in others if name[0] != "."]
+        unchecked = (f"files that are no part of the study: {listed(others)}",) if others else ()
+    how = "get the study's key from a site, and give --key-file to `aios verify study`"
     doubts = {
-        f"files that are no part of the study: {listed(others)}": others,
         "that the proofs come from a real chain: give --checkpoint": trusts == "folder",
-        "the sites' arithmetic: get the study's key from a site, and give --key-file": key is None,
+        f"the sites' arithmetic: {how if has_steps else 'the folder has no steps'}": key is None,
+        "that the sites have added the noise for their ε": "epsilon" in presented.result.facts,
         "whose accounts these are, and that their rows are true": True,
     }
-    unchecked = tuple(doubt for doubt, applies in doubts.items() if applies)
+    unchecked += tuple(doubt for doubt, applies in doubts.items() if applies)
     sites = proven.agreement.spec.sites
     return StudyVerification(
         manifest.chain, manifest.study, trusts, sites, steps, differences, unchecked
     )
 
 
-def read_study(folder: Path) -> ProvenStudy:
-    """Raises Invalid(`study_folder_damaged`)."""
-    manifest, path = _read_manifest(folder), folder / files.PROOFS_FILE
-    data = _read(path, PROOFS_BYTES_MAX)
-    try:
-        proven = check_study(schema.decode(ModelProofs, data, PROOFS_BYTES_MAX), manifest.study)
-    except Invalid as fault:
-        raise _damaged(path, fault.message) from None
-    if proven.chain_id != manifest.chain:
-        raise _damaged(path, f"it is of another chain than {files.MANIFEST_FILE} says")
-    return proven
-
-
 def read_study_key(path: Path) -> bytes:
     """Raises Invalid(`study_key_malformed`)."""
     try:
-        if len(key := bytes.fromhex(decode_text(read_file(path, NOTE_BYTES_MAX)))) == 32:
+        if len(key := bytes.fromhex(decode_text(read_file(path, files.NOTE_BYTES_MAX)))) == 32:
             return key
     except FileMissing:
         raise Invalid("study_key_malformed", absence(path)) from None
@@ -154,9 +155,9 @@ def repeat_steps(folder: Path, proven: ProvenStudy, key: bytes) -> Iterator[list
         messages = []
         for cid in step.messages:
             path = folder / files.STEPS_FOLDER / format_cid(cid)
-            messages.append(_read(path, MESSAGE_BYTES_MAX))
+            messages.append(read_study_file(path, MESSAGE_BYTES_MAX))
             if not matches(cid, messages[-1]):
-                raise _damaged(path, "it is not the message that the chain names")
+                raise study_damaged(path, "it is not the message that the chain names")
         yield opened.absorb(messages)
     if opened.course.result is None or opened.seal_result()[0] != proven.record.commitment:
         raise Invalid("study_unproven", "the signed result does not follow from the totals")
@@ -165,41 +166,3 @@ def repeat_steps(folder: Path, proven: ProvenStudy, key: bytes) -> Iterator[list
 def _compare_record(proven: ProvenStudy, prove_again: ProveStudy) -> str:
     now = check_study(prove_again(proven.record.id), proven.record.id)
     return "" if now.record == proven.record else "the chain has another record"
-
-
-def _compare(folder: Path, expected: dict[str, bytes]) -> Iterator[str]:
-    for name, content in expected.items():
-        try:
-            given = _read(folder / name, 2 * len(content))
-        except Invalid as fault:
-            yield fault.message
-            continue
-        # git may have changed the ends of the lines.
-        if given.splitlines() != content.splitlines():
-            yield f"{folder / name} does not follow from the signed result"
-
-
-def _read_manifest(folder: Path) -> files.StudyManifest:
-    path = folder / files.MANIFEST_FILE
-    data = _read(path, NOTE_BYTES_MAX)
-    try:
-        document = parse_json(decode_text(data))
-        version = document.get("version") if isinstance(document, dict) else None
-        if not isinstance(version, int) or version <= files.VERSION:
-            return schema.from_json(files.StudyManifest, document)
-    except (FileMalformed, Invalid):
-        raise _damaged(path, "it is not the manifest of a study") from None
-    raise Invalid("study_folder_too_new", f"a later AIOS has written {folder}; update this program")
-
-
-def _read(path: Path, bytes_max: int) -> bytes:
-    try:
-        return read_file(path, bytes_max)
-    except FileMissing:
-        raise _damaged(path, "it is missing") from None
-    except (FileUnreadable, FileMalformed) as fault:
-        raise _damaged(path, str(fault)) from None
-
-
-def _damaged(path: Path, why: str) -> Invalid:
-    return Invalid("study_folder_damaged", f"{path}: {why}")

@@ -25,6 +25,14 @@ class TextTable:
 
 
 @dataclass(frozen=True, slots=True)
+class ReportText:
+    title: str
+    paragraphs: Sequence[str]
+    markdown: str = ""
+    """Details that only a model card has. They are not escaped, so they have no user's text."""
+
+
+@dataclass(frozen=True, slots=True)
 class ForestPlot:
     title: str
     axis: str
@@ -49,6 +57,8 @@ class LinePlot:
     y_axis: str
     lines: Sequence[PlotLine]
     has_diagonal: bool = False
+    is_detail: bool = False
+    """Whether it is narrow, and its axes span only the points, which may be far from 0."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -62,7 +72,8 @@ class BarPlot:
     """A name, and a height for each label."""
 
 
-ReportBlock = TextTable | ForestPlot | LinePlot | BarPlot
+ReportPlot = ForestPlot | LinePlot | BarPlot
+ReportBlock = TextTable | ReportText | ReportPlot
 
 
 @dataclass(frozen=True, slots=True)
@@ -73,6 +84,8 @@ class StudyReport:
     blocks: Sequence[ReportBlock]
     methods: str
     """The statistical methods, as a paper would state them."""
+    card_metadata: str = ""
+    """Only the report of a model has it: the YAML with which its card begins."""
 
 
 def show_figure(value: Figure, digits: int = 3) -> str:

@@ -10,6 +10,8 @@ from compute.studies.reports.blocks import (
     ForestPlot,
     LinePlot,
     ReportBlock,
+    ReportPlot,
+    ReportText,
     StudyReport,
     TextTable,
 )
@@ -44,6 +46,11 @@ i { display: inline-block; width: .7rem; height: .7rem; margin: 0 .3rem 0 .8rem 
 .note { color: #4d5866; font-size: .88rem; margin: .3rem 0 }
 .warning { border-left: 4px solid #e69f00; background: #fdf6e5; padding: .4rem .8rem }
 </style>"""
+_PICTURE_STYLE: Final = (
+    "<style>svg {{ font: 12px sans-serif; background: #fff }} {}</style>".format(
+        " ".join(re.findall(r"^(?:poly|\.grid|\.null).*", _HEAD, re.MULTILINE))
+    )
+)
 
 
 def write_page(
@@ -68,13 +75,25 @@ def _block(block: ReportBlock) -> str:
     match block:
         case TextTable():
             return f'<section tabindex="0">{title}{_table(block)}</section>'
+        case ReportText():
+            return title + "".join(f"<p>{escape(text)}</p>" for text in block.paragraphs)
+    return f"<figure>{title}{_draw(block)}</figure>"
+
+
+def write_picture(plot: ReportPlot) -> str:
+    """A plot without a legend, as an SVG file."""
+    svg = _draw(plot).replace(">", f' xmlns="http://www.w3.org/2000/svg">{_PICTURE_STYLE}', 1)
+    return terminal.escape(svg) + "\n"
+
+
+def _draw(plot: ReportPlot) -> str:
+    match plot:
         case ForestPlot():
-            picture = draw_forest(block)
+            return draw_forest(plot)
         case LinePlot():
-            picture = draw_lines(block)
+            return draw_lines(plot)
         case BarPlot():
-            picture = draw_bars(block)
-    return f"<figure>{title}{picture}</figure>"
+            return draw_bars(plot)
 
 
 def _table(table: TextTable) -> str:

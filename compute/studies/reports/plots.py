@@ -75,9 +75,10 @@ def draw_lines(plot: LinePlot) -> str:
     ys = [y for line in plot.lines for _, y in line.points]
     ys += (end for line in plot.lines for band in line.band for end in band)
     xs, ys = (xs + ys, xs + ys) if plot.has_diagonal else (xs, ys)
-    width = WIDTH // 2 if plot.has_diagonal else WIDTH
-    x = PlotAxis(min([0, *xs]), max([0, *xs]), 70, width - 24)
-    y = PlotAxis(min([0, *ys]), max([0, *ys]), 300, 8)
+    width = WIDTH // 2 if plot.has_diagonal or plot.is_detail else WIDTH
+    xs, ys = (xs, ys) if plot.is_detail else ([0, *xs], [0, *ys])
+    x = PlotAxis(min(xs), max(xs), 70, width - 24)
+    y = PlotAxis(min(ys), max(ys), 300, 8)
     parts = [*_x_axis(x, x.ticks(), y.start, plot.x_axis), *_y_axis(y, x, plot.y_axis)]
     if plot.has_diagonal:
         parts.append(f'<path class="null" d="M{x.start} {y.start}L{x.end} {y.end}"/>')

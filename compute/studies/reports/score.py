@@ -49,26 +49,33 @@ _FAIRNESS: Final = (
 
 
 def present(settings: ScoreSettings, result: StudyResult) -> StudyReport:
-    model = settings.model
     methods = (
-        f"The model with the weights {format_cid(model.weights)} was applied to all rows with a "
-        "label. Intervals have 95 % confidence, and take the rows as independent. "
-        + (_CLASSIFIER if model.classes else _REGRESSION)
-        + _FAIRNESS * bool(settings.groups)
+        f"The model with the weights {format_cid(settings.model.weights)} was applied to all rows "
+        f"with a label. {describe_scoring(settings)}"
     )
     title = f"Validation of a model for {settings.label}"
-    return StudyReport(title, list(_blocks(settings, result)), methods)
+    return StudyReport(title, list(score_blocks(settings, result)), methods)
 
 
-def _blocks(settings: ScoreSettings, result: StudyResult) -> Iterator[ReportBlock]:
+def describe_scoring(settings: ScoreSettings) -> str:
+    return (
+        "Intervals have 95 % confidence, and take the rows as independent. "
+        + (_CLASSIFIER if settings.model.classes else _REGRESSION)
+        + _FAIRNESS * bool(settings.groups)
+    )
+
+
+def score_blocks(settings: ScoreSettings, result: StudyResult) -> Iterator[ReportBlock]:
     model, positive = settings.model, settings.positive
     rows: dict[str, Any] = {name: table.rows for name, table in result.tables.items()}
     rule = f"The positive class is {positive}. " if positive in model.classes else ""
     rule += f"Its threshold is {model.threshold}. " if model.threshold else ""
     rule += _BASELINES[bool(model.classes)]
-    metrics = [(_title(r[0]), show_interval(*r[1:4]), show_figure(r[4])) for r in rows["metrics"]]
+    metrics = [
+        (metric_title(r[0]), show_interval(*r[1:4]), show_figure(r[4])) for r in rows["metrics"]
+    ]
     yield TextTable("Performance", ("", "model (95 % CI)", "baseline"), metrics, rule + _DASH)
-    if model.classes:
+    if "confusion" in rows:
         head = ("true class", "rows", *(f"predicted {name}" for name in model.classes))
         cells = [[*map(show_figure, row)] for row in rows["confusion"]]
         yield TextTable("Confusion matrix", head, cells, is_printed=len(cells) <= 5)
@@ -100,7 +107,7 @@ def _widen(table: ResultTable) -> tuple[list[str], list[list[str]]]:
     lines: dict[tuple[str, ...], dict[str, str]] = {}
     for *key, metric, value, low, high in table.rows:
         line = lines.setdefault(tuple(map(show_figure, key)), {})
-        line[_title(str(metric))] = show_interval(value, low, high)
+        line[metric_title(str(metric))] = show_interval(value, low, high)
     head = [*table.columns[:-4], *next(iter(lines.values()))]
     rows = [[*key, *line.values()] for key, line in lines.items()]
     if len(head) > max(8, len(rows)):
@@ -108,5 +115,5 @@ def _widen(table: ResultTable) -> tuple[list[str], list[list[str]]]:
     return head, rows
 
 
-def _title(metric: str) -> str:
+def metric_title(metric: str) -> str:
     return _TITLES.get(metric, metric.replace("_", " "))

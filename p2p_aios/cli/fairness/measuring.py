@@ -35,13 +35,14 @@ def fairness(
     """Show how a model treats groups: eq. (9), demographic parity, equalized odds and errors.
 
     Without a table, this is the validators' report on the test rows of its task, round by round.
+    For a folder of `aios study train --group`, it is what the sites state.
 
     \b
     aios model fairness model people.csv --group sex --plot fairness.png
     aios model fairness income people.csv --group age:30,50 --ideal-table rules.csv
     aios model fairness income
     """
-    from compute.export.manifest import OWN_NAMES
+    from compute.export.manifest import OWN_NAMES, read_manifest
     from compute.fairness.words import describe_no_choice
     from compute.sdk.fairness import measure_fairness, read_fairness
     from compute.sdk.models import prove_model
@@ -53,6 +54,13 @@ def fairness(
         if label is not None or threshold is not None or options != GroupOptions():
             raise typer.BadParameter("these options are for a TABLE; give one after MODEL")
         source = flags.folder_of(model) or flags.ask_about(model, prove_model).proven
+        if isinstance(source, Path) and read_manifest(source).is_study_folder:
+            from p2p_aios.cli.model.studied import tell_stated_fairness
+
+            if plot is not None:
+                raise typer.BadParameter("for the model of a study, --plot needs a TABLE")
+            tell_stated_fairness(source)
+            return
         counted = read_fairness(source, last=last)
         subject = f"{model}, round {counted.round}, on the test rows of its task"
         draw(plot, counted.report, subject, counted.course)

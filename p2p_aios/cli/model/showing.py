@@ -5,10 +5,10 @@ from dataclasses import asdict
 from pathlib import Path
 
 from compute.export.descriptions import (
-    UNCHECKED,
     describe_figures,
     describe_guarantee,
     describe_protection,
+    describe_stated,
     describe_updates,
     describe_weights,
     full_name,
@@ -31,7 +31,7 @@ from p2p_aios.codec.cid import format_cid
 from p2p_aios.crypto.keys import format_address
 from p2p_aios.errors import Invalid
 from p2p_aios.system.terminal import say
-from p2p_aios.types.model_records import ModelRecord, ModelRecorded
+from p2p_aios.types.model_records import ModelRecord, ModelRecorded, StatedResults
 
 
 def tell_model(
@@ -42,7 +42,13 @@ def tell_model(
     proven: ProvenModel | None = None,
 ) -> None:
     """place: where the model is kept. proven: for a model that is in no `folder`."""
+    if manifest.is_study_folder:
+        from p2p_aios.cli.model.studied import tell_studied
+
+        tell_studied(place["folder"], manifest, features, family.title)
+        return
     review = ModelReview(manifest, features, proven) if proven else _read_review(place["folder"])
+    stated = review.proven.stated if review else None
     warnings = review.warnings() if review else []
     if current().is_json:
         parts = review.contributors() if review else {}
@@ -50,6 +56,7 @@ def tell_model(
             "columns": schema.to_json(features),
             "contributors": {name: asdict(part) for name, part in parts.items()},
             "warnings": warnings,
+            "stated": stated and schema.to_json(stated),
         }
         emit_json({**place, **schema.to_json(manifest), **added})
         return
@@ -61,7 +68,9 @@ def tell_model(
         **place,
         "model": family.title,
         "predicts" if inputs_of(features).is_by_row else "recommends": features.label.name,
-        "best": describe_weights(manifest.best, features, start),
+        "best": describe_stated(stated)
+        if stated
+        else describe_weights(manifest.best, features, start),
         "last": task and describe_weights(manifest.last, features, start),
         "protection": task and (review.protection if review else describe_protection(manifest)),
         "updates": task and describe_updates(manifest.masking),
@@ -107,7 +116,7 @@ def tell_records(records: Sequence[ModelRecord]) -> None:
             describe_figures(
                 RoundWeights(record.best, record.round, record.score, record.metrics), record.model
             )
-            or UNCHECKED,
+            or describe_stated(record.stated, is_short=True),
             "-"
             if record.guarantee is None
             else describe_guarantee(record.guarantee)
@@ -118,11 +127,13 @@ def tell_records(records: Sequence[ModelRecord]) -> None:
     print_table(("number", "name", "owner", "results", "guarantee of its task"), rows)
 
 
-def tell_import(event: ModelRecorded) -> None:
+def tell_import(event: ModelRecorded, stated: StatedResults | None = None) -> None:
     if current().is_json:
         emit(event)
     else:
-        emit_fields({"name": full_name(event), "number": event.number, "results": UNCHECKED})
+        emit_fields(
+            {"name": full_name(event), "number": event.number, "results": describe_stated(stated)}
+        )
 
 
 def _read_review(folder: str) -> ModelReview | None:

@@ -19,6 +19,7 @@ from p2p_aios.system.terminal import say
 from p2p_aios.units import Epoch, Hash, format_amount
 
 if TYPE_CHECKING:
+    from compute.export.record_proofs import ModelProofs
     from compute.verify.audits import AuditVerification
     from p2p_aios.sdk import Client
 
@@ -78,7 +79,7 @@ def verify_model(
 
     A folder is checked with its own proofs: all its files, also the card. If it was exported with
     its rounds, they are calculated again, too. The command prints the proven figures, and names
-    what it has not checked.
+    what it has not checked. A model of `aios study train` is checked against its sites' signatures.
 
     \b
     aios verify model --task 5f0c…
@@ -105,27 +106,37 @@ def verify_model(
 def _verify_folder(folder: Path) -> None:
     from compute.export.manifest import ModelSource
     from compute.export.proofs import fetch_proofs
-    from compute.export.record_proofs import ModelProofs
     from compute.verify.folder import verify_folder
 
     trusted = current().read_trusted()
 
-    def prove_again(source: ModelSource) -> ModelProofs:
+    def prove_again(source: ModelSource) -> "ModelProofs":
         return ask(lambda client: fetch_proofs(client, source, from_genesis=False), checked=trusted)
 
     with open_progress("calculating the rounds") as report:
-        outcome = verify_folder(folder, trusted, report, prove_again=prove_again)
+        outcome = verify_folder(
+            folder, trusted, report, prove_again=prove_again, prove_study=_prove_study
+        )
     if not current().is_json:
+        for site in outcome.sites:
+            say(f"signed by {format_address(site.address)} ({site.name})")
         for figure in outcome.figures:
-            say(f"{'claimed' if outcome.trusts == 'folder' else 'proven'} {figure}")
+            say(f"{'claimed' if outcome.trusts in ('folder', 'nobody') else 'proven'} {figure}")
         for subject in outcome.unchecked:
             say(f"not checked: {subject}")
     result = {"verified": not outcome.differences, **schema.to_json(outcome)}
     tell_verdict(result, outcome.confirmed, outcome.differences)
-    if not current().is_json:
+    if not current().is_json and outcome.trusts != "nobody":
         tell_trust(outcome.trusts, outcome.chain)
         for warning in outcome.warnings:
             warn(warning)
+
+
+def _prove_study(study: Hash) -> "ModelProofs":
+    from compute.studies.evidence import prove_study
+
+    trusted = current().read_trusted()
+    return ask(lambda client: prove_study(client, study, from_genesis=False), checked=trusted)
 
 
 @app.command("study")
@@ -144,18 +155,12 @@ def verify_study(
     aios verify study odds
     aios verify study odds --key-file odds.key
     """
-    from compute.export.record_proofs import ModelProofs
-    from compute.studies.evidence import prove_study
     from compute.verify.study import read_study_key, verify_study
 
     trusted = current().read_trusted()
-
-    def prove_again(study: Hash) -> ModelProofs:
-        return ask(lambda client: prove_study(client, study, from_genesis=False), checked=trusted)
-
     key = None if key_file is None else read_study_key(key_file)
     with open_progress("repeating the steps") as report:
-        found = verify_study(folder, trusted, key=key, on_progress=report, prove_again=prove_again)
+        found = verify_study(folder, trusted, key=key, on_progress=report, prove_again=_prove_study)
     if not current().is_json:
         for site in found.sites:
             say(f"signed by {format_address(site.address)} ({site.name})")

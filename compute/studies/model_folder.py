@@ -1,0 +1,148 @@
+"""The model in the folder of a training, and the folder of an adapted model."""
+
+from collections.abc import Sequence
+from dataclasses import dataclass, field
+from pathlib import Path
+from typing import Any, Final
+
+from compute.exact.parameters import write_parameters
+from compute.export import manifest as files
+from compute.export.drafts import FILE_MODE
+from compute.export.graph import encode_onnx
+from compute.export.manifest import ModelManifest, RoundWeights, damaged, read_manifest
+from compute.export.model import TrainedModel, load_model
+from compute.export.place import open_folder
+from compute.export.weights import WeightsLayout
+from compute.features.encoding import format_features
+from compute.studies import folder as study_files
+from compute.studies.evidence import ProvenStudy
+from compute.studies.folder import PresentedStudy, present_report, presenting
+from compute.studies.reports.blocks import TextTable
+from compute.studies.reports.table_model import report_model
+from compute.studies.reports.train import compare_sites
+from compute.studies.result import ResultTable, StudyResult, decode_result, encode_result
+from compute.studies.training.outcome import unpack_outcome
+from p2p_aios.codec.cid import cid_of, format_cid
+from p2p_aios.errors import Invalid, require
+from p2p_aios.system.files import write_new
+from p2p_aios.types.studies import StudyId
+from p2p_aios.units import Cid, Hash
+
+_STAYS: Final = (
+    "This model is made from the rows of one site, and can show them. Keep it at that site. "
+    "An ε of the joint model does not hold for it."
+)
+
+
+@dataclass(frozen=True, slots=True)
+class SavedTraining:
+    proven: ProvenStudy
+    settings: Any
+    result: StudyResult
+    salt: Hash = field(repr=False)
+    data: bytes = field(repr=False)
+    """The result, as the sites have signed it."""
+
+
+def read_training(folder: Path) -> SavedTraining:
+    """It checks that the sites have signed the model that `model.json` names.
+
+    Raises Invalid: `unknown_model`, `study_malformed`, and as `read_manifest` and `read_study`.
+    """
+    manifest = read_manifest(folder)
+    if manifest.adapted_from or not manifest.is_study_folder:
+        what = "an adapted model" if manifest.adapted_from else "a model of a task or a record"
+        raise Invalid("unknown_model", f"{folder} has {what}; give a folder of `aios study train`")
+    proven = study_files.read_study(folder)
+    salt, data = study_files.read_result(folder, proven)
+    with presenting(Invalid("study_malformed", "the sites have signed no model")):
+        model = unpack_outcome(result := decode_result(data))
+    if manifest != describe_model(model, proven.chain_id, proven.record.id):
+        raise damaged(folder / files.MANIFEST_FILE, "it does not follow from the signed result")
+    return SavedTraining(proven, study_files.settings_of(proven), result, salt, data)
+
+
+def present_folder(folder: Path) -> PresentedStudy:
+    """The report of a joint or an adapted model. Raises as `read_training` and `load_model`."""
+    manifest, path = read_manifest(folder), folder / files.ADAPTATION_FILE
+    if not manifest.adapted_from:
+        training = read_training(folder)
+        return study_files.present_study(training.proven, training.data)
+    model, data = load_model(folder), files.read_part(path, files.MANIFEST_BYTES_MAX)
+    with presenting(damaged(path, "it does not describe an adaptation")):
+        return _present_adapted(manifest, model, decode_result(data))
+
+
+def write_adapted(
+    out: Path,
+    parent: Path,
+    model: TrainedModel,
+    comparison: ResultTable,
+    *,
+    rows: int,
+    method: str,
+    warnings: Sequence[str] = (),
+    may_replace: bool = False,
+) -> PresentedStudy:
+    """parent: a folder that `read_training` accepts. Raises as `open_folder`."""
+    joint = read_manifest(parent)
+    study = require(joint.study, "the parent is from a study")
+    manifest = describe_model(model, joint.chain, study, joint.best.cid)
+    result = StudyResult({"comparison": comparison}, {"rows": rows, "method": method}, warnings)
+    data = encode_result(result)
+    with presenting(Invalid("study_malformed", "the comparison cannot be shown")):
+        shown = _present_adapted(manifest, model, decode_result(data))
+    contents = shown.files | _model_files(manifest, model) | {files.ADAPTATION_FILE: data}
+    with open_folder(out, may_replace=may_replace) as draft:
+        for name, content in contents.items():
+            write_new(draft / name, content, FILE_MODE)
+    return shown
+
+
+def describe_model(
+    model: TrainedModel, chain: Hash, study: StudyId | None, adapted_from: Cid | None = None
+) -> ModelManifest:
+    weights, family = RoundWeights(cid_of(write_parameters(model.parameters))), model.family
+    return ModelManifest(
+        files.VERSION, chain, record=None, parent=None, task=None, is_finished=True,
+        protection=None, passes=0, model=family.spec, features=model.features.cid,
+        has_proven_features=adapted_from is None, tensors=family.tensors(), best=weights,
+        last=weights, study=study, adapted_from=adapted_from,
+    )  # fmt: skip
+
+
+def joint_files(proven: ProvenStudy, result: StudyResult) -> dict[str, bytes]:
+    model = unpack_outcome(result)
+    return _model_files(describe_model(model, proven.chain_id, proven.record.id), model)
+
+
+def _model_files(manifest: ModelManifest, model: TrainedModel) -> dict[str, bytes]:
+    traits, onnx = model.traits, encode_onnx(model, has_metadata=True)
+    layout = WeightsLayout(manifest.tensors, traits.tensor_form)
+    return {
+        files.MANIFEST_FILE: files.format_manifest(manifest),
+        files.FEATURES_FILE: format_features(model.features),
+        files.BEST_FILE: layout.encode(model.parameters),
+        **dict(zip([files.RECIPE_FILE], model.family.documents, strict=False)),
+        **({files.ONNX_FILE: onnx} if onnx else {}),
+        **traits.files(model.parameters, ""),
+    }
+
+
+def _present_adapted(
+    manifest: ModelManifest, model: TrainedModel, result: StudyResult
+) -> PresentedStudy:
+    title = f"An adapted model that predicts {model.features.label.name}"
+    comparison = [compare_sites(table) for table in [result.tables["comparison"]] if table.rows]
+    report = report_model(title, model, comparison, str(result.facts["method"]))
+    origin = [
+        ("weights", format_cid(require(manifest.adapted_from, "it is adapted"))),
+        ("study", require(manifest.study, "it is adapted").hex()),
+        ("chain", manifest.chain.hex()),
+    ]
+    note = "Nobody has signed this folder, so nothing proves its parent or its scores."
+    summary = f"A joint model, adapted to {result.facts['rows']:,} rows of one site."
+    result = StudyResult(result.tables, result.facts, [_STAYS, *result.warnings])
+    return present_report(
+        result, report, summary, TextTable("Its parent", ("", "id"), origin, note)
+    )

@@ -1,0 +1,38 @@
+"""A report as a model card: `README.md`, with a file for each plot. `page` has the same blocks."""
+
+import re
+from collections.abc import Iterator, Sequence
+
+from compute.export.manifest import CARD_FILE
+from compute.export.markup import plain, table
+from compute.studies.reports.blocks import ReportBlock, ReportText, StudyReport, TextTable
+from compute.studies.reports.page import write_picture
+
+
+def write_card_files(
+    report: StudyReport, summary: str, warnings: Sequence[str], appendix: Sequence[TextTable]
+) -> dict[str, str]:
+    pictures: dict[str, str] = {}
+    blocks = [*report.blocks, ReportText("Methods", [report.methods]), *appendix]
+    paragraphs = [
+        f"---\n{report.card_metadata}\n---",
+        f"# {plain(report.title)}",
+        plain(summary),
+        *(f"> **Warning:** {plain(warning)}" for warning in warnings),
+        *(paragraph for block in blocks for paragraph in _paragraphs(block, pictures)),
+    ]
+    return {CARD_FILE: "\n\n".join(filter(None, paragraphs)) + "\n", **pictures}
+
+
+def _paragraphs(block: ReportBlock, pictures: dict[str, str]) -> Iterator[str]:
+    yield f"## {plain(block.title)}"
+    match block:
+        case TextTable():
+            yield table([[*map(plain, row)] for row in (block.head, *block.rows)])
+            yield plain(block.note)
+        case ReportText():
+            yield from (*map(plain, block.paragraphs), block.markdown)
+        case _:
+            name = re.sub("[^a-z]+", "-", block.title.lower()) + ".svg"
+            pictures[name] = write_picture(block)
+            yield f"![{plain(block.title)}]({name})"

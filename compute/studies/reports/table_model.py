@@ -1,0 +1,52 @@
+"""What a report says about the model itself, whether it is joint, private or adapted."""
+
+import re
+from collections.abc import Iterable, Iterator
+from typing import Final
+
+from compute.export.card import describe_use
+from compute.export.graph import describe_input, input_names
+from compute.export.model import TrainedModel
+from compute.export.tabular import importances
+from compute.features.transform import inputs_of
+from compute.features.words import describe_column, describe_notation
+from compute.studies.reports.blocks import BarPlot, ReportBlock, ReportText, StudyReport, TextTable
+
+BARS_MAX: Final = 15
+_USE: Final = (
+    "“aios model predict FOLDER new.csv” predicts, “aios model score FOLDER TABLE” tests the model "
+    "on your rows, and “aios verify model FOLDER” checks these files. README.md has the code for "
+    "Python and for other programs, and the CSV files have the scores with all digits.",
+    "No licence is given for this model, so ask its owners. Keep your own notes in another file.",
+)
+
+
+def report_model(
+    title: str, model: TrainedModel, findings: Iterable[ReportBlock], methods: str
+) -> StudyReport:
+    pipeline = "classification" if len(model.classes) else "regression"
+    metadata = f"pipeline_tag: tabular-{pipeline}\ntags: [aios, federated-learning]"
+    return StudyReport(title, [*findings, *_blocks(model)], methods, metadata)
+
+
+def _blocks(model: TrainedModel) -> Iterator[ReportBlock]:
+    features, shares = model.features, dict(importances(model))
+    top = list(shares)[:BARS_MAX]
+    yield BarPlot("Importances", "share in %", top, [("", [100 * shares[name] for name in top])])
+    yield ReportText("Use it", _USE, describe_use(model, has_onnx=True))
+    rows = []
+    for feature, name in zip(features.features, input_names(features), strict=True):
+        kind, values = describe_column(feature)
+        onnx = re.sub("[`*]", "", describe_input(feature)) + f"; called {name}" * (
+            name != feature.name
+        )
+        if notation := describe_notation(feature):
+            values, onnx = f"{values}; {notation}", f"{onnx}; convert its notation first"
+        rows.append((feature.name, f"{shares[feature.name]:.1%}", kind, values, onnx))
+    note = (
+        f"The label is {features.label.name}: {', '.join(inputs_of(features).describe_label())}. "
+        "An importance is a column's share of the gain of all splits, or of the sizes of the "
+        "scaled weights. It does not say what causes the label."
+    )
+    head = ("column", "importance", "kind", "values", "in model.onnx")
+    yield TextTable("Columns", head, rows, note, is_printed=False)

@@ -1,0 +1,114 @@
+"""The report of a training, which is also its model card."""
+
+from collections.abc import Iterator
+from dataclasses import replace
+from decimal import Decimal
+from typing import Any, Final
+
+from compute.export.model import TrainedModel
+from compute.studies.reports.blocks import (
+    LinePlot,
+    PlotLine,
+    ReportBlock,
+    ReportText,
+    StudyReport,
+    TextTable,
+    show_figure,
+)
+from compute.studies.reports.score import describe_scoring, metric_title, score_blocks
+from compute.studies.reports.table_model import report_model
+from compute.studies.result import ResultTable, StudyResult
+from compute.studies.training.outcome import unpack_outcome
+from compute.studies.training.scores import score_settings
+from compute.studies.training.settings import TrainSettings
+
+SEEN: Final = "What the other sites could see"
+STATED: Final = "The sites state these scores; no validator has checked them."
+_WORDED: Final = ("model", "reason", "rows", "rows_incomplete", "empty_sites", "epsilon", "delta")
+_OPTIMISM: Final = (
+    "The same rows chose the number of trees, the penalty and the model, so expect a little less "
+    "on new rows."
+)
+_WEIGHTED: Final = (
+    "The fit weighted the rows by {}, which shifts its predictions. The scores have no weights. "
+)
+_SUMS: Final = (
+    "Each site saw the exact totals of all sites at every step: counts of categories and of ranges "
+    "of numbers, sums for the fit, and counts of scores. A total that only one row fills is that "
+    "row's. The submitter got only this result, and validators saw neither totals nor result."
+)
+_HISTOGRAMS: Final = (
+    "Trees were grown, with the consent of all sites. Their exact histograms show single rows: a "
+    "site that knows a person's other columns can often read that person's label from them. So can "
+    "whoever has the study's key and its steps."
+)
+_NO_GUARANTEE: Final = "The model has no ε, so it may itself show something about its rows."
+_COMPARED: Final = (
+    "On a site's own held-back rows. Alone: trained on its rows only. Adapted: the joint model, "
+    "fitted further to them by “aios model adapt”. With few rows, small differences are chance."
+)
+
+
+def present(settings: TrainSettings, result: StudyResult) -> StudyReport:
+    model = unpack_outcome(result)
+    tables = {name: table for name, table in result.tables.items() if name != "sites"}
+    fitted = [str(row[0]) for row in tables["candidates"].rows]
+    blocks = [*describe_outcome(model, replace(result, tables=tables), f"{STATED} {_OPTIMISM}")]
+    if "sites" in result.tables:
+        blocks.insert(2, compare_sites(result.tables["sites"]))
+    seen = [_SUMS, *[_HISTOGRAMS] * ("trees" in fitted), _NO_GUARANTEE]
+    blocks += [ReportText(SEEN, seen), *_tuning(tables["tuning"].rows)]
+    weights = [f"class ({', '.join(settings.class_weight)})"] * bool(settings.class_weight)
+    weights += [f"group and label ({', '.join(settings.sensitive)})"] * settings.reweighs
+    methods = (
+        f"Features, bins and categories came from sums. Held back: {result.facts['held_back']}, "
+        f"with the seed {settings.seed}. Each such row was scored by a model that was fitted "
+        "without it; the saved model was then fitted to all rows. "
+        + _WEIGHTED.format(" and by ".join(weights)) * bool(weights)
+        + describe_scoring(score_settings(model.features))
+    )
+    return report_model(f"A joint model that predicts {settings.label}", model, blocks, methods)
+
+
+def describe_outcome(
+    model: TrainedModel, result: StudyResult, caveat: str
+) -> Iterator[ReportBlock]:
+    """The kept model and its scores. Of these, the terminal shows only the main table and gaps."""
+    facts = (
+        (metric_title(name), show_figure(value))
+        for name, value in result.facts.items()
+        if name not in _WORDED and value is not None
+    )
+    yield TextTable("The model", ("kind", model.family.title), [*facts], is_printed=False)
+    for block in score_blocks(score_settings(model.features), result):
+        if isinstance(block, TextTable) and block.title == "Performance":
+            title, note = "Scores on held-back rows", f"{caveat} {block.note}"
+            yield from [replace(block, title=title, note=note)] * bool(block.rows)
+        elif isinstance(block, TextTable):
+            yield replace(block, is_printed=block.title == "Fairness")
+        else:
+            yield block
+    if "gaps" not in result.tables:
+        how = "“aios model fairness FOLDER TABLE --group COLUMN” measures it on any table."
+        yield ReportText("Fairness", [f"No groups were compared. {how}"])
+
+
+def compare_sites(table: ResultTable) -> TextTable:
+    rows = [
+        [metric_title(str(cell)) if name == "metric" else show_figure(cell) for name, cell in row]
+        for row in map(dict.items, table.records())
+    ]
+    agreed = " Only sites that allow figures of their own are shown." * ("site" in table.columns)
+    return TextTable("Alone, joint and adapted", table.columns, rows, _COMPARED + agreed)
+
+
+def _tuning(rows: Any) -> Iterator[LinePlot]:
+    trees = [(count, loss) for name, count, loss in rows if name == "trees"]
+    linear = [(float(Decimal(x).log10()), loss) for name, x, loss in rows if name == "linear" and x]
+    for title, axis, points in (
+        ("Tuning of the trees", "trees", trees),
+        ("Tuning of the linear model", "log10 of the penalty", linear),
+    ):
+        if len(points) > 1:
+            line = PlotLine("", sorted(points))
+            yield LinePlot(title, axis, "loss on held-back rows", [line], is_detail=True)
