@@ -10,6 +10,7 @@ from collections.abc import Collection
 from typing import Final
 
 import pyarrow as pa
+import pyarrow.compute as pc
 
 from compute.exact.quantize import Float64s
 from compute.features import cells
@@ -47,6 +48,21 @@ def read_written(
         raise fault
     read = cells.read_seconds if isinstance(notation, DateNotation) else cells.read_numbers
     return read(plain, missing)
+
+
+def without_unfit(
+    use: ScaledColumn, column: pa.ChunkedArray, missing: Collection[str]
+) -> tuple[pa.ChunkedArray, CellUnfit | None]:
+    """As `spell_plainly`, with nulls for all cells that `read_values` would refuse."""
+    odd, is_date = None, isinstance(use, DateFeature)
+    if use.notation is not None:
+        column, odd = spell_plainly(use.notation, column, missing)
+    try:
+        (cells.read_seconds if is_date else cells.read_numbers)(column, missing)
+    except CellUnfit as fault:
+        fits = cells.map_cells(column, cells.reads_as_moment if is_date else cells.reads_as_number)
+        return pc.if_else(fits > 0, column, None), odd or fault
+    return column, odd
 
 
 def spell_plainly(

@@ -32,18 +32,18 @@ RandomBytes = Callable[[int], bytes]
 _Flags = npt.NDArray[np.bool_]
 
 
-def secret_stream() -> RandomBytes:
-    """Bytes that nobody can predict: AES-256 in counter mode, with a new key from the system.
+def secret_stream(key: bytes | None = None) -> RandomBytes:
+    """Bytes that nobody can predict: AES-256 in counter mode, by default with a new key.
 
-    The system itself would need many times as long. A generator of numpy would not be safe: an
+    `os.urandom` itself would need many times as long. A generator of numpy would not be safe: an
     update that is only noise would show its next numbers.
     """
-    stream = Cipher(algorithms.AES(os.urandom(32)), modes.CTR(bytes(16))).encryptor()
+    stream = Cipher(algorithms.AES(key or os.urandom(32)), modes.CTR(bytes(16))).encryptor()
     return lambda size: stream.update(bytes(size))
 
 
 def discrete_normals(count: int, deviation: int, chance: RandomBytes | None = None) -> Int64s:
-    """chance: only a simulation may name it."""
+    """chance: a `secret_stream`, except in a simulation."""
     invariant(0 < deviation <= _SCALE_MAX, "the squares of the samples fit into 63 bits")
     chance = chance or secret_stream()
     found, filled = np.empty(count, np.int64), 0

@@ -17,7 +17,9 @@ from typing import Any, Final
 
 from cryptography.hazmat.primitives.asymmetric.x25519 import X25519PrivateKey
 
+from compute.privacy.discrete import secret_stream
 from compute.privacy.masks import derive_key, mask_stream, pair_mask
+from compute.privacy.study_noise import StudyPrivacy
 from compute.studies.algorithm import Algorithm, read_settings, write_settings
 from compute.studies.algorithms import find_algorithm
 from compute.studies.census import CENSUS_STEPS_MAX
@@ -38,6 +40,7 @@ from p2p_aios.types.studies import (
     JoinStudy,
     SignResult,
     StudyId,
+    SubmitStudy,
     result_digest,
 )
 from p2p_aios.units import Hash, Signature
@@ -49,6 +52,12 @@ SALT_BYTES: Final = 32
 def steps_needed(algorithm: Algorithm[Any]) -> int:
     """The least `SubmitStudy.steps_max`: the shares of the key, the census and the algorithm."""
     return 1 + CENSUS_STEPS_MAX + algorithm.steps_max
+
+
+def privacy_of(spec: SubmitStudy) -> StudyPrivacy | None:
+    """None for exact sums. Raises Invalid for a request that cannot be read."""
+    algorithm = find_algorithm(spec.kind)
+    return algorithm.needs(read_settings(algorithm.settings, spec.settings)).privacy
 
 
 def join_study(
@@ -74,11 +83,14 @@ class OpenedStudy:
         self._origin = chain_id + study + first_transcript(agreement)
         self._result_key = spec.result_key
         self._step = 1
+        settings, rules = read_settings(algorithm.settings, spec.settings), agreed_rules(agreement)
+        is_asked = getattr(settings, "publishes", False)
+        self._publishes = is_asked and all(site.allows_publishing for site in rules)
         self.course = StudyCourse(
             algorithm,
-            read_settings(algorithm.settings, spec.settings),
+            settings,
             tuple(site.name for site in spec.sites),
-            agreed_rules(agreement),
+            rules,
             derive_key(key, self._origin, b"study salt"),
         )
 
@@ -108,6 +120,15 @@ class OpenedStudy:
         if len(box) > MESSAGE_BYTES_MAX:
             raise Invalid("study_too_large", "the result is too large; ask for fewer columns")
         return sha256(salted), box
+
+    def commit_statement(self, study: StudyId) -> Hash | None:
+        """None unless the request asks to publish the model, and all sites allow it."""
+        if not self._publishes:
+            return None
+        from compute.studies.statement import state_model
+
+        result = require(self.course.result, "the algorithm has ended")
+        return state_model(study, result, self._derive(b"result salt"))[0].commitment
 
     def _derive(self, purpose: bytes) -> bytes:
         return derive_key(self.key, self.context, b"study " + purpose)
@@ -152,11 +173,15 @@ class StudyMember:
             seed = self._derive(b"share box" + rows_hash)
             message = seal_box(self._derive(b"share"), receivers, seed)
         elif opened.course.result is None:
-            message = self._mask(opened, opened.course.measure(replace(rows, site=self._place)))
+            # The same question gets the same noise, so that no repetition can average it out.
+            chance = secret_stream(self._derive(b"noise" + opened.context + rows_hash))
+            rows = replace(rows, site=self._place, chance=chance)
+            message = self._mask(opened, opened.course.measure(rows))
         else:
             commitment, message = opened.seal_result()
             digest = result_digest(self._chain_id, self._study, self.transcript, commitment)
-            signed = (self._key.public_key, self._key.sign_digest(digest))
+            statement = opened.commit_statement(self._study)
+            signed = (self._key.public_key, self._key.sign_digest(digest), statement)
             return SignResult(self._study, self.step, commitment, cid_of(message), *signed), message
         return AnswerStep(self._study, self.step, self._commitment(), cid_of(message)), message
 

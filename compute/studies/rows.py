@@ -10,6 +10,8 @@ import pyarrow as pa
 import pyarrow.compute as pc
 
 from compute.exact.quantize import Float64s, Int64s
+from compute.privacy.discrete import RandomBytes
+from compute.privacy.study_noise import StudyPrivacy
 from p2p_aios.tables.names import column_key
 from p2p_aios.types.pretrained import NONE_ALLOWED, AllowedBases
 
@@ -37,6 +39,8 @@ class RowNeeds:
     """Columns that stay text if they are ambiguous, because the algorithm knows their notation."""
     named: tuple[str, ...] = ()
     """Without `columns`: those that the settings name. Some site must have each."""
+    privacy: StudyPrivacy | None = None
+    """With it, there is no census. Every site needs all `columns`, and gives them as written."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -123,6 +127,8 @@ class SiteRows:
     """What questions keep for later steps. It only saves time: a restart empties it."""
     keep: Callable[[str, bytes], None] = field(default=lambda _name, _data: None, compare=False)
     """Stores a file for the site's owner alone."""
+    chance: RandomBytes | None = field(default=None, compare=False, repr=False)
+    """The secret source of the noise of one answer. None: a new one."""
 
     def kind_of(self, column: str) -> CellKind:
         return self.kinds.get(match_column(column, self.kinds), "absent")

@@ -24,7 +24,6 @@ from typing import Final
 import numpy as np
 import numpy.typing as npt
 import pyarrow as pa
-import pyarrow.compute as pc
 
 from compute.exact.quantize import Float32s
 from compute.exact.token_rows import ANSWER, have_flag
@@ -39,7 +38,7 @@ from compute.features.document import (
     VectorFeature,
 )
 from compute.features.inputs import count_unknown, find_groups
-from compute.features.notation import ScaledColumn, spell_plainly
+from compute.features.notation import ScaledColumn, without_unfit
 from compute.features.tokens import ChatInputs
 from compute.features.transform import inputs_of, transform, transform_labelled
 from compute.models.local_data import Labels, LocalData
@@ -226,17 +225,8 @@ def _without_odd_cells(
         column, is_date = table.column(place), isinstance(use, DateFeature)
         if not isinstance(use, ScaledColumn) or (not is_date and _holds_numbers(column)):
             continue
-        odd = None
-        if use.notation is not None:
-            with naming_cell(use.name):
-                column, odd = spell_plainly(use.notation, column, missing)
-        try:
-            (cells.read_seconds if is_date else cells.read_numbers)(column, missing)
-        except cells.CellUnfit as fault:
-            odd = odd or fault
-            with naming_cell(use.name):
-                is_fit = _find(column, cells.reads_as_moment if is_date else cells.reads_as_number)
-            column = pc.if_else(is_fit, column, None)
+        with naming_cell(use.name):
+            column, odd = without_unfit(use, column, missing)
         if odd is not None:
             notes.append(f"{locate(odd.row, use.name)}: {odd.why}; such cells count as missing")
         table = table.set_column(place, use.name, column)

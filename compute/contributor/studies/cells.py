@@ -1,5 +1,6 @@
 """Gives a value one spelling at all sites, whatever their files are, and applies a cohort."""
 
+from collections.abc import Callable
 from functools import partial
 from typing import Final
 
@@ -57,11 +58,7 @@ class StudyCells:
 
     def select(self, cohort: Cohort, rows: pa.Table) -> pa.ChunkedArray:
         """For each of these normalised rows, whether it is in the cohort."""
-        if not cohort.terms:
-            return pa.chunked_array([pa.repeat(True, rows.num_rows)])
-        return cohort.fold(
-            partial(self._test, rows), lambda joint, parts: pc.call_function(_JOINTS[joint], parts)
-        ).fill_null(False)
+        return select_rows(cohort, rows.num_rows, partial(self._test, rows))
 
     def _find_kind(self, name: str) -> CellKind:
         kind = self._table.types[name]
@@ -138,6 +135,15 @@ class StudyCells:
             return pc.call_function(ORDERINGS[term.operator], [cells, pa.scalar(values[0])])
         is_listed = pc.or_(*(pc.is_in(cells, pa.array(values)) for cells in (column, days)))
         return pc.if_else(column.is_valid(), is_listed, None)
+
+
+def select_rows(
+    cohort: Cohort, count: int, test: Callable[[CohortTerm], pa.ChunkedArray]
+) -> pa.ChunkedArray:
+    if not cohort.terms:
+        return pa.chunked_array([pa.repeat(True, count)])
+    chosen = cohort.fold(test, lambda joint, parts: pc.call_function(_JOINTS[joint], parts))
+    return chosen.fill_null(False)
 
 
 def _fold_texts(texts: pa.ChunkedArray) -> pa.ChunkedArray:

@@ -16,6 +16,7 @@ from compute.contributor.standalone.own_cluster import ClusterRunner
 from compute.contributor.studies.journal import StudyJournal, list_journals
 from compute.contributor.studies.source import list_offered, name_data, open_source
 from compute.contributor.studies.used_rows import UsedRows
+from compute.contributor.studies.written import read_written_cells
 from compute.contributor.training_table import BUDGET
 from compute.privacy.accounts import find_accounts
 from compute.privacy.budget import PrivacyBudget, PrivacyCharge
@@ -69,8 +70,11 @@ class SiteHoldings:
         """Try to read the data. Raises as the reader and `find_charge`, unless a grant may come."""
         for name, origin in self._origins.items():
             try:
-                with open_source(origin, self.key, self.folder) as source:
-                    list_offered(origin, ScannedTable(source, lambda _: False))
+                if self._budgets[name].limit or self.studies.kinds == {"train-private"}:
+                    read_written_cells(origin, self.key, self.folder)
+                else:
+                    with open_source(origin, self.key, self.folder) as source:
+                        list_offered(origin, ScannedTable(source, lambda _: False))
                 self.find_charge(origin)
             except Invalid as fault:
                 if not fault.has(Trait.EARLY):
@@ -80,7 +84,7 @@ class SiteHoldings:
                 log.warning("table %s has a privacy budget, so exact studies are declined", name)
 
     def find_charge(self, origin: DataOrigin) -> PrivacyCharge:
-        """What a study costs the privacy account. Raises as `name_data` and `belong_to`."""
+        """What an exact study costs the privacy account. Raises as `name_data` and `belong_to`."""
         budget, stamp = self._budgets[origin.name], stamp_place(origin.place)
         if origin.name not in self._stamps:
             budget.belong_to(name_data(origin, self.key), self.folder / BUDGET)

@@ -25,10 +25,11 @@ from compute.contributor.studies.holdings import SiteHoldings
 from compute.contributor.studies.journal import StudyJournal, state_lost
 from compute.contributor.studies.snapshot import RowSnapshot, open_snapshot, take_snapshot
 from compute.privacy.budget import PrivacyCharge
+from compute.privacy.study_noise import StudyPrivacy
 from compute.studies.algorithm import read_settings
 from compute.studies.algorithms import find_algorithm
 from compute.studies.cohort import read_cohort
-from compute.studies.protocol import StudyMember, join_study, steps_needed
+from compute.studies.protocol import StudyMember, join_study, privacy_of, steps_needed
 from compute.studies.rules import DisclosureRules, strictest
 from compute.studies.sealing import (
     ATTACHMENT_BYTES_MAX,
@@ -174,7 +175,8 @@ class SitePart:
         if self._refusal:
             with self._stopping(StopCause.REFUSED):
                 raise self._refusal[1]
-        site.memory.remember(self._id.hex(), self._snapshot.use, self._partners)
+        if not self._privacy:
+            site.memory.remember(self._id.hex(), self._snapshot.use, self._partners)
         self._keep(replace(self._started, is_agreed=True))
         return True
 
@@ -196,9 +198,11 @@ class SitePart:
     def answer(self, *, is_trial: bool) -> KeptAnswer:
         """The answer to the open step. is_trial: as in `PrivacyBudget`."""
         site, start, name = self._site, self._started, f"answer-{self.step}"
-        if self.step and not is_trial and not self._is_charged:
+        if self.step and (self._privacy or not is_trial) and not self._is_charged:
+            # Another secret, or other rows, would give other noise, and must pay again.
+            receipt = sha256(b"receipt" + start.secret + start.snapshot).hex()
             with self._stopping(StopCause.DECLINED):
-                site.budget.pay(start.charge)
+                site.budget.pay(start.charge, receipt if self._privacy else None)
             self._is_charged = True
         if (kept := self._journal.read(name, KeptAnswer)) is None:
             member, rows = self._member, self._snapshot.rows(site.runner)
@@ -271,7 +275,11 @@ class SitePart:
         needs = algorithm.needs(read_settings(algorithm.settings, spec.settings))
         try:
             # Before the snapshot, because its refusals tell something about the rows.
-            self._check_exact(charge := site.charge_for_submitter(spec.table))
+            self._check_protection(charge := site.charge_for_submitter(spec.table))
+            if needs.privacy:
+                charge = replace(charge, cost=needs.privacy.cost)
+                with self._stopping(StopCause.DECLINED):
+                    site.budget.check_payable(charge)
             rows = self._snapshot = take_snapshot(
                 folder, origin, site.key, needs, cohort, site.memory
             )
@@ -297,6 +305,8 @@ class SitePart:
             return False
         if self._refusal:
             concerns = [f"the site cannot answer. An approval sends only why: {self._refusal[1]}"]
+        elif self._privacy:  # Its ε bounds differencing, and a hold would tell of the rows.
+            concerns = []
         else:
             use, least = self._snapshot.use, strictest([site.studies.rules]).cohort_min
             concerns = site.memory.concerns(use, self._partners, least, self._id.hex())
@@ -330,15 +340,20 @@ class SitePart:
             self.decline(f"its owner has {'withdrawn the approval' if is_late else 'rejected it'}")
 
     def _check_still_allowed(self, start: StudyStart, join: JoinStudy | None) -> None:
-        self._check_exact(start.charge)
+        self._check_protection(start.charge)
         rules = self._site.studies.rules
         agreed = rules if join is None else read_settings(DisclosureRules, join.rules)
         hides_more = not set(self._origin.use.left_out) <= set(start.left_out)
         if hides_more or strictest([agreed, rules]) != strictest([agreed]):
             raise Invalid("study_rejected", "its owner has set stricter rules since it began")
 
-    def _check_exact(self, charge: PrivacyCharge) -> None:
-        if self._site.budget.statement_after(charge).limit is not None:
+    def _check_protection(self, charge: PrivacyCharge) -> None:
+        if self._privacy:
+            least = min(self._site.consent.colluders, len(self._partners))
+            if self._privacy.colluders < least:
+                why = f"its owner demands --colluders {least}"
+                self._end(StopCause.DECLINED, Invalid("colluders_too_few", why))
+        elif self._site.budget.statement_after(charge).limit is not None:
             why = "its data has a privacy budget, which allows no exact study"
             self._end(StopCause.DECLINED, Invalid("privacy_budget_spent", why))
 
@@ -358,6 +373,10 @@ class SitePart:
     @property
     def _started(self) -> StudyStart:
         return require(self.start, "it has begun")
+
+    @cached_property
+    def _privacy(self) -> StudyPrivacy | None:
+        return privacy_of(self.agreement.spec)
 
     @cached_property
     def _snapshot(self) -> RowSnapshot:

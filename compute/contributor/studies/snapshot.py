@@ -4,7 +4,7 @@ The manifest is written last, so a snapshot is either whole or absent. Call all 
 """
 
 import logging
-from collections.abc import Iterator
+from collections.abc import Iterator, Sequence
 from contextlib import ExitStack, contextmanager, suppress
 from dataclasses import dataclass
 from pathlib import Path
@@ -17,7 +17,7 @@ from compute.contributor.approval.request import UsedData
 from compute.contributor.data.changes import hash_version, stamp_place
 from compute.contributor.data.origin import DataOrigin
 from compute.contributor.data.tables import TableUse
-from compute.contributor.studies.cells import StudyCells
+from compute.contributor.studies.cells import StudyCells, select_rows
 from compute.contributor.studies.chunks import (
     ChunkRunner,
     StoredChunks,
@@ -28,6 +28,7 @@ from compute.contributor.studies.chunks import (
 )
 from compute.contributor.studies.source import list_offered, open_source
 from compute.contributor.studies.used_rows import RowSketcher, RowUse, UsedRows
+from compute.contributor.studies.written import judge_cells, read_written_cells
 from compute.features.columns import TableColumns
 from compute.studies.cohort import Cohort
 from compute.studies.rows import CellKind, RowNeeds, SiteRows, match_column
@@ -38,10 +39,10 @@ from p2p_aios.crypto.keys import KeyPair
 from p2p_aios.errors import AiosError, Invalid, Trait, Unavailable
 from p2p_aios.system.files import sync_folder, write_new
 from p2p_aios.tables.dataset import DataTexts
-from p2p_aios.tables.names import column_key
+from p2p_aios.tables.names import column_key, listed
 from p2p_aios.tables.options import TableOptions
 from p2p_aios.tables.scanning import ScannedTable, UntypedTable, open_untyped
-from p2p_aios.units import Hash
+from p2p_aios.units import ZERO_HASH, Hash
 
 MANIFEST: Final = "manifest"
 
@@ -100,6 +101,42 @@ def take_snapshot(
         return open_snapshot(folder)
     rmtree(folder, ignore_errors=True)
     folder.mkdir(0o700, parents=True)
+    if needs.privacy:
+        manifest = _copy_written(folder, origin, reader, needs, cohort)
+    else:
+        manifest = _copy_typed(folder, origin, reader, needs, cohort, memory)
+    snapshot = RowSnapshot(folder, manifest)
+    write_new(folder / MANIFEST, snapshot.digest + schema.encode(manifest))
+    sync_folder(folder.parent)
+    return snapshot
+
+
+def _copy_written(
+    folder: Path, origin: DataOrigin, reader: KeyPair, needs: RowNeeds, cohort: Cohort
+) -> SnapshotManifest:
+    """The owner is told the size of the whole table, so that no approval depends on a cell."""
+    with _hiding_cause(origin, stamp_place(origin.place)):
+        table, version = read_written_cells(origin, reader, folder), hash_version(origin)
+    wanted, offered = needs.columns or (), table.column_names
+    names = _match_columns(RowNeeds((*wanted, *cohort.columns), verbatim=True), offered)
+    if absent := [name for name, own in names.items() if own not in offered]:
+        raise Invalid("unknown_column", f"column {listed(absent)} is not offered")
+    chosen = select_rows(cohort, len(table), lambda t: judge_cells(table[names[t.column]], t))
+    rows = pa.table({name: table[names[name]] for name in wanted}).filter(chosen)
+    digests = _write_chunks(folder, iter([rows]), wanted)
+    use = RowUse(len(rows), ZERO_HASH, (RowSketcher(()).finish(),))
+    told = UsedData(origin.name, version, tuple(dict.fromkeys(names.values())), len(table))
+    return SnapshotManifest(digests, wanted, ("text",) * len(wanted), 0, use, told)
+
+
+def _copy_typed(
+    folder: Path,
+    origin: DataOrigin,
+    reader: KeyPair,
+    needs: RowNeeds,
+    cohort: Cohort,
+    memory: UsedRows,
+) -> SnapshotManifest:
     stamp = stamp_place(origin.place)
     with ExitStack() as stack:
         with _hiding_cause(origin, stamp):
@@ -114,10 +151,7 @@ def take_snapshot(
                 stack.close()
             raise
         with _hiding_cause(origin, stamp), stack.pop_all():
-            snapshot = RowSnapshot(folder, selection.write(folder, memory))
-    write_new(folder / MANIFEST, snapshot.digest + schema.encode(snapshot.manifest))
-    sync_folder(folder.parent)
-    return snapshot
+            return selection.write(folder, memory)
 
 
 def open_snapshot(folder: Path) -> RowSnapshot:
@@ -170,15 +204,12 @@ class _RowSelection:
         self._count = self._incomplete = 0
 
     def write(self, folder: Path, memory: UsedRows) -> SnapshotManifest:
-        sketchers, needs, digests = memory.sketchers(self._offered), self._needs, []
+        sketchers, needs = memory.sketchers(self._offered), self._needs
         parts = self._parts(sketchers)
         if needs.descending and self.kinds.get(needs.descending) == "number":
             parts = sort_descending(parts, needs.descending, folder)
         present = [name for name, kind in self.kinds.items() if kind != "absent"]
-        for number, chunk in enumerate(cut_chunks(parts)):
-            data = encode_chunk(chunk.select(present))
-            write_new(_chunk_path(folder, number), data)
-            digests.append(sha256(data))
+        digests = _write_chunks(folder, parts, present)
         # A site may also have no rows because it never fills a column.
         emptying = "" if self._count else "\0".join(needs.complete)
         selection = sha256(schema.encode(self._cohort) + emptying.encode())
@@ -189,7 +220,7 @@ class _RowSelection:
         read = {*self._names.values(), *(match_column(name, self._offered) for name in choosing)}
         used = tuple(name for name in self._offered if name in read)
         told = UsedData(self._origin.name, hash_version(self._origin), used, self._count)
-        return SnapshotManifest(tuple(digests), columns, kinds, self._incomplete, use, told)
+        return SnapshotManifest(digests, columns, kinds, self._incomplete, use, told)
 
     def _parts(self, sketchers: list[RowSketcher]) -> Iterator[pa.Table]:
         for typed in self._table.parts(self._offered):
@@ -220,6 +251,16 @@ def _match_columns(needs: RowNeeds, offered: list[str]) -> dict[str, str]:
         header.add_spellings(set(map(column_key, wanted)))
         names |= {name: header.spelling(name) or name for name in {*names.values()} - {*offered}}
     return names
+
+
+def _write_chunks(
+    folder: Path, parts: Iterator[pa.Table], names: Sequence[str]
+) -> tuple[Hash, ...]:
+    digests = []
+    for number, chunk in enumerate(cut_chunks(parts)):
+        write_new(_chunk_path(folder, number), data := encode_chunk(chunk.select(names)))
+        digests.append(sha256(data))
+    return tuple(digests)
 
 
 def _chunk_path(folder: Path, number: int) -> Path:

@@ -14,6 +14,8 @@ MODULES: Final = {
     StudyKind("regress", 1): "regress",
     StudyKind("survival", 1): "survival",
     StudyKind("score", 1): "score",
+    StudyKind("train", 1): "train",
+    StudyKind("train-private", 1): "train_private",
 }
 """The module here has `ALGORITHM`, and that of the same name in `reports` has `present`."""
 

@@ -1,0 +1,59 @@
+"""The cells of a study with an ε. Only the header can make it refuse, and no type is guessed."""
+
+import operator
+from dataclasses import replace
+from pathlib import Path
+from typing import Final
+
+import pyarrow as pa
+import pyarrow.compute as pc
+
+from compute.contributor.data.file_rows import load_strictly
+from compute.contributor.data.origin import DataOrigin
+from compute.contributor.studies.source import open_source
+from compute.features.cells import TEXT_CHARS_MAX, as_text, map_cells, value_key
+from compute.features.choices import MISSING_KEYS
+from compute.studies.cohort import CohortTerm, as_date, as_number
+from p2p_aios.crypto.keys import KeyPair
+
+_TESTS: Final = {"<": operator.lt, "<=": operator.le, ">": operator.gt, ">=": operator.ge}
+
+
+def read_written_cells(origin: DataOrigin, reader: KeyPair, scratch: Path) -> pa.Table:
+    """The offered columns as text. Raises as `load_strictly` and `open_source`."""
+    if isinstance(origin.place, Path) and not origin.place.is_dir():
+        written = load_strictly(origin.place, replace(origin.use, label=""), origin.reading)
+        spelling = replace(written.spelling, is_for_notations=True)
+        table = written.spelled(spelling).select(written.features)
+    else:
+        with open_source(origin, reader, scratch) as source:
+            table = pa.concat_tables(source.read(), promote_options="default")
+    return pa.table([*map(_texts_of, table.columns)], table.column_names)
+
+
+def judge_cells(cells: pa.ChunkedArray, term: CohortTerm) -> pa.ChunkedArray:
+    """A test of `--where`. Its values say whether numbers, dates or texts are compared."""
+    test = _TESTS.get(term.operator, operator.eq)
+    values = [(as_number(text), as_date(text), value_key(text)) for text in term.values]
+
+    def judge(text: str) -> int:
+        if (key := value_key(text)) in MISSING_KEYS or term.operator == "missing":
+            return key in MISSING_KEYS if term.operator == "missing" else -1
+        answers, own_number, own_date = [-1], as_number(key), as_date(key)
+        for number, date, word in values:
+            if number is not None and own_number is not None:
+                answers.append(test(own_number, number))
+            elif date and own_date:
+                answers.append(test(own_date[: len(date)], date))
+            elif term.operator == "in":
+                answers.append(key == word)
+        return max(answers)
+
+    answers = map_cells(cells, judge)
+    return pa.chunked_array([pa.array(answers > 0, mask=answers < 0)])
+
+
+def _texts_of(column: pa.ChunkedArray) -> pa.ChunkedArray:
+    if pa.types.is_nested(column.type) or "binary" in str(column.type):
+        column = pa.chunked_array([pa.nulls(len(column))])
+    return pc.utf8_slice_codeunits(as_text(column), 0, TEXT_CHARS_MAX)
