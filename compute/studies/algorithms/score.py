@@ -12,36 +12,36 @@ from compute.export.model import load_model
 from compute.features.cells import tidy, value_key
 from compute.features.document import ClassLabel
 from compute.features.groups import choose_positive, split_listing
-from compute.models.metrics import AUC_CLASSES_MAX
 from compute.studies.algorithm import Algorithm, Asking, StudyFacts, ask, in_slot, together
 from compute.studies.course import DECIMALS
 from compute.studies.descriptive.levels import LEVEL_STEPS_MAX, find_levels
-from compute.studies.result import ResultTable, StudyResult, in_quotes
+from compute.studies.result import ResultTable, StudyResult
 from compute.studies.ring import SumLayout
 from compute.studies.rows import RowNeeds, SiteRows, match_column
 from compute.studies.rules import DisclosureRules, strictest
 from compute.studies.scoring import cells as c
 from compute.studies.scoring import figures, ranking
+from compute.studies.scoring.assessing import (
+    assess,
+    decision_warnings,
+    fairness_tables,
+    has_lone_group,
+)
 from compute.studies.scoring.attachment import pack_model
 from compute.studies.scoring.questions import (
-    PART_SIZE,
     SUM_BITS,
     UNIT,
     CountHolders,
     CountLabelled,
     GroupWish,
     ScoreSettings,
-    SumErrors,
 )
 from p2p_aios.errors import Invalid
-from p2p_aios.ledger.fairness.report import GROUP_ROWS_MIN
 from p2p_aios.tables.names import column_key, listed, quoted
 from p2p_aios.types import fairness
 from p2p_aios.types.fairness import REST, FairnessTerms, SensitiveColumn
 from p2p_aios.types.studies import StudyKind
 
-_ROWS_PER_STRAY: Final = 20
-"""A group takes in at most one row without a group for so many of its own."""
 _SITE_METRICS: Final = 3
 """The first rows of `metrics`. The others follow from the cells."""
 _SLOT_SIZE: Final = c.CELLS + 3 * _SITE_METRICS
@@ -129,28 +129,19 @@ def conduct(settings: ScoreSettings, study: StudyFacts) -> Asking[StudyResult]:
             "them could follow by subtraction."
         )
     (tables, pooled, parts), slots, holders = yield from together(
-        _assess(settings, total / (rows * UNIT), rules.cell_min, columns),
+        assess(settings, total / (rows * UNIT), rules.cell_min, columns),
         ask(AssessSites(settings, shown, rules)),
         ask(CountHolders(settings, tuple(columns), consenting)),
     )
-    if any(n == 1 and c.count(p) >= GROUP_ROWS_MIN for n, p in zip(holders, parts, strict=True)):
+    if has_lone_group(holders, parts):
         why = "all rows of a group are at one site, which allows no figures of its own"
         raise Invalid("groups_malformed", f"{why}; choose other groups")
     if columns:
-        tables |= _fairness_tables(settings, columns, parts, rules.cell_min, warnings)
+        tables |= fairness_tables(settings, columns, parts, rules.cell_min, warnings)
     if shown:
         names = [study.sites[site] for site in shown]
         tables["sites"] = _site_table(settings, names, slots, pooled, rules.cell_min)
-    if settings.model.classes and c.pooled_view(pooled, rules.cell_min) != c.FULL:
-        warnings.append(
-            f"The confusion matrix has a cell with fewer than {rules.cell_min} rows, so the counts "
-            "and rates that would show it are hidden. For a rare class, see --threshold."
-        )
-    elif settings.positive in settings.model.classes and not c.count(pooled, c.SELECTED):
-        warnings.append(
-            "The model never predicts the positive class, so gaps of 0 would not show that it is "
-            "fair; see --positive and --threshold."
-        )
+    warnings += decision_warnings(settings, pooled, rules.cell_min)
     facts = {"rows": rows, "rows_incomplete": study.incomplete + study.rows - rows}
     return StudyResult(tables, facts, warnings)
 
@@ -172,7 +163,7 @@ class AssessSites:
         count, *_, total = CountLabelled(self.settings).measure(rows) if is_asked else (0, 0)
         if not count:
             return [0] * (len(self.sites) * _SLOT_SIZE)
-        asking = _assess(self.settings, total / (count * UNIT), self.rules.cell_min)
+        asking = assess(self.settings, total / (count * UNIT), self.rules.cell_min)
         answer: Any = None
         try:
             with localcontext(DECIMALS):
@@ -185,26 +176,6 @@ class AssessSites:
         # An odd number is a figure, and 0 is none.
         coded = [2 * round(v * UNIT) + 1 if is_enough and v is not None else 0 for v in values]
         return in_slot([*cells, *coded], self.sites.index(rows.site), len(self.sites))
-
-
-def _assess(
-    settings: ScoreSettings, mean: float, cell_min: int, columns: Sequence[SensitiveColumn] = ()
-) -> Asking[tuple[dict[str, ResultTable], c.DecisionCells, list[list[int]]]]:
-    """The tables and the cells of all rows, and the parts of the groups."""
-    size, watched = len(settings.model.classes), settings.watched
-    ranked = [watched] if size == 2 else range(size if size <= AUC_CLASSES_MAX else 0)
-    curves = yield from ranking.rank_scores(settings, [watched, *ranked] if size else [])
-    edges = ranking.coarse_edges(curves[watched]) if size else ()
-    sums = iter((yield SumErrors(settings, edges, tuple(columns), mean)))
-    matrix = [list(islice(sums, size)) for _ in range(size)]
-    bins = [list(islice(sums, PART_SIZE)) for _ in range(len(edges) + 1)]
-    groups = [list(islice(sums, PART_SIZE)) for _ in range(fairness.count_groups(columns))]
-    if size:
-        curves = {place: curves[place] for place in ranked}
-        tables = figures.class_tables(settings, matrix, bins, curves, cell_min)
-    else:
-        tables = figures.regression_tables(settings, bins[0])
-    return tables, c.add_parts(bins)[: c.CELLS], groups
 
 
 def _read_wish(wish: str, inputs: Sequence[str]) -> GroupWish:
@@ -234,36 +205,6 @@ def _find_groups(
             "some values, as in race=White,Black, or bands, as in age:30,50",
         )
     return SensitiveColumn(wish.name, tuple(names.values()))
-
-
-def _fairness_tables(
-    settings: ScoreSettings,
-    columns: Sequence[SensitiveColumn],
-    parts: Sequence[list[int]],
-    cell_min: int,
-    warnings: list[str],
-) -> dict[str, ResultTable]:
-    groups, gaps = figures.FigureRows(), figures.FigureRows()
-    for column, places in zip(columns, fairness.group_ranges(columns), strict=True):
-        own = list(parts[places.start : places.stop])
-        compared = figures.compare_groups(settings, column, own, cell_min)
-        # A few rows without a group would hide a whole group, and with it the gaps.
-        largest = own.index(max(own[:-1], key=c.count))
-        if 0 < c.count(own[-1]) * _ROWS_PER_STRAY <= c.count(own[largest]):
-            own[largest], own[-1] = c.add_parts([own[largest], own[-1]]), [0] * PART_SIZE
-            merged = figures.compare_groups(settings, column, own, cell_min)
-            if sum(None in row for row in merged[1]) < sum(None in row for row in compared[1]):
-                compared = merged
-                warnings.append(
-                    f"The group {in_quotes(column.titles[largest])} of {in_quotes(column.name)} "
-                    "includes the rows with other or missing values, which are too few to be "
-                    "shown apart."
-                )
-        groups, gaps = groups + compared[0], gaps + compared[1]
-    return {
-        "groups": ResultTable(("column", "group", "rows", *figures.METRIC), groups),
-        "gaps": ResultTable(("column", *figures.METRIC), gaps),
-    }
 
 
 def _site_table(

@@ -68,7 +68,7 @@ def pack_model(model: TrainedModel) -> tuple[ModelOutline, bytes]:
     packed = AttachedModel(family.spec, encode_features(model.features), family.documents, weights)
     if len(attachment := schema.encode(packed)) > ATTACHMENT_BYTES_MAX:
         raise Invalid("study_too_large", f"a model may have {ATTACHMENT_BYTES_MAX >> 20} MiB")
-    return _outline(attachment, weights, model.features), attachment
+    return outline_model(attachment, weights, model.features), attachment
 
 
 def unpack_model(
@@ -84,7 +84,7 @@ def unpack_model(
     check_model(spec)
     check_features_fit(features, spec)
     has_recipe = [*map(cid_of, packed.recipes)] == ([spec.recipe.document] if spec.recipe else [])
-    if not has_recipe or _outline(attachment, packed.weights, features) != outline:
+    if not has_recipe or outline_model(attachment, packed.weights, features) != outline:
         raise misfit
     # A `TrainedModel` would download any base. After this check, it finds the allowed one open.
     with allowing(modules, packed.recipes, bases=bases):
@@ -103,7 +103,7 @@ def base_folders(attachment: bytes) -> tuple[str, ...]:
     return (str(find_base(base).folder),)
 
 
-def _outline(attachment: bytes, weights: bytes, features: FeaturesDocument) -> ModelOutline:
+def outline_model(attachment: bytes, weights: bytes, features: FeaturesDocument) -> ModelOutline:
     label, classes = features.label, classes_of(features)
     if isinstance(label, AnswerLabel) or basket_of(features) or len(classes) > CLASSES_MAX:
         raise Invalid(

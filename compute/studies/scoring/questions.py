@@ -1,7 +1,8 @@
 """The settings of a validation, and what a site adds up for it."""
 
 from collections.abc import Callable, Iterator, Sequence
-from dataclasses import dataclass, replace
+from dataclasses import dataclass, field, replace
+from functools import partial
 from typing import Annotated, Final
 
 import numpy as np
@@ -37,6 +38,9 @@ LIKELIEST: Final = -1
 PART_SIZE: Final = CELLS + 7
 """The cells of some rows, and then the sums of `_terms`."""
 
+ScoreSource = Callable[["CountScores | SumErrors", SiteRows], list[int]]
+"""Scores a site's rows, and sums what the question adds for each `ScoredBatch`."""
+
 
 @dataclass(frozen=True, slots=True)
 class GroupWish:
@@ -64,7 +68,8 @@ class ScoreSettings:
 
 @dataclass(frozen=True, slots=True)
 class ScoredBatch:
-    table: pa.Table
+    groups: Callable[[SensitiveColumns], Decisions]
+    """As `number_groups`."""
     outputs: Int32s
     decided: Decisions
     truth: Decisions
@@ -106,13 +111,14 @@ class CountScores:
     settings: ScoreSettings
     curves: tuple[tuple[int, tuple[int, ...]], ...]
     """The arguments of `ScoredBatch.bins`."""
+    source: ScoreSource = field(compare=False)
 
     @property
     def layout(self) -> SumLayout:
         return tuple((2 * len(edges) + 2, COUNT_BITS) for _, edges in self.curves)
 
     def measure(self, rows: SiteRows) -> list[int]:
-        return _add_scored(self, rows)
+        return self.source(self, rows)
 
     def add(self, batch: ScoredBatch) -> Iterator[int]:
         for place, edges in self.curves:
@@ -129,6 +135,7 @@ class SumErrors:
     columns: SensitiveColumns
     mean: float
     """The mean of a regression's labels, in their scale."""
+    source: ScoreSource = field(compare=False)
 
     @property
     def layout(self) -> SumLayout:
@@ -136,7 +143,7 @@ class SumErrors:
         return ((len(self.settings.model.classes) ** 2, COUNT_BITS), (parts * PART_SIZE, SUM_BITS))
 
     def measure(self, rows: SiteRows) -> list[int]:
-        return _add_scored(self, rows)
+        return self.source(self, rows)
 
     def add(self, batch: ScoredBatch) -> Iterator[int]:
         settings, truth, decided = self.settings, batch.truth, batch.decided
@@ -150,7 +157,7 @@ class SumErrors:
             cells = cell_of(truth >= least, decided >= least, False)
             divisions = [np.zeros_like(cells)]
         if self.columns:
-            groups = _groups_of(settings, self.columns, batch.table)
+            groups = batch.groups(self.columns)
             divisions += list(groups.T + len(self.edges) + 1)
         terms = [*(cells == cell for cell in range(CELLS)), *(self._terms(batch) * float(UNIT))]
         sums = np.zeros((len(self.edges) + 1 + count_groups(self.columns), PART_SIZE))
@@ -201,7 +208,8 @@ def _groups_of(settings: ScoreSettings, columns: SensitiveColumns, table: pa.Tab
     return number_groups(FairnessTerms(columns, ""), TableColumns(table), settings.model.missing)
 
 
-def _add_scored(question: CountScores | SumErrors, rows: SiteRows) -> list[int]:
+def add_attached(question: CountScores | SumErrors, rows: SiteRows) -> list[int]:
+    """The `ScoreSource` of the model in the attachment."""
     settings = question.settings
 
     def add(model: TrainedModel, table: pa.Table, truth: Decisions) -> Iterator[list[int]]:
@@ -212,7 +220,8 @@ def _add_scored(question: CountScores | SumErrors, rows: SiteRows) -> list[int]:
         for z, _ in model.output_batches(inputs):
             part = slice(start, start := start + len(z))
             decided = decide(features.label, z, positive_of(features))
-            yield list(question.add(ScoredBatch(table[part], z, decided, truth[part])))
+            groups = partial(_groups_of, settings, table=table[part])
+            yield list(question.add(ScoredBatch(groups, z, decided, truth[part])))
 
     return _add_labelled(settings, rows, layout_values(question.layout), add)
 

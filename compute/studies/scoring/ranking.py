@@ -10,7 +10,7 @@ from itertools import accumulate, pairwise
 from typing import Final, NamedTuple
 
 from compute.studies.algorithm import Asking
-from compute.studies.scoring.questions import CountScores, ScoreSettings
+from compute.studies.scoring.questions import CountScores, ScoreSettings, ScoreSource
 
 PAIRS_PER_UNKNOWN: Final = 1000
 NEW_BINS: Final = 2048
@@ -27,14 +27,14 @@ class ScoreBin(NamedTuple):
 
 
 def rank_scores(
-    settings: ScoreSettings, places: Iterable[int]
+    settings: ScoreSettings, places: Iterable[int], source: ScoreSource
 ) -> Asking[dict[int, list[ScoreBin]]]:
     """For each of these classes, its bins that have rows, in ascending order."""
     curves: dict[int, list[ScoreBin]] = {}
     asked = dict.fromkeys(places, _divide(range(-(1 << 31), 1 << 31), NEW_BINS))
     while asked:
         edges = ((place, tuple(span.start for span in asked[place][1:])) for place in asked)
-        counts = iter((yield CountScores(settings, tuple(edges))))
+        counts = iter((yield CountScores(settings, tuple(edges), source)))
         for place, spans in asked.items():
             bins = (ScoreBin(span, next(counts), next(counts)) for span in spans)
             curves[place] = [part for part in bins if part.negatives or part.positives]

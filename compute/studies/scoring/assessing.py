@@ -1,0 +1,98 @@
+"""The steps and tables of a validation, for an attached model or for the fits of a training."""
+
+from collections.abc import Sequence
+from itertools import islice
+from typing import Final
+
+from compute.models.metrics import AUC_CLASSES_MAX
+from compute.studies.algorithm import Asking
+from compute.studies.result import ResultTable, in_quotes
+from compute.studies.scoring import cells as c
+from compute.studies.scoring import figures, ranking
+from compute.studies.scoring.questions import (
+    PART_SIZE,
+    ScoreSettings,
+    ScoreSource,
+    SumErrors,
+    add_attached,
+)
+from p2p_aios.ledger.fairness.report import GROUP_ROWS_MIN
+from p2p_aios.types import fairness
+from p2p_aios.types.fairness import SensitiveColumn
+
+_ROWS_PER_STRAY: Final = 20
+"""A group takes in at most one row without a group for so many of its own."""
+
+
+def assess(
+    settings: ScoreSettings,
+    mean: float,
+    cell_min: int,
+    columns: Sequence[SensitiveColumn] = (),
+    source: ScoreSource = add_attached,
+) -> Asking[tuple[dict[str, ResultTable], c.DecisionCells, list[list[int]]]]:
+    """The tables and the cells of all rows, and the parts of the groups."""
+    size, watched = len(settings.model.classes), settings.watched
+    ranked = [watched] if size == 2 else range(size if size <= AUC_CLASSES_MAX else 0)
+    curves = yield from ranking.rank_scores(settings, [watched, *ranked] if size else [], source)
+    edges = ranking.coarse_edges(curves[watched]) if size else ()
+    sums = iter((yield SumErrors(settings, edges, tuple(columns), mean, source)))
+    matrix = [list(islice(sums, size)) for _ in range(size)]
+    bins = [list(islice(sums, PART_SIZE)) for _ in range(len(edges) + 1)]
+    groups = [list(islice(sums, PART_SIZE)) for _ in range(fairness.count_groups(columns))]
+    if size:
+        curves = {place: curves[place] for place in ranked}
+        tables = figures.class_tables(settings, matrix, bins, curves, cell_min)
+    else:
+        tables = figures.regression_tables(settings, bins[0])
+    return tables, c.add_parts(bins)[: c.CELLS], groups
+
+
+def decision_warnings(settings: ScoreSettings, pooled: c.DecisionCells, cell_min: int) -> list[str]:
+    warnings = []
+    if settings.model.classes and c.pooled_view(pooled, cell_min) != c.FULL:
+        warnings.append(
+            f"The confusion matrix has a cell with fewer than {cell_min} rows, so the counts "
+            "and rates that would show it are hidden. For a rare class, see --threshold."
+        )
+    elif settings.positive in settings.model.classes and not c.count(pooled, c.SELECTED):
+        warnings.append(
+            "The model never predicts the positive class, so gaps of 0 would not show that it is "
+            "fair; see --positive and --threshold."
+        )
+    return warnings
+
+
+def has_lone_group(holders: Sequence[int], parts: Sequence[list[int]]) -> bool:
+    """Whether the rates of a group would be those of one site. holders: as `CountHolders`."""
+    return any(n == 1 and c.count(p) >= GROUP_ROWS_MIN for n, p in zip(holders, parts, strict=True))
+
+
+def fairness_tables(
+    settings: ScoreSettings,
+    columns: Sequence[SensitiveColumn],
+    parts: Sequence[list[int]],
+    cell_min: int,
+    warnings: list[str],
+) -> dict[str, ResultTable]:
+    groups, gaps = figures.FigureRows(), figures.FigureRows()
+    for column, places in zip(columns, fairness.group_ranges(columns), strict=True):
+        own = list(parts[places.start : places.stop])
+        compared = figures.compare_groups(settings, column, own, cell_min)
+        # A few rows without a group would hide a whole group, and with it the gaps.
+        largest = own.index(max(own[:-1], key=c.count))
+        if 0 < c.count(own[-1]) * _ROWS_PER_STRAY <= c.count(own[largest]):
+            own[largest], own[-1] = c.add_parts([own[largest], own[-1]]), [0] * PART_SIZE
+            merged = figures.compare_groups(settings, column, own, cell_min)
+            if sum(None in row for row in merged[1]) < sum(None in row for row in compared[1]):
+                compared = merged
+                warnings.append(
+                    f"The group {in_quotes(column.titles[largest])} of {in_quotes(column.name)} "
+                    "includes the rows with other or missing values, which are too few to be "
+                    "shown apart."
+                )
+        groups, gaps = groups + compared[0], gaps + compared[1]
+    return {
+        "groups": ResultTable(("column", "group", "rows", *figures.METRIC), groups),
+        "gaps": ResultTable(("column", *figures.METRIC), gaps),
+    }
