@@ -66,7 +66,7 @@ class Forest:
     outputs: Int32s
     """(trees,): to which margin each adds. There may be no tree."""
     splits: Int32s
-    """(trees, 2^depth - 1): the column. At `UNSPLIT`, all rows go left, where a split may follow."""
+    """(trees, 2^depth - 1): the column. At `UNSPLIT`, all go left, where a split may follow."""
     thresholds: Int32s
     """As `splits`. A number goes right from this code on. For categories: a place in `sets`."""
     gaps_right: Bytes

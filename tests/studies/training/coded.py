@@ -50,15 +50,19 @@ def code_frame(frame, label, goal, held=(0,), cell_min=3):
     """The features, the table and the rows."""
     features = features_of(frame, label, goal)
     rows, columns = code_rows(features, frame), input_columns(features)
-    shares = np.linspace(0, 1, min(CUTS_MAX + 1, len(frame) // 5), endpoint=False)
     cuts = tuple(
-        ()
-        if column.categories
-        else tuple(np.unique(np.quantile(own[own != GAP], shares, method="lower"))[1:].tolist())
+        () if column.categories else cuts_of(own[own != GAP])
         for column, own in zip(columns, rows.codes, strict=True)
     )
     outputs = len(features.label.classes) if goal is TableGoal.MULTICLASS else 1
     return features, TrainingTable(goal, outputs, columns, cuts, len(frame), held, cell_min), rows
+
+
+def cuts_of(codes):
+    if len(values := np.unique(codes)) > CUTS_MAX:
+        shares = np.linspace(0, 1, CUTS_MAX + 1, endpoint=False)
+        values = np.unique(np.quantile(codes, shares, method="lower"))
+    return tuple(values[1:].tolist())
 
 
 def take(rows, places):

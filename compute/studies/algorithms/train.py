@@ -1,0 +1,95 @@
+"""A model as from the pooled rows: the better of boosted trees and a penalised linear model."""
+
+from typing import Final
+
+from compute.studies.algorithm import Algorithm, Asking, StudyFacts, together
+from compute.studies.census import CENSUS_STEPS_MAX
+from compute.studies.result import Figure, ResultTable, StudyResult
+from compute.studies.training.boosting import fit_trees
+from compute.studies.training.comparison import compare_at_sites
+from compute.studies.training.linear import fit_linear, is_wide
+from compute.studies.training.outcome import pack_outcome
+from compute.studies.training.preparing import prepare_table
+from compute.studies.training.scores import score_held
+from compute.studies.training.settings import TrainSettings, make_settings, needs
+from compute.studies.training.summing import Summing, across_sites
+from compute.studies.training.table import FittedModels, TrainingTable
+from p2p_aios.errors import Invalid
+from p2p_aios.types.studies import STEPS_MAX, StudyKind
+
+TITLES: Final = {"linear": "the linear model", "trees": "boosted trees"}
+_NO_TREES: Final = (
+    "their histograms show single rows to the other sites, and not all sites allow that "
+    "(--allow-trees)"
+)
+_NOT_WIDE: Final = (
+    "it has too many terms for the sites' limit, and not all sites allow that (--allow-wide-models)"
+)
+
+
+def conduct(settings: TrainSettings, study: StudyFacts) -> Asking[StudyResult]:
+    if settings.model == "trees" and not study.rules.allows_trees:
+        raise Invalid("model_disclosive", f"trees cannot be fitted: {_NO_TREES}")
+    if settings.publishes and not study.rules.allows_publishing:
+        why = "not all sites allow that a model is published (--allow-publishing)"
+        raise Invalid("model_disclosive", f"{why}; leave out --publish")
+    prepared = yield from prepare_table(settings, study)
+    learners, warnings = _choose_learners(settings, study, prepared.table)
+    results = yield from together(*(across_sites(each, prepared) for each in learners.values()))
+    fits: dict[str, FittedModels] = dict(zip(learners, results, strict=True))
+    name = min(fits, key=lambda name: fits[name].loss)
+    best = fits[name]
+    scores, comparison = yield from together(
+        score_held(prepared, best, study), compare_at_sites(prepared, best, settings, study)
+    )
+    candidates = [(own, fit.loss, int(own == name)) for own, fit in fits.items()]
+    curves = [(own, *point) for own, fit in fits.items() for point in fit.curve]
+    tables = {
+        **scores,
+        "candidates": ResultTable(("model", "held_back_loss", "is_kept"), candidates),
+        "tuning": ResultTable(("model", "trees_or_penalty", "held_back_loss"), curves),
+        **comparison,
+    }
+    facts: dict[str, Figure] = {"model": name, "reason": _explain(name, fits)}
+    facts |= {**prepared.facts, **best.facts}
+    documents = pack_outcome(prepared.features, best.final)
+    return StudyResult(tables, facts, [*warnings, *best.warnings], documents)
+
+
+def _choose_learners(
+    settings: TrainSettings, study: StudyFacts, table: TrainingTable
+) -> tuple[dict[str, Summing[FittedModels]], list[str]]:
+    """Those that are asked for and allowed, and why the others are skipped."""
+    rules, learners, skipped = study.rules, {}, []
+    if settings.model != "trees":
+        if rules.allows_wide_models or not is_wide(table, rules):
+            learners["linear"] = fit_linear(table)
+        else:
+            skipped.append(f"The linear model was skipped: {_NOT_WIDE}.")
+    if settings.model != "linear":
+        if rules.allows_trees:
+            learners["trees"] = fit_trees(table, settings.trees)
+        else:
+            skipped.append(f"Trees were skipped: {_NO_TREES}.")
+    if not learners:
+        raise Invalid("model_disclosive", " ".join(["use fewer columns.", *skipped]))
+    return learners, skipped
+
+
+def _explain(name: str, fits: dict[str, FittedModels]) -> str:
+    for other in fits.keys() - {name}:
+        return (
+            f"Kept {TITLES[name]}: the loss on held-back rows is {fits[name].loss:.4g}, "
+            f"against {fits[other].loss:.4g} for {TITLES[other]}."
+        )
+    return f"Kept {TITLES[name]}: no other model was fitted."
+
+
+ALGORITHM: Final = Algorithm(
+    StudyKind("train", 1),
+    TrainSettings,
+    make_settings,
+    needs,
+    conduct,
+    steps_max=STEPS_MAX - 1 - CENSUS_STEPS_MAX,
+)

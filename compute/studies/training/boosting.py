@@ -1,0 +1,76 @@
+"""Gradient-boosted trees from summed histograms, with early stopping.
+
+A step across sites is slow, and gives a tree only one level. So several trees begin in every
+round, and all unfinished ones grow by a level in each step, on the current gradients. Each level
+sees other columns, which keeps the trees apart. A tree's last histogram gives its leaves.
+"""
+
+from typing import Final
+
+import numpy as np
+
+from compute.exact.tabular import TableGoal
+from compute.studies.training.growing import CELLS_MIN, BoostingPlan, GrowingForest
+from compute.studies.training.histograms import SumHistograms, cell_bits
+from compute.studies.training.losses import find_intercepts
+from compute.studies.training.settings import TreeSettings
+from compute.studies.training.summing import Summing
+from compute.studies.training.table import FittedModels, TrainingTable
+from p2p_aios.errors import Invalid
+
+STEP_BYTES: Final = 1_600_000
+MODEL_BYTES_MAX: Final = 2_200_000
+"""So that the result fits in one message."""
+LEAF_BYTES: Final = 17
+PATIENCE: Final = 6
+"""Rounds without a better loss."""
+LANES: Final = 8
+"""Trees that begin in each round for one output. Many classes get fewer."""
+ROUND_RATE: Final = 1.2
+"""Of all trees of a round together. They correct the same errors, so 2 would diverge."""
+WARM_UP: Final = 10
+"""Rounds in which the rate rises, so that a table with little to learn can stop in time."""
+
+
+def fit_trees(table: TrainingTable, settings: TreeSettings) -> Summing[FittedModels]:
+    """Without a fold that is held back, it runs all rounds. Raises Invalid(`study_too_large`)."""
+    plan, run, losses = plan_boosting(table, settings), object(), list[float]()
+    starts = zip(table.fits, (yield from find_intercepts(table)), strict=True)
+    forests = [GrowingForest(table, plan, fold, bias) for fold, bias in starts]
+    best, is_full = 0, False
+    for rounds in range(1 - plan.depth, settings.rounds + 1):
+        question = SumHistograms(tuple(forest.ask() for forest in forests), table, run)
+        ends = np.cumsum([2 + 2 * size for size, _ in question.layout[1::3]])
+        totals = np.split((yield question), ends[:-1])
+        if rounds >= 0:
+            loss, weight = (sum(int(total[place]) for total in totals) for place in (0, 1))
+            losses.append(loss / max(1, weight))
+            best = losses.index(min(losses)) if table.held else rounds
+        if rounds in (best + PATIENCE, settings.rounds):
+            break
+        for forest, fit, total in zip(forests, question.fits, totals, strict=True):
+            forest.grow(fit.level, total[2:].reshape(2, -1))
+        leaves = (rounds + 1) * plan.trees << plan.depth
+        if is_full := leaves * LEAF_BYTES + forests[-1].set_bytes > MODEL_BYTES_MAX:
+            break
+    *held, final = (forest.forest(best) for forest in forests)
+    facts = {"trees": best * plan.trees, "depth": plan.depth, "rounds": best}
+    curve = [(rounds * plan.trees, loss) for rounds, loss in enumerate(losses)]
+    warnings = []
+    if losses[-1] < 0.99 * losses[-PATIENCE:][0]:
+        limit = "the largest model; try a lower --depth" if is_full else "the last of the --rounds"
+        warnings.append(f"The trees were still improving when they reached {limit}.")
+    return FittedModels(final, tuple(held), losses[best], facts, curve, warnings)
+
+
+def plan_boosting(table: TrainingTable, settings: TreeSettings) -> BoostingPlan:
+    """At the greatest depth, one coarse column for each tree fills three quarters of a step."""
+    lanes = max(1, min(LANES, 3 * LANES // table.outputs))
+    trees, cells = lanes * table.outputs, 8 * STEP_BYTES // sum(cell_bits(table)) // len(table.fits)
+    deepest = (3 * cells // (4 * CELLS_MIN * trees)).bit_length() - 1
+    depth = settings.depth or min(max(3, table.rows.bit_length() - 6), 6, deepest - 1)
+    if depth > deepest:
+        raise Invalid("study_too_large", f"this table allows a --depth of at most {deepest}")
+    rate = min(0.5, ROUND_RATE / lanes * (0.7 if table.goal is TableGoal.MULTICLASS else 1))
+    rates = tuple(rate * min(1, (2 + number) / WARM_UP) for number in range(settings.rounds))
+    return BoostingPlan(depth, trees, rates, (len(table.columns) + 3) // 4, cells)
