@@ -56,10 +56,15 @@ def read_training(folder: Path) -> SavedTraining:
     proven = study_files.read_study(folder)
     salt, data = study_files.read_result(folder, proven)
     with presenting(Invalid("study_malformed", "the sites have signed no model")):
-        model = unpack_outcome(result := decode_result(data))
+        check_signed(folder, proven, result := decode_result(data))
+    return SavedTraining(proven, study_files.settings_of(proven), result, salt, data)
+
+
+def check_signed(folder: Path, proven: ProvenStudy, result: StudyResult) -> None:
+    """Raises Invalid(`model_folder_damaged`) if `model.json` names another model."""
+    manifest, model = read_manifest(folder), unpack_outcome(result)
     if manifest != describe_model(model, proven.chain_id, proven.record.id):
         raise damaged(folder / files.MANIFEST_FILE, "it does not follow from the signed result")
-    return SavedTraining(proven, study_files.settings_of(proven), result, salt, data)
 
 
 def present_folder(folder: Path) -> PresentedStudy:

@@ -163,7 +163,7 @@ def _verify_study_model(
         figures = (f"parent: the weights {format_cid(manifest.adapted_from)}",)
         outcome = replace(outcome, trusts="nobody", figures=figures)
     else:
-        read_training(folder)
+        read_training(folder)  # Beside a study of another kind, a model would go unchecked.
         study = verify_study(folder, trusted, prove_again=prove_study)
         differences, unchecked = study.differences, study.unchecked
         outcome = replace(outcome, trusts=study.trusts, sites=study.sites)

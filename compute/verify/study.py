@@ -110,7 +110,7 @@ def verify_study(
         # Only a model needs ONNX, which is slow to import.
         from compute.verify.study_model import compare_joint
 
-        findings = compare_joint(folder, proven, own)
+        findings = compare_joint(folder, proven, presented.result, own)
         differences, unchecked = (*differences, *findings.differences), tuple(findings.unchecked)
     else:
         others = sorted({*os.listdir(folder)} - own - {files.STEPS_FOLDER})

@@ -6,17 +6,20 @@ from compute.export import manifest as files
 from compute.export.model import load_model
 from compute.studies.evidence import ProvenStudy
 from compute.studies.folder import STEPS_FOLDER, compare_texts
-from compute.studies.model_folder import describe_model, present_folder, read_training
+from compute.studies.model_folder import check_signed, describe_model, present_folder
+from compute.studies.result import StudyResult
 from compute.verify.folder_files import FileFindings, compare_exports, name_others
 from p2p_aios.codec.cid import format_cid
 from p2p_aios.errors import Invalid
 
 
-def compare_joint(folder: Path, proven: ProvenStudy, own: set[str]) -> FileFindings:
+def compare_joint(
+    folder: Path, proven: ProvenStudy, result: StudyResult, own: set[str]
+) -> FileFindings:
     """own: the files that every study has, which the caller checks."""
     steps = {f"{STEPS_FOLDER}/{format_cid(cid)}" for step in proven.steps for cid in step.messages}
     try:
-        read_training(folder)
+        check_signed(folder, proven, result)
         return _compare_model(folder, own | steps)
     except Invalid as fault:
         return FileFindings([fault.message])

@@ -45,7 +45,8 @@ async def conduct_training(
     """ALICE submits it to three sites. Returns the `SavedStudy` and the study's key."""
     order = order_study(kind, **{"label": "ill", "rounds": 4} | options)
     await solo.act(*((ALICE, Transfer(site.address, AIOS)) for site in SITES))
-    await solo.act(*((site, replace(OFFER, kinds=(order.kind,))) for site in SITES))
+    offer = replace(OFFER, kinds=(order.kind,), submitters=(ALICE.address,))
+    await solo.act(*((site, offer) for site in SITES))
     chain, steps = (await client.chain())[0], steps_needed(find_algorithm(order.kind))
     spec = replace(request(ALICE, SITES), kind=order.kind, settings=order.settings, steps_max=steps)
     spec = replace(spec, result_key=box_key(result_secret(ALICE, spec)))

@@ -29,7 +29,7 @@ class ReportText:
     title: str
     paragraphs: Sequence[str]
     markdown: str = ""
-    """Details that only a model card has. They are not escaped, so they have no user's text."""
+    """What a model card has in their place. It is not escaped, so it has no user's text."""
 
 
 @dataclass(frozen=True, slots=True)

@@ -21,7 +21,9 @@ def write_card_files(
         *(f"> **Warning:** {plain(warning)}" for warning in warnings),
         *(paragraph for block in blocks for paragraph in _paragraphs(block, pictures)),
     ]
-    return {CARD_FILE: "\n\n".join(filter(None, paragraphs)) + "\n", **pictures}
+    # Before a blank, a colon begins no link.
+    text = "\n\n".join(filter(None, paragraphs)).replace("\\: ", ": ")
+    return {CARD_FILE: text + "\n", **pictures}
 
 
 def _paragraphs(block: ReportBlock, pictures: dict[str, str]) -> Iterator[str]:
@@ -31,7 +33,7 @@ def _paragraphs(block: ReportBlock, pictures: dict[str, str]) -> Iterator[str]:
             yield table([[*map(plain, row)] for row in (block.head, *block.rows)])
             yield plain(block.note)
         case ReportText():
-            yield from (*map(plain, block.paragraphs), block.markdown)
+            yield from [block.markdown] if block.markdown else map(plain, block.paragraphs)
         case _:
             name = re.sub("[^a-z]+", "-", block.title.lower()) + ".svg"
             pictures[name] = write_picture(block)

@@ -65,16 +65,19 @@ def describe_scoring(settings: ScoreSettings) -> str:
     )
 
 
-def score_blocks(settings: ScoreSettings, result: StudyResult) -> Iterator[ReportBlock]:
+def score_blocks(
+    settings: ScoreSettings, result: StudyResult, remark: str = ""
+) -> Iterator[ReportBlock]:
+    """remark: stands under the metrics, in place of what baseline and dash mean."""
     model, positive = settings.model, settings.positive
     rows: dict[str, Any] = {name: table.rows for name, table in result.tables.items()}
     rule = f"The positive class is {positive}. " if positive in model.classes else ""
     rule += f"Its threshold is {model.threshold}. " if model.threshold else ""
-    rule += _BASELINES[bool(model.classes)]
+    rule += remark or _BASELINES[bool(model.classes)] + _DASH
     metrics = [
         (metric_title(r[0]), show_interval(*r[1:4]), show_figure(r[4])) for r in rows["metrics"]
     ]
-    yield TextTable("Performance", ("", "model (95 % CI)", "baseline"), metrics, rule + _DASH)
+    yield TextTable("Performance", ("", "model (95 % CI)", "baseline"), metrics, rule)
     if "confusion" in rows:
         head = ("true class", "rows", *(f"predicted {name}" for name in model.classes))
         cells = [[*map(show_figure, row)] for row in rows["confusion"]]

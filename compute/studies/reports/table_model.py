@@ -13,11 +13,11 @@ from compute.features.words import describe_column, describe_notation
 from compute.studies.reports.blocks import BarPlot, ReportBlock, ReportText, StudyReport, TextTable
 
 BARS_MAX: Final = 15
-_USE: Final = (
-    "“aios model predict FOLDER new.csv” predicts, “aios model score FOLDER TABLE” tests the model "
-    "on your rows, and “aios verify model FOLDER” checks these files. README.md has the code for "
-    "Python and for other programs, and the CSV files have the scores with all digits.",
-    "No licence is given for this model, so ask its owners. Keep your own notes in another file.",
+_USE: Final = "“aios model predict FOLDER new.csv” predicts. README.md has code for other programs."
+_CHECKS: Final = (
+    "“aios model score FOLDER TABLE” tests the model on your rows. “aios verify model FOLDER” "
+    "checks these files, so keep your own notes in another one. No licence is given for this "
+    "model: ask its owners."
 )
 
 
@@ -33,7 +33,7 @@ def _blocks(model: TrainedModel) -> Iterator[ReportBlock]:
     features, shares = model.features, dict(importances(model))
     top = list(shares)[:BARS_MAX]
     yield BarPlot("Importances", "share in %", top, [("", [100 * shares[name] for name in top])])
-    yield ReportText("Use it", _USE, describe_use(model, has_onnx=True))
+    yield ReportText("Use it", [_USE, _CHECKS], f"{describe_use(model, True)}\n\n{_CHECKS}")
     rows = []
     for feature, name in zip(features.features, input_names(features), strict=True):
         kind, values = describe_column(feature)
@@ -44,7 +44,7 @@ def _blocks(model: TrainedModel) -> Iterator[ReportBlock]:
             values, onnx = f"{values}; {notation}", f"{onnx}; convert its notation first"
         rows.append((feature.name, f"{shares[feature.name]:.1%}", kind, values, onnx))
     note = (
-        f"The label is {features.label.name}: {', '.join(inputs_of(features).describe_label())}. "
+        f"The label is {features.label.name} ({': '.join(inputs_of(features).describe_label())}). "
         "An importance is a column's share of the gain of all splits, or of the sizes of the "
         "scaled weights. It does not say what causes the label."
     )

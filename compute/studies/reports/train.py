@@ -35,7 +35,8 @@ _WEIGHTED: Final = (
 _SUMS: Final = (
     "Each site saw the exact totals of all sites at every step: counts of categories and of ranges "
     "of numbers, sums for the fit, and counts of scores. A total that only one row fills is that "
-    "row's. The submitter got only this result, and validators saw neither totals nor result."
+    "row's, and all sites but one can together work out that site's sums. A submitter that is no "
+    "site got only this result, and validators saw no total."
 )
 _HISTOGRAMS: Final = (
     "Trees were grown, with the consent of all sites. Their exact histograms show single rows: a "
@@ -65,7 +66,7 @@ def present(settings: TrainSettings, result: StudyResult) -> StudyReport:
         f"with the seed {settings.seed}. Each such row was scored by a model that was fitted "
         "without it; the saved model was then fitted to all rows. "
         + _WEIGHTED.format(" and by ".join(weights)) * bool(weights)
-        + describe_scoring(score_settings(model.features))
+        + f"{describe_scoring(score_settings(model.features))} A dash is hidden, or not defined."
     )
     return report_model(f"A joint model that predicts {settings.label}", model, blocks, methods)
 
@@ -77,13 +78,12 @@ def describe_outcome(
     facts = (
         (metric_title(name), show_figure(value))
         for name, value in result.facts.items()
-        if name not in _WORDED and value is not None
+        if name not in (*_WORDED, "folds") and value is not None
     )
     yield TextTable("The model", ("kind", model.family.title), [*facts], is_printed=False)
-    for block in score_blocks(score_settings(model.features), result):
+    for block in score_blocks(score_settings(model.features), result, caveat):
         if isinstance(block, TextTable) and block.title == "Performance":
-            title, note = "Scores on held-back rows", f"{caveat} {block.note}"
-            yield from [replace(block, title=title, note=note)] * bool(block.rows)
+            yield from [replace(block, title="Scores on held-back rows")] * bool(block.rows)
         elif isinstance(block, TextTable):
             yield replace(block, is_printed=block.title == "Fairness")
         else:

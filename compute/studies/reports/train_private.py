@@ -16,7 +16,8 @@ _SEEN: Final = (
 _METHODS: Final = (
     "Ranges and categories came from a declared schema or from public rows. A linear model was "
     "fitted to noisy sums, whose number and sensitivities were fixed beforehand. A fifth of the "
-    "rows was held back for the scores, so the model was not fitted to them."
+    "rows was held back for the scores, so the model was not fitted to them. The baseline is a "
+    "constant prediction."
 )
 
 
