@@ -24,7 +24,7 @@ TEXT_CHARS_MAX: Final = 4096
 """The rest of a longer text is ignored."""
 _NUMBER_FORM: Final = r"[+-]?(?:[0-9]+\.?[0-9]*|\.[0-9]+)(?:e[+-]?[0-9]{1,3})?"
 _NUMBER: Final = re.compile(_NUMBER_FORM)
-_GAPS: Final = frozenset(
+GAP_KEYS: Final = frozenset(
     {"", "nan", "-nan", "nat", "none", "<na>", "n.a.", "\\n", "-", "--", ".", "\u2013", "\u2014"}
     | {"#div/0!", "#value!", "#num!", "#ref!", "#name?", "#null!"}
 )
@@ -156,7 +156,7 @@ def read_seconds(column: pa.ChunkedArray, missing: Collection[str]) -> Float64s:
     distinct = read_texts(column)
     seconds = np.full(len(distinct.texts), np.nan)
     for index, key in enumerate(map(value_key, distinct.texts)):
-        if key not in _GAPS and key not in missing:
+        if key not in GAP_KEYS and key not in missing:
             moment = _parse_moment(key)
             if moment is None:
                 raise distinct.unfit(
@@ -179,7 +179,7 @@ def number_users(users: DistinctTexts, missing: Collection[str]) -> Int64s:
 def _other_numbers(distinct: DistinctTexts, missing: Collection[str]) -> Float64s:
     numbers = np.full(len(distinct.texts), np.nan)
     for index, key in enumerate(map(value_key, distinct.texts)):
-        if key not in _GAPS and key not in missing:
+        if key not in GAP_KEYS and key not in missing:
             if key not in _NAMED_NUMBERS and not _NUMBER.fullmatch(key):
                 raise distinct.unfit(index, "this is no number")
             numbers[index] = _NAMED_NUMBERS[key] if key in _NAMED_NUMBERS else float(key)

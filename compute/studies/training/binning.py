@@ -72,7 +72,7 @@ def find_grid(
     total = yield from scope.count(len(edges), _count_cells, use, edges[:-1], edges[1:])
     lows, highs, counts = edges[:-1], edges[1:], total[1:]
     rows, is_whole = int(counts.sum()), not (column.fractions or use.notation)
-    enough = min(column.distinct // 2, CUTS_MAX, rows // least // 4)
+    enough = min(column.distinct // 2, CUTS_MAX, rows // least // 2)
     for refinement in range(REFINEMENTS_MAX):
         is_crowded = (counts >= max(2 * least, _size_bins(counts, least) // 2)) & (lows != 0)
         is_crowded &= highs - lows > np.maximum(np.abs(lows) / (1 << 52), is_whole)

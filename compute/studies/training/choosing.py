@@ -19,16 +19,16 @@ from compute.studies.result import in_quotes
 from compute.studies.training.binning import ValueGrid, find_grid
 from compute.studies.training.categories import find_values, summary_of
 from compute.studies.training.counting import RowScope, SiteTable
-from compute.studies.training.profiles import ColumnProfile, Measured
+from compute.studies.training.profiles import ColumnProfile, ScaledFeature
 from p2p_aios.errors import Invalid
-from p2p_aios.tables.names import listed, quoted
+from p2p_aios.tables.names import quoted
 
-ChosenFeature = tuple[Measured | CategoryFeature, Float64s] | str
+ChosenFeature = tuple[ScaledFeature | CategoryFeature, Float64s] | str
 """A feature with the values at which its bins may begin, or why there is none."""
 _CONSTANT: Final = "it is empty or constant, or nearly so"
 
 
-def choose_reading(column: ColumnProfile, is_named: bool) -> Measured | str | None:
+def choose_reading(column: ColumnProfile, is_named: bool) -> ScaledFeature | str | None:
     """None for categories, or why it is left out. Raises Invalid(`study_column_unfit`)."""
     reading, head = column.reading, summary_of(column.name, {})
     if not column.filled:
@@ -59,7 +59,11 @@ def choose_reading(column: ColumnProfile, is_named: bool) -> Measured | str | No
 
 
 def fit_feature(
-    column: ColumnProfile, use: Measured | None, is_named: bool, scope: RowScope, study: StudyFacts
+    column: ColumnProfile,
+    use: ScaledFeature | None,
+    is_named: bool,
+    scope: RowScope,
+    study: StudyFacts,
 ) -> Asking[ChosenFeature]:
     """is_named: whether the user wants it even if it looks like an identifier."""
     if use is None:
@@ -110,9 +114,10 @@ def _fit_categories(
             f"Column {in_quotes(name)} keeps its {len(kept)} most frequent values, "
             f"{limit if len(kept) == most else 'as the rest are rare'}. Others count as unknown."
         )
-    if study.sites_with(name, "text") and (sites := study.sites_with(name, "number", "date")):
+    sites = ", ".join(map(in_quotes, study.sites_with(name, "number", "date")))
+    if sites and study.sites_with(name, "text"):
         study.warnings.append(
-            f"Column {in_quotes(name)} has only numbers or dates at {listed(sites)}, and text "
+            f"Column {in_quotes(name)} has only numbers or dates at {sites}, and text "
             "elsewhere. Each value is a category, so check that all sites use the same codes."
         )
     return CategoryFeature(name, ordered(kept), bool(gaps >= rules.cell_min)), np.zeros(0)

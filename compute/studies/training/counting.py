@@ -78,8 +78,10 @@ class RowScope:
     label: ClassLabel | NumberLabel | None = None
 
     def open(self, rows: SiteRows) -> SiteTable:
-        if rows.memo.get(RowScope, (None,))[0] != self:
-            site = SiteTable(pa.concat_tables(rows.chunks.map(attrgetter("table"))))
+        last, site = rows.memo.get(RowScope, (None, None))
+        if last != self:
+            if site is None or len(site.table) < rows.count:
+                site = SiteTable(pa.concat_tables(rows.chunks.map(attrgetter("table"))))
             if self.label:
                 is_used = np.isfinite(site.labels(self.label))
                 is_used &= site.map(self.person, bool) > 0 if self.person else True

@@ -15,7 +15,7 @@ from compute.studies.result import in_quotes
 from compute.studies.training import counting
 from compute.studies.training.binning import find_grid
 from compute.studies.training.counting import RowScope, SiteTable, mix_bits
-from compute.studies.training.profiles import ColumnProfile, Measured
+from compute.studies.training.profiles import ColumnProfile, ScaledFeature
 from compute.studies.training.table import FOLDS, LABEL_MAX
 from p2p_aios.errors import Invalid
 from p2p_aios.tables.names import quoted
@@ -32,7 +32,7 @@ class FoldRule:
     features: FeaturesDocument
     seed: int
     person: str | None
-    latest: tuple[Measured, float] | None
+    latest: tuple[ScaledFeature, float] | None
     """Rows from this time on have fold 0, and no others."""
     numbers_repeats: bool = False
 
@@ -66,7 +66,7 @@ def code_site(site: SiteTable, features: FeaturesDocument) -> tuple[Int32s, Floa
 
 def find_latest(
     time: ColumnProfile | None, scope: RowScope, least: int
-) -> Asking[tuple[Measured, float] | None]:
+) -> Asking[tuple[ScaledFeature, float] | None]:
     """Raises Invalid(`study_column_unfit`)."""
     if time is None:
         return None

@@ -13,7 +13,7 @@ from compute.studies.training.binning import find_grid
 from compute.studies.training.categories import find_values
 from compute.studies.training.counting import RowScope
 from compute.studies.training.profiles import ColumnProfile, profile_column
-from compute.studies.training.table import CLASSES_MAX
+from compute.studies.training.table import CLASSES_MAX, LABEL_MAX
 from p2p_aios.errors import Invalid
 from p2p_aios.tables.names import listed, quoted
 
@@ -54,11 +54,12 @@ def find_label(
 
 
 def scale_label(
-    scope: RowScope, column: ColumnProfile, goal: str | None, least: int
+    scope: RowScope, column: ColumnProfile, goal: str | None, study: StudyFacts
 ) -> Asking[ClassLabel | NumberLabel | None]:
     """Raises Invalid(`label_unfit`)."""
     if not isinstance(label := scope.label, NumberLabel):
         return label
+    least = study.rules.cell_min
     grid = yield from find_grid(label, column, scope, least)
     if not grid.varies(least):
         raise _unfit(label.name, "is constant, or nearly so")
@@ -66,6 +67,11 @@ def scale_label(
         raise _unfit(label.name, "has negative values, which --goal poisson cannot learn")
     mean, deviation = grid.moments(least)
     center, scale = round_scaling(0, mean) if goal == "poisson" else round_scaling(mean, deviation)
+    if abs(grid.lows - float(center)).max() > LABEL_MAX * float(scale):
+        study.warnings.append(
+            "The label has extreme outliers. They were clipped, also for the scores, but can still "
+            "spoil the model. Leave them out with --where."
+        )
     return replace(label, center=center, scale=scale)
 
 

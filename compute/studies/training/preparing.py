@@ -93,7 +93,7 @@ def _prepare(settings: TrainSettings, study: StudyFacts) -> Asking[PreparedTable
     wishes = zip(settings.groups, sensitive, strict=True)
     _, label, latest, chosen, *groups = yield from together(
         _check_sites(scope, study),
-        scale_label(scope, target, settings.goal, least),
+        scale_label(scope, target, settings.goal, study),
         find_latest(profiles.get(time), scope, least),
         _fit_features([profiles[name] for name in inputs], settings, scope, study),
         *(_find_groups(wish, profiles[name], scope, study) for wish, name in wishes),
@@ -147,8 +147,8 @@ def _list_inputs(settings: TrainSettings, study: StudyFacts) -> list[str]:
     for key, name in sorted((column_key(name), name) for name in study.kinds):
         if key not in named and (settings.columns or key in unused):
             continue
-        if sites := study.sites_with(name, "absent"):
-            study.warnings.append(_say_left_out(name, f"it is not offered at {listed(sites)}"))
+        if sites := ", ".join(map(in_quotes, study.sites_with(name, "absent"))):
+            study.warnings.append(_say_left_out(name, f"it is not offered at {sites}"))
         else:
             inputs.append(name)
     if len(inputs) > COLUMNS_MAX or study.rows > min(ROWS_MAX, CELLS_MAX // len(study.kinds)):
@@ -216,8 +216,9 @@ def _settle_cuts(
     """Codes are rounded and clipped, so the bins are counted once more, and small ones joined."""
     edges = []
     for feature, values in chosen.items():
-        is_scaled = isinstance(feature, d.NumberFeature | d.DateFeature)
-        cuts = quantize(scale_numbers(values, feature, CLIP)) if is_scaled else ()
+        cuts = []
+        if isinstance(feature, d.NumberFeature | d.DateFeature):
+            cuts = quantize(scale_numbers(values, feature, CLIP)).tolist()
         for _, column in name_columns(feature):
             edges.append(
                 np.unique(np.array([GAP + 1, *(() if column.categories else cuts)], np.int32))
