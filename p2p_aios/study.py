@@ -20,11 +20,12 @@ from warnings import warn
 
 import trio
 
+from compute.export.model import TrainedModel
 from compute.sdk import studies
 from compute.sdk.study_folder import SavedStudy, check_study_place, save_study
 from compute.studies.algorithm import read_settings
 from compute.studies.algorithms import find_algorithm
-from compute.studies.result import Figure
+from compute.studies.result import Figure, StudyResult
 from compute.studies.rows import spell_level
 from compute.studies.rules import DisclosureRules
 from compute.verify.study import StudyVerification, read_study_key, verify_study
@@ -40,7 +41,16 @@ from p2p_aios.tables.names import column_key
 from p2p_aios.tables.options import DEFAULT_OPTIONS, TableOptions
 from p2p_aios.units import parse_amount
 
-__all__ = ["StudyFrames", "describe", "regress", "score", "survival", "verify"]
+__all__ = [
+    "JointModel",
+    "StudyFrames",
+    "describe",
+    "regress",
+    "score",
+    "survival",
+    "train",
+    "verify",
+]
 
 GivenPath = str | os.PathLike[str]
 _USUAL: Final = DisclosureRules()
@@ -104,6 +114,7 @@ class StudyFrames:
     warnings: Sequence[str]
     id: str
     folder: Path | None
+    _result: StudyResult
 
     def __getattr__(self, name: str) -> Any:
         if name not in (tables := vars(self).get("tables", {})):
@@ -116,8 +127,32 @@ class StudyFrames:
     def __repr__(self) -> str:
         first = repr(next(iter(self.tables.values()))).split("\n")
         warnings = (f"warning: {text}" for text in self.warnings)
-        ending = f"{self.facts['rows']} rows; tables: {', '.join(self.tables)}"
+        rows = self.facts.get("rows")
+        ending = f"{rows} rows; " * (rows is not None) + f"tables: {', '.join(self.tables)}"
         return join_lines(self.title, *first, *warnings, ending)
+
+
+@dataclass(frozen=True, eq=False, repr=False)
+class JointModel(TrainedModel):
+    """An estimator, with the result of its training, such as `result.metrics`."""
+
+    result: StudyFrames
+
+    def __repr__(self) -> str:
+        return repr(self.result)
+
+
+def train(tables: Any = None, *, label: str, **options: Any) -> JointModel:
+    """Boosted trees or a linear model. options: those of `aios study train`, such as `epsilon`."""
+    from compute.studies.training.outcome import unpack_outcome
+
+    reading = options.get("reading", DEFAULT_OPTIONS)
+    kind, options = studies.choose_training({"label": label, **options}, reading)
+    result = _run(kind, tables, options)
+    for text in result.warnings:
+        warn(text, stacklevel=2)
+    model = unpack_outcome(result._result)
+    return JointModel(model.features, model.family, model.parameters, result)
 
 
 def describe(tables: Any = None, **options: Any) -> StudyFrames:
@@ -180,7 +215,7 @@ def _run(kind: str, tables: Any, options: dict[str, Any]) -> StudyFrames:
     with TemporaryDirectory(prefix="aios-result-") as spare:
         out = Path(wishes.out or Path(spare, "result"))
         if is_local:
-            saved = _ask_tables(tables, order, wishes, out, tuple(options.get("allow_modules", ())))
+            saved = _ask_tables(tables, order, wishes, out, options)
         else:
             saved = run_blocking(lambda interruption: _ask_sites(order, wishes, out, interruption))
     result, folder = saved.result, out if wishes.out else None
@@ -189,7 +224,9 @@ def _run(kind: str, tables: Any, options: dict[str, Any]) -> StudyFrames:
     ignored = _ignored_categories(tables or (), order, result.facts.get("references"))
     for text in ignored:
         warn(text, stacklevel=3)
-    return StudyFrames(title, frames, result.facts, [*result.warnings, *ignored], id, folder)
+    return StudyFrames(
+        title, frames, result.facts, [*result.warnings, *ignored], id, folder, result
+    )
 
 
 def _ignored_categories(tables: Any, order: studies.StudyOrder, references: Figure) -> list[str]:
@@ -213,14 +250,17 @@ def _ignored_categories(tables: Any, order: studies.StudyOrder, references: Figu
 
 
 def _ask_tables(
-    tables: Any, order: studies.StudyOrder, wishes: StudyWishes, out: Path, modules: tuple[str, ...]
+    tables: Any, order: studies.StudyOrder, wishes: StudyWishes, out: Path, options: dict[str, Any]
 ) -> SavedStudy:
     # Imported here, because only a local network needs Linux.
     from testnet.study import LocalSites, study_tables
 
     limits = wishes.min_cell, wishes.min_cohort, wishes.max_parameters, wishes.max_levels
     keep, key_file = (Path(path) if path else None for path in (wishes.keep, wishes.save_key))
-    sites = LocalSites(tables, wishes.reading, DisclosureRules(*limits), modules, keep)
+    modules, public = tuple(options.get("allow_modules", ())), options.get("public")
+    sites = LocalSites(
+        tables, wishes.reading, DisclosureRules(*limits), modules, keep, public=public
+    )
     return study_tables(sites, order, out, key_file, wishes.tell)
 
 

@@ -4,6 +4,7 @@ async with open_sites(LocalSites(tables)) as network:
     saved = await network.run(order, Path("odds"))
 """
 
+import json
 import os
 import re
 import shlex
@@ -28,7 +29,7 @@ from compute.sdk.study_folder import SavedStudy, check_study_place, save_study
 from compute.studies.algorithm import write_settings
 from compute.studies.cohort import read_cohort
 from compute.studies.rows import RowNeeds
-from compute.studies.rules import DisclosureRules
+from compute.studies.rules import TRAININGS, DisclosureRules
 from p2p_aios.crypto.keys import KeyPair, format_address
 from p2p_aios.crypto.keystore import load_keystore
 from p2p_aios.errors import AiosError, Invalid, first_error
@@ -43,10 +44,11 @@ from p2p_aios.tables.reader import read_table
 from p2p_aios.types.studies import StudySite
 from p2p_aios.units import Millis
 from testnet.demo.network import open_network
-from testnet.ensemble.roster import ALL_STUDIES
+from testnet.ensemble.roster import ALL_MODELS, ALL_STUDIES
 from testnet.ensemble.temporary import temporary_layout
 from testnet.folder.creation import Wish, create
 from testnet.folder.layout import Layout, Plan, invite, layout_at, page_of, write_plan
+from testnet.study_training import add_comparisons, check_public, preparing_training
 from testnet.train import network
 from testnet.train.preparation import check_kept_folder
 
@@ -71,6 +73,8 @@ class LocalSites:
     validators: int = 1
     block_ms: int | None = None
     """Default: as fast as the number of validators allows."""
+    public: Any = None
+    """Rows that a training with an ε takes as public. No site may have them."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -99,6 +103,9 @@ class StudyNetwork:
             secret = read_study_key(self.layout.worker(self.plan.workers[0].name), id)
             make_parents(key_file)
             write_new(key_file, f"{secret.hex()}\n".encode())
+        if order.needs.privacy:
+            folders = (self.layout.worker(worker.name) for worker in self.plan.workers)
+            return add_comparisons(saved, zip(self.sites, folders, strict=True))
         return saved
 
 
@@ -110,6 +117,9 @@ def study_tables(
     check_kept_folder(sites.keep, out)
     if key_file and (os.path.lexists(key_file) or key_file.resolve().is_relative_to(out.resolve())):
         why = f"--save-key needs a new file outside {out}: the key opens totals that show people"
+        raise Invalid("wish_malformed", why)
+    if sites.keep is None and json.loads(order.settings).get("publishes"):
+        why = "with files, --publish needs --keep: a model is published on the chain of its study"
         raise Invalid("wish_malformed", why)
 
     async def work(interruption: trio.CancelScope) -> SavedStudy | None:
@@ -141,6 +151,9 @@ async def open_sites(
             notes = trio.to_thread.run_sync(_check_files, files, order, abandon_on_cancel=True)  # type: ignore[call-arg]
             for note in await notes:
                 tell(StudyNews("note", note))
+            for name, file in files.items() if sites.public is not None else ():
+                own = read_table(file.path, file.reading)
+                check_public(as_table(sites.public), name, own, order.needs.complete)
         tell(StudyNews("note", CONSENT_TEXT))
         layout = scratch if keep is None else layout_at(keep)
         plan = _create_network(layout, sites, list(files.values()), orders)
@@ -148,11 +161,13 @@ async def open_sites(
         key = load_keystore(layout.wallet("alice"), None)
         try:
             async with (
+                preparing_training(orders, tell) as prepared,
                 open_network(layout, keep is not None, lambda _: None),
                 Client(plan.nodes[0].url) as client,
                 trio.open_nursery() as nursery,
             ):
                 nursery.start_soon(network.watch_processes, layout)
+                await prepared.wait()
                 text = f"{len(named)} sites are ready; {invite(plan)}"
                 tell(StudyNews("ready", text, {"explorer": page_of(plan)}))
                 yield StudyNetwork(layout, plan, client, key, named, tell)
@@ -261,6 +276,7 @@ def _create_network(
     plan = create(layout, wish)
     shared = [
         *CONSENT,
+        *ALL_MODELS * any(order.kind.name in TRAININGS for order in orders),
         *(f"--min-cell={rules.cell_min}", f"--max-parameters={rules.parameters_percent}"),
         *(f"--min-cohort={rules.cohort_min}", f"--max-levels={rules.levels_max}"),
         *(f"--partner={format_address(site)}" for site in network.addresses_of(layout, plan)),

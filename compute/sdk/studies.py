@@ -8,11 +8,13 @@ saved = await save_study(client, id, key, "odds")      # in `study_folder`
 
 import inspect
 import math
+import os
 import re
 import secrets
 from collections.abc import Callable, Iterable, Mapping, Sequence
 from contextlib import suppress
 from dataclasses import dataclass, field, replace
+from pathlib import Path
 from typing import Any, Final
 
 import trio
@@ -23,6 +25,7 @@ from compute.studies.algorithm import write_settings
 from compute.studies.cohort import parse_where, read_cohort
 from compute.studies.protocol import steps_needed
 from compute.studies.rows import RowNeeds
+from compute.studies.rules import TRAININGS
 from compute.studies.sealing import SHARED_REASON, box_key, open_reason, result_secret, seal_box
 from p2p_aios.codec import schema
 from p2p_aios.codec.durations import parse_duration
@@ -38,6 +41,7 @@ from p2p_aios.sdk.client import Client, require_success
 from p2p_aios.sdk.names import find_member, learn_names
 from p2p_aios.system.terminal import escape
 from p2p_aios.tables.names import listed, quoted
+from p2p_aios.tables.options import DEFAULT_OPTIONS, TableOptions
 from p2p_aios.types import studies
 from p2p_aios.types.membership import MemberRole
 from p2p_aios.types.studies import SITES_MAX, StopCause, StudyId, StudySite, StudyStatus
@@ -53,6 +57,8 @@ PATIENCE_S: Final = 1.5
 """A wait is reported only after this time for each site, since every step waits a moment."""
 PAGES_MAX: Final = 100
 """The beginning of an id is searched in this many pages of the newest studies."""
+_ONLY_EXACT: Final = {"depth", "time", "class_weight", "group", "reweigh"}
+_ONLY_PRIVATE: Final = {"delta", "schema", "public", "colluders"}
 _CAUSES: Final = {
     StopCause.DECLINED: "its owner does not allow it",
     StopCause.REFUSED: "the data, a disclosure rule or a limit allows no result",
@@ -104,6 +110,28 @@ def order_study(
     )
     _draft(order, [StudySite(Address(bytes(20)), "any")] * 2, 1, Amount(0))
     return order
+
+
+def choose_training(
+    options: Mapping[str, Any], reading: TableOptions = DEFAULT_OPTIONS
+) -> tuple[str, dict[str, Any]]:
+    """The kind of study and its options, for `order_study`. reading: for a file of public rows.
+
+    Raises Invalid(`wish_malformed`), and as `read_table`.
+    """
+    given = {name: it for name, it in options.items() if it is not None}
+    if not given.get("reweigh"):
+        given.pop("reweigh", None)
+    is_private = "epsilon" in given
+    if unfit := given.keys() & (_ONLY_EXACT if is_private else _ONLY_PRIVATE):
+        why = "cannot be combined with" if is_private else "needs"
+        why += " --epsilon, which fits a linear model from noisy sums"
+        raise Invalid("wish_malformed", f"--{min(unfit).replace('_', '-')} {why}")
+    if isinstance(public := given.get("public"), str | os.PathLike):
+        from p2p_aios.tables.reader import read_table
+
+        given["public"] = read_table(Path(public), reading)
+    return TRAININGS[is_private], given
 
 
 def parse_sites(texts: Iterable[str]) -> tuple[StudySite, ...]:

@@ -4,6 +4,7 @@ import decimal
 import json
 from collections.abc import Iterator, Sequence
 from dataclasses import fields, replace
+from itertools import repeat
 from typing import Any, Final
 
 import numpy as np
@@ -11,7 +12,7 @@ import numpy as np
 from compute.studies.algorithm import Algorithm, Asking, SumQuestion
 from compute.studies.census import CENSUS_STEPS_MAX, take_census
 from compute.studies.result import StudyResult
-from compute.studies.ring import layout_bytes, pack_vector, ring_bytes, unpack_vector
+from compute.studies.ring import add_vectors, layout_bytes, pack_vector, unpack_vector
 from compute.studies.rows import SiteRows
 from compute.studies.rules import DisclosureRules
 from p2p_aios.crypto.hashing import sha256
@@ -54,17 +55,17 @@ class StudyCourse:
     def vector_bytes(self) -> int:
         return layout_bytes(self._asked().layout)
 
-    def measure(self, rows: SiteRows) -> int:
+    def measure(self, rows: SiteRows) -> bytes:
         """A site's vector for the open question, packed."""
         return pack_vector(self._asked().layout, self._asked().measure(rows))
 
-    def step(self, packed: int) -> list[int]:
+    def step(self, packed: bytes) -> list[int]:
         """packed: the sum of the sites' vectors. Returns its values.
 
         Raises Invalid: `study_too_large`, `study_failed`, and what the algorithm refuses.
         """
         total = unpack_vector(self._asked().layout, packed)
-        self.state = sha256(self.state + ring_bytes(packed, self.vector_bytes))
+        self.state = sha256(self.state + packed)
         self._advance(list(total))
         return total
 
@@ -97,7 +98,7 @@ class StudyCourse:
         """Without a chain or masks. Yields each question with its total."""
         while (question := self.question) is not None:
             vectors = (self.measure(replace(rows, site=site)) for site, rows in enumerate(sites))
-            yield question, self.step(sum(vectors))
+            yield question, self.step(add_vectors(self.vector_bytes, zip(vectors, repeat(True))))
 
 
 def _conduct(

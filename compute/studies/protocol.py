@@ -13,6 +13,7 @@ so far. If a site were led to another question, its masks would cancel with nobo
 
 from collections.abc import Sequence
 from dataclasses import replace
+from itertools import chain
 from typing import Any, Final
 
 from cryptography.hazmat.primitives.asymmetric.x25519 import X25519PrivateKey
@@ -25,7 +26,7 @@ from compute.studies.algorithms import find_algorithm
 from compute.studies.census import CENSUS_STEPS_MAX
 from compute.studies.course import StudyCourse
 from compute.studies.result import encode_result
-from compute.studies.ring import ring_bytes
+from compute.studies.ring import add_vectors
 from compute.studies.rows import SiteRows
 from compute.studies.rules import DisclosureRules
 from compute.studies.sealing import box_key, decipher, encipher, open_box, seal_box
@@ -43,7 +44,7 @@ from p2p_aios.types.studies import (
     SubmitStudy,
     result_digest,
 )
-from p2p_aios.units import Hash, Signature
+from p2p_aios.units import Cid, Hash, Signature
 
 SALT_BYTES: Final = 32
 """The salt in front of a result keeps its commitment from confirming a guess."""
@@ -108,14 +109,17 @@ class OpenedStudy:
     def absorb(self, messages: Sequence[bytes]) -> list[int]:
         """Returns the total. Raises Invalid(`study_unreadable`), and as `StudyCourse.step`."""
         vectors = (decipher(self.message_key(site), data) for site, data in enumerate(messages))
-        packed = sum(int.from_bytes(vector, "little") for vector in vectors)
+        packed = add_vectors(self.course.vector_bytes, ((vector, True) for vector in vectors))
         self._step += 1
         return self.course.step(packed)
 
+    def salt_result(self) -> bytes:
+        result = encode_result(require(self.course.result, "the algorithm has ended"))
+        return self._derive(b"result salt") + result
+
     def seal_result(self) -> tuple[Hash, bytes]:
         """The commitment and the message. Raises Invalid(`study_too_large`)."""
-        result = encode_result(require(self.course.result, "the algorithm has ended"))
-        salted = self._derive(b"result salt") + result
+        salted = self.salt_result()
         box = seal_box(salted, [self._result_key], self._derive(b"result box"))
         if len(box) > MESSAGE_BYTES_MAX:
             raise Invalid("study_too_large", "the result is too large; ask for fewer columns")
@@ -185,9 +189,12 @@ class StudyMember:
             return SignResult(self._study, self.step, commitment, cid_of(message), *signed), message
         return AnswerStep(self._study, self.step, self._commitment(), cid_of(message)), message
 
-    def absorb(self, messages: Sequence[bytes]) -> None:
-        """messages: of all sites, as the chain lists them. Raises as `OpenedStudy`."""
-        cids = [cid_of(message) for message in messages]
+    def absorb(self, messages: Sequence[bytes], cids: Sequence[Cid] = ()) -> None:
+        """messages: of all sites, as the chain lists them. cids: theirs, if they are checked.
+
+        Raises as `OpenedStudy`.
+        """
+        cids = cids or [cid_of(message) for message in messages]
         self.transcript = next_transcript(self.transcript, self._commitment(), cids)
         self.step += 1
         if self.opened is not None:
@@ -203,15 +210,17 @@ class StudyMember:
     def _commitment(self) -> Hash:
         return self.transcript if self.opened is None else self.opened.commitment
 
-    def _mask(self, opened: OpenedStudy, packed: int) -> bytes:
+    def _mask(self, opened: OpenedStudy, packed: bytes) -> bytes:
         own, zeros = self._key.address, bytes(opened.course.vector_bytes)
         key = X25519PrivateKey.from_private_bytes(self._derive(b"pairs"))
-        for other, join in zip(self._sites, _joins(self._agreement), strict=True):
-            if other != own:
-                seed, is_added = pair_mask(opened.context, key, own, other, join.mask_key)
-                mask = int.from_bytes(mask_stream(seed).update(zeros), "little")
-                packed += mask if is_added else -mask
-        return encipher(opened.message_key(self._place), ring_bytes(packed, len(zeros)))
+        pairs = (
+            pair_mask(opened.context, key, own, other, join.mask_key)
+            for other, join in zip(self._sites, _joins(self._agreement), strict=True)
+            if other != own
+        )
+        masks = ((mask_stream(seed).update(zeros), is_added) for seed, is_added in pairs)
+        masked = add_vectors(len(zeros), chain([(packed, True)], masks))
+        return encipher(opened.message_key(self._place), masked)
 
     def _derive(self, purpose: bytes) -> bytes:
         return derive_key(self._secret, self._study, purpose)

@@ -1,12 +1,14 @@
 """Disclosure rules. They prevent accidents; only an ε bounds many questions together."""
 
 from collections.abc import Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, fields
 from typing import Annotated, Final
 
 from p2p_aios.codec.limits import Range
 
 LEVELS_MAX: Final = 200
+TRAININGS: Final = ("train", "train-private")
+"""The kinds of study whose result is a model: from exact sums, and from noisy ones."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -35,6 +37,10 @@ class DisclosureRules:
     def sites_min(self) -> int:
         """Least sites that have rows in the cohort."""
         return 3 if not self.allows_two_sites else 1 if self.allows_site_figures else 2
+
+
+PERMISSIONS: Final = tuple(f.name for f in fields(DisclosureRules) if f.default is False)
+"""Each needs an option of its own. No kind of study and no approval implies one."""
 
 
 def strictest(rules: Sequence[DisclosureRules]) -> DisclosureRules:

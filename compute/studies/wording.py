@@ -1,6 +1,7 @@
 """What a study asks, in words, so that the owner of a site can judge it."""
 
-from dataclasses import fields
+from dataclasses import fields, is_dataclass
+from typing import Any
 
 from compute.studies.algorithm import read_settings
 from compute.studies.algorithms import find_algorithm
@@ -8,6 +9,7 @@ from compute.studies.cohort import describe_cohort, read_cohort
 from compute.studies.descriptive.population import PopulationShare
 from compute.studies.regression.formula import ModelFormula
 from compute.studies.regression.terms import Factor
+from compute.studies.rules import TRAININGS, DisclosureRules
 from compute.studies.scoring.attachment import ModelOutline
 from compute.studies.scoring.questions import GroupWish
 from p2p_aios.codec.cid import format_cid
@@ -22,9 +24,37 @@ def describe_request(spec: SubmitStudy) -> dict[str, str]:
         columns = algorithm.needs(asked := read_settings(algorithm.settings, spec.settings)).columns
     except Invalid as fault:
         return {"settings": spec.settings, "cohort": spec.cohort, "unreadable": fault.message}
-    words = {f.name: _spell(value) for f in fields(asked) if (value := getattr(asked, f.name))}
     read = "all on offer" if columns is None else ", ".join(dict.fromkeys(columns + cohort.columns))
-    return words | {"columns_read": read, "cohort": describe_cohort(cohort)}
+    return _spell_fields(asked) | {"columns_read": read, "cohort": describe_cohort(cohort)}
+
+
+def describe_training(spec: SubmitStudy, rules: DisclosureRules) -> str:
+    """The most that it discloses under the rules of one site. Empty for other studies."""
+    if spec.kind.name not in TRAININGS:
+        return ""
+    asked, said = read_settings(find_algorithm(spec.kind).settings, spec.settings), []
+    if spec.kind.name != "train":
+        said.append(f"Differential privacy holds, with {asked.privacy}.")
+    else:
+        if asked.model != "linear":
+            said.append(
+                "The exact histograms of trees show single rows, labels included, to the other "
+                "sites."
+                if rules.allows_trees
+                else "No trees are grown: that needs --allow-trees."
+            )
+        if asked.model != "trees" and rules.allows_wide_models:
+            said.append("The sums and weights of a wide linear model can show single rows.")
+    record = "It gets no record on the chain, but they can pass it on."
+    if asked.publishes and rules.allows_publishing:
+        record = "It may be published on the chain, with its weights, features, scores and any ε."
+    elif asked.publishes:
+        record = "It is meant to be published, so the study ends without --allow-publishing."
+    return " ".join([*said, "The submitter and all sites get the model.", record])
+
+
+def _spell_fields(asked: Any) -> dict[str, str]:
+    return {f.name: _spell(value) for f in fields(asked) if (value := getattr(asked, f.name))}
 
 
 def _spell(value: object) -> str:
@@ -42,5 +72,7 @@ def _spell(value: object) -> str:
             return f"{column} = {level}"
         case ModelOutline():
             return f"weights {format_cid(value.weights)}, threshold {value.threshold or 'default'}"
+        case _ if is_dataclass(value) and str(value) == repr(value):
+            return ", ".join(map(" ".join, _spell_fields(value).items()))
         case _:
             return "yes" if value is True else str(value)

@@ -8,6 +8,7 @@ from collections.abc import Mapping
 from typing import Final
 
 from compute.studies import algorithms
+from compute.studies.rules import TRAININGS
 from p2p_aios.crypto.keys import format_address
 from p2p_aios.crypto.keystore import load_keystore
 from p2p_aios.errors import Corrupt, Invalid, Unavailable
@@ -46,11 +47,8 @@ WORKER_MODULES: Final = (
 )
 TABLE_MODULES: Final = ("compute.contributor.data.file_rows", "pyarrow.parquet", "pandas")
 """For contributors with tables. Arrow imports pandas if it is installed."""
-STUDY_MODULES: Final = (
-    "compute.contributor.studies.site",
-    *(f"{algorithms.__name__}.{name}" for name in algorithms.MODULES.values()),
-)
 ALL_STUDIES: Final = "--allow-study=all"
+ALL_MODELS: Final = ("--allow-trees", "--allow-wide-models", "--allow-publishing")
 ATTACK: Final = "sign-flip"
 """What the hostile workers of a testnet do."""
 RAY_SETTINGS: Final = {"RAY_ENABLE_UV_RUN_RUNTIME_ENV": "0", "RAY_USAGE_STATS_ENABLED": "0"}
@@ -117,10 +115,16 @@ def worker_service(
         "--rpc": home.url,
         "--rows-min": "1",  # the digits are public, and a worker may have few
     }
-    preload = WORKER_MODULES + (TABLE_MODULES if plan.worker_options else ())
+    preload: tuple[str, ...] = WORKER_MODULES + (TABLE_MODULES if plan.worker_options else ())
     if ALL_STUDIES in own_options:  # these name the data, and disclosure rules count the rows
         del options["--data"], options["--rows-min"]
-        preload = (*preload, *STUDY_MODULES)
+        trains = ALL_MODELS[0] in own_options  # Other studies must not wait for Numba.
+        preload += ("compute.contributor.studies.site",)
+        preload += tuple(
+            f"{algorithms.__name__}.{name}"
+            for kind, name in algorithms.MODULES.items()
+            if trains or kind.name not in TRAININGS
+        )
     named = (word for option in options.items() for word in option)
     accounts = [*dict.fromkeys((*_wallets(layout), *plan.submitters))][:SUBMITTERS_MAX]
     served = (word for account in accounts for word in ("--allow-submitter", account))

@@ -67,6 +67,7 @@ SAMPLES: Final[dict[str, str]] = {
     "[TABLE...]": " ".join(f"--site={format_address(key.address)}" for key in (ALICE, BOB)),
     "--formula": "y ~ x",
     **{f"study {kind} --out": "result" for kind in ("describe", "regress", "survival", "follow")},
+    "study train --out": "result",
     "--time": "x",
     "--event": "y",
     "--model": "model",

@@ -24,6 +24,7 @@ from p2p_aios.types.studies import StopCause, StopStudy, StudyStatus
 from testnet.study import name_sites, spell_reading
 from tests.ledger.studies.sites import request
 from tests.live.aios_here import AiosHere
+from tests.releases.trained.tables import people
 from tests.rpc.world import ALICE, BOB
 
 A, B = (f"--site {format_address(key.address)}" for key in (ALICE, BOB))
@@ -74,6 +75,15 @@ def files(tmp_path, monkeypatch):
         ("regress a.csv b.csv --formula y~x+", "formula_malformed", ""),
         ("survival a.csv b.csv --time x --event w", "unknown_column", "'w'"),
         ("score a.csv b.csv --model none", "unknown_model", "none"),
+        ("train a.csv other.csv --label y", "unknown_column", "'y' in 'other'"),
+        ("train a.csv b.csv --label y --model forest", "study_malformed", "trees, linear"),
+        ("train a.csv b.csv --label y --class-weight 1=2,b", "study_malformed", "CLASS=WEIGHT"),
+        ("train a.csv b.csv --label y --publish", "wish_malformed", "needs --keep"),
+        ("train a.csv b.csv --label y --public a.csv", "wish_malformed", "--public needs --eps"),
+        ("train a.csv b.csv --label y --delta 0", "wish_malformed", "--delta needs --epsilon"),
+        ("train a.csv b.csv --label y --epsilon inf", "budget_malformed", ""),
+        ("train a.csv b.csv --label y --epsilon 1", "wish_malformed", "--schema or --public"),
+        (f"train {A} {B} --label y --epsilon 1 --reweigh", "wish_malformed", "--reweigh cannot"),
     ],
 )
 def test_a_plain_mistake_needs_no_network(line, code, said):
@@ -99,6 +109,12 @@ def test_a_plain_mistake_needs_no_network(line, code, said):
 def test_python_explains_a_mistake(tables, options, said):
     with pytest.raises(Invalid, match=said):
         study.describe(tables, **options)
+
+
+def test_the_rows_of_a_site_are_not_public():
+    tables = {"north": people(200, 0), "south": people(200, 1)}
+    with pytest.raises(Invalid, match=r"120 of the 120 rows of --public are rows of 'south'"):
+        study.train(tables, label="approved", epsilon=1, public=tables["south"][:120])
 
 
 def test_python_says_that_it_needs_pandas(monkeypatch):

@@ -17,11 +17,13 @@ import psutil
 import pytest
 import trio
 
+from compute.contributor.log.listing import read_entries, summarize
+from compute.contributor.log.store import SiteLog
 from compute.contributor.studies.journal import read_study_key
 from compute.export.model import load_model
 from compute.sdk import studies
 from compute.studies.protocol import OpenedStudy
-from compute.studies.ring import pack_vector, ring_bytes
+from compute.studies.ring import add_vectors, pack_vector
 from compute.studies.sealing import decipher
 from compute.verify.study import read_study
 from p2p_aios import study
@@ -33,7 +35,8 @@ from testnet.ensemble.control import take_down
 from testnet.ensemble.roster import AIOS
 from testnet.faults import kept_down, kill
 from testnet.folder.layout import layout_at, read_plan, variables
-from testnet.study import LocalSites, open_sites
+from testnet.study import LocalSites, StudyNetwork, open_sites
+from testnet.study_training import preparing_training
 from testnet.train import network as training
 from tests.live.aios_here import AiosHere
 from tests.live.manual import run, steps_of, text_of
@@ -126,9 +129,9 @@ def forms_of_totals(folder: Path, key: bytes) -> tuple[set[bytes], bytes]:
         messages = [(folder / "steps" / format_cid(cid)).read_bytes() for cid in step.messages]
         layout, size = opened.course.question.layout, opened.course.vector_bytes
         vectors = [decipher(opened.message_key(site), data) for site, data in enumerate(messages)]
-        sums += ring_bytes(sum(int.from_bytes(vector, "little") for vector in vectors), size)
+        sums += add_vectors(size, [(vector, True) for vector in vectors])
         total = opened.absorb(messages)
-        packed = ring_bytes(pack_vector(layout, total), size)
+        packed = pack_vector(layout, total)
         assert sums.endswith(packed)
         if any(total):
             forms |= {packed, packed.hex().encode(), str(total).encode()}
@@ -213,6 +216,31 @@ def test_python_asks_real_sites_for_a_cohort(kept):
     slope = result.coefficients.set_index("term").estimate["age"]
     assert slope == pytest.approx(rows.credit.cov(rows.age) / rows.age.var(), rel=1e-9)
     assert (result.facts["rows"], result.folder) == (len(rows), None)
+
+
+def test_without_consent_to_trees_python_gets_the_linear_model(kept):
+    scorer = pytest.importorskip("sklearn.metrics").get_scorer("roc_auc")
+    access = {"sites": kept.sites, "node": kept.node, "key": kept.layout.wallet("alice")}
+    with pytest.warns(UserWarning, match="Trees were skipped.*--allow-trees"):
+        model = study.train(label="approved", columns=["age", "income"], **access)
+    assert (model.result.facts["model"], list(model.classes_)) == ("linear", ["no", "yes"])
+    held = model.result.metrics.set_index("metric").estimate["auc"]
+    assert 0.85 < held == pytest.approx(scorer(model, kept.pooled, kept.pooled.approved), abs=0.02)
+
+
+async def test_under_an_epsilon_the_comparisons_stay_out_of_the_folder(kept, tmp_path):
+    schema = {"approved": ["no", "yes"], "income": {"min": 0, "max": 90}}
+    order = studies.order_study(
+        "train-private", label="approved", epsilon=2, schema=schema, rounds=3
+    )
+    key, sites = load_keystore(kept.layout.wallet("alice"), None), studies.parse_sites(kept.sites)
+    async with preparing_training([order], print), Client(kept.node) as client:
+        network = StudyNetwork(kept.layout, read_plan(kept.layout), client, key, sites, print)
+        saved = await network.run(order, tmp_path / "model")
+    assert {row["site"] for row in saved.result.tables["at_home"].records()} == {"a", "b", "c"}
+    assert "alone" not in (saved.folder / "result.json").read_text()
+    entries = read_entries(SiteLog(kept.layout.worker("worker-0")), saved.id.hex())
+    assert 1.99 < float(summarize(entries)[saved.id.hex()][-1].split()[0]) <= 2
 
 
 def test_a_study_without_a_result_says_why(kept):

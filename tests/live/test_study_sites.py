@@ -35,6 +35,8 @@ pytestmark = pytest.mark.slow
 ANALYST, STRANGER, *KEYS = (generate_key() for _ in range(5))
 SITES = [StudySite(key.address, f"site-{site}") for site, key in enumerate(KEYS)]
 ORDER = order_study("regress", formula="y ~ x")
+TREES_STEP = 12
+"""The sites have begun to grow trees."""
 
 
 class SiteProcess:
@@ -44,7 +46,8 @@ class SiteProcess:
         save_keystore(self.home / "keys" / "default.pem", KEYS[place], None)
         rows_of(place).to_csv(self.home / "rows.csv", index=False)
         self.words = [
-            *("join", "--data", self.home / "rows.csv", "--allow-study", "regress"),
+            *("join", "--data", self.home / "rows.csv", "--allow-study", "regress,train"),
+            "--allow-trees",
             *("--allow-submitter", format_address(ANALYST.address)),
             *(f"--partner={format_address(key.address)}" for key in KEYS),
             *(f"--rpc={node.url}" for node in (nodes[place + 1], nodes[0])),
@@ -149,6 +152,30 @@ async def expire_then_approve(client, sites):
     return id
 
 
+def train_through_a_restart(sites, url, folder):
+    save_keystore(folder / "keys" / "default.pem", ANALYST, None)
+    aios, owner = AiosHere({"AIOS_HOME": str(folder), "AIOS_RPC": url}), sites[0].aios
+    named = [f"--site={site.name}={format_address(site.address)}" for site in SITES]
+    asked = "--label=y", "--where=x > 0", "--model=trees", "--depth=2", "--rounds=3"
+    id = aios("study", "train", *named, *asked, "--detach")["study"]
+    trio.run(until, lambda: aios("study", "show", id)["record"]["step"] >= TREES_STEP)
+    sites[0].kill()
+    sites[0].start()
+    result = aios("study", "follow", id, "--save-steps", "-o", folder / "sent")
+    assert (result["facts"]["model"], "documents" in result) == ("trees", False)
+    assert result["steps"] > TREES_STEP + 3
+    assert len(list((folder / "sent" / "steps").iterdir())) > 3 * TREES_STEP
+    assert "single rows, labels included" in owner.run("worker", "log", id)[1]
+    model, rows = folder / "model", sites[0].home / "rows.csv"
+    assert owner("study", "result", id[:8], "-o", model, "--rpc", url)["comparison"]
+    assert (model / "result.json").read_text() == (folder / "sent" / "result.json").read_text()
+    assert owner("verify", "model", model)["verified"]
+    owner("model", "adapt", model, rows, "-o", folder / "adapted")
+    for used in (model, folder / "adapted"):
+        owner("model", "predict", used, rows, "-o", out := used.with_suffix(".csv"))
+        assert len(pd.read_csv(out)) == len(rows_of(0))
+
+
 async def test_sites_keep_to_their_consent_and_outlive_crashes(testnet, sites, tmp_path):
     await until(lambda: all("registered" in (site.home / "output").read_text() for site in sites))
     await testnet.catch_up()
@@ -175,6 +202,8 @@ async def test_sites_keep_to_their_consent_and_outlive_crashes(testnet, sites, t
         ("verify", "study", saved.folder, "--key-file", tmp_path / "key"),
     ):
         await trio.to_thread.run_sync(sites[2].aios, *words)
+    url = testnet.plan.nodes[0].url
+    await trio.to_thread.run_sync(train_through_a_restart, sites, url, tmp_path / "analyst")
     # Nothing has left this machine.
     data = sites[0].home / "rows.csv"
     spent = await trio.to_thread.run_sync(sites[0].aios, "worker", "budget", "--data", data)

@@ -13,7 +13,7 @@ from compute.studies.descriptive.levels import LABEL_BYTES_MAX, Levels, SpellLev
 from compute.studies.descriptive.moments import EVERYBODY, find_moments
 from compute.studies.descriptive.quantiles import QUANTILE_STEPS_MAX, search_ranks
 from compute.studies.descriptive.suppression import merge_sparse
-from compute.studies.ring import pack_vector, unpack_vector
+from compute.studies.ring import add_vectors, layout_bytes, pack_vector, unpack_vector
 from compute.studies.rows import RowNeeds
 from tests.studies.local import OPEN, rows_of
 
@@ -34,7 +34,8 @@ def answer(asking, values):
     sites = [rows_of(frame[site::3], RowNeeds(("x",))) for site in range(3)]
     try:
         while question := asking.send(total):
-            packed = sum(pack_vector(question.layout, question.measure(rows)) for rows in sites)
+            terms = [(pack_vector(question.layout, question.measure(rows)), True) for rows in sites]
+            packed = add_vectors(layout_bytes(question.layout), terms)
             steps.append((question, total := unpack_vector(question.layout, packed)))
     except StopIteration as end:
         return end.value, steps

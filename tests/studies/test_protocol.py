@@ -2,6 +2,7 @@
 
 import random
 from dataclasses import replace
+from random import Random
 
 import numpy as np
 import pandas as pd
@@ -11,7 +12,7 @@ from compute.studies.algorithm import write_settings
 from compute.studies.algorithms.regress import ALGORITHM, make_settings
 from compute.studies.protocol import SALT_BYTES, StudyMember, join_study, steps_needed
 from compute.studies.result import decode_result
-from compute.studies.ring import pack_vector, ring_bytes, unpack_vector
+from compute.studies.ring import add_vectors, layout_bytes, pack_vector, unpack_vector
 from compute.studies.rules import DisclosureRules, strictest
 from compute.studies.sealing import (
     box_key,
@@ -85,13 +86,24 @@ def test_the_ring_adds_values_of_any_width_from_64_sites(seed):
     tops = [(1 << bits - 7) - 1 for count, bits in layout for _ in range(count)]
     ranges = [chance.choice([(-top, -top), (top, top), (-top, top)]) for top in tops]
     vectors = [[chance.randint(*ends) for ends in ranges] for _ in range(64)]
-    total = unpack_vector(layout, sum(pack_vector(layout, vector) for vector in vectors))
+    terms = [(pack_vector(layout, vector), True) for vector in vectors]
+    total = unpack_vector(layout, add_vectors(layout_bytes(layout), terms))
     assert total == [sum(values) for values in zip(*vectors, strict=True)]
 
 
 def test_a_value_that_could_overflow_is_refused():
     with pytest.raises(Invalid, match="study_overflow"):
         pack_vector(((1, 16),), [-512])
+
+
+def test_vectors_add_as_integers_do_also_with_long_carries():
+    chance = Random(0)
+    words = bytes(8), b"\xff" * 8, b"\1" + bytes(7), chance.randbytes(8)
+    for size in [*range(50)] * 10:
+        vectors = [b"".join(chance.choices(words, k=7))[:size] for _ in range(chance.randint(1, 5))]
+        terms = [(vector, chance.random() < 0.5) for vector in vectors]
+        total = sum(int.from_bytes(data, "little") * (1 if adds else -1) for data, adds in terms)
+        assert add_vectors(size, terms) == (total % 256**size).to_bytes(size, "little")
 
 
 def test_only_the_submitter_opens_the_result_that_plain_sums_give(members):
@@ -117,7 +129,8 @@ def test_the_key_of_the_study_opens_the_total_but_no_part_of_it(members):
     course, masked = members[0].opened.course, masked_vectors(members)
     plain = [course.measure(replace(rows, site=site)) for site, rows in enumerate(ROWS)]
     for part in ([0], [1], [2], [0, 1], [0, 2], [1, 2], [0, 1, 2]):
-        masks = ring_bytes(sum(masked[site] - plain[site] for site in part), course.vector_bytes)
+        left = sum(masked[site] - int.from_bytes(plain[site], "little") for site in part)
+        masks = (left % 256**course.vector_bytes).to_bytes(course.vector_bytes)
         assert not any(masks) if len(part) == 3 else masks.count(0) < 4
 
 

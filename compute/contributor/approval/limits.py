@@ -8,7 +8,7 @@ from pathlib import Path
 from typing import Final
 
 from compute.contributor.data.origin import DataOrigin
-from compute.studies.rules import DisclosureRules, strictest
+from compute.studies.rules import PERMISSIONS, DisclosureRules, strictest
 from p2p_aios.codec import schema
 from p2p_aios.errors import Invalid
 from p2p_aios.system.files import replace_file
@@ -40,8 +40,8 @@ def check_limits(folder: Path, origins: Sequence[DataOrigin], rules: DisclosureR
     hidden = (name for it in origins for name in it.use.mapping.own(*it.use.left_out))
     options = {f"--leave-out {quoted(column_key(name))}" for name in hidden}
     options |= {f"a mapping of {it.name}" for it in origins if it.use.mapping.columns}
-    # These two are looser only if the owner says so.
-    rules = replace(rules, allows_two_sites=False, allows_site_figures=False)
+    # These are looser only if the owner says so.
+    rules = replace(rules, **dict.fromkeys(PERMISSIONS, False))
     if (path := folder / LIMITS).exists():
         try:
             last = schema.decode(SiteLimits, path.read_bytes())

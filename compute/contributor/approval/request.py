@@ -1,7 +1,7 @@
 """What a task or a study asks of a site. The site writes it, from proofs and from its own data."""
 
 from dataclasses import dataclass
-from typing import Annotated
+from typing import Annotated, Final
 
 from p2p_aios.codec import schema
 from p2p_aios.codec.limits import Size
@@ -15,6 +15,8 @@ from p2p_aios.types.sites import RequestPurpose, TableName
 from p2p_aios.units import Address, Hash
 
 Sentences = Annotated[str, Size(0, 1 << 20)]
+STUDY_TRAIN: Final = "study-train"
+"""The study `train`. A standing rule for learning tasks must not approve it."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -43,7 +45,7 @@ class SiteRequest:
     work: Hash
     """The id of the task or study. It is the hash of what the submitter has signed."""
     kind: Annotated[str, Size(1, 32)]
-    """`train`, or the kind of study."""
+    """`train` for a task, `STUDY_TRAIN`, or another kind of study."""
     submitter: RequestParty
     purpose: RequestPurpose
     sites: Annotated[tuple[RequestParty, ...], Size(0, 256)]

@@ -43,6 +43,9 @@ class SiteEntry:
     epsilon: str = ""
     block: int | None = None
     transaction: str = ""
+    discloses: str = ""
+    is_paid_once: bool = field(default=False, repr=False)
+    """Whether `cost` is that of the whole request."""
     cost: int = field(default=UNBOUNDED, repr=False)
     """Of its round. Where none was noted, no ε is claimed."""
     is_strict: bool = field(default=True, repr=False)
@@ -117,7 +120,8 @@ def summarize(entries: Sequence[SiteEntry]) -> dict[str, list[str]]:
     for request, group in groups.items():
         last, size = group[0], sum(entry.bytes for entry in group)
         # An update and its hash cost once.
-        cost = sum(cost for _, cost in {(entry.step, entry.cost) for entry in group})
+        paid = {(None if entry.is_paid_once else entry.step, entry.cost) for entry in group}
+        cost = sum(cost for _, cost in paid)
         has_reason = any(entry.epsilon == REASON_ONLY for entry in group)
         epsilon = _qualify(cost, group) or (REASON_ONLY if has_reason else NO_ROWS)
         who, table = last.submitter_name or last.submitter, max(it.table for it in group)
@@ -132,6 +136,7 @@ def describe_entries(entries: Sequence[SiteEntry]) -> dict[str, str]:
     values = {name: [getattr(entry, name) for entry in entries] for name in names}
     values["submitter"] = [entry.submitter_name or entry.submitter for entry in entries]
     values["columns"] = [column for entry in entries for column in entry.columns]
+    values["discloses"] = [entry.discloses for entry in entries]
     texts = {name: ", ".join(filter(None, dict.fromkeys(values[name]))) for name in values}
     return {name: text for name, text in texts.items() if text}
 

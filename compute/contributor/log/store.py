@@ -25,7 +25,7 @@ from p2p_aios.system.names import with_names
 from p2p_aios.system.refusal import reason
 from p2p_aios.types.action import Action
 from p2p_aios.types.transaction import CheckedTransaction
-from p2p_aios.units import Address, Hash
+from p2p_aios.units import Address, Cid, Hash
 
 LOG: Final = "log.sqlite"
 SPARE_BYTES: Final = 1 << 19
@@ -118,9 +118,9 @@ class SiteLog:
             first = "UPDATE site SET first_nonce = :n WHERE first_nonce IS NULL OR first_nonce > :n"
             database.execute(first, {"n": nonce})
 
-    def record_blob(self, blob: bytes) -> None:
+    def record_blob(self, blob: bytes, known: Cid | None = None) -> None:
         """Usually the entry of an action names it already."""
-        cid = format_cid(cid_of(blob))
+        cid = format_cid(known or cid_of(blob))
         if not self.run("SELECT 1 FROM entries WHERE cid = ?", cid):
             self.record(SentMessage(cid, "Blob", cid=cid), len(blob))
 

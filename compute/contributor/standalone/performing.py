@@ -249,11 +249,11 @@ class DutyPerformer:
 
         await self._send_signed(client, params, sign, action)
 
-    async def upload(self, client: Client, blob: bytes) -> None:
-        """Raises as `SiteLog` and `Client.put_blob`."""
-        self.log.record_blob(blob)
+    async def upload(self, client: Client, blob: bytes, cid: Cid | None = None) -> None:
+        """cid: of the blob, if it is known. Raises as `SiteLog` and `Client.put_blob`."""
+        self.log.record_blob(blob, cid)
         with self._contact.patiently(size_bytes=len(blob)):
-            await client.put_blob(blob)
+            await (client.blobs.put(blob, cid) if cid else client.put_blob(blob))
 
     def forget_nonce(self) -> None:
         """Read the nonce from the chain next time, because a transaction may have been lost."""

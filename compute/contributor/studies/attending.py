@@ -3,7 +3,7 @@
 from collections.abc import Callable, Sequence
 from contextlib import suppress
 from functools import partial
-from typing import Final, TypeVar
+from typing import Any, Final, TypeVar
 
 import trio
 
@@ -13,7 +13,9 @@ from compute.contributor.standalone.errands import Errand, NodeVisit, open_tasks
 from compute.contributor.standalone.performing import FINDING_S
 from compute.contributor.studies.holdings import SiteHoldings
 from compute.contributor.studies.part import SitePart, StudyStopped
+from compute.studies.protocol import privacy_of
 from compute.studies.sealing import ATTACHMENT_BYTES_MAX
+from compute.studies.wording import describe_training
 from p2p_aios.codec.cid import cid_of
 from p2p_aios.errors import Invalid, Trait, Unavailable
 from p2p_aios.ledger.studies.records import (
@@ -30,7 +32,7 @@ from p2p_aios.types.action import Action
 from p2p_aios.types.studies import StudyId
 from p2p_aios.units import Cid
 
-FETCHES_MAX: Final = 5
+FETCHES_MAX: Final = 4
 """The most parallel downloads of one study. A node serves 32 transfers at once."""
 BATCH_BYTES_MAX: Final = 2 << 20
 STALLED_S: Final = 10.0
@@ -76,7 +78,7 @@ class AttendedStudy:
                 return None
             if part.agreement.joins[part.place] is None:
                 self._woken_s = trio.current_time()
-                visit.performer.log.note_data(self._id, None, part.data)
+                self._note(visit, part)
                 return await self._call(part, part.join)
             if None in part.agreement.joins:
                 return None
@@ -113,8 +115,11 @@ class AttendedStudy:
             await self._serve(visit, part, record.step + has_answered)
         for step in range(part.step, record.step):
             cids = (await _prove(visit, STUDY_STEPS, step_key(self._id, step))).messages
-            messages = await _fetch(visit, cids, part.message_bytes_max)
-            await self._call(part, partial(part.absorb, messages))
+            own = await self._call(part, partial(part.recall, step, cids[part.place]))
+            others = cids[: part.place] + cids[part.place + 1 :]
+            messages = await _fetch(visit, others, part.message_bytes_max)
+            messages.insert(part.place, own)
+            await self._call(part, partial(part.absorb, messages, cids))
             self._serves_at_s = trio.current_time() + STALLED_S
         if has_answered:
             return None
@@ -124,11 +129,18 @@ class AttendedStudy:
             is_trial = await visit.orders.is_own_testnet()
         answer = await self._call(part, partial(part.answer, is_trial=is_trial))
         if self._uploaded != answer.action:
-            visit.performer.log.note_data(self._id, None, part.data)
+            self._note(visit, part)
             visit.performer.log.record_action(answer.action, answer.message)
-            await visit.performer.upload(visit.client, answer.message)
+            await visit.performer.upload(visit.client, answer.message, answer.cid)
             self._uploaded = answer.action
         return answer.action
+
+    def _note(self, visit: NodeVisit, part: SitePart) -> None:
+        spec = part.agreement.spec
+        facts: dict[str, Any] = {"discloses": describe_training(spec, self._holdings.studies.rules)}
+        if privacy := privacy_of(spec):  # Step 0 reads no rows.
+            facts |= {"cost": privacy.cost if part.step else 0, "is_paid_once": True}
+        visit.performer.log.note_data(self._id, None, part.data, **facts)
 
     async def _may_read(self, visit: NodeVisit, stored: Cid) -> bool:
         with visit.contact.patiently(FINDING_S):

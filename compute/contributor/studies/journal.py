@@ -5,7 +5,7 @@
 | `open/ID/rows`, `open/ID/start` | before the site joins, or asks its owner |
 | `open/ID/join`, `open/ID/answer-N` | before any byte of them leaves |
 | `keys/ID` | from step 1 on, and after the end |
-| `keys/ID.result` | before the site signs it, and after the end |
+| `keys/ID.result`, `keys/ID.plain` | before the site signs it, and after the end |
 | `keys/ID.NAME` | when the algorithm has something for the owner alone, and after the end |
 """
 
@@ -14,6 +14,7 @@ from dataclasses import dataclass, field
 from pathlib import Path
 from typing import Final, TypeVar
 
+from compute.studies.result import ResultTable, decode_result
 from p2p_aios.codec import schema
 from p2p_aios.codec.tagged import Vocabulary
 from p2p_aios.crypto.hashing import sha256
@@ -26,6 +27,7 @@ _ANSWERS: Final = Vocabulary((AnswerStep, SignResult))
 """Without it, a kept answer would come back as an opaque action, and count as another one."""
 OPEN: Final = Path("studies", "open")
 KEYS: Final = Path("studies", "keys")
+PLAIN_RESULT: Final = "plain"
 
 T = TypeVar("T")
 
@@ -43,6 +45,8 @@ class StudyJournal:
         self.study = study
         self.place = folder / OPEN / study.hex()
         self._key_file = folder / KEYS / study.hex()
+        self._written: tuple[bytes, object] = b"", None
+        """The latest file and its entry. An answer is read often, and may have megabytes."""
 
     def create(self) -> None:
         if self._key_file.exists():  # A node may show an old state.
@@ -55,24 +59,35 @@ class StudyJournal:
         return (self.place / name).exists()
 
     def read(self, name: str, kind: type[T]) -> T | None:
-        return _read(self.place / name, kind)
+        return _read(self.place / name, kind, self._written)
 
     def write(self, name: str, entry: object) -> None:
-        _write(self.place / name, entry)
+        self._written = _write(self.place / name, entry), entry
 
     def keep_key(self, key: bytes) -> None:
         if not self._key_file.exists():
             _write(self._key_file, KeptStudyKey(Hash(key)))
 
-    def keep_result(self, message: bytes) -> None:
-        """The owner can upload it again, if all nodes have lost it."""
+    def keep_result(self, message: bytes, salted: bytes) -> None:
+        """The owner can upload the message again, if all nodes have lost it."""
         self.keep_file("result", message)
+        self.keep_file(PLAIN_RESULT, salted)
 
     def keep_file(self, name: str, data: bytes) -> None:
         replace_file(self.kept_file(name), data)
 
     def kept_file(self, name: str) -> Path:
         return self._key_file.with_suffix(f".{name}")
+
+    def read_comparison(self) -> ResultTable | None:
+        """Of a training: the site's scores alone, joint and adapted."""
+        try:
+            data = self.kept_file("comparison.json").read_bytes()
+            return decode_result(data).tables["comparison"]
+        except FileNotFoundError:
+            return None
+        except (LookupError, TypeError, ValueError):
+            raise state_lost("the site's comparison is damaged") from None
 
     def erase(self) -> None:
         shutil.rmtree(self.place)
@@ -99,16 +114,19 @@ def state_lost(what: str) -> Invalid:
     return Invalid("study_state_lost", f"{what}; submit the study again")
 
 
-def _write(path: Path, entry: object) -> None:
+def _write(path: Path, entry: object) -> bytes:
     data = schema.encode(entry)
-    replace_file(path, sha256(data) + data)
+    replace_file(path, content := sha256(data) + data)
+    return content
 
 
-def _read(path: Path, kind: type[T]) -> T | None:
+def _read(path: Path, kind: type[T], known: tuple[bytes, object] = (b"", None)) -> T | None:
     try:
         data = path.read_bytes()
     except FileNotFoundError:
         return None
+    if isinstance(known[1], kind) and data == known[0]:
+        return known[1]
     if sha256(data[32:]) != data[:32]:
         raise state_lost("the site's journal is damaged")
     return schema.decode(kind, data[32:], bytes_max=len(data), vocabulary=_ANSWERS)

@@ -13,7 +13,7 @@ from contextlib import contextmanager
 from dataclasses import dataclass, field, replace
 from functools import cached_property
 from pathlib import Path
-from typing import Annotated, Final, NoReturn, TypeVar
+from typing import Annotated, Final, NoReturn, TypeVar, cast
 
 from compute.contributor.approval.desk import RequestState
 from compute.contributor.approval.parties import RequestCircle
@@ -47,7 +47,14 @@ from p2p_aios.errors import AiosError, Invalid, Trait, require
 from p2p_aios.ledger.studies.records import StudyAgreement, StudyRecord
 from p2p_aios.tables.dataset import DataTexts
 from p2p_aios.types.action import Action
-from p2p_aios.types.studies import MESSAGE_BYTES_MAX, JoinStudy, SignResult, StopCause, StopStudy
+from p2p_aios.types.studies import (
+    MESSAGE_BYTES_MAX,
+    AnswerStep,
+    JoinStudy,
+    SignResult,
+    StopCause,
+    StopStudy,
+)
 from p2p_aios.units import ZERO_HASH, Cid, Hash
 
 ENVELOPE_BYTES_MAX: Final = 4096
@@ -80,6 +87,10 @@ class StudyStart:
 class KeptAnswer:
     action: Action
     message: Annotated[bytes, Size(1, MESSAGE_BYTES_MAX)]
+
+    @property
+    def cid(self) -> Cid:
+        return cast(AnswerStep | SignResult, self.action).message
 
 
 class StudyStopped(Exception):
@@ -216,7 +227,9 @@ class SitePart:
                 kept = self._unwritten or KeptAnswer(*member.answer(rows, start.snapshot))
             self._unwritten = kept
             if isinstance(kept.action, SignResult):
-                self._journal.keep_result(kept.message)
+                self._journal.keep_result(
+                    kept.message, require(member.opened, "it has ended").salt_result()
+                )
             self._journal.write(name, kept)
         self._unwritten = None
         if isinstance(kept.action, SignResult):
@@ -224,11 +237,12 @@ class SitePart:
         self._check_not_withdrawn()
         return kept
 
-    def absorb(self, messages: Sequence[bytes]) -> None:
+    def absorb(self, messages: Sequence[bytes], cids: Sequence[Cid] = ()) -> None:
+        """cids: those of the messages, if they are checked."""
         member = self._member
-        self.recall(self.step, cid_of(messages[self.place]))
+        self.recall(self.step, cids[self.place] if cids else cid_of(messages[self.place]))
         with self._stopping(StopCause.REFUSED, is_shared=True):
-            member.absorb(messages)
+            member.absorb(messages, cids)
         course = require(member.opened, "step 0 opens it").course
         self.step = member.step
         self.message_bytes_max = ENVELOPE_BYTES_MAX + (
@@ -238,7 +252,7 @@ class SitePart:
     def recall(self, step: int, shown: Cid | None = None) -> bytes:
         """The site's message of a step that it has answered, as the chain says."""
         kept = self._journal.read(f"answer-{step}", KeptAnswer)
-        if kept is None or shown not in (None, cid_of(kept.message)):
+        if kept is None or shown not in (None, kept.cid):
             raise state_lost("the site's journal lacks an answer that the chain shows")
         return kept.message
 

@@ -1,11 +1,11 @@
-"""`aios study`: the four kinds of study, and the commands for those that were submitted."""
+"""`aios study`: the kinds of study, and the commands for those that were submitted."""
 
-import csv
 from pathlib import Path
 from typing import Annotated
 
 import typer
 
+from compute.contributor.studies.journal import PLAIN_RESULT, StudyJournal
 from p2p_aios.cli.model.options import ModelPositiveOption, ModelThresholdOption
 from p2p_aios.cli.shell.arguments import KeyOption, PassphraseOption, parse_owner, unlock
 from p2p_aios.cli.shell.display import emit, emit_fields, emit_table, print_table
@@ -14,15 +14,28 @@ from p2p_aios.cli.shell.plugins import new_group
 from p2p_aios.cli.shell.session import ask, current
 from p2p_aios.cli.shell.signing import Signing, send, show_amount
 from p2p_aios.cli.shell.table_options import TableReading
-from p2p_aios.cli.study.running import StudyOptions, collect, option
-from p2p_aios.cli.worker.studies import DisclosureOptions, StudyArgument, study_key
+from p2p_aios.cli.study.printing import print_comparison
+from p2p_aios.cli.study.running import (
+    CategoricalOption,
+    ColumnsOption,
+    GroupsOption,
+    StudyOptions,
+    collect,
+    option,
+    print_saved,
+    split_names,
+)
+from p2p_aios.cli.study.training import train
+from p2p_aios.cli.worker.studies import DisclosureOptions, SiteFolder, StudyArgument, study_key
 from p2p_aios.crypto.keys import format_address
+from p2p_aios.errors import Invalid
 from p2p_aios.ledger.studies.queries import ListStudies, NumberedStudies, list_studies
 from p2p_aios.ledger.studies.records import NAME
 from p2p_aios.types.studies import CancelStudy, StudyId
 
-app = new_group("Calculate statistics of several sites, without moving their rows.")
+app = new_group("Calculate statistics and models of several sites, without moving their rows.")
 
+ResultOption = Annotated[Path | None, option("FOLDER", "Save the result here.", "--out", "-o")]
 ByOption = Annotated[str | None, option("COLUMN", "Compare the groups of this column.")]
 
 
@@ -33,10 +46,8 @@ def describe(
     rules: DisclosureOptions,
     reading: TableReading,
     by: ByOption = None,
-    columns: Annotated[list[str] | None, option("A,B,…", "Only these. Default: all.")] = None,
-    categorical: Annotated[
-        list[str] | None, option("A,B,…", "Columns of numbers to count as categories.")
-    ] = None,
+    columns: ColumnsOption = None,
+    categorical: CategoricalOption = None,
     reference: Annotated[
         Path | None, option("TABLE", "A population to compare with: column, level, share or count.")
     ] = None,
@@ -46,7 +57,7 @@ def describe(
     \b
     aios study describe site-*.csv --by disease -o cohort
     """
-    chosen = {"columns": _split(columns), "categorical": _split(categorical)}
+    chosen = {"columns": split_names(columns), "categorical": split_names(categorical)}
     study.run("describe", rules, reading, by=by, reference=reference, **chosen)
 
 
@@ -109,9 +120,7 @@ def score(
     rules: DisclosureOptions,
     reading: TableReading,
     model: Annotated[Path, option("FOLDER", "A model folder. Only the sites get its weights.")],
-    group: Annotated[
-        list[str] | None, option("COLUMN", "For the fairness report: sex, race=A,B or age:30,50.")
-    ] = None,
+    group: GroupsOption = None,
     label: Annotated[str | None, option("COLUMN", "The true values. Default: as trained.")] = None,
     positive: ModelPositiveOption = None,
     threshold: ModelThresholdOption = None,
@@ -126,6 +135,9 @@ def score(
     """
     asked = {"group": group or (), "label": label, "positive": positive, "threshold": threshold}
     study.run("score", rules, reading, model=model, allow_modules=allow_module or (), **asked)
+
+
+app.command()(train)
 
 
 @app.command("list")
@@ -186,7 +198,10 @@ def show(id: StudyArgument) -> None:
 @app.command()
 def follow(
     id: StudyArgument,
-    out: Annotated[Path | None, option("FOLDER", "Save the result here.", "--out", "-o")] = None,
+    out: ResultOption = None,
+    save_steps: Annotated[
+        bool, option("", "Save the encrypted steps, also of a training.", "--save-steps")
+    ] = False,
     key: KeyOption = "default",
     passphrase_file: PassphraseOption = None,
 ) -> None:
@@ -200,7 +215,7 @@ def follow(
     if out is not None:
         check_study_place(out)
     submitter = unlock(key, passphrase_file)
-    collect(_find(id), submitter, out)
+    collect(_find(id), submitter, out, save_steps)
 
 
 @app.command()
@@ -214,6 +229,30 @@ def cancel(id: StudyArgument, signing: Signing) -> None:
     sent, status = send(signing, CancelStudy(study := _find(id)))
     state = "cancelled" if status else "cancellation sent"
     emit_fields({"study": study.hex(), "state": state, "transaction": sent.hex()})
+
+
+@app.command()
+@spread
+def result(id: StudyArgument, site: SiteFolder, out: ResultOption = None) -> None:
+    """At a site: show its scores alone, joint and adapted, or save the result of any study.
+
+    Saving needs a node, for the proofs.
+
+    \b
+    aios study result 3f9c --key clinic -o model
+    """
+    from compute.sdk.study_folder import check_study_place, save_study
+
+    journal = StudyJournal(site.find(), site.find_study(id))
+    if not (kept := journal.kept_file(PLAIN_RESULT)).exists():
+        raise Invalid("unknown_study", "this site has signed no result of this study")
+    if out is not None:
+        check_study_place(out)
+        print_saved(ask(lambda client: save_study(client, journal.study, kept.read_bytes(), out)))
+    if comparison := journal.read_comparison():
+        print_comparison(comparison)
+    elif out is None:
+        raise typer.BadParameter("this study has no comparison; save its result with -o FOLDER")
 
 
 app.command("key")(study_key)
@@ -230,8 +269,3 @@ def _time_until(height: int) -> str:
 
     blocks = max(0, height - ask(lambda client: client.status()).height)
     return describe_duration(blocks * ask(lambda client: client.params()).block_interval_ms / 1000)
-
-
-def _split(lists: list[str] | None) -> list[str]:
-    """A name with a comma stands in quotes, as in CSV."""
-    return [name.strip() for row in csv.reader("\n".join(lists or ()).splitlines()) for name in row]

@@ -1,15 +1,17 @@
-"""What the four kinds of study share: their options, and the way from an order to a folder."""
+"""What all kinds of study share: their options, and the way from an order to a folder."""
 
+import csv
 import shlex
 from collections.abc import Iterator
 from contextlib import contextmanager
-from dataclasses import asdict, dataclass
+from dataclasses import dataclass
 from functools import partial
 from pathlib import Path
 from typing import TYPE_CHECKING, Annotated, Any
 
 import typer
 
+from compute.studies.rules import TRAININGS
 from p2p_aios.cli.shell.arguments import KeyOption, PassphraseOption, checked, unlock
 from p2p_aios.cli.shell.display import emit_json
 from p2p_aios.cli.shell.session import ask, current
@@ -30,6 +32,20 @@ def option(metavar: str, text: str, *flags: str) -> Any:
     return typer.Option(*flags, metavar=metavar, help=text, show_default=False)
 
 
+def split_names(lists: list[str] | None) -> list[str]:
+    """A name with a comma stands in quotes, as in CSV."""
+    return [name.strip() for row in csv.reader("\n".join(lists or ()).splitlines()) for name in row]
+
+
+ColumnsOption = Annotated[list[str] | None, option("A,B,…", "Only these. Default: all.")]
+CategoricalOption = Annotated[
+    list[str] | None, option("A,B,…", "Columns of numbers to count as categories.")
+]
+GroupsOption = Annotated[
+    list[str] | None, option("COLUMN", "For the fairness report: sex, race=A,B or age:30,50.")
+]
+
+
 @dataclass(frozen=True, slots=True)
 class StudyOptions:
     tables: Annotated[
@@ -46,8 +62,8 @@ class StudyOptions:
         str | None, option("CONDITION", "Only such rows, e.g. \"age >= 50 and sex == 'f'\".")
     ] = None
     out: Annotated[
-        Path, option("FOLDER", "New folder for the result. Default: study.", "--out", "-o")
-    ] = Path("study")
+        Path | None, option("FOLDER", "New folder. Default: study, or model.", "--out", "-o")
+    ] = None
     budget: Annotated[
         str | None,
         option("AIOS", "With --site: the pay of all sites. Default: 1 for each; 0 if private."),
@@ -81,16 +97,17 @@ class StudyOptions:
         from compute.sdk.studies import order_study
 
         order = order_study(kind, self.where, purpose=self.purpose, table=self.table, **asked)
+        out = self.out or Path("model" if kind in TRAININGS else "study")
         if not self.tables:
-            return self._submit(order)
+            return self._submit(order, out)
         from testnet.study import LocalSites, study_tables
 
-        modules = tuple(asked.get("allow_modules", ()))
-        sites = LocalSites(self.tables, reading.options(), rules.rules(), modules, self.keep)
+        own = self.tables, reading.options(), rules.rules(), tuple(asked.get("allow_modules", ()))
+        sites = LocalSites(*own, self.keep, public=asked.get("public"))
         with ending_as_interrupt():
-            return _print_saved(study_tables(sites, order, self.out, self.save_key, tell))
+            return print_saved(study_tables(sites, order, out, self.save_key, tell))
 
-    def _submit(self, order: "StudyOrder") -> None:
+    def _submit(self, order: "StudyOrder", out: Path) -> None:
         from compute.sdk.studies import find_sites, parse_deadline, parse_sites, submit_study
         from compute.sdk.study_folder import check_study_place
 
@@ -99,19 +116,19 @@ class StudyOptions:
         budget = checked(parse_amount)(self.budget) if self.budget else None
         deadline_s = checked(parse_deadline)(self.deadline) if self.deadline else None
         if not self.detach:
-            check_study_place(self.out)
+            check_study_place(out)
         key = unlock(self.key, self.passphrase_file)
         sites = ask(lambda client: find_sites(client, self.site or ()))
         submit = partial(submit_study, budget=budget, deadline_s=deadline_s, tell=tell)
         with _if_interrupted("`aios study list` shows whether the study was submitted"):
             id = ask(lambda client: submit(client, key, order, sites))
         if self.detach:
-            warn(_how_to_go_on(id, self.out))
+            warn(_how_to_go_on(id, out))
         else:
-            collect(id, key, self.out)
+            collect(id, key, out)
 
 
-def collect(id: Hash, key: KeyPair, out: Path | None) -> None:
+def collect(id: Hash, key: KeyPair, out: Path | None, with_steps: bool = False) -> None:
     """Follow a study to its end, and save the result if there is a folder for it."""
     from compute.sdk.studies import StudyNews, follow_study
     from compute.sdk.study_folder import save_study
@@ -129,25 +146,36 @@ def collect(id: Hash, key: KeyPair, out: Path | None) -> None:
         if out is None:
             tell(StudyNews("done", "the study is done; add -o FOLDER to save its result"))
         else:
-            _print_saved(ask(lambda client: save_study(client, id, key, out)))
+            save = partial(save_study, with_steps=with_steps or None)
+            print_saved(ask(lambda client: save(client, id, key, out)))
 
 
 def tell(news: "StudyNews") -> None:
     if current().is_json:
         emit_json({"event": news.event, "text": news.text, **news.figures})
-    else:
+    elif news.event != "step" or (step := news.figures["step"] + 1) < 10 or step % 5 == 0:
         say(news.text, is_aside=news.event != "submitted")
 
 
-def _print_saved(saved: "SavedStudy") -> None:
+def print_saved(saved: "SavedStudy") -> None:
     if current().is_json:
         tables = {name: table.records() for name, table in saved.result.tables.items()}
         place = {"event": "result", "study": saved.id.hex(), "folder": str(saved.folder)}
         pace = {"steps": saved.steps, "blocks": saved.blocks}
-        emit_json(place | pace | asdict(saved.result) | {"tables": tables})
-    else:
-        print_report(saved)
-        say(f"saved in {saved.folder}; open {saved.folder / 'report.html'}")
+        said = {"tables": tables, "facts": saved.result.facts, "warnings": saved.result.warnings}
+        emit_json(place | pace | said)
+        return
+    print_report(saved)
+    say(f"saved in {saved.folder}; open {saved.folder / 'report.html'}")
+    if saved.has_model:
+        folder = shlex.quote(str(saved.folder))
+        say(
+            f"use it:    aios model predict {folder} new.csv -o predictions.csv",
+            f"at a site: aios model adapt {folder} own.csv -o adapted",
+            f"check it:  aios verify model {folder}",
+        )
+    elif not saved.has_steps:
+        warn("the folder lacks the messages of the steps, so nobody can repeat them from it")
 
 
 def _how_to_go_on(id: Hash, out: Path) -> str:

@@ -14,7 +14,7 @@ import typer
 
 from compute.contributor.approval.desk import FiledRequest, RequestDesk
 from compute.contributor.approval.parties import fingerprint_of
-from compute.contributor.approval.request import RequestParty
+from compute.contributor.approval.request import STUDY_TRAIN, RequestParty
 from compute.contributor.approval.standing import StandingRule
 from compute.contributor.approval.wording import describe_filed
 from p2p_aios.cli.shell.arguments import checked, is_confirmed, parse_account, parse_owner
@@ -117,7 +117,9 @@ def withdraw(id: RequestArgument, site: SiteFolder) -> None:
 def allow(
     site: SiteFolder,
     submitters: Annotated[list[str] | None, _only("--submitter", "this member or address")] = None,
-    kinds: Annotated[list[str] | None, _only("--kind", "train, or this kind of study")] = None,
+    kinds: Annotated[
+        list[str] | None, _only("--kind", "train (tasks), study-train, or this kind of study")
+    ] = None,
     tables: Annotated[list[str] | None, _only("--table", "this table")] = None,
     columns: Annotated[list[str] | None, _only("--column", "this column")] = None,
     needs_masks: Annotated[bool, typer.Option("--masked", help="Only with masks.")] = False,
@@ -137,7 +139,7 @@ def allow(
 
     if not submitters and not policy:
         raise typer.BadParameter("say whose requests you allow, with --submitter or --policy")
-    if set(kinds or ()) - (names := {"train", *(kind.name for kind in MODULES)}):
+    if set(kinds or ()) - (names := {"train", STUDY_TRAIN, *(kind.name for kind in MODULES)}):
         raise typer.BadParameter(f"choose --kind from {', '.join(sorted(names))}")
     if any(not name or name != escape(name) for name in (*(tables or ()), *(columns or ()))):
         raise typer.BadParameter("--table and --column need names of visible text")

@@ -11,7 +11,7 @@ from compute.contributor.studies.journal import (
     list_known_studies,
     read_study_key,
 )
-from compute.studies.rules import LEVELS_MAX, DisclosureRules
+from compute.studies.rules import LEVELS_MAX, PERMISSIONS, DisclosureRules
 from p2p_aios.cli.shell.arguments import KeyOption, checked
 from p2p_aios.cli.shell.display import emit_fields, emit_json
 from p2p_aios.cli.shell.optiongroup import spread
@@ -54,8 +54,8 @@ class StudyConsentOptions:
         list[str] | None,
         _option(
             metavar="KIND",
-            help="Answer such studies: describe, regress, survival, score, all or none. Repeat it "
-            "for more. The contributor then trains only if you also give --kinds.",
+            help="Answer such studies: describe, regress, survival, score, train, train-private, "
+            "all or none. Repeat it for more. Learning tasks then need --kinds.",
         ),
     ] = None
     allows_two_sites: Annotated[
@@ -63,6 +63,29 @@ class StudyConsentOptions:
     ] = False
     allows_site_figures: Annotated[
         bool, _option("--allow-site-figures", help="Results may have figures of your site alone.")
+    ] = False
+    allows_trees: Annotated[
+        bool,
+        _option(
+            "--allow-trees",
+            help="A training may grow trees. Their exact histograms show single rows, labels "
+            "included, to the other sites. The submitter gets the model.",
+        ),
+    ] = False
+    allows_wide_models: Annotated[
+        bool,
+        _option(
+            "--allow-wide-models",
+            help="A training may fit a linear model beyond --max-parameters or about 100 terms. "
+            "Its sums and weights can show single rows.",
+        ),
+    ] = False
+    allows_publishing: Annotated[
+        bool,
+        _option(
+            "--allow-publishing",
+            help="If a training asks for it, its model and scores may be published on the chain.",
+        ),
     ] = False
     approves_all: Annotated[
         bool,
@@ -100,8 +123,7 @@ class StudyConsentOptions:
         kinds = frozenset(
             name.strip() for text in self.allow_study or () for name in text.split(",")
         )
-        two, figures = self.allows_two_sites, self.allows_site_figures
-        rules = replace(rules, allows_two_sites=two, allows_site_figures=figures)
+        rules = replace(rules, **{name: getattr(self, name) for name in PERMISSIONS})
         site = StudyConsent(frozenset() if kinds == {"none"} else kinds, rules, self.approves_all)
         checked(site.validate)(given, needs_approval=self.needs_approval)
         return site

@@ -34,6 +34,12 @@ def test_studies_and_training_are_allowed_separately(start):
     assert (leaving.kinds, leaving.studies.offered) == ((), ())
 
 
+@pytest.mark.parametrize("name", ["trees", "wide-models", "publishing"])
+def test_only_its_own_option_gives_a_permission(start, name):
+    rules = start(f"--standalone --require-approval --allow-study all --allow-{name}").studies.rules
+    assert rules == DisclosureRules(**{f"allows_{name.replace('-', '_')}": True})
+
+
 @pytest.mark.parametrize(
     ("line", "words"),
     [

@@ -1,0 +1,81 @@
+"""`aios study train`."""
+
+from pathlib import Path
+from typing import Annotated
+
+from p2p_aios.cli.shell.optiongroup import spread
+from p2p_aios.cli.shell.table_options import TableReading
+from p2p_aios.cli.study.running import (
+    CategoricalOption,
+    ColumnsOption,
+    GroupsOption,
+    StudyOptions,
+    option,
+    split_names,
+)
+from p2p_aios.cli.worker.studies import DisclosureOptions
+
+
+@spread
+def train(
+    study: StudyOptions,
+    rules: DisclosureOptions,
+    reading: TableReading,
+    label: Annotated[str, option("COLUMN", "What the model predicts.")],
+    goal: Annotated[
+        str | None, option("NAME", "classification, regression or poisson. Default: by the label.")
+    ] = None,
+    model: Annotated[str | None, option("NAME", "trees, linear, or auto: the better one.")] = None,
+    depth: Annotated[int | None, option("N", "Of the trees. Default: by the rows.")] = None,
+    rounds: Annotated[int | None, option("N", "Most rounds of boosting, or noisy steps.")] = None,
+    columns: ColumnsOption = None,
+    ignore: Annotated[list[str] | None, option("A,B,…", "Do not learn from these.")] = None,
+    categorical: CategoricalOption = None,
+    person: Annotated[str | None, option("COLUMN", "Hold a person's rows back together.")] = None,
+    time: Annotated[str | None, option("COLUMN", "Hold the latest rows back.")] = None,
+    seed: Annotated[int | None, option("N", "Chooses the held-back rows. Default: 0.")] = None,
+    positive: Annotated[str | None, option("VALUE", "The class that you look for.")] = None,
+    threshold: Annotated[float | None, option("P", "Predict it from this probability on.")] = None,
+    class_weight: Annotated[
+        list[str] | None, option("WEIGHTS", "balanced, or CLASS=WEIGHT,…")
+    ] = None,
+    group: GroupsOption = None,
+    reweigh: Annotated[
+        bool, option("", "Weigh rows so that --group says nothing of the label.", "--reweigh")
+    ] = False,
+    publish: Annotated[
+        bool, option("", "Ask the sites to agree to `aios model publish`.", "--publish")
+    ] = False,
+    epsilon: Annotated[
+        float | None, option("NUMBER", "Differential privacy: a linear model from noisy sums.")
+    ] = None,
+    delta: Annotated[float | None, option("NUMBER", "With --epsilon. Default: 1e-6.")] = None,
+    schema: Annotated[
+        Path | None, option("FILE", "With --epsilon: the ranges and categories, as TOML.")
+    ] = None,
+    public: Annotated[
+        Path | None, option("TABLE", "With --epsilon: public rows, in place of --schema.")
+    ] = None,
+    colluders: Annotated[
+        int | None, option("N", "With --epsilon: it holds against so many sites. Default: 1.")
+    ] = None,
+) -> None:
+    """Train a model as on the pooled rows: gradient-boosted trees, or a linear model.
+
+    The exact histograms of trees show single rows, labels included, to the other sites.
+
+    \b
+    aios study train site-*.csv --label disease -o model
+    aios study train site-*.csv --label disease --epsilon 1 --schema schema.toml
+    """
+    from compute.sdk.studies import choose_training
+
+    lists = {"columns": columns, "ignore": ignore, "categorical": categorical}
+    lists["class_weight"] = class_weight
+    given: dict[str, object] = {name: split_names(texts) for name, texts in lists.items() if texts}
+    given |= {"label": label, "goal": goal, "model": model, "depth": depth, "rounds": rounds}
+    given |= {"person": person, "time": time, "seed": seed, "group": group, "reweigh": reweigh}
+    given |= {"positive": positive, "threshold": threshold, "publish": publish, "epsilon": epsilon}
+    given |= {"delta": delta, "schema": schema, "public": public, "colluders": colluders}
+    kind, asked = choose_training(given, reading.options())
+    study.run(kind, rules, reading, **asked)

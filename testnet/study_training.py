@@ -1,0 +1,79 @@
+"""What a training adds to a study of the user's own tables."""
+
+import json
+from collections.abc import AsyncIterator, Iterable, Sequence
+from contextlib import asynccontextmanager
+from dataclasses import replace
+from functools import partial
+from pathlib import Path
+from typing import Final
+
+import numpy as np
+import pyarrow as pa
+import trio
+
+from compute.contributor.studies.journal import StudyJournal
+from compute.sdk.studies import StudyListener, StudyNews, StudyOrder
+from compute.sdk.study_folder import SavedStudy
+from compute.studies.result import ResultTable
+from compute.studies.rules import TRAININGS
+from p2p_aios.errors import Invalid
+from p2p_aios.tables.names import column_key, quoted
+from p2p_aios.types.studies import StudySite
+
+MODELS_TEXT: Final = (
+    "they also allow trees and wide models. Real sites must agree with --allow-trees and "
+    "--allow-wide-models: exact histograms show single rows, labels included, to the other sites"
+)
+_AT_HOME: Final = "No ε holds for this table, so the folder lacks it. A real site keeps it at home."
+
+
+@asynccontextmanager
+async def preparing_training(
+    orders: Sequence[StudyOrder], tell: StudyListener
+) -> AsyncIterator[trio.Event]:
+    """Compile while the network starts. The event says that its sites will find the code."""
+    asked = [json.loads(order.settings) for order in orders if order.kind.name in TRAININGS]
+    prepared = trio.Event()
+    if any(order.kind.name == "train" for order in orders):
+        tell(StudyNews("note", MODELS_TEXT))
+
+    async def rehearse() -> None:
+        if asked:
+            from compute.studies.training.rehearsal import rehearse_training
+
+            has_trees = any(settings.get("model") in ("auto", "trees") for settings in asked)
+            work = partial(rehearse_training, has_trees=has_trees)
+            await trio.to_thread.run_sync(work, abandon_on_cancel=True)  # type: ignore[call-arg]
+        prepared.set()
+
+    async with trio.open_nursery() as nursery:
+        nursery.start_soon(rehearse)
+        yield prepared
+
+
+def check_public(public: pa.Table, site: str, own: pa.Table, used: Sequence[str]) -> None:
+    """Raises Invalid(`wish_malformed`) if they share more rows than chance explains."""
+    from compute.planning.overlap import count_common, has_copies, hash_rows
+
+    unused = {*map(column_key, public.column_names)} - {*map(column_key, used)}
+    rows, private = hash_rows([public, own], unused)
+    if has_copies(private, rows) or np.array_equal(np.sort(rows), np.sort(private)):
+        why = f"{count_common(rows, private):,} of the {len(rows):,} rows of --public are rows of "
+        raise Invalid("wish_malformed", f"{why}{quoted(site)}; no ε would protect them")
+
+
+def add_comparisons(saved: SavedStudy, homes: Iterable[tuple[StudySite, Path]]) -> SavedStudy:
+    """Add what the sites have kept in their folders as the table `at_home`, only in memory."""
+    from compute.studies.reports.train import compare_sites
+
+    table = ResultTable((), ())
+    for site, folder in homes:
+        if own := StudyJournal(folder, saved.id).read_comparison():
+            rows = [*table.rows, *((site.name, *row) for row in own.rows)]
+            table = ResultTable(("site", *own.columns), rows)
+    if not table.rows:
+        return saved
+    blocks = [*saved.report.blocks, replace(compare_sites(table), note=_AT_HOME)]
+    result = replace(saved.result, tables={**saved.result.tables, "at_home": table})
+    return replace(saved, result=result, report=replace(saved.report, blocks=blocks))
