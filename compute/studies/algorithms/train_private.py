@@ -1,10 +1,13 @@
 """A linear model with differential privacy. The settings fix all steps and their noise."""
 
+import logging
+from dataclasses import dataclass, field
 from typing import Final
 
 import numpy as np
 
-from compute.studies.algorithm import Algorithm, Asking, StudyFacts
+from compute.exact.tabular import LinearModel
+from compute.studies.algorithm import Algorithm, Asking, StudyFacts, ask, together
 from compute.studies.noisy.descent import PERCENT, SCALING_STEPS, NoisyDescent, refine_scales
 from compute.studies.noisy.reading import PrivateReader
 from compute.studies.noisy.scores import ERROR_MAX, is_worse, score_noisily
@@ -12,7 +15,11 @@ from compute.studies.noisy.settings import NOISY_ROUNDS_MAX, PrivateSettings, fe
 from compute.studies.noisy.start import make_private
 from compute.studies.noisy.sums import NoisyRows, alone
 from compute.studies.result import Figure, StudyResult
+from compute.studies.ring import SumLayout
+from compute.studies.rows import SiteRows
+from compute.studies.training.comparison import compare_at_home, keep_comparison
 from compute.studies.training.outcome import pack_outcome
+from compute.studies.training.settings import TrainSettings
 from compute.studies.training.table import FOLDS
 from p2p_aios.errors import Invalid
 from p2p_aios.types.privacy import DELTA_ONE
@@ -31,6 +38,8 @@ _FEW_ROWS: Final = (
     "cohort, and that the sites spell the label as the schema or the public rows do."
 )
 
+log = logging.getLogger(__name__)
+
 
 def conduct(settings: PrivateSettings, study: StudyFacts) -> Asking[StudyResult]:
     if settings.publishes and not study.rules.allows_publishing:
@@ -47,9 +56,11 @@ def conduct(settings: PrivateSettings, study: StudyFacts) -> Asking[StudyResult]
     held = NoisyRows(rows.reader, rows.sites, is_held=True)
     origin = "a constant" if public is None else "a fit on the public rows"
     reason = f"With an ε, only a linear model is fitted. It has started from {origin}."
-    if (yield from is_worse(held, model, start)):
-        model, reason = start, f"Kept {origin}: the noisy steps did worse on held-back rows."
-    metrics = yield from score_noisily(held, model, constant)
+    if (yield from is_worse(held, model, start)) or counted < 3 * noise:
+        model, reason = start, f"Kept {origin}: the noisy steps did worse, or had too few rows."
+    metrics, _ = yield from together(
+        score_noisily(held, model, constant), ask(CompareAtHome(held.reader, model))
+    )
     facts: dict[str, Figure] = {
         "rows": max(0, round(counted * FOLDS / (FOLDS - 1))),
         "rows_incomplete": None,
@@ -64,6 +75,24 @@ def conduct(settings: PrivateSettings, study: StudyFacts) -> Asking[StudyResult]
     warnings = [*_CAVEATS, *[_FEW_ROWS] * bool(counted < 10 * noise)]
     documents = pack_outcome(rows.reader.features, model)
     return StudyResult({"metrics": metrics}, facts, warnings, documents)
+
+
+@dataclass(frozen=True, slots=True)
+class CompareAtHome:
+    """A question without an answer: the site keeps its comparison."""
+
+    reader: PrivateReader = field(compare=False)
+    model: LinearModel = field(compare=False)
+    layout: SumLayout = ()
+
+    def measure(self, rows: SiteRows) -> list[int]:
+        reader, joints = self.reader, {0: self.model}
+        own = TrainSettings(reader.settings.label, seed=reader.settings.seed)
+        try:
+            keep_comparison(rows, compare_at_home(reader.features, reader.read(rows), joints, own))
+        except Exception as fault:  # noqa: BLE001  # boundary: a stop would tell of the rows
+            log.warning("the comparison at this site has failed (%s)", type(fault).__name__)
+        return []
 
 
 ALGORITHM: Final = Algorithm(

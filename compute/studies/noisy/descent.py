@@ -89,17 +89,19 @@ class NoisyDescent:
         share = (self._rows.unspent - 20 * PERCENT * (not self._has_classes)) / rounds
         unit = RESIDUAL_MAX[self._goal] * self._radius / self._count
         trace = curvature * self._radius * self._radius
-        spreads = np.where(np.arange(len(self._units)), SPREAD, 1)
+        bends = curvature * np.where(np.arange(len(self._units)), SPREAD, 1)
+        # A public row counts as a quarter, since it may be unlike those of the sites.
+        precision = 1 / PRIOR**2 + bends * self._rows.reader.settings.start.public_rows / 4
         change = velocity = mean = np.zeros_like(start)
         for step in range(rounds):
             total, noise = yield from self._gradient(share, self._moved(start, change))
             # It holds the model at its start in directions in which noise outweighs the rows.
-            doubt = noise * unit / math.sqrt(rounds) / PRIOR
-            penalty = doubt * doubt / (curvature * spreads) + 1 / self._count
+            doubt = noise * unit / math.sqrt(rounds)
+            penalty = precision * (doubt * doubt / bends + 1 / self._count)
             gradient = total.reshape(start.shape) * unit + penalty * change
             # The trace of the Hessian bounds its largest eigenvalue. Under much noise, the steps
             # are shorter still, so that the model does not stray before it is averaged.
-            move = gradient / (trace / 3 + (penalty + doubt) * rounds / 2)
+            move = gradient / (trace / 3 + (penalty + doubt / PRIOR) * rounds / 2)
             velocity = MOMENTUM * velocity - move
             change = change + velocity
             mean = mean + (change - mean) * (2 / (step + 2))

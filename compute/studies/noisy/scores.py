@@ -77,7 +77,7 @@ def _estimate(
     baseline: tuple[Float64s, float] | None = None,
     least: float = 0,
 ) -> list[Figure]:
-    """The delta method, for the noise and for counts that vary as Poisson's. No figure exceeds 1."""
+    """The delta method, for the noise and for Poisson counts. No figure exceeds 1."""
     counts, noise = total
     # A total that noise alone could give says nothing. For the AUC, that of each class counts.
     groups = counts.reshape(2 if len(counts) > 2 else 1, -1)

@@ -41,9 +41,11 @@ class StartOutline:
 
     cid: Cid
     size: Annotated[int, Range(1, START_BYTES_MAX)]
+    public_rows: Annotated[int, Range(0, 2**32)] = 0
 
     def __str__(self) -> str:
-        return f"from the submitter's schema or public rows, {format_cid(self.cid)}"
+        origin = f"{self.public_rows:,} public rows" if self.public_rows else "a schema"
+        return f"from {origin}, {format_cid(self.cid)}"
 
     @property
     def layout(self) -> SumLayout:

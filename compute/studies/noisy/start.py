@@ -86,7 +86,9 @@ def make_private(
     kinds, counts = dict.fromkeys(coded, FeatureKind.CATEGORY), goal == "poisson"
     choices = FitChoices(_GOALS[goal], kinds, positive=positive, threshold=threshold)
     features = (_fit_public if schema is None else _declare)(source, names, choices, counts)
-    shape_of(features := stamp_features(features), counts)
+    # Poisson's link would blow up far inputs, whose clipped gradients can hardly object.
+    features = stamp_features(replace(features, clip=WINDOW if counts else CLIP))
+    shape_of(features, counts)
     label, *names = features.column_names
     privacy, unknown = StudyPrivacy(guarantee, colluders), StartOutline(cid_of(b""), 1)
     settings = PrivateSettings(
@@ -94,7 +96,8 @@ def make_private(
     )
     weights = _fit_start(PrivateReader(settings, features), source) if schema is None else b""
     start = encode(AttachedStart(encode_features(features), weights))
-    return replace(settings, start=StartOutline(cid_of(start), len(start))), start
+    outline = StartOutline(cid_of(start), len(start), len(source) if weights else 0)
+    return replace(settings, start=outline), start
 
 
 def _fit_public(
