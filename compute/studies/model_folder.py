@@ -138,8 +138,8 @@ def _present_adapted(
     manifest: ModelManifest, model: TrainedModel, result: StudyResult
 ) -> PresentedStudy:
     title = f"An adapted model that predicts {model.features.label.name}"
-    comparison = [compare_sites(table) for table in [result.tables["comparison"]] if table.rows]
-    report = report_model(title, model, comparison, str(result.facts["method"]))
+    table = compare_sites(result.tables["comparison"], "Estimates: see the warnings.")
+    report = report_model(title, model, [table] if table.rows else [], str(result.facts["method"]))
     origin = [
         ("weights", format_cid(require(manifest.adapted_from, "it is adapted"))),
         ("study", require(manifest.study, "it is adapted").hex()),

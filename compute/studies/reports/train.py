@@ -24,7 +24,11 @@ from compute.studies.training.settings import TrainSettings
 
 SEEN: Final = "What the other sites could see"
 STATED: Final = "The sites state these scores; no validator has checked them."
-_WORDED: Final = ("model", "reason", "rows", "rows_incomplete", "empty_sites", "epsilon", "delta")
+_WORDED: Final = (
+    *("model", "reason", "rows", "rows_incomplete"),
+    *("empty_sites", "epsilon", "delta", "folds"),
+)
+"""Sentences say these facts, and a table lists all others."""
 _OPTIMISM: Final = (
     "The same rows chose the number of trees, the penalty and the model, so expect a little less "
     "on new rows."
@@ -45,9 +49,10 @@ _HISTOGRAMS: Final = (
 )
 _NO_GUARANTEE: Final = "The model has no ε, so it may itself show something about its rows."
 _COMPARED: Final = (
-    "On a site's own held-back rows. Alone: trained on its rows only. Adapted: the joint model, "
-    "fitted further to them by “aios model adapt”. With few rows, small differences are chance."
+    "Alone: trained on the site's rows only. Adapted: a blend of the joint model and the site's "
+    "own, as “aios model adapt” makes it. With few rows, small differences can be chance."
 )
+_AGREED: Final = "On the own held-back rows of the sites that agree to this, and have enough rows."
 
 
 def present(settings: TrainSettings, result: StudyResult) -> StudyReport:
@@ -56,7 +61,7 @@ def present(settings: TrainSettings, result: StudyResult) -> StudyReport:
     fitted = [str(row[0]) for row in tables["candidates"].rows]
     blocks = [*describe_outcome(model, replace(result, tables=tables), f"{STATED} {_OPTIMISM}")]
     if "sites" in result.tables:
-        blocks.insert(2, compare_sites(result.tables["sites"]))
+        blocks.insert(2, compare_sites(result.tables["sites"], _AGREED))
     seen = [_SUMS, *[_HISTOGRAMS] * ("trees" in fitted), _NO_GUARANTEE]
     blocks += [ReportText(SEEN, seen), *_tuning(tables["tuning"].rows)]
     weights = [f"class ({', '.join(settings.class_weight)})"] * bool(settings.class_weight)
@@ -78,7 +83,7 @@ def describe_outcome(
     facts = (
         (metric_title(name), show_figure(value))
         for name, value in result.facts.items()
-        if name not in (*_WORDED, "folds") and value is not None
+        if name not in _WORDED and value is not None
     )
     yield TextTable("The model", ("kind", model.family.title), [*facts], is_printed=False)
     for block in score_blocks(score_settings(model.features), result, caveat):
@@ -93,13 +98,12 @@ def describe_outcome(
         yield ReportText("Fairness", [f"No groups were compared. {how}"])
 
 
-def compare_sites(table: ResultTable) -> TextTable:
+def compare_sites(table: ResultTable, basis: str = "On this site's held-back rows.") -> TextTable:
     rows = [
         [metric_title(str(cell)) if name == "metric" else show_figure(cell) for name, cell in row]
         for row in map(dict.items, table.records())
     ]
-    agreed = " Only sites that allow figures of their own are shown." * ("site" in table.columns)
-    return TextTable("Alone, joint and adapted", table.columns, rows, _COMPARED + agreed)
+    return TextTable("Alone, joint and adapted", table.columns, rows, f"{basis} {_COMPARED}")
 
 
 def _tuning(rows: Any) -> Iterator[LinePlot]:
