@@ -51,7 +51,7 @@ def clamp_forest(forest: Forest) -> Forest:
         outputs=forest.outputs.clip(0, len(forest.bias) - 1),
         splits=splits,
         thresholds=np.where(sizes[splits], cuts.clip(0, len(forest.sets)), cuts.clip(GAP + 1)),
-        gaps_right=forest.gaps_right & 1,
+        gaps_right=forest.gaps_right & np.uint8(1),
         sets=np.pad(forest.sets, (0, sizes.max() // 32 * 4 + 4 + -len(forest.sets) % 4)),
     )
 

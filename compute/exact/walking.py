@@ -25,7 +25,7 @@ def add_leaves(
     invariant(shapes == ((trees, 2**depth - 1), (trees, 2**depth)), "the trees are complete")
     # Each other type or layout would be compiled anew.
     arrays = (forest.sets.view("<i4"), forest.outputs, forest.leaves, codes)
-    plain = tuple(np.require(array, np.int32, "CWA") for array in arrays)
+    plain = tuple(np.require(array, np.int32, ("C", "W", "A")) for array in arrays)
     parts = count_threads(work := rows * trees * depth)
 
     def walk(part: int) -> None:

@@ -259,7 +259,7 @@ class TrainedModel:
                 yield PredictedRows(classes[decided], softmax(outputs), cut)
             else:
                 yield PredictedRows(decided, np.zeros((len(outputs), 0)), cut)
-        for note in describe_odd_values(self.features, table):
+        for note in describe_odd_values(self.features, table, self.traits.ignores_tails):
             if on_warning is None:
                 warnings.warn(note, OddValueWarning, stacklevel=3)
             else:

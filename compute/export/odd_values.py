@@ -31,6 +31,7 @@ SHRUNK_SCALES: Final = 4
 """For a number below half of the center. A larger unit moves it near 0, and no further."""
 SENTINEL_SCALES: Final = 2
 SENTINELS: Final = (-9, -99, -999, -9999)
+TAIL_SHARE_MAX: Final = 0.01
 COLUMN_ROWS_MIN: Final = 20
 """If so many numbers besides 0 are there, and all are tiny, their column has another unit."""
 Rows = npt.NDArray[np.bool_]
@@ -73,12 +74,15 @@ def find_odd_values(
         yield from (OddColumn(feature, why, rows) for why, rows in problems.items() if rows.any())
 
 
-def describe_odd_values(document: FeaturesDocument, table: pa.Table) -> list[str]:
+def describe_odd_values(
+    document: FeaturesDocument, table: pa.Table, ignores_tails: bool = False
+) -> list[str]:
     """A sentence for each column and problem. It repeats no value, which may be private."""
     return [
         f"{odd.rows.sum():,} of {len(odd.rows):,} values of {quoted(odd.feature.name)} "
         f"are {_explain(odd)} (first in row {odd.rows.argmax() + 1})"
         for odd in find_odd_values(document, table)
+        if not (ignores_tails and _is_tail(document, table, odd))
     ]
 
 
@@ -91,6 +95,15 @@ def explain_unknown(feature: CategoryFeature) -> str:
     if len(feature.categories) == LISTED_MAX:
         return f"a column keeps only its {LISTED_MAX} most frequent categories"
     return "are they rare, or spelled in another way?"
+
+
+def _is_tail(document: FeaturesDocument, table: pa.Table, odd: OddColumn) -> bool:
+    """Whether they are a few large numbers, none of them a code such as 999."""
+    if not isinstance(feature := odd.feature, NumberFeature) or odd.rows.mean() > TAIL_SHARE_MAX:
+        return False
+    (cells,) = TableColumns(table, document).require([feature.name])
+    numbers = read_values(feature, cells.filter(odd.rows), {*map(value_key, document.missing)})
+    return bool((numbers > float(feature.center)).all() and not np.isin(-numbers, SENTINELS).any())
 
 
 def _among_numbers(

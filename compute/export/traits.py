@@ -38,6 +38,8 @@ class ExportTraits:
     """Those `files` that are compared as JSON, each with the keys that hold this folder."""
     table_outputs: Callable[[Int32s, pa.Table, int], Int32s] | None = None
     """A quicker way to the same `outputs`: from parameters, a table, and the rows before it."""
+    ignores_tails: bool = False
+    """Whether an extreme number counts no more than a large one, so that few need no warning."""
     tensor_form: TensorForm | None = None
     base: PretrainedBase | None = None
     """A pretrained model that it needs, and that is not in its folder."""

@@ -226,3 +226,13 @@ def test_outputs_and_files_keep_their_bytes():
         for part in (answers(model).tobytes(), encode_onnx(model), *files, packed.encode()):
             digest.update(part)
     assert digest.hexdigest()[:16] == "d37a37d290baac0b"
+
+
+@pytest.mark.parametrize(
+    ("trees", "odd", "count"),
+    [(9, [500], 0), (9, [500] * 9, 1), (9, [999], 1), (9, [-9], 1), (None, [500], 1)],
+)
+def test_trees_do_not_warn_of_a_long_tail(trees, odd, count):
+    model, notes = trained(trees=trees, columns=COLUMNS[:1]), []
+    list(model.predict_batches({"age": [50] * 200 + odd}, on_warning=notes.append))
+    assert len(notes) == count

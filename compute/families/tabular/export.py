@@ -44,4 +44,6 @@ def traits_of(family: AllowedFamily, features: FeaturesDocument) -> ExportTraits
 
     family.tensors()  # Opening it compares the recipe with the stated sizes.
     use = USUAL_USE.format(allow="", more="", formats=_FORMATS) if recipe.forest else ""
-    return ExportTraits(files, table_outputs=table_outputs, use=use)
+    return ExportTraits(
+        files, table_outputs=table_outputs, ignores_tails=bool(recipe.forest), use=use
+    )
