@@ -1,4 +1,4 @@
-"""`aios model list`, `show`, `export`, `predict`, `score` and `import`, and the whole group.
+"""`aios model list`, `show`, `export`, `predict`, `score`, `import`, `publish`, and their group.
 
 Numpy and Arrow are imported where they are used, because `aios model --help` loads this file.
 """
@@ -11,6 +11,7 @@ import typer
 
 from compute.planning.tables import open_table, refuse_overwriting, warn_of_text
 from p2p_aios.cli.fairness.measuring import fairness
+from p2p_aios.cli.model.adapt import adapt
 from p2p_aios.cli.model.options import (
     ON_CHAIN,
     BeforeOption,
@@ -38,6 +39,8 @@ if TYPE_CHECKING:
     from compute.sdk.models import ChainModel
     from p2p_aios.crypto.keys import KeyPair
     from p2p_aios.sdk import Client
+    from p2p_aios.types.model_records import StatedResults
+    from p2p_aios.units import Hash
 
 DaysOption = Annotated[
     float | None,
@@ -289,6 +292,7 @@ def score(
         emit_fields({"results": scored.text, "exactly": scored.exactly})
 
 
+app.command()(adapt)
 app.command()(recommend)
 app.command()(fairness)
 app.command()(chat)
@@ -313,21 +317,55 @@ def import_folder(
     aios model import model --name income
     """
     from compute.sdk.adopted import require_features
-    from compute.sdk.models import read_import, recorded_by
-    from p2p_aios.cli.model.showing import tell_import
-    from p2p_aios.sdk.client import require_success
+    from compute.sdk.models import read_import
 
     action, blobs = read_import(folder, name)
     key = signing.unlock()
 
     async def send(client: "Client") -> None:
         await require_features(client, action.features, blobs)
-        id = await deliver(client, key, action, signing.fee, blobs)
-        if signing.no_wait:
-            emit_fields({"id": id.hex()})
-        else:
-            status = await client.wait(id, signing.timeout_s)
-            require_success(status)
-            tell_import(recorded_by(status))
+        await _tell_record(client, await deliver(client, key, action, signing.fee, blobs), signing)
 
     ask(send)
+
+
+@app.command()
+@spread
+def publish(
+    folder: Annotated[Path, typer.Argument(metavar="FOLDER", help="The folder of the study.")],
+    name: Annotated[str, typer.Option(help="Name of the model.")],
+    signing: Signing,
+) -> None:
+    """Record the model of your study on the chain, with scores and ε as stated by the sites.
+
+    The training must have asked for this with --publish. Weights, features and these figures
+    become public, for good.
+
+    \b
+    aios model publish model --name heart
+    """
+    from compute.sdk.publishing import draft_publishing
+
+    key = signing.unlock()
+
+    async def send(client: "Client") -> None:
+        action, blobs = await draft_publishing(client, key.address, folder, name)
+        id = await deliver(client, key, action, signing.fee, blobs)
+        await _tell_record(client, id, signing, action.statement.stated)
+
+    ask(send)
+
+
+async def _tell_record(
+    client: "Client", id: "Hash", signing: Signing, stated: "StatedResults | None" = None
+) -> None:
+    from compute.sdk.models import recorded_by
+    from p2p_aios.cli.model.showing import tell_import
+    from p2p_aios.sdk.client import require_success
+
+    if signing.no_wait:
+        emit_fields({"id": id.hex()})
+    else:
+        status = await client.wait(id, signing.timeout_s)
+        require_success(status)
+        tell_import(recorded_by(status), stated)

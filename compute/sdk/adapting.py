@@ -1,0 +1,131 @@
+"""Adapts the joint model of a study to one site. It needs no node, and sends nothing."""
+
+import os
+from collections.abc import Callable
+from dataclasses import dataclass, field
+from pathlib import Path
+from typing import Any, Final
+
+import pyarrow as pa
+
+from compute.contributor.studies.cells import StudyCells
+from compute.exact.tabular import TableGoal, TableModel
+from compute.export.model import TrainedModel, load_model
+from compute.export.odd_values import describe_odd_values
+from compute.export.place import check_place
+from compute.export.tabular import as_tabular, as_trained
+from compute.features.codes import code_table
+from compute.features.columns import TableColumns
+from compute.features.document import NumberLabel
+from compute.features.inputs import read_labels
+from compute.planning.tables import OnWarning, log, open_table
+from compute.studies.cohort import Cohort, describe_cohort, read_cohort
+from compute.studies.folder import PresentedStudy
+from compute.studies.model_folder import read_training, write_adapted
+from compute.studies.result import Figure
+from compute.studies.training.adapting import fit_site
+from compute.studies.training.comparison import compare_at_home
+from compute.studies.training.own_rows import code_own_rows
+from compute.studies.training.settings import TrainSettings
+from p2p_aios.errors import Invalid
+from p2p_aios.tables.options import DEFAULT_OPTIONS, TableOptions
+from p2p_aios.tables.scanning import ScannedTable, UntypedTable
+
+_PARTS: Final = {
+    "joint": "the joint model with an intercept for this site",
+    "linear": "the site's own linear model",
+    "trees": "the site's own trees",
+}
+_MAYBE_SEEN: Final = (
+    "If these rows were part of the study, the joint model has learned from them. Then the scores "
+    "of joint, and less so of adapted, are too good: rely on the comparison that the site got in "
+    "the study. For other rows, all three are held-back scores."
+)
+
+
+@dataclass(frozen=True, slots=True)
+class AdaptedModel:
+    model: TrainedModel
+    shares: dict[str, float]
+    """Of `joint`, and of the site's own `linear` and `trees` if they are used."""
+    comparison: list[dict[str, Figure]]
+    """Too good for `joint` and `adapted`, if the rows were part of the study."""
+    shown: PresentedStudy = field(repr=False)
+
+
+def adapt_model(
+    parent: str | os.PathLike[str],
+    rows: Any,
+    out: str | os.PathLike[str],
+    *,
+    options: TableOptions = DEFAULT_OPTIONS,
+    may_replace: bool = False,
+    on_warning: OnWarning = log.warning,
+    on_progress: Callable[[float], None] = lambda _: None,
+) -> AdaptedModel:
+    """parent: the folder of a training. rows: as `TrainedModel` takes them, with the label.
+
+    Raises Invalid: `unknown_model`, `model_folder_taken`, `output_is_input`, `label_unfit`,
+    `cohort_too_small`, and as `load_model` and `TrainedModel.predict`.
+    """
+    training, model = read_training(parent := Path(parent)), load_model(parent)
+    if (out := Path(out)).resolve().is_relative_to(parent.resolve()):
+        raise Invalid("output_is_input", f"this command reads {parent}; choose a folder outside it")
+    check_place(out, may_replace=may_replace)
+    joint, features, settings = _open_joint(model), model.features, training.settings
+    if not isinstance(settings, TrainSettings):
+        settings = TrainSettings(settings.label, person=settings.person, seed=settings.seed)
+    with open_table(rows, options, on_warning, features) as loaded:
+        # Before rows are left out, so that an error names the right line.
+        code_table(features, table := loaded.table)
+        if isinstance(label := features.label, NumberLabel):
+            (cells,) = TableColumns(table, features).require([label.name])
+            read_labels(label, cells, features.missing)
+        table = _select(table, read_cohort(training.proven.agreement.spec.cohort), on_warning)
+        coded, held = code_own_rows(features, settings, table)
+    if joint.goal is TableGoal.POISSON and coded.labels.min() < 0:
+        raise Invalid("label_unfit", "this model predicts counts or costs; a label is negative")
+    for note in describe_odd_values(features, table):
+        on_warning(note)
+    if lost := len(table) - len(coded.labels):
+        why = "they lack the label, person or time, or have a class that the model lacks"
+        on_warning(f"{lost:,} of {len(table):,} rows are left out: {why}")
+    site, joints = fit_site(joint, coded, settings), dict.fromkeys(held, joint)
+    comparison = compare_at_home(
+        features, coded, joints, settings, lambda fold: on_progress((1 + fold) / (1 + len(held)))
+    )
+    parts = ", ".join(f"{100 * share:.0f} % {_PARTS[name]}" for name, share in site.shares.items())
+    shown = write_adapted(
+        out, parent, adapted := as_trained(features, site.adapted), comparison,
+        rows=len(coded.labels), method=f"Its margins are a weighted mean (stacking): {parts}.",
+        warnings=[_MAYBE_SEEN], may_replace=may_replace,
+    )  # fmt: skip
+    return AdaptedModel(adapted, site.shares, comparison.records(), shown)
+
+
+def adapt_table(model: TrainedModel, table: pa.Table) -> tuple[TrainedModel, TrainedModel]:
+    """The site's model alone, and the adapted one: in memory, with the default settings."""
+    joint, settings = _open_joint(model), TrainSettings(model.features.label.name)
+    site = fit_site(joint, code_own_rows(model.features, settings, table)[0], settings)
+    return as_trained(model.features, site.alone), as_trained(model.features, site.adapted)
+
+
+def _open_joint(model: TrainedModel) -> TableModel:
+    if (joint := as_tabular(model)) is None:
+        raise Invalid("unknown_model", "only a model of `aios study train` can be adapted")
+    return joint
+
+
+def _select(table: pa.Table, cohort: Cohort, on_warning: OnWarning) -> pa.Table:
+    if not cohort.terms:
+        return table
+    tested = pa.table(TableColumns(table).require(names := [*cohort.columns]), names)
+    source = UntypedTable(Path("the table"), [tested].__iter__, DEFAULT_OPTIONS)
+    cells = StudyCells(scanned := ScannedTable(source, lambda _: True), names)
+    cells.check(cohort)
+    chosen = table.filter(cells.select(cohort, cells.normalise(next(scanned.parts(names)))))
+    where = f"in the study's cohort, where {describe_cohort(cohort)}"
+    if not len(chosen):
+        raise Invalid("cohort_too_small", f"no row is {where}")
+    on_warning(f"{len(chosen):,} of {len(table):,} rows are {where}")
+    return chosen
