@@ -117,7 +117,8 @@ def score_table(
     step = min(step, TRANSFORMER_OUTPUTS_MAX // spec.layers[-1])
     parts = [shard.select(slice(at, at + step)) for at in range(0, len(shard.labels), step)]
     scale = Fraction(label.scale if isinstance(label, NumberLabel) else 1)
-    notes = inputs_of(features).describe_cut(labelled.x) + describe_odd_values(features, table)
+    notes = inputs_of(features).describe_cut(labelled.x)
+    notes += describe_odd_values(features, table, model.traits.ignores_tails)
 
     def note_unfound(decided: Int64s) -> None:
         if isinstance(label, ClassLabel) and len(unfound := np.setdiff1d(labelled.y, decided)):

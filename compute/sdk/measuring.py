@@ -66,7 +66,7 @@ def measure_fairness(
         told = replace(features, label=target, fairness=terms)
         decided = replace(model, features=told).decide(table)
     warn_of_text(features, loaded, on_warning)
-    for note in describe_odd_values(features, loaded.table):
+    for note in describe_odd_values(features, loaded.table, model.traits.ignores_tails):
         on_warning(note)
     tallies = tally(terms, target, decided[is_given], wanted[is_given], numbers[is_given])
     report = make_report(terms, model.family.spec.objective, tallies, group_rows_min)
