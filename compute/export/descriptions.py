@@ -14,7 +14,7 @@ from p2p_aios.scales import PARAMETER_ONE
 from p2p_aios.system.terminal import escape
 from p2p_aios.types.learning import METRIC_ONE, ModelMetrics, Score, SeatRefusal
 from p2p_aios.types.masking import Masking
-from p2p_aios.types.model_records import ModelRecord, ModelRecorded
+from p2p_aios.types.model_records import ModelRecord, ModelRecorded, StatedResults
 from p2p_aios.types.privacy import DELTA_ONE, Guarantee
 from p2p_aios.units import FIXED_ONE, Address, Cid
 
@@ -143,6 +143,18 @@ def metrics_text(metrics: ModelMetrics, model: "Described" = None) -> str:
         f"{title} {figure_text(name, values[name], is_short=True)}"
         for name, title in metric_titles(values, model).items()
     )
+
+
+def describe_stated(stated: StatedResults | None, *, is_short: bool = False) -> str:
+    """What is known about a model without a task."""
+    if stated is None:
+        return UNCHECKED
+    figures = metrics_text(stated.metrics[: 2 if is_short else None]) or "no scores"
+    figures += f", {describe_guarantee(stated.guarantee)}" if stated.guarantee else ", no ε"
+    if is_short:
+        return f"stated by the sites: {figures}"
+    origin = f"trained in study {stated.study.hex()[:16]}"
+    return f"{origin}; stated by the sites, and not checked by validators: {figures}"
 
 
 def refusal_text(refusal: SeatRefusal) -> str:

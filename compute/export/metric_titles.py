@@ -33,6 +33,9 @@ def metric_titles(
     titles = _TITLES | {
         "f1": {0: "F1", 2: f"F1 of {second}"}.get(count, "macro F1"),
         "decided_accuracy": f"accuracy (threshold {threshold or 'applied'})",
+        "mae": "MAE",
+        "log_loss": "log loss",
+        "brier": "Brier score",
         "balanced_accuracy": "balanced accuracy",
         "precision": f"precision of {positive}",
         "recall": f"recall of {positive}",

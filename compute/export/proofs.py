@@ -36,7 +36,7 @@ from p2p_aios.types.block import Header
 from p2p_aios.types.committee import Committee
 from p2p_aios.types.learning import SubmitTask
 from p2p_aios.types.model import ModelSpec
-from p2p_aios.types.model_records import ModelRecord
+from p2p_aios.types.model_records import ModelRecord, StatedResults
 from p2p_aios.units import Cid, Height, PublicKey
 
 Record = TypeVar("Record")
@@ -63,6 +63,10 @@ class ProvenModel:
     @property
     def features(self) -> Cid | None:
         return self._terms.features
+
+    @property
+    def stated(self) -> StatedResults | None:
+        return self.record.stated if self.record else None
 
     @property
     def settled(self) -> list[RoundWeights]:

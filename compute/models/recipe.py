@@ -10,6 +10,7 @@ A recipe may come from anybody. Reading one runs no code that it names.
 
 from collections.abc import Iterator
 from contextlib import contextmanager
+from contextvars import ContextVar
 from dataclasses import dataclass
 from typing import Annotated, ClassVar, Final, Protocol
 
@@ -23,6 +24,9 @@ VERSION: Final = 1
 NAMED_VALUES_MAX: Final = 2 * PARAMETERS_MAX
 """Largest number of values that are sent, if tied weights count once for each of their names. A
 saved model holds as many."""
+FIRST_LEARNING: Final = {3: 3}
+"""By family: the version of `learning` from which on all validators know it."""
+_LEARNING: Final[ContextVar[int | None]] = ContextVar("learning", default=None)
 
 
 @dataclass(frozen=True, slots=True)
@@ -63,6 +67,9 @@ def decode_recipe(blob: bytes) -> ModelRecipe:
         case [int(version), int(), *_] if version > VERSION:
             raise newer_recipe()
         case [int(version), int(number), *_] if min(version, number) >= 1:
+            if (learning := _LEARNING.get()) and learning < FIRST_LEARNING.get(number, 0):
+                why = f"validators do not read this model under version {learning} of learning"
+                raise Invalid("recipe_too_new", why)
             kind: type[ModelRecipe] = load_part(numbered_family(number).recipe)
         case _:
             raise malformed_recipe("it begins with a version and a family, which count from 1")
@@ -71,6 +78,16 @@ def decode_recipe(blob: bytes) -> ModelRecipe:
         recipe = schema.decode(kind, document.content, DOCUMENT_BYTES_MAX)
     recipe.check()
     return recipe
+
+
+@contextmanager
+def under_learning(version: int) -> Iterator[None]:
+    """Inside, later families are unknown, so that validators agree with those of older programs."""
+    token = _LEARNING.set(version)
+    try:
+        yield
+    finally:
+        _LEARNING.reset(token)
 
 
 def malformed_recipe(why: str) -> Invalid:

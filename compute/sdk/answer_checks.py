@@ -16,7 +16,14 @@ from compute.answers.envelopes import compare_envelope, fairness_remark
 from compute.answers.receipts import AnswerReceipt
 from compute.answers.skills import Json, canonical
 from compute.exact.parameters import write_parameters
-from compute.export.manifest import FEATURES_FILE, ModelSource, RecordName, plain_features
+from compute.export.manifest import (
+    FEATURES_FILE,
+    ModelSource,
+    RecordName,
+    is_model_folder,
+    plain_features,
+    read_manifest,
+)
 from compute.export.model import TrainedModel
 from compute.export.proofs import ProvenModel, check_proofs, fetch_proofs, name_of, read_proofs
 from compute.export.record_proofs import PROOFS_BYTES_MAX, ModelProofs, find_anchor
@@ -35,6 +42,7 @@ from p2p_aios.ledger.learning.records import TASKS
 from p2p_aios.sdk import Client, Trusted
 from p2p_aios.types.answers import Skill
 from p2p_aios.types.model import DOCUMENT_BYTES_MAX, is_exact
+from p2p_aios.types.model_records import StatedResults
 
 SHOWN_CHARS_MAX: Final = 300
 
@@ -57,6 +65,9 @@ class AnswerVerification:
     """Fields of the answer around the receipt that nothing proves, such as `id`."""
     odd_values: tuple[Json, ...] | None = None
     """Of the signed input, whatever the answer says. None if the features were not to be had."""
+    stated: StatedResults | None = None
+    is_proven: bool = True
+    """False if the receipt was only compared with the folder of a study, or an adapted one."""
 
 
 def find_changes(receipt: AnswerReceipt) -> tuple[str, ...]:
@@ -73,7 +84,8 @@ def source_of(receipt: AnswerReceipt) -> ModelSource:
     """Raises Invalid(`receipt_malformed`)."""
     source = receipt.claim.model or receipt.claim.task
     if source is None:
-        raise Invalid("receipt_malformed", "the receipt names neither a model nor a task")
+        why = "the receipt names neither a model nor a task"
+        raise Invalid("receipt_malformed", f"{why}; give the folder of its study with --model")
     return source
 
 
@@ -125,6 +137,12 @@ def verify_answer_offline(
     """
     if changes := find_changes(receipt):
         return AnswerVerification(changes)
+    if (
+        folder is not None
+        and is_model_folder(str(folder))
+        and read_manifest(Path(folder)).is_study_folder
+    ):
+        return _compare_folder(receipt, Path(folder))
     source = source_of(receipt)
     proofs = _own_proofs(receipt) if folder is None else read_proofs(Path(folder))
     try:
@@ -195,6 +213,16 @@ def _check_remarks(
     )
 
 
+def _compare_folder(receipt: AnswerReceipt, folder: Path) -> AnswerVerification:
+    claim, own = receipt.claim, read_manifest(folder)
+    named = receipt.signed.chain, claim.task, claim.weights, claim.features
+    if named != (own.chain, None, own.best.cid, own.features):
+        return AnswerVerification(("the receipt is not of the model in this folder",))
+    note = "the receipt was only compared with the folder, which `aios verify model` checks"
+    verification = AnswerVerification((), (note,), "folder", is_proven=False)
+    return _check_remarks(verification, receipt, read_features(folder / FEATURES_FILE))
+
+
 def _own_proofs(receipt: AnswerReceipt) -> ModelProofs:
     with suppress(ValueError, Invalid):
         return schema.decode(ModelProofs, b64decode(receipt.proofs or ""), PROOFS_BYTES_MAX)
@@ -223,7 +251,16 @@ def _compare(
         trace = ModelTrace(task.id, claim.weights, rounds, named, datasets, ())
     name = name_of(record) if record and is_recorded else None
     fairness = proven.report_of(claim.weights)
-    return AnswerVerification(tuple(differences), tuple(notes), trusts, None, name, trace, fairness)
+    return AnswerVerification(
+        tuple(differences),
+        tuple(notes),
+        trusts,
+        None,
+        name,
+        trace,
+        fairness,
+        stated=record.stated if record else None,
+    )
 
 
 async def _compare_agent(

@@ -76,7 +76,8 @@ def read_fairness(
     Raises Invalid: `unknown_report`, and as `read_manifest` and `check_proofs`.
     """
     if not isinstance(model, ProvenModel):
-        source = read_manifest(Path(model)).source
+        if not (source := read_manifest(Path(model)).source):
+            raise Invalid("unknown_report", "no task has measured the model of a study")
         model = check_proofs(read_proofs(Path(model)), source)
     course = model.fairness
     if model.task is None or not course:

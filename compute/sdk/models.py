@@ -229,10 +229,14 @@ async def prove_model(
 def read_import(folder: Path, name: str | None) -> tuple[ImportModel, list[bytes]]:
     """The action, and the blobs that it names. name: by default that of the folder's record.
 
-    Raises Invalid: `name_malformed`, `features_misfit`, and as `read_manifest`, `read_features` and
-    `WeightsLayout.read`.
+    Raises Invalid: `name_malformed`, `features_misfit`, and as `read_manifest`, `read_features`,
+    `WeightsLayout.read`, and for the folder of a study as `read_statement`.
     """
     manifest = files.read_manifest(folder)
+    if manifest.is_study_folder:
+        from compute.sdk.publishing import read_statement
+
+        read_statement(folder)
     if name is None and manifest.record is None:
         raise Invalid("name_malformed", f"the model in {folder} has no name; give it --name")
     features = read_features(folder / files.FEATURES_FILE)

@@ -17,6 +17,7 @@ from compute.planning.tables import OnWarning, log
 from p2p_aios.crypto.keys import format_address, parse_address
 from p2p_aios.errors import Invalid, Trait
 from p2p_aios.ledger.learning import models
+from p2p_aios.ledger.studies.queries import GetStudy, get_study
 from p2p_aios.sdk import Client
 from p2p_aios.sdk.governance import promoted_model
 from p2p_aios.sdk.names import complete_work_id
@@ -73,6 +74,10 @@ async def _find_recorded(
     number: ModelSource | None = None
     if manifest.chain == chain and manifest.record is not None:
         number = manifest.record.number
+    elif manifest.chain == chain and manifest.study is not None:
+        number = (await client.read(get_study, GetStudy(manifest.study))).model
+        if number is None:
+            raise _unknown(f"{folder} is not published; see `aios model publish --help`")
     else:
         with suppress(Invalid):
             number = await find_source(client, folder.name, owner, on_warning)

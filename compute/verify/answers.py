@@ -8,6 +8,7 @@ from compute.export.manifest import plain_features
 from compute.export.model import AllowedFamily, TrainedModel
 from compute.features.encoding import decode_features
 from compute.features.model_fit import check_features_fit
+from compute.models.recipe import under_learning
 from p2p_aios.types.answers import AnswerFinding, AnswerRepeated, RepeatAnswer
 from p2p_aios.types.gateway import Answered
 from p2p_aios.types.model import model_documents, pretrained_of
@@ -29,6 +30,7 @@ def repeat_answer(asked: RepeatAnswer, inputs: Sequence[bytes]) -> Answered[Answ
     )
     check_features_fit(features, spec)
     family = AllowedFamily(spec, documents=tuple(blobs[cid] for cid in model_documents(spec)))
-    family.tensors()  # refuses a recipe that names another base
+    with under_learning(asked.learning):
+        family.tensors()  # refuses a recipe that names another base
     engine = Engine(TrainedModel(features, family, read_model(blobs[asked.weights], spec)))
     return Answered(AnswerRepeated(AnswerFinding(engine.answer(asked.question).digest)))

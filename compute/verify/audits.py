@@ -11,6 +11,7 @@ from compute.features.columns import TableColumns
 from compute.features.encoding import decode_features
 from compute.features.inputs import number_groups, read_labels
 from compute.features.model_fit import check_features_fit
+from compute.models.recipe import under_learning
 from compute.verify.rounds import differing
 from p2p_aios.errors import Invalid
 from p2p_aios.ledger.environment import epoch_of
@@ -64,7 +65,8 @@ def tally_audit(asked: CountGroups, inputs: Sequence[bytes]) -> tuple[GroupTally
 def answer_audit(asked: CountGroups, inputs: Sequence[bytes]) -> Answered[GroupsCounted]:
     """The gateway's answer."""
     try:
-        finding = FairnessFinding(tally_audit(asked, inputs))
+        with under_learning(asked.learning):
+            finding = FairnessFinding(tally_audit(asked, inputs))
     except Invalid as fault:
         finding = FairnessFinding((), fault.code)
     return Answered(GroupsCounted(finding))
@@ -93,10 +95,10 @@ async def verify_audit(client: Client, model: int, standard: int) -> AuditVerifi
 
 async def _find_learning(client: Client, ordered: Height, finding: FairnessFinding) -> int:
     """The version of `learning` under which an audit was counted. The state names only the active
-    edition, so for an earlier audit the finding tells whether newer features were read."""
+    edition, so for an earlier audit the finding tells whether newer documents were read."""
     active = (await read_chapters(client)).active
     dated = next(dated for dated in active if dated.edition.chapter == "learning")
-    was_refused = finding.unfit == "features_too_new"
+    was_refused = finding.unfit in ("features_too_new", "recipe_too_new")
     if was_refused and epoch_of(ordered, await client.params()) < dated.epoch:
         return 2
     return dated.edition.version

@@ -11,6 +11,7 @@ from compute.jobs import run_job
 from compute.models.evaluate import evaluate
 from compute.models.initial import initial_parameters
 from compute.models.permission import allowing
+from compute.models.recipe import under_learning
 from compute.verify.judge import inspect, judge
 from p2p_aios.codec.cid import cid_of
 from p2p_aios.errors import Invalid
@@ -43,7 +44,10 @@ def judge_round(asked: JudgeRound, inputs: Sequence[bytes]) -> Answered[Judged]:
     """inputs: the blobs of `judged_blobs`. Raises Invalid as `judge` does."""
     blobs = dict(zip(judged_blobs(asked), inputs, strict=True))
     documents = (blobs[cid] for cid in task_documents(asked.task))
-    with allowing(asked.modules, documents, bases=asked.bases or NONE_ALLOWED):
+    with (
+        allowing(asked.modules, documents, bases=asked.bases or NONE_ALLOWED),
+        under_learning(asked.version),
+    ):
         found = judge(asked, blobs)
     return Answered(Judged(found.result), (found.model,))
 

@@ -1,10 +1,12 @@
-"""Models that stay on the chain: what a finished task leaves, and what an account imports."""
+"""Models that stay on the chain: what tasks and studies leave, and what accounts import."""
 
 import re
 from typing import Annotated, Final
 
+from p2p_aios.codec import schema
 from p2p_aios.codec.limits import Range
 from p2p_aios.codec.versions import Since
+from p2p_aios.crypto.hashing import sha256
 from p2p_aios.errors import Invalid
 from p2p_aios.lazy_dataclass import dataclass
 from p2p_aios.types.action import Action
@@ -13,12 +15,22 @@ from p2p_aios.types.fairness import FairnessTerms, Tallies
 from p2p_aios.types.learning import ModelMetrics, ModelName, ModelNumber, Round, Score, TaskId
 from p2p_aios.types.model import ModelSpec
 from p2p_aios.types.privacy import Guarantee
-from p2p_aios.units import Address, Cid, Height
+from p2p_aios.units import Address, Cid, Hash, Height
 
 ModelVersion = Annotated[int, Range(1, 2**32)]
 """Counts the models of one owner with one name, from 1."""
 _NAME: Final = re.compile(r"[a-z0-9]+([._-][a-z0-9]+)*")
 _LIKE_AN_ID: Final = re.compile(r"[0-9]+|[0-9a-f]{64}")
+
+
+@dataclass(frozen=True, slots=True)
+class StatedResults:
+    """What all sites of a study say about its model. No validator has checked it."""
+
+    study: Hash
+    metrics: ModelMetrics
+    """On rows that the sites have held back."""
+    guarantee: Guarantee | None
 
 
 @dataclass(frozen=True, slots=True)
@@ -50,6 +62,8 @@ class ModelRecord:
     """Of `best`, in their groups."""
     guarantee: Annotated[Guarantee | None, Since(2)] = None
     """That of its task. What the base of the task has learned before is not in it."""
+    stated: Annotated[StatedResults | None, Since(3)] = None
+    """Only for the model of a study. In all other fields, that is an imported model."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -60,6 +74,34 @@ class ImportModel(Action, tag=43, since=2):
     model: ModelSpec
     weights: Cid
     features: Cid | None
+
+
+@dataclass(frozen=True, slots=True)
+class ModelStatement:
+    """Sites that agree to publish a model commit to this in `SignResult`."""
+
+    model: ModelSpec
+    weights: Cid
+    features: Cid
+    stated: StatedResults
+    salt: Hash
+
+    @property
+    def commitment(self) -> Hash:
+        return sha256(schema.encode(self))
+
+
+@dataclass(frozen=True, slots=True)
+class PublishModel(Action, tag=179, since=3):
+    """The submitter of a study records its model, as all sites have stated it."""
+
+    name: ModelName
+    statement: ModelStatement
+
+    @property
+    def as_import(self) -> ImportModel:
+        statement = self.statement
+        return ImportModel(self.name, statement.model, statement.weights, statement.features)
 
 
 @dataclass(frozen=True, slots=True)

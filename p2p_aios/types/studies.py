@@ -132,6 +132,8 @@ class SignResult(Action, tag=174, since=3):
     signer: PublicKey
     signature: Signature
     """Of `result_digest`."""
+    statement: Hash | None = None
+    """The commitment of a `ModelStatement`, if the submitter may publish a model."""
 
 
 class StopCause(IntEnum):

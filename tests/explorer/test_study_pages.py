@@ -15,7 +15,7 @@ from tests.explorer.test_dao_pages import see
 from tests.explorer.test_explorer_access import AXE_SCRIPT, check_access
 from tests.explorer.test_fairness_pages import READ
 from tests.explorer.visiting import needs_chromium, visit
-from tests.ledger.studies.sites import answer, join, sign, stop, submit
+from tests.ledger.studies.sites import answer, join, publishing, sign, stop, submit
 from tests.rpc.world import ALICE, GENESIS, VALIDATOR, WORKER
 
 pytestmark = [pytest.mark.slow, needs_chromium]
@@ -60,14 +60,24 @@ async def test_a_study_is_followed_found_and_proven(tmp_path):
             for step in range(2):
                 await solo.act(*((site, answer(id, step, site)) for site in BOTH))
             study = (await solo.read(get_study, GetStudy(id))).record
-            await act(ALICE, sign(solo.chain_id, study, ALICE), "Signed Awaited")
+            stated = publishing(id).statement.commitment
+            signed = [replace(sign(solo.chain_id, study, site), statement=stated) for site in BOTH]
+            await act(ALICE, signed[0], "Signed Awaited")
             reads = study_reads(id) + study_reads(stopped)
             assert await verdicts(browser, READ, reads) == [{"value": "proven"}] * len(reads)
             await browser.run(AXE_SCRIPT.read_text())
             await browser.show(390)
             await check_access(browser, 390)
-            await solo.act((WORKER, sign(solo.chain_id, study, WORKER)))
+            await solo.act((WORKER, signed[1]))
+            await see(browser, "the submitter may publish it")
+            (published,) = await solo.act((ALICE, publishing(id)))
+            await see(browser, "Published as heart@1")
+            reads = [reads[0], ("model.get", {"number": 1}), ("model.list", {})]
+            assert await verdicts(browser, READ, reads) == [{"value": "proven"}] * len(reads)
             for path, texts in {
+                "models": ("Stated by the sites",),
+                "model/1": ("not checked by validators", "0.9000", "ε = 1", "Study"),
+                f"transaction/{published.hex()}": ("heart",),
                 "studies": ("Done", "Stopped", "Expired"),
                 f"study/{id.hex()}": ("paid to the sites", "cell_min: 3, rows_min: 10"),
                 f"study/{stopped.hex()}": ("does not allow this study", "Not agreed", "returned"),

@@ -215,6 +215,9 @@ class HeavyChain:
             joins = (*[sites.join(id)] * 63, None)
             state.put(studied.AGREEMENTS, id, studied.StudyAgreement(spec, joins))
         joining, running, signing = made
+        done = replace(signing, id=sha256(signing.id), status=studies.StudyStatus.DONE)
+        stated = sites.publishing(done.id)
+        state.put(studied.STUDIES, done.id, replace(done, statement=stated.statement.commitment))
         state.put(studied.SITE_PRESENCES, sender.address, studied.SitePresence(False, 0))
         return [
             DescribeSite(tuple(OfferedTable(str(n), ("",) * 256) for n in range(16)), False),
@@ -227,6 +230,7 @@ class HeavyChain:
             sites.sign(self.world.chain_id, signing, sender),
             sites.stop(signing.id),
             studies.CancelStudy(running.id),
+            stated,
         ]
 
     def _fill_agents(self, state: State, jury: Jury) -> None:

@@ -60,6 +60,8 @@ def verify_answer(
     from compute.sdk.models import fetch_model
 
     receipt = agents.read_receipt(file)
+    if model is None and not find_changes(receipt):
+        source_of(receipt)  # One that names no model says so, also without a node.
     is_online = model is None and probe_chain() == receipt.signed.chain
     folder = model or _folder_of(receipt, file)
     if is_online:
@@ -73,8 +75,9 @@ def verify_answer(
             "here; give --rpc, or the model's folder with --model",
         )
     if recompute and not checks.differences:
-        source = source_of(receipt)
-        trained = load_model(folder) if folder else ask(lambda own: fetch_model(own, source))
+        trained = (
+            load_model(folder) if folder else ask(lambda own: fetch_model(own, source_of(receipt)))
+        )
         fetch_base_of(trained.features)
         with open_steps() as show:
             show("calculating the answer", 0)
@@ -91,7 +94,9 @@ def _folder_of(receipt: "AnswerReceipt", file: Path) -> Path | None:
     for folder in (own for place in (Path(), file.parent) for own in sorted(place.glob("*/"))):
         if name_after(folder.name) == claim.name and is_model_folder(str(folder)):
             manifest = read_manifest(folder)
-            if (manifest.chain, manifest.best.cid) == (receipt.signed.chain, claim.weights):
+            is_same = (manifest.chain, manifest.best.cid) == (receipt.signed.chain, claim.weights)
+            # The folder of a study proves no record, so only the user may choose it.
+            if is_same and not manifest.is_study_folder:
                 return folder
     return None
 
@@ -110,7 +115,8 @@ def _tell(receipt: "AnswerReceipt", checks: "AnswerVerification", file: Path) ->
             warn(f"not checked in the answer: {', '.join(map(quoted, checks.unchecked))}")
         if checks.odd_values is None:
             warn("not checked: whether the question has odd values; give the folder with --model")
-        tell_trust(checks.trusts, receipt.signed.chain)
+        if checks.is_proven:
+            tell_trust(checks.trusts, receipt.signed.chain)
         if (
             checks.differences
             and checks.is_recomputed
@@ -118,7 +124,7 @@ def _tell(receipt: "AnswerReceipt", checks: "AnswerVerification", file: Path) ->
             and checks.agent.record.bond
         ):
             warn(f"`aios agent dispute {file}` takes it to the chain")
-    proven = ("agent", "record", "trace", "fairness")
+    proven = ("agent", "record", "trace", "fairness", "stated")
     result: dict[str, Any] = {
         "verified": not checks.differences,
         "differences": list(checks.differences),
@@ -135,12 +141,13 @@ def _tell(receipt: "AnswerReceipt", checks: "AnswerVerification", file: Path) ->
     again = "it gives this answer again, to the bit"
     last = again if checks.is_recomputed else "--recompute also calculates the answer again"
     agrees = "" if receipt.envelope is None else ", the answer agrees with it"
-    verdict = f"the receipt is signed{agrees}, and its model is proven; {last}"
+    model = "proven" if checks.is_proven else "that of the folder"
+    verdict = f"the receipt is signed{agrees}, and its model is {model}; {last}"
     tell_verdict(result, verdict, checks.differences)
 
 
 def _describe(receipt: "AnswerReceipt", checks: "AnswerVerification") -> dict[str, str]:
-    from compute.export.descriptions import UNCHECKED, full_name
+    from compute.export.descriptions import describe_stated, full_name
     from compute.fairness.words import describe_gaps
 
     claim, view = receipt.claim, checks.agent
@@ -151,7 +158,12 @@ def _describe(receipt: "AnswerReceipt", checks: "AnswerVerification") -> dict[st
     model = full_name(checks.record) if checks.record else "of a task that has left no record"
     if view is not None and view.record.spec.channel and not checks.notes:
         model += f", promoted in dao/{view.record.spec.channel}"
+    if checks.trace is None:
+        model += f", {describe_stated(checks.stated)}"
     report = checks.fairness
+    unmeasured = (
+        "its task names no sensitive columns" if checks.trace else "no task has measured it"
+    )
     return {
         "question": brief(receipt.input),
         **answer_fields(receipt.output),
@@ -160,8 +172,8 @@ def _describe(receipt: "AnswerReceipt", checks: "AnswerVerification") -> dict[st
         "made_by": f"an AI: {claim.name} ({standing})",
         "signer": format_address(address_of(receipt.signed.signer)),
         "height": str(claim.height),
-        "model": model if checks.trace else f"{model}, {UNCHECKED}",
-        "fairness": describe_gaps(report) if report else "its task names no sensitive columns",
+        "model": model if checks.is_proven else "that of the folder",
+        "fairness": describe_gaps(report) if report else unmeasured,
     }
 
 

@@ -6,6 +6,7 @@ import { Amount, Answer, Card, Command, Fields, Figure, Figures, Height, Id, Pag
 import { onBlock, useRead } from "../frame/reading.js";
 import { to } from "../frame/router.js";
 import { html } from "../frame/view.js";
+import { ModelLineage } from "./learning/models.js";
 
 const PAGES = { cursor: "before", placeOf: ({ number }) => number, rows: 25 };
 /** By status: [its colour, its meaning, what a site has done that is not awaited]. */
@@ -79,7 +80,7 @@ export function StudyPage({ path: [id = ""] }) {
   return html`<${Answer} of=${found}>${(study) => html`<${Study} ...${study} />`}<//>`;
 }
 
-function Study({ record, record: { id, status, ended }, agreement: { spec, joins }, awaited }) {
+function Study({ record, record: { id, status, ended }, agreement: { spec, joins }, awaited, model }) {
   const fate = ended === null ? "locked" : status === "done" ? "paid to the sites in equal shares" : "returned";
   return html`
     <${Page} kind="Study" title=${Name(spec.kind)} id=${id}>
@@ -88,6 +89,11 @@ function Study({ record, record: { id, status, ended }, agreement: { spec, joins
         <${Figure} name="Complete steps" value=${count(record.step)} note=${`At most ${count(spec.steps_max)}`} />
         <${Figure} name=${ended === null ? "Deadline" : "End"} value=${`Block ${count(ended ?? record.deadline)}`} />
       <//>
+      ${status === "done" && record.statement && html`
+        <${Card} title="Model">
+          <p>${model ? html`Published as <${ModelLineage} number=${model} />, with scores as stated by the sites.` : "All sites have agreed that the submitter may publish it."}</p>
+        <//>
+      `}
       <${Sites} record=${record} sites=${spec.sites} joins=${joins} awaited=${awaited} />
       <${Card} title="Request">
         <${Fields} rows=${[

@@ -24,6 +24,9 @@ export async function checkAnswer(light, text) {
   if (receipt.chain !== light.first.chain_id) {
     return { verdict: "foreign", reasons: [`Its signature and its hashes fit, but its model can only be checked on chain ${receipt.chain}.`] };
   }
+  if ((receipt.claim.model ?? receipt.claim.task ?? receipt.claim.agent) === null) {
+    return { verdict: "unproven", reasons: ["Its signature fits, but it names no model of the chain. “aios verify answer --model FOLDER” compares it with the folder of a study."] };
+  }
   const found = { reasons: [], notes: isWrapped ? ["What stands around the receipt. Nobody has signed it, and it may say something else than the answer below. The command compares the two."] : [] };
   const mark = await markOf(async () => {
     const state = new ProvenState(light, await light.latest());

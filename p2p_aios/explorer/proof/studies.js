@@ -8,7 +8,8 @@ export const STUDY_VIEWS = {
     const [record, agreement] = await Promise.all([getStudy(state, id), state.get("StudyAgreement", hexToBytes(id))]);
     if (record === null) return null;
     const parts = record.status === "joining" ? agreement.joins : record.messages;
-    return { record, agreement, awaited: record.sites.filter((_, place) => record.ended === null && parts[place] === null) };
+    const model = (await state.get("StudyCount", hexToBytes(id)))?.count ?? null;
+    return { record, agreement, model, awaited: record.sites.filter((_, place) => record.ended === null && parts[place] === null) };
   },
   "study.list": async (state, asked) => {
     const name = asked.account ? parseAddress(asked.account) : new Uint8Array();

@@ -60,7 +60,7 @@ def check_registration(state: State, sender: Address, spec: RegisterAgent) -> No
         if spec.bond and not is_exact(record.model):
             why = "the answers of a PyTorch module differ between machines"
             raise Invalid("bond_impossible", f"{why}; register it without a bond")
-        if spec.bond and record.task is None:
+        if spec.bond and record.task is None and record.stated is None:
             why = "validators need not have the weights of an imported model"
             raise Invalid("bond_impossible", f"{why}; register it without a bond")
     else:

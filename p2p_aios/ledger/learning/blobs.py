@@ -16,7 +16,9 @@ from p2p_aios.ledger.learning.records import (
     round_key,
 )
 from p2p_aios.ledger.state import State
+from p2p_aios.types.model import DOCUMENT_BYTES_MAX
 from p2p_aios.types.model_records import ModelRecord
+from p2p_aios.types.workload import update_bytes_max
 from p2p_aios.units import Cid
 
 
@@ -55,6 +57,9 @@ def _task_blobs(state: State, task: LearningTask, recorded: int) -> KeptBlobs:
 
 
 def _imported_blobs(_: State, model: ModelRecord, __: int) -> KeptBlobs | None:
+    if model.stated is not None:
+        most = max(update_bytes_max(model.model), DOCUMENT_BYTES_MAX)
+        return KeptBlobs(set(cids_in(model)), is_fetched=True, fetched_bytes_max=most)
     return KeptBlobs(set(cids_in(model))) if model.task is None else None
 
 

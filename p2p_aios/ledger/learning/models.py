@@ -21,6 +21,7 @@ from p2p_aios.types.model_records import (
     ModelRecord,
     ModelRecorded,
     ModelVersion,
+    StatedResults,
     check_name,
 )
 from p2p_aios.types.views import PAGE_MAX
@@ -78,6 +79,12 @@ def check_import(action: ImportModel) -> None:
 def import_model(env: Environment, sender: Address, action: ImportModel) -> None:
     """Raises Invalid as `check_import`."""
     check_import(action)
+    record_import(env, sender, action)
+
+
+def record_import(
+    env: Environment, sender: Address, action: ImportModel, stated: StatedResults | None = None
+) -> ModelNumber:
     draft = ModelRecord(
         number=1,
         owner=sender,
@@ -93,8 +100,9 @@ def import_model(env: Environment, sender: Address, action: ImportModel) -> None
         round=None,
         score=None,
         metrics=(),
+        stated=stated,
     )
-    _record(env, draft)
+    return _record(env, draft)
 
 
 def check_parent(state: State, task: SubmitTask) -> None:

@@ -11,6 +11,7 @@ from p2p_aios.ledger.studies import lists, records
 from p2p_aios.ledger.studies.records import STUDIES, SiteOffer, StudyRecord, StudyStep, step_key
 from p2p_aios.ledger.table import Count
 from p2p_aios.params import Params
+from p2p_aios.types.learning import ModelNumber
 from p2p_aios.types.sites import DescribeSite
 from p2p_aios.types.studies import STEPS_MAX, SiteAddresses, StepNumber, StudyId, StudyStatus
 from p2p_aios.types.views import PAGE_MAX
@@ -23,6 +24,8 @@ class StudyView:
     agreement: records.StudyAgreement
     awaited: SiteAddresses
     """The sites that must join, answer or sign now. Empty after the end."""
+    model: ModelNumber | None = None
+    """The record of its model, once that is published."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -83,7 +86,8 @@ def get_study(state: State, _: Params, asked: GetStudy) -> StudyView | None:
     agreement = state.require(records.AGREEMENTS, asked.id)
     parts = agreement.joins if study.status is StudyStatus.JOINING else study.messages
     awaited = tuple(site for site, part in zip(study.sites, parts, strict=True) if part is None)
-    return StudyView(study, agreement, awaited if study.status.is_open else ())
+    model = lists.count_of(state, study.id) or None
+    return StudyView(study, agreement, awaited if study.status.is_open else (), model)
 
 
 @query("study.list", ListStudies, NumberedStudies)

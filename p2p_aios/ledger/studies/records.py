@@ -105,6 +105,8 @@ class StudyRecord:
     """The site that has sent `stop`, or the member whose removal has cancelled the study."""
     stop: StopStudy | None = None
     ended: Height | None = None
+    statement: Hash | None = None
+    """As in `SignResult`."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -125,7 +127,8 @@ AGREEMENTS: Final = table(b"\x72", StudyAgreement)
 STUDY_STEPS: Final = table(b"\x73", StudyStep)
 """By `step_key`."""
 STUDY_COUNTS: Final = table(b"\x74", StudyCount)
-"""By the name of a list: its length. By study and address: the late actions of a site."""
+"""By the name of a list: its length. By study and address: the late actions of a site. By study:
+the number of its published model."""
 LISTED_STUDIES: Final = table(b"\x75", ListedStudy)
 """By the name of a list, and the `number_key` of a place in it."""
 SITE_PRESENCES: Final = table(b"\x76", SitePresence)

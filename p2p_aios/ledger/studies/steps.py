@@ -99,6 +99,7 @@ def _differs(study: StudyRecord, action: AnswerStep | SignResult) -> bool:
         action.commitment != study.commitment
         or is_result != (study.status is StudyStatus.SIGNING)
         or (is_result and action.message not in study.messages)
+        or (isinstance(action, SignResult) and action.statement != study.statement)
     )
 
 
@@ -110,7 +111,9 @@ def _answer(
     if isinstance(action, SignResult):
         signature = records.SiteSignature(action.signer, action.signature)
         signatures = _with(study.signatures, place, signature)
-        study = replace(study, status=StudyStatus.SIGNING, signatures=signatures)
+        study = replace(
+            study, status=StudyStatus.SIGNING, signatures=signatures, statement=action.statement
+        )
     if not all(messages):
         env.state.put(STUDIES, study.id, study)
     elif isinstance(action, SignResult):

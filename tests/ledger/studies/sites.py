@@ -9,6 +9,10 @@ from p2p_aios.crypto.keys import KeyPair
 from p2p_aios.ledger.studies.records import StudyRecord
 from p2p_aios.solo.chain import Solo
 from p2p_aios.types import studies
+from p2p_aios.types.learning import Metric
+from p2p_aios.types.model import ModelKind, ModelSpec
+from p2p_aios.types.model_records import ModelStatement, PublishModel, StatedResults
+from p2p_aios.types.privacy import Guarantee
 from p2p_aios.units import AIOS, ZERO_HASH, Hash
 from tests.ledger.world import ALICE, WORKERS, cid
 
@@ -35,6 +39,12 @@ def answer(id: Hash, step: int, site: KeyPair) -> studies.AnswerStep:
 def sign(chain: Hash, study: StudyRecord, site: KeyPair, of: Hash = RESULT) -> studies.SignResult:
     signature = site.sign_digest(studies.result_digest(chain, study.id, study.transcript, of))
     return studies.SignResult(study.id, study.step, of, cid("result"), site.public_key, signature)
+
+
+def publishing(id: Hash) -> PublishModel:
+    stated = StatedResults(id, (Metric("auc", 900_000),), Guarantee(10**9))
+    spec = ModelSpec(ModelKind.LINEAR, (8, 2))
+    return PublishModel("heart", ModelStatement(spec, cid("w"), cid("f"), stated, ZERO_HASH))
 
 
 def stop(id: Hash) -> studies.StopStudy:

@@ -126,6 +126,7 @@ function WayBack({ record, task, weights }) {
     <${Fields} rows=${[
       ["Model", record ? html`<${ModelName} number=${record.number} />` : "That of a round, without a record"],
       ["Weights", html`<${Plain} id=${weights} />`],
+      record?.stated ? ["Trained in study", html`<${Id} page="study" id=${record.stated.study} />, as stated by the sites`] :
       ["Trained in task", task ? html`<${Id} page="task" id=${task.id} />` : "None: the model was imported"],
       ["On the datasets", task && (datasets.length === 0
         ? "The task names none"

@@ -6,7 +6,7 @@ import { useModule } from "../../frame/reading.js";
 import { html, useEffect, useState } from "../../frame/view.js";
 
 const METRIC_ONE = 1e6;
-const TITLES = new Map([["accuracy", "Accuracy"], ["auc", "AUC"], ["rmse", "RMSE"], ["r2", "R²"], ["hit_rate_5", "Hit rate in the top 5"]]);
+const TITLES = new Map([["accuracy", "Accuracy"], ["auc", "AUC"], ["rmse", "RMSE"], ["r2", "R²"], ["mae", "MAE"], ["log_loss", "Log loss"], ["brier", "Brier score"], ["hit_rate_5", "Hit rate in the top 5"]]);
 /** A metric is not shown beside the one that follows the model's decision rule. */
 const SUCCESSORS = new Map([["accuracy", "decided_accuracy"], ["f1", "positive_f1"]]);
 

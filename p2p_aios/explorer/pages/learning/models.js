@@ -1,4 +1,4 @@
-// Models that tasks have left or accounts have imported: the list, and one model with its download.
+// Models that tasks and studies have left or accounts have imported: the list, and one model with its download.
 
 import { usePages } from "../../frame/paging.js";
 import { Answer, Card, Command, Fields, Figures, Height, Id, Page, Plain, State, Table } from "../../frame/parts.js";
@@ -10,7 +10,7 @@ import { Promotions } from "../dao/channels.js";
 import { ModelFairness } from "../fairness/report.js";
 import { ModelVerdicts } from "../fairness/verdicts.js";
 import { shapeOf } from "./learning.js";
-import { Metrics, Progress, resultOf } from "./metrics.js";
+import { Metrics, Progress, figureOf, resultOf, titleOf } from "./metrics.js";
 
 const ROWS = 25;
 const ROUNDS_SHOWN = 100;
@@ -24,7 +24,7 @@ const COLUMNS = [
   ["Name", (record) => html`<${Link} record=${record} />`],
   ["Owner", ({ owner }) => html`<${Id} page="account" id=${owner} />`],
   ["Model", ({ model }) => shapeOf(model)],
-  ["Result", (record) => (record.task === null ? html`<${State} name="unchecked" />` : resultOf(record.model, record)), "number"],
+  ["Result", (record) => (record.task === null ? html`<${State} name=${record.stated ? "stated_by_the_sites" : "unchecked"} />` : resultOf(record.model, record)), "number"],
   ["Guarantee", ({ guarantee }) => (guarantee ? guaranteeText(guarantee) : "–"), "minor"],
   ["Block", ({ height }) => html`<${Height} height=${height} />`, "number minor"],
 ];
@@ -52,7 +52,7 @@ const Model = ({ record, isWrong }) => html`
   <${Page} kind=${`Model number ${record.number}`} title=${labelOf(record)}>
     <${Promotions} number=${record.number} />
     ${record.task === null
-      ? html`<${Card} title="Not scored"><p>This model was imported. No task has scored or checked it.</p><//>`
+      ? record.stated ? html`<${Stated} ...${record.stated} />` : html`<${Card} title="Not scored"><p>This model was imported. No task has scored or checked it.</p><//>`
       : html`
         <${Figures}><${Metrics} scored=${record} terms=${record} note=${`Round ${record.round}`} /><//>
         <${Card} title="Learning curve" note=${`the best weights are from round ${record.round}`}><${Curve} record=${record} /><//>
@@ -66,6 +66,7 @@ const Model = ({ record, isWrong }) => html`
         ["Owner", html`<${Id} page="account" id=${record.owner} />`],
         ["Model", `${shapeOf(record.model)}, for ${record.model.objective ?? "classification"}`],
         ["Task", record.task && html`<${Id} page="task" id=${record.task} />`],
+        ["Study", record.stated && html`<${Id} page="study" id=${record.stated.study} />`],
         ["Started from", record.parent && html`<${ModelLineage} number=${record.parent} />`],
         ["Recorded in block", html`<${Height} height=${record.height} />`],
         ["Best weights", html`<${Plain} id=${record.best} />`],
@@ -74,6 +75,16 @@ const Model = ({ record, isWrong }) => html`
         ["Recipe", record.model.recipe && html`<${Plain} id=${record.model.recipe.document} />`],
       ]} />
     <//>
+  <//>
+`;
+
+const Stated = ({ metrics, guarantee }) => html`
+  <${Card} title="Stated by the sites" note="not checked by validators">
+    <${Fields} rows=${[
+      ...metrics.map(({ name }) => [titleOf(name), figureOf({ metrics }, name)]),
+      ["Differential privacy", guarantee ? guaranteeText(guarantee) : "None"],
+    ]} />
+    <p class="note">All sites of its study have signed these figures together with these weights. That does not show that they are true, so policies treat the model as imported.</p>
   <//>
 `;
 
