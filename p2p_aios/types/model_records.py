@@ -1,6 +1,7 @@
 """Models that stay on the chain: what tasks and studies leave, and what accounts import."""
 
 import re
+from dataclasses import field
 from typing import Annotated, Final
 
 from p2p_aios.codec import schema
@@ -84,7 +85,7 @@ class ModelStatement:
     weights: Cid
     features: Cid
     stated: StatedResults
-    salt: Hash
+    salt: Hash = field(repr=False)
 
     @property
     def commitment(self) -> Hash:
