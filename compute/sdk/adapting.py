@@ -85,7 +85,7 @@ def adapt_model(
         coded, held = code_own_rows(features, settings, table)
     if joint.goal is TableGoal.POISSON and coded.labels.min() < 0:
         raise Invalid("label_unfit", "this model predicts counts or costs; a label is negative")
-    for note in describe_odd_values(features, table):
+    for note in describe_odd_values(features, table, model.traits.ignores_tails):
         on_warning(note)
     if lost := len(table) - len(coded.labels):
         why = "they lack the label, person or time, or have a class that the model lacks"

@@ -67,7 +67,7 @@ def _as_trees(
         cuts = starts.take(firsts + order, mode="clip")
         if column.categories:
             sets = np.packbits(ranks >= starts[:, None], axis=1, bitorder="little")
-            cuts = np.minimum(firsts + order, len(starts) - 1) * sets.shape[1]
+            cuts = np.minimum(firsts + order, len(starts) - 1) * len(sets[0])
         splits = np.where(firsts + order < len(starts), place, UNSPLIT).astype(np.int32)
         steps = firsts + np.arange(nodes + 1)
         leaves = quantize(heights.take(steps, mode="clip") - heights[firsts] * (firsts > 0))
@@ -82,7 +82,7 @@ def _as_trees(
 def _find_stairs(values: Int32s) -> tuple[Int32s, Float64s]:
     """Where each step begins, which is midway between two values, and the mean of its values."""
     rising = np.sort(values).astype(np.int64)
-    marks = np.r_[rising[:: 1 + len(rising) // STAIRS], np.linspace(*rising[[0, -1]], STAIRS)]
+    marks = np.r_[rising[:: 1 + len(rising) // STAIRS], np.linspace(rising[0], rising[-1], STAIRS)]
     firsts = np.unique(rising.searchsorted(marks))
     starts = (rising[firsts] + rising[(firsts - 1).clip(0)] + 1) // 2
     return starts, np.add.reduceat(rising / ONE, firsts) / np.diff(firsts, append=len(rising))
