@@ -282,7 +282,7 @@ def _create_network(
         *(f"--partner={format_address(site)}" for site in network.addresses_of(layout, plan)),
         *(f"--allow-module={module}" for module in sites.modules),
     ]
-    for attachment in (order.attachment for order in orders if order.attachment):
+    for attachment in (order.attachment for order in orders if order.kind.name == "score"):
         from compute.studies.scoring.attachment import base_folders
 
         shared += (f"--allow-base={base}" for base in base_folders(attachment))

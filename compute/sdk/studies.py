@@ -55,6 +55,7 @@ LOOK_S_MIN: Final = 0.15
 LOOK_S_MAX: Final = 3.0
 PATIENCE_S: Final = 1.5
 """A wait is reported only after this time for each site, since every step waits a moment."""
+PATIENCE_S_MAX: Final = 120.0
 PAGES_MAX: Final = 100
 """The beginning of an id is searched in this many pages of the newest studies."""
 _ONLY_EXACT: Final = {"depth", "time", "class_weight", "group", "reweigh"}
@@ -242,6 +243,8 @@ async def follow_study(
             fault = fault or StudyNews("note", f"waiting for the node: {error.message}")
         if stage != (view.record.status, view.record.step):
             changed_s = trio.current_time()
+            if stage[0] is StudyStatus.RUNNING:  # With large tables, every step takes long.
+                patience_s = max(patience_s, min(2 * waited_s, PATIENCE_S_MAX))
     if ending := explain_ending(view, key):
         raise ending
     return view

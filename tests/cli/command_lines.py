@@ -76,6 +76,8 @@ SAMPLES: Final[dict[str, str]] = {
     "TASK": ID,
     "model export MODEL": ID,
     "model import FOLDER": "model",
+    "model publish FOLDER": "model",
+    "model adapt MODEL": "model",
     "model show MODEL": ID,
     "model predict MODEL": ID,
     "model score MODEL": ID,
