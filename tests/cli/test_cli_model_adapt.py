@@ -40,7 +40,7 @@ def test_the_new_folder_predicts_better_and_names_its_parent(run, joint, tmp_pat
 @pytest.mark.parametrize(
     ("rows", "why"),
     [
-        (OWN.drop(columns="ill"), "no column 'ill'"),
+        (OWN.drop(columns="ill"), "no column 'ill';"),
         (OWN.assign(ill="perhaps"), "no complete row has one of"),
         (OWN[:0], "no complete row has one of"),
         (OWN.assign(age=[30, "old", *OWN.age[2:]]), "line 3"),

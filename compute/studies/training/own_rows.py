@@ -43,7 +43,7 @@ def code_own_rows(
     label, columns = features.label, TableColumns(table, features)
     assert isinstance(label, ClassLabel | NumberLabel), "a table has no chats"
     names = [*(own.name for own in (label, *features.features)), *settings.complete]
-    names += settings.sensitive * settings.reweighs
+    names = [*dict.fromkeys([*names, *settings.sensitive * settings.reweighs])]
     table = pa.table(dict(zip(names, columns.require(names), strict=True)))
     table = table.filter(table[settings.time].is_valid()) if settings.time else table
     rows, scope = (
