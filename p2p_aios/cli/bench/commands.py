@@ -16,7 +16,7 @@ from p2p_aios.cli.shell.arguments import JsonOption
 from p2p_aios.cli.shell.display import emit_json
 from p2p_aios.cli.shell.plugins import new_group
 from p2p_aios.cli.shell.session import current
-from testnet.lab.bench import StudyPart, TrainWork
+from testnet.lab.bench import StudyPart, TrainWork, TreesPart
 from testnet.lab.bench.private import PrivatePart
 
 
@@ -89,6 +89,7 @@ BENCHES: Final = {
         "learning.train", "models from published tables, beside a training in one place", "data"
     ),
     "study": Bench("study", "studies, beside statsmodels and lifelines on the pooled rows", "data"),
+    "trees": Bench("trees.parts", "models from sums, beside XGBoost on the pooled rows", "data"),
     "membership": Bench(
         "network.membership", "a private network beside an open one: finality, studies", "data"
     ),
@@ -338,6 +339,24 @@ def _study(
     run_bench("study", as_json or current().is_json, data=data, part=[*(part or StudyPart)])
 
 
+def _trees(
+    data: Annotated[Path, typer.Option(help="Has the folders sites and adult.")],
+    further: Annotated[
+        Path | None, typer.Option(help="Has five tables of Rdatasets, for the part `further`.")
+    ] = None,
+    part: Annotated[
+        list[TreesPart] | None, typer.Option(help="Run only this part. Repeat it for several.")
+    ] = None,
+    as_json: JsonOption = False,
+) -> None:
+    if not all((data / name).is_dir() for name in ("sites", "adult")):
+        raise typer.BadParameter(f"{data} lacks sites or adult", param_hint="--data")
+    if TreesPart.FURTHER in (part or ()) and further is None:
+        raise typer.BadParameter("the part `further` needs --further", param_hint="--part")
+    parts = [*(part or TreesPart)]
+    run_bench("trees", as_json or current().is_json, data=data, further=further, part=parts)
+
+
 def _membership(
     data: Annotated[Path, typer.Option(help="Has the folder sites/heart.")],
     pairs: Annotated[int, typer.Option(help="Turns of each network.", min=2)] = 10,
@@ -430,6 +449,7 @@ _OWN: Final[dict[str, Callable[..., None]]] = {
     "hub": _hub,
     "start": _start,
     "study": _study,
+    "trees": _trees,
     "membership": _membership,
     "join": _join,
     "contributors": _contributors,

@@ -33,6 +33,17 @@ class TrainWork(StrEnum):
     CRASH = "crash"
 
 
+class TreesPart(StrEnum):
+    """What `aios bench trees` can measure."""
+
+    SITES = "sites"
+    SMALL = "small"
+    FURTHER = "further"
+    EPSILON = "epsilon"
+    PACE = "pace"
+    SPEED = "speed"
+
+
 class StudyPart(StrEnum):
     """What `aios bench study` can measure."""
 

@@ -1,0 +1,1 @@
+"""`aios bench trees`: models from sums, beside XGBoost on the pooled rows."""
