@@ -18,7 +18,7 @@ GAP: Final = INT32_MIN
 UNSPLIT: Final = -1
 DEPTH_MAX: Final = 8
 
-Bytes = npt.NDArray[np.uint8]
+UInt8s = npt.NDArray[np.uint8]
 
 
 class TableGoal(IntEnum):
@@ -69,9 +69,9 @@ class Forest:
     """(trees, 2^depth - 1): the column. At `UNSPLIT`, all go left, where a split may follow."""
     thresholds: Int32s
     """As `splits`. A number goes right from this code on. For categories: a place in `sets`."""
-    gaps_right: Bytes
+    gaps_right: UInt8s
     """As `splits`: 1 if `GAP` goes right."""
-    sets: Bytes
+    sets: UInt8s
     """Category c goes right if `sets[threshold + c // 8] >> c % 8 & 1`."""
     leaves: Int32s
     """(trees, 2^depth)"""

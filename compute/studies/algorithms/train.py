@@ -7,13 +7,13 @@ from compute.studies.census import CENSUS_STEPS_MAX
 from compute.studies.result import Figure, ResultTable, StudyResult
 from compute.studies.training.boosting import fit_trees
 from compute.studies.training.comparison import compare_at_sites
-from compute.studies.training.linear import fit_linear, is_wide
+from compute.studies.training.linear import explain_excess, fit_linear, is_wide
 from compute.studies.training.outcome import pack_outcome
 from compute.studies.training.preparing import prepare_table
 from compute.studies.training.scores import score_held
 from compute.studies.training.settings import TrainSettings, make_settings, needs
 from compute.studies.training.summing import Summing, across_sites
-from compute.studies.training.table import FittedModels, TrainingTable
+from compute.studies.training.table import FittedModels, PooledTable
 from p2p_aios.errors import Invalid
 from p2p_aios.types.studies import STEPS_MAX, StudyKind
 
@@ -57,12 +57,14 @@ def conduct(settings: TrainSettings, study: StudyFacts) -> Asking[StudyResult]:
 
 
 def _choose_learners(
-    settings: TrainSettings, study: StudyFacts, table: TrainingTable
+    settings: TrainSettings, study: StudyFacts, table: PooledTable
 ) -> tuple[dict[str, Summing[FittedModels]], list[str]]:
     """Those that are asked for and allowed, and why the others are skipped."""
     rules, learners, skipped = study.rules, {}, []
     if settings.model != "trees":
-        if rules.allows_wide_models or not is_wide(table, rules):
+        if why := explain_excess(table):
+            skipped.append(f"The linear model was skipped: {why}.")
+        elif rules.allows_wide_models or not is_wide(table, rules):
             learners["linear"] = fit_linear(table)
         else:
             skipped.append(f"The linear model was skipped: {_NOT_WIDE}.")

@@ -8,7 +8,7 @@ import numpy as np
 import pyarrow as pa
 
 from compute.exact.quantize import Float64s
-from compute.exact.tabular import Bytes
+from compute.exact.tabular import UInt8s
 from compute.features.cells import class_key, map_cells, read_numbers, read_texts, value_key
 from compute.features.codes import code_table
 from compute.features.document import ClassLabel, FeaturesDocument, NumberLabel
@@ -65,7 +65,7 @@ class PrivateReader:
         found = map_cells(cells, lambda text: places.get(class_key(text), -1))
         return np.where(found < 0, np.nan, found)
 
-    def _folds(self, table: pa.Table) -> Bytes:
+    def _folds(self, table: pa.Table) -> UInt8s:
         """Equal rows are numbered. Removing any one of them then takes the last number away."""
         person, seen, folds = self.settings.person, Counter[object](), []
         names = [person] * (person in table.column_names) + self.features.column_names

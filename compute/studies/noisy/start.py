@@ -35,7 +35,7 @@ from compute.studies.noisy.settings import (
 )
 from compute.studies.training.linear import fit_linear
 from compute.studies.training.summing import at_home
-from compute.studies.training.table import FOLDS, TrainingTable
+from compute.studies.training.table import FOLDS, PooledTable
 from p2p_aios.codec.cid import cid_of
 from p2p_aios.codec.schema import encode
 from p2p_aios.documents import FileMalformed, FileMissing, FileUnreadable, read_toml
@@ -117,7 +117,7 @@ def _fit_start(reader: PrivateReader, public: pa.Table) -> bytes:
     names, columns = reader.features.column_names, input_columns(reader.features)
     rows = reader.code(pa.table(TableColumns(public).require(names), names))
     shape, cuts = shape_of(reader.features, reader.settings.counts), ((),) * len(columns)
-    table = TrainingTable(*shape, columns, cuts, len(rows.labels), tuple(range(FOLDS)), 1)
+    table = PooledTable(*shape, columns, cuts, len(rows.labels), tuple(range(FOLDS)), 1)
     model = cast(LinearModel, at_home(fit_linear(table), rows).final)
     return np.column_stack([model.bias, model.weights]).astype("<i4").tobytes()
 

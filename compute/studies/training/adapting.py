@@ -25,7 +25,7 @@ from compute.studies.training.table import (
     WEIGHT_MAX,
     CodedRows,
     FittedModels,
-    TrainingTable,
+    PooledTable,
 )
 
 CROSS_ROWS_MAX: Final = 2000
@@ -110,7 +110,7 @@ def _train_alone(
     rows = replace(rows, weights=np.minimum(rows.weights / rows.weights.mean(), WEIGHT_MAX))
     cuts = tuple(() if column.categories else _find_cuts(codes) for column, codes in pairs)
     shape = like.goal, len(like.bias), like.columns, cuts, len(rows.labels)
-    table = TrainingTable(*shape, held, _LEAF_ROWS_MIN, float(rows.weights.max()), settings.seed)
+    table = PooledTable(*shape, held, _LEAF_ROWS_MIN, float(rows.weights.max()), settings.seed)
     learners = {} if explain_excess(table) else {"linear": fit_linear(table)}
     learners["trees"] = fit_trees(table, replace(settings.trees, depth=None))
     return {name: at_home(learner, rows) for name, learner in learners.items()}

@@ -15,11 +15,11 @@ from compute.studies.training.histograms import SumHistograms, cell_bits
 from compute.studies.training.losses import find_intercepts
 from compute.studies.training.settings import TreeSettings
 from compute.studies.training.summing import Summing
-from compute.studies.training.table import FittedModels, TrainingTable
+from compute.studies.training.table import FittedModels, PooledTable
 from p2p_aios.errors import Invalid
 
 STEP_BYTES: Final = 1_600_000
-MODEL_BYTES_MAX: Final = 2_200_000
+MODEL_BYTES_MAX: Final = 2_000_000
 """So that the result fits in one message."""
 LEAF_BYTES: Final = 17
 PATIENCE: Final = 6
@@ -32,7 +32,7 @@ WARM_UP: Final = 10
 """Rounds in which the rate rises, so that a table with little to learn can stop in time."""
 
 
-def fit_trees(table: TrainingTable, settings: TreeSettings) -> Summing[FittedModels]:
+def fit_trees(table: PooledTable, settings: TreeSettings) -> Summing[FittedModels]:
     """Without a fold that is held back, it runs all rounds. Raises Invalid(`study_too_large`)."""
     plan, run, losses = plan_boosting(table, settings), object(), list[float]()
     starts = zip(table.fits, (yield from find_intercepts(table)), strict=True)
@@ -63,7 +63,7 @@ def fit_trees(table: TrainingTable, settings: TreeSettings) -> Summing[FittedMod
     return FittedModels(final, tuple(held), losses[best], facts, curve, warnings)
 
 
-def plan_boosting(table: TrainingTable, settings: TreeSettings) -> BoostingPlan:
+def plan_boosting(table: PooledTable, settings: TreeSettings) -> BoostingPlan:
     """At the greatest depth, one coarse column for each tree fills three quarters of a step."""
     lanes = max(1, min(LANES, 3 * LANES // table.outputs))
     trees, cells = lanes * table.outputs, 8 * STEP_BYTES // sum(cell_bits(table)) // len(table.fits)

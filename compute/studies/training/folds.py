@@ -7,7 +7,7 @@ import numpy as np
 import pyarrow as pa
 
 from compute.exact.quantize import Float64s, Int32s, Int64s
-from compute.exact.tabular import Bytes
+from compute.exact.tabular import UInt8s
 from compute.features.codes import code_table
 from compute.features.document import ClassLabel, FeaturesDocument, NumberLabel
 from compute.studies.algorithm import Asking, StudyFacts, together
@@ -36,7 +36,7 @@ class FoldRule:
     """Rows from this time on have fold 0, and no others."""
     numbers_repeats: bool = False
 
-    def folds(self, site: SiteTable) -> Bytes:
+    def folds(self, site: SiteTable) -> UInt8s:
         hashes = site.once(_hash_rows, self.features, self.seed, self.person) >> 1
         if self.numbers_repeats:
             order = np.argsort(hashes, kind="stable")

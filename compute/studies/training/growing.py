@@ -8,7 +8,7 @@ from typing import Final
 import numpy as np
 
 from compute.exact.quantize import INT32_MAX, ONE, Float64s, Int32s, Int64s
-from compute.exact.tabular import GAP, UNSPLIT, Bytes, Forest, TableGoal
+from compute.exact.tabular import GAP, UNSPLIT, Forest, TableGoal, UInt8s
 from compute.studies.training.histograms import (
     CELLS_MAX,
     SCALES,
@@ -18,7 +18,7 @@ from compute.studies.training.histograms import (
     count_bins,
 )
 from compute.studies.training.splitting import NodeSplits, split_nodes
-from compute.studies.training.table import TrainingTable
+from compute.studies.training.table import PooledTable
 
 CELLS_MIN: Final = 16
 RIDGE: Final = 10.0
@@ -40,7 +40,7 @@ class BoostingPlan:
 
 
 class GrowingForest:
-    def __init__(self, table: TrainingTable, plan: BoostingPlan, fold: int, bias: Int32s) -> None:
+    def __init__(self, table: PooledTable, plan: BoostingPlan, fold: int, bias: Int32s) -> None:
         self._table, self._plan, self._fold, self._bias = table, plan, fold, bias
         self._scale, self._bins = SCALES[table.goal], count_bins(table)
         self._starts = np.cumsum(self._bins) - self._bins
@@ -133,7 +133,7 @@ class GrowingForest:
         columns = np.argsort(keys / (merits + usual), kind="stable")[:, : self._plan.columns]
         return columns[:, : (np.cumsum(nodes @ widths[columns]) <= room).sum()].copy(), widths
 
-    def _merge_bins(self, widths: Int64s, phases: Float64s) -> Bytes:
+    def _merge_bins(self, widths: Int64s, phases: Float64s) -> UInt8s:
         """Neighbours share a cell, at a random phase, so that each cut gets its turn."""
         gap = 1 - self._is_category.astype(np.int64)
         cuts = np.maximum(1, self._bins - gap - 1)

@@ -13,11 +13,11 @@ import numpy.typing as npt
 
 from compute.exact.compiling import compiled, count_threads, on_cores
 from compute.exact.quantize import Float64s, Int32s, Int64s
-from compute.exact.tabular import DEPTH_MAX, GAP, Bytes, TableGoal
+from compute.exact.tabular import DEPTH_MAX, GAP, TableGoal, UInt8s
 from compute.studies.ring import SumLayout
 from compute.studies.training.losses import row_derivatives, sum_losses
 from compute.studies.training.summing import bits_for
-from compute.studies.training.table import CUTS_MAX, LABEL_MAX, CodedRows, TrainingTable
+from compute.studies.training.table import CUTS_MAX, LABEL_MAX, CodedRows, PooledTable
 
 CELLS_MAX: Final = 64
 BLOCK_ROWS: Final = 1 << 15
@@ -52,7 +52,7 @@ class TreeLevel:
     """(trees,): how many each has."""
     columns: Int64s
     """(trees, columns that each looks at)"""
-    cells: Bytes
+    cells: UInt8s
     """The cell of each bin, column after column."""
     widths: Int64s
     """The number of cells of each column."""
@@ -71,7 +71,7 @@ class LevelSplits:
     level: TreeLevel
     columns: Int64s
     """(nodes of all trees,)"""
-    children: Bytes
+    children: UInt8s
     """(nodes of all trees, cells): the next node within its tree."""
     leaves: Int64s
     """(trees that are finished now, their nodes)"""
@@ -93,7 +93,7 @@ class SumHistograms:
     """For each fit: its loss and weight on the rows held back, all gradients, and all hessians."""
 
     fits: tuple[FitStep, ...]
-    table: TrainingTable = field(compare=False)
+    table: PooledTable = field(compare=False)
     run: object = field(compare=False)
     """Tells this boosting from others on the same rows."""
 
@@ -113,13 +113,13 @@ class SumHistograms:
         return np.concatenate(sums)
 
 
-def count_bins(table: TrainingTable) -> Int64s:
+def count_bins(table: PooledTable) -> Int64s:
     """Of each column. Bin 0 of a number is for gaps."""
     pairs = zip(table.columns, table.cuts, strict=True)
     return np.array([c.categories + c.has_gaps if c.categories else len(x) + 2 for c, x in pairs])
 
 
-def cell_bits(table: TrainingTable) -> tuple[int, int]:
+def cell_bits(table: PooledTable) -> tuple[int, int]:
     """For gradients and for hessians: enough if all rows have the largest ones, in one cell."""
     scale = SCALES[table.goal]
     one = scale.one * table.weight_max
@@ -131,7 +131,7 @@ def _count_values(level: TreeLevel, bins: Int64s) -> int:
     return level.count_cells() + int(bins[list(level.ranked)].sum())
 
 
-def _bin_rows(table: TrainingTable, codes: Int32s) -> list[Bins]:
+def _bin_rows(table: PooledTable, codes: Int32s) -> list[Bins]:
     edges = np.full((len(codes), CUTS_MAX + 2), 1 << 31)
     for own, cuts in zip(edges, table.cuts, strict=True):
         own[1 : len(cuts) + 2] = GAP + 1, *cuts
@@ -149,10 +149,9 @@ def _bin_rows(table: TrainingTable, codes: Int32s) -> list[Bins]:
 class _FitRows:
     """For each block of rows: their margins in one fit, and their nodes in its growing trees."""
 
-    def __init__(self, table: TrainingTable, fit: FitStep, rows: CodedRows, bins: list[Bins]):
+    def __init__(self, table: PooledTable, fit: FitStep, rows: CodedRows, bins: list[Bins]):
         self.steps, self._goal, self._bins, self._sizes = 0, table.goal, bins, count_bins(table)
         margins = np.repeat(fit.bias.astype(np.int64)[:, None], len(rows.labels), axis=1)
-        margins += 0 if rows.offsets is None else rows.offsets
         self._spans = [slice(n * BLOCK_ROWS, (n + 1) * BLOCK_ROWS) for n in range(len(bins))]
         self._margins = [margins[:, span].copy() for span in self._spans]
         self._nodes = [np.zeros((fit.slots, block.shape[1]), np.uint8) for block in bins]
@@ -210,7 +209,7 @@ def _search(edges: Int64s, codes: Int32s, bins: Bins) -> None:
 
 
 @compiled
-def _merge(bins: Bins, sizes: Int64s, cell_of: Bytes, cells: Bytes) -> None:
+def _merge(bins: Bins, sizes: Int64s, cell_of: UInt8s, cells: UInt8s) -> None:
     for column in range(len(bins)):
         source, target = bins[column], cells[column]
         for row in range(len(source)):
@@ -220,7 +219,7 @@ def _merge(bins: Bins, sizes: Int64s, cell_of: Bytes, cells: Bytes) -> None:
 
 @compiled
 def _descend(
-    cells: Bytes, nodes: Bytes, first: int, counts: Int64s, columns: Int64s, children: Bytes
+    cells: UInt8s, nodes: UInt8s, first: int, counts: Int64s, columns: Int64s, children: UInt8s
 ) -> None:
     for tree in range(len(counts)):
         own = nodes[(first + tree) % len(nodes)]
@@ -230,7 +229,7 @@ def _descend(
 
 
 @compiled
-def _harvest(nodes: Bytes, first: int, leaves: Int64s, margins: Int64s) -> None:
+def _harvest(nodes: UInt8s, first: int, leaves: Int64s, margins: Int64s) -> None:
     for tree in range(len(leaves)):
         own, margin = nodes[(first + tree) % len(nodes)], margins[(first + tree) % len(margins)]
         for row in range(len(own)):
@@ -258,8 +257,8 @@ def _pair(
 
 @compiled
 def _add_cells(
-    cells: Bytes,
-    nodes: Bytes,
+    cells: UInt8s,
+    nodes: UInt8s,
     pairs: Int64s,
     start: int,
     stop: int,

@@ -17,7 +17,7 @@ from compute.studies.training.descent import RidgeDescent
 from compute.studies.training.linear_sums import ROW_BITS, CountTerms, LinearTerms, SumSlopes
 from compute.studies.training.losses import find_intercepts
 from compute.studies.training.summing import Summing
-from compute.studies.training.table import FittedModels, TrainingTable
+from compute.studies.training.table import FittedModels, PooledTable
 from p2p_aios.errors import Invalid
 
 NEWTON_TERMS_MAX: Final = 120
@@ -31,23 +31,23 @@ _PLATEAU_PENALTY: Final = 16
 """Stronger ones leave rare categories almost without weight, so the path never ends there."""
 
 
-def count_terms(table: TrainingTable) -> int:
+def count_terms(table: PooledTable) -> int:
     return table.outputs * (1 + sum(column.width for column in table.columns))
 
 
-def is_wide(table: TrainingTable, rules: DisclosureRules) -> bool:
+def is_wide(table: PooledTable, rules: DisclosureRules) -> bool:
     """Whether the model needs the sites' consent to wide models."""
     return count_terms(table) > min(NEWTON_TERMS_MAX, table.rows * rules.parameters_percent // 100)
 
 
-def explain_excess(table: TrainingTable) -> str | None:
+def explain_excess(table: PooledTable) -> str | None:
     """Why the model is too large even with that consent, if it is."""
     most = (_VALUES_MAX // len(table.fits) - table.outputs * len(table.columns)) // 2
     why = f"it has {count_terms(table):,} terms, and at most {max(0, most):,} fit in a step"
     return why if count_terms(table) > most else None
 
 
-def fit_linear(table: TrainingTable) -> Summing[FittedModels]:
+def fit_linear(table: PooledTable) -> Summing[FittedModels]:
     """In at most 100 steps. Raises Invalid(`study_too_large`)."""
     if why := explain_excess(table):
         raise Invalid("study_too_large", f"use fewer columns for a linear model: {why}")
@@ -77,7 +77,7 @@ def fit_linear(table: TrainingTable) -> Summing[FittedModels]:
     return FittedModels(final, tuple(held), curve[best], facts, [*curve.items()], warnings)
 
 
-def _choose_terms(table: TrainingTable, counts: Int64s) -> LinearTerms:
+def _choose_terms(table: PooledTable, counts: Int64s) -> LinearTerms:
     """The coefficient of a term with very few rows would show their labels, so it stays 0."""
     widths, categories = np.array([(own.width, own.categories) for own in table.columns]).T
     starts = 1 + widths.cumsum() - widths

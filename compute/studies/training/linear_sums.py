@@ -118,7 +118,6 @@ class SumSlopes:
             weights = rows.weights[block] - held
             margins = model.bias.astype(np.int64)[:, None].repeat(len(labels), axis=1)
             _add_margins(codes, terms.shapes, model.weights, margins)
-            margins += 0 if rows.offsets is None else rows.offsets[:, block]
             loss = losses.row_losses(goal, margins, labels)
             yield np.array(
                 [*map(losses.sum_rounded, (loss.clip(max=losses.LOSS_MAX) * held, held))]

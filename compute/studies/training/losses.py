@@ -16,7 +16,7 @@ from compute.exact.quantize import ONE, Float64s, Int32s, Int64s
 from compute.exact.tabular import TableGoal
 from compute.studies.ring import SumLayout
 from compute.studies.training.summing import Summing
-from compute.studies.training.table import CodedRows, TrainingTable
+from compute.studies.training.table import CodedRows, PooledTable
 
 LOSS_ONE: Final = 1 << 20
 LOSS_MAX: Final = 1 << 14
@@ -72,8 +72,8 @@ def sum_losses(goal: TableGoal, margins: Int64s, labels: Float64s, weights: Floa
     return [sum_rounded(losses * weights), sum_rounded(weights)]
 
 
-def find_intercepts(table: TrainingTable) -> Summing[Int32s]:
-    """The margins of the best constant for each fit, or 0 on top of offsets: (fits, outputs)."""
+def find_intercepts(table: PooledTable) -> Summing[Int32s]:
+    """The margins of the best constant for each fit: (fits, outputs)."""
     total = yield SumLabels(table.goal, table.outputs, table.fits)
     intercepts = []
     for weight, *sums in total.reshape(len(table.fits), -1).tolist():
@@ -100,7 +100,7 @@ class SumLabels:
     def add(self, rows: CodedRows) -> Int64s:
         classes = [rows.labels == output for output in range(self.outputs)]
         terms = [1, *(classes if self.goal is TableGoal.MULTICLASS else [rows.labels])]
-        used = (rows.weights * (rows.folds != fold) * (rows.offsets is None) for fold in self.fits)
+        used = (rows.weights * (rows.folds != fold) for fold in self.fits)
         return np.array([sum_rounded(weights * term) for weights in used for term in terms])
 
 

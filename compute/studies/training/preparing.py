@@ -32,7 +32,7 @@ from compute.studies.training.folds import FoldRule, code_site, find_latest, pla
 from compute.studies.training.labels import find_label, scale_label
 from compute.studies.training.profiles import ColumnProfile, profile_column
 from compute.studies.training.settings import COLUMNS_MAX, TrainSettings
-from compute.studies.training.table import CodedRows, TrainingTable
+from compute.studies.training.table import CodedRows, PooledTable
 from compute.studies.training.weighing import find_weights, place_rows
 from p2p_aios.errors import Invalid
 from p2p_aios.tables.names import column_key, listed, quoted
@@ -46,7 +46,7 @@ VALUES_MAX: Final = 60_000
 @dataclass(frozen=True, slots=True, eq=False)
 class PreparedTable:
     features: d.FeaturesDocument
-    table: TrainingTable
+    table: PooledTable
     facts: Mapping[str, Figure]
     scope: RowScope
     rule: FoldRule
@@ -116,7 +116,7 @@ def _prepare(settings: TrainSettings, study: StudyFacts) -> Asking[PreparedTable
     )
     rows, columns = int(counts.sum()), input_columns(features)
     heaviest = 1.0 if weights is None else float(weights.max())
-    table = TrainingTable(goal, outputs, columns, cuts, rows, held, least, heaviest, settings.seed)
+    table = PooledTable(goal, outputs, columns, cuts, rows, held, least, heaviest, settings.seed)
     facts: dict[str, Figure] = {
         "goal": "classification" if isinstance(label, d.ClassLabel) else goal.name.lower(),
         "columns": len(chosen),

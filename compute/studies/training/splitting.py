@@ -6,7 +6,7 @@ import numpy as np
 
 from compute.exact.compiling import compiled
 from compute.exact.quantize import Float64s, Int64s
-from compute.exact.tabular import UNSPLIT, Bytes
+from compute.exact.tabular import UNSPLIT, UInt8s
 from compute.studies.training.histograms import CELLS_MAX, TreeLevel
 
 
@@ -14,7 +14,7 @@ from compute.studies.training.histograms import CELLS_MAX, TreeLevel
 class NodeSplits:
     columns: Int64s
     """(nodes,), or `UNSPLIT`."""
-    rights: Bytes
+    rights: UInt8s
     """(nodes, cells): 1 for the cells that go right."""
     sums: Int64s
     """(nodes, left and right, gradient and hessian)"""
@@ -22,7 +22,7 @@ class NodeSplits:
 
 
 def split_nodes(
-    level: TreeLevel, sums: Int64s, is_category: Bytes, ridge: float, least: int
+    level: TreeLevel, sums: Int64s, is_category: UInt8s, ridge: float, least: int
 ) -> NodeSplits:
     """least: the hessian that a child needs, and that a category needs to leave the others."""
     nodes = int(level.nodes.sum())
@@ -39,11 +39,11 @@ def _split(
     gradients: Int64s,
     hessians: Int64s,
     trees: tuple[Int64s, Int64s, Int64s],
-    is_category: Bytes,
+    is_category: UInt8s,
     ridge: float,
     least: int,
     scratch: tuple[Int64s, Float64s],
-    splits: tuple[Int64s, Bytes, Int64s, Float64s],
+    splits: tuple[Int64s, UInt8s, Int64s, Float64s],
 ) -> None:
     """Cells go right one by one, in two orders. Of equal gains, the first wins."""
     (counts, columns, widths), (order, keys), (best, rights, sums, gains) = trees, scratch, splits

@@ -91,8 +91,9 @@ def pack_array(layout: SumLayout, values: Int64s) -> list[int]:
         run = values[start : (start := start + count)]
         if int(np.abs(run).max(initial=0)) >> bits - 1:
             raise Invalid("study_overflow", "a sum is larger than the number of rows allows")
-        digits = (run.astype("<u8") + np.uint64(1 << bits - 1)).view(np.uint8).reshape(count, 8)
-        whole = int.from_bytes(digits[:, : bits // 8].tobytes(), "little")
+        words = run.astype("<u8") + np.uint64(1 << bits - 1)
+        digits = np.ndarray(count, f"V{bits // 8}", words, strides=(8,)).copy()
+        whole = int.from_bytes(digits.tobytes(), "little")
         runs.append(whole - halves_of(((count, bits),)))
     return runs
 
@@ -101,7 +102,6 @@ def unpack_array(layout: SumLayout, runs: Sequence[int]) -> Int64s:
     parts = []
     for (count, bits), run in zip(layout, runs, strict=True):
         data = (run + halves_of(((count, bits),))).to_bytes(count * bits // 8, "little")
-        digits = np.zeros((count, 8), np.uint8)
-        digits[:, : bits // 8] = np.frombuffer(data, np.uint8).reshape(count, bits // 8)
-        parts.append((digits.view("<u8")[:, 0] - np.uint64(1 << bits - 1)).astype(np.int64))
+        words = np.ndarray(count, "<u8", data + bytes(8), strides=(bits // 8,))
+        parts.append(((words & (1 << bits) - 1) - np.uint64(1 << bits - 1)).astype(np.int64))
     return np.concatenate(parts)

@@ -4,8 +4,8 @@ from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field
 from typing import Any, Final
 
-from compute.exact.quantize import Float64s, Int32s, Int64s
-from compute.exact.tabular import Bytes, InputColumn, TableGoal, TableModel
+from compute.exact.quantize import Float64s, Int32s
+from compute.exact.tabular import InputColumn, TableGoal, TableModel, UInt8s
 from compute.studies.result import Figure
 
 FOLDS: Final = 5
@@ -19,7 +19,7 @@ WEIGHT_MAX: Final = 256
 
 
 @dataclass(frozen=True, slots=True)
-class TrainingTable:
+class PooledTable:
     goal: TableGoal
     outputs: int
     columns: tuple[InputColumn, ...]
@@ -47,9 +47,7 @@ class CodedRows:
     """The number of the class, or the scaled label."""
     weights: Float64s
     """Positive, and about 1 in the mean of all sites."""
-    folds: Bytes
-    offsets: Int64s | None = None
-    """The margins of a model that is adapted. A learner fits what is to be added to them."""
+    folds: UInt8s
     memo: dict[Any, Any] = field(default_factory=dict, init=False, repr=False)
     """What questions keep for later steps. It only saves time: a restart empties it."""
 
@@ -59,7 +57,7 @@ class FittedModels:
     final: TableModel
     """From all rows."""
     held: tuple[TableModel, ...]
-    """For each of `TrainingTable.held`, from all other rows."""
+    """For each of `PooledTable.held`, from all other rows."""
     loss: float
     """The weighted mean of `row_losses` on the rows that were held back."""
     facts: Mapping[str, Figure] = field(default_factory=dict)

@@ -12,7 +12,7 @@ from compute.features.codes import code_table, input_columns
 from compute.features.encoding import stamp_features
 from compute.features.inputs import read_labels
 from compute.features.scaling import scaling_of
-from compute.studies.training.table import CUTS_MAX, FOLDS, CodedRows, TrainingTable
+from compute.studies.training.table import CUTS_MAX, FOLDS, CodedRows, PooledTable
 
 
 def features_of(frame, label, goal):
@@ -55,7 +55,7 @@ def code_frame(frame, label, goal, held=(0,), cell_min=3):
         for column, own in zip(columns, rows.codes, strict=True)
     )
     outputs = len(features.label.classes) if goal is TableGoal.MULTICLASS else 1
-    return features, TrainingTable(goal, outputs, columns, cuts, len(frame), held, cell_min), rows
+    return features, PooledTable(goal, outputs, columns, cuts, len(frame), held, cell_min), rows
 
 
 def cuts_of(codes):

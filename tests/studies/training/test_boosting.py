@@ -14,13 +14,19 @@ from compute.exact import compiling
 from compute.exact.margins import margins_of
 from compute.exact.quantize import ONE
 from compute.exact.tabular import InputColumn, TableGoal
-from compute.studies.ring import layout_bytes, layout_values, pack_vector, unpack_vector
+from compute.studies.ring import (
+    add_vectors,
+    layout_bytes,
+    layout_values,
+    pack_vector,
+    unpack_vector,
+)
 from compute.studies.training import boosting, histograms
 from compute.studies.training.boosting import fit_trees
 from compute.studies.training.losses import expected_labels, row_losses
 from compute.studies.training.settings import TreeSettings
 from compute.studies.training.summing import at_home, pack_array, packed_layout, unpack_array
-from compute.studies.training.table import LABEL_MAX, WEIGHT_MAX, CodedRows, TrainingTable
+from compute.studies.training.table import LABEL_MAX, WEIGHT_MAX, CodedRows, PooledTable
 from p2p_aios.errors import Invalid
 from tests.studies.training.coded import code_frame, take
 
@@ -88,7 +94,8 @@ def test_sites_blocks_threads_and_restarts_change_no_bit(goal, monkeypatch):
     def answer(question):
         sites[2].memo.clear()
         ring = packed_layout(layout := question.layout)
-        total = sum(pack_vector(ring, pack_array(layout, question.add(site))) for site in sites)
+        vectors = (pack_vector(ring, pack_array(layout, question.add(site))) for site in sites)
+        total = add_vectors(layout_bytes(ring), [(vector, True) for vector in vectors])
         return unpack_array(layout, unpack_vector(ring, total))
 
     assert digest(drive(fit_trees(table, SHORT), answer)) == digest(pooled)
@@ -130,12 +137,12 @@ def test_noise_stops_early_and_a_model_that_still_improves_says_so(monkeypatch):
 
 def test_the_largest_gradients_of_all_rows_fit_in_one_cell():
     count, columns = 3000, (InputColumn(0),)
-    table = TrainingTable(TableGoal.POISSON, 1, columns, ((),), count, (), 3, WEIGHT_MAX)
+    table = PooledTable(TableGoal.POISSON, 1, columns, ((),), count, (), 3, WEIGHT_MAX)
     labels, weights = np.full(count, 1.0 * LABEL_MAX), np.full(count, 1.0 * WEIGHT_MAX)
     zeros = np.zeros((1, count), np.int64)
-    rows = CodedRows(zeros.astype(np.int32), labels, weights, zeros[0].astype(np.uint8), zeros)
+    rows = CodedRows(zeros.astype(np.int32), labels, weights, zeros[0].astype(np.uint8))
     learner = fit_trees(table, SHORT)
-    question = learner.send(next(learner).add(rows))
+    question = learner.send(0 * next(learner).add(rows))  # so the margins begin at 0
     total = unpack_array(question.layout, pack_array(question.layout, question.add(rows)))
     assert total.min() == count * WEIGHT_MAX * (1 - LABEL_MAX) * 1024
     with pytest.raises(Invalid, match="study_overflow"):
@@ -146,7 +153,7 @@ def test_the_largest_gradients_of_all_rows_fit_in_one_cell():
 def test_wide_tables_keep_to_the_size_of_a_step_whatever_the_sites_send(outputs):
     columns = (InputColumn(0, True), InputColumn(4097)) * 250
     cuts, goal = (tuple(range(254)), ()) * 250, TableGoal(1 + (outputs > 1))
-    table = TrainingTable(goal, outputs, columns, cuts, 10**7, (0,), 3)
+    table = PooledTable(goal, outputs, columns, cuts, 10**7, (0,), 3)
     chance, sizes = np.random.default_rng(0), []
 
     def lie(question):

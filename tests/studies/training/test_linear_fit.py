@@ -15,7 +15,7 @@ from compute.studies.rules import DisclosureRules
 from compute.studies.training.linear import explain_excess, fit_linear, is_wide
 from compute.studies.training.losses import expected_labels, sum_losses
 from compute.studies.training.summing import at_home
-from compute.studies.training.table import LABEL_MAX, WEIGHT_MAX, CodedRows, TrainingTable
+from compute.studies.training.table import LABEL_MAX, WEIGHT_MAX, CodedRows, PooledTable
 from p2p_aios.errors import Invalid
 from tests.studies.training.coded import take
 
@@ -41,7 +41,7 @@ def sample(goal, levels, size=2000, held=(0,)):
     columns = (InputColumn(0), InputColumn(0), InputColumn(0, True), InputColumn(levels, True))
     folds = random.randint(5, size=size).astype(np.uint8)
     rows = CodedRows(codes, labels, random.uniform(0.2, 1.8, size), folds)
-    return TrainingTable(goal, outputs, columns, (), size, held, 3), rows, x
+    return PooledTable(goal, outputs, columns, (), size, held, 3), rows, x
 
 
 def watched(learner, asked, change=lambda total: total):
@@ -116,16 +116,8 @@ def test_an_extreme_row_is_fitted(goal, levels):
 def test_the_worst_rows_cannot_overflow_a_total(goal, levels):
     (table, rows, _), asked, size = sample(goal, levels, 1), [], 2**27 - 1
     rows.codes[:3], rows.labels[:], rows.weights[:] = 127 * ONE, LABEL_MAX, WEIGHT_MAX
-    rows = replace(rows, offsets=np.array([[100 * ONE]]))
     at_home(watched(fit_linear(replace(table, rows=size, cell_min=1)), asked), rows)
     assert max(int(np.abs(question.add(rows)[2:]).max()) for question in asked) * size < 2**63
-
-
-def test_only_what_the_offsets_lack_is_fitted():
-    table, rows, _ = sample(BINARY, 4)
-    offsets = margins_of(at_home(fit_linear(table), rows).final, rows.codes) - ONE
-    added = at_home(fit_linear(table), replace(rows, offsets=offsets)).final
-    assert margins_of(added, rows.codes) / ONE == pytest.approx(1, abs=0.2)
 
 
 def test_a_term_under_the_disclosure_limit_has_no_weight():
