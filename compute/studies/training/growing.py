@@ -102,9 +102,8 @@ class GrowingForest:
     def forest(self, rounds: int) -> Forest:
         """The trees of the first rounds, without the sets that only later ones use."""
         table, count = self._table, rounds * self._plan.trees
-        splits, thresholds, gaps_right = (
-            part[:count, :-1].copy() for part in (self._splits, self._thresholds, self._gaps_right)
-        )
+        splits, thresholds = self._splits[:count, :-1].copy(), self._thresholds[:count, :-1].copy()
+        gaps_right = self._gaps_right[:count, :-1].copy()
         has_set, known = np.append(self._is_category, 0)[splits] > 0, list(self._sets)
         numbers, places = np.unique(thresholds[has_set], return_inverse=True)
         used = [known[number] for number in numbers]

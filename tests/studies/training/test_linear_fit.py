@@ -117,6 +117,8 @@ def test_the_worst_rows_cannot_overflow_a_total(goal, levels):
     (table, rows, _), asked, size = sample(goal, levels, 1), [], 2**27 - 1
     rows.codes[:3], rows.labels[:], rows.weights[:] = 127 * ONE, LABEL_MAX, WEIGHT_MAX
     at_home(watched(fit_linear(replace(table, rows=size, cell_min=1)), asked), rows)
+    # The sums for the intercepts rely on a mean weight of 1.
+    assert int(asked.pop(1).add(rows).max()) // WEIGHT_MAX * size < 2**63
     assert max(int(np.abs(question.add(rows)[2:]).max()) for question in asked) * size < 2**63
 
 
