@@ -253,7 +253,7 @@ class DutyPerformer:
         """cid: of the blob, if it is known. Raises as `SiteLog` and `Client.put_blob`."""
         self.log.record_blob(blob, cid)
         with self._contact.patiently(size_bytes=len(blob)):
-            await (client.blobs.put(blob, cid) if cid else client.put_blob(blob))
+            await client.put_blob(blob)
 
     def forget_nonce(self) -> None:
         """Read the nonce from the chain next time, because a transaction may have been lost."""
