@@ -34,12 +34,16 @@ log = logging.getLogger(__name__)
 
 
 def open_served_folder(folder: Path, modules: Iterable[str] = ()) -> ServedModel:
-    """Raises as `load_model`, also if the folder's proofs do not show its model.
+    """Raises as `load_model` and `read_training`, also if the proofs do not show the model.
 
     The proofs of a study hold its request, so callers do not get them.
     """
     manifest, model = files.read_manifest(folder), load_model(folder, allow_modules=modules)
     if manifest.is_study_folder:
+        if not manifest.adapted_from:
+            from compute.studies.model_folder import read_training
+
+            read_training(folder)
         return ServedModel(model, manifest, None, Height(0))
     try:
         proven = check_proofs(read_proofs(folder), manifest.source)

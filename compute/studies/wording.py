@@ -45,6 +45,13 @@ def describe_training(spec: SubmitStudy, rules: DisclosureRules) -> str:
             )
         if asked.model != "trees" and rules.allows_wide_models:
             said.append("The sums and weights of a wide linear model can show single rows.")
+        if rules.allows_wide_models or (rules.allows_trees and asked.model != "linear"):
+            said.append("The model may name more categories than --max-levels.")
+        said.append(
+            "Even without trees, a site that knows a person's other columns can often read the "
+            "label from the totals. The model has no ε, and shows how your site differs if a "
+            "column tells the sites apart."
+        )
     record = "It gets no record on the chain, but they can pass it on."
     if asked.publishes and rules.allows_publishing:
         record = "It may be published on the chain, with its weights, features, scores and any ε."

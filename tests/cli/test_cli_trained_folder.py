@@ -102,6 +102,8 @@ def test_other_weights_do_not_pass_as_the_signed_ones(root):
         (root / "joint/model.json").write_bytes(format_manifest(manifest))
         assert verify_folder("joint").differences
         assert "model.json" in verify_study("joint").differences[0]
+    with pytest.raises(Invalid, match="does not follow from the signed result"):
+        open_served_folder(root / "joint")
 
 
 def test_card_and_page_say_the_same_and_names_stay_text(root):

@@ -1,5 +1,6 @@
 """A model as from the pooled rows: the better of boosted trees and a penalised linear model."""
 
+from dataclasses import replace
 from typing import Final
 
 from compute.studies.algorithm import Algorithm, Asking, StudyFacts, together
@@ -33,6 +34,8 @@ def conduct(settings: TrainSettings, study: StudyFacts) -> Asking[StudyResult]:
     if settings.publishes and not study.rules.allows_publishing:
         why = "not all sites allow that a model is published (--allow-publishing)"
         raise Invalid("model_disclosive", f"{why}; leave out --publish")
+    if settings.model == "linear":  # Consent to a model that is not fitted lifts no limit.
+        study = replace(study, rules=replace(study.rules, allows_trees=False))
     prepared = yield from prepare_table(settings, study)
     learners, warnings = _choose_learners(settings, study, prepared.table)
     results = yield from together(*(across_sites(each, prepared) for each in learners.values()))
@@ -42,16 +45,20 @@ def conduct(settings: TrainSettings, study: StudyFacts) -> Asking[StudyResult]:
     scores, comparison = yield from together(
         score_held(prepared, best, study), compare_at_sites(prepared, best, settings, study)
     )
-    candidates = [(own, fit.loss, int(own == name)) for own, fit in fits.items()]
-    curves = [(own, *point) for own, fit in fits.items() for point in fit.curve]
+    # A loss is a score, and each curve begins at the baseline, so they are hidden with these.
+    metrics = [*scores["metrics"].records()]
+    losses = {own: fit.loss if metrics else None for own, fit in fits.items()}
+    candidates = [(own, loss, int(own == name)) for own, loss in losses.items()]
+    is_known = any(row["baseline"] for row in metrics if row["metric"] in ("log_loss", "rmse"))
+    curves = [(own, *point) for own, fit in fits.items() for point in fit.curve if is_known]
     tables = {
         **scores,
         "candidates": ResultTable(("model", "held_back_loss", "is_kept"), candidates),
         "tuning": ResultTable(("model", "trees_or_penalty", "held_back_loss"), curves),
         **comparison,
     }
-    facts: dict[str, Figure] = {"model": name, "reason": _explain(name, fits)}
-    facts |= {**prepared.facts, **best.facts}
+    facts: dict[str, Figure] = {"model": name, "reason": _explain(name, losses)}
+    facts |= {**prepared.facts, **best.facts} | ({} if metrics else {"held_rows": None})
     documents = pack_outcome(prepared.features, best.final)
     return StudyResult(tables, facts, [*warnings, *best.warnings], documents)
 
@@ -78,11 +85,13 @@ def _choose_learners(
     return learners, skipped
 
 
-def _explain(name: str, fits: dict[str, FittedModels]) -> str:
-    for other in fits.keys() - {name}:
+def _explain(name: str, losses: dict[str, float | None]) -> str:
+    for other in losses.keys() - {name}:
+        if losses[name] is None:
+            return f"Kept {TITLES[name]}: {TITLES[other]} did no better on held-back rows."
         return (
-            f"Kept {TITLES[name]}: the loss on held-back rows is {fits[name].loss:.4g}, "
-            f"against {fits[other].loss:.4g} for {TITLES[other]}."
+            f"Kept {TITLES[name]}: the loss on held-back rows is {losses[name]:.4g}, "
+            f"against {losses[other]:.4g} for {TITLES[other]}."
         )
     return f"Kept {TITLES[name]}: no other model was fitted."
 

@@ -39,15 +39,16 @@ _WEIGHTED: Final = (
 _SUMS: Final = (
     "Each site saw the exact totals of all sites at every step: counts of categories and of ranges "
     "of numbers, sums for the fit, and counts of scores. A total that only one row fills is that "
-    "row's, and all sites but one can together work out that site's sums. A submitter that is no "
-    "site got only this result, and validators saw no total."
+    "row's, so a site that knows a person's other columns can often read the label. All sites but "
+    "one can together work out that site's sums. A submitter that is no site got only this result, "
+    "and validators saw no total."
 )
 _HISTOGRAMS: Final = (
     "Trees were grown, with the consent of all sites. Their exact histograms show single rows: a "
     "site that knows a person's other columns can often read that person's label from them. So can "
     "whoever has the study's key and its steps."
 )
-_NO_GUARANTEE: Final = "The model has no ε, so it may itself show something about its rows."
+_NO_GUARANTEE: Final = "The model has no ε, so it may itself show something about a row or a site."
 _COMPARED: Final = (
     "Alone: trained on the site's rows only. Adapted: a blend of the joint model and the site's "
     "own, as “aios model adapt” makes it. With few rows, small differences can be chance."

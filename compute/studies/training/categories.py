@@ -47,6 +47,12 @@ class SpelledColumn:
         return levels.hash_levels({text.encode(): n for text, n in counts if text}, self.salt)
 
 
+def limit_values(study: StudyFacts) -> int:
+    """The most categories of a column that a model may name."""
+    is_lifted = study.rules.allows_trees or study.rules.allows_wide_models
+    return CATEGORIES_MAX if is_lifted else max(2, levels.levels_allowed(study))
+
+
 def find_values(
     name: str, distinct: int, most: int, scope: RowScope, study: StudyFacts, values_max: int = 0
 ) -> Asking[ColumnSummary]:

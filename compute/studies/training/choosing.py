@@ -14,10 +14,9 @@ from compute.features.fit import STEP_ROWS_MIN
 from compute.features.scaling import STRAY_SHARE, round_scaling
 from compute.features.summary import CODES_MAX, ColumnSummary, RowClues, ordered
 from compute.studies.algorithm import Asking, StudyFacts, together
-from compute.studies.descriptive.levels import levels_allowed
 from compute.studies.result import in_quotes
 from compute.studies.training.binning import ValueGrid, find_grid
-from compute.studies.training.categories import find_values, summary_of
+from compute.studies.training.categories import find_values, limit_values, summary_of
 from compute.studies.training.counting import RowScope, SiteTable
 from compute.studies.training.profiles import ColumnProfile, ScaledFeature
 from p2p_aios.errors import Invalid
@@ -94,9 +93,7 @@ def fit_feature(
 def _fit_categories(
     column: ColumnProfile, is_named: bool, scope: RowScope, study: StudyFacts
 ) -> Asking[ChosenFeature]:
-    name, rules = column.name, study.rules
-    is_wide = rules.allows_trees or rules.allows_wide_models
-    most = CATEGORIES_MAX if is_wide else max(1, levels_allowed(study))
+    name, rules, most = column.name, study.rules, limit_values(study)
     summary, (gaps, filled) = yield from together(
         find_values(name, column.distinct, most, scope, study), scope.count(2, _count_gaps, name)
     )
@@ -107,9 +104,8 @@ def _fit_categories(
     if not is_named and (identifier := identifiers.identify(summary, 1)):
         return identifier.why
     if sum(kept.values()) < filled * (1 if len(kept) == most else 1 - STRAY_SHARE):
-        limit = "which is the limit" + " without --allow-trees or --allow-wide-models" * (
-            not is_wide
-        )
+        flags = " without trees (--allow-trees) or --allow-wide-models"
+        limit = "which is the limit" + flags * (most < CATEGORIES_MAX)
         study.warnings.append(
             f"Column {in_quotes(name)} keeps its {len(kept)} most frequent values, "
             f"{limit if len(kept) == most else 'as the rest are rare'}. Others count as unknown."

@@ -10,13 +10,15 @@ from compute.features.scaling import STRAY_SHARE, round_scaling
 from compute.features.summary import CODES_MAX, ColumnSummary, TableSummary, ordered
 from compute.studies.algorithm import Asking, StudyFacts, together
 from compute.studies.training.binning import find_grid
-from compute.studies.training.categories import find_values
+from compute.studies.training.categories import find_values, limit_values
 from compute.studies.training.counting import RowScope
 from compute.studies.training.profiles import ColumnProfile, profile_column
 from compute.studies.training.table import CLASSES_MAX, LABEL_MAX
 from p2p_aios.errors import Invalid
 from p2p_aios.tables.names import listed, quoted
 
+_USUAL_SCALES: Final = 128
+"""No prediction is further from the center."""
 _NO: Final = frozenset({"0", "false", "f", "no", "n"})
 _YES: Final = frozenset({"1", "true", "t", "yes", "y"})
 
@@ -33,7 +35,7 @@ def find_label(
     classes, rare = ordered(summary.counts(class_key)), 1 - summary.total / max(1, profile.filled)
     is_many = len(classes) > CLASSES_MAX or profile.distinct > 2 * CLASSES_MAX
     reading = profile.reading if isinstance(profile.reading, NumberFeature) else None
-    if not is_many:
+    if not is_many and len(classes) <= limit_values(study):
         _check_coding(name, classes, study)
     is_amount = goal not in (None, "classification")
     if goal is None and reading and profile.distinct > (CODES_MAX if reading.notation else 2):
@@ -45,6 +47,8 @@ def find_label(
         return NumberLabel(name, "0", "1", reading.notation), profile, summary
     if is_many:
         raise _unfit(name, f"needs at most {CLASSES_MAX} classes, or only numbers for a regression")
+    if len(classes) > (most := limit_values(study)):
+        raise _unfit(name, f"needs at most {most} classes, which is the sites' limit on levels")
     least = f"{study.rules.cell_min} {'persons' if scope.person else 'rows'}"
     if len(classes) < 2:
         raise _unfit(name, f"needs two classes with at least {least} each")
@@ -67,10 +71,11 @@ def scale_label(
         raise _unfit(label.name, "has negative values, which --goal poisson cannot learn")
     mean, deviation = grid.moments(least)
     center, scale = round_scaling(0, mean) if goal == "poisson" else round_scaling(mean, deviation)
-    if abs(grid.lows - float(center)).max() > LABEL_MAX * float(scale):
+    reach = abs(grid.lows - float(center)).max() / float(scale)
+    if reach > (LABEL_MAX if goal == "poisson" else _USUAL_SCALES):
         study.warnings.append(
-            "The label has extreme outliers. They were clipped, also for the scores, but can still "
-            "spoil the model. Leave them out with --where."
+            "The label has extreme outliers. They can spoil the model and its scores, although "
+            f"both clip them at {LABEL_MAX:,} times its scale. Leave them out with --where."
         )
     return replace(label, center=center, scale=scale)
 

@@ -81,7 +81,15 @@ def _choose_terms(table: PooledTable, counts: Int64s) -> LinearTerms:
     """The coefficient of a term with very few rows would show their labels, so it stays 0."""
     widths, categories = np.array([(own.width, own.categories) for own in table.columns]).T
     starts = 1 + widths.cumsum() - widths
-    used = np.flatnonzero(np.append(True, counts[1:] >= table.cell_min))
+    is_used = np.append(True, counts[1:] >= table.cell_min)
+    for start, size, cuts in zip(starts, categories, table.cuts, strict=True):
+        own = start + np.flatnonzero(is_used[start : start + size])
+        if len(own) and 0 < counts[0] - counts[own].sum() < table.cell_min:
+            # A column's coefficients add up to a multiple of the error of the rows without one.
+            is_used[own[counts[own].argmin()]] = False
+        elif not (size or cuts) and table.cell_min > 1:  # Too few of its numbers differ.
+            is_used[start] = False
+    used = np.flatnonzero(is_used)
     numbers = np.flatnonzero(np.isin(used, starts[categories == 0]))
     root = 1 << min(10, (63 - ROW_BITS - table.rows.bit_length()) // 2)
     shapes = np.column_stack([starts, widths, categories])

@@ -69,15 +69,15 @@ class StudyConsentOptions:
         _option(
             "--allow-trees",
             help="A training may grow trees. Their exact histograms show single rows, labels "
-            "included, to the other sites. The submitter gets the model.",
+            "included, to the other sites. It lifts --max-levels for them.",
         ),
     ] = False
     allows_wide_models: Annotated[
         bool,
         _option(
             "--allow-wide-models",
-            help="A training may fit a linear model beyond --max-parameters or about 100 terms. "
-            "Its sums and weights can show single rows.",
+            help="A training may fit a linear model beyond --max-parameters or 120 terms. "
+            "Its sums and weights can show single rows. It lifts --max-levels for trainings.",
         ),
     ] = False
     allows_publishing: Annotated[

@@ -40,6 +40,8 @@ def request_of(rules, **options):
         (WILLING, {}, "single rows, labels included, to the other sites", "published"),
         (WILLING, {"model": "linear"}, "wide linear model", "histograms"),
         (WILLING, {"publish": True}, "may be published", "No rows"),
+        (WILLING, {"model": "trees"}, "more categories than --max-levels", "wide"),
+        (USUAL, {"model": "linear"}, "can often read the label", "--max-levels"),
         (USUAL, {}, "needs --allow-trees", "single rows"),
         (USUAL, {"publish": True}, "ends without --allow-publishing", "may be published"),
     ],

@@ -41,7 +41,7 @@ def sample(goal, levels, size=2000, held=(0,)):
     columns = (InputColumn(0), InputColumn(0), InputColumn(0, True), InputColumn(levels, True))
     folds = random.randint(5, size=size).astype(np.uint8)
     rows = CodedRows(codes, labels, random.uniform(0.2, 1.8, size), folds)
-    return PooledTable(goal, outputs, columns, (), size, held, 3), rows, x
+    return PooledTable(goal, outputs, columns, ((0,), (0,), (0,), ()), size, held, 3), rows, x
 
 
 def watched(learner, asked, change=lambda total: total):
@@ -125,10 +125,10 @@ def test_the_worst_rows_cannot_overflow_a_total(goal, levels):
 def test_a_term_under_the_disclosure_limit_has_no_weight():
     table, rows, _ = sample(REGRESSION, 4)
     rows.codes[2:] = 0
-    rows.codes[2, 9], rows.codes[3, :5] = GAP, [1, 1, 2, 2, 2]
-    gap, _, two, three, none = at_home(fit_linear(table), rows).final.weights[0, 3:]
+    rows.codes[2, 9], rows.codes[3, :6] = GAP, [1, 1, 2, 2, 2, 3]
+    gap, _, two, three, one = at_home(fit_linear(table), rows).final.weights[0, 3:]
     assert three
-    assert gap == two == none == 0
+    assert gap == two == one == 0
 
 
 @both_solvers
