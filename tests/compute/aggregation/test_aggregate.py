@@ -19,9 +19,10 @@ from tests.compute.aggregation.examples import (
 )
 from tests.examples import examples
 
+AGGREGATIONS = all_aggregations(9)
 EACH = pytest.mark.parametrize(
     "aggregation",
-    all_aggregations(9),
+    AGGREGATIONS,
     ids=lambda a: "-".join(each.name.lower() for each in (a.rule, *a.preparations)),
 )
 EVEN = [1] * 9
@@ -46,13 +47,20 @@ def test_the_order_of_the_seats_moves_only_the_parts(
     assert np.array_equal(first.parts()[order], second.parts())
 
 
-@EACH
+@pytest.mark.parametrize("rule", AggregationRule, ids=lambda rule: rule.name.lower())
 @examples(20)
 @given(rows=tables(least=9), weights=st.sampled_from([EVEN, UNEVEN]))
 def test_parts_and_centre_add_up(
-    aggregation: Aggregation, rows: list[list[int]], weights: list[int]
+    rule: AggregationRule, rows: list[list[int]], weights: list[int]
 ) -> None:
-    """The rows may be equal, or as large as int32 allows."""
+    """The rows may be equal, or as large as int32 allows. Drawing them takes longer than the
+    check, so all preparations get the same ones."""
+    for aggregation in AGGREGATIONS:
+        if aggregation.rule is rule:
+            check_parts(aggregation, rows, weights)
+
+
+def check_parts(aggregation: Aggregation, rows: list[list[int]], weights: list[int]) -> None:
     updates = as_updates(rows)
     found = aggregate(aggregation, updates, weights, SEED)
     assert total_of(found) == found.delta.tolist()
