@@ -254,6 +254,10 @@ def _check_files(files: Mapping[str, _SiteFile], order: StudyOrder) -> list[str]
                 kinds, _ = check_table(file.path, file.reading, RowNeeds(None), cohort)
                 why += f"; {quoted(lacking[0])} has {listed(list(kinds))}"
             raise Invalid("unknown_column", why)
+    if order.kind.name in TRAININGS:
+        from testnet.study_values import check_values
+
+        notes += check_values(order, {name: (f.path, f.reading) for name, f in files.items()})
     return notes
 
 

@@ -35,14 +35,14 @@ async def preparing_training(
     """Compile while the network starts. The event says that its sites will find the code."""
     asked = [json.loads(order.settings) for order in orders if order.kind.name in TRAININGS]
     prepared = trio.Event()
-    if any(order.kind.name == "train" for order in orders):
+    has_trees = any(settings.get("model") in ("auto", "trees") for settings in asked)
+    if has_trees:
         tell(StudyNews("note", MODELS_TEXT))
 
     async def rehearse() -> None:
         if asked:
             from compute.studies.training.rehearsal import rehearse_training
 
-            has_trees = any(settings.get("model") in ("auto", "trees") for settings in asked)
             work = partial(rehearse_training, has_trees=has_trees)
             await trio.to_thread.run_sync(work, abandon_on_cancel=True)  # type: ignore[call-arg]
         prepared.set()

@@ -22,6 +22,7 @@ from p2p_aios.errors import Invalid
 from p2p_aios.tables.options import TableOptions
 from p2p_aios.types.studies import StopCause, StopStudy, StudyStatus
 from testnet.study import name_sites, spell_reading
+from testnet.study_values import check_values
 from tests.ledger.studies.sites import request
 from tests.live.aios_here import AiosHere
 from tests.releases.trained.tables import people
@@ -115,6 +116,31 @@ def test_the_rows_of_a_site_are_not_public():
     tables = {"north": people(200, 0), "south": people(200, 1)}
     with pytest.raises(Invalid, match=r"120 of the 120 rows of --public are rows of 'south'"):
         study.train(tables, label="approved", epsilon=1, public=tables["south"][:120])
+
+
+@pytest.mark.parametrize(
+    ("options", "said"),
+    [
+        ({"positive": "yes"}, "no class 'yes', only '2'"),
+        ({"class_weight": {"2.0": 2, "yes": 5}}, "no class 'yes', only"),
+        ({"depth": 30}, "--depth takes a whole number from 1 to 8"),
+        ({"epsilon": 1, "schema": {"y": [1, 2], "x": ["f", "m"]}}, "40 of 40 values of 'x'"),
+        ({"epsilon": 1, "schema": {"y": ["no", "yes"], "x": [1]}}, "'y' .* of --schema"),
+    ],
+)
+def test_a_training_names_only_values_that_can_fit(options, said):
+    with pytest.raises(Invalid, match=said):
+        study.train(["a.csv", "b.csv"], label="y", **options)
+
+
+def test_cells_that_a_private_training_would_lose_get_a_note():
+    Path("b.csv").write_text("x;y\n" + "1,5;2\n2;1\n;1\nNA;\n" * 10)
+    schema = {"y": [1, 2], "x": {"min": 0, "max": 9}}
+    order = order_study("train-private", label="y", epsilon=1, schema=schema)
+    own = {name: (Path(f"{name}.csv"), TableOptions()) for name in "ab"}
+    (note,) = check_values(order, own)
+    assert note.startswith("10 of 20 values of 'x' in 'b' cannot be read")
+    assert not check_values(order, own | {"b": (Path("b.csv"), TableOptions(decimal=","))})
 
 
 def test_python_says_that_it_needs_pandas(monkeypatch):

@@ -144,6 +144,13 @@ def test_it_learns_and_its_scores_hold_on_new_rows(label, goal):
     assert 0 < stated.noise < 0.1
 
 
+def test_a_log_loss_that_noise_drowns_is_left_out():
+    result, _ = train(order("ill", 1, rounds=5), [patients(900).assign(ill="no")] * 2)
+    shown = frame_of(result, "metrics").set_index("metric")
+    assert shown.estimate.notna()["accuracy"]
+    assert shown.conf_low["log_loss"] != 0
+
+
 def test_sites_without_rows_leave_the_public_fit():
     result, _ = train(order(schema=None, public=patients(400), rounds=20), [patients(0)] * 3)
     new = patients(2000, 1)

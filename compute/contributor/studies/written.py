@@ -10,11 +10,13 @@ import pyarrow.compute as pc
 
 from compute.contributor.data.file_rows import load_strictly
 from compute.contributor.data.origin import DataOrigin
+from compute.contributor.data.tables import TableUse
 from compute.contributor.studies.source import open_source
 from compute.features.cells import TEXT_CHARS_MAX, as_text, map_cells, value_key
 from compute.features.choices import MISSING_KEYS
 from compute.studies.cohort import CohortTerm, as_date, as_number
 from p2p_aios.crypto.keys import KeyPair
+from p2p_aios.tables.options import TableOptions
 
 _TESTS: Final = {"<": operator.lt, "<=": operator.le, ">": operator.gt, ">=": operator.ge}
 
@@ -22,13 +24,15 @@ _TESTS: Final = {"<": operator.lt, "<=": operator.le, ">": operator.gt, ">=": op
 def read_written_cells(origin: DataOrigin, reader: KeyPair, scratch: Path) -> pa.Table:
     """The offered columns as text. Raises as `load_strictly` and `open_source`."""
     if isinstance(origin.place, Path) and not origin.place.is_dir():
-        written = load_strictly(origin.place, replace(origin.use, label=""), origin.reading)
-        spelling = replace(written.spelling, is_for_notations=True)
-        table = written.spelled(spelling).select(written.features)
-    else:
-        with open_source(origin, reader, scratch) as source:
-            table = pa.concat_tables(source.read(), promote_options="default")
-    return pa.table([*map(_texts_of, table.columns)], table.column_names)
+        return read_written_file(origin.place, origin.use, origin.reading)
+    with open_source(origin, reader, scratch) as source:
+        return _as_texts(pa.concat_tables(source.read(), promote_options="default"))
+
+
+def read_written_file(path: Path, use: TableUse, reading: TableOptions) -> pa.Table:
+    written = load_strictly(path, replace(use, label=""), reading)
+    spelling = replace(written.spelling, is_for_notations=True)
+    return _as_texts(written.spelled(spelling).select(written.features))
 
 
 def judge_cells(cells: pa.ChunkedArray, term: CohortTerm) -> pa.ChunkedArray:
@@ -51,6 +55,10 @@ def judge_cells(cells: pa.ChunkedArray, term: CohortTerm) -> pa.ChunkedArray:
 
     answers = map_cells(cells, judge)
     return pa.chunked_array([pa.array(answers > 0, mask=answers < 0)])
+
+
+def _as_texts(table: pa.Table) -> pa.Table:
+    return pa.table([*map(_texts_of, table.columns)], table.column_names)
 
 
 def _texts_of(column: pa.ChunkedArray) -> pa.ChunkedArray:

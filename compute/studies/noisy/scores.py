@@ -60,9 +60,12 @@ def score_noisily(
             _mean(held, 1, model, _is_right),
             *([_count_ranks(held, model, constant)] if is_binary else []),
         )
+        loss = _estimate(own, _part, lambda mean: most * mean, base)
+        if loss[1] == 0:  # The interval reaches 0, so noise could make the model look perfect.
+            loss = [None] * len(loss)
         rows = [
             *(("auc", *_estimate(counts, _auc)) for counts in ranks),
-            ("log_loss", *_estimate(own, _part, lambda mean: most * mean, base)),
+            ("log_loss", *loss),
             ("accuracy", *_estimate(right, _part)),
         ]
         if (rule := held.reader.features.decision) and rule.threshold:

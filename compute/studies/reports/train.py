@@ -100,11 +100,13 @@ def describe_outcome(
 
 
 def compare_sites(table: ResultTable, basis: str = "On this site's held-back rows.") -> TextTable:
+    has_counts = any(row.get("rows") is not None for row in table.records())
+    names = tuple(name for name in table.columns if name != "rows" or has_counts)
     rows = [
-        [metric_title(str(cell)) if name == "metric" else show_figure(cell) for name, cell in row]
-        for row in map(dict.items, table.records())
+        [metric_title(str(row[n])) if n == "metric" else show_figure(row[n]) for n in names]
+        for row in table.records()
     ]
-    return TextTable("Alone, joint and adapted", table.columns, rows, f"{basis} {_COMPARED}")
+    return TextTable("Alone, joint and adapted", names, rows, f"{basis} {_COMPARED}")
 
 
 def _tuning(rows: Any) -> Iterator[LinePlot]:

@@ -96,6 +96,9 @@ def make_settings(
     publish: bool = False,
 ) -> TrainSettings:
     """Raises as `needs`."""
+    for name, number, most in (("depth", depth, DEPTH_MAX), ("rounds", rounds, ROUNDS_MAX)):
+        if number is not None and number not in range(1, most + 1):
+            raise Invalid("study_malformed", f"--{name} takes a whole number from 1 to {most}")
     if isinstance(class_weight, Mapping):
         class_weight = [f"{name}={weight}" for name, weight in class_weight.items()]
     settings = TrainSettings(

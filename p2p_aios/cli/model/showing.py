@@ -75,7 +75,7 @@ def tell_model(
         "protection": task and (review.protection if review else describe_protection(manifest)),
         "updates": task and describe_updates(manifest.masking),
         "groups": features.fairness
-        and f"{describe_groups(features.fairness)}; see `aios model fairness`",
+        and describe_groups(features.fairness) + "; see `aios model fairness`" * (not stated),
         "started_from": parent and full_name(parent),
         "task": task and task.hex(),
         "best_weights": format_cid(manifest.best.cid),

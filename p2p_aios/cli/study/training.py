@@ -27,7 +27,9 @@ def train(
     ] = None,
     model: Annotated[str | None, option("NAME", "trees, linear, or auto: the better one.")] = None,
     depth: Annotated[int | None, option("N", "Of the trees. Default: by the rows.")] = None,
-    rounds: Annotated[int | None, option("N", "Most rounds of boosting, or noisy steps.")] = None,
+    rounds: Annotated[
+        int | None, option("N", "Most rounds of boosting, each of several trees; or noisy steps.")
+    ] = None,
     columns: ColumnsOption = None,
     ignore: Annotated[list[str] | None, option("A,B,…", "Do not learn from these.")] = None,
     categorical: CategoricalOption = None,
