@@ -175,7 +175,13 @@ class TrainedModel:
         if (names := self.classes.tolist()) != sorted(names):
             why = "scikit-learn's roc_auc and log_loss assume sorted classes, and these are not"
             warnings.warn(f"{why}; reorder the columns of predict_proba for them", stacklevel=2)
-        return self.classes
+        return self._typed(self.classes)
+
+    def _typed(self, values: npt.NDArray[Any]) -> npt.NDArray[Any]:
+        names = [str(name).lower() for name in self.classes]
+        if sorted(names) == ["false", "true"] and self.traits.has_booleans:
+            return np.asarray(values == self.classes[names.index("true")])
+        return values
 
     @property
     def threshold(self) -> float | None:
@@ -209,7 +215,7 @@ class TrainedModel:
 
     def predict(self, rows: Any) -> npt.NDArray[Any]:
         """The class of each row, or its number: (rows,)."""
-        return np.concatenate([*map(attrgetter("values"), self.predict_batches(rows))])
+        return self._typed(np.concatenate([*map(attrgetter("values"), self.predict_batches(rows))]))
 
     def predict_proba(self, rows: Any) -> Float64s:
         """The probability of each of `classes`: (rows, classes)."""

@@ -49,5 +49,13 @@ def open_folder(folder: Path, *, may_replace: bool = False) -> AbstractContextMa
     return open_draft(folder, check, may_replace=may_replace)
 
 
+def own_paths(folder: Path) -> list[Path]:
+    """What no output may replace. The files of a study depend on its result, so all count."""
+    with suppress(Invalid):
+        if read_manifest(folder).study:
+            return [folder, *folder.glob("*")]
+    return [folder / name for name in (*files.OWN_NAMES, "xgboost.json")]
+
+
 def _taken(folder: Path, why: str) -> Invalid:
     return Invalid("model_folder_taken", f"{folder} {why}")

@@ -40,6 +40,8 @@ class ExportTraits:
     """A quicker way to the same `outputs`: from parameters, a table, and the rows before it."""
     ignores_tails: bool = False
     """Whether an extreme number counts no more than a large one, so that few need no warning."""
+    has_booleans: bool = False
+    """Whether `predict` and `classes_` give false and true as pandas reads them, not as texts."""
     tensor_form: TensorForm | None = None
     base: PretrainedBase | None = None
     """A pretrained model that it needs, and that is not in its folder."""

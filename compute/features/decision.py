@@ -2,11 +2,12 @@
 
 from collections import Counter
 from collections.abc import Mapping
+from dataclasses import replace
 from decimal import Decimal
 from typing import Final
 
 from compute.features.cells import class_key, is_number, value_key
-from compute.features.document import ClassLabel, DecisionRule, FeatureLabel
+from compute.features.document import ClassLabel, DecisionRule, FeatureLabel, FeaturesDocument
 from p2p_aios.errors import Invalid
 from p2p_aios.tables.names import listed, quoted
 
@@ -42,6 +43,17 @@ def choose_decision(
     if not (is_number(text) and 0 < Decimal(text) < 1 and len(text) <= THRESHOLD_CHARS_MAX):
         raise _wrong("--threshold takes a probability above 0 and below 1, such as 0.2")
     return DecisionRule(chosen, text)
+
+
+def sort_classes(features: FeaturesDocument) -> FeaturesDocument:
+    """Words with capitals first, as scikit-learn's metrics assume. The positive class stays."""
+    label, rule = features.label, features.decision
+    if not isinstance(label, ClassLabel) or all(map(is_number, label.classes)):
+        return features
+    classes = tuple(sorted(label.classes))
+    if classes != label.classes and len(classes) == 2 and not rule:
+        rule = DecisionRule(features.fairness.positive if features.fairness else classes[0])
+    return replace(features, label=replace(label, classes=classes), decision=rule)
 
 
 def _wrong(why: str) -> Invalid:

@@ -45,5 +45,9 @@ def traits_of(family: AllowedFamily, features: FeaturesDocument) -> ExportTraits
     family.tensors()  # Opening it compares the recipe with the stated sizes.
     use = USUAL_USE.format(allow="", more="", formats=_FORMATS) if recipe.forest else ""
     return ExportTraits(
-        files, table_outputs=table_outputs, ignores_tails=bool(recipe.forest), use=use
+        files,
+        table_outputs=table_outputs,
+        ignores_tails=bool(recipe.forest),
+        has_booleans=True,
+        use=use,
     )

@@ -1,6 +1,5 @@
 """A linear model with differential privacy. The settings fix all steps and their noise."""
 
-import logging
 from dataclasses import dataclass, field
 from typing import Final
 
@@ -17,7 +16,7 @@ from compute.studies.noisy.sums import NoisyRows, alone
 from compute.studies.result import Figure, StudyResult
 from compute.studies.ring import SumLayout
 from compute.studies.rows import SiteRows
-from compute.studies.training.comparison import compare_at_home, keep_comparison
+from compute.studies.training.comparison import keep_comparison
 from compute.studies.training.outcome import pack_outcome
 from compute.studies.training.settings import TrainSettings
 from compute.studies.training.table import FOLDS
@@ -37,8 +36,6 @@ _FEW_ROWS: Final = (
     "The rows with a known label are few for this ε, so the sites add little but noise. Check the "
     "cohort, and that the sites spell the label as the schema or the public rows do."
 )
-
-log = logging.getLogger(__name__)
 
 
 def conduct(settings: PrivateSettings, study: StudyFacts) -> Asking[StudyResult]:
@@ -88,10 +85,7 @@ class CompareAtHome:
     def measure(self, rows: SiteRows) -> list[int]:
         reader, joints = self.reader, {0: self.model}
         own = TrainSettings(reader.settings.label, seed=reader.settings.seed)
-        try:
-            keep_comparison(rows, compare_at_home(reader.features, reader.read(rows), joints, own))
-        except Exception as fault:  # noqa: BLE001  # boundary: a stop would tell of the rows
-            log.warning("the comparison at this site has failed (%s)", type(fault).__name__)
+        keep_comparison(rows, reader.features, reader, joints, own)
         return []
 
 

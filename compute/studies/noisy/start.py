@@ -18,7 +18,7 @@ from compute.features.cells import value_key
 from compute.features.choices import MISSING, FeatureKind, FitChoices, LearningGoal
 from compute.features.codes import input_columns
 from compute.features.columns import TableColumns
-from compute.features.decision import choose_decision
+from compute.features.decision import choose_decision, sort_classes
 from compute.features.encoding import encode_features, stamp_features
 from compute.features.fit import CLIP, choose_features
 from compute.features.summary import ordered, summarize
@@ -87,7 +87,7 @@ def make_private(
     choices = FitChoices(_GOALS[goal], kinds, positive=positive, threshold=threshold)
     features = (_fit_public if schema is None else _declare)(source, names, choices, counts)
     # Poisson's link would blow up far inputs, whose clipped gradients can hardly object.
-    features = stamp_features(replace(features, clip=WINDOW if counts else CLIP))
+    features = stamp_features(replace(sort_classes(features), clip=WINDOW if counts else CLIP))
     shape_of(features, counts)
     label, *names = features.column_names
     privacy, unknown = StudyPrivacy(guarantee, colluders), StartOutline(cid_of(b""), 1)

@@ -5,22 +5,27 @@ round, and all unfinished ones grow by a level in each step, on the current grad
 sees other columns, which keeps the trees apart. A tree's last histogram gives its leaves.
 """
 
+from dataclasses import dataclass, field, replace
+from decimal import Decimal
 from typing import Final
 
 import numpy as np
 
-from compute.exact.tabular import TableGoal
+from compute.exact.margins import margins_of
+from compute.exact.quantize import ONE, Int64s, quantize
+from compute.exact.tabular import Forest, TableGoal
+from compute.studies.ring import SumLayout
 from compute.studies.training.growing import CELLS_MIN, BoostingPlan, GrowingForest
 from compute.studies.training.histograms import SumHistograms, cell_bits
-from compute.studies.training.losses import find_intercepts
+from compute.studies.training.losses import LOSS_ONE, expected_labels, find_intercepts, sum_rounded
 from compute.studies.training.settings import TreeSettings
 from compute.studies.training.summing import Summing
-from compute.studies.training.table import FittedModels, PooledTable
+from compute.studies.training.table import LABEL_MAX, CodedRows, FittedModels, PooledTable
 from p2p_aios.errors import Invalid
 
 STEP_BYTES: Final = 1_600_000
 MODEL_BYTES_MAX: Final = 2_000_000
-"""So that the result fits in one message."""
+"""So that the result fits in one message. Its bitmap adds an eighth to the sets."""
 LEAF_BYTES: Final = 17
 PATIENCE: Final = 6
 """Rounds without a better loss."""
@@ -51,9 +56,13 @@ def fit_trees(table: PooledTable, settings: TreeSettings) -> Summing[FittedModel
         for forest, fit, total in zip(forests, question.fits, totals, strict=True):
             forest.grow(fit.level, total[2:].reshape(2, -1))
         leaves = (rounds + 1) * plan.trees << plan.depth
-        if is_full := leaves * LEAF_BYTES + forests[-1].set_bytes > MODEL_BYTES_MAX:
+        if is_full := leaves * LEAF_BYTES + forests[-1].set_bytes * 9 // 8 > MODEL_BYTES_MAX:
             break
-    *held, final = (forest.forest(best) for forest in forests)
+    models = [forest.forest(best) for forest in forests]
+    if table.goal is TableGoal.POISSON:
+        sums = (yield SumPredictions(table.fits, models)).reshape(-1, 2).tolist()
+        models = [_balance(model, *own) for model, own in zip(models, sums, strict=True)]
+    *held, final = models
     facts = {"trees": best * plan.trees, "depth": plan.depth, "rounds": best}
     curve = [(rounds * plan.trees, loss) for rounds, loss in enumerate(losses)]
     warnings = []
@@ -61,6 +70,32 @@ def fit_trees(table: PooledTable, settings: TreeSettings) -> Summing[FittedModel
         limit = "the largest model; try a lower --depth" if is_full else "the last of the --rounds"
         warnings.append(f"The trees were still improving when they reached {limit}.")
     return FittedModels(final, tuple(held), losses[best], facts, curve, warnings)
+
+
+def _balance(model: Forest, labels: int, predictions: int) -> Forest:
+    """`STEP_MAX` cuts only steps upwards, so with a long tail, few trees predict too little."""
+    shift = (Decimal(labels + LOSS_ONE) / (predictions + LOSS_ONE)).ln()
+    return replace(model, bias=quantize(model.bias / ONE + float(shift)))
+
+
+@dataclass(frozen=True, slots=True)
+class SumPredictions:
+    """For each Poisson fit: the labels and the predictions of the rows that it has learned from."""
+
+    fits: tuple[int, ...]
+    models: list[Forest] = field(compare=False)
+
+    @property
+    def layout(self) -> SumLayout:
+        return ((2 * len(self.fits), 64),)
+
+    def add(self, rows: CodedRows) -> Int64s:
+        sums = []
+        for fold, model in zip(self.fits, self.models, strict=True):
+            means = expected_labels(model.goal, margins_of(model, rows.codes)).clip(max=LABEL_MAX)
+            weights = rows.weights * (rows.folds != fold)
+            sums += [sum_rounded(weights * own) for own in (rows.labels, means)]
+        return np.array(sums)
 
 
 def plan_boosting(table: PooledTable, settings: TreeSettings) -> BoostingPlan:

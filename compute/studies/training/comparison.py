@@ -1,5 +1,6 @@
 """Was it worth it? Each site scores three models on its held-back rows: alone, joint, adapted."""
 
+import logging
 from collections.abc import Callable, Mapping
 from dataclasses import dataclass, field
 from itertools import islice
@@ -20,11 +21,14 @@ from compute.studies.training.adapting import NUMBER_GOALS, fit_site, take_rows
 from compute.studies.training.losses import expected_labels, row_losses
 from compute.studies.training.preparing import PreparedTable
 from compute.studies.training.settings import TrainSettings
+from compute.studies.training.summing import RowCoder
 from compute.studies.training.table import CodedRows, FittedModels
 
 _COLUMNS: Final = ("rows", "metric", "alone", "joint", "adapted")
 _SLOT_SIZE: Final = 7
 """The rows, and two metrics of three models."""
+
+log = logging.getLogger(__name__)
 
 
 def compare_at_sites(
@@ -33,16 +37,18 @@ def compare_at_sites(
     """One step. Rows and losses add up to the pooled ones, so they are shown only if subtraction
     cannot give those of a site that is not shown."""
 
-    def may_add(shown: list[int]) -> bool:
+    def may_add(shown: list[int], empty: int) -> bool:
         others = [rules for site, rules in enumerate(study.site_rules) if site not in shown]
-        return not others or len(others) - study.empty_sites >= max(2, strictest(others).sites_min)
+        return not others or len(others) - empty >= max(2, strictest(others).sites_min)
 
     willing = [site for site, rules in enumerate(study.site_rules) if rules.allows_site_figures]
-    total = iter((yield CompareModels(may_add(willing), study, prepared, fitted, settings)))
+    shows_sums = may_add(willing, study.empty_sites)
+    total = iter((yield CompareModels(shows_sums, study, prepared, fitted, settings)))
     slots = [[*map(_decode_figure, islice(total, _SLOT_SIZE))] for _ in study.sites]
     shown, table = [site for site in willing if any(slots[site])], list[tuple[Figure, ...]]()
+    adds = may_add(shown, next(total))
     for site in shown:
-        name, (rows, *figures), adds = study.sites[site], slots[site], may_add(shown)
+        name, (rows, *figures) = study.sites[site], slots[site]
         for place, metric in enumerate(_name_metrics(prepared.table.goal)[: 1 + adds]):
             table.append((name, int(rows) if rows and adds else None, metric, *figures[place::2]))
     return {"sites": ResultTable(("site", *_COLUMNS), table)} if table else {}
@@ -50,6 +56,8 @@ def compare_at_sites(
 
 @dataclass(frozen=True, slots=True)
 class CompareModels:
+    """A slot for each site, and the number of sites without held-back rows."""
+
     shows_sums: bool
     study: StudyFacts = field(compare=False)
     prepared: PreparedTable = field(compare=False)
@@ -58,25 +66,37 @@ class CompareModels:
 
     @property
     def layout(self) -> SumLayout:
-        return ((len(self.study.sites) * _SLOT_SIZE, 72),)
+        return ((len(self.study.sites) * _SLOT_SIZE + 1, 72),)
 
     def measure(self, rows: SiteRows) -> list[int]:
         coded, table, study = self.prepared.read(rows), self.prepared.table, self.study
         joints = dict(zip(table.held, self.fitted.held, strict=True))
-        own = compare_at_home(self.prepared.features, coded, joints, self.settings)
-        keep_comparison(rows, own)
+        own = keep_comparison(rows, self.prepared.features, self.prepared, joints, self.settings)
         labels, slot = coded.labels[np.isin(coded.folds, table.held)], [0] * _SLOT_SIZE
         unusual = len(labels) - np.unique(labels, return_counts=True)[1].max(initial=0)
         is_enough = len(labels) >= study.rules.cohort_min and unusual >= study.rules.cell_min
-        if is_enough and study.site_rules[rows.site].allows_site_figures:
+        if own and is_enough and study.site_rules[rows.site].allows_site_figures:
             slot[1::2] = map(_encode_figure, own.rows[0][2:])
             if self.shows_sums:
                 slot[::2] = map(_encode_figure, [len(labels), *own.rows[1][2:]])
-        return in_slot(slot, rows.site, len(study.sites))
+        return [*in_slot(slot, rows.site, len(study.sites)), int(not len(labels))]
 
 
-def keep_comparison(rows: SiteRows, comparison: ResultTable) -> None:
-    rows.keep("comparison.json", encode_result(StudyResult({"comparison": comparison})))
+def keep_comparison(
+    rows: SiteRows,
+    features: FeaturesDocument,
+    coder: RowCoder,
+    joints: Mapping[int, TableModel],
+    settings: TrainSettings,
+) -> ResultTable | None:
+    """None if it fails. A stop would lose the model, and with an ε it would tell of the rows."""
+    try:
+        comparison = compare_at_home(features, coder.read(rows), joints, settings)
+        rows.keep("comparison.json", encode_result(StudyResult({"comparison": comparison})))
+    except Exception as fault:  # noqa: BLE001  # boundary: the study goes on without it
+        log.warning("the comparison at this site has failed (%s)", type(fault).__name__)
+        return None
+    return comparison
 
 
 def compare_at_home(

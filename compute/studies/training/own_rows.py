@@ -17,6 +17,7 @@ from compute.studies.training.counting import RowScope
 from compute.studies.training.folds import FoldRule, code_site, find_latest, plan_folds
 from compute.studies.training.profiles import profile_column
 from compute.studies.training.settings import TrainSettings
+from compute.studies.training.summing import answer_all
 from compute.studies.training.table import FOLDS, CodedRows
 from compute.studies.training.weighing import find_weights, place_rows
 from p2p_aios.errors import Invalid
@@ -69,10 +70,4 @@ def code_own_rows(
 
 
 def _answer(asking: Asking[T], rows: SiteRows) -> T:
-    total: Any = None
-    try:
-        while True:
-            total = asking.send(total).measure(rows)
-    except StopIteration as end:
-        result: T = end.value
-        return result
+    return answer_all(asking, lambda question: question.measure(rows))

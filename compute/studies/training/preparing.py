@@ -17,6 +17,7 @@ from compute.features import document as d
 from compute.features.cells import class_key, tidy
 from compute.features.choices import MISSING, FitChoices
 from compute.features.codes import input_columns, name_columns
+from compute.features.decision import sort_classes
 from compute.features.encoding import stamp_features
 from compute.features.fit import choose_terms
 from compute.features.inputs import CELLS_MAX, find_groups, scale_numbers
@@ -80,7 +81,7 @@ def prepare_table(settings: TrainSettings, study: StudyFacts) -> Asking[Prepared
 
 
 def _prepare(settings: TrainSettings, study: StudyFacts) -> Asking[PreparedTable]:
-    study = replace(study, kinds={tidy(name): kinds for name, kinds in study.kinds.items()})
+    study = replace(study, kinds={_spell(name): kinds for name, kinds in study.kinds.items()})
     inputs, scope = _list_inputs(settings, study), RowScope(study.rows, settings.person)
     time, least = settings.time and match_column(settings.time, study.kinds), study.rules.cell_min
     sensitive = [match_column(name, study.kinds) for name in settings.sensitive]
@@ -101,7 +102,8 @@ def _prepare(settings: TrainSettings, study: StudyFacts) -> Asking[PreparedTable
     choices = FitChoices(category_rows_min=least, groups=settings.groups)
     choices = replace(choices, positive=settings.positive, threshold=settings.threshold)
     terms = choose_terms(TableSummary((classes, *groups)), label, choices)
-    features = stamp_features(d.FeaturesDocument(1, label, tuple(chosen), MISSING, CLIP, *terms))
+    features = d.FeaturesDocument(1, label, tuple(chosen), MISSING, CLIP, *terms)
+    features = stamp_features(sort_classes(features))
     goal, outputs, rarest = TableGoal.REGRESSION, 1, study.rows
     if isinstance(label, d.ClassLabel):
         goal, rarest = TableGoal.BINARY, min(classes.counts(class_key).values())
@@ -128,6 +130,11 @@ def _prepare(settings: TrainSettings, study: StudyFacts) -> Asking[PreparedTable
     return PreparedTable(features, table, facts, scope, rule, weights)
 
 
+def _spell(name: str) -> str:
+    """With single blanks, unless a table's column would no longer be found by that name."""
+    return tidy(name) if column_key(tidy(name)) == column_key(name) else name
+
+
 def _list_inputs(settings: TrainSettings, study: StudyFacts) -> list[str]:
     """In the order of their names, since the sites' files may differ in theirs."""
     wanted, hidden = (*settings.columns, *settings.categorical), settings.sensitive
@@ -149,6 +156,9 @@ def _list_inputs(settings: TrainSettings, study: StudyFacts) -> list[str]:
             continue
         if sites := ", ".join(map(in_quotes, study.sites_with(name, "absent"))):
             study.warnings.append(_say_left_out(name, f"it is not offered at {sites}"))
+        elif not key or name != tidy(name) or len(name.encode()) > d.TEXT_BYTES_MAX:
+            why = f"its name needs 1 to {d.TEXT_BYTES_MAX} bytes, and no control character"
+            study.warnings.append(_say_left_out(tidy(name), why))
         else:
             inputs.append(name)
     if len(inputs) > COLUMNS_MAX or study.rows > min(ROWS_MAX, CELLS_MAX // len(study.kinds)):

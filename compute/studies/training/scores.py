@@ -51,6 +51,11 @@ def score_held(
         settings, mean, rules.cell_min, columns, source
     )
     warnings += assessing.decision_warnings(settings, pooled, rules.cell_min)
+    for name, _, low, _, chance in tables["metrics"].rows:
+        if name in ("auc", "r2") and low is not None and float(low) <= float(chance or 0):
+            warnings.append(
+                "On the held-back rows, the model is not clearly better than a constant."
+            )
     if assessing.has_lone_group(holders, parts):
         warnings.append(
             "There are no figures for groups: all held-back rows of a group are at one site, "

@@ -1,7 +1,7 @@
 """Learners ask for sums of arrays. The same learner runs across sites, or at one site alone."""
 
 import decimal
-from collections.abc import Generator, Sequence
+from collections.abc import Callable, Generator, Sequence
 from dataclasses import dataclass, field
 from typing import Any, Protocol, TypeVar
 
@@ -37,15 +37,19 @@ class RowCoder(Protocol):
 
 def at_home(learner: Summing[T], *parts: CodedRows) -> T:
     """Run a learner on rows that are all here."""
-    total: Any = None
+    return answer_all(learner, lambda asked: sum(map(asked.add, parts[1:]), asked.add(parts[0])))
+
+
+def answer_all(asking: Generator[Any, Any, T], answer: Callable[[Any], object]) -> T:
+    total = None
     with decimal.localcontext(DECIMALS):
         while True:
             try:
-                question = learner.send(total)
+                question = asking.send(total)
             except StopIteration as end:
                 result: T = end.value
                 return result
-            total = sum(map(question.add, parts[1:]), question.add(parts[0]))
+            total = answer(question)
 
 
 def across_sites(learner: Summing[T], coder: RowCoder) -> Asking[T]:

@@ -42,14 +42,15 @@ def fairness(
     aios model fairness income people.csv --group age:30,50 --ideal-table rules.csv
     aios model fairness income
     """
-    from compute.export.manifest import OWN_NAMES, read_manifest
+    from compute.export.manifest import read_manifest
+    from compute.export.place import own_paths
     from compute.fairness.words import describe_no_choice
     from compute.sdk.fairness import measure_fairness, read_fairness
     from compute.sdk.models import prove_model
     from p2p_aios.cli.fairness.showing import draw, tell_report, tell_task
 
     if plot is not None:
-        refuse_overwriting(plot, file, *(Path(model, name) for name in OWN_NAMES))
+        refuse_overwriting(plot, file, *own_paths(Path(model)))
     if file is None:
         if label is not None or threshold is not None or options != GroupOptions():
             raise typer.BadParameter("these options are for a TABLE; give one after MODEL")

@@ -219,13 +219,13 @@ def predict(
     aios model predict model new.csv -o predictions.csv
     aios model predict income new.xlsx --keep id
     """
-    from compute.export.manifest import OWN_NAMES
     from compute.export.model import write_predictions
+    from compute.export.place import own_paths
 
     if out is None and current().is_json:
         raise typer.BadParameter("with --json, name a file for the predictions with --out")
     if out is not None:
-        refuse_overwriting(out, file, flags.features, *(Path(model, name) for name in OWN_NAMES))
+        refuse_overwriting(out, file, flags.features, *own_paths(Path(model)))
         if out.suffix.lower() in NOT_CSV:
             raise typer.BadParameter(f"the predictions are CSV: name the file {out.stem}.csv")
     trained = flags.load(model, last=last).with_decision(positive, threshold)
