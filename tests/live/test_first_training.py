@@ -66,7 +66,9 @@ def test_a_reader_trains_with_masks_and_an_epsilon_and_repeats_the_sums(tmp_path
 
 
 def test_the_readme_has_the_same_commands() -> None:
-    section = (ROOT / "README.md").read_text().split("\n## Train with strangers, in an open task\n")[1]
+    section = (
+        (ROOT / "README.md").read_text().split("\n## Train with strangers, in an open task\n")[1]
+    )
     commands = re.findall(r"^aios .*\n", section.split("\n## ")[0], re.M)
     followed = "".join(step.commands for step in steps_of(PAGE)).replace(" --rounds 3", "")
     assert len(commands) == 2

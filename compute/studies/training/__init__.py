@@ -1,1 +1,9 @@
-"""Models from masked sums: features, boosted trees, penalised linear models, and their scores."""
+"""Models from masked sums. Read in this order:
+
+- `settings`, `table`, `summing` and `losses`: what all learners share;
+- `preparing` (features) with `labels`, `profiles`, `binning`, `categories`, `folds` and `weighing`;
+- `boosting` (trees) with `growing`, `histograms` and `splitting`;
+- `linear` with `descent` and `linear_sums`;
+- `scores` and `outcome`: what the submitter gets;
+- `comparison` with `adapting` and `blending`: what a site does at home.
+"""

@@ -1,1 +1,4 @@
-"""The chapter of studies. Read in this order: `records`, `submission`, `steps`, `ending`."""
+"""The chapter of studies.
+
+Read in this order: `records`, `sites`, `submission`, `steps`, `ending`, `publishing`.
+"""

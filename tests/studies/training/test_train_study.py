@@ -77,5 +77,5 @@ def test_the_benchmark_scores_ours_and_the_peers_on_the_same_rows(tmp_path):
     pytest.importorskip("xgboost")
     rows, bench = BENT.assign(origin=N % 3), TreesBench(tmp_path, None, print)
     bench.compare("bent", DividedTable(rows[:600], rows[600:], "y", {"rounds": 8}))
-    assert bench.peers["bent_linear_pooled_auc"] < 0.6
-    assert min(*bench.figures.values(), bench.peers["bent_xgboost_pooled_auc"]) > 0.85
+    assert bench.peers["linear_bent_joint_auc"] < 0.6
+    assert min(*bench.figures.values(), bench.peers["xgboost_bent_joint_auc"]) > 0.85

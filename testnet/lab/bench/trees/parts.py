@@ -112,7 +112,7 @@ class TreesBench:
             for kind, own in {"joint": joints, "alone": alone, "adapted": adapted}.items():
                 self._note(f"{name}_small_{kind}", own.mean())
             self._note(f"{name}_small_adapted_wins", (adapted > alone).sum())
-            self.peers[f"{name}_small_xgboost_alone"] = round(peer.mean(), 4)
+            self.peers[f"xgboost_{name}_small_alone"] = round(peer.mean(), 4)
 
     def epsilon(self) -> None:
         import pandas as pd
@@ -124,7 +124,7 @@ class TreesBench:
             self._note(f"{name}_epsilon_1_auc", np.mean(aucs))
             self._note(f"{name}_epsilon_1_auc_min", min(aucs))
             alone = tables.score(predict_linearly(tables, pd.read_csv(public)))
-            self.peers[f"{name}_public_rows_auc"] = round(alone, 4)
+            self.peers[f"public_rows_{name}_epsilon_1_auc"] = round(alone, 4)
 
     def pace(self) -> None:
         """The command, and whether five sites that are divided by the label get its model."""
@@ -147,7 +147,7 @@ class TreesBench:
             ours, theirs = measure_speed(*shape)
             for name, value in ours.items():
                 self._note(prefix + name, value)
-            self.peers.update({f"{prefix}xgboost_{n}": round(v, 4) for n, v in theirs.items()})
+            self.peers.update({f"xgboost_{prefix}{n}": round(v, 4) for n, v in theirs.items()})
         self._note("growth", self.figures["train_cpu_s"] / self.figures["tenth_train_cpu_s"])
 
     def compare(self, name: str, tables: DividedTable, *, has_intervals: bool = False) -> None:
@@ -167,7 +167,9 @@ class TreesBench:
         self._note(f"{name}_keeps_trees", isinstance(as_tabular(joint), Forest))
         for kind in said:
             self._note(f"{name}_{kind}_{metric}", scores[kind])
-        self.peers.update({f"{name}_{kind}_{metric}": round(scores[kind], 4) for kind in peers})
+        for kind in peers:
+            program, beside = kind.replace("pooled", "joint").split("_")
+            self.peers[f"{program}_{name}_{beside}_{metric}"] = round(scores[kind], 4)
         best = max("xgboost_pooled", "linear_pooled", key=scores.__getitem__)
         if not tables.classes:
             self._note(f"{name}_rmse_ratio", math.sqrt((1 - scores["joint"]) / (1 - scores[best])))
