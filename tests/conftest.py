@@ -1,6 +1,5 @@
 """Fixtures that every folder of tests may use."""
 
-import ctypes
 import gc
 import json
 import os
@@ -17,7 +16,6 @@ import pytest
 
 from p2p_aios.crypto import pkcs8
 from p2p_aios.system.names import remember_names
-from p2p_aios.system.process import spare_collector
 from testnet.folder import ports
 from tests import waiting
 from tests.examples import FAST, FULL
@@ -45,12 +43,6 @@ WORKER_PORTS = range(61_000, 65_000, 500)
 """The first port of each worker: above those of outgoing connections, and those that Ray keeps."""
 NAMED_LENGTH = 60
 """Longest text or bytes that name a parametrized test by their content."""
-
-# glibc would return the memory of each large temporary array to Linux, and fetch it again.
-M_TRIM_THRESHOLD, M_MMAP_THRESHOLD = -1, -3
-if mallopt := getattr(ctypes.CDLL(None), "mallopt", None):
-    mallopt(M_TRIM_THRESHOLD, 64 << 20)
-    mallopt(M_MMAP_THRESHOLD, 32 << 20)
 
 # Shrunk failures print their own reproduction; a time limit per example would only measure how
 # busy the machine is.
@@ -100,7 +92,7 @@ def pytest_collection():
     try:
         return (yield)
     finally:
-        spare_collector()
+        gc.freeze()
         gc.enable()
 
 

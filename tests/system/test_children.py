@@ -10,7 +10,6 @@ from pathlib import Path
 import pytest
 
 from p2p_aios.system.children import PYTHON, child_environment, python_command
-from p2p_aios.system.process import COLLECT_OBJECTS
 from tests.sources import PACKAGES, ROOT, python_files, tree
 from tests.system.traps import importable, set_traps, sprung_in
 
@@ -136,16 +135,6 @@ def test_nothing_that_runs_for_long_hands_its_secrets_to_others() -> None:
         if "child_environment(" in path.read_text() and path != HOME
     }
     assert users == {"compute/cluster/raylet.py"}
-
-
-@pytest.mark.parametrize("module", ["p2p_aios.errors", "testnet.data.partition", "testnet_of_mine"])
-def test_only_our_programs_collect_rarely_from_the_start(module: str, tmp_path: Path) -> None:
-    tell = "import atexit, gc; atexit.register(lambda: print(gc.get_threshold()[0]))"
-    (tmp_path / "sitecustomize.py").write_text(tell)
-    (tmp_path / "testnet_of_mine.py").write_text("import p2p_aios")
-    variables = os.environ | {"PYTHONPATH": str(tmp_path)}
-    threshold = int(subprocess.check_output(python_command(module), env=variables))
-    assert (threshold == COLLECT_OBJECTS) == (module != "testnet_of_mine")
 
 
 def test_the_environment_names_no_relative_place() -> None:
