@@ -21,8 +21,6 @@ from tests.cli.troubled import TROUBLES
 PROGRAM = Path(__file__).parent / "troubled.py"
 ROOT = Path(__file__).parent.parent.parent
 ERROR = re.compile(r"^error \[([a-z0-9_]+)\]: .+", re.MULTILINE)
-IDLE_S = 1.0
-"""Between empty blocks. The node runs for minutes, and few commands wait for one."""
 WORKS = 36
 """At least so many commands do what they say where nothing is wrong."""
 HEAVY = ("job", "storage", "contract", "data", "pump", "db", "network", "node", "doctor", "testnet")
@@ -72,8 +70,7 @@ def fault_in(outcome: dict[str, Any]) -> str | None:
 
 @pytest.mark.slow
 def test_every_command_in_every_trouble(folder: Path, node: Node) -> None:
-    node.call(node.stop)
-    node.call(node.start, lambda: node.backend.run(IDLE_S))
+    assert node.url
     cases = sorted(choose_cases(), key=turn_of)
     found = list(zip(cases, run_all(folder, cases), strict=True))
     faults = [
