@@ -158,7 +158,9 @@ class TrainedModel:
 
     @property
     def traits(self) -> ExportTraits:
-        return self.family.traits(self.features)
+        """A family that a program has made itself needs only `outputs`."""
+        is_ours = isinstance(self.family, AllowedFamily)
+        return self.family.traits(self.features) if is_ours else ExportTraits()
 
     @property
     def classes(self) -> npt.NDArray[Any]:
