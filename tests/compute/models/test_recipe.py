@@ -97,7 +97,7 @@ def test_a_recipe_with_a_wrong_part_is_refused(change):
 def test_other_bytes_are_no_recipe():
     for blob in (b"", BLOB[:-1], BLOB + b"\0", b"\x83\0" + BLOB[2:], bytes(DOCUMENT_BYTES_MAX + 1)):
         assert code_of(decode_recipe, blob) == "recipe_malformed"
-    for plain in ([2, 1, "other", "fields"], [1, 3, b"a forest"]):
+    for plain in ([2, 1, "other", "fields"], [1, 999, b"a later family"]):
         assert code_of(decode_recipe, cbor.encode(plain)) == "recipe_too_new"
 
 
