@@ -22,10 +22,12 @@ from p2p_aios.crypto.hashing import sha256
 from p2p_aios.errors import Invalid
 from p2p_aios.types.agents import AgentKind
 from p2p_aios.types.answers import ModelQuestion, Skill
+from p2p_aios.types.pretrained import PretrainedBase
 from p2p_aios.units import Hash
 
 if TYPE_CHECKING:
-    from compute.answers.language import ChatSkill, EmbedSkill, RunningChat
+    from compute.answers.chat import ChatSkill, RunningChat
+    from compute.answers.embedding import EmbedSkill
 
 _KINDS: Final = {Skill.DECIDE: AgentKind.DECISION, Skill.RECOMMEND: AgentKind.RECOMMENDATION}
 
@@ -51,9 +53,14 @@ class EngineStep:
         return self
 
 
-def skills_of(model: TrainedModel) -> dict[Skill, ModelSkill]:
+def skills_of(model: TrainedModel | PretrainedBase) -> dict[Skill, ModelSkill]:
     """The first one answers a plain message."""
-    skills = load_part(model.family.registered(model.features).skills)(model)
+    if isinstance(model, PretrainedBase):
+        from compute.answers.language import pretrained_skills
+
+        skills = pretrained_skills(model)
+    else:
+        skills = load_part(model.family.registered(model.features).skills)(model)
     return {own.skill: own for own in skills}
 
 
@@ -80,16 +87,16 @@ def require_skill(skills: Mapping[Skill, ModelSkill], skill: Skill) -> ModelSkil
 class Engine:
     """Use it from one thread at a time."""
 
-    def __init__(self, model: TrainedModel) -> None:
+    def __init__(self, model: TrainedModel | PretrainedBase) -> None:
         """Loads all that it needs. So a later Invalid is the fault of a question.
 
         Raises as `ModelFamily.outputs` and `find_base`.
         """
-        self._skills, self._features = skills_of(model), model.features
+        self._skills, self._model = skills_of(model), model
         self._chats: dict[int, RunningChat] = {}
         if Skill.CHAT in self._skills:
             _ = self._chatting.opening
-        else:
+        elif isinstance(model, TrainedModel):
             model.family.outputs(model.parameters, np.zeros((1, model.features.width), np.int32))
         if Skill.EMBED in self._skills:
             cast("EmbedSkill", self._skills[Skill.EMBED]).encoder.embed([[0]])
@@ -120,7 +127,7 @@ class Engine:
             steps |= _answer(cast(BatchSkill, self._skills[kind]), batch)
         decided = batches[Skill.DECIDE].items()
         if rows := {number: asked.arguments for number, asked in decided if steps[number].output}:
-            lists = list_odd_values(self._features, list(rows.values()))
+            lists = list_odd_values(cast(TrainedModel, self._model).features, list(rows.values()))
             for number, odd in zip(rows, lists, strict=True):
                 steps[number] = replace(steps[number], odd_values=tuple(odd))
         return steps | self._advance() if self._chats else steps

@@ -1,205 +1,24 @@
-"""Embeddings and chats of a fine-tuned model."""
+"""Which skills a transformer has."""
 
-from collections.abc import Sequence
-from copy import deepcopy
-from dataclasses import dataclass
-from functools import cached_property
-from typing import Final
-
-import numpy as np
-
+from compute.answers.chat import ChatSkill
 from compute.answers.decisions import DecideSkill
-from compute.answers.skills import (
-    COUNT,
-    SEED,
-    TEXT,
-    Json,
-    ModelSkill,
-    ReadQuestion,
-    arguments_schema,
-    array,
-    check_names,
-    malformed,
-    read_list,
-    read_number,
-    read_text,
-    record,
-)
-from compute.exact.quantize import Int32s
-from compute.exact.transformer.decoder import Decoder, KeyValueCache, shared_length
-from compute.exact.transformer.encoder import Encoder
-from compute.exact.transformer.sampling import TokenSampling
+from compute.answers.embedding import EmbedSkill
+from compute.answers.skills import ModelSkill
 from compute.export.model import TrainedModel
 from compute.models.lora.recipe import LoraRecipe
 from compute.pretrained.bases import find_base
-from compute.pretrained.files import Pretrained
-from compute.pretrained.text import ROLES
-from p2p_aios.errors import Invalid, require
-from p2p_aios.types.answers import CHAT_TOKENS_MAX, EMBEDDED_TOKENS_MAX, Skill
-
-PROMPT_STEP: Final = 128
-"""Tokens of prompts in one step. Between two steps, others go on and a caller can leave."""
-_OPTIONS: Final[dict[str, Json]] = {
-    "max_tokens": {"type": "integer", "minimum": 1, "maximum": 1 << 31, "default": 256},
-    "temperature": {"type": "number", "minimum": 0, "maximum": 2, "default": 0},
-    "top_p": {"type": "number", "minimum": 0, "maximum": 1, "default": 1},
-}
-_MESSAGE: Final = record({"role": {"type": "string", "enum": list(ROLES)}, "content": TEXT})
+from p2p_aios.errors import require
+from p2p_aios.types.pretrained import PretrainedBase
 
 
 def language_skills(model: TrainedModel) -> list[ModelSkill]:
     recipe = require(model.family.recipe_of(LoraRecipe), "its recipe has chosen this family")
+    tuning = recipe, model.parameters
     if recipe.is_chat:
-        return [ChatSkill(recipe, model.parameters)]
-    return [DecideSkill(model), EmbedSkill(recipe, model.parameters)]
+        return [ChatSkill(recipe.base, tuning)]
+    return [DecideSkill(model), EmbedSkill(recipe.base, tuning)]
 
 
-class TunedSkill:
-    """What needs the base raises as `find_base` and `Pretrained.load`."""
-
-    def __init__(self, recipe: LoraRecipe, parameters: Int32s) -> None:
-        self._recipe, self._parameters = recipe, parameters
-
-    @cached_property
-    def pretrained(self) -> Pretrained:
-        pretrained = find_base(self._recipe.base)
-        self._recipe.check_fit(pretrained.architecture)
-        return pretrained
-
-
-class EmbedSkill(TunedSkill):
-    """A `BatchSkill`."""
-
-    skill = Skill.EMBED
-    description = "Gives a vector of length 1 for a text. Similar texts have similar vectors."
-    input_schema = arguments_schema({"text": TEXT})
-    output_schema = record({"embedding": array({"type": "number"}), "input_tokens": COUNT})
-
-    @property
-    def width(self) -> int:
-        return self.pretrained.architecture.width
-
-    @cached_property
-    def encoder(self) -> Encoder:
-        return self.pretrained.load(Encoder).adapted(self._recipe.factors(self._parameters))
-
-    def read(self, arguments: Json) -> Json:
-        return read_text(arguments)
-
-    def from_text(self, text: str) -> Json:
-        return {"text": text}
-
-    def answer(self, questions: Sequence[ReadQuestion]) -> list[Json]:
-        context = min(self.pretrained.architecture.context, EMBEDDED_TOKENS_MAX)
-        texts = [asked.arguments["text"] for asked in questions]
-        sequences, cut = self.pretrained.coder.encode_texts(texts, context)
-        if cut:
-            raise Invalid("context_exceeded", f"a text may have at most {context} tokens")
-        # As float32, which is what OpenAI's base64 holds.
-        vectors = self.encoder.embed(sequences).astype(np.float32).tolist()
-        pairs = zip(vectors, sequences, strict=True)
-        return [{"embedding": vector, "input_tokens": len(tokens)} for vector, tokens in pairs]
-
-
-@dataclass(slots=True)
-class RunningChat:
-    tokens: list[int]
-    """Of the prompt and the answer."""
-    start: int
-    end: int
-    """Where the answer begins, and where it ends at the latest."""
-    sampling: TokenSampling
-    cache: KeyValueCache
-    text: str = ""
-    output: Json | None = None
-
-
-class ChatSkill(TunedSkill):
-    """A `ModelSkill` whose answers grow by a token in each step."""
-
-    skill = Skill.CHAT
-    description = "Answers the last message of a chat."
-    input_schema = arguments_schema(
-        {"messages": array(_MESSAGE) | {"minItems": 1}, **_OPTIONS, "seed": SEED}, ["messages"]
-    )
-    output_schema = record(
-        {
-            "text": TEXT,
-            "finish_reason": {"type": "string", "enum": ["stop", "length"]},
-            "input_tokens": COUNT,
-            "output_tokens": COUNT,
-        }
-    )
-
-    @cached_property
-    def decoder(self) -> Decoder:
-        return self.pretrained.load(Decoder).adapted(self._recipe.factors(self._parameters))
-
-    @cached_property
-    def opening(self) -> KeyValueCache:
-        """What the template puts before a first message. Nothing of a caller is kept, so the time
-        of an answer tells nothing about other chats."""
-        chats = (self.from_text(text)["messages"] for text in "ab")
-        prompts, cache = list(map(self.pretrained.coder.encode_chat, chats)), KeyValueCache()
-        self.decoder.next_logits(prompts[0][: max(1, shared_length(prompts))], cache)
-        return cache
-
-    def read(self, arguments: Json) -> Json:
-        """Without the seed, which is a part of the question."""
-        check_names(arguments, self.input_schema["properties"])
-        if not (messages := read_list(arguments, "messages")):
-            raise malformed("`messages` must be a list with at least one message", "messages")
-        for message in messages:
-            is_pair = isinstance(message, dict) and message.keys() == {"role", "content"}
-            if not (is_pair and message["role"] in ROLES and isinstance(message["content"], str)):
-                roles = ", ".join(ROLES)
-                raise malformed(f"a message has a `role` ({roles}) and a `content`", "messages")
-        options = {name: read_number(arguments, name, own) for name, own in _OPTIONS.items()}
-        return {"messages": messages, **options}
-
-    def from_text(self, text: str) -> Json:
-        return {"messages": [{"role": "user", "content": text}]}
-
-    def begin(self, asked: ReadQuestion) -> RunningChat:
-        """Raises Invalid(`context_exceeded`), and as `encode_chat`."""
-        arguments, sizes = asked.arguments, self.pretrained.architecture
-        prompt = self.pretrained.coder.encode_chat(arguments["messages"])
-        context = min(sizes.context, CHAT_TOKENS_MAX)
-        if len(prompt) >= context:
-            why = f"the chat has {len(prompt):,} tokens, but with its answer only {context:,} fit"
-            raise Invalid("context_exceeded", why)
-        sizes.check_tokens(prompt, before=1)
-        sampling = TokenSampling(arguments["temperature"], arguments["top_p"], asked.question.seed)
-        end = min(context, len(prompt) + arguments["max_tokens"])
-        cache = deepcopy(self.opening)
-        del cache.tokens[shared_length([[*cache.tokens, 0], prompt]) :]
-        return RunningChat(prompt, len(prompt), end, sampling, cache)
-
-    def advance(self, chats: Sequence[RunningChat]) -> None:
-        """One pass for all: a token more for those that answer, a part of the others' prompts."""
-        room, moving, pieces = PROMPT_STEP, [], []
-        for chat in chats:
-            rest = chat.tokens[len(chat.cache.tokens) :]
-            if len(rest) == 1 or room:
-                moving.append(chat)
-                pieces.append(rest[: max(1, room)])
-                room -= len(pieces[-1]) * (len(rest) > 1)
-        logits = self.decoder.extend(pieces, [chat.cache for chat in moving])
-        for chat, own in zip(moving, logits, strict=True):
-            if len(chat.cache.tokens) == len(chat.tokens):
-                self._append(chat, chat.sampling.choose(own, len(chat.tokens)))
-
-    def _append(self, chat: RunningChat, token: int) -> None:
-        coder = self.pretrained.coder
-        chat.tokens.append(token)
-        is_stop = token in coder.stops
-        is_end = is_stop or len(chat.tokens) == chat.end
-        said = chat.tokens[chat.start : len(chat.tokens) - is_stop]
-        chat.text += coder.decode_more(said, len(chat.text), is_end)
-        if is_end:
-            chat.output = {
-                "text": chat.text,
-                "finish_reason": "stop" if is_stop else "length",
-                "input_tokens": chat.start,
-                "output_tokens": len(chat.tokens) - chat.start,
-            }
+def pretrained_skills(base: PretrainedBase) -> list[ModelSkill]:
+    """Raises as `find_base`."""
+    return [ChatSkill(base) if find_base(base).architecture.is_decoder else EmbedSkill(base)]

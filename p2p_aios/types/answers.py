@@ -6,7 +6,7 @@ from typing import Annotated, Final
 
 from p2p_aios.codec import schema
 from p2p_aios.codec.limits import Range, Size
-from p2p_aios.codec.versions import Since
+from p2p_aios.codec.versions import Since, members_since
 from p2p_aios.crypto.hashing import signing_digest
 from p2p_aios.lazy_dataclass import dataclass
 from p2p_aios.types.action import Action
@@ -16,7 +16,7 @@ from p2p_aios.types.event import Event, Payment
 from p2p_aios.types.gateway import WorkAnswer, WorkRequest
 from p2p_aios.types.learning import METRIC_ONE, ModelName, ModelNumber, TaskId
 from p2p_aios.types.model import ModelSpec, Objective, model_documents, pretrained_of
-from p2p_aios.types.pretrained import AllowedBases
+from p2p_aios.types.pretrained import AllowedBases, EmbeddingRule
 from p2p_aios.types.workload import BYTE_WORK, TRANSFORMER_SPEED, evaluation_work, update_bytes_max
 from p2p_aios.units import Address, Amount, Cid, Hash, Height, Signature
 
@@ -34,6 +34,7 @@ DisputeId = Hash
 """Id of the transaction that opened the dispute."""
 
 
+@members_since(3, COMPLETE="CHAT")
 class Skill(IntEnum):
     """What is asked of a model."""
 
@@ -42,6 +43,7 @@ class Skill(IntEnum):
     EMBED = 3
     CHAT = 4
     RECOMMEND = 5
+    COMPLETE = 6
 
 
 @dataclass(frozen=True, slots=True)
@@ -53,6 +55,10 @@ class ModelQuestion:
     seed: Annotated[int, Range(0, 2**53 - 1)] = 0
     threshold: Annotated[int, Range(0, METRIC_ONE)] = 0
     """In millionths. With a lower probability, the agent abstains."""
+    version: Annotated[int, Range(1, 2), Since(3)] = 1
+    """Of the rules by which it is answered."""
+    embedding: Annotated[EmbeddingRule | None, Since(3)] = None
+    """None: the mean of at most `EMBEDDED_TOKENS_MAX` tokens, with length 1."""
 
 
 @dataclass(frozen=True, slots=True)

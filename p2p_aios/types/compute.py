@@ -6,7 +6,7 @@ from typing import Annotated, Any, Final
 
 from p2p_aios import aliases
 from p2p_aios.codec.limits import Range, Size
-from p2p_aios.codec.versions import Since
+from p2p_aios.codec.versions import Since, members_since
 from p2p_aios.crypto.hashing import sha256
 from p2p_aios.lazy_dataclass import dataclass
 from p2p_aios.types.action import Action
@@ -22,6 +22,7 @@ JobId = Hash
 """Id of the transaction that submitted the job."""
 
 
+@members_since(3, BATCH="EVALUATE")
 class JobKind(IntEnum):
     """The kinds of job that workers can run. Their arguments are data, never code."""
 
@@ -33,6 +34,8 @@ class JobKind(IntEnum):
     """Combine a base model and updates to a new model, eq. (7)."""
     STANDING = 4
     """Calculate the exact score of a random model. The chain itself gives out this work."""
+    BATCH = 5
+    """Embed, predict or answer the rows of one part of a file (`types.batches`)."""
 
 
 JobKinds = Annotated[tuple[JobKind, ...], Size(1, 8)]
@@ -71,6 +74,8 @@ class RegisterWorker(Action, tag=16):
     use nothing of version 2 of `learning` for training."""
     bases: Annotated[AcceptedBases | None, Since(2)] = None
     """The pretrained models that it fine-tunes."""
+    batches: Annotated[AcceptedBases | None, Since(3)] = None
+    """The pretrained models of its BATCH jobs. Models without a base need no entry."""
 
 
 @dataclass(frozen=True, slots=True)

@@ -1,6 +1,7 @@
 """Pretrained models as the base of a task, and who accepts which of them."""
 
 import re
+from enum import IntEnum
 from typing import Annotated, Final
 
 from p2p_aios.codec.limits import Range, Size
@@ -31,6 +32,25 @@ class PretrainedBase:
     @property
     def title(self) -> str:
         return self.name.partition("@")[0] or f"the base {self.id.hex()[:16]}"
+
+
+class Pooling(IntEnum):
+    """How the vectors of a text's tokens become one."""
+
+    MEAN = 1
+    CLS = 2
+    MAX = 3
+
+
+@dataclass(frozen=True, slots=True)
+class EmbeddingRule:
+    """How a model's makers embed a text. The id of a base does not cover the files that say it."""
+
+    pooling: Pooling
+    tokens: Annotated[int, Range(2, 1 << 20)]
+    """A text is cut after so many."""
+    normalizes: bool
+    """Whether vectors have length 1."""
 
 
 @dataclass(frozen=True, slots=True)

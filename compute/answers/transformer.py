@@ -1,0 +1,32 @@
+"""What the skills of pretrained and fine-tuned transformers share."""
+
+from functools import cached_property
+
+from compute.exact.quantize import Int32s
+from compute.exact.transformer.lora import LoraFactors
+from compute.models.lora.recipe import LoraRecipe
+from compute.pretrained.bases import find_base
+from compute.pretrained.files import Pretrained
+from p2p_aios.types.pretrained import PretrainedBase
+
+
+class TransformerSkill:
+    """What needs the base raises as `find_base` and `Pretrained.load`."""
+
+    def __init__(
+        self, base: PretrainedBase, tuning: tuple[LoraRecipe, Int32s] | None = None
+    ) -> None:
+        self._base, self._tuning = base, tuning
+
+    @cached_property
+    def pretrained(self) -> Pretrained:
+        pretrained = find_base(self._base)
+        if self._tuning is not None:
+            self._tuning[0].check_fit(pretrained.architecture)
+        return pretrained
+
+    def factors(self) -> LoraFactors:
+        if self._tuning is None:
+            return {}
+        recipe, parameters = self._tuning
+        return recipe.factors(parameters)
