@@ -2,6 +2,7 @@
 
 from collections.abc import Sequence
 from functools import cached_property
+from typing import Final
 
 import numpy as np
 
@@ -12,22 +13,43 @@ from compute.answers.skills import (
     ReadQuestion,
     arguments_schema,
     array,
+    check_names,
+    malformed,
     read_text,
     record,
 )
 from compute.answers.transformer import TransformerSkill
+from compute.exact.quantize import Float32s
 from compute.exact.transformer.encoder import Encoder
 from p2p_aios.errors import Invalid
 from p2p_aios.types.answers import EMBEDDED_TOKENS_MAX, Skill
+from p2p_aios.types.pretrained import EmbeddingRule, Pooling
+
+FIRST_RULE: Final = EmbeddingRule(Pooling.MEAN, EMBEDDED_TOKENS_MAX, True)
+"""Of a question or a model folder that names none."""
 
 
 class EmbedSkill(TransformerSkill):
-    """A `BatchSkill`."""
+    """A `BatchSkill`. By default it cuts a long text only if the question has a rule."""
 
     skill = Skill.EMBED
-    description = "Gives a vector of length 1 for a text. Similar texts have similar vectors."
-    input_schema = arguments_schema({"text": TEXT})
-    output_schema = record({"embedding": array({"type": "number"}), "input_tokens": COUNT})
+    added = ("truncate", "is_cut")
+    description = "Gives a vector for a text. Similar texts have similar vectors."
+    input_schema = arguments_schema(
+        {
+            "text": TEXT,
+            "truncate": {"type": "boolean", "description": "Cut a long text, or refuse it."},
+        },
+        ["text"],
+    )
+    output_schema = record(
+        {
+            "embedding": array({"type": "number"}),
+            "input_tokens": COUNT,
+            "is_cut": {"type": "boolean"},
+        },
+        ["embedding", "input_tokens"],
+    )
 
     @property
     def width(self) -> int:
@@ -38,18 +60,41 @@ class EmbedSkill(TransformerSkill):
         return self.pretrained.load(Encoder).adapted(self.factors())
 
     def read(self, arguments: Json) -> Json:
-        return read_text(arguments)
+        check_names(arguments, self.input_schema["properties"])
+        rest = dict(arguments)
+        option = {"truncate": rest.pop("truncate")} if "truncate" in rest else {}
+        if not isinstance(option.get("truncate", False), bool):
+            raise malformed("`truncate` must be true or false", "truncate")
+        return read_text(rest) | option
 
     def from_text(self, text: str) -> Json:
         return {"text": text}
 
+    def encode(self, text: str, rule: EmbeddingRule) -> tuple[list[int], bool]:
+        """Its tokens, and whether some were cut off. Raises as `TextCoder.encode_texts`."""
+        context = min(self.pretrained.architecture.context, rule.tokens)
+        (tokens,), cut = self.pretrained.coder.encode_texts([text], context)
+        return tokens, bool(cut)
+
+    def vectors(self, sequences: Sequence[list[int]], rule: EmbeddingRule) -> Float32s:
+        """As float32, which is what OpenAI's base64 holds."""
+        return self.encoder.embed(sequences, rule.pooling, rule.normalizes).astype(np.float32)
+
     def answer(self, questions: Sequence[ReadQuestion]) -> list[Json]:
-        context = min(self.pretrained.architecture.context, EMBEDDED_TOKENS_MAX)
-        texts = [asked.arguments["text"] for asked in questions]
-        sequences, cut = self.pretrained.coder.encode_texts(texts, context)
-        if cut:
-            raise Invalid("context_exceeded", f"a text may have at most {context} tokens")
-        # As float32, which is what OpenAI's base64 holds.
-        vectors = self.encoder.embed(sequences).astype(np.float32).tolist()
-        pairs = zip(vectors, sequences, strict=True)
-        return [{"embedding": vector, "input_tokens": len(tokens)} for vector, tokens in pairs]
+        rules = {asked.question.embedding or FIRST_RULE for asked in questions}
+        if len(rules) != 1:
+            return [self.answer([asked])[0] for asked in questions]
+        texts = list(map(self._encode_asked, questions))
+        vectors = self.vectors([tokens for tokens, _ in texts], *rules).tolist()
+        return [
+            {"embedding": vector, "input_tokens": len(tokens)} | ({"is_cut": True} if cut else {})
+            for vector, (tokens, cut) in zip(vectors, texts, strict=True)
+        ]
+
+    def _encode_asked(self, asked: ReadQuestion) -> tuple[list[int], bool]:
+        arguments, rule = asked.arguments, asked.question.embedding
+        tokens, is_cut = self.encode(arguments["text"], rule or FIRST_RULE)
+        if is_cut and not arguments.get("truncate", rule is not None):
+            why = f"a text may have at most {len(tokens)} tokens; `truncate` cuts a longer one"
+            raise Invalid("context_exceeded", why)
+        return tokens, is_cut

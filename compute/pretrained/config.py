@@ -102,13 +102,17 @@ def read_settings(path: Path | None) -> dict[str, Any]:
     """A JSON object of a model; empty for None. Raises Invalid(`pretrained_malformed`)."""
     if path is None:
         return {}
-    try:
-        settings = read_json(path, SETTINGS_BYTES_MAX)
-    except (FileMalformed, FileMissing, FileUnreadable) as fault:
-        raise malformed(f"{path.name}: {fault}") from None
-    if not isinstance(settings, dict):
+    if not isinstance(settings := read_document(path), dict):
         raise malformed(f"{path.name} is no JSON object")
     return settings
+
+
+def read_document(path: Path) -> Any:
+    """Raises Invalid(`pretrained_malformed`)."""
+    try:
+        return read_json(path, SETTINGS_BYTES_MAX)
+    except (FileMalformed, FileMissing, FileUnreadable) as fault:
+        raise malformed(f"{path.name}: {fault}") from None
 
 
 def read_text(path: Path, bytes_max: int = SETTINGS_BYTES_MAX) -> str:

@@ -3,7 +3,8 @@
 import hashlib
 import os
 import re
-from collections.abc import Callable, Mapping
+from collections.abc import Callable, Iterator, Mapping
+from contextlib import contextmanager
 from dataclasses import dataclass, replace
 from pathlib import Path
 from typing import Final, TypeVar
@@ -15,13 +16,13 @@ from compute.exact.transformer.known import checked_kernels
 from compute.exact.transformer.layers import Kernels
 from compute.pretrained.config import malformed, read_config, read_settings
 from compute.pretrained.text import TOKENIZER, TextCoder
-from compute.pretrained.weights import open_tensors
+from compute.pretrained.weights import find_head, open_tensors
 from p2p_aios.errors import Invalid, Unavailable
 from p2p_aios.types.pretrained import PretrainedBase
 from p2p_aios.units import Hash
 
 _M = TypeVar("_M", Encoder, Decoder)
-_Fetch = Callable[[str], Path | None]
+FetchFile = Callable[[str], Path | None]
 SHARDS_MAX: Final = 256
 _OPTIONAL: Final = (
     "tokenizer_config.json",
@@ -45,6 +46,8 @@ class Pretrained:
     coder: TextCoder
     repository: str = ""
     """OWNER/NAME on the hub. Empty for a folder, or if a mirror names no owner."""
+    hub_name: str = ""
+    """The same, also without an owner."""
 
     @property
     def id(self) -> str:
@@ -61,6 +64,28 @@ class Pretrained:
     @property
     def weights(self) -> list[Path]:
         return [self.folder / name for name in self.hashes if _SHARD.fullmatch(name)]
+
+    @property
+    def head(self) -> str | None:
+        """As `find_head`."""
+        return find_head(self.weights)
+
+    def check_headless(self) -> None:
+        """Raises Invalid(`pretrained_unsupported`): without its head, it would be another model."""
+        if head := self.head:
+            raise unsupported(f"it has a head ({head}), as a classifier or a reranker has")
+
+    @contextmanager
+    def further_files(self, renew: bool = False) -> Iterator[FetchFile]:
+        """Gives files of the same folder or commit that `id` does not cover."""
+        if not self.hub_name:
+            yield lambda file: _existing(self.folder / file)
+            return
+        from compute.pretrained.hub import HubSnapshot
+
+        snapshot = HubSnapshot(f"{self.hub_name}@{self.commit}", renew, lambda *_: None)
+        yield snapshot.fetch
+        snapshot.remember({})
 
     def load(self, kind: type[_M], kernels: Kernels | None = None) -> _M:
         """Raises Invalid: `pretrained_misfit`, `pretrained_malformed`, `pretrained_unsupported`;
@@ -111,13 +136,14 @@ def open_pretrained(
         snapshot.folder, snapshot.commit, snapshot.fetch, on_progress, parameters_max
     )
     snapshot.remember(pretrained.hashes)
-    return replace(pretrained, repository=snapshot.repository if "/" in snapshot.repository else "")
+    named = snapshot.repository
+    return replace(pretrained, repository=named if "/" in named else "", hub_name=named)
 
 
 def _read(
     folder: Path,
     commit: str | None,
-    fetch: _Fetch,
+    fetch: FetchFile,
     report: Callable[[str, float], None],
     parameters_max: int | None,
 ) -> Pretrained:
@@ -143,7 +169,7 @@ def _read(
         return pretrained
 
 
-def _fetch_weights(fetch: _Fetch) -> dict[str, Path]:
+def _fetch_weights(fetch: FetchFile) -> dict[str, Path]:
     if whole := fetch(_WEIGHTS):
         return {_WEIGHTS: whole}
     if (index := fetch(_INDEX)) is None:

@@ -109,10 +109,10 @@ class HubSnapshot:
                 if not _has_hash(blob, etag):
                     self._download(file, draft, size)
                     _keep(Path(draft.name), blob, file)
-                self.folder.mkdir(parents=True, exist_ok=True)
+                path.parent.mkdir(parents=True, exist_ok=True)
                 link = self._cache / "blobs" / f"{etag}.link"
                 link.unlink(missing_ok=True)
-                link.symlink_to(os.path.relpath(blob, self.folder))
+                link.symlink_to(os.path.relpath(blob, path.parent))
                 link.replace(path)
         return path
 

@@ -33,6 +33,8 @@ _ENCODER_NAMES: Final = (
     (r"\.output_layer_norm\.", ".output.LayerNorm."),
 )
 """From the names of models with a head, of early ones and of DistilBERT, to those of BertModel."""
+_NO_HEAD: Final = re.compile(r"(embeddings|encoder|model|lm_head|pooler|cls)\.|vocab_")
+"""The layers, and what only pretraining has used."""
 
 
 @contextmanager
@@ -67,6 +69,16 @@ def open_tensors(files: Sequence[Path], architecture: Architecture) -> Iterator[
         if missing := [name for name in shapes if name not in found]:
             raise malformed(f"the weights lack the tensor {missing[0]}")
         yield read
+
+
+def find_head(files: Sequence[Path]) -> str | None:
+    """A tensor that was trained for a task, such as ranking. Raises as `open_tensors`."""
+    for path in files:
+        with _open(path) as file:
+            for stored in file.keys():  # noqa: SIM118
+                if not _NO_HEAD.match(_encoder_name(stored)):
+                    return str(stored)[:60]
+    return None
 
 
 def _open(path: Path) -> Any:

@@ -1,5 +1,6 @@
 """Pretrained models, calculated so that every machine gets the same bits."""
 
+import warnings
 from collections.abc import Callable, Iterable, Iterator, Sequence
 from dataclasses import dataclass
 from hashlib import sha256
@@ -15,11 +16,13 @@ from compute.exact.transformer.encoder import Encoder
 from compute.exact.transformer.sampling import ChosenToken, TokenSampling, generate, repeat
 from compute.models.lora.recipe import LoraRecipe
 from compute.pretrained.bases import find_base
+from compute.pretrained.embedding import embedding_rule
 from compute.pretrained.files import Pretrained, open_pretrained
 from compute.pretrained.template import ChatMessage
 from p2p_aios.codec.cid import cid_of
 from p2p_aios.documents import FileMalformed, parse_json
 from p2p_aios.errors import Invalid
+from p2p_aios.types.pretrained import EmbeddingRule, Pooling
 
 if TYPE_CHECKING:
     from compute.export.model import TrainedModel
@@ -62,22 +65,29 @@ class ChatAnswer:
 class Embedder:
     """An encoder, such as MiniLM."""
 
-    def __init__(self, model: Pretrained | str | Path) -> None:
-        """Raises as `open_pretrained` and `Pretrained.load`."""
+    def __init__(self, model: Pretrained | str | Path, *, as_published: bool = False) -> None:
+        """as_published: follow the model's own pooling, length and normalising, as agents and jobs
+        do. Otherwise a vector is the mean of all tokens that fit, with length 1.
+
+        Raises as `open_pretrained`, `Pretrained.load` and `embedding_rule`.
+        """
         self.pretrained = _opened(model)
+        self.rule = EmbeddingRule(Pooling.MEAN, self.pretrained.architecture.context, True)
+        if as_published:
+            self.rule = embedding_rule(self.pretrained)
+        elif head := self.pretrained.head:
+            warnings.warn(f"these vectors leave out the model's head {head!r}", stacklevel=2)
         self._encoder = self.pretrained.load(Encoder)
 
     def embed(self, texts: Iterable[str]) -> tuple[Float64s, int]:
-        """A row of length 1 for each text, and how many texts were cut to fit the model.
+        """A row for each text, and how many texts were cut to fit the model.
 
         Raises Invalid: `text_malformed`, `tokens_malformed`.
         """
         if isinstance(texts, str):
             raise Invalid("text_malformed", "give a list of texts, also for one")
-        sequences, cut = self.pretrained.coder.encode_texts(
-            texts, self.pretrained.architecture.context
-        )
-        return self._encoder.embed(sequences), cut
+        sequences, cut = self.pretrained.coder.encode_texts(texts, self.rule.tokens)
+        return self._encoder.embed(sequences, self.rule.pooling, self.rule.normalizes), cut
 
 
 class Assistant:
@@ -92,6 +102,7 @@ class Assistant:
         if tuned is None:
             self.pretrained = _opened(cast(Pretrained | str | Path, model))
             self._decoder, self._id = self.pretrained.load(Decoder), self.pretrained.id
+            self.pretrained.check_headless()
         elif (recipe := tuned.family.recipe_of(LoraRecipe)) is None or not recipe.is_chat:
             raise Invalid("pretrained_misfit", "this model cannot chat; use `aios model predict`")
         else:

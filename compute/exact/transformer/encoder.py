@@ -22,6 +22,7 @@ from compute.exact.transformer.layers import (
     round_heads,
 )
 from compute.exact.transformer.lora import LoraFactors, adapt_layers
+from p2p_aios.types.pretrained import Pooling
 
 POOLING_EPSILON: Final = 1e-12
 _Norm = tuple[Float64s, Float64s]
@@ -58,8 +59,10 @@ class Encoder:
         other._layers = adapt_layers(self._layers, factors)
         return other
 
-    def embed(self, sequences: Sequence[Tokens]) -> Float64s:
-        """For each sequence, the mean of its last layer, scaled to length 1: (sequences, width).
+    def embed(
+        self, sequences: Sequence[Tokens], pooling: Pooling = Pooling.MEAN, normalizes: bool = True
+    ) -> Float64s:
+        """For each sequence, its pooled last layer, by default of length 1: (sequences, width).
 
         Raises as `Architecture.check_tokens`.
         """
@@ -68,7 +71,13 @@ class Encoder:
         sums = np.empty((len(sequences), self.architecture.width))
         for batch in batches(sequences):
             states = self.through([sequences[number] for number in batch], range(len(self._layers)))
-            sums[batch] = self._sums(states)
+            if pooling is Pooling.MEAN:
+                counts = 1 if normalizes else np.array([[len(own)] for own in states])
+                sums[batch] = self._sums(states) / counts
+            else:
+                sums[batch] = [own[0] if pooling is Pooling.CLS else own.max(0) for own in states]
+        if not normalizes:
+            return sums + 0.0
         sums = self._kernels.round_rows(sums)
         norms = np.maximum(np.sqrt(np.vecdot(sums, sums)), BOUND_MIN)
         result: Float64s = sums / norms[:, np.newaxis] + 0.0  # the sum turns -0.0 into 0.0

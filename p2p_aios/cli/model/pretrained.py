@@ -13,7 +13,7 @@ from p2p_aios.cli.shell.arguments import checked
 from p2p_aios.cli.shell.display import emit_fields, emit_json
 from p2p_aios.cli.shell.progress import open_steps
 from p2p_aios.cli.shell.session import current
-from p2p_aios.errors import Invalid
+from p2p_aios.errors import Invalid, Unavailable
 from p2p_aios.system.terminal import say, say_piece, warn
 
 if TYPE_CHECKING:
@@ -39,6 +39,7 @@ def pull(model: PretrainedArgument) -> None:
     aios model pull sentence-transformers/all-MiniLM-L6-v2
     aios model pull ./my-model --json
     """
+    from compute.pretrained.embedding import embedding_rule
     from compute.sdk.pretrained import open_pretrained
 
     with open_steps() as show:
@@ -52,6 +53,17 @@ def pull(model: PretrainedArgument) -> None:
         "commit": pretrained.commit,
         "folder": str(pretrained.folder),
     }
+    try:
+        pretrained.check_headless()
+        if not sizes.is_decoder:
+            rule = embedding_rule(pretrained, renew=True)
+            fields |= {
+                "pooling": rule.pooling.name.lower(),
+                "text_tokens": rule.tokens,
+                "normalizes": rule.normalizes,
+            }
+    except (Invalid, Unavailable) as fault:
+        warn(f"agents and batch jobs cannot use it as it is: {fault.message}")
     if current().is_json:
         emit_json({**fields, "files": pretrained.hashes})
     else:
