@@ -75,8 +75,7 @@ class Embedder:
         self.rule = EmbeddingRule(Pooling.MEAN, self.pretrained.architecture.context, True)
         if as_published:
             self.rule = embedding_rule(self.pretrained)
-        elif head := self.pretrained.head:
-            warnings.warn(f"these vectors leave out the model's head {head!r}", stacklevel=2)
+        _warn_of_head(self.pretrained)
         self._encoder = self.pretrained.load(Encoder)
 
     def embed(self, texts: Iterable[str]) -> tuple[Float64s, int]:
@@ -102,7 +101,7 @@ class Assistant:
         if tuned is None:
             self.pretrained = _opened(cast(Pretrained | str | Path, model))
             self._decoder, self._id = self.pretrained.load(Decoder), self.pretrained.id
-            self.pretrained.check_headless()
+            _warn_of_head(self.pretrained)
         elif (recipe := tuned.family.recipe_of(LoraRecipe)) is None or not recipe.is_chat:
             raise Invalid("pretrained_misfit", "this model cannot chat; use `aios model predict`")
         else:
@@ -184,6 +183,12 @@ def _tuning_in(model: "TrainedModel | str | Path") -> "TrainedModel | None":
     from compute.export.model import load_model
 
     return load_model(model) if is_model_folder(str(model)) else None
+
+
+def _warn_of_head(pretrained: Pretrained) -> None:
+    """Released programs may use such a model, so it is not refused."""
+    if head := pretrained.head:
+        warnings.warn(f"the model's head {head!r} is not used", stacklevel=3)
 
 
 def _opened(model: Pretrained | str | Path) -> Pretrained:
