@@ -2,6 +2,7 @@
 
 from collections import defaultdict
 from collections.abc import Collection, Mapping
+from copy import copy
 from dataclasses import dataclass, replace
 from typing import TYPE_CHECKING, Final, cast
 
@@ -26,9 +27,12 @@ from p2p_aios.types.pretrained import PretrainedBase
 from p2p_aios.units import Hash
 
 if TYPE_CHECKING:
-    from compute.answers.chat import ChatSkill, RunningChat
+    from compute.answers.chat import WritingSkill
     from compute.answers.embedding import EmbedSkill
+    from compute.answers.writing import AnswerWriter
 
+WRITING: Final = (Skill.CHAT, Skill.COMPLETE)
+"""These skills draw by a seed, and their answers come in pieces."""
 _KINDS: Final = {Skill.DECIDE: AgentKind.DECISION, Skill.RECOMMEND: AgentKind.RECOMMENDATION}
 
 
@@ -37,7 +41,7 @@ class EngineStep:
     """What a step has done for one question. It is the last one if it has an output or a fault."""
 
     piece: str = ""
-    """New text of a chat."""
+    """New text of a chat or a completion."""
     output: Json | None = None
     digest: Hash | None = None
     """Of the output."""
@@ -53,15 +57,29 @@ class EngineStep:
         return self
 
 
-def skills_of(model: TrainedModel | PretrainedBase) -> dict[Skill, ModelSkill]:
-    """The first one answers a plain message."""
+def skills_of(model: TrainedModel | PretrainedBase, version: int = 2) -> dict[Skill, ModelSkill]:
+    """The first one answers a plain message. version: as `ModelQuestion.version`."""
     if isinstance(model, PretrainedBase):
         from compute.answers.language import pretrained_skills
 
         skills = pretrained_skills(model)
     else:
         skills = load_part(model.family.registered(model.features).skills)(model)
-    return {own.skill: own for own in skills}
+    newest = {own.skill: own for own in skills}
+    return _first_version(newest) if version == 1 else newest
+
+
+def _first_version(skills: Mapping[Skill, ModelSkill]) -> dict[Skill, ModelSkill]:
+    def without(schema: Json, names: Collection[str]) -> Json:
+        kept = {name: own for name, own in schema["properties"].items() if name not in names}
+        return schema | {"properties": kept}
+
+    first = {skill: copy(own) for skill, own in skills.items() if skill is not Skill.COMPLETE}
+    for own in first.values():
+        if added := getattr(own, "added", ()):
+            own.input_schema = without(own.input_schema, added)
+            own.output_schema = without(own.output_schema, added)
+    return first
 
 
 def kind_of(skills: Mapping[Skill, ModelSkill]) -> AgentKind:
@@ -93,32 +111,38 @@ class Engine:
         Raises as `ModelFamily.outputs` and `find_base`.
         """
         self._skills, self._model = skills_of(model), model
-        self._chats: dict[int, RunningChat] = {}
-        if Skill.CHAT in self._skills:
-            _ = self._chatting.opening
+        self._writer: AnswerWriter | None = None
+        if writing := [self._skills[skill] for skill in WRITING if skill in self._skills]:
+            self._writer = cast("WritingSkill", writing[0]).open_writer()
+            _ = cast("WritingSkill", writing[-1]).pretrained
         elif isinstance(model, TrainedModel):
             model.family.outputs(model.parameters, np.zeros((1, model.features.width), np.int32))
         if Skill.EMBED in self._skills:
             cast("EmbedSkill", self._skills[Skill.EMBED]).encoder.embed([[0]])
-
-    @property
-    def _chatting(self) -> "ChatSkill":
-        return cast("ChatSkill", self._skills[Skill.CHAT])
+        self._versions = {1: _first_version(self._skills), 2: self._skills}
 
     def step(
-        self, added: Mapping[int, ModelQuestion], dropped: Collection[int] = ()
+        self,
+        added: Mapping[int, ModelQuestion],
+        dropped: Collection[int] = (),
+        callers: Mapping[int, bytes] | None = None,
     ) -> dict[int, EngineStep]:
-        """Questions have numbers, and canonical inputs. Only a chat takes several steps."""
+        """Questions have numbers, and canonical inputs. Only `WRITING` takes several steps.
+
+        callers: of the added questions whose attention cache is kept for a next turn.
+        """
         steps: dict[int, EngineStep] = {}
         batches: dict[Skill, dict[int, ReadQuestion]] = defaultdict(dict)
-        for number in dropped:
-            self._chats.pop(number, None)
+        if writer := self._writer:
+            for number in dropped:
+                writer.release(number)
         for number, question in added.items():
             try:
-                skill = require_skill(self._skills, question.skill)
+                skill = require_skill(self._versions[question.version], question.skill)
                 asked = ReadQuestion(question, skill.read(parse_object(question.input, "an input")))
-                if question.skill is Skill.CHAT:
-                    self._chats[number] = self._chatting.begin(asked)
+                if writer and question.skill in WRITING:
+                    writer.answers[number] = cast("WritingSkill", skill).begin(asked)
+                    writer.answers[number].caller = (callers or {}).get(number)
                 else:
                     batches[question.skill][number] = asked
             except Invalid as fault:
@@ -130,7 +154,7 @@ class Engine:
             lists = list_odd_values(cast(TrainedModel, self._model).features, list(rows.values()))
             for number, odd in zip(rows, lists, strict=True):
                 steps[number] = replace(steps[number], odd_values=tuple(odd))
-        return steps | self._advance() if self._chats else steps
+        return steps | _advance(writer) if writer and writer.answers else steps
 
     def answer(self, question: ModelQuestion) -> EngineStep:
         """The last step of a single question, whose input may be any bytes."""
@@ -143,17 +167,19 @@ class Engine:
             step = self.step({}).get(0)
         return step
 
-    def _advance(self) -> dict[int, EngineStep]:
-        told = {number: len(chat.text) for number, chat in self._chats.items()}
-        self._chatting.advance(list(self._chats.values()))
-        steps = {}
-        for number, length in told.items():
-            chat = self._chats[number]
-            if chat.output is not None:
-                steps[number] = _result(chat.output, self._chats.pop(number).text[length:])
-            elif len(chat.text) > length:
-                steps[number] = EngineStep(chat.text[length:])
-        return steps
+
+def _advance(writer: "AnswerWriter") -> dict[int, EngineStep]:
+    told = {number: len(answer.text) for number, answer in writer.answers.items()}
+    writer.advance()
+    steps = {}
+    for number, length in told.items():
+        answer = writer.answers[number]
+        if answer.output is not None:
+            steps[number] = _result(answer.output, answer.text[length:])
+            writer.release(number)
+        elif len(answer.text) > length:
+            steps[number] = EngineStep(answer.text[length:])
+    return steps
 
 
 def _answer(skill: BatchSkill, batch: dict[int, ReadQuestion]) -> dict[int, EngineStep]:

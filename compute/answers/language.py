@@ -1,6 +1,7 @@
 """Which skills a transformer has."""
 
 from compute.answers.chat import ChatSkill
+from compute.answers.completion import CompleteSkill
 from compute.answers.decisions import DecideSkill
 from compute.answers.embedding import EmbedSkill
 from compute.answers.skills import ModelSkill
@@ -15,10 +16,14 @@ def language_skills(model: TrainedModel) -> list[ModelSkill]:
     recipe = require(model.family.recipe_of(LoraRecipe), "its recipe has chosen this family")
     tuning = recipe, model.parameters
     if recipe.is_chat:
-        return [ChatSkill(recipe.base, tuning)]
+        return [ChatSkill(recipe.base, tuning), CompleteSkill(recipe.base, tuning)]
     return [DecideSkill(model), EmbedSkill(recipe.base, tuning)]
 
 
 def pretrained_skills(base: PretrainedBase) -> list[ModelSkill]:
     """Raises as `find_base`."""
-    return [ChatSkill(base) if find_base(base).architecture.is_decoder else EmbedSkill(base)]
+    if not (pretrained := find_base(base)).architecture.is_decoder:
+        return [EmbedSkill(base)]
+    if not pretrained.coder.has_template:
+        return [CompleteSkill(base)]
+    return [ChatSkill(base), CompleteSkill(base)]

@@ -10,7 +10,7 @@ import rfc8785
 from p2p_aios.documents import FileMalformed, parse_json
 from p2p_aios.errors import Invalid
 from p2p_aios.tables.names import listed, quoted
-from p2p_aios.types.answers import INPUT_BYTES_MAX, ModelQuestion, Skill
+from p2p_aios.types.answers import LONG_INPUT_BYTES_MAX, ModelQuestion, Skill
 
 Json = dict[str, Any]
 DECIMALS: Final = 6
@@ -30,7 +30,10 @@ class ReadQuestion:
 
 
 class ModelSkill(Protocol):
-    """One thing that a model can be asked. Making it loads no pretrained weights."""
+    """One thing that a model can be asked. Making it loads no pretrained weights.
+
+    An attribute `added` names the arguments and outputs that version 1 of answers lacks.
+    """
 
     skill: Skill
     description: str
@@ -68,13 +71,13 @@ def is_exact_number(value: Any) -> bool:
     return type(value) in (int, float) and abs(value) <= NUMBER_MAX
 
 
-def encode_input(arguments: Json) -> bytes:
+def encode_input(arguments: Json, bytes_max: int = LONG_INPUT_BYTES_MAX) -> bytes:
     """Raises Invalid: `question_malformed`, `question_too_large`."""
     encoded = canonical(arguments)
-    if len(encoded) > INPUT_BYTES_MAX:
+    if len(encoded) > bytes_max:
         raise Invalid(
             "question_too_large",
-            f"the question has {len(encoded):,} bytes; at most {INPUT_BYTES_MAX:,} are allowed",
+            f"the question has {len(encoded):,} bytes; at most {bytes_max:,} are allowed",
         )
     return encoded
 

@@ -11,12 +11,15 @@ from typing import Any, Final, Protocol
 
 import trio
 
-from compute.answers.engine import EngineStep
-from p2p_aios.errors import Trait, Unavailable
+from compute.answers.engine import WRITING, EngineStep
+from compute.answers.skills import parse_object
+from p2p_aios.errors import Invalid, Trait, Unavailable
 from p2p_aios.types.answers import ModelQuestion
 
 TRIES_MAX: Final = 2
 """A question whose engine fails is given to another one. It gives the same answer."""
+HOMES_MAX: Final = 4096
+"""Of so many chats, it is known which engine has their attention cache."""
 OnPiece = Callable[[str], Awaitable[None]]
 log = logging.getLogger(__name__)
 
@@ -25,7 +28,10 @@ class Stepper(Protocol):
     """An `Engine`, or what stands for one on another machine."""
 
     def step(
-        self, added: Mapping[int, ModelQuestion], dropped: Collection[int] = ()
+        self,
+        added: Mapping[int, ModelQuestion],
+        dropped: Collection[int] = (),
+        callers: Mapping[int, bytes] | None = None,
     ) -> dict[int, EngineStep]: ...
 
 
@@ -43,6 +49,11 @@ class _Ticket:
     question: ModelQuestion
     steps: trio.MemorySendChannel[EngineStep | None]
     """None: its engine has failed."""
+    caller: bytes | None
+    chat: int | None
+    """The same for all turns of a caller's chat. None if any engine is as good as another."""
+    home: int | None
+    """The engine of the turn before. Others take the question only while that one is full."""
     is_gone: bool = False
 
 
@@ -58,6 +69,8 @@ class Batcher:
     _waiting: deque[_Ticket] = field(default_factory=deque)
     _idle: trio.lowlevel.ParkingLot = field(default_factory=trio.lowlevel.ParkingLot)
     _numbers: Iterator[int] = field(default_factory=count)
+    _homes: dict[int | None, int] = field(default_factory=dict)
+    _full: set[int] = field(default_factory=set)
     _is_closing: bool = False
     _scope: trio.CancelScope = field(default_factory=trio.CancelScope)
 
@@ -67,7 +80,7 @@ class Batcher:
         with self._scope:
             async with trio.open_nursery() as nursery:
                 while engines:
-                    nursery.start_soon(self._drive, engines.pop())
+                    nursery.start_soon(self._drive, engines.pop(), len(engines))
                 task_status.started()
 
     def close(self) -> None:
@@ -92,19 +105,25 @@ class Batcher:
                 self.close()
 
     async def answer(
-        self, questions: Sequence[ModelQuestion], on_piece: OnPiece | None = None
+        self,
+        questions: Sequence[ModelQuestion],
+        on_piece: OnPiece | None = None,
+        caller: bytes | None = None,
     ) -> list[EngineStep]:
         """The last step of each. If this is cancelled, their work stops after the current step.
 
-        on_piece: for a single question. Raises Unavailable(`agent_failed`), and Invalid for the
-        first unfit question.
+        Many questions queue a batch at a time, so other calls come between them.
+        on_piece: for a single question. caller: for whom attention caches are kept and used.
+        Raises Unavailable(`agent_failed`), and Invalid for the first unfit question.
         """
         last: list[EngineStep] = []
         for start in range(0, len(questions), self.limits.batch):
-            queued = [self._queue(one) for one in questions[start : start + self.limits.batch]]
+            batch = questions[start : start + self.limits.batch]
+            queued = [self._queue(question, caller) for question in batch]
             try:
                 for ticket, steps in queued:
-                    last.append(await self._follow(ticket, steps, on_piece))
+                    with naming_input(len(last), len(questions)):
+                        last.append(await self._follow(ticket, steps, on_piece))
             finally:
                 for ticket, _ in queued:
                     ticket.is_gone = True
@@ -112,12 +131,14 @@ class Batcher:
                     self._waiting = deque(own for own in self._waiting if not own.is_gone)
         return last
 
-    def _queue(self, question: ModelQuestion) -> tuple[_Ticket, Any]:
+    def _queue(self, question: ModelQuestion, caller: bytes | None) -> tuple[_Ticket, Any]:
         # Without a bound, a slow reader cannot hold up the batch. The answer has one.
         send, receive = trio.open_memory_channel[EngineStep | None](inf)
-        ticket = _Ticket(question, send)
+        has_home = self.engines > 1 and caller is not None and question.skill in WRITING
+        chat = hash((caller, _beginning(question))) if has_home else None
+        ticket = _Ticket(question, send, caller, chat, self._homes.pop(chat, None))
         self._waiting.append(ticket)
-        self._idle.unpark()
+        self._idle.unpark_all()
         return ticket, receive
 
     async def _follow(self, ticket: _Ticket, steps: Any, on_piece: OnPiece | None) -> EngineStep:
@@ -127,9 +148,9 @@ class Batcher:
             if step is None:
                 if (tries := tries + 1) > TRIES_MAX:
                     raise Unavailable("agent_failed", "the model has failed", Trait.AGAIN)
-                text = ""
+                text, ticket.home = "", None
                 self._waiting.appendleft(ticket)
-                self._idle.unpark()
+                self._idle.unpark_all()
                 continue
             text += step.require().piece
             if on_piece is not None and len(text) > told:
@@ -138,36 +159,78 @@ class Batcher:
             if step.digest is not None:
                 return step
 
-    async def _drive(self, engine: Stepper) -> None:
+    async def _drive(self, engine: Stepper, home: int) -> None:
         running: dict[int, _Ticket] = {}
         while True:
-            while not (running or self._waiting):
-                await self._idle.park()
             dropped = [number for number, ticket in running.items() if ticket.is_gone]
             running = {number: ticket for number, ticket in running.items() if not ticket.is_gone}
-            added = {}
-            while self._waiting and len(running) < self.limits.batch:
-                if not (ticket := self._waiting.popleft()).is_gone:
-                    running[number := next(self._numbers)] = ticket
-                    added[number] = ticket.question
+            taken = self._take(home, self.limits.batch - len(running))
+            running |= taken
+            if not (running or dropped):
+                await self._idle.park()
+                continue
+            added = {number: ticket.question for number, ticket in taken.items()}
+            callers = {number: own.caller for number, own in taken.items() if own.caller}
             try:
-                steps = await _in_thread(engine.step, added, dropped)
+                steps = await _in_thread(engine.step, added, dropped, callers)
             except Exception as error:  # noqa: BLE001
                 # Boundary. Its message may repeat a question, so it is not logged.
                 log.error("an engine has failed (%s), and starts again", type(error).__name__)
                 while running:
                     running.popitem()[1].steps.send_nowait(None)
+                self._mark_full(home)
                 engine = await self._open()
                 continue
             self.on_batch(len(running))
             for number, step in steps.items():
                 running[number].steps.send_nowait(step)
                 if step.digest or step.fault:
-                    del running[number]
+                    self._settle(running.pop(number).chat, home)
+
+    def _take(self, home: int, room: int) -> dict[int, _Ticket]:
+        taken, passed = dict[int, _Ticket](), []
+        self._full.discard(home)
+        while self._waiting and len(taken) < room:
+            if (ticket := self._waiting.popleft()).home not in (None, home, *self._full):
+                passed.append(ticket)
+            elif not ticket.is_gone:
+                taken[next(self._numbers)] = ticket
+        self._waiting.extendleft(reversed(passed))
+        if len(taken) == room:
+            self._mark_full(home)
+        return taken
+
+    def _mark_full(self, home: int) -> None:
+        self._full.add(home)
+        self._idle.unpark_all()
+
+    def _settle(self, chat: int | None, home: int) -> None:
+        if chat is not None:
+            self._homes[chat] = home
+        if len(self._homes) > HOMES_MAX:
+            del self._homes[next(iter(self._homes))]
 
     async def _open(self) -> Stepper:
         engine: Stepper = await _in_thread(self.open_engine)
         return engine
+
+
+@contextmanager
+def naming_input(index: int, inputs: int) -> Iterator[None]:
+    """An Invalid that is raised inside says which of several inputs it is about, from 0."""
+    try:
+        yield
+    except Invalid as fault:
+        if inputs > 1:
+            fault.message, fault.details["index"] = f"input {index}: {fault.message}", index
+        raise
+
+
+def _beginning(question: ModelQuestion) -> str:
+    """The first message of the user, or the first characters of a prompt."""
+    arguments = parse_object(question.input, "an input")
+    said = (own["content"] for own in arguments.get("messages", ()) if own["role"] == "user")
+    return next(said, str(arguments.get("prompt"))[:64])
 
 
 async def _in_thread(work: Callable[..., Any], *arguments: Any) -> Any:

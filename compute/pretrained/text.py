@@ -1,13 +1,15 @@
 """From texts and chats to tokens, and back.
 
 The name of a special token in a text, such as `[SEP]` or `<|im_end|>`, stays text. So a message
-cannot bring the tokens that begin one of another role.
+cannot bring the tokens that begin one of another role. Only the prompt of a completion, which has
+no roles, may name special tokens.
 """
 
 import re
 import threading
 from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
 from contextlib import contextmanager
+from functools import cached_property
 from itertools import takewhile
 from pathlib import Path
 from typing import Any, Final
@@ -25,6 +27,11 @@ TEXT_CHARS_MAX: Final = 1 << 20
 """Of one text, or of one chat. It is far more than any context holds."""
 _BREAK: Final = "\ufdd0"
 """Unicode keeps this character for a program's own use. No token reaches across it."""
+_VISIBLE: Final = (*range(33, 127), *range(161, 173), *range(174, 256))
+_BYTE_OF: Final = {chr(byte): byte for byte in _VISIBLE} | {
+    chr(256 + place): byte for place, byte in enumerate(sorted({*range(256)} - {*_VISIBLE}))
+}
+"""A byte-level vocabulary writes each byte as a visible character."""
 _BERT_SETTINGS: Final = {
     "do_lower_case": "lowercase",
     "strip_accents": "strip_accents",
@@ -46,6 +53,7 @@ class TextCoder:
         if max(self._tokenizer.get_vocab().values(), default=vocabulary) >= vocabulary:
             raise malformed(f"{TOKENIZER} does not fit the model's {vocabulary} tokens")
         self._template = read_template(files.get("chat_template.jinja"), settings)
+        self.has_template = bool(self._template.source)
         names = "|".join(map(re.escape, self._special_names())) or "(?!)"
         self._first_of_name = re.compile(f"(?=(?:{names})).", re.DOTALL)
         self._turn = threading.Lock()
@@ -69,6 +77,13 @@ class TextCoder:
                 encoding.truncate(room)
                 sequences.append(tokenizer.post_process(encoding).ids)
         return sequences, cut
+
+    def encode_prompt(self, text: str) -> list[int]:
+        """The tokens that transformers gives. Raises Invalid(`text_malformed`)."""
+        _check_text(text)
+        with self._turn, _tokenizing():
+            self._tokenizer.encode_special_tokens = False
+            return list(self._tokenizer.encode(text).ids)
 
     def check_template(self) -> None:
         """Raises Invalid(`chat_template_missing`)."""
@@ -134,6 +149,23 @@ class TextCoder:
         with _tokenizing():
             text: str = self._tokenizer.decode(tokens)
         return (text if is_end else text.rstrip("\ufffd"))[told:]
+
+    def token_bytes(self, token: int) -> bytes:
+        """What it adds inside a text, perhaps a part of a character; of a special one, its name."""
+        name: str = self._tokenizer.id_to_token(token) or ""
+        if "ByteLevel" in self._decoding:
+            is_spelled = _BYTE_OF.keys() >= set(name)
+            return bytes(_BYTE_OF[letter] for letter in name) if is_spelled else name.encode()
+        if "ByteFallback" in self._decoding and re.fullmatch("<0x[0-9A-Fa-f]{2}>", name):
+            return bytes.fromhex(name[3:5])
+        return name.replace("▁", " ").encode()
+
+    @cached_property
+    def _decoding(self) -> list[str]:
+        """The kinds of steps from tokens to text. Only its JSON shows those inside a sequence."""
+        decoder = self._tokenizer.decoder
+        state = "" if decoder is None else decoder.__getstate__().decode()
+        return re.findall(r'"type": ?"(\w+)"', state)
 
     def _special_names(self) -> list[str]:
         """Some models do not mark the tokens of their template as special."""

@@ -10,7 +10,7 @@ import pytest
 from hypothesis import example, given
 from hypothesis import strategies as st
 
-from compute.answers import language
+from compute.answers import writing
 from compute.answers.engine import Engine, skills_of
 from compute.answers.skills import canonical
 from compute.exact.parameters import write_parameters
@@ -67,7 +67,7 @@ def test_an_answer_keeps_its_schema_and_does_not_depend_on_the_batch(
         jsonschema.validate(arguments, own.input_schema)
         jsonschema.validate(step.require().output, own.output_schema)
         assert step.digest == sha256(canonical(step.output))
-    monkeypatch.setattr(language, "PROMPT_STEP", 5)
+    monkeypatch.setattr(writing, "PROMPT_STEP", 5)
     waiting, ended = list(enumerate(questions)), {}
     unfit = ModelQuestion(skill, canonical(inputs[0] | {"age": "old", "items": ["?!"]}))
     while len(ended) < len(questions):

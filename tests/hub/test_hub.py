@@ -33,10 +33,10 @@ class Brake:
     def __init__(self, monkeypatch):
         self.steps, self._allowed, step = [], threading.Semaphore(0), Engine.step
 
-        def held(engine, added, dropped=()):
+        def held(engine, added, dropped=(), callers=None):
             self.steps.append((len(added), len(dropped)))
             assert self._allowed.acquire(timeout=60)
-            return step(engine, added, dropped)
+            return step(engine, added, dropped, callers)
 
         monkeypatch.setattr(Engine, "step", held)
 
@@ -106,10 +106,10 @@ async def test_a_caller_that_leaves_stops_the_work(models, monkeypatch, path, bo
 async def test_a_chat_goes_on_after_its_engine_has_failed(models, monkeypatch, caplog):
     step, calls, failing, pieces = Engine.step, count(), set(), []
 
-    def failing_step(engine, added, dropped=()):
+    def failing_step(engine, added, dropped=(), callers=None):
         if next(calls) in failing:
             raise RuntimeError(repr(added))
-        return step(engine, added, dropped)
+        return step(engine, added, dropped, callers)
 
     monkeypatch.setattr(Engine, "step", failing_step)
     caplog.set_level(logging.DEBUG, "compute")

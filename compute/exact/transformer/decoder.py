@@ -3,12 +3,13 @@
 from collections.abc import Iterator, Sequence
 from copy import copy
 from dataclasses import dataclass
+from itertools import accumulate, chain
 from typing import Final, Self
 
 import numpy as np
 import numpy.typing as npt
 
-from compute.exact.quantize import Float64s, Int64s
+from compute.exact.quantize import Float32s, Float64s, Int64s
 from compute.exact.transformer.architecture import Architecture
 from compute.exact.transformer.functions import cos_sin, log, rope_speeds
 from compute.exact.transformer.layers import (
@@ -43,11 +44,28 @@ class _DecoderLayer:
 
 
 class KeyValueCache:
-    """What one decoder has calculated for the beginning of a sequence. It changes no result."""
+    """What one decoder has calculated for the beginning of a sequence. It changes no result.
 
-    def __init__(self) -> None:
+    float32 loses nothing here: the values have 20 bits, and are 0 or between 2^-79 and 2^100.
+    """
+
+    def __init__(self, room: int = 0) -> None:
+        """room: for so many tokens. It grows if more come."""
         self.tokens: list[int] = []
-        self._layers: dict[int, list[Float64s]] = {}
+        self._room = room
+        self._layers: dict[int, list[Float32s]] = {}
+
+    def known(self, tokens: Tokens) -> int:
+        """How many of the first tokens it holds. The last never counts: its logits are needed."""
+        return shared_length([[*self.tokens, 0], tokens])
+
+    def fork(self, length: int, room: int) -> "KeyValueCache":
+        """A copy of its first tokens."""
+        other = KeyValueCache(room)
+        for layer, held in self._layers.items():
+            other.extend(layer, KeyValues(*(whole[:, :length] for whole in held)))
+        other.tokens = self.tokens[:length]
+        return other
 
     def extend(self, layer: int, new: KeyValues) -> KeyValues:
         """Store what follows `tokens`, and give all."""
@@ -56,7 +74,8 @@ class KeyValueCache:
         end = start + new.scales.shape[1]
         held = self._layers.get(layer) or [part[:, :0] for part in parts]
         if held[0].shape[1] < end:
-            grown = [np.empty((len(part), 2 * end, *part.shape[2:])) for part in parts]
+            room = self._room if end <= self._room else 2 * end
+            grown = [np.empty((len(part), room, *part.shape[2:]), np.float32) for part in parts]
             for larger, old in zip(grown, held, strict=True):
                 larger[:, :start] = old[:, :start]
             held = self._layers[layer] = grown
@@ -86,6 +105,12 @@ class Decoder:
             _read_layer(read, f"model.layers.{number}") for number in range(architecture.layers)
         ]
 
+    @property
+    def token_bytes(self) -> int:
+        """What a token takes in a cache."""
+        sizes = self.architecture
+        return 4 * sizes.layers * sizes.key_heads * (2 * sizes.head_width + 1)
+
     def adapted(self, factors: LoraFactors) -> Self:
         other = copy(self)
         other._layers = adapt_layers(self._layers, factors)
@@ -94,23 +119,25 @@ class Decoder:
     def next_logits(self, tokens: Tokens, cache: KeyValueCache) -> Float64s:
         """The logits of the token after these: (vocabulary,). The cache then holds the tokens."""
         self.architecture.check_tokens(tokens)
-        shared = zip(cache.tokens, tokens[:-1], strict=False)
-        known = next((at for at, (a, b) in enumerate(shared) if a != b), len(tokens) - 1)
-        del cache.tokens[known:]
+        del cache.tokens[cache.known(tokens) :]
         while new := list(tokens[len(cache.tokens) :][:BATCH_TOKENS]):
             x = self._hidden([new], [cache])
             cache.tokens += new
         return next(self._logits(x[-1:])).ravel()
 
-    def extend(self, pieces: Sequence[Tokens], caches: Sequence[KeyValueCache]) -> Float64s:
-        """Add a piece to each cache, in one pass. The logits after each: (pieces, vocabulary).
+    def extend(
+        self, pieces: Sequence[Tokens], caches: _Caches, wanted: Sequence[int]
+    ) -> Iterator[Float64s]:
+        """Add a piece to each cache, in one pass. The tokens are not checked.
 
-        The tokens are not checked.
+        Gives the logits after the last tokens of each piece, as many as are wanted: (vocabulary,).
         """
         x = self._hidden(pieces, caches)
         for piece, cache in zip(pieces, caches, strict=True):
             cache.tokens += piece
-        return np.concatenate([*self._logits(x[np.cumsum([*map(len, pieces)]) - 1])])
+        ends = zip(accumulate(map(len, pieces)), wanted, strict=True)
+        rows = [row for end, count in ends for row in range(end - count, end)]
+        return chain.from_iterable(self._logits(x[rows]))
 
     def logits(self, tokens: Tokens, first: int = 0) -> Iterator[Float64s]:
         """The logits of what follows each token from `first` on, some rows at a time."""

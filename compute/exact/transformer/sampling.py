@@ -10,7 +10,7 @@ import numpy as np
 
 from compute.exact.quantize import Float64s
 from compute.exact.transformer.decoder import Decoder, KeyValueCache
-from compute.exact.transformer.functions import EXP
+from compute.exact.transformer.functions import EXP, log
 from compute.exact.transformer.layers import Tokens
 from p2p_aios.errors import Invalid
 
@@ -98,6 +98,20 @@ def _choose_all(
     for row, place in zip(logits, places, strict=True):
         trail.update(canonical(row))
         yield ChosenToken(sampling.choose(row, place), trail.digest())
+
+
+def log_probabilities(logits: Float64s, decimals: int) -> Float64s:
+    """Of all tokens, at temperature 1."""
+    gaps, unit = logits - logits.max(), 10**decimals
+    result: Float64s = np.rint((gaps - log(EXP.at(gaps).sum())) * unit) / unit + 0.0
+    return result
+
+
+def likeliest(logits: Float64s, count: int) -> list[int]:
+    """So many tokens, by falling logits. Of equal ones, the lower number comes first."""
+    rank = -min(max(1, count), len(logits))
+    tokens = np.flatnonzero(logits >= np.partition(logits, rank)[rank])
+    return list(map(int, tokens[np.argsort(-logits[tokens], kind="stable")[:count]]))
 
 
 def canonical(values: Float64s) -> bytes:

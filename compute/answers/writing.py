@@ -1,0 +1,146 @@
+"""Writes the answers of many chats and completions together, a token in each step."""
+
+from collections.abc import Sequence
+from dataclasses import dataclass, field
+from typing import Final
+
+from compute.answers.caches import KeptCaches
+from compute.answers.skills import DECIMALS, Json
+from compute.exact.quantize import Float64s
+from compute.exact.transformer.decoder import Decoder, KeyValueCache
+from compute.exact.transformer.layers import Tokens
+from compute.exact.transformer.sampling import TokenSampling, likeliest, log_probabilities
+from compute.pretrained.text import TextCoder
+
+PROMPT_STEP: Final = 128
+"""Tokens of prompts in one step. Between two steps, others go on and a caller can leave."""
+RUNNING_BYTES_MAX: Final = 2 << 30
+"""Of the caches of all answers in progress. Further answers wait; a larger one runs alone."""
+
+
+@dataclass(slots=True)
+class GrowingAnswer:
+    tokens: list[int]
+    """Of the prompt and the answer."""
+    start: int
+    end: int
+    """Where the answer begins, and where it ends at the latest."""
+    sampling: TokenSampling
+    stops: Sequence[str]
+    alternatives: int | None
+    """For each token. None: the output has no logprobs."""
+    prompt_chars: int | None = None
+    """Of a completion, which is decoded with its prompt: a tokenizer may drop a first space."""
+    echo: str | None = None
+    caller: bytes | None = None
+    cache: KeyValueCache = field(default_factory=KeyValueCache)
+    written: str = ""
+    text: str = ""
+    """What may be shown. It only grows."""
+    logprobs: list[Json] = field(default_factory=list)
+    output: Json | None = None
+
+    @property
+    def is_prompt_scored(self) -> bool:
+        return self.echo is not None and self.alternatives is not None
+
+
+class AnswerWriter:
+    def __init__(self, decoder: Decoder, coder: TextCoder, opening: Tokens) -> None:
+        """opening: tokens with which most prompts begin."""
+        self._decoder, self._coder = decoder, coder
+        decoder.next_logits(opening, cache := KeyValueCache())
+        self._kept = KeptCaches(cache, decoder.token_bytes)
+        self.answers: dict[int, GrowingAnswer] = {}
+
+    def release(self, number: int) -> None:
+        """Forget an answer, whether it has ended or not."""
+        if (answer := self.answers.pop(number, None)) and answer.cache.tokens:
+            self._kept.keep(answer.caller, answer.tokens[: answer.start], answer.cache)
+
+    def advance(self) -> None:
+        """One pass for all: a token more for those that answer, a part of the others' prompts."""
+        answers = self._admit()
+        rests = [answer.tokens[len(answer.cache.tokens) :] for answer in answers]
+        share = max(1, PROMPT_STEP // max(1, sum(len(rest) > 1 for rest in rests)))
+        pieces = [rest[:share] for rest in rests]
+        wanted = [
+            len(piece) if answer.is_prompt_scored else int(piece == rest)
+            for answer, piece, rest in zip(answers, pieces, rests, strict=True)
+        ]
+        logits = self._decoder.extend(pieces, [answer.cache for answer in answers], wanted)
+        for answer, count in zip(answers, wanted, strict=True):
+            following = len(answer.cache.tokens) + 1
+            for place in range(following - count, following):
+                self._take(answer, place, next(logits))
+
+    def _admit(self) -> list[GrowingAnswer]:
+        room, admitted = RUNNING_BYTES_MAX // self._decoder.token_bytes, list[GrowingAnswer]()
+        for answer in self.answers.values():
+            if (room := room - answer.end) < 0 and admitted:
+                break
+            admitted.append(answer)
+            if answer.cache.tokens:
+                continue
+            known = answer.tokens[:1] if answer.is_prompt_scored else answer.tokens
+            answer.cache = self._kept.resume(answer.caller, known, answer.end)
+            if answer.is_prompt_scored:
+                answer.logprobs.append(self._describe(known[0], None) | {"top_logprobs": []})
+        return admitted
+
+    def _take(self, answer: GrowingAnswer, place: int, logits: Float64s) -> None:
+        """logits: of the token at this place."""
+        if answer.start <= place < answer.end:
+            answer.tokens.append(answer.sampling.choose(logits, place))
+        if answer.alternatives is not None and place < answer.end:
+            logprobs = log_probabilities(logits, DECIMALS)
+            tokens = answer.tokens[place], *likeliest(logits, answer.alternatives)
+            chosen, *others = (self._describe(token, float(logprobs[token])) for token in tokens)
+            answer.logprobs.append(chosen | {"top_logprobs": others})
+        if place >= answer.start:
+            self._show(answer)
+
+    def _show(self, answer: GrowingAnswer) -> None:
+        length = len(answer.tokens)
+        is_over = length > answer.start and answer.tokens[-1] in self._coder.stops
+        is_end = is_over or length == answer.end
+        answer.written += self._decode(answer, length - is_over, is_end)[len(answer.written) :]
+        shown, is_cut = cut_at_stop(answer.written, answer.stops, is_end)
+        answer.text = (answer.echo or "") + shown
+        if not (is_end or is_cut):
+            return
+        answer.output = {
+            "text": answer.text,
+            "finish_reason": "stop" if is_over or is_cut else "length",
+            "input_tokens": answer.start,
+            "output_tokens": length - answer.start,
+        }
+        if answer.alternatives is not None:
+            # A completion lists its end token: lm-eval drops the last entry, whatever it is.
+            end = length - (is_over and answer.prompt_chars is None)
+            while is_cut and end > answer.start and self._decode(answer, end - 1).startswith(shown):
+                end -= 1
+            answer.output["logprobs"] = answer.logprobs[: end - length or None]
+
+    def _decode(self, answer: GrowingAnswer, end: int, is_end: bool = False) -> str:
+        start = answer.start if answer.prompt_chars is None else 0
+        return self._coder.decode_more(answer.tokens[start:end], answer.prompt_chars or 0, is_end)
+
+    def _describe(self, token: int, logprob: float | None) -> Json:
+        spelled = self._coder.token_bytes(token)
+        try:
+            text = spelled.decode()
+        except UnicodeDecodeError:
+            text = "bytes:" + "".join(f"\\x{byte:02x}" for byte in spelled)
+        return {"token": text, "bytes": list(spelled), "logprob": logprob}
+
+
+def cut_at_stop(text: str, stops: Sequence[str], is_end: bool) -> tuple[str, bool]:
+    """The text before the first stop text, and whether there is one.
+
+    Unless the text has ended, an ending that may become a stop text is held back.
+    """
+    if places := [text.index(stop) for stop in stops if stop in text]:
+        return text[: min(places)], True
+    begun = (size for stop in stops for size in range(len(stop)) if text.endswith(stop[:size]))
+    return (text if is_end else text[: len(text) - max(begun, default=0)]), False
