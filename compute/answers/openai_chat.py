@@ -1,0 +1,156 @@
+"""From OpenAI's parameters to the arguments of a skill, and from an output to OpenAI's shapes.
+
+The hub and the files of batches share this. A parameter is followed, or cannot change the answer,
+or is refused.
+"""
+
+from collections.abc import Collection, Mapping, Sequence
+from itertools import accumulate
+from typing import Any, Final
+
+from compute.answers.skills import NUMBER_MAX, Json, malformed, read_number
+from p2p_aios.errors import Invalid
+from p2p_aios.tables.names import quoted
+
+SAMPLING: Final = ("temperature", "top_p", "seed", "max_tokens", "stop")
+CHAT_PARAMETERS: Final = (
+    *SAMPLING,
+    *("messages", "max_completion_tokens", "logprobs", "top_logprobs"),
+)
+STEERING: Final[Mapping[str, list[Any]]] = {
+    **{name: [0] for name in ("frequency_penalty", "presence_penalty", "min_p")},
+    "best_of": [1],
+    "logit_bias": [{}],
+    "repetition_penalty": [1],
+    "top_k": [0, -1],
+}
+"""Ways to choose tokens that no skill has, with the values that ask for nothing."""
+_NEUTRAL: Final[Mapping[str, list[Any]]] = {
+    **STEERING,
+    "background": [False],
+    "context_management": [[]],
+    "modalities": [["text"]],
+    "n": [1],
+    "response_format": [{"type": "text"}],
+    "stream": [False],
+    "suffix": [""],
+    "truncation": ["disabled", "auto"],
+}
+_HINTS: Final = (
+    *("model", "user", "safety_identifier", "metadata", "store", "service_tier", "access_programs"),
+    *("prompt_cache_key", "prompt_cache_options", "prompt_cache_retention", "prediction"),
+    *("tools", "functions", "parallel_tool_calls", "max_tool_calls", "image"),
+    *("reasoning", "reasoning_effort", "verbosity", "stream_options", "background_options"),
+)
+_TYPES: Final = {
+    **dict.fromkeys(("stream", "store", "echo", "truncate"), (bool, "true or false")),
+    **dict.fromkeys(("stream_options", "response_format", "text"), (dict, "an object")),
+    **dict.fromkeys(("messages", "tools", "functions", "include"), (list, "a list")),
+    **dict.fromkeys(("instructions", "previous_response_id"), (str, "a text")),
+}
+_SEED: Final = {"type": "integer", "minimum": -(2**63), "maximum": 2**64 - 1}
+_ALTERNATIVES: Final = {"type": "integer", "minimum": 0, "maximum": 20, "default": 0}
+_TEXT_PARTS: Final = ("text", "input_text", "output_text")
+
+
+def chat_arguments(body: Json) -> Json:
+    """Those of `ChatSkill`, for the body of a chat completion. Raises as `check_parameters`."""
+    return read_chat(check_parameters(body, CHAT_PARAMETERS))
+
+
+def chat_completion(output: Json, id: str, model: str, created: int = 0) -> Json:
+    message = {"role": "assistant", "content": output["text"], "refusal": None}
+    logprobs = {"content": output["logprobs"], "refusal": None} if "logprobs" in output else None
+    choice = {"index": 0, "message": message, "logprobs": logprobs}
+    choice["finish_reason"] = output["finish_reason"]
+    head = {"id": id, "created": created, "model": model, "object": "chat.completion"}
+    return head | {"choices": [choice], "usage": usage_of([output])}
+
+
+def usage_of(outputs: Sequence[Json]) -> Json:
+    read, written = (sum(own[f"{side}_tokens"] for own in outputs) for side in ("input", "output"))
+    return {"prompt_tokens": read, "completion_tokens": written, "total_tokens": read + written}
+
+
+def completion_logprobs(output: Json) -> Json | None:
+    """In the columns of `/v1/completions`, where the alternatives include the token itself."""
+    if (entries := output.get("logprobs")) is None:
+        return None
+    tops: list[Json] = [{} for _ in entries]
+    for top, entry in zip(tops, entries, strict=True):
+        for own in () if entry["logprob"] is None else (*entry["top_logprobs"], entry):
+            top.setdefault(own["token"], own["logprob"])
+    # In UTF-8, every byte but 10xxxxxx begins a character.
+    lengths = [sum(byte >> 6 != 0b10 for byte in entry["bytes"]) for entry in entries]
+    return {
+        "tokens": [entry["token"] for entry in entries],
+        "token_logprobs": [entry["logprob"] for entry in entries],
+        "top_logprobs": [top or None for top in tops],
+        "text_offset": list(accumulate(lengths, initial=0))[:-1],
+    }
+
+
+def unsupported(name: str, why: str = "") -> Invalid:
+    message = why or f"AIOS cannot honour the parameter {quoted(name)}; leave it out"
+    return Invalid("unsupported_parameter", message, param=name[:64])
+
+
+def check_parameters(body: Json, own: Collection[str]) -> Json:
+    """Those that are not null. Raises Invalid: `unsupported_parameter`, `question_malformed`."""
+    given = {name: value for name, value in body.items() if value is not None}
+    for name, value in given.items():
+        if name in ("tool_choice", "function_call"):
+            if not _allows_text(value):
+                raise unsupported(name, f'this model calls no tools; let `{name}` be "auto"')
+        elif name not in own and name not in _HINTS and value not in _NEUTRAL.get(name, ()):
+            raise unsupported(name)
+        if name in _TYPES and not isinstance(value, _TYPES[name][0]):
+            raise malformed(f"`{name}` must be {_TYPES[name][1]}", name)
+    return given
+
+
+def read_chat(given: Json) -> Json:
+    """given: as `check_parameters` returns it."""
+    arguments = read_sampling(given)
+    if "max_completion_tokens" in given:
+        arguments["max_tokens"] = given["max_completion_tokens"]
+    if given.get("logprobs", False) not in (True, False):
+        raise malformed("`logprobs` must be true or false", "logprobs")
+    if (top := read_number(given, "top_logprobs", _ALTERNATIVES)) or given.get("logprobs"):
+        arguments["logprobs"] = top
+    messages = [read_message(message, "messages") for message in given.get("messages", ())]
+    return {"messages": messages, **arguments}
+
+
+def read_sampling(given: Json) -> Json:
+    arguments = {name: given[name] for name in SAMPLING if name in given}
+    if (seed := read_number(given, "seed", _SEED)) is not None:
+        arguments["seed"] = seed & NUMBER_MAX
+    stop = arguments.pop("stop", [])
+    stops = [own for own in (stop if isinstance(stop, list) else [stop]) if own != ""]
+    return arguments | ({"stop": stops} if stops else {})
+
+
+def read_message(message: Any, param: str) -> Json:
+    """As a chat takes it. Raises Invalid: `question_malformed`, `unsupported_parameter`."""
+    if not isinstance(message, dict):
+        raise malformed("a message must be an object with `role` and `content`", param)
+    role, content = message.get("role"), message.get("content")
+    is_call = role in ("tool", "function") or message.get("type", "message") != "message"
+    if is_call or any(message.get(key) for key in ("tool_calls", "function_call", "audio")):
+        raise unsupported(param, "a message can have only a role and a text")
+    if isinstance(content, list):
+        if not all(isinstance(p, dict) and p.get("type") in _TEXT_PARTS for p in content):
+            raise unsupported(param, "a message can have only text")
+        texts = [part.get("text") for part in content]
+        content = "\n".join(texts) if all(isinstance(text, str) for text in texts) else None
+    if role not in ("system", "developer", "user", "assistant") or not isinstance(content, str):
+        raise malformed("a message needs a `role` and a text as `content`", param)
+    return {"role": "system" if role == "developer" else role, "content": content}
+
+
+def _allows_text(tool_choice: Any) -> bool:
+    match tool_choice:
+        case "none" | "auto" | {"mode": "auto"} | {"allowed_tools": {"mode": "auto"}}:
+            return True
+    return False
