@@ -5,8 +5,8 @@ from typing import Final
 
 from p2p_aios.codec import schema
 from p2p_aios.ledger.activation.chapter import ACTIVATION
-from p2p_aios.ledger.agents.chapter import AGENT_CHAPTER
-from p2p_aios.ledger.compute.chapter import COMPUTE, COMPUTE_2
+from p2p_aios.ledger.agents.chapter import AGENT_CHAPTER, AGENT_CHAPTER_2
+from p2p_aios.ledger.compute.chapter import COMPUTE, COMPUTE_2, COMPUTE_3
 from p2p_aios.ledger.contracts.chapter import CONTRACT_CHAPTER
 from p2p_aios.ledger.datasets.chapter import PROVENANCE
 from p2p_aios.ledger.fairness.chapter import FAIRNESS
@@ -33,6 +33,7 @@ CHAPTERS: Final = (
     MONEY,
     COMPUTE,
     COMPUTE_2,
+    COMPUTE_3,
     PROVENANCE,
     LEARNING,
     LEARNING_2,
@@ -43,6 +44,7 @@ CHAPTERS: Final = (
     SCORES,
     GOVERNANCE,
     AGENT_CHAPTER,
+    AGENT_CHAPTER_2,
     STUDY_CHAPTER,
     MEMBERSHIP,
     MEMBERSHIP_2,

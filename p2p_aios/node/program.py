@@ -16,6 +16,7 @@ from p2p_aios.node.work.jobs import RUN_JOB
 from p2p_aios.node.work.kinds import Kinds
 from p2p_aios.node.work.learning import EXAMINE, MASK, REVEAL, TRAIN
 from p2p_aios.node.work.panel import ATTEST, INSPECT, SEAL
+from p2p_aios.node.work.part_audits import AUDIT_PART
 from p2p_aios.node.work.reads import CHECK_READS
 from p2p_aios.node.work.returning import RETURN
 
@@ -30,6 +31,7 @@ WORK: Final[Kinds] = (
     RUN_JOB,
     AUDIT,
     REPORT,
+    AUDIT_PART,
     COUNT,
     TESTIFY,
     REPEAT,

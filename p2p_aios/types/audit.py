@@ -1,5 +1,7 @@
 """Audits of finished jobs: validators repeat some of them, chosen at random."""
 
+from enum import IntEnum
+
 from p2p_aios.crypto.hashing import signing_digest
 from p2p_aios.lazy_dataclass import dataclass
 from p2p_aios.types.action import Action
@@ -9,6 +11,17 @@ from p2p_aios.units import Address, Amount, Cid, Hash, Height
 
 AUDITED_KINDS = (JobKind.EVALUATE, JobKind.AGGREGATE, JobKind.STANDING)
 """Kinds of job whose output everybody can calculate again, to the same bytes."""
+
+
+class PartFinding(IntEnum):
+    """What a validator reports on a part of a batch (`JobAudit.report`)."""
+
+    RIGHT = 1
+    WRONG = 2
+    WITHHELD = 3
+    """It could neither fetch the output nor calculate the whole part."""
+    UNABLE = 4
+    """It has the output, but cannot run the model."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -30,7 +43,7 @@ class ReportOutput(Action, tag=20):
     trail: Hash
     """Digest of what the job calculates on its way to the output (`compute.verify.panel`). The
     worker does not publish it, so it shows that the sender has repeated the job. Without an output:
-    0."""
+    0. For a part of a batch: sha256 of the audit's seed and a byte for the `PartFinding`."""
     salt: Hash
     """That of the seal."""
 

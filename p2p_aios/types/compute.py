@@ -11,6 +11,7 @@ from p2p_aios.crypto.hashing import sha256
 from p2p_aios.lazy_dataclass import dataclass
 from p2p_aios.types.action import Action
 from p2p_aios.types.aggregation import Aggregation
+from p2p_aios.types.batches import BatchArguments
 from p2p_aios.types.event import Code, Event, Payment
 from p2p_aios.types.model import ModelSpec, TrainingPlan
 from p2p_aios.types.pretrained import AcceptedBases
@@ -185,6 +186,7 @@ JOB_FORMS: Final = {
         AggregateArguments, (2, 64), 0, "a base model and at least one update"
     ),
     JobKind.STANDING: JobForm(StandingArguments, (0, 0), 0, "no inputs"),
+    JobKind.BATCH: JobForm(BatchArguments, (0, 1), 0, "rows, and the blobs of its model"),
 }
 
 
@@ -242,6 +244,15 @@ class JobAssigned(Event, tag=19):
     nonce: Annotated[int, Range(0, 2**32)]
     worker: Address
     deadline: Height
+
+
+@dataclass(frozen=True, slots=True)
+class JobDelivered(Event, tag=27, since=3):
+    """A part of a batch has an output. Its payment waits for the audit."""
+
+    job: JobId
+    worker: Address
+    output: Cid
 
 
 @dataclass(frozen=True, slots=True)

@@ -9,7 +9,9 @@ from dataclasses import replace
 from typing import Final
 
 from p2p_aios.ledger.compute.audits import cover_of, value_of
-from p2p_aios.ledger.compute.jobs import WAIT_BLOCKS_MAX, await_worker, refund_job
+from p2p_aios.ledger.compute.escrow import queue_again, refund_job
+from p2p_aios.ledger.compute.fitting import FittingWorkers
+from p2p_aios.ledger.compute.parts import take_back_part
 from p2p_aios.ledger.compute.records import (
     JOB_INDEX,
     JOBS,
@@ -61,6 +63,9 @@ def advance_jobs(env: Environment) -> None:
 
 
 def _miss_deadline(env: Environment, job: ComputeJob) -> None:
+    if job.is_part:
+        take_back_part(env, job)
+        return
     if job.worker is not None:
         if job.is_standing:
             judge_work(env, job.worker, Kind.STANDING, DEFAULT_WORK, is_good=False)
@@ -70,12 +75,8 @@ def _miss_deadline(env: Environment, job: ComputeJob) -> None:
     if job.nonce >= REASSIGNMENTS_MAX or job.is_standing:
         refund_job(env, job, "deadline_missed")
         return
-    until = Height(env.context.height + WAIT_BLOCKS_MAX)
     missed = job.missed if job.worker is None else (*job.missed, job.worker)
-    again = replace(
-        job, status=JobStatus.QUEUED, nonce=job.nonce + 1, deadline=until, missed=missed
-    )
-    await_worker(env.state, again)
+    queue_again(env, replace(job, missed=missed))
 
 
 def _assign(env: Environment, waiting: Sequence[Due]) -> bool:
@@ -85,6 +86,7 @@ def _assign(env: Environment, waiting: Sequence[Due]) -> bool:
     """
     free, assigned = _free_places(env) if waiting else {}, 0
     trainers = _trainers(env, free.get(JobKind.TRAIN, ()))
+    fitting = FittingWorkers(registered_workers(env.state) if JobKind.BATCH in free else ())
     covered: dict[JobKind, int] = {}
     for due in waiting:
         # Reading many large jobs takes long. So stop when no worker is free.
@@ -97,6 +99,8 @@ def _assign(env: Environment, waiting: Sequence[Due]) -> bool:
         if kind is JobKind.TRAIN:
             places = free.get(kind, {})
             candidates = [each for each in trainers.get(job.submitter, ()) if each in places]
+        elif kind is JobKind.BATCH:
+            candidates = fitting.candidates(job)
         elif value > covered.get(kind, value):
             # Do not ask all workers again for each of a thousand jobs that are too valuable.
             continue
@@ -109,6 +113,7 @@ def _assign(env: Environment, waiting: Sequence[Due]) -> bool:
         worker = _draw_worker(env, job, others or candidates)
         _take_place(free, worker)
         hand_over(env, job, worker)
+        fitting.note(env.state.require(WORKERS, worker))
         assigned += 1
     return True
 
@@ -159,6 +164,9 @@ def hand_over(env: Environment, job: ComputeJob, address: Address) -> None:
     """Assign a job to a worker."""
     state, deadline = env.state, Height(env.context.height + job.order.window_blocks)
     change_duties(env, address, jobs=1)
+    if job.is_part:
+        worker = state.require(WORKERS, address)
+        state.put(WORKERS, address, replace(worker, parts=(*worker.parts, job.id)))
     index = state.require(JOB_INDEX).without(job.id)
     due = Due(deadline, job.id, job.escrow)
     if job.is_standing:
@@ -174,9 +182,8 @@ def hand_over(env: Environment, job: ComputeJob, address: Address) -> None:
 def _free_places(env: Environment) -> FreePlaces:
     free: FreePlaces = {}
     for worker in registered_workers(env.state):
-        # An audited job keeps its place. Its bond cannot cover another one yet.
-        left = worker.capacity - worker.held - worker.audits
-        if left > 0:
+        if worker.has_room:
+            left = worker.capacity - worker.held - worker.audits
             for kind in worker.kinds:
                 free.setdefault(kind, {})[worker.address] = left
     return free

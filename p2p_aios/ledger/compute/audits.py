@@ -13,13 +13,18 @@ The number of open audits is limited. If all places are taken, a more valuable j
 of the cheapest one. So nobody can protect wrong outputs with cheap jobs of their own, whose inputs
 validators cannot fetch. A decided audit only waits for late reports, so every job can take its
 place. Otherwise a busy chain would have no free places, and wrong outputs would be safe.
+
+Every part of a batch is audited, on some of its rows, and before it is paid (`verdicts`).
 """
 
 from dataclasses import replace
 from typing import Annotated, Final
 
 from p2p_aios.codec.limits import Size
+from p2p_aios.codec.versions import Since
+from p2p_aios.crypto.hashing import sha256
 from p2p_aios.lazy_dataclass import dataclass
+from p2p_aios.ledger.compute.parts import NOT_AUDITED, pay_part, take_back_part
 from p2p_aios.ledger.compute.records import (
     JOBS,
     JOBS_OPEN_MAX,
@@ -35,7 +40,13 @@ from p2p_aios.ledger.registry.records import CHAIN
 from p2p_aios.ledger.schedule import Due, least_offer, overdue, with_due, without_due
 from p2p_aios.ledger.state import State
 from p2p_aios.ledger.table import table
-from p2p_aios.types.audit import AUDITED_KINDS, AuditOpened, ReportsOpened
+from p2p_aios.types.audit import (
+    AUDITED_KINDS,
+    AuditOpened,
+    PartFinding,
+    ReportOutput,
+    ReportsOpened,
+)
 from p2p_aios.types.compute import JobId, JobKind, SubmitJob
 from p2p_aios.types.vote import SEATS_MAX
 from p2p_aios.units import ZERO_HASH, Address, Amount, Cid, Epoch, Hash, Height
@@ -58,6 +69,9 @@ CHOSEN_PER_BLOCK: Final = 128
 locked. Blocks assign fewer jobs, so there is always room for the next ones."""
 AUDIT_BLOCKS: Final = 120
 """How long an audit stays open. The record is then removed."""
+LOADING_BLOCKS: Final = 1200
+"""The audit of a part has so many blocks to download and load the model, and twice the window of
+the worker to calculate."""
 SEALING_BLOCKS: Final = 40
 """When enough members have sealed an output, the others have so many blocks to do the same. After
 that, outputs are public, and nobody can tell a slow member from one that copies."""
@@ -95,6 +109,16 @@ class JobAudit:
     """The right output, after the decision. None if the job cannot be run."""
     trail: Hash = ZERO_HASH
     """The way to the right output."""
+    seed: Annotated[Hash | None, Since(3)] = None
+    """Only for a part of a batch. The rows to repeat follow from it."""
+    is_doubted: Annotated[bool, Since(3)] = False
+    """Whether at least 1/3 of the weight has found the part wrong or withheld."""
+
+    def report(self, finding: PartFinding) -> ReportOutput:
+        """The report on a part. It needs no seal, and its trail ties it to this delivery."""
+        assert self.seed is not None
+        output = self.output if finding is PartFinding.RIGHT else None
+        return ReportOutput(self.job, output, sha256(self.seed + bytes([finding])), ZERO_HASH)
 
     def finding(self, validator: Address) -> AuditFinding:
         """That of a member. It is empty if the member has said nothing yet."""
@@ -119,7 +143,8 @@ AUDIT_INDEX: Final = table(b"\x12", AuditIndex, remembered=4)
 def await_audit(state: State, job: ComputeJob) -> None:
     """The job may be audited. Its worker keeps its bond locked until this is decided."""
     index = state.require(AUDIT_INDEX)
-    if job.order.kind not in AUDITED_KINDS or job.worker is None or len(index.fresh) >= FRESH_MAX:
+    is_repeatable = job.is_part or job.order.kind in AUDITED_KINDS
+    if not is_repeatable or job.worker is None or len(index.fresh) >= FRESH_MAX:
         return
     state.put(AUDIT_INDEX, b"", replace(index, fresh=(*index.fresh, job.id)))
     worker = state.require(WORKERS, job.worker)
@@ -130,7 +155,7 @@ def advance_audits(env: Environment) -> None:
     """At the start of a block, end old audits, and choose some of the jobs that were paid."""
     state = env.state
     index = state.require(AUDIT_INDEX)
-    for due in overdue(index.open, env.context.height):
+    for due in overdue(index.open, env.context.height)[:CHOSEN_PER_BLOCK]:
         _end_audit(env, due.id)
     for due in overdue(state.require(AUDIT_INDEX).sealed, env.context.height):
         open_reports(env, state.require(AUDITS, due.id))
@@ -159,6 +184,12 @@ def open_reports(env: Environment, audit: JobAudit) -> None:
     env.events.append(ReportsOpened(audit.job))
 
 
+def undecided_jobs(state: State) -> list[JobId]:
+    """The jobs that wait for an audit, or for its verdict."""
+    index = state.require(AUDIT_INDEX)
+    return [*index.fresh, *(due.id for due in index.open if due.offer != _DECIDED_OFFER)]
+
+
 def release_place(state: State, audit: JobAudit) -> None:
     """The audit is decided. It keeps its place only until another job needs it."""
     index = state.require(AUDIT_INDEX)
@@ -173,14 +204,21 @@ def _choose(env: Environment, job: ComputeJob) -> None:
     assert job.worker is not None
     assert job.receipt is not None
     seed = draw_seed("audit", state.require(CHAIN).mix, job.id)
-    is_drawn = _is_drawn(seed, job.order, state.require(WORKERS, job.worker).bond)
+    is_drawn = job.is_part or _is_drawn(seed, job.order, state.require(WORKERS, job.worker).bond)
     offer = Amount(max(value_of(job.order), _DECIDED_OFFER + 1))
     if not is_drawn or not _make_room(env, offer):
-        change_duties(env, job.worker, audits=-1)
+        if job.is_part:
+            pay_part(env, job, NOT_AUDITED)
+        else:
+            change_duties(env, job.worker, audits=-1)
         _forget_standing(state, job)
         return
     until = Height(env.context.height + AUDIT_BLOCKS)
     audit = JobAudit(job.id, job.worker, job.receipt.output, env.context.epoch)
+    if job.is_part:
+        until = Height(env.context.height + LOADING_BLOCKS + 2 * job.order.window_blocks)
+        audit = replace(audit, seed=seed, reporting=env.context.height)
+        state.put(JOBS, job.id, replace(job, deadline=until))
     state.put(AUDITS, job.id, audit)
     index = state.require(AUDIT_INDEX)
     due = Due(until, job.id, offer)
@@ -206,7 +244,17 @@ def _end_audit(env: Environment, id: JobId) -> None:
     state.put(AUDIT_INDEX, b"", left)
     _forget_standing(state, state.require(JOBS, id))
     if not audit.is_decided:
+        end_without_verdict(env, audit)
+
+
+def end_without_verdict(env: Environment, audit: JobAudit) -> None:
+    """The worker keeps its bond. A part is paid, unless validators doubt it."""
+    if audit.seed is None:
         change_duties(env, audit.worker, audits=-1)
+    elif audit.is_doubted:
+        take_back_part(env, env.state.require(JOBS, audit.job))
+    else:
+        pay_part(env, env.state.require(JOBS, audit.job), NOT_AUDITED)
 
 
 def _forget_standing(state: State, job: ComputeJob) -> None:

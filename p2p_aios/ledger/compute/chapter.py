@@ -16,6 +16,7 @@ from p2p_aios.ledger.chapter import (
 )
 from p2p_aios.ledger.compute.assignment import advance_jobs
 from p2p_aios.ledger.compute.audits import AUDIT_INDEX, AUDITS, AuditIndex, advance_audits
+from p2p_aios.ledger.compute.blobs import PART_KEEPER, list_part_uploaders
 from p2p_aios.ledger.compute.jobs import (
     check_order,
     check_receipt,
@@ -23,7 +24,7 @@ from p2p_aios.ledger.compute.jobs import (
     submit_job,
     submit_receipt,
 )
-from p2p_aios.ledger.compute.queries import QUERIES
+from p2p_aios.ledger.compute.queries import QUERIES, get_offers
 from p2p_aios.ledger.compute.records import (
     JOB_INDEX,
     JOBS,
@@ -58,6 +59,7 @@ from p2p_aios.types.audit import (
 )
 from p2p_aios.types.compute import (
     JobAssigned,
+    JobDelivered,
     JobRefunded,
     JobSettled,
     JobSubmitted,
@@ -188,3 +190,13 @@ COMPUTE: Final = Chapter(
 )
 COMPUTE_2: Final = replace(COMPUTE, version=2, schema=2, upgrade=keep_state)
 """A worker can state the least protection that it accepts."""
+COMPUTE_3: Final = replace(
+    COMPUTE_2,
+    version=3,
+    schema=3,
+    events=(*COMPUTE_2.events, JobDelivered),
+    queries=(*QUERIES, get_offers),
+    keepers=(PART_KEEPER,),
+    uploaders=list_part_uploaders,
+)
+"""Batches. The rules are shared, because the schema keeps BATCH out of older versions."""

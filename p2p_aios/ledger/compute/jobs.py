@@ -7,26 +7,27 @@ attempt, the escrow goes back to the submitter.
 
 from collections.abc import Sequence
 from dataclasses import replace
-from typing import Final
 
 from p2p_aios.codec import cbor, schema
 from p2p_aios.codec.cid import is_cid
 from p2p_aios.errors import Invalid
-from p2p_aios.ledger.compute.audits import await_audit
+from p2p_aios.ledger.compute.audits import AUDIT_INDEX, FRESH_MAX, await_audit
+from p2p_aios.ledger.compute.escrow import WAIT_BLOCKS_MAX, await_worker, close_job, refund_job
+from p2p_aios.ledger.compute.parts import check_part, release_worker, take_back_part
 from p2p_aios.ledger.compute.records import JOB_INDEX, JOBS, JOBS_OPEN_MAX, ComputeJob, JobStatus
-from p2p_aios.ledger.compute.workers import change_duties, hire, note_presence
+from p2p_aios.ledger.compute.workers import change_duties, note_presence
 from p2p_aios.ledger.environment import Environment
 from p2p_aios.ledger.money.accounts import credit, debit
 from p2p_aios.ledger.money.supply import add
-from p2p_aios.ledger.schedule import Due, least_offer, with_due
+from p2p_aios.ledger.schedule import least_offer
 from p2p_aios.ledger.scores.formula import DEFAULT_WORK
 from p2p_aios.ledger.scores.scoring import credit_work, judge_work
 from p2p_aios.ledger.state import State
 from p2p_aios.params import Params
 from p2p_aios.types.compute import (
+    JobDelivered,
     JobKind,
     JobReceipt,
-    JobRefunded,
     JobSettled,
     JobSubmitted,
     StandingArguments,
@@ -37,25 +38,24 @@ from p2p_aios.types.compute import (
 from p2p_aios.types.contribution import Kind
 from p2p_aios.units import Address, Amount, Height, format_amount
 
-WAIT_BLOCKS_MAX: Final = 240
-"""For how many blocks a job waits for a free worker before it is refunded."""
-
 
 def check_order(params: Params, order: SubmitJob) -> None:
     """Raises Invalid: `window_too_long`, `cid_malformed`, `arguments_malformed`,
-    `surcharge_without_draw`, `kind_not_for_order`."""
+    `surcharge_without_draw`, `kind_not_for_order`, and as `check_part`."""
     if order.kind is JobKind.STANDING:
         raise Invalid("kind_not_for_order", "only the chain itself gives out standing work")
-    if order.surcharge and order.kind is JobKind.TRAIN:
+    if order.surcharge and order.kind in (JobKind.TRAIN, JobKind.BATCH):
         raise Invalid(
             "surcharge_without_draw",
-            "only workers that the submitter knows do this kind of job, so it earns no Pash",
+            "the submitter can choose who does this kind of job, so it earns no Pash",
         )
     if order.window_blocks > params.window_blocks_max:
         raise Invalid("window_too_long", f"at most {params.window_blocks_max} blocks are allowed")
     if not all(is_cid(cid) for cid in order.inputs):
         raise Invalid("cid_malformed", "an input is not a raw or dag-cbor sha2-256 CIDv1")
-    if order.arguments:
+    if order.kind is JobKind.BATCH:
+        check_part(order)
+    elif order.arguments:
         try:
             cbor.decode(order.arguments)
         except Invalid as error:
@@ -111,18 +111,9 @@ def _make_room(env: Environment, payment: Amount) -> None:
             f"than {format_amount(least.offer)} AIOS",
         )
     job = env.state.require(JOBS, least.id)
-    if job.status is JobStatus.ASSIGNED and job.worker is not None:
-        change_duties(env, job.worker, jobs=-1)
+    if job.status is JobStatus.ASSIGNED:
+        release_worker(env, job)
     refund_job(env, job, "job_displaced")
-
-
-def await_worker(state: State, job: ComputeJob) -> None:
-    """Put a QUEUED job at the end of the queue."""
-    hire(state)
-    state.put(JOBS, job.id, job)
-    index = state.require(JOB_INDEX).without(job.id)
-    waiting = with_due(index.waiting, Due(job.deadline, job.id, job.escrow))
-    state.put(JOB_INDEX, b"", replace(index, waiting=waiting))
 
 
 def check_receipt(job: ComputeJob | None, sender: Address, receipt: JobReceipt) -> ComputeJob:
@@ -133,8 +124,8 @@ def check_receipt(job: ComputeJob | None, sender: Address, receipt: JobReceipt) 
     """
     if job is None:
         raise Invalid("unknown_job", "the job does not exist at this height")
-    if job.status in (JobStatus.SETTLED, JobStatus.REFUNDED):
-        raise Invalid("job_closed", "the job is already settled or refunded")
+    if job.status not in (JobStatus.QUEUED, JobStatus.ASSIGNED):
+        raise Invalid("job_closed", "the job is already delivered, settled or refunded")
     if receipt.nonce < job.nonce:
         raise Invalid("receipt_late", "the deadline of that assignment has passed")
     if job.status is JobStatus.QUEUED or receipt.nonce > job.nonce:
@@ -149,9 +140,12 @@ def check_receipt(job: ComputeJob | None, sender: Address, receipt: JobReceipt) 
 
 
 def submit_receipt(env: Environment, sender: Address, action: SubmitReceipt) -> None:
-    """Pay the assigned worker. Raises Invalid as `check_receipt`."""
+    """Pay the worker, or let its part wait for the audit. Raises Invalid as `check_receipt`."""
     state, receipt = env.state, action.receipt
     job = check_receipt(state.get(JOBS, receipt.job), sender, receipt)
+    if job.is_part:
+        _deliver(env, job, sender, receipt)
+        return
     payment, surcharge = job.order.payment, job.order.surcharge
     credit(state, sender, payment)
     add(state, "reserve", surcharge)
@@ -161,11 +155,23 @@ def submit_receipt(env: Environment, sender: Address, action: SubmitReceipt) -> 
         credit_work(env, sender, Kind.COMPUTE, surcharge)
         _judge_missed(env, job, sender)
     settled = replace(job, status=JobStatus.SETTLED, receipt=receipt)
-    _close(state, settled)
+    close_job(state, settled)
     # Before the worker can leave with its bond.
     await_audit(state, settled)
     change_duties(env, sender, jobs=-1)
     env.events.append(JobSettled(job.id, sender, receipt.output, payment, surcharge))
+
+
+def _deliver(env: Environment, job: ComputeJob, worker: Address, receipt: JobReceipt) -> None:
+    state = env.state
+    if len(state.require(AUDIT_INDEX).fresh) >= FRESH_MAX:
+        take_back_part(env, job)
+        return
+    state.put(JOB_INDEX, b"", state.require(JOB_INDEX).without(job.id))
+    state.put(JOBS, job.id, replace(job, status=JobStatus.DELIVERED, receipt=receipt))
+    await_audit(state, job)
+    change_duties(env, worker, jobs=-1)
+    env.events.append(JobDelivered(job.id, worker, receipt.output))
 
 
 def _judge_missed(env: Environment, job: ComputeJob, worker: Address) -> None:
@@ -187,19 +193,6 @@ def _credit_standing(env: Environment, job: ComputeJob, worker: Address) -> None
     credit_work(env, worker, Kind.STANDING, bond)
 
 
-def refund_job(env: Environment, job: ComputeJob, code: str) -> None:
-    """Return the escrow to the submitter, because no worker has delivered a result."""
-    credit(env.state, job.submitter, job.escrow)
-    _close(env.state, replace(job, status=JobStatus.REFUNDED, code=code))
-    env.events.append(JobRefunded(job.id, job.submitter, job.escrow, code))
-
-
 def open_jobs(state: State) -> Sequence[ComputeJob]:
     """In the order of `JobIndex.open`."""
     return [state.require(JOBS, due.id) for due in state.require(JOB_INDEX).open]
-
-
-def _close(state: State, job: ComputeJob) -> None:
-    state.put(JOB_INDEX, b"", state.require(JOB_INDEX).without(job.id))
-    is_over = job.is_standing and job.status is JobStatus.REFUNDED
-    state.put(JOBS, job.id, None if is_over else replace(job, escrow=Amount(0)))

@@ -1,26 +1,35 @@
 """What clients can read about workers and jobs."""
 
+from itertools import islice
 from typing import Annotated, Final
 
 from p2p_aios.codec.limits import Range, Size
 from p2p_aios.codec.versions import Since
 from p2p_aios.errors import Invalid
 from p2p_aios.lazy_dataclass import dataclass
+from p2p_aios.ledger.compute.audits import cover_of, undecided_jobs
+from p2p_aios.ledger.compute.fitting import FittingWorkers
 from p2p_aios.ledger.compute.records import (
     JOB_INDEX,
     JOBS,
+    REASSIGNMENTS_MAX,
+    STRUCK_MAX,
     WORKER_INDEX,
     WORKERS,
+    WORKERS_MAX,
     ComputeJob,
     JobStatus,
     Worker,
 )
-from p2p_aios.ledger.query import page, query
+from p2p_aios.ledger.compute.workers import registered_workers
+from p2p_aios.ledger.learning.bases import list_bases
+from p2p_aios.ledger.query import NoParameters, page, query
 from p2p_aios.ledger.state import State
 from p2p_aios.params import Params
+from p2p_aios.types.committee import is_quorum
 from p2p_aios.types.compute import JobId, JobKind, JobReceipt, SubmitJob, Submitters
 from p2p_aios.types.event import Code
-from p2p_aios.types.pretrained import AcceptedBases
+from p2p_aios.types.pretrained import AcceptedBases, PretrainedBase
 from p2p_aios.types.protection import Protection
 from p2p_aios.types.views import LISTING_MAX, PAGE_MAX, Natural
 from p2p_aios.units import Address, Amount, Height
@@ -50,6 +59,8 @@ class WorkerView:
     """The least protection of its rows with which it trains. Null if it has not said."""
     bases: Annotated[AcceptedBases | None, Since(2)] = None
     """The pretrained models that it fine-tunes."""
+    batches: Annotated[AcceptedBases | None, Since(3)] = None
+    """The pretrained models with which it runs batches."""
 
 
 Workers = Annotated[tuple[WorkerView, ...], Size(0, LISTING_MAX)]
@@ -68,7 +79,12 @@ class JobView:
     """Last height at which the receipt can be included."""
     receipt: JobReceipt | None
     code: Code | None
-    """Why it was refunded: `no_worker`, `deadline_missed`."""
+    """Why it was refunded: `no_worker`, `deadline_missed`, `job_displaced`. `not_audited` for a
+    part of a batch that was paid without a verdict."""
+    missed: Annotated[tuple[Address, ...], Size(0, REASSIGNMENTS_MAX), Since(3)] = ()
+    """Workers that had it before and did not deliver."""
+    struck: Annotated[tuple[Address, ...], Size(0, STRUCK_MAX), Since(3)] = ()
+    """Workers that lost their bond while they had this part of a batch."""
 
 
 Jobs = Annotated[tuple[JobView, ...], Size(0, PAGE_MAX)]
@@ -93,6 +109,34 @@ class ListJobs:
     limit: Annotated[int, Range(1, PAGE_MAX)] = PAGE_MAX
 
 
+@dataclass(frozen=True, slots=True)
+class GetOffers:
+    base: PretrainedBase | None = None
+    """Null for a model without a pretrained base."""
+
+
+@dataclass(frozen=True, slots=True)
+class BatchOffer:
+    address: Address
+    home: Address
+    capacity: Natural
+    held: Natural
+    """Number of its places that jobs and their audits take now."""
+    speed: Natural
+    """Millions of multiplications per second, as the worker says. 0 if it has not measured."""
+    cover: Amount
+    """The highest payment for a part that its bond covers."""
+    missed: Natural
+    """How many jobs of the chain in a row it has not delivered."""
+
+
+@dataclass(frozen=True, slots=True)
+class BatchOffers:
+    workers: Annotated[tuple[BatchOffer, ...], Size(0, WORKERS_MAX)]
+    is_audited: bool
+    """Whether validators with more than 2/3 of the weight accept the base."""
+
+
 def no_job(asked: GetJob) -> Invalid:
     return Invalid("unknown_job", f"no job {asked.id.hex()} in the final state")
 
@@ -113,9 +157,30 @@ def get_job(state: State, _: Params, asked: GetJob) -> JobView | None:
 
 @query("job.list", ListJobs, Jobs)
 def list_jobs(state: State, _: Params, asked: ListJobs) -> tuple[JobView, ...]:
-    """Waiting and assigned jobs, by id."""
-    ids = sorted(due.id for due in state.require(JOB_INDEX).open)
-    return tuple(view_job(state.require(JOBS, id)) for id in page(ids, asked))
+    """Waiting, assigned and delivered jobs, by id."""
+    ids = sorted([*(due.id for due in state.require(JOB_INDEX).open), *undecided_jobs(state)])
+    jobs = (state.require(JOBS, id) for id in ids if id > (asked.after or b""))
+    return tuple(islice((view_job(job) for job in jobs if job.status.is_open), asked.limit))
+
+
+@query("batch.offers", GetOffers, BatchOffers)
+def get_offers(state: State, params: Params, asked: GetOffers) -> BatchOffers:
+    """The workers that run batches with a model, and whether validators audit them."""
+    base, members = asked.base, list_bases.project(state, params, NoParameters()) or ()
+    weight = sum(member.weight for member in members if base is None or member.bases.covers(base))
+    offers = tuple(
+        BatchOffer(
+            worker.address,
+            worker.home,
+            worker.capacity,
+            worker.held + worker.audits,
+            worker.speed,
+            Amount(cover_of(worker)),
+            worker.missed,
+        )
+        for worker in FittingWorkers(registered_workers(state)).accepting(base)
+    )
+    return BatchOffers(offers, is_quorum(weight, sum(member.weight for member in members)))
 
 
 def view_worker(worker: Worker) -> WorkerView:
@@ -132,6 +197,7 @@ def view_worker(worker: Worker) -> WorkerView:
         missed=worker.missed,
         protection=worker.protection,
         bases=worker.bases,
+        batches=worker.batches,
     )
 
 
@@ -147,6 +213,8 @@ def view_job(job: ComputeJob) -> JobView:
         deadline=job.deadline if is_assigned else None,
         receipt=job.receipt,
         code=job.code,
+        missed=job.missed,
+        struck=job.struck,
     )
 
 

@@ -4,7 +4,7 @@ from enum import IntEnum
 from typing import Annotated, Final
 
 from p2p_aios.codec.limits import Range, Size
-from p2p_aios.codec.versions import Since
+from p2p_aios.codec.versions import Since, members_since
 from p2p_aios.lazy_dataclass import dataclass
 from p2p_aios.ledger.marks import Marks
 from p2p_aios.ledger.rotation import LastTurn
@@ -22,6 +22,8 @@ JOBS_OPEN_MAX: Final = 1024
 """Largest number of waiting and assigned jobs. After that, a higher payment replaces the lowest."""
 REASSIGNMENTS_MAX: Final = 2
 """How many times a job gets another worker after a missed deadline. Then it is refunded."""
+STRUCK_MAX: Final = 8
+"""A part of a batch is refunded when so many of its workers were struck."""
 MISSED_MAX: Final = 16
 """So many missed standing jobs lower the chance of a worker."""
 OfferedKinds = Annotated[tuple[JobKind, ...], Size(0, 8)]
@@ -53,6 +55,14 @@ class Worker:
     protection: Annotated[Protection | None, Since(2)] = None
     """The least that it accepts, from `RegisterWorker`."""
     bases: Annotated[AcceptedBases | None, Since(2)] = None
+    batches: Annotated[AcceptedBases | None, Since(3)] = None
+    parts: Annotated[tuple[JobId, ...], Size(0, 64), Since(3)] = ()
+    """Its assigned and delivered parts of batches. They also count in `held` or `audits`."""
+
+    @property
+    def has_room(self) -> bool:
+        """An audited job keeps its place, because the bond cannot cover another one yet."""
+        return self.held + self.audits < self.capacity
 
     @property
     def chance(self) -> int:
@@ -83,6 +93,7 @@ class WorkerIndex:
     """All workers that are not retired, ascending by address."""
 
 
+@members_since(3, DELIVERED="ASSIGNED")
 class JobStatus(IntEnum):
     QUEUED = 1
     """It waits for a free worker."""
@@ -90,6 +101,12 @@ class JobStatus(IntEnum):
     SETTLED = 3
     REFUNDED = 4
     """No worker has delivered a result, and the submitter got the escrow back."""
+    DELIVERED = 5
+    """A part of a batch has its receipt, and waits for the audit."""
+
+    @property
+    def is_open(self) -> bool:
+        return self not in (JobStatus.SETTLED, JobStatus.REFUNDED)
 
 
 @dataclass(frozen=True, slots=True)
@@ -105,14 +122,22 @@ class ComputeJob:
     worker: Address | None
     """Worker of the current or last assignment."""
     deadline: Height
-    """Last height for the receipt. While the job waits: last height for finding a worker."""
+    """Last height for the receipt. While the job waits: for finding a worker. While a part is
+    audited: for the verdict."""
     escrow: Amount
     receipt: JobReceipt | None
-    """Set when the job is settled."""
+    """Set when the job is delivered or settled."""
     code: Code | None
-    """Why it was refunded."""
+    """Why it was refunded, or `not_audited` for a settled part."""
     missed: Annotated[tuple[Address, ...], Size(0, REASSIGNMENTS_MAX)] = ()
     """Workers that had it before and did not deliver."""
+    struck: Annotated[tuple[Address, ...], Size(0, STRUCK_MAX), Since(3)] = ()
+    """Workers that lost their bond while they had this part."""
+
+    @property
+    def is_part(self) -> bool:
+        """Whether it belongs to a batch (`ledger.compute.parts`)."""
+        return self.order.kind is JobKind.BATCH
 
     @property
     def is_standing(self) -> bool:

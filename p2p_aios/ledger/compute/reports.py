@@ -23,13 +23,20 @@ from p2p_aios.ledger.compute.audits import (
     release_place,
 )
 from p2p_aios.ledger.compute.records import JOBS
-from p2p_aios.ledger.compute.workers import change_duties, strike_worker
+from p2p_aios.ledger.compute.verdicts import decide_part, punish_worker
+from p2p_aios.ledger.compute.workers import change_duties
 from p2p_aios.ledger.environment import Environment
 from p2p_aios.ledger.registry.records import COMMITTEES, epoch_key
 from p2p_aios.ledger.scores.formula import DEFAULT_WORK
-from p2p_aios.ledger.scores.scoring import credit_work, forfeit_reputation, judge_work
+from p2p_aios.ledger.scores.scoring import credit_work, judge_work
 from p2p_aios.ledger.state import State
-from p2p_aios.types.audit import AuditPassed, ReportOutput, SealOutput, WorkerStruck, output_seal
+from p2p_aios.types.audit import (
+    AuditPassed,
+    PartFinding,
+    ReportOutput,
+    SealOutput,
+    output_seal,
+)
 from p2p_aios.types.committee import is_quorum
 from p2p_aios.types.compute import JobId
 from p2p_aios.types.contribution import Kind
@@ -39,6 +46,8 @@ from p2p_aios.units import Address, Hash, mul_div_floor
 def check_output_seal(state: State, sender: Address, action: SealOutput) -> JobAudit:
     """Raises Invalid: `unknown_audit`, `not_on_panel`, `already_sealed`."""
     audit = _find_audit(state, sender, action.job)
+    if audit.seed is not None:
+        raise Invalid("unknown_audit", "the audit of a part of a batch has no seals")
     finding = audit.finding(sender)
     if finding.seal is not None or finding.has_reported:
         raise Invalid("already_sealed", "the sender has already sealed or reported an output")
@@ -72,6 +81,8 @@ def check_report(state: State, chain_id: Hash, sender: Address, action: ReportOu
     finding = audit.finding(sender)
     if finding.has_reported:
         raise Invalid("already_reported", "the sender has already reported its output")
+    if audit.seed is not None and action not in map(audit.report, PartFinding):
+        raise Invalid("unknown_audit", "the report is not about this delivery of the part")
     found = output_seal(chain_id, action.job, sender, action.output, action.trail, action.salt)
     if finding.seal not in (None, found):
         raise Invalid("seal_mismatch", "output and salt do not match the sender's seal")
@@ -86,6 +97,9 @@ def report_output(env: Environment, sender: Address, action: ReportOutput) -> No
         audit.finding(sender), has_reported=True, output=action.output, trail=action.trail
     )
     reported = _with_finding(audit, finding)
+    if audit.seed is not None:
+        decide_part(env, reported, panel_of(state, audit))
+        return
     if audit.is_decided:
         state.put(AUDITS, audit.job, reported)
         _judge(env, reported, finding)
@@ -129,10 +143,7 @@ def _decide(env: Environment, audit: JobAudit) -> None:
     if audit.right == audit.output:
         env.events.append(AuditPassed(audit.job, audit.worker))
     else:
-        lost = strike_worker(env, audit.worker)
-        for kind in (Kind.COMPUTE, Kind.STANDING):
-            forfeit_reputation(env.state, audit.worker, kind)
-        env.events.append(WorkerStruck(audit.job, audit.worker, lost))
+        punish_worker(env, audit)
     change_duties(env, audit.worker, audits=-1)
     release_place(env.state, audit)
 

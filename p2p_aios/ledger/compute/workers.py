@@ -106,6 +106,8 @@ def register_worker(env: Environment, sender: Address, action: RegisterWorker) -
         missed=take_marks(state, MISSED_BEFORE, sender) if known is None else known.missed,
         protection=action.protection,
         bases=action.bases,
+        batches=action.batches,
+        parts=() if known is None else known.parts,
     )
     state.put(WORKERS, sender, worker)
     hire(state)

@@ -14,7 +14,7 @@ from p2p_aios.node.work.gateway import Inputs
 from p2p_aios.node.work.kinds import DutyKind, Seen, Source, Tools, seal_salt
 from p2p_aios.node.work.worker_duties import INPUT_BYTES_MAX
 from p2p_aios.types.audit import ReportOutput, SealOutput, output_seal
-from p2p_aios.types.compute import JobId
+from p2p_aios.types.compute import JobId, SubmitJob
 from p2p_aios.types.job_work import JobRepeated, RepeatJob
 from p2p_aios.types.workload import BYTE_WORK
 from p2p_aios.units import ZERO_HASH, Amount, Hash
@@ -42,7 +42,9 @@ def _find_audit(seen: Seen[JobAudit]) -> list[AuditDuty]:
     audit = seen.record
     finding = audit.finding(seen.validator)
     is_done = audit.is_decided or finding.has_reported or finding.seal is not None
-    return [AuditDuty(audit.job)] if not is_done and _is_member(seen) else []
+    return (
+        [AuditDuty(audit.job)] if audit.seed is None and not is_done and is_on_panel(seen) else []
+    )
 
 
 def _find_report(seen: Seen[JobAudit]) -> list[ReportDuty]:
@@ -50,10 +52,10 @@ def _find_report(seen: Seen[JobAudit]) -> list[ReportDuty]:
     finding = audit.finding(seen.validator)
     # Who has sealed its output is also paid for it after the decision.
     is_due = audit.reporting is not None and finding.seal is not None and not finding.has_reported
-    return [ReportDuty(audit.job)] if is_due and _is_member(seen) else []
+    return [ReportDuty(audit.job)] if is_due and is_on_panel(seen) else []
 
 
-def _is_member(seen: Seen[JobAudit]) -> bool:
+def is_on_panel(seen: Seen[JobAudit]) -> bool:
     return seen.validator in panel_of(State(seen.state), seen.record)
 
 
@@ -85,9 +87,7 @@ async def _repeat(tools: Tools, id: JobId) -> JobRepeated | None:
         job = read_job(state, id)
     if job is None:
         raise Unavailable("unknown_job", "the job is gone")
-    order, size = job.order, 0
-    for cid in dict.fromkeys(order.inputs):
-        size += await tools.blobs.hold(cid, INPUT_BYTES_MAX - size, JOBS_QUARTERS)
+    order, size = job.order, await hold_inputs(tools, job.order)
     request = RepeatJob(order.kind, order.inputs, order.arguments)
     try:
         async with tools.slots.take(job.submitter, BYTE_WORK * size):
@@ -96,6 +96,14 @@ async def _repeat(tools: Tools, id: JobId) -> JobRepeated | None:
     except Invalid:
         return None
     return repeated.answer
+
+
+async def hold_inputs(tools: Tools, order: SubmitJob) -> int:
+    """Fetch the inputs of a job. Returns their size."""
+    size = 0
+    for cid in dict.fromkeys(order.inputs):
+        size += await tools.blobs.hold(cid, INPUT_BYTES_MAX - size, JOBS_QUARTERS)
+    return size
 
 
 def _list_audits(reader: StateReader) -> Iterator[tuple[bytes, JobAudit]]:

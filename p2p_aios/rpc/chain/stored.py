@@ -14,7 +14,7 @@ from p2p_aios.codec import schema
 from p2p_aios.errors import Corrupt, Trait, Unavailable
 from p2p_aios.ledger.chapters import RULEBOOK
 from p2p_aios.ledger.compute.queries import JobView, view_job
-from p2p_aios.ledger.compute.records import JOBS, JobStatus
+from p2p_aios.ledger.compute.records import JOBS
 from p2p_aios.ledger.membership.reading import ReaderIdentity, may_read
 from p2p_aios.ledger.query import Query
 from p2p_aios.ledger.registry.queries import GetCommittee
@@ -246,10 +246,10 @@ class StoredBackend:
         views: list[JobView] = []
         first = JOBS.prefix if after is None else JOBS.prefix + after + b"\x00"
         with self._snapshot() as snapshot:
-            # Open jobs are skipped. There are at most JOBS_OPEN_MAX of them.
+            # Open jobs are skipped. The indexes of jobs and audits limit their number.
             for _, value in snapshot.state_items(JOBS.prefix, first):
                 job = JOBS.decode(value)
-                if job.status in (JobStatus.SETTLED, JobStatus.REFUNDED):
+                if not job.status.is_open:
                     views.append(view_job(job))
                 if len(views) == limit:
                     break

@@ -37,7 +37,7 @@ submit_job = submission_of("job.submit", SubmitJob, JobId)
 
 @method("job.list", ListAllJobs, Jobs)
 async def list_all_jobs(service: Service, asked: ListAllJobs) -> tuple[JobView, ...]:
-    """Jobs that wait or are assigned, or with `closed` all that are over, in order of id."""
+    """Waiting, assigned and delivered jobs, or with `closed` all that are over, in order of id."""
     if not asked.closed:
         open_jobs: tuple[JobView, ...] = await _open_jobs.handle(service, asked)
         return open_jobs

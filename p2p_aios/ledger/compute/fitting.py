@@ -1,0 +1,79 @@
+"""Finds the workers that can take a part of a batch.
+
+A block may look at a thousand waiting parts that fit none of a thousand workers. So a set of
+workers is a bit mask, and such a part costs a few operations on masks.
+"""
+
+from bisect import bisect_right
+from collections import defaultdict
+from collections.abc import Callable, Iterable, Sequence
+from itertools import accumulate
+
+from p2p_aios.ledger.compute.audits import cover_of
+from p2p_aios.ledger.compute.parts import part_of
+from p2p_aios.ledger.compute.records import ComputeJob, Worker
+from p2p_aios.types.compute import JobKind
+from p2p_aios.types.pretrained import NO_BASES, PretrainedBase
+from p2p_aios.units import Address
+
+
+class FittingWorkers:
+    """The workers that accept batches, during the assignments of one block."""
+
+    def __init__(self, workers: Iterable[Worker]) -> None:
+        self._workers = [worker for worker in workers if JobKind.BATCH in worker.kinds]
+        self._bits = {worker.address: 1 << at for at, worker in enumerate(self._workers)}
+        self._free = self._mask(worker.address for worker in self._workers if worker.has_room)
+        self._held = {worker.address: worker.held for worker in self._workers}
+        accepted = [worker.batches or NO_BASES for worker in self._workers]
+        self._named: dict[bytes | str, int] = defaultdict(int)
+        """By the id or the owner of a base."""
+        for at, bases in enumerate(accepted):
+            for id in bases.ids:
+                self._named[id] |= 1 << at
+            for owner in bases.owners:
+                self._named[owner] |= 1 << at
+        self._large_enough = _at_least([bases.parameters_max for bases in accepted])
+        self._covering = _at_least([cover_of(worker) for worker in self._workers])
+
+    def accepting(self, base: PretrainedBase | None) -> list[Worker]:
+        return self._members(self._accepting(base))
+
+    def candidates(self, job: ComputeJob) -> list[Address]:
+        """The free workers that fit a part, and among these hold the fewest jobs."""
+        if not self._free:
+            return []
+        part = part_of(job.order)
+        fitting = self._accepting(part.model.base) & self._covering(job.escrow)
+        fitting &= ~self._mask((*part.avoided, *job.struck))
+        # A worker that is off always has room. So the part rather waits for a busy one.
+        preferred = fitting & ~self._mask(job.missed) or fitting
+        free = [worker.address for worker in self._members(preferred & self._free)]
+        fewest = min((self._held[address] for address in free), default=0)
+        return [address for address in free if self._held[address] == fewest]
+
+    def note(self, worker: Worker) -> None:
+        """This worker has got a job of any kind."""
+        self._held[worker.address] = worker.held
+        if not worker.has_room:
+            self._free &= ~self._mask((worker.address,))
+
+    def _accepting(self, base: PretrainedBase | None) -> int:
+        """As `AcceptedBases.covers`. All bits of -1 are set."""
+        if base is None:
+            return -1
+        by_owner = self._named[base.name.partition("/")[0]] & self._large_enough(base.parameters)
+        return self._named[base.id] | by_owner
+
+    def _mask(self, addresses: Iterable[Address]) -> int:
+        return sum(self._bits.get(address, 0) for address in dict.fromkeys(addresses))
+
+    def _members(self, mask: int) -> list[Worker]:
+        return [worker for at, worker in enumerate(self._workers) if mask >> at & 1] if mask else []
+
+
+def _at_least(values: Sequence[int]) -> Callable[[int], int]:
+    """A function that gives the mask of the values that reach a bound."""
+    descending = sorted(range(len(values)), key=lambda at: -values[at])
+    masks = [0, *accumulate(1 << at for at in descending)]
+    return lambda bound: masks[bisect_right(descending, -bound, key=lambda at: -values[at])]

@@ -1,0 +1,114 @@
+"""The duty of a committee member for a delivered part of a batch: check it, and report."""
+
+import logging
+from contextlib import suppress
+from dataclasses import dataclass
+from typing import ClassVar, Final
+
+import trio
+
+from p2p_aios.codec.cid import cid_of
+from p2p_aios.errors import Invalid, Unavailable
+from p2p_aios.ledger.compute.audits import AUDITS, JobAudit
+from p2p_aios.ledger.compute.parts import part_of
+from p2p_aios.ledger.compute.records import JOBS, ComputeJob
+from p2p_aios.ledger.state import State
+from p2p_aios.node.peers.blobs import JOBS_QUARTERS
+from p2p_aios.node.work.audits import FREE, OPEN_AUDITS, hold_inputs, is_on_panel
+from p2p_aios.node.work.fair_queue import HEAVY_WORK
+from p2p_aios.node.work.gateway import Inputs
+from p2p_aios.node.work.kinds import DutyKind, Seen, Tools
+from p2p_aios.types.audit import PartFinding
+from p2p_aios.types.batches import PART_BYTES_MAX, audited_rows
+from p2p_aios.types.compute import JobId
+from p2p_aios.types.job_work import CheckPart, PartChecked
+from p2p_aios.types.workload import BYTE_WORK
+from p2p_aios.units import Cid, Hash
+
+FETCH_S_MAX: Final = 60.0
+"""An output that takes longer counts as withheld."""
+CHECK_S_MAX: Final = 3600.0
+log = logging.getLogger(__name__)
+
+
+@dataclass(frozen=True, slots=True)
+class PartDuty:
+    job: JobId
+    seed: Hash
+    """A job has another one for each delivery."""
+    worker: ClassVar[None] = None
+
+
+def _find(seen: Seen[JobAudit]) -> list[PartDuty]:
+    audit = seen.record
+    if audit.seed is None or audit.is_decided or audit.finding(seen.validator).has_reported:
+        return []
+    return [PartDuty(audit.job, audit.seed)] if is_on_panel(seen) else []
+
+
+async def _audit(tools: Tools, duty: PartDuty) -> Hash | None:
+    if (opened := _read_open(tools, duty)) is None:
+        return None
+    job, audit = opened
+    report = tools.reports.find(duty.seed) or audit.report(await _examine(tools, duty, job, audit))
+    tools.reports.keep(duty.seed, report)
+    if _read_open(tools, duty) is None:
+        return None
+    return await tools.transactions.submit_own(tools.key, report, FREE)
+
+
+def _read_open(tools: Tools, duty: PartDuty) -> tuple[ComputeJob, JobAudit] | None:
+    """None if the audit needs no report any more."""
+    with tools.chain.state() as reader:
+        state = State(reader)
+        audit = state.get(AUDITS, duty.job)
+        if audit is None or audit.is_decided or audit.seed != duty.seed:
+            return None
+        return state.require(JOBS, duty.job), audit
+
+
+async def _examine(tools: Tools, duty: PartDuty, job: ComputeJob, audit: JobAudit) -> PartFinding:
+    """Raises Unavailable if a later try may find more."""
+    tools.calculator.prepare()
+    # A third of the time is left for the report.
+    left_ms = (job.deadline - tools.chain.tip.height) * tools.chain.params.block_interval_ms
+    time_s, output = min(max(left_ms, 1) / 1500, CHECK_S_MAX), None
+    with trio.move_on_after(time_s):
+        with trio.move_on_after(FETCH_S_MAX), suppress(Invalid, Unavailable):
+            output = await tools.blobs.fetch(audit.output, PART_BYTES_MAX, JOBS_QUARTERS)
+        if output is None and not tools.blobs.can_tell_absence():
+            raise Unavailable("blob_absent", "too few validators are connected to find the output")
+        try:
+            return await _check(tools, duty, job, audit.output, output)
+        except (Invalid, Unavailable) as fault:
+            if output is not None and isinstance(fault, Unavailable):
+                raise
+            log.warning("job %s cannot be audited here: %s", job.id.hex(), fault)
+    return PartFinding.WITHHELD if output is None else PartFinding.UNABLE
+
+
+async def _check(
+    tools: Tools, duty: PartDuty, job: ComputeJob, claimed: Cid, output: bytes | None
+) -> PartFinding:
+    part, size = part_of(job.order), await hold_inputs(tools, job.order)
+    # From memory, because the store may be full, and the worker need not serve it again.
+    shown = {} if output is None else {cid_of(output): output}
+
+    async def load(cid: Cid) -> bytes:
+        return shown[cid] if cid in shown else await tools.blobs.fetch(cid, quarters=JOBS_QUARTERS)
+
+    rows = audited_rows(part.rows) if shown else part.rows
+    work = BYTE_WORK * size + (HEAVY_WORK * rows if part.model.base or not shown else 0)
+    async with tools.slots.take(job.submitter, work):
+        if _read_open(tools, duty) is None:
+            return PartFinding.UNABLE
+        time_s = max(1, int(trio.current_effective_deadline() - trio.current_time()))
+        request = CheckPart(part, claimed, duty.seed if shown else None, tools.bases, time_s)
+        inputs = Inputs((*job.order.inputs, *shown), load)
+        checked = await tools.calculator.ask(request, PartChecked, inputs, time_s)
+    for restored in checked.blobs:
+        await tools.blobs.put(restored)
+    return PartFinding.RIGHT if checked.answer.is_right else PartFinding.WRONG
+
+
+AUDIT_PART: Final = DutyKind(PartDuty, "part", OPEN_AUDITS, _find, _audit, needs_gateway=False)
