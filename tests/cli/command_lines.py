@@ -87,6 +87,7 @@ SAMPLES: Final[dict[str, str]] = {
     "[TABLE]": "table.csv",
     "fairness audit MODEL": ID,
     "verify fairness MODEL": ID,
+    "verify job OUTPUT": "table.csv",
     "--standard": "1",
     "NUMBER": "1",
     "--name": "made",
