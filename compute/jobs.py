@@ -61,10 +61,12 @@ def run_job(
     the logits of all rows, or the part of each update in the new model. Not for TRAIN.
 
     Raises Invalid: `job_inputs`, `update_` and the name of a verdict, the codes of `schema.decode`
-    for the arguments, and the codes of the calculation itself.
+    for the arguments, the codes of the calculation itself, and `kind_not_allowed` for BATCH.
     """
     if job.kind is JobKind.TRAIN:
         return _train(job, inputs, trainer)
+    if job.kind not in _REPEATABLE:
+        raise Invalid("kind_not_allowed", "a part of a batch is no single calculation")
     return _REPEATABLE[job.kind](job, inputs, watch)
 
 

@@ -2,14 +2,14 @@
 
 If two workers use the same program, their receipts have the same `code`, even if they have
 different versions of AIOS. The program is `compute.jobs` with all modules of AIOS that it imports,
-directly or indirectly. No job can have a recipe, so the families of recipes are not among them.
+directly or indirectly. Only a batch can have a recipe. Its program is all of both `PACKAGES`.
 """
 
 import ast
 import hashlib
 import platform
 import sys
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
 from dataclasses import dataclass
 from functools import cache
 from importlib.metadata import PackageNotFoundError, packages_distributions, version
@@ -19,7 +19,7 @@ from typing import Final
 from compute.jobs import run_job
 from p2p_aios.crypto.hashing import sha256
 from p2p_aios.errors import invariant
-from p2p_aios.types.compute import JobReceipt, input_digest
+from p2p_aios.types.compute import JobKind, JobReceipt, input_digest
 from p2p_aios.types.job_work import RunJob
 from p2p_aios.units import Cid, Hash
 
@@ -27,6 +27,7 @@ SOURCES: Final = Path(__file__).parent.parent
 """The folder with the packages of AIOS. After an installation, the libraries are there, too."""
 PACKAGES: Final = ("compute", "p2p_aios")
 """The packages of AIOS that a job can import."""
+BATCH_LIBRARIES: Final = ("cbor2", "minijinja", "numba", "numpy", "pyarrow", "tokenizers")
 
 
 @dataclass(frozen=True, slots=True)
@@ -41,36 +42,44 @@ class Program:
 
 def make_receipt(request: RunJob, output: Cid, units: int) -> JobReceipt:
     """Make the receipt that the worker signs."""
+    program = batch_program if request.kind is JobKind.BATCH else job_program
     return JobReceipt(
         job=request.job,
         nonce=request.assignment,
-        code=code_digest(),
+        code=code_digest(program),
         input=input_digest(request.inputs, request.arguments),
-        environment=environment_digest(),
+        environment=environment_digest(program),
         output=output,
         units=units,
     )
 
 
 @cache
-def code_digest() -> Hash:
-    """Digest of the modules that run jobs."""
-    return digest_modules(SOURCES, job_program().modules)
+def job_program() -> Program:
+    return read_program(SOURCES, run_job.__module__)
 
 
 @cache
-def environment_digest() -> Hash:
+def batch_program() -> Program:
+    """All sources: it imports model families by name, and following imports would take seconds."""
+    files = (it.relative_to(SOURCES) for name in PACKAGES for it in (SOURCES / name).rglob("*.py"))
+    return Program(tuple(sorted(files, key=Path.as_posix)), BATCH_LIBRARIES)
+
+
+@cache
+def code_digest(program: Callable[[], Program] = job_program) -> Hash:
+    """Digest of the modules that run jobs."""
+    return digest_modules(SOURCES, program().modules)
+
+
+@cache
+def environment_digest(program: Callable[[], Program] = job_program) -> Hash:
     """Digest of the interpreter, the kind of machine and the libraries that run jobs."""
     return digest_environment(
         f"{platform.python_implementation()} {platform.python_version()}",
         f"{platform.system()} {platform.machine()}",
-        {name: library_version(name) for name in job_program().libraries},
+        {name: library_version(name) for name in program().libraries},
     )
-
-
-@cache
-def job_program() -> Program:
-    return read_program(SOURCES, run_job.__module__)
 
 
 def library_version(name: str) -> str:

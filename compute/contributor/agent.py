@@ -18,6 +18,7 @@ terms, and a reveal is in time while another round is trained.
 
 from collections import OrderedDict
 from collections.abc import Callable, Sequence
+from contextlib import AbstractContextManager
 from dataclasses import dataclass, field, replace
 from functools import partial
 from pathlib import Path
@@ -28,6 +29,7 @@ import trio
 from compute.contributor.approval.desk import RequestDesk
 from compute.contributor.approval.request import UsedData
 from compute.contributor.approval.task_gate import TaskGate
+from compute.contributor.batches.process import BatchConsent, BatchProcess
 from compute.contributor.data.origin import DataOrigin, find_table
 from compute.contributor.log.store import SiteLog
 from compute.contributor.orders import Orders
@@ -75,6 +77,8 @@ class Policy:
     studies: StudyConsent = field(default_factory=StudyConsent)
     needs_approval: bool = False
     """Whether each task and study waits for the owner's approval, or for a standing rule."""
+    batches: BatchConsent | None = None
+    """For the kind BATCH. By default, it runs only models without a pretrained base."""
 
 
 class Agent:
@@ -98,6 +102,7 @@ class Agent:
         self._policy = policy
         self.orders = orders
         self.folder = folder
+        self.batches = BatchProcess(policy.batches or BatchConsent())
         self.log = SiteLog(folder, key.address)
         self.desk, consent = RequestDesk(folder), policy.consent
         if policy.kinds or policy.studies.kinds:
@@ -249,12 +254,16 @@ class Agent:
         The work goes on if this call is cancelled, so that the next request finds its result. A
         training stops when its round or job is over.
         """
+        with self.until_over(asked):
+            return await self._in_thread(work)
+
+    def until_over(self, asked: TrainRound | RunJob) -> AbstractContextManager[None]:
+        """Threads that start in this block stop when the chain no longer takes their result."""
 
         async def is_over() -> bool:
             return self.orders is not None and await self.orders.is_over(asked)
 
-        with stopping_when(is_over):
-            return await self._in_thread(work)
+        return stopping_when(is_over)
 
     async def _in_thread(self, work: Callable[[], T]) -> T:
         return await trio.to_thread.run_sync(

@@ -9,6 +9,7 @@ from typing import Final
 import trio
 
 from compute.contributor.agent import Agent, check_blobs, without_terms
+from compute.contributor.batches.turns import PartTurns
 from compute.contributor.commitments import CommittedUpdate, make_committed
 from compute.contributor.outbox import ResultOutbox
 from compute.jobs import JobOutput, run_job
@@ -16,6 +17,7 @@ from compute.receipts import make_receipt
 from p2p_aios.codec import schema
 from p2p_aios.codec.cid import cid_of
 from p2p_aios.errors import Invalid
+from p2p_aios.types.batches import BatchArguments
 from p2p_aios.types.compute import JobKind, SubmitReceipt
 from p2p_aios.types.gateway import Answered, Signed
 from p2p_aios.types.job_work import RunJob
@@ -36,10 +38,11 @@ class AssignedJobs:
         self._agent = agent
         self._outbox = ResultOutbox(agent.folder, TRAINED, agent.budget)
         self._finished: OrderedDict[RunJob, JobOutput] = OrderedDict()
+        self._parts = PartTurns()
 
     async def run(self, asked: RunJob, blobs: Sequence[bytes]) -> Answered[Signed]:
         """Raises Invalid: as `Agent.admit` and `Agent.check_submitter`, `blob_mismatch`, and the
-        codes of `run_job`."""
+        codes of `run_job` and `BatchProcess.answer`."""
         self._agent.admit(asked.worker, asked.terms, asked.kind)
         output = self._finished.get(without_terms(asked))
         if asked.kind is JobKind.TRAIN:
@@ -52,10 +55,23 @@ class AssignedJobs:
             if asked.kind is JobKind.STANDING:
                 # It takes milliseconds, and must not be late because of a long training.
                 output = await trio.to_thread.run_sync(run)
+            elif asked.kind is JobKind.BATCH:
+                rank = await self._rank_part(asked)
+                with self._agent.until_over(asked):
+                    output = await self._parts.run(rank, run)
             else:
                 output = await self._agent.in_turn(asked, run)
         receipt = make_receipt(asked, cid_of(output.blob), output.units)
         return self._agent.sign(asked.terms, SubmitReceipt(receipt), output.blob)
+
+    async def _rank_part(self, asked: RunJob) -> tuple[int, int]:
+        """The height of its assignment, and its number. Raises as `Orders`."""
+        agent, number = self._agent, schema.decode(BatchArguments, asked.arguments).part
+        if agent.orders is None:
+            return 0, number
+        job = await agent.orders.assigned_job(asked)
+        agent.log.note_submitter(asked.job, job.submitter)
+        return job.deadline - job.order.window_blocks, number
 
     async def _train(self, asked: RunJob, blobs: Sequence[bytes]) -> JobOutput:
         agent, outbox = self._agent, self._outbox
@@ -100,6 +116,11 @@ class AssignedJobs:
         trainer = self._agent.trainer
         if asked.kind is JobKind.STANDING:
             return run_job(asked, blobs, trainer)
+        if asked.kind is JobKind.BATCH:
+            arguments = schema.decode(BatchArguments, asked.arguments)
+            if not blobs or asked.inputs[1:] != arguments.model.blobs:
+                raise Invalid("job_inputs", "a part needs its rows, then the files of its model")
+            return JobOutput(self._agent.batches.answer(arguments, blobs), arguments.rows)
         return trainer.runner(partial(run_job, asked, blobs, None))
 
     def _remember(self, job: RunJob, output: JobOutput) -> None:

@@ -20,7 +20,7 @@ import trio
 from compute.contributor.signatures import check_keys_signed, check_task_signed
 from p2p_aios.codec.url import is_loopback
 from p2p_aios.errors import AiosError, Invalid, Trait, Unavailable, require
-from p2p_aios.ledger.compute.records import JOBS, JobStatus
+from p2p_aios.ledger.compute.records import JOBS, ComputeJob, JobStatus
 from p2p_aios.ledger.learning.approvals import TASK_TABLES
 from p2p_aios.ledger.learning.budgets import BUDGETS
 from p2p_aios.ledger.learning.mask_groups import SHARES, members_of, shares_key
@@ -131,6 +131,8 @@ class Orders(Protocol):
         """Whether the chain is a testnet, and all nodes that get updates are on this machine."""
 
     async def submitter_of_job(self, asked: RunJob) -> Address: ...
+
+    async def assigned_job(self, asked: RunJob) -> ComputeJob: ...
 
     async def due_slice(self, asked: RevealSlice) -> DueSlice: ...
 
@@ -268,6 +270,9 @@ class ProvenOrders:
         return found == source.chain_id and genesis.network.startswith(TESTNET_PREFIX)
 
     async def submitter_of_job(self, asked: RunJob) -> Address:
+        return (await self.assigned_job(asked)).submitter
+
+    async def assigned_job(self, asked: RunJob) -> ComputeJob:
         job = await self._record(JOBS, asked.job)
         if job is None or job.status is not JobStatus.ASSIGNED or job.nonce < asked.assignment:
             raise _unknown("the job is not assigned")
@@ -276,7 +281,7 @@ class ProvenOrders:
         told = (asked.worker, asked.assignment, asked.kind, asked.inputs, asked.arguments)
         if ordered != told:
             raise _differs()
-        return job.submitter
+        return job
 
     async def due_slice(self, asked: RevealSlice) -> DueSlice:
         """The slice for a round. Nobody can change an update for this round any more."""

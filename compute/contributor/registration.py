@@ -27,9 +27,10 @@ from p2p_aios.ledger.signing import choose_terms
 from p2p_aios.ledger.studies.chapter import STUDY_CHAPTER
 from p2p_aios.ledger.studies.queries import GetStudySite, get_site
 from p2p_aios.ledger.studies.records import SITE_PRESENCES
+from p2p_aios.sdk.chapters import require_chapter
 from p2p_aios.sdk.client import Client, require_success
 from p2p_aios.types.action import Action
-from p2p_aios.types.compute import RegisterWorker
+from p2p_aios.types.compute import JobKind, RegisterWorker
 from p2p_aios.types.model import Activation, ModelKind, ModelSpec
 from p2p_aios.types.pretrained import AcceptedBases
 from p2p_aios.types.sites import DescribeSite
@@ -69,6 +70,7 @@ class WorkerOffer:
     speed: int = 0
     """From `measure_speed`. 0 if it is not measured."""
     bases: AcceptedBases | None = None
+    batches: AcceptedBases | None = None
 
 
 async def register(agent: Agent, client: Client, offer: WorkerOffer) -> Amount:
@@ -103,6 +105,9 @@ async def try_register(agent: Agent, client: Client, offer: WorkerOffer) -> Amou
     action = agent.offer(home, offer.capacity, bond, offer.speed)
     if await _takes_protection(client):
         action = replace(action, protection=agent.protection, bases=offer.bases)
+    if JobKind.BATCH in agent.kinds:
+        await require_chapter(client, COMPUTE_2.name, 3, "--allow-batch")
+        action = replace(action, batches=offer.batches)
     if listed is None:
         await _require_ready(agent, client, bond)
     if listed is None or not _is_same(listed, action):
@@ -221,6 +226,7 @@ def _offer_of(worker: WorkerView) -> RegisterWorker:
         worker.speed,
         worker.protection,
         worker.bases,
+        worker.batches,
     )
 
 

@@ -68,7 +68,7 @@ class WorkerConfig:
     ray_folder: Path
     """Private folder with a short path. It is removed at the end."""
     log_file: Path
-    data: DataOrigin
+    data: DataOrigin | None
     policy: Policy
     source: ChainSource | None
     """Where to check orders on the chain. None: requests from the cluster are not checked."""
@@ -110,7 +110,8 @@ async def run_worker(config: WorkerConfig, key: KeyPair, notices: WorkerCallback
 async def _run(config: WorkerConfig, key: KeyPair, notices: WorkerCallbacks) -> None:
     check_token(config.token_file)
     claim_folder(config.ray_folder)
-    data = await load_granted(config.data, config.policy, key)
+    origins = [config.data] if config.data else []
+    data = await load_granted(config.data, config.policy, key) if config.data else None
     orders = None if config.source is None else ProvenOrders(replace(config.source, signer=key))
     agent = Agent(key, config.policy, data, config.folder, orders)
     socket_path = config.ray_folder / "agent.sock"
@@ -140,7 +141,7 @@ async def _run(config: WorkerConfig, key: KeyPair, notices: WorkerCallbacks) -> 
             open_agent_socket(default_answers(agent), socket_path),
             trio.open_nursery() as nursery,
         ):
-            if data is None:
+            if config.data and data is None:
                 nursery.start_soon(await_data, config.data, config.policy, agent, key)
             if config.rpc_url is not None:
                 nursery.start_soon(_register, config, key, agent, orders, has_joined, notices)
@@ -149,12 +150,13 @@ async def _run(config: WorkerConfig, key: KeyPair, notices: WorkerCallbacks) -> 
             if config.page is not None:
                 from compute.contributor.log.page import serve_page
 
-                nursery.start_soon(serve_page, agent.folder, [config.data], config.page)
+                nursery.start_soon(serve_page, agent.folder, origins, config.page)
             await supervise_raylet(raylet, wait_for_head, join)
 
     try:
         await run_until_signalled(work)
     finally:
+        agent.batches.close()
         if orders is not None:
             await orders.aclose()
         shutil.rmtree(config.ray_folder, ignore_errors=True)

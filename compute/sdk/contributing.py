@@ -13,12 +13,14 @@ from typing import Final
 import trio
 
 from compute.contributor.agent import Policy
+from compute.contributor.batches.process import BatchConsent
 from compute.contributor.data.mapping_file import MappingDraft
 from compute.contributor.data.named_tables import arrange_tables
 from compute.contributor.data.origin import DataOrigin
 from compute.contributor.data.tables import TableUse
 from compute.contributor.enrolment import settle_source
 from compute.contributor.examining import run_examiner
+from compute.contributor.offering import BATCH_CAPACITY, CAPACITY, choose_kinds
 from compute.contributor.orders import ChainSource
 from compute.contributor.registration import WorkerOffer
 from compute.contributor.standalone.own_cluster import OwnCluster
@@ -33,10 +35,20 @@ from p2p_aios.crypto.keys import KeyPair
 from p2p_aios.sdk.proofs import Trusted
 from p2p_aios.types.compute import JobKind
 from p2p_aios.types.genesis import Genesis, chain_id
+from p2p_aios.types.pretrained import AllowedBases
 from p2p_aios.types.sites import DEFAULT_TABLE
 from p2p_aios.units import AIOS, Amount, Cid
 
-__all__ = ["Consent", "DisclosureRules", "OwnCluster", "StudyConsent", "contribute", "examine"]
+__all__ = [
+    "AllowedBases",
+    "BatchConsent",
+    "Consent",
+    "DisclosureRules",
+    "OwnCluster",
+    "StudyConsent",
+    "contribute",
+    "examine",
+]
 
 FEE_MAX: Final = Amount(AIOS // 10)
 
@@ -44,7 +56,7 @@ FEE_MAX: Final = Amount(AIOS // 10)
 async def contribute(
     nodes: str | Sequence[str],
     key: KeyPair,
-    data: Path | Cid | Mapping[str, Path | Cid],
+    data: Path | Cid | Mapping[str, Path | Cid] | None,
     folder: Path,
     *,
     consent: Consent | None = None,
@@ -52,7 +64,7 @@ async def contribute(
     label: str = "",
     left_out: Sequence[str] = (),
     kinds: Sequence[JobKind] | None = None,
-    capacity: int = 2,
+    capacity: int | None = None,
     bond: Amount | None = None,
     fee_max: Amount = FEE_MAX,
     cluster: OwnCluster | None = None,
@@ -61,6 +73,7 @@ async def contribute(
     studies: StudyConsent | None = None,
     needs_approval: bool = False,
     mappings: Mapping[str, Path] | None = None,
+    batches: BatchConsent | None = None,
 ) -> None:
     """Register the account of `key` as a worker, and do its work with `data`.
 
@@ -70,26 +83,36 @@ async def contribute(
     it a site. kinds: by default all, or none with `studies`; without any, it is no worker.
     needs_approval: each task and study waits at the `RequestDesk` of the folder.
     data: one table, called `main`, or several by their names. mappings: files by these names.
+    batches: only this allows batch jobs, and `data` may then be None. capacity: by default 2, or
+    3 with `batches`.
 
     Raises Invalid or Unavailable if it cannot start. After that, no node can end it.
     """
     source, given = await _open_source(nodes, key, folder, checked, ca_file), consent or Consent()
-    places = data if isinstance(data, Mapping) else {DEFAULT_TABLE: data}
+    allowed = choose_kinds(
+        kinds, has_data=data is not None, is_site=studies is not None, has_batches=bool(batches)
+    )
     drafts = {name: MappingDraft().read(file) for name, file in (mappings or {}).items()}
     given_use = TableUse("", label, tuple(left_out), ())
     options = DataOrigin(folder, given_use, source.url, ca_file=ca_file)
-    origin, *further = await trio.to_thread.run_sync(arrange_tables, options, places, drafts)
-    if kinds is None:
-        kinds = tuple(JobKind) if studies is None else ()
-    allowed = tuple(sorted(set(kinds)))
+    origin, further = None, list[DataOrigin]()
+    if data is not None:
+        places = data if isinstance(data, Mapping) else {DEFAULT_TABLE: data}
+        origin, *further = await trio.to_thread.run_sync(arrange_tables, options, places, drafts)
     policy = Policy(
-        source.chain_id, fee_max, allowed, given, studies or StudyConsent(), needs_approval
+        source.chain_id, fee_max, allowed, given, studies or StudyConsent(), needs_approval, batches
     )
     bases = None
     if given.bases.names:
         check_trainable(given.device)
         bases = await trio.to_thread.run_sync(accept_bases, given.bases)
-    offer = WorkerOffer(None, capacity, bond, bases=bases)
+    models = None
+    if batches and batches.bases.names:
+        batches.bases.check()
+        models = await trio.to_thread.run_sync(accept_bases, batches.bases)
+    if capacity is None:
+        capacity = BATCH_CAPACITY if batches else CAPACITY
+    offer = WorkerOffer(None, capacity, bond, bases=bases, batches=models)
     config = StandaloneConfig(source, origin, policy, offer, cluster, tuple(further))
     await run_standalone(config, key, registered)
 

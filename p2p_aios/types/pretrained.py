@@ -14,6 +14,8 @@ BASES_MAX: Final = 8
 OWNERS_MAX: Final = 4
 OWNER_PARAMETERS: Final = 200_000_000
 """Largest model of a whole owner, unless an operator sets another size."""
+TABLES_ONLY: Final = "tables"
+"""In place of a model's name, it allows the batches of models without a pretrained base."""
 HUB_PART: Final = r"(?!.*(?:--|\.\.))\w[\w.-]{0,95}"
 """An owner, a name or a revision on Hugging Face."""
 _PINNED: Final = re.compile(rf"{HUB_PART}/{HUB_PART}@[0-9a-f]{{40}}", re.ASCII)
@@ -85,6 +87,11 @@ class AllowedBases:
     @property
     def owners(self) -> tuple[str, ...]:
         return tuple(sorted({own[1] for own in map(_OWNER.fullmatch, self.names) if own}))
+
+    @property
+    def of_owners(self) -> AcceptedBases:
+        """What can be accepted without opening a model."""
+        return AcceptedBases((), self.owners, self.parameters_max if self.owners else 0)
 
     def check(self) -> None:
         """Raises Invalid(`bases_malformed`)."""

@@ -39,7 +39,7 @@ from testnet.demo.owner import DataOwner, StoredDataset, use_of
 from testnet.ensemble.guests import Guest, joined
 from testnet.ensemble.roster import worker_service
 from testnet.ensemble.service import ServiceProcess
-from testnet.folder.creation import Wish, create, place_worker
+from testnet.folder.creation import Wish, create, place_worker, usual_batches
 from testnet.folder.layout import Layout, Plan, page_of
 from testnet.govern import story as govern
 from testnet.health.inspection import compare_nodes, wait_height
@@ -276,6 +276,7 @@ def _create(layout: Layout, keys: Sequence[KeyPair]) -> Plan:
         params=PARAMS,
         worker_options=(CONSENT,) * len(keys),
         voting_s=VOTING_S,
+        batches=usual_batches(),
     )
     plan, workers = create(layout, wish), []
     ray = require(plan.ray, "the network has a cluster")

@@ -3,11 +3,12 @@
 import logging
 import time
 from collections.abc import Iterable
+from contextlib import suppress
 from typing import TYPE_CHECKING, Final
 
 import trio
 
-from p2p_aios.errors import Unavailable
+from p2p_aios.errors import AiosError, Unavailable
 from p2p_aios.system.terminal import join_lines
 from p2p_aios.types.views import GatewayState
 from testnet.ensemble.ensemble import Ensemble
@@ -15,6 +16,7 @@ from testnet.ensemble.logs import tail
 from testnet.ensemble.service import ServiceProcess
 
 if TYPE_CHECKING:
+    from p2p_aios.sdk.client import Client
     from testnet.health.status import Clients
 
 POLL_S: Final = 0.2
@@ -24,6 +26,8 @@ REGISTERED: Final = '"event": "registered"'
 """What `aios worker join --json` prints when the cluster and the chain know the worker."""
 LOG_LINES: Final = 12
 """How many lines of the child's log the error message shows."""
+STATING_BLOCKS: Final = 120
+"""For so long, a new testnet waits until its validators have told the chain their bases."""
 LOG = logging.getLogger("aios.testnet")
 
 
@@ -57,6 +61,8 @@ async def _missing(ensemble: Ensemble, clients: "Clients") -> tuple[str, ...]:
             missing.append(name)
         elif status.gateway in (GatewayState.STARTING, GatewayState.DOWN):
             missing.append(f"gateway of {name}")
+        elif plan.batches and status.height < STATING_BLOCKS and not missing:
+            missing += [] if await _knows_bases(clients[name]) else ["pretrained models"]
     workers = {worker.name for worker in plan.workers}
     # Do not ask the chain: it lists workers of an earlier run that have not started again yet.
     missing += [
@@ -65,6 +71,17 @@ async def _missing(ensemble: Ensemble, clients: "Clients") -> tuple[str, ...]:
         if service.spec.name in workers and not service.has_said(REGISTERED)
     ]
     return tuple(missing)
+
+
+async def _knows_bases(client: "Client") -> bool:
+    """Before that, nobody would audit a batch."""
+    from p2p_aios.ledger.learning.bases import list_bases
+    from p2p_aios.ledger.query import NoParameters
+
+    with suppress(AiosError):
+        members = await client.read(list_bases, NoParameters())
+        return all(member.bases.ids or member.bases.owners for member in members)
+    return False
 
 
 def require_hope(services: Iterable[ServiceProcess]) -> None:

@@ -17,6 +17,7 @@ from p2p_aios.system.children import child_environment, python_command
 from p2p_aios.system.process import ONE_THREAD
 from p2p_aios.types.compute import SUBMITTERS_MAX
 from p2p_aios.types.genesis import chain_id
+from p2p_aios.types.pretrained import TABLES_ONLY
 from p2p_aios.units import Hash
 from testnet.ensemble.ensemble import Stages
 from testnet.ensemble.service import ServiceSpec
@@ -36,6 +37,7 @@ AIOS: Final = python_command("p2p_aios.cli.main")
 WORKER: Final = python_command("p2p_aios.cli.worker.commands")
 """`aios worker`."""
 HOSTILE_WORKER: Final = python_command("p2p_aios.cli.attack.hostile_worker")
+LYING_WORKER: Final = python_command("p2p_aios.cli.attack.lying_worker")
 NODE_MODULES: Final = ("p2p_aios.cli.main", "p2p_aios.cli.node.commands", "p2p_aios.node.run")
 WORKER_MODULES: Final = (
     "p2p_aios.cli.main",
@@ -130,6 +132,8 @@ def worker_service(
     served = (word for account in accounts for word in ("--allow-submitter", account))
     modules = (word for each in plan.modules for word in ("--allow-module", each))
     bases = (f"--allow-base={name}" for name in plan.bases)
+    if plan.batches is not None:
+        own_options += batch_options(plan)
     ray_options: tuple[str, ...] = ()
     if ray is not None:
         place = ("--address", f"{ray.ip}:{ray.port}", "--node-ip", worker.ray_ip)
@@ -137,6 +141,10 @@ def worker_service(
     command = ("join", *named, *served, *modules, *bases, *own_options, *ray_options, "--json")
     program = (*HOSTILE_WORKER, attack) if worker.is_hostile else WORKER
     return _service(layout, plan, worker.name, (*program, *command), preload)
+
+
+def batch_options(plan: Plan) -> tuple[str, ...]:
+    return tuple(f"--allow-batch={name}" for name in plan.batches or (TABLES_ONLY,))
 
 
 def _wallets(layout: Layout) -> list[str]:

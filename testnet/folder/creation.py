@@ -32,6 +32,7 @@ from p2p_aios.node.genesis import (
     wallet_balance,
 )
 from p2p_aios.params import Params
+from p2p_aios.types.pretrained import OWNERS_MAX, AllowedBases
 from p2p_aios.units import Address, Amount
 from testnet.bitcoin.years import blocks_of, write_years
 from testnet.folder.digits import write_digits
@@ -67,6 +68,7 @@ OWN_ENTRIES: Final = (
 )  # fmt: skip
 """What a testnet stores in its folder, in the order of removal. AIOS removes nothing else there."""
 NETWORK_PREFIX: Final = "testnet-"
+BATCH_OWNERS: Final = ("sentence-transformers/*", "HuggingFaceTB/*")
 GENESIS_BYTES_MAX: Final = 16 << 20
 
 
@@ -100,6 +102,14 @@ class Wish:
     """How long a vote of the DAO takes, with the preset `fast`."""
     bases: tuple[str, ...] = ()
     """As in `Plan`."""
+    batches: tuple[str, ...] | None = None
+    """As in `Plan`. A testnet for users has `usual_batches`."""
+
+
+def usual_batches(bases: tuple[str, ...] = ()) -> tuple[str, ...]:
+    """The models of the manual's examples, if a validator can accept them beside these bases."""
+    names = tuple(dict.fromkeys((*bases, *BATCH_OWNERS)))
+    return names if len(AllowedBases(names).owners) <= OWNERS_MAX else bases
 
 
 def create(layout: Layout, wish: Wish, *, may_replace: bool = False) -> Plan:
@@ -108,10 +118,11 @@ def create(layout: Layout, wish: Wish, *, may_replace: bool = False) -> Plan:
     may_replace: it takes the place of a testnet that is there, which must not run.
 
     Raises Invalid: `testnet_size`, `unknown_preset`, `testnet_exists`, `testnet_folder_foreign`,
-    and as `write_years`; Unavailable(`ports_exhausted`).
+    `bases_malformed`, and as `write_years`; Unavailable(`ports_exhausted`).
     """
     params = wish.params or params_of(wish.preset)
     _check_size(wish)
+    AllowedBases((*wish.bases, *(wish.batches or ()))).check()
     if not layout.plan_file.exists():
         _check_unused(layout)
     elif not may_replace:
@@ -134,7 +145,8 @@ def _write_testnet(layout: Layout, wish: Wish, params: Params) -> Plan:
         dormant_sat, chapters = years.dormant_sat, years.chapters
     if wish.preset == QUICK_PRESET:
         chapters = tuple(quicken(edition, params, wish.voting_s) for edition in chapters)
-    plan = _make_plan(wish)
+    has_batches = any(it.chapter == "compute" and it.version >= 3 for it in chapters)
+    plan = replace(_make_plan(wish), batches=wish.batches if has_batches else None)
     validators = {node.name: make_validator_keys() for node in plan.nodes}
     wallets = {name: generate_key() for name in WALLETS}
     workers = {layout.worker(worker.name): generate_key() for worker in plan.workers}
@@ -284,8 +296,8 @@ def _config(plan: Plan, node: NodePlan, peers: list[str]) -> dict[str, Any]:
         }
     if plan.modules:
         config.setdefault("compute", {})["modules"] = list(plan.modules)
-    if plan.bases:
-        config.setdefault("compute", {})["bases"] = list(plan.bases)
+    if bases := dict.fromkeys((*plan.bases, *(plan.batches or ()))):
+        config.setdefault("compute", {})["bases"] = list(bases)
     return config
 
 
@@ -305,6 +317,7 @@ class Asked:
     bitcoin: str | None = None
     modules: tuple[str, ...] | None = None
     bases: tuple[str, ...] | None = None
+    batches: tuple[str, ...] | None = None
 
 
 def prepare(layout: Layout, asked: Asked, *, is_fresh: bool = False) -> Plan:
@@ -316,6 +329,7 @@ def prepare(layout: Layout, asked: Asked, *, is_fresh: bool = False) -> Plan:
     named = {field.name: getattr(asked, field.name) for field in fields(asked)}
     named = {name: value for name, value in named.items() if value is not None}
     if is_fresh or not layout.plan_file.exists():
+        named.setdefault("batches", usual_batches(asked.bases or ()))
         return create(layout, Wish(**named), may_replace=is_fresh)
     plan = read_plan(layout)
     found = {
@@ -327,9 +341,12 @@ def prepare(layout: Layout, asked: Asked, *, is_fresh: bool = False) -> Plan:
         "bitcoin": plan.bitcoin,
         "modules": plan.modules,
         "bases": plan.bases,
+        "batches": plan.batches,
     }
     if {**found, **named} != found:
-        modules = ", ".join((*plan.modules, *plan.bases))
+        batches = f"batches of {' and '.join(plan.batches or ['tables'])}"
+        told = [] if asked.batches is None else ["no batches" if plan.batches is None else batches]
+        modules = ", ".join((*plan.modules, *plan.bases, *told))
         raise Invalid(
             "testnet_differs",
             f"{layout.root} holds a testnet of {found['nodes']} nodes and {found['workers']} "

@@ -102,6 +102,9 @@ class Plan:
     """Of a migrated testnet: accounts for which its workers have trained, and go on training."""
     bases: tuple[str, ...] = ()
     """Pretrained models that its nodes and workers accept."""
+    batches: tuple[str, ...] | None = None
+    """Pretrained models whose batch jobs its workers run and its nodes audit. None: its workers
+    run no batches, also not of other models."""
 
     @property
     def has_digits(self) -> bool:
@@ -283,6 +286,7 @@ def _plan_of(value: dict[str, Any]) -> Plan:
         has_examiners=bool(value.get("has_examiners", True)),
         submitters=tuple(map(str, value.get("submitters", ()))),
         bases=tuple(map(str, value.get("bases", ()))),
+        batches=None if value.get("batches") is None else tuple(map(str, value["batches"])),
     )
 
 

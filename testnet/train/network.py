@@ -29,7 +29,7 @@ from p2p_aios.units import Address, Millis
 from testnet.ensemble.logs import tail
 from testnet.ensemble.readiness import LOG_LINES
 from testnet.ensemble.state import is_supervised, read_state
-from testnet.folder.creation import Wish, create
+from testnet.folder.creation import Wish, create, usual_batches
 from testnet.folder.governance import VOTING_S
 from testnet.folder.layout import Layout, Plan, invite
 from testnet.train.preparation import PreparedTraining
@@ -73,6 +73,7 @@ def create_network(layout: Layout, prepared: PreparedTraining, voting_s: float =
         search_path=search_path() if request.code else (),
         voting_s=voting_s,
         bases=_bases_of(features),
+        batches=None if request.keep is None else usual_batches(_bases_of(features)),
     )
     layout.root.mkdir(mode=0o700, parents=True, exist_ok=True)
     plan = create(layout, wish)

@@ -12,19 +12,23 @@ import subprocess
 import sys
 import time
 from collections.abc import Iterator, Sequence
-from contextlib import contextmanager
+from contextlib import closing, contextmanager, suppress
 from dataclasses import dataclass, replace
 from pathlib import Path
 
 import pytest
 import trio
 
+from compute.contributor.batches.process import BatchConsent, BatchProcess
+from compute.contributor.standalone.own_cluster import OwnCluster
 from p2p_aios.crypto.keystore import load_keystore
+from p2p_aios.ledger.compute.records import JobStatus
 from p2p_aios.ledger.learning.queries import RoundView
 from p2p_aios.ledger.learning.records import RoundPhase
 from p2p_aios.params import PRESETS
 from p2p_aios.sdk import Client
 from p2p_aios.types.learning import TaskId, Verdict
+from p2p_aios.types.pretrained import AllowedBases
 from p2p_aios.units import AIOS, Address
 from testnet.demo.submission import submit_digits
 from testnet.ensemble.processes import find_processes
@@ -32,6 +36,8 @@ from testnet.folder import digits
 from testnet.folder.creation import Wish, create
 from testnet.folder.digits import digits_task
 from testnet.folder.layout import layout_at
+from tests.compute.contributor.test_batch_worker import PART, make_part, order_part
+from tests.compute.pretrained.tiny import BERT, write_pretrained
 from tests.live.aios_here import AiosHere
 from tests.live.standing_testnet import QUICK_BLOCKS, Standing
 from tests.system.traps import SPRUNG, set_traps, sprung_in
@@ -75,7 +81,8 @@ class Machine:
 def testnet(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Standing]:
     layout = layout_at(tmp_path_factory.mktemp("contributors"))
     params = replace(PRESETS["fast"], block_interval_ms=QUICK_BLOCKS)
-    plan = create(layout, Wish(nodes=1, workers=2, params=params))
+    bert = write_pretrained(tmp_path_factory.mktemp("bert"), BERT)
+    plan = create(layout, Wish(nodes=1, workers=2, params=params, batches=(str(bert),)))
     sprung = set_traps(layout.root)
 
     def aios(*words: str) -> None:
@@ -108,6 +115,35 @@ def test_a_testnet_runs_nothing_of_its_working_folder(testnet: Standing) -> None
     """Supervisor, node, gateway, Ray head, raylet, Ray's workers: the actors have answered once the
     testnet is up."""
     assert sprung_in(testnet.layout.root / SPRUNG) == set()
+
+
+async def test_a_part_goes_through_the_operators_cluster(testnet: Standing, tmp_path: Path) -> None:
+    arguments, output = make_part(tmp_path)
+    alice = load_keystore(testnet.layout.wallet("alice"), None)
+    async with testnet.client() as client:
+        await client.put_blob(PART)
+        await client.wait(id := await client.send(alice, order_part(arguments)))
+        with trio.fail_after(WAIT_S_MAX):
+            while (job := await client.job(id)).status is not JobStatus.SETTLED:
+                await trio.sleep(0.2)
+        assert await client.get_blob(job.receipt.output) == output
+
+
+def test_actors_share_parts_and_a_dead_one_is_replaced(testnet: Standing, tmp_path: Path) -> None:
+    def actors() -> Iterator[int]:
+        for row in find_processes(testnet.plan.id):
+            with suppress(OSError):
+                if b"RowActor" in Path(f"/proc/{row.id.pid}/cmdline").read_bytes():
+                    yield row.id.pid
+
+    (arguments, output), ray = make_part(tmp_path), testnet.plan.ray
+    with closing(BatchProcess(BatchConsent(AllowedBases((str(tmp_path),)), 2))) as process:
+        process.cluster = OwnCluster(f"{ray.ip}:{ray.port}", testnet.layout.ray_token)
+        assert process.answer(arguments, [PART]) == output
+        killed, kept = actors()
+        os.kill(killed, signal.SIGKILL)
+        assert process.answer(arguments, [PART]) == output
+        assert kept in actors()
 
 
 def test_attackers_join_take_part_and_leave(testnet: Standing, tmp_path: Path) -> None:

@@ -4,6 +4,7 @@ import json
 import socket
 import stat
 import time
+from dataclasses import replace
 from pathlib import Path
 from types import SimpleNamespace
 from typing import Any
@@ -24,6 +25,8 @@ from p2p_aios.node.config import load_config
 from p2p_aios.types.genesis import chain_id, genesis_from_json
 from p2p_aios.units import Hash
 from testnet.ensemble.readiness import RESTARTS_MAX, require_hope
+from testnet.ensemble.roster import stages_of
+from testnet.folder import creation
 from testnet.folder.creation import Asked, Wish, create, prepare, remove
 from testnet.folder.digits import TRAINING_MAX, digits_task, divide_among, make_offer, slice_rows
 from testnet.folder.layout import EXAMINERS, Layout, layout_at, read_plan, runtime_folder
@@ -269,3 +272,31 @@ def test_a_training_without_ray_has_workers_modules_and_a_prompt_rpc(tmp_path: P
     assert plan.service_names() == ("node-0", "worker-0", "worker-1")
     assert (config.compute.ray, config.compute.modules) == ((), ("nets:Net",))
     assert config.rpc.niceness == 0
+
+
+@pytest.mark.parametrize(
+    ("batches", "version", "allowed"),
+    [
+        (None, 3, ["sentence-transformers/*", "HuggingFaceTB/*"]),
+        (("other/*",), 3, ["other/*"]),
+        ((), 3, ["tables"]),
+        (None, 2, []),
+    ],
+)
+def test_workers_and_validators_allow_the_same_batches(
+    tmp_path, monkeypatch, batches, version, allowed
+):
+    editions = (
+        replace(e, version=version) if e.chapter == "compute" else e
+        for e in creation.FIRST_EDITIONS
+    )
+    monkeypatch.setattr(creation, "FIRST_EDITIONS", tuple(editions))
+    layout = layout_at(tmp_path)
+    plan = prepare(layout, Asked(1, 1, batches=batches))
+    assert plan == read_plan(layout)
+    words = (word.partition("=") for spec in stages_of(layout, plan)[1] for word in spec.argv)
+    assert [name for option, _, name in words if option == "--allow-batch"] == allowed
+    accepted = load_config(layout.node("node-0") / "config.toml").compute.bases
+    assert set(accepted) == set(allowed) - {"tables"}
+    with pytest.raises(Invalid, match=r"testnet_differs.*batches"):
+        prepare(layout, Asked(batches=("third/*",)))

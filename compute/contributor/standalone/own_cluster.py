@@ -7,7 +7,6 @@ gets the rows, and its answers are unpickled. So all its machines must belong to
 """
 
 import pickle
-import subprocess
 import sys
 from collections.abc import AsyncIterator, Callable, Iterable, Iterator
 from contextlib import asynccontextmanager, suppress
@@ -16,7 +15,6 @@ from functools import partial
 from itertools import chain, islice
 from multiprocessing.connection import Connection
 from pathlib import Path
-from socket import socketpair
 from threading import Lock
 from typing import Any, Final, TypeVar
 
@@ -24,12 +22,10 @@ import cloudpickle
 import trio
 
 from compute.cluster.joining import join_cluster
-from compute.models.overtime import check_overtime
+from compute.contributor.piped_child import POLL_S, PipedChild
 from p2p_aios.errors import AiosError, Invalid, Unavailable
-from p2p_aios.system.children import public_environment, python_command
 from p2p_aios.types.gateway import error_of, failure_of
 
-POLL_S: Final = 0.2
 JOINING_S_MAX: Final = 90.0
 WINDOW_CALLS: Final = 16
 """The most calls of one `map` that are on the cluster at once."""
@@ -51,7 +47,7 @@ class ClusterRunner:
 
     def __init__(self, cluster: OwnCluster, device: str) -> None:
         self._arguments = (cluster.address, cluster.token_file, int(device.startswith("cuda")))
-        self._driver: tuple[subprocess.Popen[bytes], Connection] | None = None
+        self._driver: PipedChild | None = None
         self._turn = Lock()
 
     def __call__(self, work: Callable[[], T], /) -> T:
@@ -70,46 +66,33 @@ class ClusterRunner:
 
     def _run(self, work: bytes, calls: Iterable[tuple[Any, ...]]) -> list[Any]:
         try:
-            pipe = self.connect()
+            driver = self.connect()
             try:
                 for message in chain([work], map(pickle.dumps, calls), [b""]):
-                    pipe.send_bytes(message)
+                    driver.pipe.send_bytes(message)
             except BaseException:
                 self.close()  # The driver would take the next work for the rest of this one.
                 raise
-            return _receive(pipe)
+            return _receive(driver)
         except (OSError, EOFError, Unavailable) as error:
             # Ray ends the work of a driver that is gone.
             self.close()
             raise error if isinstance(error, Unavailable) else _failed(error) from None
 
-    def connect(self) -> Connection:
+    def connect(self) -> PipedChild:
         if self._driver is None:
-            near, theirs = socketpair()
-            ours = Connection(near.detach())
-            with theirs:
-                command = python_command(__name__, *self._arguments, theirs.fileno())
-                process = subprocess.Popen(
-                    command,
-                    stdin=subprocess.DEVNULL,
-                    stdout=subprocess.DEVNULL,
-                    pass_fds=[theirs.fileno()],
-                    env=public_environment(),
-                    start_new_session=True,
-                )
-            self._driver = process, ours
+            self._driver = PipedChild(__name__, *self._arguments)
             try:
-                _receive(ours)
+                _receive(self._driver)
             except Invalid as fault:
                 self.close()
                 raise _failed(fault) from None  # no submitter is told about this
-        return self._driver[1]
+        return self._driver
 
     def close(self) -> None:
         driver, self._driver = self._driver, None
         if driver is not None:
-            driver[0].kill()
-            driver[0].wait()
+            driver.kill()
 
 
 @asynccontextmanager
@@ -133,13 +116,11 @@ async def open_runner(cluster: OwnCluster, device: str) -> AsyncIterator[Cluster
         runner.close()
 
 
-def _receive(pipe: Connection) -> list[Any]:
-    while not pipe.poll(POLL_S):
-        check_overtime()
-    return list(map(_unpack, pipe.recv()))
+def _receive(driver: PipedChild) -> list[Any]:
+    return list(map(unpack_answer, pickle.loads(driver.receive())))
 
 
-def _unpack(answer: bytes) -> Any:
+def unpack_answer(answer: bytes) -> Any:
     result, failure, details = pickle.loads(answer)
     if failure is not None:
         error = error_of(failure)
@@ -168,7 +149,7 @@ def _refuse(error: AiosError) -> bytes:
     return pickle.dumps((None, failure_of(0, error), error.details))
 
 
-def _calculate(order: bytes, arguments: bytes) -> bytes:
+def calculate_packed(order: bytes, arguments: bytes) -> bytes:
     return _answer(partial(pickle.loads(order), *pickle.loads(arguments)))
 
 
@@ -180,7 +161,7 @@ def main(address: str, token_file: str, gpus: str, socket: str) -> None:
         order = pipe.recv_bytes()
         import ray
 
-        calculate = ray.remote(num_gpus=int(gpus), max_retries=0)(_calculate)
+        calculate = ray.remote(num_gpus=int(gpus), max_retries=0)(calculate_packed)
         while True:
             work = ray.put(order)
             results = [calculate.remote(work, call) for call in iter(pipe.recv_bytes, b"")]

@@ -51,6 +51,7 @@ from p2p_aios.params import Params
 from p2p_aios.sdk.blobs import BLOB_BYTES_MAX
 from p2p_aios.sdk.client import Client
 from p2p_aios.types.action import Action
+from p2p_aios.types.compute import JobKind
 from p2p_aios.types.gateway import Terms, WorkRequest
 from p2p_aios.types.learning_work import RevealRound, RevealSlice
 from p2p_aios.units import Amount, Cid, Height
@@ -99,6 +100,8 @@ class DutyPerformer:
         """The next one. None: as the chain says."""
         self._uploaded: set[Cid] = set()
         """What the node in use has got."""
+        self._model: dict[Cid, bytes] = {}
+        """The blobs of the latest batch's model, which all its parts need."""
 
     async def run(self, client: Client, params: Params) -> None:
         """Do what is due. Ends only by raising the reason to leave this node."""
@@ -191,6 +194,8 @@ class DutyPerformer:
                 for cid in job.order.inputs:
                     room = INPUT_BYTES_MAX - sum(map(len, self._progress[duty].inputs.values()))
                     inputs.append(await self._fetch(client, duty, cid, min(room, BLOB_BYTES_MAX)))
+                if job.order.kind is JobKind.BATCH:
+                    self._model = dict(zip(job.order.inputs[1:], inputs[1:], strict=True))
             case ServeDuty():
                 return await self._serve(client, duty)
             case _:
@@ -211,6 +216,8 @@ class DutyPerformer:
 
     async def _fetch(self, client: Client, duty: OwnDuty, cid: Cid, bytes_max: int) -> bytes:
         held = self._progress[duty].inputs
+        if cid in self._model and len(self._model[cid]) <= bytes_max:
+            held[cid] = self._model[cid]
         if cid not in held:
             with self._contact.patiently(FINDING_S, bytes_max):
                 held[cid] = await client.get_blob(cid, bytes_max)

@@ -31,7 +31,7 @@ class PresenceKeeper:
     ) -> None:
         self._key, self._origins, self._folder = key, origins, folder
         self._needs_approval = needs_approval
-        self._is_asked = needs_approval or any(o.name != sites.DEFAULT_TABLE for o in origins)
+        self._is_asked = any(needs_approval or o.name != sites.DEFAULT_TABLE for o in origins)
         self.errand = Errand("the description of this site", self._find_due, is_free=False)
         self._described = trio.Event()
         self._stamps: object = None
@@ -46,7 +46,7 @@ class PresenceKeeper:
         address, prove = self._key.address, visit.watch.prove
         if self._stamps is None:
             is_wanted = self._is_asked or (await prove(PRIVATE)).record is not None
-            if not is_wanted:
+            if not is_wanted or not self._origins:
                 if (await prove(SITE_PRESENCES, address)).record is not None:
                     return DescribeSite((), needs_approval=False)
                 self.errand.end()

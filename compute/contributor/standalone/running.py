@@ -40,7 +40,7 @@ from p2p_aios.units import Amount
 class StandaloneConfig:
     source: ChainSource
     """Its nodes, and its folder."""
-    data: DataOrigin
+    data: DataOrigin | None
     policy: Policy
     offer: WorkerOffer | None
     """None: it does not register."""
@@ -73,8 +73,9 @@ async def _run(
     config: StandaloneConfig, key: KeyPair, registered: Callable[[Amount], None]
 ) -> None:
     orders, contact = ProvenOrders(config.source), NodeContact(config.source, key)
-    origins = (config.data, *config.further)
+    origins = (config.data, *config.further) if config.data else ()
     agent = Agent(key, config.policy, None, config.source.folder, orders, origins)
+    agent.batches.cluster = config.cluster
     limits = agent.gate and check_limits(agent.folder, origins, config.policy.studies.rules)
     place = PlaceKeeper(agent, contact, registered)
     is_worker = bool(config.policy.kinds)
@@ -103,6 +104,7 @@ async def _run(
                 await site.close_all()
 
     async with open_tasks() as nursery, AsyncExitStack() as stack:
+        stack.callback(agent.batches.close)
         # After a crash, a reveal may be due. It must not wait for the data.
         nursery.start_soon(follow)
         if config.page is not None:
@@ -119,7 +121,9 @@ async def _run(
             runner = await stack.enter_async_context(opening)
             for table in agent.tables.values():
                 table.trainer.runner = runner
-        if config.further or config.policy.needs_approval:
+            if config.data is None:
+                runner.close()  # It has checked the cluster, and starts again if a job needs it.
+        if config.data is None or config.further or config.policy.needs_approval:
             # A table may be meant only for studies, and be too small or too large for training.
             for origin in origins:
                 agent.table(origin.name).unread = origin

@@ -25,6 +25,7 @@ from p2p_aios.errors import Invalid, Trait, Unavailable
 from p2p_aios.ledger.studies.records import StudyRecord
 from p2p_aios.tables.scanning import ScannedTable
 from p2p_aios.types.privacy import UNBOUNDED
+from p2p_aios.types.sites import DEFAULT_TABLE
 
 T = TypeVar("T")
 
@@ -47,7 +48,8 @@ class SiteHoldings:
         """One for all tables, since two of them may have the same people."""
         limit = self.consent.epsilon_max, self.consent.delta
         accounts = find_accounts(folder)
-        self._budgets = {name: PrivacyBudget(accounts, *limit) for name in self._origins}
+        names = list(self._origins) or [DEFAULT_TABLE]
+        self._budgets = {name: PrivacyBudget(accounts, *limit) for name in names}
         self.budget = find_table(self._budgets, "")
         """It pays the charges of all tables, which name their accounts."""
         self._stamps: dict[str, object] = {}

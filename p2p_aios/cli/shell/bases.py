@@ -8,7 +8,7 @@ import typer
 
 from p2p_aios.cli.shell.progress import open_steps
 from p2p_aios.system.paths import with_folders
-from p2p_aios.types.pretrained import OWNER_PARAMETERS, AcceptedBases, AllowedBases
+from p2p_aios.types.pretrained import OWNER_PARAMETERS, TABLES_ONLY, AcceptedBases, AllowedBases
 
 if TYPE_CHECKING:
     from compute.features.document import FeaturesDocument
@@ -23,10 +23,15 @@ def allowed_bases(names: Sequence[str], parameters_max: int = OWNER_PARAMETERS) 
     return allowed
 
 
+def allowed_batches(names: Sequence[str], parameters_max: int = OWNER_PARAMETERS) -> AllowedBases:
+    """The pretrained models among the values of --allow-batch. Raises as `allowed_bases`."""
+    return allowed_bases([name for name in names if name != TABLES_ONLY], parameters_max)
+
+
 def fetch_allowed(allowed: AllowedBases) -> AcceptedBases | None:
     """None if there are none. Raises as `open_pretrained`."""
-    if not allowed.names:
-        return None
+    if not allowed.models:
+        return allowed.of_owners if allowed.names else None
     from compute.pretrained.bases import accept_bases
 
     with open_steps() as show:

@@ -13,7 +13,7 @@ from typing import TYPE_CHECKING, Annotated, Final
 import typer
 
 from p2p_aios.cli.shell.arguments import JsonOption
-from p2p_aios.cli.shell.bases import allowed_bases, fetch_allowed
+from p2p_aios.cli.shell.bases import allowed_bases, allowed_batches, fetch_allowed
 from p2p_aios.cli.shell.display import emit_json
 from p2p_aios.cli.shell.plugins import new_group
 from p2p_aios.cli.shell.session import current
@@ -53,6 +53,15 @@ BasesOption = Annotated[
         help="Nodes and contributors accept this pretrained model. Repeat it for more.",
     ),
 ]
+BatchesOption = Annotated[
+    list[str] | None,
+    typer.Option(
+        "--allow-batch",
+        metavar="MODEL",
+        help="Run and audit batch jobs with this pretrained model; `tables` for none. Repeat it "
+        "for more. Default: 'sentence-transformers/*', 'HuggingFaceTB/*' and each --allow-base.",
+    ),
+]
 
 
 @app.command()
@@ -76,6 +85,7 @@ def up(
     ] = None,
     modules: ModulesOption = None,
     bases: BasesOption = None,
+    batches: BatchesOption = None,
     fresh: Annotated[
         bool, typer.Option("--fresh", help="Replace the old chain and its keys with new ones.")
     ] = False,
@@ -103,12 +113,14 @@ def up(
         raise running_refusal(layout)
     accepted = allowed_bases(bases or ())
     fetch_allowed(accepted)
+    fetch_allowed(batched := allowed_batches(batches or ()))
     if fresh and layout.plan_file.exists():
         trio.run(take_down, layout)
     chain = None if bitcoin is None else str(bitcoin.absolute())
     allowed = tuple(modules) if modules else None
     has_ray = False if no_ray else None
-    asked = Asked(nodes, workers, preset, has_ray, None, chain, allowed, accepted.names or None)
+    models = accepted.names or None, batched.names if batches else None
+    asked = Asked(nodes, workers, preset, has_ray, None, chain, allowed, *models)
     prepare(layout, asked, is_fresh=fresh)
     is_json = as_json or current().is_json
     if detach:

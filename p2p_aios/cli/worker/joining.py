@@ -10,6 +10,7 @@ import trio
 import typer
 
 from compute.cluster.environment import check_token, parse_host_port, short_folder
+from compute.contributor.offering import BATCH_CAPACITY, CAPACITY, USUAL_KINDS, choose_kinds
 from p2p_aios.cli.shell.arguments import (
     JsonOption,
     KeyOption,
@@ -24,6 +25,7 @@ from p2p_aios.cli.shell.display import emit_json
 from p2p_aios.cli.shell.optiongroup import spread
 from p2p_aios.cli.shell.session import current
 from p2p_aios.cli.shell.table_options import TableReading
+from p2p_aios.cli.worker.batches import BatchConsentOptions
 from p2p_aios.cli.worker.log import PageOption
 from p2p_aios.cli.worker.options import (
     ChainOptions,
@@ -39,12 +41,13 @@ from p2p_aios.system.settings import read_settings
 from p2p_aios.system.terminal import join_lines, log_to_stderr, say
 from p2p_aios.types.compute import JobKind
 from p2p_aios.types.membership import MemberRole
-from p2p_aios.types.pretrained import AcceptedBases
+from p2p_aios.types.pretrained import TABLES_ONLY, AcceptedBases
 from p2p_aios.types.protection import Protection
 from p2p_aios.units import FIXED_ONE, Amount, Hash, format_amount, parse_amount
 
 if TYPE_CHECKING:
     from compute.contributor.agent import Policy
+    from compute.contributor.batches.process import BatchConsent
     from compute.contributor.registration import WorkerOffer
     from compute.contributor.standalone.own_cluster import OwnCluster
     from compute.contributor.standalone.running import StandaloneConfig
@@ -52,13 +55,13 @@ if TYPE_CHECKING:
     from compute.privacy.consent import Consent
     from p2p_aios.crypto.keys import KeyPair
 
-KINDS: Final = ",".join(kind.name.lower() for kind in JobKind)
+KINDS: Final = ",".join(kind.name.lower() for kind in USUAL_KINDS)
 
 JobKindsOption = Annotated[
     str | None,
     typer.Option(
         help=f"Kinds of job to accept, separated by commas. Default: {KINDS}; none with "
-        "--allow-study."
+        "--allow-study; standing without --data. --allow-batch adds batch."
     ),
 ]
 _ray_option = partial(typer.Option, rich_help_panel="If you use Ray")
@@ -102,7 +105,12 @@ InviteOption = Annotated[
     ),
 ]
 CapacityOption = Annotated[
-    int, typer.Option(min=1, max=64, help="Number of jobs at the same time.")
+    int | None,
+    typer.Option(
+        min=1,
+        max=64,
+        help=f"Jobs at the same time. Default: {CAPACITY}; {BATCH_CAPACITY} with --allow-batch.",
+    ),
 ]
 
 
@@ -189,7 +197,9 @@ class RayOptions:
 
         if self.ray is None:
             return None
-        token_file = require_token(self.ray, self.ray_token_file)
+        rays = os.environ.get("RAY_AUTH_TOKEN_PATH") or os.path.expanduser("~/.ray/auth_token")
+        usual = Path(rays) if os.path.isfile(rays) else None
+        token_file = require_token(self.ray, self.ray_token_file or usual)
         check_token(token_file)
         return OwnCluster(self.ray, token_file)
 
@@ -200,17 +210,19 @@ class ContributorOptions:
     folder: FolderOption = None
     page: PageOption = None
     home: HomeOption = None
-    capacity: CapacityOption = 2
+    capacity: CapacityOption = None
     kinds: JobKindsOption = None
     bond: BondOption = None
     fee_max: Annotated[str, typer.Option(help="Highest fee of one transaction, in AIOS.")] = "0.1"
 
-    def offer(self, consent: "Consent") -> "WorkerOffer":
+    def offer(self, consent: "Consent", batches: "BatchConsent | None") -> "WorkerOffer":
         from compute.contributor.registration import WorkerOffer
 
         locked = None if self.bond is None else checked(parse_amount)(self.bond)
         validator = checked(parse_address)(self.home) if self.home else None
-        return WorkerOffer(validator, self.capacity, locked, bases=_open_bases(consent))
+        capacity = self.capacity or (BATCH_CAPACITY if batches else CAPACITY)
+        models = fetch_allowed(batches.bases) if batches else None
+        return WorkerOffer(validator, capacity, locked, bases=_open_bases(consent), batches=models)
 
 
 @spread
@@ -224,6 +236,7 @@ def join(
     chain: ChainOptions,
     cluster: RayOptions,
     work: ContributorOptions,
+    batching: BatchConsentOptions,
     invite: InviteOption = None,
     key: KeyOption = "default",
     passphrase_file: PassphraseOption = None,
@@ -239,6 +252,7 @@ def join(
     \b
     aios worker join --invite east.invite --data patients.csv
     aios worker join --rpc https://a.example.org --data mine.csv --allow-submitter aios1...
+    aios worker join --rpc https://a.example.org --allow-batch 'sentence-transformers/*'
     aios worker join --address 192.168.1.5:6379 --token-file ray.token --data mine.csv
     """
     os.environ.update(ONE_THREAD)  # before the next line imports numpy
@@ -247,24 +261,31 @@ def join(
     from compute.contributor.worker import WorkerConfig
 
     studies, kinds = _widen(studies, work.kinds, bool(invite) or _is_invited(key))
+    allowed = checked(_choose_kinds)(kinds, studies, tables, batching)
     urls, named = chain.open_nodes(as_json), chain.named()
     operators, own = cluster.operators(len(urls), consent, studies), cluster.own()
-    allowed, limit = _choose_kinds(studies, kinds), checked(parse_amount)(work.fee_max)
+    batches, limit = (
+        batching.consent(consent.base_parameters_max),
+        checked(parse_amount)(work.fee_max),
+    )
     early = checked(replace(consent, submitters=None).consent)()  # only members look up names
     site = studies.consent(early, rules.rules(), is_standalone=operators is None)
-    offer, is_registered, page = work.offer(early), work.is_registered, work.page
+    offer, is_registered, page = work.offer(early, batches), work.is_registered, work.page
     if invite is not None:
         tables.origins(use, reading)  # before the invitation is spent
         urls = _accept(invite, chain, key, passphrase_file)
     given, keys = checked(consent.consent)(), unlock(key, passphrase_file)
-    origin, *further = tables.origins(use, reading, is_standalone=operators is None)
+    origins = tables.origins(use, reading, is_standalone=operators is None)
+    origin = next(iter(origins), None)
     kept = work.folder or _default_folder(keys)
     log_to_stderr()
     if operators is None:
         source = chain.source(urls, kept)
-        policy = Policy(source.chain_id, limit, allowed, given, site, studies.needs_approval)
+        policy = Policy(
+            source.chain_id, limit, allowed, given, site, studies.needs_approval, batches
+        )
         alone = StandaloneConfig(source, origin, policy, offer if is_registered else None, own)
-        return _work_alone(replace(alone, further=tuple(further), page=page), keys)
+        return _work_alone(replace(alone, further=origins[1:], page=page), keys)
     place, url = cluster.place(operators[0], keys), current().rpc if is_registered else None
     chain_id = _settle_chain(kept, named, url)
     config = WorkerConfig(
@@ -275,7 +296,7 @@ def join(
         ray_folder=cluster.ray_folder or short_folder(kept),
         log_file=cluster.log_file or kept / "ray.log",
         data=origin,
-        policy=Policy(chain_id, limit, allowed, given),
+        policy=Policy(chain_id, limit, allowed, given, batches=batches),
         source=consent.source(chain_id, kept),
         rpc_url=url,
         rpc_token=current().token,
@@ -368,6 +389,7 @@ def _introduce(keys: "KeyPair", policy: "Policy", folder: Path, *, is_checking: 
     name, chain = format_address(keys.address), policy.chain_id.hex()
     consent, epsilon = policy.consent, policy.consent.epsilon_max
     studies = ", ".join(kind.name for kind in policy.studies.offered)
+    models = (TABLES_ONLY, *policy.batches.bases.names) if policy.batches else ()
     heading = [
         f"contributor {name}",
         f"chain {chain}",
@@ -379,7 +401,12 @@ def _introduce(keys: "KeyPair", policy: "Policy", folder: Path, *, is_checking: 
         heading = [f"site {current().saved.member}", f"profile {current().saved_name}"]
     text = join_lines(
         *heading,
-        *([f"least protection {protection_text(consent.protection)}"] if policy.kinds else []),
+        *(
+            [f"least protection {protection_text(consent.protection)}"]
+            if JobKind.TRAIN in policy.kinds
+            else []
+        ),
+        *([f"runs batches: {', '.join(models)}"] if models else []),
         *([f"answers studies: {studies}"] if studies else []),
         *([] if epsilon is None else [f"privacy budget ε = {epsilon:g}, δ = {consent.delta:g}"]),
     )
@@ -436,11 +463,17 @@ def check_host(host: str) -> None:
         )
 
 
-def _choose_kinds(studies: StudyConsentOptions, text: str | None) -> tuple[JobKind, ...]:
-    """Whoever allows studies has not agreed to public updates."""
-    if text is None:
-        return () if studies.allow_study else _parse_kinds(KINDS)
-    return checked(_parse_kinds)(text)
+def _choose_kinds(
+    text: str | None,
+    studies: StudyConsentOptions,
+    tables: SiteTableOptions,
+    batching: BatchConsentOptions,
+) -> tuple[JobKind, ...]:
+    named, has_batches = None if text is None else _parse_kinds(text), bool(batching.allow_batch)
+    if named and JobKind.BATCH in named and not has_batches:
+        raise Invalid("kinds_malformed", "the kind batch needs --allow-batch")
+    is_site = bool(studies.allow_study)
+    return choose_kinds(named, has_data=bool(tables.data), is_site=is_site, has_batches=has_batches)
 
 
 def _parse_kinds(text: str) -> tuple[JobKind, ...]:

@@ -22,6 +22,8 @@ from p2p_aios.ledger.membership.queries import list_members
 from p2p_aios.ledger.query import NoParameters
 from p2p_aios.ledger.studies.queries import GetStudySite, get_site
 from p2p_aios.system.terminal import say
+from p2p_aios.types.compute import JobKind
+from p2p_aios.types.pretrained import NO_BASES, TABLES_ONLY
 from p2p_aios.units import Millis
 
 if TYPE_CHECKING:
@@ -92,6 +94,16 @@ def _print_workers(workers: Workers, is_private: bool) -> None:
         for worker in workers
     ]
     print_table((*titles, "protection"), rows)
+    if batching := [worker for worker in workers if JobKind.BATCH in worker.kinds]:
+        say("")
+        rows = [[text_of(it.address, hints["address"]), _batches_text(it)] for it in batching]
+        print_table(("worker", "batches"), rows)
+
+
+def _batches_text(worker: WorkerView) -> str:
+    bases = worker.batches or NO_BASES
+    owners, ids = (f"{owner}/*" for owner in bases.owners), (id.hex()[:16] for id in bases.ids)
+    return ", ".join((TABLES_ONLY, *owners, *ids))
 
 
 def _print_sites(sites: list[dict[str, Any]]) -> None:

@@ -23,14 +23,15 @@ _option = partial(typer.Option, rich_help_panel="If your columns or codes are no
 @dataclass(frozen=True, slots=True)
 class SiteTableOptions:
     data: Annotated[
-        list[str],
+        list[str] | None,
         typer.Option(
             metavar="[NAME=]FILE|DATASET|CID",
             help="Your data: a table such as CSV, Excel or Parquet, an .npz file with x (rows × "
             "columns) and y (class numbers), the folder of a dataset, or a dataset on the storage "
-            "network. Repeat it with names for more tables; that publishes their columns' names.",
+            "network. Repeat it with names for more tables; that publishes their columns' names. "
+            "Only --allow-batch works without it.",
         ),
-    ]
+    ] = None
     mapping: Annotated[
         list[str] | None,
         _option(metavar="[NAME=]FILE", help="A TOML file for the first table, or the named one."),
@@ -51,6 +52,8 @@ class SiteTableOptions:
         from compute.contributor.data.mapping_file import MappingDraft
         from compute.contributor.data.named_tables import arrange_tables
 
+        if not self.data:
+            return ()
         named = [_split_name(text, DEFAULT_TABLE) for text in self.data]
         places, first = {name: checked(parse_data)(text) for name, text in named}, named[0][0]
         if len(places) < len(named):

@@ -12,7 +12,7 @@ from p2p_aios.ledger.learning.bases import bases_of, check_acceptance
 from p2p_aios.ledger.state import State
 from p2p_aios.node.work.kinds import Tools
 from p2p_aios.types.learning_work import BasesOpened, OpenBases
-from p2p_aios.types.pretrained import NO_BASES, AcceptBases, AcceptedBases
+from p2p_aios.types.pretrained import AcceptBases, AcceptedBases
 from p2p_aios.units import Amount
 
 DOWNLOAD_S_MAX: Final = 3600.0
@@ -43,8 +43,8 @@ class BasesWork:
 
     async def _open(self) -> AcceptedBases:
         allowed, gateway = self.tools.bases, self.tools.gateway
-        if not allowed.names:
-            return NO_BASES
+        if not allowed.models:
+            return allowed.of_owners
         if gateway.is_configured:
             with trio.move_on_after(PAUSE_S_MAX):
                 await gateway.wait_up()

@@ -41,6 +41,8 @@ class Contributors:
         self._transactions = transactions
         self._blobs = blobs
         self._working: KeyedLocks[Address] = KeyedLocks()
+        self.batching: KeyedLocks[Address] = KeyedLocks()
+        """Held while it is asked for a part. More calls would leave its actor none for a reveal."""
         self._signing: KeyedLocks[Address] = KeyedLocks()
 
     async def work(

@@ -4,24 +4,30 @@ from collections.abc import Iterator
 from functools import partial
 from typing import Final
 
+import trio
+
 from p2p_aios.errors import Unavailable
 from p2p_aios.ledger.compute.records import JOBS, ComputeJob
 from p2p_aios.ledger.lookup import list_open_jobs, read_job
 from p2p_aios.ledger.state import StateReader
 from p2p_aios.node.peers.blobs import JOBS_QUARTERS
-from p2p_aios.node.work.gateway import Inputs
+from p2p_aios.node.work.gateway import CALL_S, Inputs
 from p2p_aios.node.work.kinds import DutyKind, Source, Tools
 from p2p_aios.node.work.worker_duties import INPUT_BYTES_MAX, JobDuty, find_job, order_job
-from p2p_aios.types.compute import JobKind
+from p2p_aios.types.compute import JobKind, SubmitJob
 from p2p_aios.units import Hash
 
 
-async def _run(tools: Tools, duty: JobDuty) -> Hash:
+def _read_order(tools: Tools, duty: JobDuty) -> SubmitJob:
     with tools.chain.state() as state:
         job = read_job(state, duty.job)
-    if job is None:
+    if job is None or duty not in find_job(job):
         raise Unavailable("unknown_job", "the job is gone")
-    order = job.order
+    return job.order
+
+
+async def _run(tools: Tools, duty: JobDuty) -> Hash:
+    order = _read_order(tools, duty)
     room = INPUT_BYTES_MAX
     for cid in dict.fromkeys(order.inputs):
         room -= await tools.blobs.hold(cid, room, JOBS_QUARTERS)
@@ -30,7 +36,14 @@ async def _run(tools: Tools, duty: JobDuty) -> Hash:
     if order.kind is JobKind.STANDING:
         # So small that it need not wait for the other work of this contributor.
         return await tools.contributors.sign(duty.worker, run)
-    return await tools.contributors.work(duty.worker, run, Inputs(order.inputs, load))
+    inputs = Inputs(order.inputs, load)
+    if order.kind is not JobKind.BATCH:
+        return await tools.contributors.work(duty.worker, run, inputs)
+    async with tools.contributors.batching.take(duty.worker):
+        while True:  # A part that outlasts a call goes on, and keeps its turn.
+            _read_order(tools, duty)
+            with trio.move_on_after(CALL_S):
+                return await tools.contributors.sign(duty.worker, run, inputs, CALL_S + 1)
 
 
 def _list_jobs(state: StateReader) -> Iterator[tuple[bytes, ComputeJob]]:

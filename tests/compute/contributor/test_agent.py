@@ -21,6 +21,7 @@ from compute.contributor.actor import ContributorActor
 from compute.contributor.agent import Agent, Policy
 from compute.contributor.agent_socket import open_agent_socket
 from compute.contributor.assigned_jobs import FINISHED_MAX
+from compute.contributor.offering import USUAL_KINDS
 from compute.contributor.orders import DueSlice, OrderedRound, Orders
 from compute.contributor.requests import default_answers
 from compute.exact.parameters import read_update, write_parameters
@@ -85,7 +86,7 @@ FEE_MAX = Amount(1000)
 SPEC = ModelSpec(ModelKind.LINEAR, (3, 2), Activation.RELU)
 PLAN = TrainingPlan(epochs=1, batch=8, learning_rate=100_000_000)
 BASE = write_parameters(initial_parameters(SPEC, b"agent"))
-KINDS = tuple(JobKind)
+KINDS = USUAL_KINDS
 TERMS = Terms(CHAIN, nonce=3, fee=Amount(10), expires=Height(90))
 TRAIN = TrainRound(KEY.address, TERMS, TASK, 4, SPEC, PLAN, 1 << 26, cid_of(BASE))
 REVEAL = RevealRound(KEY.address, TERMS, TASK, 4, cid_of(BASE))

@@ -24,7 +24,7 @@ def start(options, monkeypatch):  # noqa: F811
 
 def test_studies_and_training_are_allowed_separately(start):
     usual = start(f"--standalone {PARTNER}")
-    assert (usual.kinds, usual.studies.offered) == (tuple(JobKind), ())
+    assert (usual.kinds, usual.studies.offered) == (tuple(JobKind)[:4], ())
     site = start(f"--standalone {PARTNER} --allow-study score --min-cell 5 --allow-two-sites")
     assert (site.kinds, [kind.name for kind in site.studies.offered]) == ((), ["score"])
     assert site.studies.rules == DisclosureRules(cell_min=5, allows_two_sites=True)

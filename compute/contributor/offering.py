@@ -1,0 +1,28 @@
+"""The kinds of job that a worker offers, and its capacity, for the command and the SDK."""
+
+from collections.abc import Iterable
+from typing import Final
+
+from p2p_aios.errors import Invalid
+from p2p_aios.types.compute import JobKind
+
+USUAL_KINDS: Final = (JobKind.TRAIN, JobKind.EVALUATE, JobKind.AGGREGATE, JobKind.STANDING)
+CAPACITY: Final = 2
+BATCH_CAPACITY: Final = 3
+"""One part is calculated, the next is fetched, and the last holds its place during its audit."""
+
+
+def choose_kinds(
+    named: Iterable[JobKind] | None, *, has_data: bool, is_site: bool, has_batches: bool
+) -> tuple[JobKind, ...]:
+    """Only `has_batches` adds BATCH. Whoever allows studies has not agreed to public updates.
+
+    Raises Invalid(`kinds_malformed`).
+    """
+    if named is None:
+        named = () if is_site else USUAL_KINDS if has_data else (JobKind.STANDING,)
+    kinds = set(named) - {JobKind.BATCH}
+    if not has_data and (is_site or JobKind.TRAIN in kinds or not has_batches):
+        why = "name your data with --data; without it, a worker needs --allow-batch"
+        raise Invalid("kinds_malformed", f"{why}, and can neither train nor be a site")
+    return tuple(sorted(kinds | {JobKind.BATCH} if has_batches else kinds))
