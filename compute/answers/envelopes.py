@@ -8,15 +8,17 @@ An unknown field is a difference inside of a result, and is named as unchecked b
 ones are passed over, because the libraries of clients add them when they save an answer.
 """
 
+import json
 from array import array
 from base64 import b64decode
-from collections.abc import Mapping
+from collections.abc import Callable, Mapping
 from contextlib import suppress
 from functools import partial
 from typing import Any, Final
 
 import numpy as np
 
+from compute.answers.openai_chat import completion_logprobs
 from compute.answers.receipts import METADATA, RECEIPT_KEY, WRAPPERS, AnswerReceipt, receipts_in
 from compute.answers.skills import Json, canonical, parse_object
 from p2p_aios.errors import Invalid
@@ -30,7 +32,9 @@ REMARKS: Final = ("fairness", "odd_values")
 """They stand beside an output. They are not signed, because they follow from what is proven."""
 DIFFERENCES_MAX: Final = 10
 _GAPS: Final = ("parity_difference", "equalized_odds_difference", "error_difference")
-_NEEDED: Final = frozenset({"message", "content", "text", "data", "embedding", "finish_reason"})
+_NEEDED: Final = frozenset(
+    {"message", "content", "text", "data", "embedding", "finish_reason", "is_cut"}
+)
 """Inside of a result, they cannot be left out."""
 
 
@@ -87,6 +91,7 @@ class _EnvelopeWalk:
             **dict.fromkeys(("structuredContent", "structured_content"), self._remarked),
             **dict.fromkeys(("isError", "is_error"), False),
             "receipt": self._same_receipt,
+            "receipts": [partial(self._same_receipt, index=n) for n in range(len(self._found))],
             "error": None,
             "content": content,
             "parts": self._parts,
@@ -102,12 +107,9 @@ class _EnvelopeWalk:
         receipts = self._receipt.batch
         is_cut = self._receipt.output.get("finish_reason") == "length"
         status = "incomplete" if is_cut else "completed"
-        choice: Json = {"index": 0, "finish_reason": "length" if is_cut else "stop"}
-        if given.get("object") == "chat.completion.chunk":
-            choice["delta"] = {"role": "assistant"}
-            self.unchecked.append("the text of earlier chunks")
-        else:
-            choice["message"] = {"role": "assistant", "content": self._text}
+        text = partial(self._text, selected=given.get("selected"))
+        logprobs = partial(self._equal, self._receipt.output.get("logprobs", []))
+        part = {"type": "output_text", "text": text, "logprobs": logprobs, "parsed": _parsed(text)}
         item = {"id": self._free, "type": "message", "role": "assistant", "status": status}
         counts = ([own.output.get(f"{s}_tokens") for own in receipts] for s in ("input", "output"))
         read, written = (sum(n for n in numbers if type(n) is int) for numbers in counts)
@@ -115,19 +117,43 @@ class _EnvelopeWalk:
         usage |= {"completion_tokens": written, "output_tokens": written}
         return {
             "model": self._receipt.claim.name,
-            "choices": [choice],
-            "output": [item | {"content": [{"type": "output_text", "text": self._text}]}],
-            "output_text": self._text,
+            "choices": [self._choice(given, index, own) for index, own in enumerate(receipts)],
+            "output": [item | {"content": [part]}],
+            "output_text": text,
             "status": status,
             "incomplete_details": {"reason": "max_output_tokens"} if is_cut else None,
             "usage": partial(self._beside, usage),
             "embedding": partial(self._vector, self._receipt),
+            "is_cut": self._receipt.output.get("is_cut", False),
             "data": [
                 {"object": "embedding", "index": index, "embedding": partial(self._vector, own)}
                 | {"receipt": partial(self._same_receipt, index=index)}
+                | ({"is_cut": True} if own.output.get("is_cut") else {})
                 for index, own in enumerate(receipts)
             ],
         }
+
+    def _choice(self, given: Json, index: int, own: AnswerReceipt) -> Json:
+        text = partial(self._text, own=own, selected=given.get("selected"))
+        choice: Json = {"index": index, "finish_reason": own.output.get("finish_reason", "stop")}
+        if given.get("object") == "text_completion":
+            choice["logprobs"] = partial(self._logprob_columns, own)
+            whole: Json = {"text": text}
+            chunk: Json = {"text": "", "index": self._free}
+        else:
+            choice["logprobs"] = {"content": partial(self._equal, own.output.get("logprobs"))}
+            whole = {"message": {"role": "assistant", "content": text, "parsed": _parsed(text)}}
+            chunk = {"delta": {"role": "assistant"}}
+        if given.get("object") != "chat.completion.chunk" and not given.get("is_chunk"):
+            return choice | whole
+        self.unchecked.append("the text of earlier chunks")
+        return choice | chunk
+
+    def _logprob_columns(self, own: AnswerReceipt, place: str, given: Any) -> None:
+        try:
+            self._equal(completion_logprobs(own.output), place, given)
+        except (TypeError, KeyError):  # an agent can sign anything
+            self.differing.append(place)
 
     def _match(self, form: Any, place: str, given: Any) -> None:
         if callable(form):
@@ -166,8 +192,10 @@ class _EnvelopeWalk:
 
     def _same_receipt(self, place: str, given: Any, index: int = 0) -> None:
         """No other receipt may stand beside the one that is checked."""
-        if given is not self._found[index]:
-            self._equal(self._found[index], place, given)
+        if given is not (found := self._found[index]):
+            short = {name: part for name, part in found["output"].items() if name != "embedding"}
+            is_short = isinstance(given, dict) and given.get("output") == short
+            self._equal(found | {"output": short} if is_short else found, place, given)
 
     def _remark(self, name: str, place: str, given: Any) -> None:
         if name == "odd_values":
@@ -186,17 +214,29 @@ class _EnvelopeWalk:
             given = {name: value for name, value in given.items() if name not in REMARKS}
         self._equal(self._receipt.output, place, given)
 
-    def _text(self, place: str, given: Any) -> None:
-        if self._receipt.claim.skill is Skill.CHAT:
-            self._equal(self._receipt.output.get("text"), place, given)
+    def _text(
+        self, place: str, given: Any, own: AnswerReceipt | None = None, selected: Any = None
+    ) -> None:
+        own = own or self._receipt
+        if own.claim.skill in (Skill.CHAT, Skill.COMPLETE):
+            self._equal(own.output.get("text"), place, given)
+        elif (fields := _fields_of(given)) is None:
+            self.differing.append(place)
+        elif own is not self._receipt:
+            # Odd values are derived for the first receipt only.
+            fields.pop("odd_values", None)
+            self.unchecked.append(f"{place}.odd_values")
+            self._equal(own.output, place, fields)
+        elif selected and selected == sorted(fields):
+            self.unchecked.append("which fields the schema has selected")
+            self._remarked(place, own.output | fields)
+            if "odd_values" not in fields:
+                del self.warned[f"{place}.odd_values"]
         else:
-            self._json_text(place, given)
+            self._remarked(place, fields)
 
     def _json_text(self, place: str, given: Any) -> None:
-        try:
-            self._remarked(place, parse_object(given if isinstance(given, str) else "", place))
-        except Invalid:
-            self.differing.append(place)
+        self._remarked(place, _fields_of(given))
 
     def _parts(self, place: str, given: Any) -> None:
         """A caller of A2A chooses the text, the data, or both."""
@@ -212,6 +252,17 @@ class _EnvelopeWalk:
         true = _float32s(own.output.get("embedding"))
         if true is None or true != _float32s(given):
             self.differing.append(place)
+
+
+def _parsed(text: Callable[[str, Any], None]) -> Callable[[str, Any], None]:
+    """OpenAI's libraries put a structured output beside its text."""
+    return lambda place, given: text(place, json.dumps(given))
+
+
+def _fields_of(text: Any) -> Json | None:
+    with suppress(Invalid):
+        return parse_object(text if isinstance(text, str) else "", "a text")
+    return None
 
 
 def _float32s(vector: Any) -> list[float] | None:

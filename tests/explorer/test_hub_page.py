@@ -1,6 +1,7 @@
 """The page on which a person tries the agents of a hub."""
 
 import json
+from base64 import b64decode
 from dataclasses import replace
 
 import pyarrow as pa
@@ -32,6 +33,7 @@ from tests.rpc.world import WORKER
 
 pytestmark = [pytest.mark.slow, needs_chromium]
 KEY = "a-key-of-some-length"
+PROOFS = bytes(range(256))
 CLASSES = ClassLabel(f"topic {MARKUP}", (MARKUP, "cards", "loans"))
 TEXTS = FeaturesDocument(1, CLASSES, (TextFeature("text", 64),), (), 8)
 BASKETS = replace(TEXTS, features=(BasketFeature("user", 3),))
@@ -56,6 +58,7 @@ async def open_agents(served):
             await solo.act((WORKER, ImportModel(name, spec, *cids)))
             agents.append(HubAgent(name, WORKER, await fetch_served(client, number)))
     agents[0].served.report = make_report(TERMS, Objective.CLASSIFICATION, tallies_of(0))
+    agents[0].served.proofs = PROOFS
     return agents
 
 
@@ -110,6 +113,8 @@ async def test_a_person_with_a_key_asks_and_checks_the_receipt(tmp_path):
             while not (file := tmp_path / "answer.json").exists():
                 await trio.sleep(0.05)
         assert read_receipt(file).input == {"age": 30, "town": "Lima", "joined": "2023-01-01"}
+        assert b64decode(read_receipt(file).proofs) == PROOFS
+        await see(browser, f"{url}/v1", f"{url}/a2a/plans/")
         await browser.send("Page.navigate", url=served.url)
         await browser.until("document.querySelector('.live.on')")
         await visit(browser, "receipt")

@@ -48,7 +48,7 @@ def decisions(url):
 def changed(value, place=""):
     """Each place outside of the receipt, and the value with a change there."""
     if isinstance(value, dict):
-        for name in (name for name in value if not name.endswith("receipt")):
+        for name in (name for name in value if not name.endswith(("receipt", "receipts"))):
             for at, part in changed(value[name], f"{place}.{name}".lstrip(".")):
                 yield at, value | {name: part}
     elif isinstance(value, list):
@@ -76,6 +76,19 @@ def test_every_change_is_a_difference_or_is_named_as_unchecked(url, decisions):
         check_every_change(answer, {"odd_values": ODD})
     for answer in ask_all(url, "assistant", {"messages": chat("a"), "max_tokens": 3}, "a"):
         check_every_change(answer, {})
+
+
+def test_completions_and_logprobs_are_compared(url):
+    scored = {"prompt": ["ab", "c"], "echo": True, "logprobs": 1, "max_tokens": 1}
+    for path, asked in {
+        "completions": scored,
+        "chat/completions": {"messages": chat("a"), "top_logprobs": 1, "max_tokens": 1},
+        "responses": {"input": "a", "top_logprobs": 1, "max_output_tokens": 1},
+    }.items():
+        answer = httpx.post(
+            f"{url}/v1/{path}", json=asked | {"model": "assistant"}, trust_env=False
+        )
+        check_every_change(answer.json(), {})
 
 
 def test_odd_values_reach_every_caller_and_are_derived_again(decisions, folder):

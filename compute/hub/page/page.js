@@ -68,30 +68,37 @@ function headline(output) {
 
 const PROBLEMS = { out_of_range: "far from what the model has learned. Is the unit right?", missing: "missing, and counts as the average." };
 
+/** In base64. With them, a receipt can be checked without a node and without the model's folder. */
+async function proofsOf(agent) {
+  if (!agent.has_proofs) return undefined;
+  const bytes = new Uint8Array(await (await call(`agents/${agent.name}/proofs`)).arrayBuffer());
+  return btoa(Array.from(bytes, (byte) => String.fromCharCode(byte)).join(""));
+}
+
 /** It saves the whole answer, so that `aios verify answer` covers all that is shown. */
-function shown(answer) {
+function shown(answer, agent) {
   const { output, fairness, odd_values: odd = [], receipt } = answer;
   if (JSON.stringify(output) !== JSON.stringify(receipt.output)) throw new Error("The answer differs from its receipt.");
   const text = JSON.stringify(receipt, null, 1);
-  const href = `data:application/json,${encodeURIComponent(JSON.stringify(answer, null, 1))}`;
+  const href = `data:application/json,${encodeURIComponent(JSON.stringify({ ...answer, receipt: { ...receipt, proofs: agent.proofs } }, null, 1))}`;
   return [
     !output.items && make("p", { class: "result" }, headline(output)),
     output.items?.length === 0 && make("p", {}, "No other item is left."),
     output.unknown_values?.length > 0 && make("p", { class: "fault" }, `The model has not learned the value of ${output.unknown_values.join(", ")}.`),
     ...odd.map(({ feature, problem }) => make("p", { class: "fault" }, `The value of ${feature} is ${PROBLEMS[problem]}`)),
-    output.truncated && make("p", { class: "fault" }, "The model has read only the beginning of the text."),
+    (output.truncated || output.is_cut) && make("p", { class: "fault" }, "The model has read only the beginning of the text."),
     output.finish_reason === "length" && make("p", { class: "fault" }, "The answer was cut off at its limit of tokens."),
     table("Probabilities", output.classes?.map((own) => chance(own.class, own.probability))),
     table("Recommended", output.items?.map((own) => chance(own.item, own.probability))),
     table(`What each feature adds to the ${!output.classes ? "number" : output.abstained ? "highest probability" : "probability of the decision"}`, output.reasons?.map((own) => [own.feature, effect(own.effect, "classes" in output)])),
     table("The model's gaps between groups", fairness?.gaps.map((own) => [own.column, `parity ${gap(own.parity_difference)}, errors ${gap(own.error_difference)}`])),
     make("details", {}, make("summary", {}, "Receipt"), make("pre", {}, text)),
-    make("p", { class: "note" }, "This page checks no signature. ", make("a", { href, download: "answer.json" }, "Save the answer with its receipt"), " and check it: ", make("code", {}, "aios verify answer answer.json"), ", or in the explorer of its chain."),
+    make("p", { class: "note" }, "This page checks no signature. ", make("a", { href, download: "answer.json" }, "Save the answer with its receipt"), " and check it: ", make("code", {}, "aios verify answer answer.json"), agent.base ? "." : ", or in the explorer of its chain."),
   ].filter(Boolean);
 }
 
 function skillForm(agent, skill, { description, input }) {
-  const isText = ["chat", "classify", "embed"].includes(skill);
+  const isText = ["chat", "classify", "complete", "embed"].includes(skill);
   const entries = isText ? [] : Object.entries(input.properties);
   const fields = isText ? [make("label", {}, "text", make("textarea", { name: "text", required: "" }))] : entries.map(([name, schema]) => field(name, schema));
   const answer = make("div", { class: "answer", "aria-live": "polite" });
@@ -108,9 +115,10 @@ function skillForm(agent, skill, { description, input }) {
     // A button that is `disabled` loses the focus of the keyboard.
     button.ariaDisabled = "true";
     try {
+      agent.proofs ??= await proofsOf(agent);
       for await (const told of events(await call(`agents/${agent.name}`, { skill, stream: true, ...asked }))) {
         if (told.error) throw new Error(told.error.message);
-        if (told.receipt) answer.replaceChildren(...shown(told));
+        if (told.receipt) answer.replaceChildren(...shown(told, agent));
         else growing.append(told.piece);
       }
       if (growing.isConnected) throw new Error("The answer broke off before its receipt.");
@@ -122,13 +130,19 @@ function skillForm(agent, skill, { description, input }) {
   return form;
 }
 
+function addresses({ name }) {
+  const at = (path) => new URL(path, location.href).href;
+  const rows = [["OpenAI: base URL", at("v1")], ["OpenAI: model", name], ["MCP", at("mcp")], ["A2A", at(`a2a/${name}/`)]];
+  return table("Addresses for clients", rows.map(([client, address]) => [client, make("code", {}, address)]));
+}
+
 function agentSection(agent) {
   const coins = (units) => `${(Number(units) / 1e8).toLocaleString("en", { maximumFractionDigits: 8 })} AIOS`;
   const terms = agent.agent ? `Agent ${agent.agent}, with a bond of ${coins(agent.bond)}.` : "Not registered.";
   const paid = agent.price !== "0" && make("p", {}, `A call costs ${coins(agent.price)}. This page cannot pay: use `, make("code", {}, "aios agent ask"), ".");
   const forms = Object.entries(agent.skills).map(([skill, own]) => (paid ? make("p", {}, own.description) : skillForm(agent, skill, own)));
-  const about = make("p", { class: "note" }, `Model ${agent.model ?? agent.weights}. ${terms}`);
-  return make("section", { "data-agent": agent.name }, make("h2", {}, agent.name), about, forms, paid);
+  const about = make("p", { class: "note" }, `Model ${agent.model || agent.base?.name || agent.weights}. ${terms}`);
+  return make("section", { "data-agent": agent.name }, make("h2", {}, agent.name), about, forms, paid, addresses(agent));
 }
 
 function keyForm(why) {

@@ -1,6 +1,5 @@
-"""OpenAI's `/v1/models`, `/v1/chat/completions` and `/v1/embeddings`. An agent is a model."""
+"""OpenAI's models, chat completions, completions and embeddings. An agent is a model."""
 
-import secrets
 import time
 from base64 import b64encode
 from functools import partial
@@ -9,48 +8,45 @@ from typing import Final
 import numpy as np
 from starlette.routing import Route
 
+from compute.answers.openai_chat import (
+    CHAT_PARAMETERS,
+    SAMPLING,
+    chat_completion,
+    completion_logprobs,
+    read_chat,
+    read_sampling,
+    unsupported,
+    usage_of,
+)
 from compute.answers.receipts import EMBEDDED_MAX
 from compute.answers.skills import Json, malformed
-from compute.hub.agents import HubAgent
+from compute.hub.agents import HubAgent, HubAnswer
 from compute.hub.hub import Hub
 from compute.hub.protocols.http import HubCall, HubEndpoint, openai_error
-from compute.hub.protocols.openai import (
-    NEUTRAL,
-    ChatReply,
-    NeutralValues,
-    check_parameters,
-    formats_of,
-    read_message,
-    reply,
-    unsupported,
-)
+from compute.hub.protocols.openai import ChatReply, read_format, read_request, reply
 from p2p_aios.crypto.keys import format_address
+from p2p_aios.errors import Invalid
 from p2p_aios.types.answers import Skill
 
-_SAMPLING: Final = ("temperature", "top_p", "seed", "max_tokens")
-_OWN: Final = ("model", "messages", "stream", "max_completion_tokens", *_SAMPLING)
-_NEUTRAL: Final[NeutralValues] = {
-    **NEUTRAL,
-    "logit_bias": [{}],
-    "logprobs": [False],
-    "modalities": [["text"]],
-    "n": [1],
-    "stop": [[]],
-    "stream_options": [
-        usage | padding
-        for usage in ({}, {"include_usage": True}, {"include_usage": False})
-        for padding in ({}, {"include_obfuscation": False})
-    ],
-}
+PROMPTS_MAX: Final = 32
+EMBEDDED_BYTES_MAX: Final = 4 << 20
+FULL_RECEIPTS_MAX: Final = 256
+"""Up to so many texts, a receipt repeats its vector by default, as callers of 0.12 expect."""
+_FOREIGN_TOKENS: Final = (
+    "give texts: the tokens of another tokenizer mean nothing here. In LangChain, write "
+    "OpenAIEmbeddings(check_embedding_ctx_length=False)"
+)
 
 
 def routes(hub: Hub) -> list[Route]:
     own = partial(HubEndpoint, hub, "openai", describe_error=openai_error)
     return [
-        Route("/v1/chat/completions", own(_complete), methods=["POST"]),
+        Route("/v1/chat/completions", own(_chat), methods=["POST"]),
+        Route("/v1/completions", own(_complete), methods=["POST"]),
         Route("/v1/embeddings", own(_embed), methods=["POST"]),
         Route("/v1/models", own(_list_models), methods=["GET"]),
-        Route("/v1/models/{name}", own(_show_model), methods=["GET"]),
+        Route("/v1/models/", own(_list_models), methods=["GET"]),
+        Route("/v1/models/{name:path}", own(_show_model), methods=["GET"]),
     ]
 
 
@@ -67,68 +63,120 @@ def _model_of(hub: Hub, agent: HubAgent) -> Json:
     return {"id": agent.name, "object": "model", "created": hub.started_s, "owned_by": owner}
 
 
+async def _chat(hub: Hub, call: HubCall) -> Json | None:
+    agent, body = await read_request(hub, call, (*CHAT_PARAMETERS, "stream", "response_format"))
+    selection = read_format(agent, body.get("response_format"), "response_format")
+    head = _head(f"chatcmpl-{call.id}", "chat.completion.chunk", body)
+
+    async def tell(delta: Json, end: Json | None = None, **more: Json) -> None:
+        first = {} if call.is_streaming else {"role": "assistant"}
+        choice = {"index": 0, "delta": first | delta, "finish_reason": None} | (end or {})
+        await call.emit(head | {"choices": [choice], **more})
+
+    on_text = (lambda text: tell({"content": text})) if body.get("stream") else None
+    (said,) = await reply(hub, call, agent, [read_chat(body)], on_text, selection)
+    whole = chat_completion(said.output, head["id"], agent.name, head["created"])
+    if on_text is None:
+        return whole | said.extras
+    end = {name: whole["choices"][0][name] for name in ("finish_reason", "logprobs")}
+    await tell({}, end, **said.extras)
+    await _end_stream(call, head, whole["usage"])
+    return None
+
+
 async def _complete(hub: Hub, call: HubCall) -> Json | None:
-    body = check_parameters(await call.read(), (*_OWN, "response_format"), _NEUTRAL)
-    agent = hub.agent(body["model"])
-    if body.get("response_format", {"type": "text"}) not in formats_of(agent):
-        raise unsupported("response_format")
-    if not isinstance(body.get("messages"), list):
-        raise malformed("`messages` must be a list", "messages")
-    messages = [read_message(message, "messages") for message in body["messages"]]
-    options = {name: body.get(name) for name in _SAMPLING}
-    options["max_tokens"] = body.get("max_completion_tokens", options["max_tokens"])
-    head = {"id": f"chatcmpl-{secrets.token_hex(12)}", "created": int(time.time())}
-    head |= {"model": agent.name, "object": "chat.completion"}
-    if body.get("stream"):
-        has_usage = body.get("stream_options", {}).get("include_usage", False)
-        head |= {"object": "chat.completion.chunk"} | ({"usage": None} if has_usage else {})
+    agent, body = await read_request(hub, call, (*SAMPLING, "prompt", "echo", "logprobs", "stream"))
+    inputs, head = _read_prompts(agent, body), _head(f"cmpl-{call.id}", "text_completion", body)
 
-        async def tell(delta: Json, end: str | None = None, **more: Json) -> None:
-            first = {} if call.is_streaming else {"role": "assistant"}
-            choice = {"index": 0, "delta": first | delta, "finish_reason": end}
-            await call.emit(head | {"choices": [choice], **more})
+    async def tell(text: str, index: int = 0) -> None:
+        choice = {"index": index, "text": text, "logprobs": None, "finish_reason": None}
+        await call.emit(head | {"choices": [choice]})
 
-        said = await reply(hub, call, agent, messages, options, lambda t: tell({"content": t}))
-        await tell({}, _ending(said), **said.answer.extras)
-        if has_usage:
-            await call.emit(head | {"choices": [], "usage": _usage(said)})
-        await call.emit("[DONE]")
-        return None
-    said = await reply(hub, call, agent, messages, options, None)
-    message = {"role": "assistant", "content": said.text, "refusal": None}
-    choice = {"index": 0, "message": message, "logprobs": None, "finish_reason": _ending(said)}
-    return head | {"choices": [choice], "usage": _usage(said), **said.answer.extras}
+    on_text = tell if body.get("stream") and len(inputs) == 1 else None
+    replies = await reply(hub, call, agent, inputs, on_text)
+    choices = [_choice(*numbered) for numbered in enumerate(replies)]
+    usage = usage_of([said.output for said in replies])
+    if not body.get("stream"):
+        receipts = {"receipts": [said.extras["receipt"] for said in replies]}
+        extras = replies[0].extras if len(replies) == 1 else receipts
+        return head | {"choices": choices, "usage": usage, **extras}
+    for choice, said in zip(choices, replies, strict=True):
+        if on_text is None:
+            await tell(choice["text"], choice["index"])
+        await call.emit(head | {"choices": [choice | {"text": ""}], "is_chunk": True} | said.extras)
+    await _end_stream(call, head, usage)
+    return None
 
 
-def _ending(said: ChatReply) -> str:
-    return "length" if said.is_cut else "stop"
+def _read_prompts(agent: HubAgent, body: Json) -> list[Json]:
+    match prompts := body.get("prompt"):
+        case str() | [int(), *_]:
+            prompts = [prompts]
+    if not isinstance(prompts, list) or not 0 < len(prompts) <= PROMPTS_MAX:
+        why = f"`prompt` must be a text, a list of tokens, or 1 to {PROMPTS_MAX} of these"
+        raise malformed(why, "prompt")
+    if agent.cashier is not None and len(prompts) > 1:
+        raise unsupported("prompt", "a paid call takes one prompt")
+    asked = [name for name in ("echo", "logprobs") if body.get(name, False) is not False]
+    options = read_sampling(body) | {name: body[name] for name in asked}
+    return [{"prompt": prompt, **options} for prompt in prompts]
 
 
-def _usage(said: ChatReply) -> Json:
-    read, written = said.input_tokens, said.output_tokens
-    return {"prompt_tokens": read, "completion_tokens": written, "total_tokens": read + written}
+def _choice(index: int, said: ChatReply) -> Json:
+    told = {name: said.output[name] for name in ("text", "finish_reason")}
+    return {"index": index, **told, "logprobs": completion_logprobs(said.output)}
+
+
+def _head(id: str, kind: str, body: Json) -> Json:
+    usage = {"usage": None} if body.get("stream_options", {}).get("include_usage") else {}
+    return {"id": id, "created": int(time.time()), "model": body["model"], "object": kind, **usage}
+
+
+async def _end_stream(call: HubCall, head: Json, usage: Json) -> None:
+    if "usage" in head:
+        await call.emit(head | {"choices": [], "usage": usage})
+    await call.emit("[DONE]")
 
 
 async def _embed(hub: Hub, call: HubCall) -> Json | None:
-    neutral = {"encoding_format": ["float", "base64"]}
-    body = check_parameters(await call.read(), ("model", "input", "dimensions"), neutral)
-    agent, texts = hub.agent(body["model"]), body.get("input")
-    texts = [texts] if isinstance(texts, str) else texts
+    call.body_bytes_max = EMBEDDED_BYTES_MAX
+    own = ("input", "dimensions", "encoding_format", "truncate", "receipts")
+    agent, body = await read_request(hub, call, own)
+    texts = [body["input"]] if isinstance(body.get("input"), str) else body.get("input")
+    match texts:
+        case [int() | [int(), *_], *_]:
+            raise unsupported("input", _FOREIGN_TOKENS)
     if not isinstance(texts, list) or not 0 < len(texts) <= EMBEDDED_MAX:
-        raise malformed(f"`input` must be a text, or a list of 1 to {EMBEDDED_MAX}", "input")
-    if not all(isinstance(text, str) for text in texts):
-        raise unsupported("input", "give texts: the tokens of another tokenizer mean nothing here")
-    width = getattr(agent.skill(Skill.EMBED), "width", None) if "dimensions" in body else None
-    if body.get("dimensions") != width:
+        raise malformed(f"`input` must be a text, or a list of 1 to {EMBEDDED_MAX:,}", "input")
+    width = getattr(agent.skill(Skill.EMBED), "width", None)
+    if body.get("dimensions", width) != width:
         raise unsupported("dimensions", f"the vectors of this agent have {width} dimensions")
-    answers = await hub.ask(agent, Skill.EMBED, [{"text": text} for text in texts], call.payment)
-    data = []
-    for index, answer in enumerate(answers):
-        vector = answer.output["embedding"]
-        if body.get("encoding_format") == "base64":
-            vector = b64encode(np.array(vector, "<f4").tobytes()).decode()
-        item = {"object": "embedding", "index": index, "embedding": vector}
-        data.append(item | {"receipt": answer.receipt})
+    if body.setdefault("encoding_format", "float") not in ("float", "base64"):
+        raise unsupported("encoding_format")
+    usual = "full" if len(texts) <= FULL_RECEIPTS_MAX else "short"
+    if body.setdefault("receipts", usual) not in ("full", "short", "none"):
+        raise malformed('`receipts` must be "full", "short" or "none"', "receipts")
+    cutting = {"truncate": body["truncate"]} if "truncate" in body else {}
+    try:
+        inputs = [{"text": text, **cutting} for text in texts]
+        answers = await hub.ask(agent, Skill.EMBED, inputs, call.payment)
+    except Invalid as fault:
+        if fault.details.get("param", "text" if "index" in fault.details else None) == "text":
+            fault.details["param"] = "input"
+        raise
+    data = [_embedding(index, answer, body) for index, answer in enumerate(answers)]
     tokens = sum(answer.output["input_tokens"] for answer in answers)
     usage = {"prompt_tokens": tokens, "total_tokens": tokens}
-    return {"object": "list", "data": data, "model": agent.name, "usage": usage}
+    head = {"id": f"embd-{call.id}", "object": "list", "model": agent.name}
+    return head | {"data": data, "usage": usage}
+
+
+def _embedding(index: int, answer: HubAnswer, body: Json) -> Json:
+    rest = dict(answer.output)
+    vector = rest.pop("embedding")
+    if body["encoding_format"] == "base64":
+        vector = b64encode(np.array(vector, "<f4").tobytes()).decode()
+    receipts = {"full": answer.receipt, "short": answer.receipt | {"output": rest}}
+    extras = {"is_cut": rest.get("is_cut"), "receipt": receipts.get(body["receipts"])}
+    item = {"object": "embedding", "index": index, "embedding": vector}
+    return item | {name: value for name, value in extras.items() if value}

@@ -1,9 +1,11 @@
 """What all protocols do with a request: admit it, read it, and send an answer or an error."""
 
 import json
+import secrets
 from collections.abc import Awaitable, Callable
 from contextlib import nullcontext
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
+from functools import partial
 from typing import Any, Final
 
 from starlette.exceptions import HTTPException
@@ -12,10 +14,14 @@ from starlette.responses import Response
 from starlette.types import Message, Receive, Scope, Send
 
 from compute.answers.skills import Json, parse_object
-from compute.hub.agents import CallPayment
+from compute.hub.agents import CallPayment, HubAnswer
 from compute.hub.hub import Hub
+from compute.hub.kept import OWN_KEY_CHARS_MIN, OWN_KEY_LETTERS_MIN, HubCaller
 from compute.sdk import vouchers
+from p2p_aios.codec.hosts import address_group
+from p2p_aios.crypto.hashing import sha256
 from p2p_aios.errors import Invalid, Unavailable
+from p2p_aios.rpc.http.access import host_of
 from p2p_aios.rpc.http.bodies import JSON_TYPE, read_body
 
 BODY_BYTES_MAX: Final = 1 << 20
@@ -27,6 +33,7 @@ _STATUS: Final = {
     "origin_wrong": 403,
     "unknown_agent": 404,
     "path_unsupported": 404,
+    "receipt_not_kept": 404,
     "body_too_slow": 408,
     "agent_ended": 410,
     "body_too_large": 413,
@@ -50,15 +57,32 @@ class HubCall:
         self.request, self._send = request, send
         header = request.headers.get(vouchers.SIGNATURE_HEADER)
         self.payment = CallPayment(None if header is None else vouchers.decode_header(header))
+        request.scope["aios.payment"] = self.payment
+        self.id, self.caller = secrets.token_hex(16), HubCaller()
+        self.body_bytes_max = BODY_BYTES_MAX
         self.status = 499
         """As nginx names it, while a caller that leaves would have got nothing."""
         self.is_streaming = False
         self.state: Json = {}
         """For the protocol's errors."""
 
+    def identify(self, hub: Hub, key: str) -> None:
+        """Say for whom the hub remembers this call. key: the name of its API key, if it has one."""
+        token = self.request.headers.get("authorization", "").partition(" ")[2].strip()
+        is_own = len(token) >= OWN_KEY_CHARS_MIN and len(set(token)) >= OWN_KEY_LETTERS_MIN
+        digest, is_stranger = sha256(token.encode()), hub.access.is_public and not key
+        # A stranger could make up any number of keys, and take the room of all others.
+        share = address_group(host_of(self.request)) if is_stranger else digest.hex()
+        self.caller = HubCaller(digest if key or is_own else None, share)
+        self.payment.caller = self.caller.secret if is_stranger else digest
+        self.payment.on_answers = partial(self._keep, hub)
+
     async def read(self) -> Json:
-        """Raises as `read_body` and `parse_object`."""
-        return parse_object(await read_body(self.request, BODY_BYTES_MAX, BODY_S_MAX), "the body")
+        """After `store: false`, nothing is kept. Raises as `read_body` and `parse_object`."""
+        content = await read_body(self.request, self.body_bytes_max, BODY_S_MAX)
+        if (body := parse_object(content, "the body")).get("store") is False:
+            self.payment.caller = self.payment.on_answers = None
+        return body
 
     async def emit(self, data: Json | str, event: str | None = None) -> None:
         """Send a server-sent event. Until the first one, an error still has its own status."""
@@ -79,11 +103,18 @@ class HubCall:
     async def forward(self, message: Message) -> None:
         """ASGI's `send`, for another application that answers."""
         self.status = message.get("status", self.status)
+        if "headers" in message:
+            message["headers"] = [*message["headers"], (b"x-request-id", self.id.encode())]
         await self._send(message)
+
+    def _keep(self, hub: Hub, payment: CallPayment, answers: list[HubAnswer]) -> None:
+        if payment.response is not None:
+            self.caller = replace(self.caller, share=payment.response["payer"])
+        hub.kept.keep_receipts(self.caller, self.id, [answer.receipt for answer in answers])
 
     async def _start(self, status: int, headers: dict[str, str]) -> None:
         self.status = status
-        headers = {"cache-control": "no-store"} | headers
+        headers = {"cache-control": "no-store", "x-request-id": self.id} | headers
         if self.payment.response is not None and status == 200:
             headers[vouchers.RESPONSE_HEADER] = vouchers.encode_header(self.payment.response)
         pairs = [(name.encode(), value.encode()) for name, value in headers.items()]
@@ -106,6 +137,10 @@ def openai_error(call: HubCall, fault: HubFault) -> tuple[int, Json]:
     """With the codes that programs for OpenAI look for."""
     status, body = plain_error(call, fault)
     body["error"]["code"] = _OPENAI_CODES.get(fault.code, fault.code)
+    if fault.code == "context_exceeded":
+        # LiteLLM looks for these words, not for the code.
+        words = "This model's maximum context length is exceeded"
+        body["error"]["message"] = f"{words}: {fault.message}"
     return status, body
 
 
@@ -126,6 +161,7 @@ class HubEndpoint:
             access = self.hub.access
             access.check_site(call.request)
             key, limits = ("", nullcontext()) if self.is_open else access.admit(call.request)
+            call.identify(self.hub, key)
             with limits:
                 answer = await self.handle(self.hub, call)
             if answer is not None or call.is_streaming:

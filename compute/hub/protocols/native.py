@@ -1,5 +1,6 @@
-"""The hub's own routes: its page, health, metrics, and the plain way to ask an agent."""
+"""The hub's own routes: its page, health, metrics, receipts, and the plain way to ask an agent."""
 
+from base64 import b64encode
 from functools import partial
 from pathlib import Path
 from typing import Final
@@ -7,9 +8,11 @@ from typing import Final
 from prometheus_client import CONTENT_TYPE_LATEST, generate_latest
 from starlette.routing import Route
 
-from compute.answers.skills import Json, check_names, malformed
+from compute.answers.skills import Json, ModelSkill, check_names, encode_input, malformed
+from compute.hub.agents import HubAgent
 from compute.hub.hub import Hub
 from compute.hub.protocols.http import HubCall, HubEndpoint, dump
+from p2p_aios.crypto.hashing import sha256
 from p2p_aios.errors import Invalid, Unavailable
 from p2p_aios.explorer.files import FOLDER, HEADERS, INDEX, MEDIA_TYPES, PageFile, read_files
 from p2p_aios.types.answers import Skill
@@ -18,16 +21,19 @@ _PAGE: Final = read_files(Path(__file__).parents[1] / "page") | {
     "icon.svg": PageFile((FOLDER / "icon.svg").read_bytes(), MEDIA_TYPES[".svg"])
 }
 _SKILLS: Final = {skill.name.lower(): skill for skill in Skill}
-_FIELDS: Final = {"message": str, "arguments": dict, "skill": str, "stream": bool}
+_FIELDS: Final = {"message": str, "arguments": dict, "skill": str, "stream": bool, "store": bool}
 
 
 def routes(hub: Hub) -> list[Route]:
     own = partial(HubEndpoint, hub, "native")
     return [
-        Route("/agents/{name}", own(_ask), methods=["POST"]),
-        Route("/agents/{name}", own(_describe), methods=["GET"]),
-        Route("/agents/{name}/proofs", own(_send_proofs), methods=["GET"]),
         Route("/agents", own(_list), methods=["GET"]),
+        Route("/agents/", own(_list), methods=["GET"]),
+        Route("/agents/{name:path}/proofs", own(_send_proofs), methods=["GET"]),
+        Route("/agents/{name:path}", own(_ask), methods=["POST"]),
+        Route("/agents/{name:path}", own(_describe), methods=["GET"]),
+        Route("/v1/receipts/{id}", own(_find_by_id), methods=["GET"]),
+        Route("/v1/receipts", own(_find_by_input), methods=["POST"]),
         Route("/metrics", own(_send_metrics), methods=["GET"]),
         Route("/health", own(_send_health, is_open=True), methods=["GET"]),
         Route("/", own(_send_page, is_open=True), methods=["GET"]),
@@ -36,7 +42,27 @@ def routes(hub: Hub) -> list[Route]:
 
 
 async def _ask(hub: Hub, call: HubCall) -> Json | None:
-    agent, body = hub.agent(call.request.path_params["name"]), await call.read()
+    agent, body = _agent_of(hub, call), await call.read()
+    skill, arguments = _read_question(agent, body)
+
+    async def tell(piece: str) -> None:
+        await call.emit({"piece": piece})
+
+    on_piece = tell if body.get("stream") else None
+    (answer,) = await hub.ask(agent, skill.skill, [arguments], call.payment, on_piece)
+    result = {"output": answer.output, **answer.extras}
+    if not on_piece:
+        return result
+    await call.emit(result)
+    return None
+
+
+def _agent_of(hub: Hub, call: HubCall) -> HubAgent:
+    """The name of a pretrained one can have a slash."""
+    return hub.agent(call.request.path_params["name"].rstrip("/"))
+
+
+def _read_question(agent: HubAgent, body: Json) -> tuple[ModelSkill, Json]:
     check_names(body, _FIELDS)
     given = {name: value for name, value in body.items() if value is not None}
     for name, value in given.items():
@@ -46,21 +72,32 @@ async def _ask(hub: Hub, call: HubCall) -> Json | None:
         raise malformed(f"a skill is one of {', '.join(_SKILLS)}", "skill")
     skill = agent.skill(_SKILLS.get(given.get("skill", "")))
     arguments = skill.from_text(given["message"]) if "message" in given else {}
+    return skill, arguments | given.get("arguments", {})
 
-    async def tell(piece: str) -> None:
-        await call.emit({"piece": piece})
 
-    inputs, on_piece = [arguments | given.get("arguments", {})], given.get("stream") and tell
-    (answer,) = await hub.ask(agent, skill.skill, inputs, call.payment, on_piece or None)
-    result = {"output": answer.output, **answer.extras}
-    if not on_piece:
-        return result
-    await call.emit(result)
-    return None
+async def _find_by_id(hub: Hub, call: HubCall) -> Json:
+    """The ids of all protocols end with that of the call."""
+    id = call.request.path_params["id"][-len(call.id) :]
+    first, *others = hub.kept.receipts_of(call.caller, id)
+    return {"receipts": [_with_proofs(hub, first), *others]} if others else _with_proofs(hub, first)
+
+
+async def _find_by_input(hub: Hub, call: HubCall) -> Json:
+    body = await call.read()
+    agent = hub.agent(body.pop("model", None))
+    skill, arguments = _read_question(agent, body)
+    asked = skill.skill.name.lower(), sha256(encode_input(skill.read(arguments)))
+    return _with_proofs(hub, hub.kept.receipt_for(call.caller, agent.name, *asked))
+
+
+def _with_proofs(hub: Hub, receipt: Json) -> Json:
+    """Only an agent that serves a folder has them, and its model never changes."""
+    proofs = hub.agent(receipt["claim"]["name"]).served.proofs
+    return receipt if proofs is None else receipt | {"proofs": b64encode(proofs).decode()}
 
 
 async def _describe(hub: Hub, call: HubCall) -> Json:
-    return hub.agent(call.request.path_params["name"]).describe()
+    return _agent_of(hub, call).describe()
 
 
 async def _list(hub: Hub, _: HubCall) -> Json:
@@ -68,7 +105,7 @@ async def _list(hub: Hub, _: HubCall) -> Json:
 
 
 async def _send_proofs(hub: Hub, call: HubCall) -> None:
-    if (proofs := hub.agent(call.request.path_params["name"]).served.proofs) is None:
+    if (proofs := _agent_of(hub, call).served.proofs) is None:
         raise Invalid("path_unsupported", "the proofs of this agent's model are on its chain")
     await call.finish(proofs, 200, **{"content-type": "application/cbor"})
 

@@ -1,55 +1,51 @@
-"""OpenAI's `/v1/responses`. The hub stores none, so a request brings its whole conversation."""
+"""OpenAI's `/v1/responses`. A request can refer to the turns that `compute.hub.kept` has."""
 
-import secrets
 import time
 from typing import Any, Final
 
 from starlette.routing import Route
 
+from compute.answers.openai_chat import read_chat, read_message
 from compute.answers.skills import Json, canonical, malformed
 from compute.hub.hub import Hub
-from compute.hub.protocols.http import HubCall, HubEndpoint, HubFault, openai_error
-from compute.hub.protocols.openai import (
-    NEUTRAL,
-    ChatReply,
-    NeutralValues,
-    check_parameters,
-    formats_of,
-    read_message,
-    reply,
-    unsupported,
-)
+from compute.hub.protocols.http import BODY_BYTES_MAX, HubCall, HubEndpoint, HubFault, openai_error
+from compute.hub.protocols.openai import ChatReply, read_format, read_request, reply
+from p2p_aios.errors import Invalid
 
-_OWN: Final = ("model", "input", "instructions", "stream", "text", "seed")
+_OWN: Final = (
+    *("input", "instructions", "previous_response_id", "stream", "text", "include"),
+    *("temperature", "top_p", "seed", "stop", "max_output_tokens", "top_logprobs"),
+)
 _ECHOED: Final[Json] = {
     "instructions": None,
     "max_output_tokens": None,
     "metadata": {},
     "parallel_tool_calls": True,
+    "previous_response_id": None,
     "prompt_cache_key": None,
     "safety_identifier": None,
+    "store": False,
     "temperature": 0,
     "text": {"format": {"type": "text"}},
     "tool_choice": "auto",
+    "top_logprobs": 0,
     "top_p": 1,
 }
 """With their defaults."""
 _FIXED: Final[Json] = {
-    **dict.fromkeys(("error", "max_tool_calls", "previous_response_id", "reasoning")),
-    **dict.fromkeys(("frequency_penalty", "presence_penalty", "top_logprobs"), 0),
-    **dict.fromkeys(("background", "store"), False),
+    **dict.fromkeys(("error", "max_tool_calls", "reasoning")),
+    **dict.fromkeys(("frequency_penalty", "presence_penalty"), 0),
+    "background": False,
     "object": "response",
     "service_tier": "default",
     "tools": [],
     "truncation": "disabled",
 }
-_NEUTRAL: Final[NeutralValues] = {
-    **NEUTRAL,
-    "background": [False],
-    "include": [[]],
-    "stream_options": [{}, {"include_obfuscation": False}],
-    "truncation": ["disabled"],
-}
+_REFERENCES: Final = ("item_reference", None)
+_GONE: Final = (
+    "nothing is stored under this id, or no longer; send the whole conversation, as clients do "
+    "with `store: false`"
+)
 
 
 def routes(hub: Hub) -> list[Route]:
@@ -58,38 +54,55 @@ def routes(hub: Hub) -> list[Route]:
 
 
 async def _respond(hub: Hub, call: HubCall) -> Json | None:
-    own = (*_OWN, "temperature", "top_p", "max_output_tokens")
-    body = check_parameters(await call.read(), own, _NEUTRAL)
-    agent = hub.agent(body["model"])
-    if body.get("text", {}) not in [{}, *({"format": form} for form in formats_of(agent))]:
-        raise unsupported("text")
-    options = {name: body.get(name) for name in ("temperature", "top_p", "seed")}
-    options["max_tokens"] = body.get("max_output_tokens")
+    agent, body = await read_request(hub, call, _OWN)
+    selection = read_format(agent, body.get("text", {}).get("format"), "text")
+    turns, instructions = _read_turns(hub, call, body), body.get("instructions")
+    chat = {
+        "messages": [{"role": "system", "content": instructions}] * bool(instructions) + turns,
+        "max_tokens": body.get("max_output_tokens"),
+        "logprobs": "message.output_text.logprobs" in body.get("include", ()),
+    }
     draft = _ResponseDraft(call, agent.name, body)
     on_text = draft.tell if body.get("stream") else None
-    said = await reply(hub, call, agent, _messages_of(body), options, on_text)
+    (said,) = await reply(hub, call, agent, [read_chat(body | chat)], on_text, selection)
+    turns.append({"role": "assistant", "content": said.output["text"]})
+    if body.get("store", True):
+        hub.kept.keep(call.caller, [f"turns resp_{call.id}"], turns)
+        hub.kept.keep(call.caller, [f"turns msg_{call.id}"], turns[-1:])
     if on_text is None:
         return draft.whole(said)
     await draft.end(said)
     return None
 
 
-def _messages_of(body: Json) -> list[Json]:
+def _read_turns(hub: Hub, call: HubCall, body: Json) -> list[Json]:
+    """As at OpenAI, the instructions of an earlier response are not among them."""
     items = body.get("input")
     items = [{"role": "user", "content": items}] if isinstance(items, str) else items
     if not isinstance(items, list):
         raise malformed("`input` must be a text, or a list of messages", "input")
-    if not isinstance(instructions := body.get("instructions", ""), str):
-        raise malformed("`instructions` must be a text", "instructions")
-    first = [{"role": "system", "content": instructions}] if instructions else []
-    return first + [read_message(item, "input") for item in items]
+    if previous := body.get("previous_response_id"):
+        items = [{"id": previous}, *items]
+    turns, size = [], 0
+    for item in items:
+        match item:
+            case {"id": str(id)} if "role" not in item and item.get("type") in _REFERENCES:
+                if (added := hub.kept.find(call.caller, f"turns {id}")) is None:
+                    raise malformed(_GONE, "previous_response_id" if id == previous else "input")
+            case _:
+                added = [read_message(item, "input")]
+        turns += added
+        size += sum(len(turn["role"]) + len(turn["content"]) for turn in added)
+        if size > BODY_BYTES_MAX:
+            raise Invalid("question_too_large", "the conversation is too long", param="input")
+    return turns
 
 
 class _ResponseDraft:
     """A response with one message, which has one text."""
 
     def __init__(self, call: HubCall, model: str, body: Json) -> None:
-        self._call, self._item = call, f"msg_{secrets.token_hex(12)}"
+        self._call, self._item = call, f"msg_{call.id}"
         self._place = {"item_id": self._item, "output_index": 0, "content_index": 0}
         echoed = {name: body.get(name, default) for name, default in _ECHOED.items()}
         canonical(echoed)  # refuses what is no JSON, such as 1e999
@@ -97,7 +110,7 @@ class _ResponseDraft:
             **_FIXED,
             **echoed,
             **dict.fromkeys(("completed_at", "incomplete_details", "usage")),
-            "id": f"resp_{secrets.token_hex(12)}",
+            "id": f"resp_{call.id}",
             "created_at": int(time.time()),
             "model": model,
             "status": "in_progress",
@@ -105,21 +118,23 @@ class _ResponseDraft:
         }
 
     def whole(self, said: ChatReply) -> Json:
-        status = "incomplete" if said.is_cut else "completed"
+        is_cut = said.output["finish_reason"] == "length"
+        read, written = said.output["input_tokens"], said.output["output_tokens"]
+        status = "incomplete" if is_cut else "completed"
         usage = {
-            "input_tokens": said.input_tokens,
+            "input_tokens": read,
             "input_tokens_details": {"cached_tokens": 0, "cache_write_tokens": 0},
-            "output_tokens": said.output_tokens,
+            "output_tokens": written,
             "output_tokens_details": {"reasoning_tokens": 0},
-            "total_tokens": said.input_tokens + said.output_tokens,
+            "total_tokens": read + written,
         }
         return self._begun | {
             "status": status,
-            "completed_at": None if said.is_cut else int(time.time()),
-            "incomplete_details": {"reason": "max_output_tokens"} if said.is_cut else None,
-            "output": [self._message(status, [_part(said.text)])],
+            "completed_at": None if is_cut else int(time.time()),
+            "incomplete_details": {"reason": "max_output_tokens"} if is_cut else None,
+            "output": [self._message(status, [_part(said.output)])],
             "usage": usage,
-            **said.answer.extras,
+            **said.extras,
         }
 
     async def tell(self, piece: str) -> None:
@@ -129,8 +144,11 @@ class _ResponseDraft:
     async def end(self, said: ChatReply) -> None:
         await self._begin()
         whole = self.whole(said)
-        await self._emit("output_text.done", **self._place, text=said.text, logprobs=[])
-        await self._emit("content_part.done", **self._place, part=_part(said.text))
+        text, logprobs = said.output["text"], said.output.get("logprobs", [])
+        if logprobs:
+            await self._emit("output_text.delta", **self._place, delta="", logprobs=logprobs)
+        await self._emit("output_text.done", **self._place, text=text, logprobs=logprobs)
+        await self._emit("content_part.done", **self._place, part=_part(said.output))
         await self._emit("output_item.done", output_index=0, item=whole["output"][0])
         await self._emit(whole["status"], response=whole)
 
@@ -140,7 +158,7 @@ class _ResponseDraft:
             await self._emit("in_progress", response=self._begun)
             item = self._message("in_progress", [])
             await self._emit("output_item.added", output_index=0, item=item)
-            await self._emit("content_part.added", **self._place, part=_part(""))
+            await self._emit("content_part.added", **self._place, part=_part({"text": ""}))
 
     async def _emit(self, name: str, **fields: Any) -> None:
         event = _event(self._call, f"response.{name}") | fields
@@ -151,8 +169,9 @@ class _ResponseDraft:
         return item | {"status": status, "content": content}
 
 
-def _part(text: str) -> Json:
-    return {"type": "output_text", "text": text, "annotations": [], "logprobs": []}
+def _part(output: Json) -> Json:
+    text, logprobs = output["text"], output.get("logprobs", [])
+    return {"type": "output_text", "text": text, "annotations": [], "logprobs": logprobs}
 
 
 def _event(call: HubCall, kind: str) -> Json:
