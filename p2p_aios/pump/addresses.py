@@ -2,6 +2,7 @@
 
     postgresql://reader@db.example.org/shop       mysql://reader@localhost/shop?socket=/run/my.sock
     sqlite:///data/shop.db                        shop.db   table.csv   table.jsonl   table.parquet
+    s3://bucket/table.parquet
 
 An address never holds a password: others can read command lines, and shells remember them.
 """
@@ -14,6 +15,7 @@ from urllib.parse import SplitResult, parse_qsl, unquote, urlsplit
 
 from p2p_aios.errors import Invalid
 from p2p_aios.tables.formats import PACKED_ENDINGS, format_of
+from p2p_aios.tables.s3 import is_s3, object_key
 
 SERVERS: Final = {
     "postgresql": "postgresql",
@@ -44,7 +46,7 @@ class DataAddress:
     text: str
     """As it was written."""
     path: Path | None = None
-    """Of a file."""
+    """Of a local file."""
     host: str = ""
     """Name of the server, or folder of its Unix socket. Empty for the default."""
     port: int | None = None
@@ -57,6 +59,11 @@ class DataAddress:
 
 def parse_place(text: str) -> DataAddress:
     """Raises Invalid: `data_address_wrong`, `password_in_address`."""
+    if is_s3(text):
+        dialect = ENDINGS.get(Path(object_key(text)).suffix.lower(), "sqlite")
+        if dialect == "sqlite":
+            raise _wrong("a table in S3 must be a file such as .csv, .jsonl or .parquet")
+        return DataAddress(dialect, text)
     if "://" not in text:
         return _file(text, Path(text))
     try:
@@ -73,7 +80,7 @@ def parse_place(text: str) -> DataAddress:
     if parts.scheme == "sqlite":
         return _file(text, Path(unquote(parts.path).removeprefix("/")), "sqlite")
     if parts.scheme not in SERVERS:
-        known = ", ".join(f"{name}://" for name in (*SERVERS, "sqlite"))
+        known = ", ".join(f"{name}://" for name in (*SERVERS, "sqlite", "s3"))
         raise _wrong(f"it must begin with one of {known}, or be the name of a file")
     return _server(text, parts, port)
 
@@ -85,6 +92,8 @@ def parse_source(text: str) -> DataAddress:
     """
     path = Path(text)
     is_table = format_of(text) or path.suffix.lower() in PACKED_ENDINGS or os.path.isfile(text)
+    if is_table and is_s3(text):
+        return DataAddress(format_of(object_key(text)) or "csv", text)
     if "://" in text or path.suffix.lower() in ENDINGS or not is_table:
         return parse_place(text)
     return DataAddress(format_of(text) or "csv", text, path=path)

@@ -33,6 +33,7 @@ from p2p_aios.pump.redaction import open_redacted_source
 from p2p_aios.system.files import try_lock
 from p2p_aios.tables.dataset import CHUNKS, MANIFEST, Dataset, DataTable, read_manifest
 from p2p_aios.tables.names import listed
+from p2p_aios.tables.s3 import is_s3
 
 UNFINISHED: Final = "unfinished"
 """A detail of an error: the folder in which `resume_intake` can go on."""
@@ -60,7 +61,7 @@ def start_intake(
     Raises Invalid(`dataset_exists`), Unavailable: `dataset_busy`, `pump_stopped`; as
     `open_redacted_source`; and OSError.
     """
-    with _making(folder), _holding(folder):
+    with _making(folder), holding(folder):
         known = _find_grown(folder, order)
         source = open_redacted_source(place, order, readers, hash_key, known)
         try:
@@ -97,7 +98,7 @@ def resume_intake(
 ) -> Dataset:
     """Go on with a dataset that is not complete. Raises as `start_intake`, and Invalid:
     `dataset_missing`, `source_changed`; Corrupt(`dataset_damaged`)."""
-    with _holding(folder), ExitStack() as opened:
+    with holding(folder), ExitStack() as opened:
         journal = opened.enter_context(closing(open_journal(folder)))
         planned = journal.plan.tables
         source = open_redacted_source(place, order, readers, hash_key, same_window(planned))
@@ -176,6 +177,8 @@ def _described(tables: Sequence[DataTable], order: PumpOrder) -> tuple[DataTable
 @contextmanager
 def _making(folder: Path) -> Iterator[None]:
     """Make the folder of a dataset. If nothing comes into it, it disappears again."""
+    if is_s3(folder):
+        raise Invalid("data_address_wrong", "only `aios pump in` can make a dataset in S3")
     is_new = not folder.exists()
     folder.mkdir(0o700, parents=True, exist_ok=True)
     (folder / CHUNKS).mkdir(exist_ok=True)
@@ -187,7 +190,7 @@ def _making(folder: Path) -> Iterator[None]:
 
 
 @contextmanager
-def _holding(folder: Path) -> Iterator[None]:
+def holding(folder: Path) -> Iterator[None]:
     """Keeps other pumps out of the folder."""
     handle = os.open(folder, os.O_RDONLY | os.O_DIRECTORY)
     try:

@@ -27,6 +27,7 @@ from p2p_aios.pump.writing.constraints import kind_of, list_constraints, title_o
 from p2p_aios.pump.writing.marks import ChunkMarks
 from p2p_aios.pump.writing.renaming import NewNames, name_jobs
 from p2p_aios.pump.writing.target import DataTarget, TableJob, TableStep
+from p2p_aios.tables import s3
 from p2p_aios.tables.dataset import CHUNKS, DataChunk, Dataset, DataTable, Omission, read_manifest
 from p2p_aios.tables.formats import FILE_NUMBER
 from p2p_aios.tables.names import listed
@@ -245,14 +246,14 @@ def _write_file(
     from p2p_aios.pump.writing.files import write_table_file
     from p2p_aios.pump.writing.loading import NewestRows
 
-    path = place.path or Path()
+    name, may_replace = place.path or place.text, order.if_exists is IfExists.REPLACE
     if len(tables) != 1:
         names = ", ".join(table.title for table in tables)
         raise Invalid(
             "unknown_table", f"a file holds one table: choose one with --include: {names}"
         )
-    if path.exists() and order.if_exists is not IfExists.REPLACE:
-        raise Invalid("table_exists", f"{path} exists already: use --if-exists replace")
+    if s3.exists(name) and not may_replace:
+        raise Invalid("table_exists", f"{name} exists already: use --if-exists replace")
     table = tables[0]
     newest = NewestRows(table, partial(read_chunk, chunk_store))
 
@@ -264,14 +265,15 @@ def _write_file(
             report(done, table.rows)
 
     first = read_chunk(chunk_store, table, table.chunks[0]).schema if table.chunks else None
-    write_table_file(
-        path,
-        place.dialect,
-        first or arrow_schema(table.columns),
-        parts(),
-        escapes_formulas=order.escapes_formulas,
-        numbers={column.name for column in table.columns if column.origin == FILE_NUMBER},
-    )
+    with s3.uploading(name, overwrite=may_replace) as path:
+        write_table_file(
+            path,
+            place.dialect,
+            first or arrow_schema(table.columns),
+            parts(),
+            escapes_formulas=order.escapes_formulas,
+            numbers={column.name for column in table.columns if column.origin == FILE_NUMBER},
+        )
     return newest.table, newest.left_out
 
 

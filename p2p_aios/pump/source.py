@@ -151,16 +151,19 @@ def _open_file(
     place: DataAddress, order: PumpOrder, readers: int, known: Sequence[DataTable]
 ) -> DataSource:
     path = place.path
-    if path is None or not path.is_file():
+    if path is not None and not path.is_file():
         raise Invalid("data_file_missing", f"there is no file {path}")
     is_sampled = order.sample_ppm < 1_000_000
     if order.query or order.key or order.since or is_sampled:
         raise Invalid(
             "pump_option_unfit", "--query, --split-by, --since and --sample need a database"
         )
-    from p2p_aios.pump.reading.files import FileSource
+    from p2p_aios.pump.reading.files import FileSource, S3Source
 
-    return FileSource(path, replace(order.reading, text=order.text), readers, known)
+    options = replace(order.reading, text=order.text)
+    if path is None:
+        return S3Source(place.text, options, readers, known)
+    return FileSource(path, options, readers, known)
 
 
 def _open_link(place: DataAddress, readers: int) -> "SqlLink":

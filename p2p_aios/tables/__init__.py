@@ -9,5 +9,5 @@ not fit into memory. Then follow a file:
 - `layout`, `names` and `rows` find the table, and `columns` with `notations` its types.
 
 Users give `options` and get `faults`. The way back is `writer` with `texts`. `options`, `names`,
-`formats` and `dataset` load without pyarrow.
+`formats`, `dataset` and `s3` (files in S3) load without pyarrow.
 """

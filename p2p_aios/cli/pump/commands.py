@@ -1,8 +1,8 @@
 """`aios pump`: copies data from databases and files into datasets, and back."""
 
 import shlex
-from collections.abc import Callable
-from contextlib import AbstractContextManager, nullcontext
+from collections.abc import Callable, Iterator
+from contextlib import AbstractContextManager, contextmanager, nullcontext
 from contextvars import copy_context
 from dataclasses import asdict
 from pathlib import Path
@@ -29,15 +29,18 @@ from p2p_aios.cli.shell.storage_access import Owning, use_storage
 from p2p_aios.cli.shell.table_options import TableReading
 from p2p_aios.codec import schema
 from p2p_aios.errors import Invalid, Unavailable
+from p2p_aios.pump.chunk_store import ChunkStore
 from p2p_aios.pump.inspection import estimate_pump, look_at, stop_pump, verify_dataset
 from p2p_aios.pump.intake import UNFINISHED, resume_intake, start_intake
-from p2p_aios.pump.journal import open_journal
+from p2p_aios.pump.journal import JOURNAL, open_journal
 from p2p_aios.pump.network_store import NetworkStore, is_on_network
 from p2p_aios.pump.outlet import write_out
 from p2p_aios.pump.parts import PartReader, read_part
+from p2p_aios.pump.s3_store import journal_folder, open_prefix
 from p2p_aios.pump.transit import copy_data
 from p2p_aios.system.terminal import say
 from p2p_aios.tables.names import quoted
+from p2p_aios.tables.s3 import is_s3, object_key
 
 if TYPE_CHECKING:
     from p2p_aios.pump.addresses import DataAddress
@@ -49,18 +52,23 @@ GUESSED: Final = ("csv", "jsonl", "excel")
 SHOWN_COLUMNS_MAX: Final = 50
 
 app = new_group("Copy data from databases and files, and back.")
-DatasetArgument = Annotated[Path, typer.Argument(metavar="DATASET", help="Folder of the dataset.")]
+DatasetArgument = Annotated[
+    Path, typer.Argument(metavar="DATASET", help="Folder of the dataset, or s3://BUCKET/PREFIX.")
+]
 SourceArgument = Annotated[
     str,
     typer.Argument(
         metavar="SOURCE",
         help="postgresql://USER@HOST/DATABASE, mysql://…, or a file: .db, .csv, .jsonl, .parquet, "
-        ".xlsx, .npz, also compressed.",
+        ".xlsx, .npz, also compressed, or as s3://BUCKET/KEY.",
     ),
 ]
 TargetArgument = Annotated[
     str,
-    typer.Argument(metavar="TARGET", help="A database, or a file: .db, .csv, .jsonl, .parquet."),
+    typer.Argument(
+        metavar="TARGET",
+        help="A database, or a file: .db, .csv, .jsonl, .parquet, or s3://BUCKET/KEY.",
+    ),
 ]
 ReadersOption = Annotated[int, typer.Option(min=1, max=64, help="Parts that are read at once.")]
 
@@ -118,10 +126,10 @@ def out(
     place = open_place(target, password_file, ask_password)
     order = landing.order(selection)
     with (
-        _open_chunks(dataset, owning) as chunk_store,
+        _open_dataset(dataset, owning) as (folder, chunk_store),
         open_row_progress("Writing") as report,
     ):
-        written = write_out(dataset, place, order, report, chunk_store)
+        written = write_out(folder, place, order, report, chunk_store)
     _show(written, "complete")
 
 
@@ -157,9 +165,8 @@ def copy(
         open_place(target, target_password_file, ask_target_password, "AIOS_TARGET_PASSWORD"),
     )
     order, outlet = choice.order(source, selection, reading), landing.order()
-    work = current().home / "pump"
     copied = copy_data(
-        places[0], order, places[1], outlet, work, jobs, open_row_progress, hash_key()
+        places[0], order, places[1], outlet, _work(), jobs, open_row_progress, hash_key()
     )
     _show(copied, "complete")
     _show_types(copied)
@@ -209,7 +216,7 @@ def resume(
     \b
     aios pump resume customers/
     """
-    order = open_journal(dataset, is_read_only=True).plan.order
+    order = open_journal(journal_folder(dataset, _work()), is_read_only=True).plan.order
     place = open_place(order.source, password_file, ask_password, is_source=True)
     _fill(resume_intake, place, order, dataset, jobs, owning, clustered)
 
@@ -221,7 +228,12 @@ def status(dataset: DatasetArgument) -> None:
     \b
     aios pump status customers/
     """
-    found = look_at(dataset)
+    folder = journal_folder(dataset, _work())
+    if is_s3(dataset) and not (folder / JOURNAL).exists():
+        with open_prefix(dataset) as (folder, _):
+            found = look_at(folder)
+    else:
+        found = look_at(folder)
     _show(found.dataset, found.progress)
 
 
@@ -232,7 +244,7 @@ def stop(dataset: DatasetArgument) -> None:
     \b
     aios pump stop customers/
     """
-    emit_fields({"stopped": stop_pump(dataset)})
+    emit_fields({"stopped": stop_pump(journal_folder(dataset, _work()))})
 
 
 @app.command()
@@ -244,10 +256,10 @@ def verify(dataset: DatasetArgument, owning: Owning) -> None:
     aios pump verify customers/
     """
     with (
-        _open_chunks(dataset, owning) as chunk_store,
+        _open_dataset(dataset, owning) as (folder, chunk_store),
         open_row_progress("Checking") as report,
     ):
-        found = verify_dataset(dataset, report, chunk_store)
+        found = verify_dataset(folder, report, chunk_store)
     emit_fields({"is_intact": True, "rows": found.rows, "bytes": found.bytes})
 
 
@@ -262,18 +274,37 @@ def _fill(
 ) -> None:
     """intake: `start_intake` or `resume_intake`."""
     with (
-        _open_chunks(dataset, owning, order) as chunk_store,
+        _open_dataset(dataset, owning, order) as (folder, chunk_store),
         open_row_progress("Reading") as report,
     ):
         read = _open_reader(clustered, place.dialect)
         try:
-            made = intake(place, order, dataset, readers, report, hash_key(), chunk_store, read)
+            made = intake(place, order, folder, readers, report, hash_key(), chunk_store, read)
         except (Invalid, Unavailable) as fault:
             if UNFINISHED in fault.details:
                 fault.message += _way_on(fault, dataset)
             raise
     _show(made, "complete")
     _show_types(made)
+
+
+def _work() -> Path:
+    return current().home / "pump"
+
+
+@contextmanager
+def _open_dataset(
+    dataset: Path, owning: Owning, order: "PumpOrder | None" = None
+) -> Iterator[tuple[Path, ChunkStore | None]]:
+    """The folder with its manifest, and its chunks. order: what will be read into it."""
+    if not is_s3(dataset):
+        with _open_chunks(dataset, owning, order) as chunk_store:
+            yield dataset, chunk_store
+    elif order and order.is_remote:
+        raise Invalid("pump_option_unfit", "--network and --days are not for a dataset in S3")
+    else:
+        with open_prefix(dataset, _work() if order else None) as opened:
+            yield opened
 
 
 def _open_chunks(
@@ -291,7 +322,8 @@ def _open_chunks(
 
 def _way_on(fault: Invalid | Unavailable, dataset: Path) -> str:
     """What to do with a dataset that an error has left unfinished."""
-    going_on = f"`aios pump resume {shlex.quote(str(dataset))}` goes on"
+    name = f"s3://{object_key(dataset)}" if is_s3(dataset) else str(dataset)
+    going_on = f"`aios pump resume {shlex.quote(name)}` goes on"
     if isinstance(fault, Unavailable):
         return f". {going_on}, unless columns have changed: then start again in another folder"
     return f". With other options, choose another folder. If you mend the cause, {going_on}"

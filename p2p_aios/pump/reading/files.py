@@ -1,7 +1,9 @@
 """Reads a file with one table, through the reader that training uses too (`tables.parts`)."""
 
+import hashlib
 import logging
 from collections.abc import Iterator, Sequence
+from contextlib import ExitStack
 from pathlib import Path
 
 import pyarrow as pa
@@ -13,6 +15,7 @@ from p2p_aios.tables.dataset import DataTable
 from p2p_aios.tables.formats import unpacked_name
 from p2p_aios.tables.options import TableOptions
 from p2p_aios.tables.parts import open_parts
+from p2p_aios.tables.s3 import local_copy
 
 log = logging.getLogger(__name__)
 
@@ -42,7 +45,7 @@ class FileSource:
         self.tables = (file_table(unpacked_name(path.name), self._parts.schema, origins),)
         is_typed = self.dialect == "parquet" and options != TableOptions(sheet=options.sheet)
         if is_typed or (self.dialect == "jsonl" and options.names):
-            self.close()
+            self._file.close()
             raise Invalid(
                 "pump_option_unfit",
                 "options such as --text are not for Parquet, and --names is not for JSON Lines",
@@ -85,6 +88,29 @@ class FileSource:
 
     def close(self) -> None:
         self._file.close()
+
+
+class S3Source(FileSource):
+    """A local copy of an object. Its state is its content, so a pump can go on with a new copy."""
+
+    is_protected = True
+
+    def __init__(
+        self, name: str, options: TableOptions, readers: int, known: Sequence[DataTable]
+    ) -> None:
+        with ExitStack() as stack:
+            path = stack.enter_context(local_copy(name))
+            super().__init__(path, options, readers, known)
+            stack.callback(super().close)
+            with path.open("rb") as file:
+                self.state = hashlib.file_digest(file, "sha256").hexdigest()
+            self._opened = stack.pop_all()
+
+    def __getstate__(self) -> object:
+        raise Invalid("pump_option_unfit", "a table in S3 is read on one machine: leave out --ray")
+
+    def close(self) -> None:
+        self._opened.close()
 
 
 def _position(bound: Bound | None) -> int | None:
