@@ -1,9 +1,10 @@
 """Who may call the hub, and how often."""
 
 import os
+import re
 import stat
 from collections import Counter
-from collections.abc import Iterator, Mapping
+from collections.abc import Iterator, Mapping, Sequence
 from contextlib import AbstractContextManager, contextmanager, nullcontext
 from dataclasses import asdict, dataclass, field
 from pathlib import Path
@@ -11,8 +12,11 @@ from typing import Annotated, Final
 from urllib.parse import urlsplit
 
 import trio
+from starlette.middleware.cors import CORSMiddleware
 from starlette.requests import Request
+from starlette.types import ASGIApp
 
+from compute.sdk.vouchers import REQUIRED_HEADER, RESPONSE_HEADER
 from p2p_aios.codec import schema
 from p2p_aios.codec.hosts import address_group
 from p2p_aios.codec.limits import Range, Size
@@ -25,6 +29,14 @@ from p2p_aios.rpc.http.access import host_name, host_of, is_cross_site
 from p2p_aios.rpc.http.tls import read_certificate as read_certificate
 
 KEYS_BYTES_MAX: Final = 1 << 20
+_EXPOSED: Final = (
+    REQUIRED_HEADER,
+    RESPONSE_HEADER,
+    "retry-after",
+    "www-authenticate",
+    "x-request-id",
+)
+_ORIGIN: Final = re.compile(r"\*|[a-z][a-z0-9+.-]*://([a-z0-9_.-]+|\[[0-9a-f:]+\])(:[0-9]{1,5})?")
 
 
 @dataclass(frozen=True, slots=True)
@@ -63,9 +75,16 @@ class _Allowance:
 
 
 class HubAccess:
-    def __init__(self, url: str, keys: Mapping[str, ApiKey], is_public: bool = False) -> None:
+    def __init__(
+        self,
+        url: str,
+        keys: Mapping[str, ApiKey],
+        is_public: bool = False,
+        origins: Sequence[str] = (),
+    ) -> None:
         """url: under which callers know the hub. is_public: callers without a key have the default
-        limits, for each address."""
+        limits, for each address. origins: of other sites whose pages may call it."""
+        self.is_public, self._origins = is_public, frozenset(map(parse_origin, origins))
         self._host = urlsplit(url).hostname or ""
         self._keys = {sha256(own.key.encode()): (n, _Allowance(own)) for n, own in keys.items()}
         self._public = _Allowance(ApiKey("")) if is_public else None
@@ -76,8 +95,15 @@ class HubAccess:
         host = host_name(request.headers.get("host", "").lower())
         if not (self._keys or self._public or is_loopback(host) or host == self._host):
             raise Invalid("host_wrong", "this hub answers to 127.0.0.1, [::1] and localhost only")
-        if is_cross_site(request.headers):
-            raise Invalid("origin_wrong", "requests from pages of other sites are refused")
+        if is_cross_site(request.headers) and not self._origins & {"*", request.headers["origin"]}:
+            raise Invalid("origin_wrong", "pages of other sites need the hub's --allow-origin")
+
+    def with_cors(self, app: ASGIApp) -> ASGIApp:
+        """Answers preflights, which have no API key, and lets the allowed pages read answers."""
+        if not self._origins:
+            return app
+        origins, methods = sorted(self._origins), ("GET", "POST")
+        return CORSMiddleware(app, origins, methods, allow_headers=["*"], expose_headers=_EXPOSED)
 
     def admit(self, request: Request) -> tuple[str, AbstractContextManager[None]]:
         """The name of its key, and the call's context, which raises Unavailable(`rate_limited`).
@@ -96,6 +122,14 @@ class HubAccess:
                 "unauthorized", "this hub needs an API key as a bearer token, or in $AIOS_API_KEY"
             )
         return "", nullcontext()
+
+
+def parse_origin(text: str) -> str:
+    """As a browser sends it. Raises Invalid(`url_malformed`)."""
+    origin = text.lower().removesuffix("/")
+    if not _ORIGIN.fullmatch(origin):
+        raise Invalid("url_malformed", "write an origin like http://localhost:5173, without a path")
+    return origin.removesuffix(":443" if origin.startswith("https:") else ":80")
 
 
 def read_api_keys(path: Path) -> dict[str, ApiKey]:

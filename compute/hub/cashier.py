@@ -2,6 +2,9 @@
 
 A voucher is on disk before its call begins. If the hub cannot answer, the voucher is good for the
 next call. A caller that leaves has paid, because the work has begun.
+
+Whoever has a voucher can present it. So one that the hub has published pays only for calls within
+its own total, and the hub holds back one that still has credit for as long as it can.
 """
 
 import logging
@@ -25,13 +28,14 @@ from p2p_aios.ledger.signing import choose_terms
 from p2p_aios.sdk import Client
 from p2p_aios.system.files import replace_file
 from p2p_aios.system.refusal import fault_of
-from p2p_aios.types.agents import CollectVoucher, Voucher
+from p2p_aios.types.agents import CollectVoucher, Voucher, voucher_digest
 from p2p_aios.units import Address, Amount, Hash, Height, format_amount
 
 FRESH_S: Final = 2.0
 """How long a deposit that was read counts as known. It takes far longer to close one."""
 FEES_COLLECTED: Final = 100
 """A voucher is collected when it is worth so many fees, or when its deposit closes."""
+_SPENT_SCHEMA: Final = {"type": "object", "properties": {"spent": {"type": "object"}}}
 log = logging.getLogger(__name__)
 
 
@@ -48,6 +52,10 @@ class _Payer:
     tab: PayerTab | None = None
     deposit: Deposit | None = None
     read_s: float = 0.0
+    published: int = 0
+    """Strangers may know the vouchers up to this total."""
+    running: int = 0
+    """Calls that may still fail, and leave credit."""
     turn: trio.Lock = field(default_factory=trio.Lock)
 
 
@@ -62,7 +70,7 @@ class Cashier:
                 tab = schema.decode(PayerTab, path.read_bytes())
             except Invalid:
                 raise Corrupt("voucher_corrupt", f"{path} is damaged; move it away") from None
-            self._payers[address_of(tab.voucher.payer)] = _Payer(tab)
+            self._payers[address_of(tab.voucher.payer)] = _Payer(tab, published=tab.used)
 
     @asynccontextmanager
     async def charging(self, payload: Json | None, questions: int = 1) -> AsyncIterator[Json]:
@@ -76,7 +84,10 @@ class Cashier:
         payer = self._payers.get(address) or await self._admit(address)
         async with payer.turn:
             await self._keep(payer, await self._charged(payer, voucher))
-        response = {"success": True, "payer": format_address(address), "transaction": ""}
+        # No transaction exists yet, but an empty one would mean failure.
+        digest = voucher_digest(self._chain, voucher.agent, voucher.total).hex()
+        response = {"success": True, "payer": format_address(address), "transaction": digest}
+        payer.running += 1
         try:
             yield response | {"network": self._accepted["network"], "amount": str(price)}
         except AiosError as fault:
@@ -88,6 +99,8 @@ class Cashier:
                     assert payer.tab is not None
                     await self._keep(payer, replace(payer.tab, used=Amount(payer.tab.used - price)))
             raise
+        finally:
+            payer.running -= 1
 
     async def collect(self, key: KeyPair, *, is_last: bool = False) -> None:
         """Send the vouchers that are due; with `is_last`, all that are worth their fee."""
@@ -100,7 +113,10 @@ class Cashier:
             deposit = await self._refresh(payer, address)
             worth = _worth(deposit, action.voucher)
             fee = choose_terms(self._chain, params, Height(0), 0, action).fee
-            if worth > fee * (1 if is_last or deposit.free is not None else FEES_COLLECTED):
+            is_urgent = is_last or deposit.free is not None
+            is_spent = action.voucher.total < payer.tab.used + self._agent.spec.price
+            if (is_urgent and worth > fee) or (is_spent and worth > fee * FEES_COLLECTED):
+                payer.published = max(payer.published, action.voucher.total)
                 sent.append(await self._client.send(key, action))
                 log.info("collecting %s AIOS", format_amount(Amount(worth)))
         for id in sent:
@@ -140,8 +156,11 @@ class Cashier:
         # Vouchers of calls at the same time may overtake each other.
         best = max(tab.voucher, voucher, key=lambda own: own.total)
         used = Amount(tab.used + self._agent.spec.price)
-        if best.total < used:
-            raise self._unpaid(f"the voucher is used up; the next total is {used} units", best)
+        is_public = voucher.total <= max(payer.published, deposit.collected)
+        if (voucher if is_public else best).total < used:
+            spent = voucher if is_public and (payer.running or best.total >= used) else best
+            payer.published = max(payer.published, spent.total)
+            raise self._unpaid(f"the voucher is used up; the next total is {used} units", spent)
         return PayerTab(best, used)
 
     async def _refresh(self, payer: _Payer, address: Address) -> Deposit:
@@ -169,7 +188,8 @@ class Cashier:
         required: Json = {"x402Version": X402_VERSION, "error": why, "accepts": [self._accepted]}
         required["resource"] = {"url": self._agent.spec.listing.endpoint}
         if spent is not None:
-            required["extensions"] = {SCHEME: {"info": {"spent": schema.to_json(spent)}}}
+            info = {"spent": schema.to_json(spent)}
+            required["extensions"] = {SCHEME: {"info": info, "schema": _SPENT_SCHEMA}}
         return Invalid("payment_required", why, required=required)
 
 

@@ -14,7 +14,7 @@ import trio
 from starlette.applications import Starlette
 
 from compute.answers.engine import Engine
-from compute.hub.access import ApiKey, HubAccess
+from compute.hub.access import ApiKey, HubAccess, parse_origin
 from compute.hub.agents import HubAgent, ServedModel
 from compute.hub.batching import Batcher
 from compute.hub.following import AgentFollower, keeping_vouchers
@@ -49,9 +49,15 @@ class HubSettings:
     """Engines for each agent on the Ray cluster that this process has joined."""
     is_stdio: bool = False
     """Speak only MCP, on the standard streams."""
+    origins: tuple[str, ...] = ()
+    """Of other sites whose pages may call it (CORS); `*` stands for all."""
 
     def check(self) -> None:
-        """Raises Invalid(`hub_exposed`)."""
+        """Raises Invalid: `hub_exposed`, `url_malformed`."""
+        if "*" in set(map(parse_origin, self.origins)) and not (self.keys or self.is_public):
+            raise Invalid(
+                "hub_exposed", "a hub that all pages may call needs --api-keys or --public"
+            )
         is_open = not is_loopback(self.host)
         is_known = self.url is not None and not is_loopback(host_name(self.url.split("/")[2]))
         if is_open and self.tls is None:
@@ -94,8 +100,9 @@ async def serve_hub(
             stack.enter_context(keeping_vouchers(agent, client, home))
         port = listeners[0].socket.getsockname()[1] if listeners else 0
         url = settings.url or format_url(settings.host, port, is_secure=settings.tls is not None)
-        hub = Hub(agents, url, HubAccess(url, settings.keys, settings.is_public))
+        hub = Hub(agents, url, HubAccess(url, settings.keys, settings.is_public, settings.origins))
         nursery = await stack.enter_async_context(trio.open_nursery())
+        nursery.start_soon(hub.kept.run)
         start = partial(_start, hub, settings.replicas, nursery)
         for agent in agents:
             await start(agent, agent.served)
@@ -112,7 +119,9 @@ async def serve_hub(
         routes.append(await stack.enter_async_context(mcp.open_route(hub)))
         app = Starlette(routes=routes, exception_handlers={404: refuse_route, 405: refuse_route})
         task_status.started(url)
-        await serve_app(app, AccessControl(config), config, listeners, tls=settings.tls)
+        await serve_app(
+            hub.access.with_cors(app), AccessControl(config), config, listeners, tls=settings.tls
+        )
 
 
 _LIMITS: Final = RpcLimits(

@@ -37,16 +37,17 @@ def send(url, **fields):
 
 
 @pytest.mark.parametrize("keys", [{}, {"shop": ApiKey("k" * 16)}])
-def test_the_card_is_signed(models, keys):
+@pytest.mark.parametrize("algorithm", ["ES256K", "EdDSA"])
+def test_the_card_is_signed(models, keys, algorithm):
     async def take(card, _):
         return card
 
     def find_key(kid, jku):
         return jwt.PyJWKSet.from_dict(httpx.get(jku, trust_env=False).json())[kid]
 
-    verify = create_signature_verifier(find_key, ["ES256K"])
+    verify = create_signature_verifier(find_key, [algorithm])
     with hub_in_thread(agents_of(models, "plans"), keys=keys) as url:
-        verify(card := with_agent(url, take))
+        verify(card := with_agent(f"{url}/a2a", take))
         assert (card.name, len(card.security_requirements)) == ("plans", len(keys))
         card.supported_interfaces[0].url += "x"
         with pytest.raises(InvalidSignaturesError):
@@ -98,8 +99,21 @@ def request(method="SendMessage", **params):
         (request(message=MESSAGE | {"parts": [{"url": "file:///x"}]}), -32005),
         (request(message=MESSAGE, configuration={"acceptedOutputModes": ["image/png"]}), -32005),
         (request("message/send"), -32009),
+        (request("agent/getAuthenticatedExtendedCard"), -32009),
     ],
 )
 def test_refusals(url, content, number):
     response = httpx.post(f"{url}/a2a/intents", content=content, trust_env=False)
     assert response.json()["error"]["code"] == number
+
+
+@pytest.mark.parametrize(("mode", "parts"), [("*/*", 2), ("text/*", 1), ("Text/Plain; q=1", 1)])
+def test_ranges_of_output_modes(url, mode, parts):
+    content = request(message=MESSAGE, configuration={"acceptedOutputModes": [mode]})
+    response = httpx.post(f"{url}/a2a/intents/", content=content, trust_env=False)
+    assert len(response.json()["result"]["message"]["parts"]) == parts
+
+
+def test_an_address_that_lost_its_name_does_not_reach_another_agent(url):
+    response = httpx.get(f"{url}/a2a/.well-known/agent-card.json", trust_env=False)
+    assert (response.status_code, "slash" in response.text) == (404, True)

@@ -1,7 +1,9 @@
 """MCP with its official client, in both of its eras, and with its conformance kit."""
 
 import os
+import re
 import subprocess
+from dataclasses import replace
 
 import httpx
 import mcp
@@ -9,14 +11,16 @@ import pytest
 from mcp.shared.exceptions import MCPError
 
 from compute.answers.receipts import parse_receipt
+from compute.hub.protocols.mcp import safe_names
 from compute.sdk.agents import verify_answer_offline
 from p2p_aios.system.children import python_command
 from tests.compute.pretrained.tuning import chat
-from tests.hub.serving import ROW, checked_output
+from tests.hub.serving import ROW, agents_of, checked_output, open_hub, served_like
 
 KIT = os.environ.get("AIOS_MCP_KIT")
 CALLS = {
     "assistant": {"messages": chat("aaa"), "max_tokens": 4},
+    "assistant_complete": {"prompt": "aaa", "max_tokens": 4},
     "intents": {"text": "aaa"},
     "intents_embed": {"text": "aaa"},
     "plans": ROW,
@@ -40,6 +44,30 @@ async def test_each_skill_is_a_tool(url, models, mode):
         assert "question_malformed" in refused.content[0].text
         with pytest.raises(MCPError, match="no such tool"):
             await client.call_tool("rm", {})
+
+
+async def test_properties_have_safe_names_and_the_columns_still_work(models):
+    model, names = models["plans"].model, {"age": "Âge (y)", "town": "AGE_Y", "joined": "日付"}
+    features = tuple(replace(own, name=names[own.name]) for own in model.features.features)
+    renamed = replace(model, features=replace(model.features, features=features))
+    agents = agents_of({"plans": served_like(models["plans"], renamed)})
+    old = dict(zip(names.values(), ROW.values(), strict=True))
+    new = dict(zip(("age_y_2", "AGE_Y", "feature"), ROW.values(), strict=True))
+    async with open_hub(agents) as url, mcp.Client(f"{url}/mcp") as client:
+        (tool,) = (await client.list_tools()).tools
+        assert set(tool.input_schema["properties"]) == set(tool.input_schema["required"]) == {*new}
+        assert tool.input_schema["properties"]["feature"]["title"] == "日付"
+        assert tool.annotations.read_only_hint
+        for row in (old, new):
+            assert (await client.call_tool("plans", row)).meta["aios/receipt"]["input"] == old
+        assert "twice" in (await client.call_tool("plans", old | new)).content[0].text
+
+
+def test_safe_names_are_unique():
+    names = ("a b", "a  b", "a_b", "a_b_2", "x" * 65, "x" * 66, "", "%", "é", "e\n")
+    published = {safe_names(names).get(name, name) for name in names}
+    assert len(published) == len(names)
+    assert all(re.fullmatch("[a-zA-Z0-9_.-]{1,64}", name) for name in published)
 
 
 @pytest.mark.slow

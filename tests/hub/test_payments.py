@@ -10,7 +10,7 @@ from x402.schemas import PaymentPayload
 from compute.hub.agents import CallPayment
 from compute.hub.server import HubSettings, serve_hub
 from compute.sdk.agents import HubClient, open_purse
-from compute.sdk.vouchers import encode_header
+from compute.sdk.vouchers import decode_header, encode_header
 from p2p_aios.codec import schema
 from p2p_aios.errors import Invalid
 from p2p_aios.ledger.agents.queries import GetDeposit, get_deposit
@@ -58,8 +58,10 @@ async def test_the_envelope_is_that_of_x402(chain, purse, tmp_path):
             header = x402.encode_payment_signature_header(PaymentPayload(**payment))
             assert PaymentPayload(**payment).accepted == accepted
             paid = await post(url, {"payment-signature": header}, *chat)
-        assert x402.decode_payment_response_header(paid.headers["payment-response"]).success
+        settled = x402.decode_payment_response_header(paid.headers["payment-response"])
+        assert (settled.success, len(settled.transaction)) == (True, 64)
         async with mcp.Client(f"{url}/mcp") as client, purse.paying() as payment:
+            assert not (await client.list_tools()).tools[0].annotations.read_only_hint
             unpaid = await client.call_tool("plans", ROW)
             assert unpaid.is_error
             assert unpaid.structured_content["accepts"] == [payment["accepted"]]
@@ -96,6 +98,22 @@ async def test_each_answer_is_paid_once_also_after_a_restart(chain, purse, tmp_p
     async with open_hub([await chain.agent()], chain.client, tmp_path) as url:
         assert (await post(url, paying(id, 3 * PRICE))).status_code == 402
         assert (await post(url, paying(id, 4 * PRICE))).status_code == 200
+
+
+async def test_a_collected_voucher_does_not_reach_the_credit_of_a_failed_call(
+    chain, purse, tmp_path
+):
+    agent, unfit = await chain.agent(), {"arguments": ROW | {"age": "x"}}
+    first, second, third, fourth = (paying(purse.chain, n * PRICE) for n in range(1, 5))
+    async with open_hub([agent], chain.client, tmp_path) as url:
+        assert (await post(url, first)).status_code == 200
+        await agent.cashier.collect(agent.key, is_last=True)
+        assert (await post(url, second, body=unfit)).status_code == 400
+        required = decode_header((await post(url, first)).headers["payment-required"])
+        assert purse.find_spent(required) == PRICE
+        assert set(required["extensions"]["aios-voucher"]) == {"info", "schema"}
+        for overtaking in (second, fourth, third):
+            assert (await post(url, overtaking)).status_code == 200
 
 
 async def test_a_caller_signs_for_no_second_call_without_an_answer(chain, purse, tmp_path):

@@ -1,13 +1,16 @@
 """A2A 1.0 over JSON-RPC. An agent answers a message with a message, so it has no tasks.
 
-Its card is signed with the key of its receipts: a JWS with ES256K (RFC 7515, RFC 8812).
+Its card is signed with the key of its receipts: a JWS with ES256K (RFC 7515, RFC 8812). The SDK
+for JavaScript lacks this curve, so a derived key signs it again with EdDSA (RFC 8037).
 """
 
+import hmac
 import uuid
 from base64 import urlsafe_b64encode
 from typing import Any, Final
 
 import coincurve
+from cryptography.hazmat.primitives.asymmetric.ed25519 import Ed25519PrivateKey
 from starlette.routing import Route
 
 from compute.answers.receipts import RECEIPT_KEY
@@ -25,7 +28,7 @@ from compute.hub.protocols.http import (
 )
 from p2p_aios.codec.cid import format_cid
 from p2p_aios.crypto.hashing import sha256
-from p2p_aios.crypto.keys import format_address
+from p2p_aios.crypto.keys import KeyPair, format_address
 from p2p_aios.documents import FileMalformed, decode_text, parse_json
 from p2p_aios.errors import Invalid
 from p2p_aios.rpc.http.bodies import JSON_TYPE, read_body
@@ -61,6 +64,8 @@ def routes(hub: Hub) -> list[Route]:
     rpc = HubEndpoint(hub, "a2a", _answer, _describe_error)
     return [
         Route("/a2a/{name}", rpc, methods=["POST"]),
+        Route("/a2a/{name}/", rpc, methods=["POST"]),
+        Route("/a2a/.well-known/agent-card.json", card, methods=["GET"]),
         Route("/a2a/{name}/.well-known/agent-card.json", card, methods=["GET"]),
         Route("/.well-known/agent-card.json", card, methods=["GET"]),
         Route("/.well-known/jwks.json", keys, methods=["GET"]),
@@ -69,15 +74,30 @@ def routes(hub: Hub) -> list[Route]:
 
 async def _send_card(hub: Hub, call: HubCall) -> None:
     """At the root, that of the first agent."""
+    # The SDK for JavaScript drops the last step of an address that does not end in a slash.
+    if call.request.url.path.startswith("/a2a/.well-known/") and len(hub.agents) > 1:
+        raise Invalid("unknown_agent", "end the agent's address with a slash: /a2a/NAME/")
     agent = hub.agent(call.request.path_params.get("name") or next(iter(hub.agents)))
-    card, address = _card_of(hub, agent), format_address(agent.key.address)
-    keys = f"{hub.url}/.well-known/jwks.json"
-    header = {"alg": "ES256K", "typ": "JOSE", "kid": address, "jku": keys}
-    protected = _base64(dump(header))
-    signature = agent.key.sign_digest(sha256(f"{protected}.{_base64(canonical(card))}".encode()))
-    body = dump(card | {"signatures": [{"protected": protected, "signature": _base64(signature)}]})
+    card = _card_of(hub, agent)
+    signatures = _sign_card(card, agent.key, f"{hub.url}/.well-known/jwks.json")
+    body = dump(card | {"signatures": signatures})
     caching = {"cache-control": "max-age=60", "etag": f'"{sha256(body).hex()[:32]}"'}
     await call.finish(body, 200, **caching)
+
+
+def _sign_card(card: Json, key: KeyPair, keys_url: str) -> list[Json]:
+    signatures = []
+    for jwk in _public_keys(key):
+        header = {"alg": jwk["alg"], "typ": "JOSE", "kid": jwk["kid"], "jku": keys_url}
+        protected = _base64(dump(header))
+        text = f"{protected}.{_base64(canonical(card))}".encode()
+        signed = key.sign_digest(sha256(text)) if jwk["kty"] == "EC" else _card_key(key).sign(text)
+        signatures.append({"protected": protected, "signature": _base64(signed)})
+    return signatures
+
+
+def _card_key(key: KeyPair) -> Ed25519PrivateKey:
+    return Ed25519PrivateKey.from_private_bytes(hmac.digest(key.secret, b"aios/card/v1", "sha256"))
 
 
 def _card_of(hub: Hub, agent: HubAgent) -> Json:
@@ -86,7 +106,7 @@ def _card_of(hub: Hub, agent: HubAgent) -> Json:
     card: Json = {
         "name": agent.name,
         "description": f"{agent.skill().description} An AI makes the answers, and signs receipts.",
-        "version": format_cid(agent.served.manifest.best.cid),
+        "version": format_cid(agent.served.weights),
         "supportedInterfaces": [interface | {"url": f"{hub.url}/a2a/{agent.name}"}],
         "documentationUrl": f"{hub.url}/agents/{agent.name}",
         "capabilities": {"streaming": False, "pushNotifications": False},
@@ -104,24 +124,26 @@ def _card_of(hub: Hub, agent: HubAgent) -> Json:
 
 
 async def _list_keys(hub: Hub, _: HubCall) -> Json:
-    keys = []
-    for key in dict.fromkeys(agent.key for agent in hub.agents.values()):
-        point = coincurve.PublicKey(key.public_key).format(compressed=False)
-        curve = {
-            "kty": "EC",
-            "crv": "secp256k1",
-            "x": _base64(point[1:33]),
-            "y": _base64(point[33:]),
-        }
-        keys.append(curve | {"alg": "ES256K", "use": "sig", "kid": format_address(key.address)})
-    return {"keys": keys}
+    keys = dict.fromkeys(agent.key for agent in hub.agents.values())
+    return {"keys": [jwk for key in keys for jwk in _public_keys(key)]}
+
+
+def _public_keys(key: KeyPair) -> list[Json]:
+    point = coincurve.PublicKey(key.public_key).format(compressed=False)
+    own = {"kty": "EC", "crv": "secp256k1", "x": _base64(point[1:33]), "y": _base64(point[33:])}
+    x, kid = _base64(_card_key(key).public_key().public_bytes_raw()), format_address(key.address)
+    return [
+        own | {"alg": "ES256K", "use": "sig", "kid": kid},
+        {"kty": "OKP", "crv": "Ed25519", "x": x, "alg": "EdDSA", "use": "sig", "kid": f"{kid}#ed"},
+    ]
 
 
 async def _answer(hub: Hub, call: HubCall) -> Json:
     agent = hub.agent(call.request.path_params["name"])
     method, params = await _read_request(call)
+    # No version means 0.3 (§3.6.2). But its methods all have a slash, so one without is of 1.0.
     version = call.request.headers.get("a2a-version") or VERSION
-    if version.split(".")[:2] != VERSION.split(".") or method.startswith(("message/", "tasks/")):
+    if version.split(".")[:2] != VERSION.split(".") or "/" in method:
         raise _refusal("VERSION_NOT_SUPPORTED")
     if method == "SendMessage":
         result: Json = {"message": await _send_message(hub, call, agent, params)}
@@ -157,7 +179,7 @@ async def _send_message(hub: Hub, call: HubCall, agent: HubAgent, params: Json) 
     if wishes.get("taskPushNotificationConfig"):
         raise _refusal("PUSH_NOTIFICATION_NOT_SUPPORTED")
     accepted = wishes.get("acceptedOutputModes") or MODES
-    modes = [mode for mode in MODES if isinstance(accepted, list) and mode in accepted]
+    modes = [mode for mode in MODES if isinstance(accepted, list) and _is_among(mode, accepted)]
     if not modes:
         raise _refusal("CONTENT_TYPE_NOT_SUPPORTED")
     named, skills = _object(message, "metadata").get("skill"), _skills_of(agent)
@@ -169,12 +191,17 @@ async def _send_message(hub: Hub, call: HubCall, agent: HubAgent, params: Json) 
     text = output["text"] if skill.skill is Skill.CHAT else answer.json_text
     contents: dict[str, Json] = {MODES[0]: {"text": text}, MODES[1]: {"data": output}}
     return {
-        "messageId": str(uuid.uuid4()),
+        "messageId": call.id,
         "contextId": context,
         "role": "ROLE_AGENT",
         "parts": [contents[mode] | {"mediaType": mode} for mode in modes],
         "metadata": {RECEIPT_KEY: answer.receipt},
     }
+
+
+def _is_among(mode: str, ranges: list[Any]) -> bool:
+    fitting = (mode, f"{mode.partition('/')[0]}/*", "*/*")
+    return any(str(named).partition(";")[0].strip().lower() in fitting for named in ranges)
 
 
 def _arguments(skill: ModelSkill, parts: list[Any]) -> Json:

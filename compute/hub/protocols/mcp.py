@@ -1,8 +1,13 @@
 """The Model Context Protocol, by its own SDK, over HTTP or stdio. Each skill is a tool."""
 
 import json
+import re
+import unicodedata
 from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager
+from dataclasses import replace
+from functools import lru_cache
+from itertools import count
 from typing import Any, Final
 
 import mcp_types as types
@@ -16,7 +21,7 @@ from starlette.types import Message
 
 from compute.answers.decisions import ODD_VALUES_SCHEMA
 from compute.answers.receipts import RECEIPT_KEY
-from compute.answers.skills import Json, ModelSkill
+from compute.answers.skills import Json, ModelSkill, malformed
 from compute.hub.agents import CallPayment, HubAgent
 from compute.hub.hub import Hub
 from compute.hub.protocols.http import (
@@ -27,17 +32,20 @@ from compute.hub.protocols.http import (
     HubFault,
     status_of,
 )
-from compute.sdk.vouchers import SIGNATURE_HEADER, decode_header
 from p2p_aios import __version__
 from p2p_aios.errors import Invalid, Unavailable
 from p2p_aios.rpc.http.bodies import read_body
+from p2p_aios.tables.names import column_key, quoted
 from p2p_aios.types.answers import Skill
 
 PAYMENT_KEY: Final = "x402/payment"
 INSTRUCTIONS: Final = (
-    "Each tool asks a model that the AIOS network has trained. An AI makes the answers. Each has a "
+    "Each tool asks a model that this AIOS hub serves. An AI makes the answers. Each has a "
     f"signed receipt in `_meta` under `{RECEIPT_KEY}`, which `aios verify answer` checks."
 )
+PROPERTY_CHARS_MAX: Final = 64
+_SAFE_NAME: Final = re.compile(rf"[a-zA-Z0-9_.-]{{1,{PROPERTY_CHARS_MAX}}}")
+"""MCP allows any name for a property, but APIs of language models refuse tools with others."""
 _FAIRNESS: Final = {"type": "object", "description": "The model's gaps between groups."}
 
 
@@ -88,7 +96,8 @@ def _server_of(hub: Hub) -> Server[Any]:
             raise MCPError(types.INVALID_PARAMS, "unknown_agent: this hub has no such tool")
         (agent, skill), payment = tool, _payment_of(context)
         try:
-            (answer,) = await hub.ask(agent, skill.skill, [params.arguments or {}], payment)
+            arguments = _restore_names(skill, params.arguments or {})
+            (answer,) = await hub.ask(agent, skill.skill, [arguments], payment)
         except (Invalid, Unavailable) as fault:
             required = fault.details.get("required")
             return _result(required, json.dumps(required) if required else str(fault), None)
@@ -98,7 +107,7 @@ def _server_of(hub: Hub) -> Server[Any]:
         return _result(output, json.dumps(output, ensure_ascii=False), meta)
 
     def input_schema(name: str) -> Json | None:
-        return tool[1].input_schema if (tool := _tools(hub).get(name)) else None
+        return _input_schema(tool[1]) if (tool := _tools(hub).get(name)) else None
 
     return Server(
         "aios",
@@ -116,21 +125,63 @@ def _describe(name: str, agent: HubAgent, skill: ModelSkill) -> types.Tool:
         output = output | {"properties": output["properties"] | {"fairness": _FAIRNESS}}
     if skill.skill is Skill.DECIDE:
         output = output | {"properties": output["properties"] | {"odd_values": ODD_VALUES_SCHEMA}}
+    # Clients call a read-only tool without asking their user.
+    is_free = agent.cashier is None
     return types.Tool(
         name=name,
         description=skill.description,
-        input_schema=skill.input_schema,
+        input_schema=_input_schema(skill),
         output_schema=output,
-        annotations=types.ToolAnnotations(read_only_hint=True, open_world_hint=False),
+        annotations=types.ToolAnnotations(read_only_hint=is_free, open_world_hint=False),
     )
+
+
+@lru_cache(maxsize=256)
+def safe_names(names: tuple[str, ...]) -> dict[str, str]:
+    """For each name that needs one: `body_mass_g` for `Body Mass (g)`. None can be taken for
+    another of the names."""
+    taken, safe, numbers = set(map(column_key, names)), {}, count(2)
+    for name in (name for name in names if not _SAFE_NAME.fullmatch(name)):
+        letters = unicodedata.normalize("NFKD", name.casefold()).encode("ascii", "ignore").decode()
+        stem = "_".join(re.findall("[a-z0-9]+", letters.lower())) or "feature"
+        safe[name] = stem[:PROPERTY_CHARS_MAX]
+        while safe[name] in taken:
+            suffix = f"_{next(numbers)}"
+            safe[name] = stem[: PROPERTY_CHARS_MAX - len(suffix)] + suffix
+        taken.add(safe[name])
+    return safe
+
+
+def _input_schema(skill: ModelSkill) -> Json:
+    schema = skill.input_schema
+    safe = safe_names(tuple(schema["properties"]))
+    properties = {
+        safe.get(name, name): own | {"title": name} if name in safe else own
+        for name, own in schema["properties"].items()
+    }
+    required = [safe.get(name, name) for name in schema.get("required", ())]
+    return schema | {"properties": properties, "required": required}
+
+
+def _restore_names(skill: ModelSkill, arguments: Json) -> Json:
+    """The question and its receipt have the model's own names."""
+    restored = dict(arguments)
+    for name, safe in safe_names(tuple(skill.input_schema["properties"])).items():
+        if safe in restored:
+            if name in restored:
+                raise malformed(f"{quoted(name)} is given twice, also as {quoted(safe)}", name)
+            restored[name] = restored.pop(safe)
+    return restored
 
 
 def _payment_of(context: ServerRequestContext[Any]) -> CallPayment:
     given: Any = dict(context.meta or {}).get(PAYMENT_KEY)
-    header = context.request and context.request.headers.get(SIGNATURE_HEADER)
+    payment: CallPayment = (
+        context.request.scope["aios.payment"] if context.request else CallPayment()
+    )
     if given is None:
-        return CallPayment(decode_header(header) if header else None)
-    return CallPayment(given if isinstance(given, dict) else {})
+        return payment
+    return replace(payment, payload=given if isinstance(given, dict) else {})
 
 
 def _result(structured: Json | None, text: str, meta: Json | None) -> types.CallToolResult:
