@@ -2,12 +2,15 @@
 
 import json
 import os
+import struct
+from base64 import b64decode
 from dataclasses import dataclass, field, replace
 from pathlib import Path
 from typing import Any, Final
 
 from compute.answers.skills import Json, canonical, encode_input
 from p2p_aios.codec import schema
+from p2p_aios.codec.versions import version_of
 from p2p_aios.crypto.hashing import sha256
 from p2p_aios.crypto.keys import KeyPair, is_signed
 from p2p_aios.documents import (
@@ -19,7 +22,13 @@ from p2p_aios.documents import (
     read_file,
 )
 from p2p_aios.errors import Invalid
-from p2p_aios.types.answers import ANSWER_VERSION, AnswerClaim, DisputeAnswer, ModelQuestion
+from p2p_aios.types.answers import (
+    ANSWER_VERSION,
+    INPUT_BYTES_MAX,
+    AnswerClaim,
+    DisputeAnswer,
+    ModelQuestion,
+)
 from p2p_aios.units import Hash, PublicKey, Signature
 
 RECEIPT_BYTES_MAX: Final = 64 << 20
@@ -29,7 +38,7 @@ METADATA: Final = ("_meta", "meta", "metadata")
 """The fields in which MCP, its library for Python, and A2A have RECEIPT_KEY."""
 WRAPPERS: Final = ("result", "message", "response")
 """The fields in which JSON-RPC, A2A and an event of OpenAI have their answer, from the outside."""
-EMBEDDED_MAX: Final = 256
+EMBEDDED_MAX: Final = 2048
 """Texts in one request for embeddings."""
 
 
@@ -67,11 +76,21 @@ class AnswerReceipt:
 
     @property
     def dispute(self) -> DisputeAnswer:
-        return DisputeAnswer(self.claim, self.signed.signature, self.question.input)
+        whole = self.question.input
+        parts = whole[:INPUT_BYTES_MAX], whole[INPUT_BYTES_MAX:]
+        return DisputeAnswer(self.claim, self.signed.signature, *parts)
+
+    @property
+    def needs_new_rules(self) -> bool:
+        """Whether only version 2 of `agents` takes its dispute."""
+        return version_of(self.dispute) > 2
 
     def to_json(self) -> Json:
+        """Older programs refuse unknown fields, and tell by `version` that they are too old."""
+        signed = schema.to_json(self.signed, version=max(2, version_of(self.claim)))
+        signed["claim"]["version"] = signed["claim"].pop("rules", 1)
         proofs = {} if self.proofs is None else {"proofs": self.proofs}
-        return {"input": self.input, "output": self.output, **schema.to_json(self.signed), **proofs}
+        return {"input": self.input, "output": self.output, **signed, **proofs}
 
     def find_forgeries(self) -> list[str]:
         """Empty if its signer has signed all of it."""
@@ -111,13 +130,30 @@ def receipts_in(answer: Json) -> list[Any]:
         if "receipt" not in answer and isinstance(answer.get(name), dict):
             answer = answer[name]
     if "receipt" in answer:
-        return [answer["receipt"]]
+        return [_receipt_of(answer)]
+    if isinstance(items := answer.get("receipts"), list) and 0 < len(items) <= EMBEDDED_MAX:
+        return items
     for metadata in map(answer.get, METADATA):
         if isinstance(metadata, dict) and RECEIPT_KEY in metadata:
             return [metadata[RECEIPT_KEY]]
     if isinstance(items := answer.get("data"), list) and 0 < len(items) <= EMBEDDED_MAX:
-        return [isinstance(item, dict) and item.get("receipt") for item in items]
+        return [isinstance(item, dict) and _receipt_of(item) for item in items]
     return [None]
+
+
+def _receipt_of(item: Json) -> Any:
+    """In the short form, a receipt does not repeat the vector that stands beside it."""
+    receipt, vector = item.get("receipt"), item.get("embedding")
+    output = receipt.get("output") if isinstance(receipt, dict) else None
+    if vector is None or not isinstance(output, dict) or "embedding" in output:
+        return receipt
+    try:
+        is_text = isinstance(vector, str)
+        packed = b64decode(vector) if is_text else struct.pack(f"<{len(vector)}f", *vector)
+        numbers = list(struct.unpack(f"<{len(packed) // 4}f", packed))
+    except (struct.error, TypeError, ValueError, OverflowError):
+        raise _malformed("an `embedding` is neither numbers nor base64") from None
+    return item["receipt"] | {"output": output | {"embedding": numbers}}
 
 
 def _parse_bare(value: Any) -> AnswerReceipt:
@@ -133,6 +169,8 @@ def _parse_bare(value: Any) -> AnswerReceipt:
         # A2A turns whole numbers into floats, and this turns them back.
         fields = json.loads(canonical(fields))
         input, output = fields.pop("input"), fields.pop("output")
+        if version == ANSWER_VERSION:
+            fields["claim"] = {"rules": ANSWER_VERSION} | fields["claim"] | {"version": 1}
         encode_input(input)
         canonical(output)
         return AnswerReceipt(schema.from_json(SignedClaim, fields), input, output, proofs)

@@ -18,6 +18,7 @@ from p2p_aios.types.learning import ModelMetrics, ModelName, ModelNumber, Round,
 from p2p_aios.types.masking import Masking
 from p2p_aios.types.model import ModelSpec, count_classes
 from p2p_aios.types.model_records import ModelVersion, check_name
+from p2p_aios.types.pretrained import EmbeddingRule
 from p2p_aios.types.privacy import Guarantee
 from p2p_aios.types.protection import Protection
 from p2p_aios.types.studies import StudyId
@@ -117,6 +118,8 @@ class ModelManifest:
     """The study that has trained it, or the model that it was adapted from."""
     adapted_from: Annotated[Cid | None, Since(3)] = None
     """The weights of that study, if one site has adapted them. Such a folder has no proofs."""
+    embedding: Annotated[EmbeddingRule | None, Since(3)] = None
+    """For a fine-tuned encoder: that of its base. The chain does not have it."""
 
     @property
     def source(self) -> ModelSource:

@@ -1,44 +1,58 @@
 """An agent of a hub: from the arguments of a call to its signed answers, in every protocol."""
 
 import secrets
-from collections.abc import Sequence
+from collections.abc import Callable, Sequence
 from contextlib import nullcontext
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 from functools import cached_property
 from typing import Final
 
-from compute.answers.engine import EngineStep, kind_of, require_skill, schemas_of, skills_of
+import trio
+
+from compute.answers.engine import (
+    WRITING,
+    EngineStep,
+    kind_of,
+    require_skill,
+    schemas_of,
+    skills_of,
+)
 from compute.answers.envelopes import fairness_remark
 from compute.answers.receipts import AnswerReceipt, sign_claim
 from compute.answers.skills import SEED, Json, ModelSkill, canonical, encode_input, read_number
+from compute.answers.versions import find_addition, oldest_question
 from compute.export.descriptions import full_name, metrics_of
 from compute.export.manifest import ModelManifest
 from compute.export.model import TrainedModel
-from compute.hub.batching import Batcher, BatchLimits, OnPiece
+from compute.hub.batching import Batcher, BatchLimits, OnPiece, naming_input
 from compute.hub.cashier import Cashier
 from p2p_aios.codec import schema
-from p2p_aios.codec.cid import format_cid
+from p2p_aios.codec.cid import cid_of, format_cid
 from p2p_aios.crypto.hashing import sha256
 from p2p_aios.crypto.keys import KeyPair, format_address
-from p2p_aios.errors import Trait, Unavailable, require
+from p2p_aios.errors import Invalid, Trait, Unavailable, require
 from p2p_aios.ledger.agents.records import AgentRecord
 from p2p_aios.ledger.agents.registry import check_serving
 from p2p_aios.ledger.fairness.report import FairnessReport
-from p2p_aios.types.answers import ANSWER_VERSION, AnswerClaim, ModelQuestion, Skill
+from p2p_aios.types.answers import ANSWER_VERSION, NO_CHAIN, AnswerClaim, ModelQuestion, Skill
 from p2p_aios.types.learning import METRIC_ONE
-from p2p_aios.units import Amount, Height
+from p2p_aios.types.pretrained import EmbeddingRule, PretrainedBase
+from p2p_aios.units import Amount, Cid, Hash, Height
 
 THRESHOLD: Final = 0.6
 """With a lower probability of the likeliest class, an agent abstains. A model with a decision
 threshold never does: it would abstain from the very cases that it is meant to find."""
+INPUTS_AT_ONCE: Final = 16
+"""After reading or signing so many, a call lets the others run."""
 
 
 @dataclass(eq=False)
 class ServedModel:
     """One version of an agent's model."""
 
-    model: TrainedModel
-    manifest: ModelManifest
+    model: TrainedModel | PretrainedBase
+    manifest: ModelManifest | None
+    """None for a pretrained model."""
     report: FairnessReport | None
     height: Height
     """The last block at which it was seen to be the agent's model."""
@@ -46,6 +60,27 @@ class ServedModel:
     """Those of its folder, if it comes from one."""
     batcher: Batcher | None = None
     """None until it runs."""
+    embedding: EmbeddingRule | None = None
+
+    @property
+    def base(self) -> PretrainedBase | None:
+        """The model, if it is not fine-tuned."""
+        return self.model if isinstance(self.model, PretrainedBase) else None
+
+    @property
+    def trained(self) -> TrainedModel:
+        assert isinstance(self.model, TrainedModel), "only a model with a manifest is asked this"
+        return self.model
+
+    @property
+    def chain(self) -> Hash:
+        return self.manifest.chain if self.manifest else NO_CHAIN
+
+    @property
+    def weights(self) -> Cid:
+        return (
+            cid_of(self.base.id) if self.base else require(self.manifest, "it is trained").best.cid
+        )
 
     @cached_property
     def skills(self) -> dict[Skill, ModelSkill]:
@@ -57,11 +92,13 @@ class ServedModel:
 
     @property
     def number(self) -> int | None:
-        return None if self.manifest.record is None else self.manifest.record.number
+        return self.manifest.record.number if self.manifest and self.manifest.record else None
 
     @property
     def limits(self) -> BatchLimits:
-        return BatchLimits(*self.model.traits.hub_limits)
+        if self.base is not None:
+            return BatchLimits(16, 96) if Skill.EMBED in self.skills else BatchLimits(8, 16)
+        return BatchLimits(*self.trained.traits.hub_limits)
 
     @cached_property
     def fairness(self) -> Json | None:
@@ -98,6 +135,9 @@ class CallPayment:
 
     payload: Json | None = None
     response: Json | None = None
+    caller: bytes | None = field(default=None, repr=False)
+    """What the hub keeps of a call is only for the same caller."""
+    on_answers: Callable[["CallPayment", list[HubAnswer]], None] | None = None
 
 
 @dataclass(eq=False)
@@ -114,6 +154,8 @@ class HubAgent:
     """Whether the DAO has left its channel without a model."""
     is_cut_off: bool = False
     """Whether the last attempt to read its entry has failed."""
+    disputable: int = 1
+    """The newest version of answers that its chain can judge. With a bond, it signs no newer."""
 
     def check_healthy(self) -> None:
         """Raises as `check_ready`, and Unavailable(`node_unreachable`) if it cannot be paid."""
@@ -143,23 +185,36 @@ class HubAgent:
     ) -> list[HubAnswer]:
         """One call. It stays with the model that it has begun with.
 
-        Raises as `check_ready`, `ModelSkill.read`, `Cashier.charging` and `Batcher.answer`.
+        Raises Invalid(`answer_undisputable`), and as `check_ready`, `ModelSkill.read`,
+        `Cashier.charging` and `Batcher.answer`.
         """
         self.check_ready()
         served, own = self.served, self.skill(skill)
         batcher, height = require(served.batcher, "a served model runs"), served.height
         with batcher.holding(len(inputs)):
-            read = [own.read(arguments) for arguments in inputs]
-            questions = [self._question(skill, *pair) for pair in zip(inputs, read, strict=True)]
+            read, questions = [], []
+            for index, given in enumerate(inputs):
+                with naming_input(index, len(inputs)):
+                    read.append(own.read(given))
+                    questions.append(self._question(served, skill, given, read[-1]))
+                if len(read) % INPUTS_AT_ONCE == 0:
+                    await trio.lowlevel.checkpoint()
             charge = self.cashier and self.cashier.charging(payment.payload, len(inputs))
             async with charge or nullcontext() as response:
                 payment.response = response
-                steps = await batcher.answer(questions, on_piece)
-        results = zip(questions, read, steps, strict=True)
-        return [self._sign(served, height, *result) for result in results]
+                steps = await batcher.answer(questions, on_piece, payment.caller)
+                answers = []
+                for result in zip(questions, read, steps, strict=True):
+                    answers.append(self._sign(served, height, *result))
+                    if len(answers) % INPUTS_AT_ONCE == 0:
+                        await trio.lowlevel.checkpoint()
+        if payment.on_answers is not None:
+            payment.on_answers(payment, answers)
+        return answers
 
     def describe(self) -> Json:
         served, manifest, entry = self.served, self.served.manifest, self.entry
+        rule = manifest and served.trained.features.decision
         skills = schemas_of(served.skills)
         for skill, own in served.skills.items():
             skills[skill.name.lower()]["description"] = own.description
@@ -170,24 +225,38 @@ class HubAgent:
             "signer": format_address(self.key.address),
             "price": schema.to_json(entry.spec.price if entry else 0, Amount),
             "bond": schema.to_json(entry.bond if entry else 0, Amount),
-            "chain": manifest.chain.hex(),
+            "chain": served.chain.hex(),
             "channel": self.channel,
-            "model": manifest.record and full_name(manifest.record),
-            "weights": format_cid(manifest.best.cid),
-            "decision_rule": (rule := served.model.features.decision) and schema.to_json(rule),
-            "metrics": metrics_of(manifest.best),
+            "model": manifest and manifest.record and full_name(manifest.record),
+            "base": served.base and schema.to_json(served.base),
+            "embedding": served.embedding and schema.to_json(served.embedding),
+            "weights": format_cid(served.weights),
+            "decision_rule": rule and schema.to_json(rule),
+            "metrics": metrics_of(manifest.best) if manifest else {},
             "fairness": served.fairness,
             "has_proofs": served.proofs is not None,
             "skills": skills,
         }
 
-    def _question(self, skill: Skill, given: Json, read: Json) -> ModelQuestion:
+    def _question(
+        self, served: ServedModel, skill: Skill, given: Json, read: Json
+    ) -> ModelQuestion:
         seed = threshold = 0
-        if skill is Skill.CHAT and (seed := read_number(given, "seed", SEED)) is None:
+        if skill in WRITING and (seed := read_number(given, "seed", SEED)) is None:
             seed = secrets.randbits(53) if read["temperature"] else 0
-        elif skill in (Skill.DECIDE, Skill.CLASSIFY) and self.served.model.threshold is None:
+        elif skill in (Skill.DECIDE, Skill.CLASSIFY) and served.trained.threshold is None:
             threshold = round(self.threshold * METRIC_ONE)
-        return ModelQuestion(skill, encode_input(read), seed, threshold)
+        rule = served.embedding if skill is Skill.EMBED else None
+        question = ModelQuestion(skill, encode_input(read), seed, threshold, ANSWER_VERSION, rule)
+        if not (self.entry and self.entry.bond) or self.disputable == ANSWER_VERSION:
+            return question
+        if addition := "its model's own pooling" if rule else find_addition(question, read):
+            raise Invalid(
+                "answer_undisputable",
+                f"this agent has a bond, and an answer with {addition} cannot be disputed until "
+                "its chain adopts version 2 of `agents`",
+            )
+        return replace(question, version=1)
 
     def _sign(
         self,
@@ -198,14 +267,16 @@ class HubAgent:
         step: EngineStep,
     ) -> HubAnswer:
         manifest, output = served.manifest, require(step.output, "a last step has an output")
+        if served.base is None:
+            question = oldest_question(question, input, output)
         claim = AnswerClaim(
-            version=ANSWER_VERSION,
+            version=1,
             name=self.name,
             agent=None if self.entry is None else self.entry.number,
             model=served.number,
-            task=manifest.task,
-            weights=manifest.best.cid,
-            features=manifest.features,
+            task=manifest.task if manifest else None,
+            weights=served.weights,
+            features=manifest.features if manifest else served.weights,
             skill=question.skill,
             seed=question.seed,
             threshold=question.threshold,
@@ -213,6 +284,9 @@ class HubAgent:
             output=require(step.digest, "an output has a digest"),
             height=height,
             is_ai_generated=True,
+            rules=question.version,
+            embedding=question.embedding,
+            base=served.base,
         )
-        receipt = AnswerReceipt(sign_claim(self.key, manifest.chain, claim), input, output)
+        receipt = AnswerReceipt(sign_claim(self.key, served.chain, claim), input, output)
         return HubAnswer(output, receipt.to_json(), served.fairness, step.odd_values)

@@ -10,6 +10,7 @@ from typing import Final
 import trio
 
 from compute.export import manifest as files
+from compute.export.embedding import inherited_rule
 from compute.export.manifest import ModelSource
 from compute.export.model import load_model
 from compute.export.proofs import check_proofs, read_proofs
@@ -22,14 +23,19 @@ from compute.verify.folder import compare_manifest
 from p2p_aios.crypto.keys import KeyPair
 from p2p_aios.errors import Invalid, Unavailable
 from p2p_aios.ledger.agents.queries import AgentView, GetAgent, get_agent
+from p2p_aios.ledger.agents.records import NAME
 from p2p_aios.ledger.agents.registry import check_serving
 from p2p_aios.ledger.governance.queries import GetChannel, get_channel
 from p2p_aios.sdk import Client
+from p2p_aios.sdk.chapters import follows_chapter
 from p2p_aios.system.files import try_lock
 from p2p_aios.types.agents import RenewAgent
+from p2p_aios.types.answers import ANSWER_VERSION
 from p2p_aios.units import Height
 
 POLL_S: Final = 1.0
+OWN_RULE_SINCE: Final = 3
+"""A version of `learning`. Agents of older tasks keep their vectors: callers have stored them."""
 log = logging.getLogger(__name__)
 
 
@@ -53,7 +59,22 @@ def open_served_folder(folder: Path, modules: Iterable[str] = ()) -> ServedModel
         raise files.damaged(folder, difference)
     proofs = files.read_part(folder / files.PROOFS_FILE, PROOFS_BYTES_MAX)
     report = proven.report_of(manifest.best.cid)
-    return ServedModel(model, manifest, report, proven.header.height, proofs)
+    return ServedModel(
+        model, manifest, report, proven.header.height, proofs, embedding=manifest.embedding
+    )
+
+
+def open_served_base(
+    name: str, on_progress: Callable[[str, float], None] = lambda *_: None
+) -> ServedModel:
+    """A pretrained model: OWNER/NAME, or a folder. Raises as `open_base` and `embedding_rule`."""
+    from compute.pretrained.bases import open_base
+    from compute.pretrained.embedding import embedding_rule
+
+    pretrained = open_base(name, on_progress)
+    pretrained.check_headless()
+    rule = None if pretrained.architecture.is_decoder else embedding_rule(pretrained)
+    return ServedModel(pretrained.base, None, None, Height(0), embedding=rule)
 
 
 async def fetch_served(
@@ -63,7 +84,10 @@ async def fetch_served(
     chained = await prove_model(client, source, allow_modules=modules)
     manifest, proven = chained.manifest, chained.proven
     report = proven.report_of(manifest.best.cid)
-    return ServedModel(await chained.fetch(client), manifest, report, proven.header.height)
+    served = ServedModel(await chained.fetch(client), manifest, report, proven.header.height)
+    if proven.task is not None and proven.task.version >= OWN_RULE_SINCE:
+        served.embedding = await trio.to_thread.run_sync(inherited_rule, served.trained)
+    return served
 
 
 async def open_registered(
@@ -78,13 +102,20 @@ async def open_registered(
         raise Invalid("unknown_model", f"the DAO's channel {entry.spec.channel} has no model now")
     served = await fetch_served(client, view.model, modules)
     served.height = view.height
-    return HubAgent(entry.spec.name, key, served, entry=entry, channel=entry.spec.channel)
+    agent = HubAgent(entry.spec.name, key, served, entry=entry, channel=entry.spec.channel)
+    await _read_disputable(client, agent)
+    return agent
+
+
+async def _read_disputable(client: Client, agent: HubAgent) -> None:
+    if agent.disputable < ANSWER_VERSION and await follows_chapter(client, NAME, 2):
+        agent.disputable = ANSWER_VERSION
 
 
 @contextmanager
 def keeping_vouchers(agent: HubAgent, client: Client, home: Path) -> Iterator[None]:
     """Give a paid agent its cashier. Raises Invalid(`agent_served`), and as `Cashier`."""
-    entry, chain = agent.entry, agent.served.manifest.chain
+    entry, chain = agent.entry, agent.served.chain
     if entry is None or not entry.spec.price:
         yield
         return
@@ -132,7 +163,7 @@ class AgentFollower:
             return
         old = served = agent.served
         if number != old.number:
-            served = await fetch_served(self.client, number, old.model.family.modules)
+            served = await fetch_served(self.client, number, old.trained.family.modules)
             await self.start(agent, served)
             log.info("%s answers with model %d from now on", agent.name, number)
         served.height, agent.served, agent.is_withdrawn = height, served, False
@@ -147,7 +178,7 @@ class AgentFollower:
         served = agent.served
         if served.number == self._listed and (await self.client.status()).height < self._renewal:
             return
-        action = RenewAgent(entry.number, listing_of(served.model, self.url))
+        action = RenewAgent(entry.number, listing_of(served.trained, self.url))
         renewed = await self.client.send_and_wait(agent.key, action)
         view = await self.client.read(get_agent, GetAgent(entry.number))
         self._renewal = ((renewed.height or view.height) + view.record.alive_until) // 2
@@ -168,6 +199,7 @@ class AgentFollower:
         if view.record.has_ended and not agent.entry.has_ended:
             log.warning("%s is %s, and answers no more", agent.name, view.status.name.lower())
         agent.entry = view.record
+        await _read_disputable(self.client, agent)
         return view.model, view.height
 
     async def _repeat(self, work: Callable[[], Awaitable[None]]) -> None:

@@ -11,6 +11,7 @@ from compute.answers.skills import Json
 from compute.hub.access import HubAccess
 from compute.hub.agents import CallPayment, HubAgent, HubAnswer
 from compute.hub.batching import OnPiece
+from compute.hub.kept import KeptAnswers
 from p2p_aios.errors import AiosError, Invalid
 from p2p_aios.tables.names import listed
 from p2p_aios.types.answers import Skill
@@ -51,16 +52,24 @@ class HubMetrics:
 class Hub:
     def __init__(self, agents: Sequence[HubAgent], url: str, access: HubAccess) -> None:
         self.agents = {agent.name: agent for agent in agents}
+        bases = [(agent.served.base, agent) for agent in reversed(agents)]
+        self._by_name = {
+            name: agent
+            for base, agent in bases
+            if base and base.name
+            for name in (base.title, base.name)
+        } | self.agents
+        self.kept = KeptAnswers()
         self.url, self.access = url, access
         self.metrics = HubMetrics(agents)
         self.started_s = int(time.time())
 
     def agent(self, name: object) -> HubAgent:
-        """Raises Invalid(`unknown_agent`)."""
-        if not isinstance(name, str) or name not in self.agents:
+        """A pretrained one also goes by OWNER/NAME. Raises Invalid(`unknown_agent`)."""
+        if not isinstance(name, str) or name not in self._by_name:
             why = f"this hub has no such agent; it has {listed(list(self.agents))}"
             raise Invalid("unknown_agent", why, param="model")
-        return self.agents[name]
+        return self._by_name[name]
 
     async def ask(
         self,

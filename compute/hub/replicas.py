@@ -10,6 +10,7 @@ from compute.cluster.joining import join_cluster
 from compute.export.model import TrainedModel
 from compute.hub.batching import Stepper
 from p2p_aios.types.answers import ModelQuestion
+from p2p_aios.types.pretrained import PretrainedBase
 
 START_S_MAX: Final = 600
 """A machine may have to download the base."""
@@ -25,12 +26,12 @@ def count_machines(address: str, token_file: Path) -> int:
     return sum(bool(node["Alive"]) for node in ray.nodes())
 
 
-def open_replica(model: TrainedModel) -> Stepper:
+def open_replica(model: TrainedModel | PretrainedBase) -> Stepper:
     """If the cluster cannot run it, the engine is here. Raises as `Engine`."""
     import ray
 
     folders = []
-    if (base := model.traits.base) is not None:
+    if (base := _base_of(model)) is not None:
         from compute.pretrained.bases import find_base
 
         folders.append(str(find_base(base).folder))
@@ -45,10 +46,14 @@ def open_replica(model: TrainedModel) -> Stepper:
     return Engine(model)
 
 
+def _base_of(model: TrainedModel | PretrainedBase) -> PretrainedBase | None:
+    return model if isinstance(model, PretrainedBase) else model.traits.base
+
+
 class _Replica(Engine):
-    def __init__(self, model: TrainedModel, folders: list[str]) -> None:
+    def __init__(self, model: TrainedModel | PretrainedBase, folders: list[str]) -> None:
         """folders: where the hub has the base. Its machine, or a shared disk, needs no download."""
-        if (base := model.traits.base) is not None:
+        if (base := _base_of(model)) is not None:
             from compute.pretrained.bases import find_opened
 
             find_opened(base, folders)
@@ -62,8 +67,11 @@ class _RemoteEngine:
         self._actor = actor
 
     def step(
-        self, added: Mapping[int, ModelQuestion], dropped: Collection[int] = ()
+        self,
+        added: Mapping[int, ModelQuestion],
+        dropped: Collection[int] = (),
+        callers: Mapping[int, bytes] | None = None,
     ) -> dict[int, EngineStep]:
         import ray
 
-        return dict(ray.get(self._actor.step.remote(added, dropped), timeout=STEP_S_MAX))
+        return dict(ray.get(self._actor.step.remote(added, dropped, callers), timeout=STEP_S_MAX))

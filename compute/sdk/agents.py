@@ -15,7 +15,12 @@ from compute.answers.skills import canonical
 from compute.export.manifest import is_model_folder
 from compute.export.model import TrainedModel
 from compute.planning.tables import OnWarning, log
-from compute.sdk.answer_checks import recompute_answer, verify_answer, verify_answer_offline
+from compute.sdk.answer_checks import (
+    recompute_answer,
+    recompute_pretrained,
+    verify_answer,
+    verify_answer_offline,
+)
 from compute.sdk.hub_client import HubClient
 from compute.sdk.learning import check_accepted, share_accepting
 from compute.sdk.models import fetch_model
@@ -37,8 +42,17 @@ from p2p_aios.types.views import PAGE_MAX
 from p2p_aios.units import Address, Amount
 
 __all__ = [
-    "HubClient", "draft_agent", "find_agent", "list_agents", "open_purse",
-    "parse_receipt", "quote_dispute", "read_receipt", "recompute_answer", "verify_answer",
+    "HubClient",
+    "draft_agent",
+    "find_agent",
+    "list_agents",
+    "open_purse",
+    "parse_receipt",
+    "quote_dispute",
+    "read_receipt",
+    "recompute_answer",
+    "recompute_pretrained",
+    "verify_answer",
     "verify_answer_offline",
 ]  # fmt: skip
 
@@ -106,10 +120,12 @@ async def quote_dispute(client: Client, receipt: AnswerReceipt) -> tuple[Amount,
     check_bonded(view.record, view.height + 1)
     if view.record.spec.public_key != receipt.signed.signer:
         raise Invalid("receipt_forged", f"agent {claim.agent} has not signed this receipt")
+    if receipt.needs_new_rules:
+        await require_chapter(client, NAME, 2, "a dispute of this answer")
     model = None
     with suppress(Invalid):
         model = await find_model(client, str(view.record.spec.model or claim.model or 0))
-    return dispute_price(await client.params(), model), view.record.bond
+    return dispute_price(await client.params(), model, receipt.dispute), view.record.bond
 
 
 async def list_agents(

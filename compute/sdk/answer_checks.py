@@ -5,6 +5,7 @@ If it came in a whole answer, that must say the same.
 
 import os
 from base64 import b64decode
+from collections.abc import Callable
 from contextlib import suppress
 from dataclasses import dataclass, replace
 from pathlib import Path
@@ -16,6 +17,7 @@ from compute.answers.envelopes import compare_envelope, fairness_remark
 from compute.answers.receipts import AnswerReceipt
 from compute.answers.skills import Json, canonical
 from compute.exact.parameters import write_parameters
+from compute.export.embedding import inherited_rule
 from compute.export.manifest import (
     FEATURES_FILE,
     ModelSource,
@@ -35,16 +37,22 @@ from p2p_aios.codec import schema
 from p2p_aios.codec.cid import cid_of
 from p2p_aios.errors import Invalid, Unavailable
 from p2p_aios.ledger.agents.queries import AgentView, GetAgent, get_agent
+from p2p_aios.ledger.agents.records import NAME
 from p2p_aios.ledger.fairness.report import FairnessReport
 from p2p_aios.ledger.governance.queries import GetChannel, get_channel
 from p2p_aios.ledger.learning.models import GetModel, get_model
 from p2p_aios.ledger.learning.records import TASKS
 from p2p_aios.sdk import Client, Trusted
-from p2p_aios.types.answers import Skill
+from p2p_aios.sdk.chapters import follows_chapter
+from p2p_aios.types.answers import NO_CHAIN, Skill
 from p2p_aios.types.model import DOCUMENT_BYTES_MAX, is_exact
 from p2p_aios.types.model_records import StatedResults
+from p2p_aios.types.pretrained import EmbeddingRule, PretrainedBase, check_pretrained
 
 SHOWN_CHARS_MAX: Final = 300
+_OF_QUESTION: Final = ("input", "output", "seed", "rules", "embedding")
+"""The fields of a claim in which the receipts of one answer may differ."""
+_RULE_UNCHECKED: Final = "only --recompute compares the rule of the embedding with the model's own"
 
 
 @dataclass(frozen=True, slots=True)
@@ -54,7 +62,8 @@ class AnswerVerification:
     notes: tuple[str, ...] = ()
     """What could not be checked."""
     trusts: str = ""
-    """Where the first committee comes from: the `client`, or as in `FolderVerification`."""
+    """Where the first committee comes from: the `client`, or as in `FolderVerification`.
+    A pretrained model has none, and the word is `signer`."""
     agent: AgentView | None = None
     record: RecordName | None = None
     trace: ModelTrace | None = None
@@ -67,14 +76,17 @@ class AnswerVerification:
     """Of the signed input, whatever the answer says. None if the features were not to be had."""
     stated: StatedResults | None = None
     is_proven: bool = True
-    """False if the receipt was only compared with the folder of a study, or an adapted one."""
+    """False if the receipt was only compared with the folder of a study, or an adapted one, and
+    for a pretrained model."""
 
 
 def find_changes(receipt: AnswerReceipt) -> tuple[str, ...]:
     """The differences that show without a chain or a model."""
     changes = [why for own in receipt.batch for why in own.find_forgeries()]
     for other in receipt.others:
-        claim = replace(other.claim, input=receipt.claim.input, output=receipt.claim.output)
+        claim = replace(
+            other.claim, **{name: getattr(receipt.claim, name) for name in _OF_QUESTION}
+        )
         if replace(other.signed, claim=claim, signature=receipt.signed.signature) != receipt.signed:
             changes.append("the receipts of the answer differ in their agent, model or height")
     return tuple(dict.fromkeys(changes)) or compare_envelope(receipt, {})[0]
@@ -94,6 +106,8 @@ async def verify_answer(client: Client, receipt: AnswerReceipt) -> AnswerVerific
 
     Raises Invalid: `nothing_trusted`, `unknown_model`, `unknown_task`, `unknown_agent`.
     """
+    if receipt.claim.base is not None:
+        return verify_answer_offline(receipt)
     if (await client.chain())[0] != receipt.signed.chain:
         return AnswerVerification(("the receipt is of another chain than this node",))
     if changes := find_changes(receipt):
@@ -118,6 +132,9 @@ async def verify_answer(client: Client, receipt: AnswerReceipt) -> AnswerVerific
         return verification
     agent = await client.read(get_agent, GetAgent(receipt.claim.agent))
     differences, notes = await _compare_agent(client, receipt, agent)
+    is_new = any(own.needs_new_rules for own in receipt.batch)
+    if is_new and agent.record.bond and not await follows_chapter(client, NAME, 2):
+        differences.append("the agent has a bond, but has signed what its chain cannot judge")
     return replace(
         verification,
         differences=(*verification.differences, *differences),
@@ -137,6 +154,8 @@ def verify_answer_offline(
     """
     if changes := find_changes(receipt):
         return AnswerVerification(changes)
+    if receipt.claim.base is not None:
+        return _check_pretrained(receipt, receipt.claim.base)
     if (
         folder is not None
         and is_model_folder(str(folder))
@@ -178,7 +197,62 @@ def recompute_answer(
     if cids != (claim.weights, claim.features):
         why = "this model has other weights or features than the receipt names"
         raise Invalid("answer_unrepeatable", why)
-    engine, differences = Engine(model), verification.differences
+    rule = inherited_rule(model) if any(own.claim.embedding for own in receipt.batch) else None
+    verification = _repeat(verification, receipt, Engine(model), rule)
+    return _check_remarks(verification, receipt, model.features)
+
+
+def recompute_pretrained(
+    verification: AnswerVerification,
+    receipt: AnswerReceipt,
+    folder: str | os.PathLike[str] | None = None,
+    on_progress: Callable[[str, float], None] = lambda *_: None,
+) -> AnswerVerification:
+    """The same for a pretrained model. Without a folder, it gets the one that the receipt names.
+
+    Raises Invalid(`answer_unrepeatable`), and as `find_base`, `embedding_rule` and `Engine`.
+    """
+    from compute.pretrained.bases import find_base, open_base
+    from compute.pretrained.embedding import embedding_rule
+
+    if (base := receipt.claim.base) is None:
+        raise Invalid("answer_unrepeatable", "the receipt names no pretrained model")
+    check_pretrained(base)
+    if folder is None and not base.name:
+        pretrained = find_base(base, None, on_progress)
+    else:
+        pretrained = open_base(os.path.abspath(folder) if folder else base.name, on_progress)
+    if replace(pretrained.base, name=base.name) != base:
+        why = f"{folder or base.name} has other files than the receipt names"
+        return replace(verification, differences=(*verification.differences, why))
+    pretrained.check_headless()
+    rule = None if pretrained.architecture.is_decoder else embedding_rule(pretrained)
+    if base.name and folder:
+        note = f"the folder has the receipt's model; nothing shows that this is {base.title}"
+        verification = replace(verification, notes=(*verification.notes, note))
+    return _repeat(verification, receipt, Engine(base), rule)
+
+
+def _check_pretrained(receipt: AnswerReceipt, base: PretrainedBase) -> AnswerVerification:
+    """No chain knows such a model, so its receipt may claim nothing of one."""
+    claim, cid = receipt.claim, cid_of(base.id)
+    check_pretrained(base)
+    is_bare = not (claim.agent or claim.model or claim.task or claim.height)
+    if not is_bare or (receipt.signed.chain, claim.weights, claim.features) != (NO_CHAIN, cid, cid):
+        return AnswerVerification(("the receipt names both a pretrained model and another one",))
+    return _check_remarks(AnswerVerification((), trusts="signer", is_proven=False), receipt, None)
+
+
+def _repeat(
+    verification: AnswerVerification,
+    receipt: AnswerReceipt,
+    engine: Engine,
+    rule: EmbeddingRule | None,
+) -> AnswerVerification:
+    """rule: the model's own. A fine-tuned one may also embed without any, as old folders do."""
+    differences, allowed = verification.differences, (rule,) if receipt.claim.base else (rule, None)
+    if any(own.claim.embedding not in allowed for own in receipt.batch):
+        differences += ("the pooling, length or normalising is not the model's own",)
     for own in receipt.batch:
         step = engine.answer(own.question)
         if step.fault is not None:
@@ -186,8 +260,8 @@ def recompute_answer(
         elif step.digest != own.claim.output:
             given = canonical(step.output).decode()[:SHOWN_CHARS_MAX]
             differences += (f"the model gives another answer: {given}",)
-    verification = replace(verification, differences=differences, is_recomputed=True)
-    return _check_remarks(verification, receipt, model.features)
+    notes = tuple(note for note in verification.notes if note != _RULE_UNCHECKED)
+    return replace(verification, differences=differences, notes=notes, is_recomputed=True)
 
 
 def _check_remarks(
@@ -204,7 +278,9 @@ def _check_remarks(
             remarks["odd_values"] = tuple(list_odd_values(features, [receipt.input])[0])
     differences, unchecked = compare_envelope(receipt, remarks)
     if receipt.others:
-        unchecked += ("the order of the embeddings",)
+        unchecked += (
+            f"the order of the {'embeddings' if receipt.claim.skill is Skill.EMBED else 'answers'}",
+        )
     return replace(
         verification,
         differences=tuple(dict.fromkeys((*verification.differences, *differences))),
@@ -245,6 +321,8 @@ def _compare(
             notes.append("the features are not proven: the chain names none for this model")
     if record and is_recorded and claim.height < record.height:
         differences.append("the model did not exist at the height of the answer")
+    if any(own.claim.embedding for own in receipt.batch):
+        notes.append(_RULE_UNCHECKED)
     if task is not None:
         named = task.spec.data.datasets if task.spec.data else ()
         rounds = 0 if task.settled is None else task.settled + 1

@@ -22,12 +22,14 @@ from compute.sdk.vouchers import (
     encode_header,
     payee_of,
 )
+from p2p_aios.codec.cid import format_cid
 from p2p_aios.codec.url import check_token, parse_url
 from p2p_aios.errors import Invalid, Trait, Unavailable
 from p2p_aios.sdk.outbound import blame_proxy, httpx_options
 from p2p_aios.types.answers import Skill
 
 CONNECT_S_MAX: Final = 10
+_JSON: Final = {"content-type": "application/json"}
 FindPurse = Callable[[int], Awaitable[VoucherPurse]]
 """Gets the number of the agent that wants to be paid."""
 
@@ -64,17 +66,43 @@ class HubClient:
 
     async def describe(self, name: str) -> Json:
         """Its model, price and skills, with their JSON Schemas."""
-        async with self._open("GET", quote(name, "")) as response:
+        async with self._open("GET", _path_of(name)) as response:
             return _parse(await _read(response))
 
     async def add_proofs(self, reply: HubReply) -> HubReply:
         """If the agent serves a folder, the receipt can then be checked without it, or a chain."""
-        claim = reply.receipt.claim
-        if claim.agent is not None or not (await self.describe(claim.name)).get("has_proofs"):
-            return reply
-        async with self._open("GET", f"{quote(claim.name, '')}/proofs") as response:
-            proofs = b64encode(await _read(response)).decode()
-        return replace(reply, receipt=replace(reply.receipt, proofs=proofs))
+        return replace(reply, receipt=await self.with_proofs(reply.receipt))
+
+    async def with_proofs(self, receipt: AnswerReceipt) -> AnswerReceipt:
+        """The same for a receipt from any client. The hub learns only the name of its agent."""
+        claim = receipt.claim
+        agent = {} if claim.agent else await self.describe(claim.name)
+        if not agent.get("has_proofs") or agent.get("weights") != format_cid(claim.weights):
+            return receipt
+        async with self._open("GET", f"{_path_of(claim.name)}/proofs") as response:
+            return replace(receipt, proofs=b64encode(await _read(response)).decode())
+
+    async def fetch_receipt(self, id: str) -> AnswerReceipt:
+        """The receipt of a recent answer to this API key, by the answer's id, with its proofs."""
+        async with self._open("GET", f"v1/receipts/{quote(id, '')}") as response:
+            return _signed_in(_parse(await _read(response)))
+
+    async def find_receipt(
+        self,
+        name: str,
+        message: str | None = None,
+        arguments: Json | None = None,
+        *,
+        skill: str | None = None,
+    ) -> AnswerReceipt:
+        """The same by the question, as `ask` takes it. This needs a secret API key."""
+        asked = {"model": name, "message": message, "arguments": arguments, "skill": skill}
+        async with self._open(
+            "POST", "v1/receipts", content=canonical(asked), headers=_JSON
+        ) as response:
+            receipt = _signed_in(_parse(await _read(response)))
+        _check_question(receipt, name, asked)
+        return receipt
 
     async def ask(
         self,
@@ -137,22 +165,16 @@ class HubClient:
             if on_text is not None:
                 on_text(piece)
 
-        headers = headers | {"content-type": "application/json"}
-        async with self._open("POST", quote(name, ""), content=body, headers=headers) as response:
+        headers = headers | _JSON
+        async with self._open("POST", _path_of(name), content=body, headers=headers) as response:
             last = await _read(response, None if on_text is None else tell)
         result = _parse(last)
         if "error" in result:
             raise _fault_in(result, 503, {})
-        try:
-            receipt = parse_receipt(result)
-        except Invalid as fault:
-            raise _faulty(fault.message) from None
-        if forgeries := receipt.find_forgeries() or compare_envelope(receipt, {})[0]:
-            raise _faulty(forgeries[0])
+        receipt = _signed_in(result)
         if on_text is not None and "".join(pieces) != receipt.output.get("text", ""):
             raise _faulty("the text that it has streamed is not the one that it has signed")
-        if receipt.claim.name != name or not _is_about(receipt, parse_object(body, "the question")):
-            raise _faulty("it has answered another question")
+        _check_question(receipt, name, parse_object(body, "the question"))
         fairness, odd = result.get("fairness"), result.get("odd_values")
         fairness = fairness if type(fairness) is dict else None
         return HubReply(receipt.output, fairness, receipt, tuple(odd) if type(odd) is list else ())
@@ -160,7 +182,7 @@ class HubClient:
     @asynccontextmanager
     async def _open(self, method: str, path: str, **more: Any) -> AsyncIterator[httpx.Response]:
         try:
-            async with self._http.stream(method, f"{self.url}/agents/{path}", **more) as response:
+            async with self._http.stream(method, f"{self.url}/{path}", **more) as response:
                 if response.status_code != 200:
                     required = decode_header(response.headers.get(REQUIRED_HEADER, ""))
                     raise _fault_in(_parse(await _read(response)), response.status_code, required)
@@ -170,6 +192,28 @@ class HubClient:
             raise Unavailable("hub_unreachable", why, Trait.AGAIN) from None
 
 
+def _path_of(name: str) -> str:
+    return f"agents/{quote(name, '')}"
+
+
+def _signed_in(result: Json) -> AnswerReceipt:
+    try:
+        receipt = parse_receipt(result)
+    except Invalid as fault:
+        raise _faulty(fault.message) from None
+    forgeries = [why for own in receipt.batch for why in own.find_forgeries()]
+    for why in forgeries or compare_envelope(receipt, {})[0]:
+        raise _faulty(why)
+    return receipt
+
+
+def _check_question(receipt: AnswerReceipt, name: str, asked: Json) -> None:
+    base = receipt.claim.base
+    names = (receipt.claim.name, *((base.title, base.name) if base else ()))
+    if name not in names or not _is_about(receipt, asked):
+        raise _faulty("it has answered another question")
+
+
 def _is_about(receipt: AnswerReceipt, asked: Json) -> bool:
     """Whether the input keeps what was asked, as far as that can be told without the model."""
     input, skill, given, message = receipt.input, receipt.claim.skill, Json(), asked["message"]
@@ -177,6 +221,8 @@ def _is_about(receipt: AnswerReceipt, asked: Json) -> bool:
         given = {"text": message}
     elif message is not None and skill is Skill.CHAT:
         given = {"messages": [{"role": "user", "content": message}]}
+    elif message is not None and skill is Skill.COMPLETE:
+        given = {"prompt": message}
     elif message is not None:
         with suppress(Invalid):
             given = parse_object(message, "the message")

@@ -17,6 +17,7 @@ import trio
 
 from compute.exact.parameters import read_model, write_parameters
 from compute.export import manifest as files
+from compute.export.embedding import inherited_rule
 from compute.export.evaluation import count_rows, counted_shard, has_scored_start, score_start
 from compute.export.manifest import ModelManifest, ModelSource, plain_features
 from compute.export.model import AllowedFamily, TrainedModel, load_model, open_family
@@ -136,6 +137,11 @@ async def export_model(
 
     with open_folder(Path(folder), may_replace=may_replace) as draft:
         best, last = await model.fetch(client), await model.fetch(client, last=True)
+        try:
+            rule = await trio.to_thread.run_sync(inherited_rule, best)
+            model = replace(model, manifest=replace(model.manifest, embedding=rule))
+        except (Invalid, Unavailable) as fault:
+            log.warning("the folder will not embed by the rule of its base: %s", fault.message)
         rounds = model.proven.rounds
         write_model(draft, await model.review(client, best), best, last)
         write_new(draft / files.PROOFS_FILE, schema.encode(model.proofs), FILE_MODE)

@@ -1,14 +1,10 @@
 """Calculates a disputed answer again, for a validator."""
 
 from collections.abc import Sequence
+from dataclasses import replace
 
 from compute.answers.engine import Engine
-from compute.exact.parameters import read_model
-from compute.export.manifest import plain_features
-from compute.export.model import AllowedFamily, TrainedModel
-from compute.features.encoding import decode_features
-from compute.features.model_fit import check_features_fit
-from compute.models.recipe import under_learning
+from compute.answers.opening import open_blobs
 from p2p_aios.types.answers import AnswerFinding, AnswerRepeated, RepeatAnswer
 from p2p_aios.types.gateway import Answered
 from p2p_aios.types.model import model_documents, pretrained_of
@@ -24,13 +20,8 @@ def repeat_answer(asked: RepeatAnswer, inputs: Sequence[bytes]) -> Answered[Answ
         from compute.pretrained.bases import find_base
 
         find_base(base, asked.bases)
-    given = asked.features
-    features = (
-        plain_features(spec) if given is None else decode_features(blobs[given], asked.learning)
-    )
-    check_features_fit(features, spec)
-    family = AllowedFamily(spec, documents=tuple(blobs[cid] for cid in model_documents(spec)))
-    with under_learning(asked.learning):
-        family.tensors()  # refuses a recipe that names another base
-    engine = Engine(TrainedModel(features, family, read_model(blobs[asked.weights], spec)))
-    return Answered(AnswerRepeated(AnswerFinding(engine.answer(asked.question).digest)))
+    features = blobs[asked.features] if asked.features else None
+    documents = [blobs[cid] for cid in model_documents(spec)]
+    engine = Engine(open_blobs(spec, blobs[asked.weights], features, documents, asked.learning))
+    question = replace(asked.question, input=asked.question.input + asked.rest)
+    return Answered(AnswerRepeated(AnswerFinding(engine.answer(question).digest)))

@@ -21,6 +21,7 @@ from compute.export.descriptions import (
     describe_weights,
     full_name,
 )
+from compute.export.embedding import inherited_rule
 from compute.export.evaluation import count_rows, counted_shard, has_scored_start, score_start
 from compute.export.manifest import ModelManifest, ModelSource, RecordName, damaged, read_manifest
 from compute.export.model import TrainedModel, load_model, open_family
@@ -32,7 +33,7 @@ from compute.verify.lineage import Texts, repeat_rounds
 from p2p_aios.codec.cid import format_cid, matches
 from p2p_aios.codec.limits import Size
 from p2p_aios.documents import FileMalformed, FileMissing, FileUnreadable, read_file
-from p2p_aios.errors import Invalid
+from p2p_aios.errors import Invalid, Unavailable
 from p2p_aios.ledger.learning.queries import RoundView, TaskView
 from p2p_aios.ledger.learning.records import LearningTask, TaskStatus
 from p2p_aios.sdk import Trusted
@@ -135,6 +136,7 @@ def verify_folder(
         findings = compare_files(folder, review, best)
         has_proven_features = manifest.has_proven_features and not findings.differences
         rounds, review = _repeat(folder, review, best, findings, on_progress)
+        _compare_rule(manifest, best, findings)
         findings.unchecked.extend(_name_trusted(review, outcome.trusts))
         outcome = replace(
             outcome, has_proven_features=has_proven_features, rounds=rounds, warnings=_warn(review)
@@ -144,6 +146,15 @@ def verify_folder(
     return replace(
         outcome, differences=tuple(findings.differences), unchecked=tuple(findings.unchecked)
     )
+
+
+def _compare_rule(manifest: ModelManifest, best: TrainedModel, findings: FileFindings) -> None:
+    field = f"'embedding' in {files.MANIFEST_FILE}"
+    try:
+        if manifest.embedding and manifest.embedding != inherited_rule(best):
+            findings.differences.append(f"{field} is not the rule of the base")
+    except (Invalid, Unavailable):
+        findings.unchecked.append(f"{field}: the base is not here")
 
 
 def _verify_study_model(
@@ -264,7 +275,8 @@ def compare_manifest(folder: Path, manifest: ModelManifest, proven: ProvenModel)
     return [
         f"{files.MANIFEST_FILE}: {field.name!r} is not as on the chain"
         for field in fields(ModelManifest)
-        if getattr(manifest, field.name) != getattr(expected, field.name)
+        if field.name != "embedding"
+        and getattr(manifest, field.name) != getattr(expected, field.name)
     ]
 
 

@@ -16,20 +16,27 @@ from p2p_aios.types.event import Event, Payment
 from p2p_aios.types.gateway import WorkAnswer, WorkRequest
 from p2p_aios.types.learning import METRIC_ONE, ModelName, ModelNumber, TaskId
 from p2p_aios.types.model import ModelSpec, Objective, model_documents, pretrained_of
-from p2p_aios.types.pretrained import AllowedBases, EmbeddingRule
+from p2p_aios.types.pretrained import AllowedBases, EmbeddingRule, PretrainedBase
 from p2p_aios.types.workload import BYTE_WORK, TRANSFORMER_SPEED, evaluation_work, update_bytes_max
 from p2p_aios.units import Address, Amount, Cid, Hash, Height, Signature
 
-ANSWER_VERSION: Final = 1
+ANSWER_VERSION: Final = 2
 """Of all that leads from an input to its output: `compute.answers`, and the arithmetic."""
 INPUT_BYTES_MAX: Final = 32 << 10
+LONG_INPUT_BYTES_MAX: Final = 62 << 10
+"""In version 2. With its claim, an input must fit the transaction that disputes it."""
 EMBEDDED_TOKENS_MAX: Final = 512
 CHAT_TOKENS_MAX: Final = 2048
-"""Of a prompt and its answer together."""
+LONG_CHAT_TOKENS_MAX: Final = 8192
+"""Of a prompt and its answer together, in versions 1 and 2."""
+NO_CHAIN: Final = Hash(bytes(32))
+"""Stands for the chain in the receipts of a pretrained model."""
 REASONED_FEATURES_MAX: Final = 256
 """The reasons of a decision take one more row for each feature."""
 EncodedInput = Annotated[bytes, Size(1, INPUT_BYTES_MAX)]
 """Canonical JSON (RFC 8785)."""
+InputRest = Annotated[bytes, Size(0, LONG_INPUT_BYTES_MAX - INPUT_BYTES_MAX)]
+"""The end of an input that is too long for an `EncodedInput`, whose size was released."""
 DisputeId = Hash
 """Id of the transaction that opened the dispute."""
 
@@ -52,10 +59,11 @@ class ModelQuestion:
 
     skill: Skill
     input: EncodedInput
+    """An engine takes a longer one whole. Encoded, its end is an `InputRest` beside this."""
     seed: Annotated[int, Range(0, 2**53 - 1)] = 0
     threshold: Annotated[int, Range(0, METRIC_ONE)] = 0
     """In millionths. With a lower probability, the agent abstains."""
-    version: Annotated[int, Range(1, 2), Since(3)] = 1
+    version: Annotated[int, Range(1, ANSWER_VERSION), Since(3)] = 1
     """Of the rules by which it is answered."""
     embedding: Annotated[EmbeddingRule | None, Since(3)] = None
     """None: the mean of at most `EMBEDDED_TOKENS_MAX` tokens, with length 1."""
@@ -65,7 +73,8 @@ class ModelQuestion:
 class AnswerClaim:
     """An agent says: these weights give this output for this input."""
 
-    version: Annotated[int, Range(ANSWER_VERSION, ANSWER_VERSION)]
+    version: Annotated[int, Range(1, 1)]
+    """Always 1: `rules` has taken its place."""
     name: ModelName
     """Under which the agent was asked."""
     agent: AgentNumber | None
@@ -85,12 +94,19 @@ class AnswerClaim:
     height: Height
     """The last block at which the agent has seen that this is its model."""
     is_ai_generated: bool
+    rules: Annotated[int, Range(1, ANSWER_VERSION), Since(3)] = 1
+    """The version by which it was answered."""
+    embedding: Annotated[EmbeddingRule | None, Since(3)] = None
+    base: Annotated[PretrainedBase | None, Since(3)] = None
+    """A model that is not fine-tuned. Then `weights` and `features` are the CID of its id."""
 
     def digest(self, chain_id: Hash) -> Hash:
         return signing_digest("answer", chain_id, schema.encode(self))
 
     def question(self, input: bytes) -> ModelQuestion:
-        return ModelQuestion(self.skill, input, self.seed, self.threshold)
+        return ModelQuestion(
+            self.skill, input, self.seed, self.threshold, self.rules, self.embedding
+        )
 
 
 @dataclass(frozen=True, slots=True)
@@ -100,6 +116,8 @@ class DisputeAnswer(Action, tag=152, since=2):
     claim: AnswerClaim
     signature: Signature
     input: EncodedInput
+    rest: Annotated[InputRest, Since(3)] = b""
+    """What follows the first 32 KiB of the input."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -173,6 +191,7 @@ class RepeatAnswer(WorkRequest, tag=64):
     bases: AllowedBases
     learning: Annotated[Version, Since(3)] = 2
     """The version of that chapter which the chain follows. It decides which features are read."""
+    rest: Annotated[InputRest, Since(3)] = b""
 
     @property
     def blobs(self) -> tuple[Cid, ...]:
@@ -185,12 +204,19 @@ class AnswerRepeated(WorkAnswer, tag=64):
     finding: AnswerFinding
 
 
-def answer_work(model: ModelSpec) -> int:
-    """Most work of a validator for one answer, in multiplications."""
+def answer_work(model: ModelSpec, question: ModelQuestion | None = None) -> int:
+    """Most work of a validator for one answer, in multiplications. By default, in version 1."""
+    is_long, rule = question and question.version > 1, question and question.embedding
     if (base := pretrained_of(model)) is None:
         work = evaluation_work(model, 1 + min(model.layers[0], REASONED_FEATURES_MAX))
     else:
         is_chat = model.objective is Objective.CHAT
         tokens = CHAT_TOKENS_MAX if is_chat else max(EMBEDDED_TOKENS_MAX, model.layers[0])
+        # Twice, because attention over so many tokens costs about as much as the weights.
+        if is_chat and is_long:
+            tokens = 2 * LONG_CHAT_TOKENS_MAX
+        elif rule and rule.tokens > tokens:
+            tokens = 2 * min(rule.tokens, LONG_CHAT_TOKENS_MAX)
         work = tokens * base.parameters // TRANSFORMER_SPEED
-    return work + BYTE_WORK * (update_bytes_max(model) + INPUT_BYTES_MAX)
+    size = LONG_INPUT_BYTES_MAX if is_long else INPUT_BYTES_MAX
+    return work + BYTE_WORK * (update_bytes_max(model) + size)

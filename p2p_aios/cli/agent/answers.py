@@ -7,6 +7,7 @@ from typing import Any, Final
 
 SHOWN_CHARS_MAX: Final = 600
 SHOWN_NUMBERS: Final = 4
+_CUT: Final = "the model has read only the beginning of the text"
 _PROBLEMS: Final = {
     "out_of_range": "far from what the model has learned",
     "missing": "missing, and counts as the average",
@@ -37,7 +38,8 @@ def _known_fields(output: dict[str, Any]) -> dict[str, str]:
         return {"answer": str(output["text"])}
     if "embedding" in output:
         first = ", ".join(f"{value:.4f}" for value in output["embedding"][:SHOWN_NUMBERS])
-        return {"embedding": f"{first}, … ({len(output['embedding'])} numbers; --json has all)"}
+        shown = f"{first}, … ({len(output['embedding'])} numbers; --json has all)"
+        return {"embedding": shown} | ({"warning": _CUT} if output.get("is_cut") else {})
     if "items" in output:
         return {"items": _ranked(output["items"], "item") or "there are no others"}
     decision = output["decision"]
@@ -51,7 +53,7 @@ def _known_fields(output: dict[str, Any]) -> dict[str, str]:
     if unknown := output.get("unknown_values"):
         fields["warning"] = f"the model has not learned the value of {', '.join(unknown)}"
     if output.get("truncated"):
-        fields["warning"] = "the model has read only the beginning of the text"
+        fields["warning"] = _CUT
     return fields
 
 

@@ -1,4 +1,4 @@
-"""`aios agent ask`."""
+"""`aios agent ask`, and `aios agent receipt`."""
 
 import json
 import os
@@ -10,12 +10,19 @@ from typing import TYPE_CHECKING, Annotated, Any
 
 import typer
 
-from p2p_aios.cli.agent.options import HUB_DEFAULT, AgentArgument, look_up, probe_chain
-from p2p_aios.cli.shell.arguments import KeyOption, PassphraseOption, checked, unlock
+from p2p_aios.cli.agent.options import (
+    HUB_DEFAULT,
+    AgentArgument,
+    ask_hub,
+    hub_option,
+    is_pretrained_name,
+    look_up,
+    probe_chain,
+)
+from p2p_aios.cli.shell.arguments import KeyOption, PassphraseOption, unlock
 from p2p_aios.cli.shell.display import emit_fields, emit_json, warn
 from p2p_aios.cli.shell.session import ask, current
 from p2p_aios.codec.cid import format_cid
-from p2p_aios.codec.url import parse_url
 from p2p_aios.errors import Invalid, Trait, Unavailable
 from p2p_aios.system.files import open_result
 from p2p_aios.system.terminal import say, say_piece
@@ -27,36 +34,31 @@ if TYPE_CHECKING:
     from p2p_aios.ledger.agents.records import AgentRecord
     from p2p_aios.sdk import Client
 
-
-def _parse_hub(text: str) -> str:
-    return parse_url(text if "://" in text else f"http://{text}")
+MessageArgument = Annotated[
+    str | None,
+    typer.Argument(
+        metavar="[MESSAGE]",
+        help="A text, a row as JSON, or items with commas. `-` reads the standard input.",
+    ),
+]
+PairsOption = Annotated[
+    list[str] | None,
+    typer.Option("--set", "-s", metavar="NAME=VALUE", help="A feature, or an option like top."),
+]
+SkillOption = Annotated[str | None, typer.Option(help="Another skill, such as embed.")]
 
 
 def ask_agent(
     agent: AgentArgument,
-    message: Annotated[
-        str | None,
-        typer.Argument(
-            metavar="[MESSAGE]",
-            help="A text, a row as JSON, or items with commas. `-` reads the standard input.",
-        ),
-    ] = None,
-    pairs: Annotated[
-        list[str] | None,
-        typer.Option("--set", "-s", metavar="NAME=VALUE", help="A feature, or an option like top."),
-    ] = None,
-    skill: Annotated[str | None, typer.Option(help="Another skill, such as embed.")] = None,
+    message: MessageArgument = None,
+    pairs: PairsOption = None,
+    skill: SkillOption = None,
     receipt: Annotated[
         Path | None, typer.Option(metavar="FILE", help="Save the receipt. It has the question.")
     ] = None,
     hub: Annotated[
         str | None,
-        typer.Option(
-            parser=checked(_parse_hub),
-            envvar="AIOS_HUB",
-            metavar="URL",
-            help=f"Default: the agent's endpoint on the chain, or else {HUB_DEFAULT}.",
-        ),
+        hub_option(f"Default: the agent's endpoint on the chain, or else {HUB_DEFAULT}."),
     ] = None,
     write_off: Annotated[
         bool, typer.Option("--write-off", help="Pay on, although a paid answer is missing.")
@@ -78,8 +80,8 @@ def ask_agent(
     if message is None and not pairs:
         raise typer.BadParameter("give a message, or features with --set")
     text, arguments = _read_message(message), _read_pairs(pairs or [])
-    entry = _find_entry(agent, hub)
-    name = agent.lower() if entry is None else entry.spec.name
+    entry = None if is_pretrained_name(agent) else _find_entry(agent, hub)
+    name = entry.spec.name if entry else agent if "/" in agent else agent.lower()
     url = hub or (HUB_DEFAULT if entry is None else entry.spec.listing.endpoint)
 
     async def run(client: "Client") -> tuple["HubReply", str]:
@@ -101,6 +103,44 @@ def ask_agent(
         if file is not None:
             file.write(json.dumps(answer.receipt.to_json(), indent=1).encode() + b"\n")
     _show(answer, entry, arguments, threshold)
+
+
+def fetch_receipt(
+    answer: Annotated[
+        str,
+        typer.Argument(
+            metavar="ID", help="The id of the answer. With a question: the agent's name."
+        ),
+    ],
+    message: MessageArgument = None,
+    pairs: PairsOption = None,
+    skill: SkillOption = None,
+    out: Annotated[
+        Path | None, typer.Option("--out", "-o", metavar="FILE", help="Default: print it.")
+    ] = None,
+    hub: Annotated[str | None, hub_option(f"Default: {HUB_DEFAULT}.")] = None,
+) -> None:
+    """Get the receipt of a recent answer from its hub, if your client has dropped it.
+
+    Put the API key of that call into $AIOS_API_KEY. Without an id, repeat the question as for
+    `aios agent ask`. Nothing is calculated or paid.
+
+    \b
+    aios agent receipt chatcmpl-4f0c9a1e6b7d42c8a35e19d07b6c2f81 -o answer.json
+    aios agent receipt intents "Lost card" --skill embed -o answer.json
+    """
+    url, question = hub or HUB_DEFAULT, (_read_message(message), _read_pairs(pairs or []))
+    if any(question):
+        receipt = ask_hub(url, lambda client: client.find_receipt(answer, *question, skill=skill))
+    else:
+        receipt = ask_hub(url, lambda client: client.fetch_receipt(answer))
+    kept = receipt.envelope or receipt.to_json()
+    if out is None:
+        emit_json(kept)
+        return
+    with open_result(out, is_private=True) as file:
+        file.write(json.dumps(kept, indent=1).encode() + b"\n")
+    emit_fields({"receipts": len(receipt.batch), "file": str(out)})
 
 
 def _api_key_for(url: str, hub: str | None) -> str | None:
@@ -143,16 +183,8 @@ def _find_entry(text: str, hub: str | None) -> "AgentRecord | None":
 
 
 def _is_served_here(name: str) -> bool:
-    import trio
-
-    from compute.sdk.agents import HubClient
-
-    async def describe() -> bool:
-        async with HubClient(HUB_DEFAULT, os.environ.get("AIOS_API_KEY")) as caller:
-            return (await caller.describe(name.lower())).get("agent") is None
-
     try:
-        return trio.run(describe)
+        return ask_hub(HUB_DEFAULT, lambda hub: hub.describe(name.lower())).get("agent") is None
     except (Invalid, Unavailable):
         return False
 

@@ -27,6 +27,7 @@ if TYPE_CHECKING:
 app = new_group("Serve models as agents, and get a receipt with each answer.")
 app.command()(spread(serving.serve))
 app.command("ask")(asking.ask_agent)
+app.command("receipt")(asking.fetch_receipt)
 _LISTED = ("number", "name", "kind", "status", "model", "price", "bond", "endpoint")
 
 

@@ -1,27 +1,65 @@
 """How a command names an agent, and whether there is a chain to ask."""
 
+import os
+import re
+from collections.abc import Awaitable, Callable
 from contextlib import suppress
 from pathlib import Path
-from typing import TYPE_CHECKING, Annotated, Final
+from typing import TYPE_CHECKING, Annotated, Any, Final, TypeVar
 
 import typer
 
 from p2p_aios.cli.model.owners import own_keys
+from p2p_aios.cli.shell.arguments import checked
 from p2p_aios.cli.shell.display import warn
 from p2p_aios.cli.shell.session import current
+from p2p_aios.codec.url import parse_url
 from p2p_aios.crypto.keys import format_address
 from p2p_aios.errors import Invalid, Unavailable
+from p2p_aios.types.pretrained import HUB_PART
 from p2p_aios.units import Address, Hash
 
 if TYPE_CHECKING:
+    from compute.sdk.hub_client import HubClient
     from p2p_aios.ledger.agents.queries import AgentView
     from p2p_aios.sdk import Client
 
+_Result = TypeVar("_Result")
 HUB_DEFAULT: Final = "http://127.0.0.1:8700"
 PROBE_S_MAX: Final = 3
 AgentArgument = Annotated[
     str, typer.Argument(metavar="AGENT", help="A name, ADDRESS/NAME, or the number of an agent.")
 ]
+
+
+def hub_option(help: str, envvar: str | None = "AIOS_HUB") -> Any:
+    parser = checked(lambda text: parse_url(text if "://" in text else f"http://{text}"))
+    return typer.Option(parser=parser, envvar=envvar, metavar="URL", help=help)
+
+
+def ask_hub(url: str, call: Callable[["HubClient"], Awaitable[_Result]]) -> _Result:
+    import trio
+
+    from compute.sdk.hub_client import HubClient
+
+    async def run() -> _Result:
+        async with HubClient(url, os.environ.get("AIOS_API_KEY")) as client:
+            return await call(client)
+
+    return trio.run(run)
+
+
+def is_pretrained_name(text: str) -> bool:
+    """Whether it is OWNER/NAME, and OWNER means nobody on a chain: no key, address or `dao`."""
+    owner = text.partition("/")[0]
+    if not re.fullmatch(f"{HUB_PART}/{HUB_PART}(@.+)?", text) or re.fullmatch(
+        "(?i)dao|aios1.*", owner
+    ):
+        return False
+    with suppress(Invalid):
+        own_keys().parse_owner(owner)
+        return False
+    return True
 
 
 async def look_up(client: "Client", text: str, signer: Address | None = None) -> "AgentView":

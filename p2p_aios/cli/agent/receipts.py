@@ -6,7 +6,7 @@ from typing import TYPE_CHECKING, Annotated, Any, Final
 import typer
 
 from p2p_aios.cli.agent.answers import answer_fields, brief, odd_fields
-from p2p_aios.cli.agent.options import probe_chain
+from p2p_aios.cli.agent.options import ask_hub, hub_option, probe_chain
 from p2p_aios.cli.shell.arguments import is_confirmed
 from p2p_aios.cli.shell.bases import fetch_base_of
 from p2p_aios.cli.shell.display import emit_fields, warn
@@ -18,7 +18,7 @@ from p2p_aios.codec import schema
 from p2p_aios.crypto.keys import address_of, format_address
 from p2p_aios.errors import Invalid, Unavailable
 from p2p_aios.tables.names import quoted
-from p2p_aios.types.answers import DisputeStatus
+from p2p_aios.types.answers import DisputeStatus, Skill
 from p2p_aios.units import Hash, format_amount
 
 if TYPE_CHECKING:
@@ -41,25 +41,46 @@ def verify_answer(
     model: Annotated[
         Path | None, typer.Option(metavar="FOLDER", help="Use this model folder, and no node.")
     ] = None,
+    hub: Annotated[
+        str | None, hub_option("Get the proofs of the model from this hub.", None)
+    ] = None,
 ) -> None:
     """Check the receipt of an answer, and follow it back to the data.
 
     A whole answer, in any protocol of the hub, must also say what its receipt says.
 
     The node must prove the agent and the model. Without a node of that chain, the proofs come from
-    a folder with the agent's name, or from the receipt. Status 1 means that it is false, or does
-    not fit the folder that you gave, or is no receipt. Status 3: its model is not to be had.
+    a folder with the agent's name, from the receipt, or from --hub. A pretrained model has no
+    proofs: --recompute downloads it. Status 1 means that the receipt is false, or does not fit the
+    folder that you gave, or is no receipt. Status 3: its model is not to be had.
 
     \b
     aios verify answer answer.json
     aios verify answer answer.json --recompute
+    aios verify answer answer.json --hub http://127.0.0.1:8700
     """
+    from compute.sdk import agents
+
+    receipt = agents.read_receipt(file)
+    if receipt.claim.base is None:
+        proven = ask_hub(hub, lambda client: client.with_proofs(receipt)) if hub else receipt
+        checks = _check_trained(proven, file, recompute, model)
+    else:
+        checks = agents.verify_answer_offline(receipt)
+        if recompute and not checks.differences:
+            with open_steps() as show:
+                checks = agents.recompute_pretrained(checks, receipt, model, show)
+    _tell(receipt, checks, file)
+
+
+def _check_trained(
+    receipt: "AnswerReceipt", file: Path, recompute: bool, model: Path | None
+) -> "AnswerVerification":
     from compute.export.model import load_model
     from compute.sdk import agents
     from compute.sdk.answer_checks import find_changes, source_of
     from compute.sdk.models import fetch_model
 
-    receipt = agents.read_receipt(file)
     if model is None and not find_changes(receipt):
         source_of(receipt)  # One that names no model says so, also without a node.
     is_online = model is None and probe_chain() == receipt.signed.chain
@@ -69,10 +90,15 @@ def verify_answer(
     elif folder or find_changes(receipt) or (receipt.proofs and not recompute):
         checks = agents.verify_answer_offline(receipt, folder, current().read_trusted())
     else:
+        other = (
+            "Without --recompute, its own proofs suffice"
+            if receipt.proofs
+            else "If its hub serves a folder, --hub URL gets the proofs, but no weights"
+        )
         raise Unavailable(
             "node_unreachable",
             f"no node of the receipt's chain answers at {current().rpc}, and its model is not "
-            "here; give --rpc, or the model's folder with --model",
+            f"here; give --rpc, or the model's folder with --model. {other}",
         )
     if recompute and not checks.differences:
         trained = (
@@ -82,7 +108,7 @@ def verify_answer(
         with open_steps() as show:
             show("calculating the answer", 0)
             checks = agents.recompute_answer(checks, receipt, trained)
-    _tell(receipt, checks, file)
+    return checks
 
 
 def _folder_of(receipt: "AnswerReceipt", file: Path) -> Path | None:
@@ -135,13 +161,15 @@ def _tell(receipt: "AnswerReceipt", checks: "AnswerVerification", file: Path) ->
         "trusts": checks.trusts or None,
         "chain": receipt.signed.chain.hex(),
         "signer": format_address(address_of(receipt.signed.signer)),
-        "claim": schema.to_json(receipt.claim),
+        "claim": receipt.to_json()["claim"],
         **{name: (own := getattr(checks, name)) and schema.to_json(own) for name in proven},
     }
     again = "it gives this answer again, to the bit"
     last = again if checks.is_recomputed else "--recompute also calculates the answer again"
     agrees = "" if receipt.envelope is None else ", the answer agrees with it"
     model = "proven" if checks.is_proven else "that of the folder"
+    if receipt.claim.base is not None:
+        model = "the one with that id" if checks.is_recomputed else "only named, not checked"
     verdict = f"the receipt is signed{agrees}, and its model is {model}; {last}"
     tell_verdict(result, verdict, checks.differences)
 
@@ -164,6 +192,18 @@ def _describe(receipt: "AnswerReceipt", checks: "AnswerVerification") -> dict[st
     unmeasured = (
         "its task names no sensitive columns" if checks.trace else "no task has measured it"
     )
+    origin = {
+        "height": str(claim.height),
+        "model": model if checks.is_proven else "that of the folder",
+    }
+    if (base := claim.base) is not None:
+        origin = {"model": f"pretrained: {base.name or 'from a folder'}", "model_id": base.id.hex()}
+    if claim.skill is Skill.EMBED:
+        from compute.answers.embedding import FIRST_RULE
+
+        rule = claim.embedding or FIRST_RULE
+        length = ", normalised" if rule.normalizes else ""
+        origin["pooling"] = f"{rule.pooling.name.lower()} of at most {rule.tokens} tokens{length}"
     return {
         "question": brief(receipt.input),
         **answer_fields(receipt.output),
@@ -171,8 +211,7 @@ def _describe(receipt: "AnswerReceipt", checks: "AnswerVerification") -> dict[st
         **({"further_receipts": str(len(receipt.others))} if receipt.others else {}),
         "made_by": f"an AI: {claim.name} ({standing})",
         "signer": format_address(address_of(receipt.signed.signer)),
-        "height": str(claim.height),
-        "model": model if checks.is_proven else "that of the folder",
+        **origin,
         "fairness": describe_gaps(report) if report else unmeasured,
     }
 

@@ -9,12 +9,18 @@ from typing import TYPE_CHECKING, Annotated
 
 import typer
 
-from p2p_aios.cli.agent.options import note_registration, probe_chain, registration_note
+from p2p_aios.cli.agent.options import (
+    is_pretrained_name,
+    note_registration,
+    probe_chain,
+    registration_note,
+)
 from p2p_aios.cli.model.owners import own_keys
 from p2p_aios.cli.shell.arguments import KeyOption, PassphraseOption, checked, signing_name, unlock
 from p2p_aios.cli.shell.bases import fetch_base_of
 from p2p_aios.cli.shell.clusters import RayTokenOption, require_token
 from p2p_aios.cli.shell.display import emit_json, warn
+from p2p_aios.cli.shell.progress import open_steps
 from p2p_aios.cli.shell.session import ask, current
 from p2p_aios.codec.url import parse_listen, parse_url
 from p2p_aios.crypto.keys import KeyPair, format_address
@@ -53,6 +59,14 @@ class Exposure:
     public: Annotated[
         bool, typer.Option("--public", help="Let everybody call, with limits for each address.")
     ] = False
+    origins: Annotated[
+        list[str] | None,
+        typer.Option(
+            "--allow-origin",
+            metavar="ORIGIN",
+            help="Let pages of this site call (CORS), such as http://localhost:5173.",
+        ),
+    ] = None
     tls_cert: Annotated[
         Path | None, typer.Option(metavar="FILE", help="Certificate chain for HTTPS, as PEM.")
     ] = None
@@ -84,12 +98,15 @@ class Exposure:
 
         if (self.tls_key and not self.tls_cert) or (self.replicas and not self.ray):
             raise typer.BadParameter("--tls-key needs --tls-cert, and --replicas needs --ray")
-        if self.stdio and (self.url or self.api_keys or self.public or self.tls_cert):
+        if self.stdio and (
+            self.url or self.api_keys or self.public or self.tls_cert or self.origins
+        ):
             raise typer.BadParameter("--stdio opens no port; leave out the options for one")
         host, port = checked(parse_listen)(self.listen)
         keys = read_api_keys(self.api_keys) if self.api_keys else {}
         tls = read_certificate(self.tls_cert, self.tls_key) if self.tls_cert else None
         settings = HubSettings(host, port, self.url, keys, self.public, tls, is_stdio=self.stdio)
+        settings = replace(settings, origins=tuple(self.origins or ()))
         settings.check()
         if self.ray is None:
             return settings
@@ -102,7 +119,8 @@ def serve(
         list[str],
         typer.Argument(
             metavar="AGENT...",
-            help="An agent that your key has registered, a model folder, or a model of the chain.",
+            help="An agent that your key has registered, a model folder, a model of the chain, "
+            "or a pretrained model: OWNER/NAME on Hugging Face, or its folder.",
         ),
     ],
     exposure: Exposure,
@@ -118,11 +136,12 @@ def serve(
 ) -> None:
     """Answer questions over the OpenAI API, MCP and A2A. Stop with Ctrl-C.
 
-    A folder needs no chain, and its answers are free. An agent that is not registered signs with
-    --key, or else with a key that the hub makes for itself.
+    A folder or a pretrained model needs no chain, and its answers are free. An agent that is not
+    registered signs with --key, or else with a key that the hub makes for itself.
 
     \b
     aios agent serve intents --listen 127.0.0.1:8700
+    aios agent serve HuggingFaceTB/SmolLM2-135M-Instruct
     aios agent serve income intents --stdio
     """
     import trio
@@ -132,11 +151,11 @@ def serve(
     settings = exposure.settings()
     opener = _Opener(key, passphrase_file, modules or [], not exposure.stdio)
     agents = [opener.open(name) for name in names]
-    for agent in agents:
+    for agent in (agent for agent in agents if agent.served.base is None):
         agent.threshold = abstain_below
-        if abstain_below and agent.served.model.threshold is not None:
+        if abstain_below and agent.served.trained.threshold is not None:
             warn(f"{agent.name} decides by the threshold of its model, and never abstains")
-        fetch_base_of(agent.served.model.features)
+        fetch_base_of(agent.served.trained.features)
     log_to_stderr()
     # The libraries of the protocols may log what a caller has sent.
     for library in ("mcp", "httpx2"):
@@ -163,8 +182,17 @@ class _Opener:
         if is_model_folder(text):
             served = following.open_served_folder(Path(text), self.modules)
             return HubAgent(name_after(Path(text).resolve().name), self._signer, served)
+        if Path(text, "config.json").is_file() or (
+            is_pretrained_name(text) and not Path(text).exists()
+        ):
+            with open_steps() as show:
+                served = following.open_served_base(text, show)
+            title = Path(text).resolve() if Path(text).is_dir() else Path(text.partition("@")[0])
+            return HubAgent(name_after(title.name), self._signer, served)
         if "/" in text and Path(text).is_dir():
-            raise Invalid("unknown_model", f"{text} is no model folder: it has no model.json")
+            raise Invalid(
+                "unknown_model", f"{text} is no model folder: it has no model.json or config.json"
+            )
         try:
             return ask(partial(self._fetch, text, self._signer))
         except Unavailable as fault:
@@ -179,7 +207,7 @@ class _Opener:
 
         source = await find_source(client, text, own_keys(), warn)
         served, channel = await fetch_served(client, source, self.modules), channel_in(text)
-        record = served.manifest.record
+        record = served.manifest.record if served.manifest else None
         name = channel or (record.name if record else name_after(text[:8]))
         return HubAgent(name, key, served, channel=channel)
 
@@ -265,7 +293,9 @@ def _announce(agents: list["HubAgent"], url: str) -> None:
         skills = " and ".join(skill.name.lower() for skill in served.skills)
         say(f"{agent.name} can {skills}", f"  {terms}")
         say(f"  receipts are signed by {format_address(agent.key.address)}")
+        if served.base is not None:
+            say(f"  pretrained: {served.base.name or served.base.title}")
         if served.proofs is not None:
-            say(f"  from a folder, which trusts the genesis of chain {served.manifest.chain.hex()}")
-    places = {"page": "/", "OpenAI": "/v1", "MCP": "/mcp", "A2A": f"/a2a/{agents[0].name}"}
+            say(f"  from a folder, which trusts the genesis of chain {served.chain.hex()}")
+    places = {"page": "/", "OpenAI": "/v1", "MCP": "/mcp", "A2A": f"/a2a/{agents[0].name}/"}
     say("", *(f"{name:7} {url}{path}" for name, path in places.items()))

@@ -28,6 +28,7 @@ export async function checkAnswer(light, text) {
     return { verdict: "unproven", reasons: ["Its signature fits, but it names no model of the chain. “aios verify answer --model FOLDER” compares it with the folder of a study."] };
   }
   const found = { reasons: [], notes: isWrapped ? ["What stands around the receipt. Nobody has signed it, and it may say something else than the answer below. The command compares the two."] : [] };
+  if (receipt.claim.version > 1 && receipt.claim.agent !== null) found.notes.push("Whether this chain takes disputes of answers of version 2. The command checks that.");
   const mark = await markOf(async () => {
     const state = new ProvenState(light, await light.latest());
     Object.assign(found, await compareModel(state, receipt.claim, found), { agent: await compareAgent(state, receipt, found) });

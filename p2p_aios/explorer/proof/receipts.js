@@ -4,8 +4,8 @@ import { isSigned } from "./certificates.js";
 import { bytesToHex, hexToBytes, sha256, signingDigest, utf8ToBytes } from "./codec.js";
 import { ProofFault } from "./fault.js";
 
-const VERSION = 1;
-const INPUT_BYTES_MAX = 32 << 10;
+const VERSION = 2;
+const INPUT_BYTES_MAX = 62 << 10;
 const NAME_BYTES_MAX = 64;
 const STRINGS = /"[^"\\]*(?:\\.[^"\\]*)*"(\s*:)?/g;
 
@@ -19,7 +19,7 @@ const isCid = matches(/^b[a-z2-7]{58}$/);
 /** Shapes have no limits, and trust the types of single values. A receipt comes from anybody. */
 const RECEIPT = { input: isObject, output: isObject, chain: hex(32), claim: isObject, signer: hex(33), signature: hex(64) };
 const CLAIM = {
-  version: whole(VERSION, VERSION),
+  version: whole(1, VERSION),
   name: (name) => typeof name === "string" && utf8ToBytes(name).length <= NAME_BYTES_MAX,
   agent: optional(whole(1)),
   model: optional(whole(1)),
@@ -34,6 +34,8 @@ const CLAIM = {
   height: whole(0),
   is_ai_generated: (mark) => typeof mark === "boolean",
 };
+const CLAIM_2 = { ...CLAIM, embedding: optional(isObject), base: (base) => base === null };
+const RULE = { pooling: CLAIM.skill, tokens: whole(2, 1 << 20), normalizes: CLAIM.is_ai_generated };
 
 /**
  * {receipt, isWrapped, forgeries} of the JSON of a receipt, or of an answer that has it as `receipt`. There are no
@@ -47,7 +49,9 @@ export function readReceipt(shapes, text) {
     if (!isObject(receipt.claim)) throw new Error("it needs the objects `claim`, `input` and `output`");
     if (whole(VERSION + 1)(receipt.claim.version)) throw new Error("a newer AIOS has made it");
     checkFields(receipt, RECEIPT);
-    checkFields(receipt.claim, CLAIM);
+    if (receipt.claim.base) throw new Error("no chain has its pretrained model, so check it with “aios verify answer --recompute”");
+    checkFields(receipt.claim, receipt.claim.version === 1 ? CLAIM : CLAIM_2);
+    if (receipt.claim.embedding) checkFields(receipt.claim.embedding, RULE);
     if (receipt.claim.model === null && receipt.claim.task === null) throw new Error("it names neither a model nor a task");
     return { receipt, isWrapped, forgeries: findForgeries(shapes, receipt) };
   } catch (fault) {
@@ -81,7 +85,7 @@ function checkFields(value, fields) {
 function findForgeries(shapes, { input, output, chain, claim, signer, signature }) {
   const [asked, answered] = [input, output].map((value) => utf8ToBytes(canonical(value)));
   if (asked.length > INPUT_BYTES_MAX) throw new Error("its input is larger than an agent accepts");
-  const digest = signingDigest("answer", hexToBytes(chain), shapes.encode("AnswerClaim", claim));
+  const digest = signingDigest("answer", hexToBytes(chain), shapes.encode("AnswerClaim", { ...claim, version: 1, rules: claim.version }));
   return [
     !isSigned(signer, digest, signature) && "The signature is not that of the signer.",
     bytesToHex(sha256(asked)) !== claim.input && "The input is not the one that was signed.",

@@ -1,5 +1,6 @@
 """The declaration of the chapter `agents`."""
 
+from dataclasses import replace
 from typing import Final
 
 from p2p_aios.ledger import weights
@@ -12,6 +13,7 @@ from p2p_aios.ledger.chapter import (
     Situation,
     free_if,
     in_next_block,
+    keep_state,
     on_chain,
     on_state,
 )
@@ -24,7 +26,7 @@ DISPUTE_BYTES: Final = 8192
 
 def _price(here: Situation, _: Address, action: answers.DisputeAnswer) -> Amount:
     model = disputes.check_dispute(here, action, here.next_height)[1]
-    return disputes.dispute_price(here.params, model)
+    return disputes.dispute_price(here.params, model, action)
 
 
 AGENT_CHAPTER: Final = Chapter(
@@ -71,7 +73,7 @@ AGENT_CHAPTER: Final = Chapter(
             disputes.dispute_answer,
             check=_price,
             spends=_price,
-            stores=lambda _, action: DISPUTE_BYTES + len(action.input),
+            stores=lambda _, action: DISPUTE_BYTES + len(action.input + action.rest),
             weight=weights.always(weights.INDEX + weights.LARGE_RECORD),
         ),
         Rule(
@@ -115,3 +117,5 @@ AGENT_CHAPTER: Final = Chapter(
     queries=QUERIES,
     keepers=(Keeper(records.AGENTS, registry.agent_blobs),),
 )
+AGENT_CHAPTER_2: Final = replace(AGENT_CHAPTER, version=2, schema=3, upgrade=keep_state)
+"""Answers of version 2 can be disputed."""

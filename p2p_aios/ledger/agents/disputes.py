@@ -56,10 +56,15 @@ from p2p_aios.units import Address, Amount, Hash, Height
 
 JURY_BLOCKS: Final = 2400
 """How long the committee has for a dispute: twenty minutes."""
+LONG_TIMES: Final = 8
+"""An answer of version 2 may take so many times as long."""
 
 
-def dispute_price(params: Params, model: ModelRecord | None) -> Amount:
-    return Amount(0) if model is None else price_of_work(params, answer_work(model.model))
+def dispute_price(
+    params: Params, model: ModelRecord | None, action: DisputeAnswer | None = None
+) -> Amount:
+    question = action.claim.question(action.input) if action else None
+    return Amount(0) if model is None else price_of_work(params, answer_work(model.model, question))
 
 
 def no_bond(agent: int | None) -> Invalid:
@@ -88,7 +93,7 @@ def check_dispute(
     agent = require_agent(here.state, claim.agent)
     check_bonded(agent, height)
     is_own = is_signed(agent.spec.public_key, claim.digest(here.chain_id), action.signature)
-    if not is_own or sha256(action.input) != claim.input:
+    if not is_own or sha256(action.input + action.rest) != claim.input:
         raise Invalid("receipt_forged", f"agent {agent.number} has not signed this receipt")
     number = agent.spec.model
     if agent.spec.channel is not None:
@@ -109,7 +114,7 @@ def dispute_answer(env: Environment, sender: Address, action: DisputeAnswer) -> 
     state, context, id, claim = env.state, env.context, env.transaction, action.claim
     here = Situation(state, context.params, context.chain_id)
     agent, model = check_dispute(here, action, context.height)
-    price = dispute_price(context.params, model)
+    price = dispute_price(context.params, model, action)
     debit(state, sender, price)
     add(state, "reserve", price)
     jury = Jury(context.epoch, price)
@@ -121,8 +126,9 @@ def dispute_answer(env: Environment, sender: Address, action: DisputeAnswer) -> 
         _end(env, dispute, DisputeStatus.UPHELD)
         return
     state.put(DISPUTES, id, dispute)
-    state.put(DISPUTED_QUESTIONS, id, DisputedQuestion(claim.question(action.input)))
-    index, due = index_of(state), Due(Height(context.height + JURY_BLOCKS), id, price)
+    state.put(DISPUTED_QUESTIONS, id, DisputedQuestion(claim.question(action.input), action.rest))
+    blocks = JURY_BLOCKS * (LONG_TIMES if claim.rules > 1 else 1)
+    index, due = index_of(state), Due(Height(context.height + blocks), id, price)
     state.put(AGENT_INDEX, b"", replace(index, open=with_due(index.open, due)))
 
 

@@ -3,6 +3,7 @@
 from typing import Annotated, Final
 
 from p2p_aios.codec.limits import Size
+from p2p_aios.codec.versions import Since
 from p2p_aios.crypto.hashing import sha256
 from p2p_aios.errors import Invalid
 from p2p_aios.lazy_dataclass import dataclass
@@ -13,7 +14,7 @@ from p2p_aios.ledger.schedule import Due
 from p2p_aios.ledger.state import State
 from p2p_aios.ledger.table import Count, number_key, table
 from p2p_aios.types.agents import AgentNumber, AgentParameters, RegisterAgent
-from p2p_aios.types.answers import DisputeId, DisputeStatus, ModelQuestion
+from p2p_aios.types.answers import DisputeId, DisputeStatus, InputRest, ModelQuestion
 from p2p_aios.types.learning import ModelNumber
 from p2p_aios.units import Address, Amount, Hash, Height
 
@@ -83,6 +84,7 @@ class DisputedQuestion:
     """Apart from its dispute, so that the votes need not write it again."""
 
     question: ModelQuestion
+    rest: Annotated[InputRest, Since(3)] = b""
 
 
 @dataclass(frozen=True, slots=True)

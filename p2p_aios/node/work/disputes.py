@@ -6,6 +6,7 @@ from typing import ClassVar, Final
 
 from p2p_aios.errors import require
 from p2p_aios.ledger.activation.records import active_version
+from p2p_aios.ledger.agents.disputes import LONG_TIMES
 from p2p_aios.ledger.agents.records import DISPUTED_QUESTIONS, DISPUTES, Dispute, index_of
 from p2p_aios.ledger.learning.models import MODELS
 from p2p_aios.ledger.state import State, StateReader
@@ -46,18 +47,20 @@ async def _repeat(tools: Tools, id: DisputeId) -> AnswerFinding:
     with tools.chain.state() as reader:
         state = State(reader)
         dispute = state.require(DISPUTES, id)
-        question = state.require(DISPUTED_QUESTIONS, id).question
+        disputed = state.require(DISPUTED_QUESTIONS, id)
         record = state.require(MODELS, number_key(require(dispute.model, "it is open")))
         learning = require(active_version(state, "learning"), "it has recorded the model")
+    question = disputed.question
+    limit_s = REPEAT_S_MAX * (LONG_TIMES if question.version > 1 else 1)
     request = RepeatAnswer(
-        question, record.model, record.best, record.features, tools.bases, learning
+        question, record.model, record.best, record.features, tools.bases, learning, disputed.rest
     )
     for cid in request.blobs:
         limit = update_bytes_max(record.model) if cid == record.best else DOCUMENT_BYTES_MAX
         await tools.blobs.hold(cid, limit, JOBS_QUARTERS)
-    async with tools.slots.take(dispute.challenger, answer_work(record.model)):
+    async with tools.slots.take(dispute.challenger, answer_work(record.model, question)):
         inputs = Inputs(request.blobs, tools.blobs.fetch)
-        repeated = await tools.calculator.ask(request, AnswerRepeated, inputs, REPEAT_S_MAX)
+        repeated = await tools.calculator.ask(request, AnswerRepeated, inputs, limit_s)
     return repeated.answer.finding
 
 
