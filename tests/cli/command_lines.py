@@ -63,6 +63,7 @@ SAMPLES: Final[dict[str, str]] = {
     "DATA.npz": "data.npz",
     "DATA": "data.npz",
     "TABLE": "table.csv",
+    "INPUT": "table.csv",
     "TABLE...": "table.csv",
     "[TABLE...]": " ".join(f"--site={format_address(key.address)}" for key in (ALICE, BOB)),
     "--formula": "y ~ x",
@@ -125,6 +126,7 @@ SAMPLES: Final[dict[str, str]] = {
     "PROPOSAL": "1",
     "AGENT": "1",
     "AGENT...": "model",
+    "agent receipt --hub": "127.0.0.1:0",  # no hub can be there
     "RECEIPT": "answer.json",
     "[MESSAGE]": "hello",
     "[AMOUNT]": "1",
