@@ -260,18 +260,21 @@ class TrainedModel:
         on_warning: gets the sentences about odd values after the last batch, in place of warnings.
         """
         self.check_predicts()
-        table, label, classes = as_table(rows, self.features), self.features.label, self.classes
+        table = as_table(rows, self.features)
         for outputs, cut in self.output_batches(table):
-            decided = decide(label, outputs, positive_of(self.features))
-            if isinstance(label, ClassLabel):
-                yield PredictedRows(classes[decided], softmax(outputs), cut)
-            else:
-                yield PredictedRows(decided, np.zeros((len(outputs), 0)), cut)
+            yield self.read_outputs(outputs, cut)
         for note in describe_odd_values(self.features, table, self.traits.ignores_tails):
             if on_warning is None:
                 warnings.warn(note, OddValueWarning, stacklevel=3)
             else:
                 on_warning(note)
+
+    def read_outputs(self, outputs: Int32s, cut: int = 0) -> PredictedRows:
+        """What one of `output_batches` means."""
+        decided = decide(self.features.label, outputs, positive_of(self.features))
+        if isinstance(self.features.label, ClassLabel):
+            return PredictedRows(self.classes[decided], softmax(outputs), cut)
+        return PredictedRows(decided, np.zeros((len(outputs), 0)), cut)
 
     def decide(self, rows: Any) -> Decisions:
         """As `predict`, but a class is its place in `classes`, and nothing is warned of."""
@@ -349,29 +352,33 @@ def write_predictions(
     """
     model.check_predicts()
     columns = TableColumns(table).require(kept)
-    classes = model.classes.tolist()
-    names = [*kept, "prediction", *(f"probability_{value}" for value in classes)]
+    names = [*kept, *prediction_names(model)]
     writer = CsvWriter(out, names, escapes_formulas=escapes_formulas)
     start = cut = 0
     odd: list[str] = []
     for batch in model.predict_batches(table, on_warning=odd.append):
-        values = batch.values.tolist()
-        cells = [
-            _kept_cells(name, column.slice(start, len(values)))
-            for name, column in zip(kept, columns, strict=True)
-        ]
-        cells.append(list(map(str, values)))
-        cells += [[f"{p:.6f}" for p in column] for column in batch.probabilities.T.tolist()]
-        writer.write(pa.table([pa.array(texts, pa.string()) for texts in cells], names))
-        start, cut = start + len(values), cut + batch.cut
+        rows = len(batch.values)
+        cells = map(kept_cells, kept, (column.slice(start, rows) for column in columns))
+        writer.write(pa.table([*cells, *prediction_cells(batch)], names))
+        start, cut = start + rows, cut + batch.cut
         on_progress(start / max(1, table.num_rows))
     return [*writer.notes, *inputs_of(model.features).cut_notes(cut), *odd]
 
 
-def _kept_cells(name: str, column: pa.ChunkedArray) -> list[str | None]:
+def prediction_names(model: TrainedModel) -> list[str]:
+    return ["prediction", *(f"probability_{value}" for value in model.classes.tolist())]
+
+
+def prediction_cells(batch: PredictedRows) -> list[pa.Array]:
+    """The columns of `prediction_names`, as texts."""
+    cells = [[f"{p:.6f}" for p in column] for column in batch.probabilities.T.tolist()]
+    return [pa.array(texts, pa.string()) for texts in ([*map(str, batch.values.tolist())], *cells)]
+
+
+def kept_cells(name: str, column: pa.ChunkedArray) -> pa.Array:
     with naming_cell(name):
         distinct = read_texts(column)
-    return [distinct.texts[index] or None for index in distinct.indices.tolist()]
+    return pa.array([text or None for text in distinct.texts], pa.string()).take(distinct.indices)
 
 
 def open_family(

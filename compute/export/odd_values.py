@@ -78,12 +78,34 @@ def describe_odd_values(
     document: FeaturesDocument, table: pa.Table, ignores_tails: bool = False
 ) -> list[str]:
     """A sentence for each column and problem. It repeats no value, which may be private."""
-    return [
-        f"{odd.rows.sum():,} of {len(odd.rows):,} values of {quoted(odd.feature.name)} "
-        f"are {_explain(odd)} (first in row {odd.rows.argmax() + 1})"
-        for odd in find_odd_values(document, table)
-        if not (ignores_tails and _is_tail(document, table, odd))
-    ]
+    tally = OddValueTally(document, ignores_tails)
+    tally.add(table, np.arange(len(table)))
+    return tally.describe()
+
+
+class OddValueTally:
+    """`describe_odd_values` for a table that comes in parts."""
+
+    def __init__(self, document: FeaturesDocument, ignores_tails: bool) -> None:
+        self._document, self._ignores_tails, self._rows = document, ignores_tails, 0
+        self._found: dict[str, tuple[int, int, bool]] = {}
+
+    def add(self, part: pa.Table, places: npt.NDArray[np.intp]) -> None:
+        """places: of its rows in the table, from 0."""
+        self._rows += len(part)
+        for odd in find_odd_values(self._document, part):
+            what = f"{quoted(odd.feature.name)} are {_explain(odd)}"
+            unseen = (0, int(places[odd.rows.argmax()]), self._ignores_tails)
+            count, first, is_tail = self._found.get(what, unseen)
+            is_tail = is_tail and _is_tail(self._document, part, odd)
+            self._found[what] = count + int(odd.rows.sum()), first, is_tail
+
+    def describe(self) -> list[str]:
+        return [
+            f"{count:,} of {self._rows:,} values of {what} (first in row {first + 1})"
+            for what, (count, first, is_tail) in self._found.items()
+            if not is_tail or count / self._rows > TAIL_SHARE_MAX
+        ]
 
 
 def describe_typical(feature: NumberFeature) -> str:
@@ -98,8 +120,8 @@ def explain_unknown(feature: CategoryFeature) -> str:
 
 
 def _is_tail(document: FeaturesDocument, table: pa.Table, odd: OddColumn) -> bool:
-    """Whether they are a few large numbers, none of them a code such as 999."""
-    if not isinstance(feature := odd.feature, NumberFeature) or odd.rows.mean() > TAIL_SHARE_MAX:
+    """Whether they are large numbers, none of them a code such as 999."""
+    if not isinstance(feature := odd.feature, NumberFeature):
         return False
     (cells,) = TableColumns(table, document).require([feature.name])
     numbers = read_values(feature, cells.filter(odd.rows), {*map(value_key, document.missing)})

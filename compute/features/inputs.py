@@ -141,6 +141,10 @@ class ColumnInputs:
         """The rows whose texts were too long."""
         return int(have_flag(x, CUT).sum()) if self.base else 0
 
+    def describe_base(self) -> list[str]:
+        """What a training leaves out of the pretrained model."""
+        return []
+
     def describe_cut(self, x: Float32s) -> list[str]:
         return self.cut_notes(self.count_cut(x))
 
@@ -266,7 +270,7 @@ def _fill(
         case TextFeature():
             _fill_words(inputs, feature, column, missing)
         case VectorFeature():
-            inputs[:, 0] = _unscaled(column, missing)
+            inputs[:, 0] = read_unscaled(column, missing)
 
 
 def scale_numbers(numbers: Float64s, scaling: ScaledColumn, clip: float) -> Float32s:
@@ -277,7 +281,7 @@ def scale_numbers(numbers: Float64s, scaling: ScaledColumn, clip: float) -> Floa
     return result
 
 
-def _unscaled(column: pa.ChunkedArray, missing: Collection[str]) -> Float64s:
+def read_unscaled(column: pa.ChunkedArray, missing: Collection[str]) -> Float64s:
     # The way of a float32 through its text would end at the same float32.
     is_ready = pa.types.is_float32(column.type) and not any(map(is_number, missing))
     numbers = read_numbers(column.cast(pa.float64()) if is_ready else column, missing)

@@ -4,6 +4,7 @@ With a client that checks its answers (`Client(url, checked=...)`), the node mus
 """
 
 from compute.verify.audits import verify_audit
+from compute.verify.batch import verify_job
 from compute.verify.epochs import verify_epoch
 from compute.verify.folder import verify_folder
 from compute.verify.lineage import trace_model as verify_model
@@ -14,6 +15,7 @@ __all__ = [
     "verify_audit",
     "verify_epoch",
     "verify_folder",
+    "verify_job",
     "verify_model",
     "verify_round",
     "verify_supply",

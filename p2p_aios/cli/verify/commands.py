@@ -1,5 +1,7 @@
 """`aios verify`: repeats calculations of the chain, and compares the results."""
 
+from dataclasses import asdict
+from functools import partial
 from pathlib import Path
 from typing import TYPE_CHECKING, Annotated
 
@@ -170,6 +172,56 @@ def verify_study(
     tell_verdict(result, found.confirmed, found.differences)
     if not current().is_json:
         tell_trust(found.trusts, found.chain)
+
+
+@app.command("job")
+def verify_job(
+    output: Annotated[
+        str, typer.Argument(metavar="OUTPUT", help="What `aios job run` has written.")
+    ],
+    source: Annotated[
+        str | None,
+        typer.Option("--input", metavar="FILE", help="The input. Default: where it was."),
+    ] = None,
+    model: Annotated[
+        str | None, typer.Option(metavar="NAME|FOLDER", help="The model. Default: where it was.")
+    ] = None,
+    sample: Annotated[
+        int | None,
+        typer.Option(
+            min=0, metavar="N", help="Rows to repeat. Default: 64, or all of a local run."
+        ),
+    ] = None,
+    is_whole: Annotated[bool, typer.Option("--all", help="Repeat all rows.")] = False,
+) -> None:
+    """Check the output of a batch, and calculate random rows again. Status 1 means a difference.
+
+    The node must prove the job of each part. Every cell must follow from the input and from the
+    results that the workers have committed. The output of --local needs no node.
+
+    \b
+    aios verify job vectors.parquet
+    aios verify job predictions.csv --input new.csv --model model --all
+    """
+    if is_whole and sample is not None:
+        raise typer.BadParameter("give either --sample or --all")
+    import trio
+
+    from compute.batch.record import read_record
+
+    chain = read_record(output).chain
+    trusted = None if chain is None else trust_node()
+    from compute.verify.batch import verify_job
+
+    with open_progress("checking the rows") as report:
+        check = partial(verify_job, output=output, source=source, model=model, on_progress=report)
+        if is_whole or sample is not None:
+            check = partial(check, sample=sample)
+        found = trio.run(check, None) if chain is None else ask(check, checked=trusted)
+    result = {"verified": not found.differences, **asdict(found)}
+    tell_verdict(result, found.confirmed, found.differences)
+    if chain is not None and not current().is_json:
+        tell_trust("client", chain)
 
 
 @app.command("fairness")

@@ -1,0 +1,102 @@
+"""The cells of a row as they travel to a worker. Their meaning depends on no other row."""
+
+import sys
+from collections.abc import Iterator
+from dataclasses import replace
+from typing import Any, Final
+
+import pyarrow as pa
+import pyarrow.compute as pc
+
+from compute.features.cells import CellUnfit, as_text, read_numbers, value_key
+from compute.features.columns import TableColumns
+from compute.features.document import (
+    DateFeature,
+    Feature,
+    FeaturesDocument,
+    NumberFeature,
+    VectorFeature,
+)
+from compute.features.inputs import read_unscaled
+from compute.features.notation import read_values
+from p2p_aios.tables.columns import bare_values, guess_types
+from p2p_aios.tables.names import column_key
+from p2p_aios.tables.notations import TEXT, Notation, matches
+from p2p_aios.tables.reader import is_number
+from p2p_aios.tables.scanning import ScannedTable, map_distinct
+
+_LIKE_NUMBER: Final = r"^[-+]?(\d{1,3}([.,' ]\d{3})+|\d+)([.,]\d+)?$"
+_LIKE_DATE: Final = r"^\d+[-/. ]\w+[-/. ]\d+( [\d:]+)?$"
+
+
+def find_inputs(document: FeaturesDocument, header: pa.Table) -> list[tuple[str, str, Feature]]:
+    """The columns that a model needs: the name in the file, the name in a row, and its use."""
+    columns = TableColumns(header, document)
+    return [
+        (name, f"{place:05}", feature)
+        if isinstance(feature, VectorFeature)
+        else (columns.spelling(name) or name, name, feature)
+        for feature, named in zip(document.features, columns.of_features(document), strict=True)
+        for place, (name, _) in enumerate(named)
+    ]
+
+
+class SentColumn:
+    """One of `find_inputs`."""
+
+    def __init__(
+        self, table: ScannedTable, name: str, use: Feature, missing: tuple[str, ...]
+    ) -> None:
+        self._use, self._missing, self._options = use, {*map(value_key, missing)}, table.options
+        self._notation = _find_notation(table, name, use)
+
+    def spell(self, column: pa.ChunkedArray) -> pa.ChunkedArray:
+        """As texts, or as floats where the model would take a text in its own notation.
+
+        Raises CellUnfit for lists, records and bytes.
+        """
+        use = self._use
+        if isinstance(use, NumberFeature) and use.notation and is_number(column.type):
+            numbers = read_numbers(column, ()).clip(-sys.float_info.max, sys.float_info.max)
+            return pa.chunked_array([pa.array(numbers, from_pandas=True)])
+        if isinstance(use, DateFeature) and pa.types.is_timestamp(column.type):
+            column = column.cast(pa.timestamp(column.type.unit))
+        elif self._notation != TEXT:
+            column = map_distinct(column, self._respell)
+        return as_text(column)
+
+    def find_unfit(self, spelled: pa.ChunkedArray) -> dict[Any, str]:
+        """The cells that the model would refuse, and why."""
+        return dict(self._unfit(pa.chunked_array([pc.unique(spelled)])))
+
+    def _unfit(self, cells: pa.ChunkedArray) -> Iterator[tuple[Any, str]]:
+        try:
+            if isinstance(self._use, VectorFeature):
+                read_unscaled(cells, self._missing)
+            elif isinstance(self._use, NumberFeature | DateFeature):
+                read_values(self._use, cells, self._missing)
+        except CellUnfit as fault:
+            if len(cells) == 1:
+                yield cells[0].as_py(), fault.why
+            else:
+                yield from self._unfit(cells[: len(cells) // 2])
+                yield from self._unfit(cells[len(cells) // 2 :])
+
+    def _respell(self, cells: pa.ChunkedArray) -> pa.ChunkedArray:
+        values = self._notation.read(bare_values(cells, self._options))
+        if values is not None or len(cells) < 2:
+            return as_text(cells if values is None else values)
+        first, second = map(self._respell, (cells[: len(cells) // 2], cells[len(cells) // 2 :]))
+        return pa.chunked_array([*first.chunks, *second.chunks])
+
+
+def _find_notation(table: ScannedTable, name: str, use: Feature) -> Notation:
+    """One word among numbers such as `1,5` makes their column text. It must not spoil them all."""
+    reading = table.readings.get(name)
+    is_open = isinstance(use, NumberFeature | DateFeature) and use.notation is None
+    if not is_open or reading is None or reading.notation != TEXT:
+        return TEXT
+    pattern = _LIKE_DATE if isinstance(use, DateFeature) else _LIKE_NUMBER
+    sample = {name: reading.values.filter(matches(reading.values, pattern))}
+    options = replace(table.options, decimal=reading.habit.value)
+    return guess_types(sample, options, lambda *_: name, [], [column_key(name)])[name].notation

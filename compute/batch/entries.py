@@ -1,0 +1,73 @@
+"""Reads an output back to verify it. Unlike the reader of tables, it mends nothing."""
+
+import csv
+import json
+from collections.abc import Iterator, Sequence
+from pathlib import Path
+from typing import Any, Final
+
+import numpy as np
+import pyarrow as pa
+import pyarrow.parquet as pq
+
+from compute.batch.chats import read_response
+from compute.batch.parts import RowResult, encode_results
+from p2p_aios.errors import Invalid
+from p2p_aios.tables.faults import RECORD_BYTES_MAX
+from p2p_aios.tables.parquet import ParquetParts
+from p2p_aios.tables.texts import cell_texts
+from p2p_aios.tables.unpacking import PlainFile
+
+_UNREADABLE: Final = (Invalid, LookupError, TypeError, ValueError, ArithmeticError, RecursionError)
+
+
+def read_entries(path: Path) -> Iterator[Any]:
+    """The header, and then each row: its bytes, or its cells in Parquet. Raises Invalid."""
+    if (suffix := path.suffix.lower()) == ".parquet":
+        parquet = ParquetParts(PlainFile(path, path))
+        yield parquet.schema, pq.read_schema(path).metadata  # With it, pandas may rename columns.
+        for part in parquet.stream():
+            yield from zip(*map(_cells, part.columns), strict=True)
+        return
+    if suffix == ".jsonl":
+        yield b""
+    with path.open("rb") as file:
+        entry, quotes = bytearray(), 0
+        while line := file.readline(RECORD_BYTES_MAX):
+            entry += line
+            quotes += line.count(b'"') * (suffix == ".csv")
+            if not quotes % 2 or len(entry) > RECORD_BYTES_MAX or not file.peek(1):
+                yield bytes(entry)
+                entry.clear()
+
+
+def rebuild_results(entries: Sequence[Any], suffix: str) -> bytes:
+    """The blob that these embeddings or chats claim. Empty for others: predictions are rounded."""
+    try:
+        return encode_results([_rebuild(entry, suffix) for entry in entries])
+    except (*_UNREADABLE, csv.Error):
+        return b""
+
+
+def _rebuild(entry: Any, suffix: str) -> RowResult:
+    if suffix == ".parquet":
+        *_, vector, is_cut, error = entry
+    elif suffix == ".csv":
+        *_, vector, is_cut, error = next(csv.reader([str(entry, "utf-8")]))
+        vector = json.loads(vector or "[]")
+    elif "embedding" in (line := json.loads(entry)):
+        vector, is_cut, error = line["embedding"], line["is_cut"], line["error"]
+    elif line["error"]:
+        return RowResult(error=str(line["error"]["code"]))
+    else:
+        return RowResult(read_response(line["response"]))
+    if error:
+        return RowResult(error=str(error).partition(":")[0])
+    value = vector if isinstance(vector, bytes) else np.array(vector, "<f4").tobytes()
+    return RowResult(value, is_cut=is_cut in (True, "true"))
+
+
+def _cells(column: pa.ChunkedArray) -> list[Any]:
+    if column.type != pa.list_(pa.float32()):
+        return list(cell_texts(column).to_pylist())
+    return [None if v is None else v.astype("<f4").tobytes() for v in column.to_numpy()]

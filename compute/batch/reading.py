@@ -1,0 +1,177 @@
+"""Turns a file into the rows of a batch, in bounded memory. A bad row gets an error instead.
+
+The messages of rows become a part of the output, which `aios verify job` derives again. So they
+name no path, and with other words, older outputs would fail that check.
+"""
+
+import json
+from collections.abc import Callable, Iterator
+from dataclasses import dataclass, replace
+from pathlib import Path
+from typing import Any, Final, cast
+
+import numpy as np
+import pyarrow as pa
+
+from compute.answers.chat import ChatSkill
+from compute.answers.engine import skills_of
+from compute.batch.cells import SentColumn, find_inputs
+from compute.batch.chats import read_chats
+from compute.batch.models import ChosenModel
+from compute.batch.record import ReadingOptions as ReadingOptions
+from compute.batch.table_parts import BROKEN, open_marked
+from compute.export.model import TrainedModel
+from compute.export.odd_values import OddValueTally
+from compute.features.cells import as_text
+from compute.features.columns import TableColumns, naming_cell
+from compute.features.transform import inputs_of
+from p2p_aios.errors import Invalid
+from p2p_aios.tables.names import column_key, listed, quoted
+from p2p_aios.tables.s3 import local_copy
+from p2p_aios.tables.scanning import ScannedTable, UntypedTable
+from p2p_aios.tables.texts import cell_texts, is_text
+from p2p_aios.types.answers import Skill
+from p2p_aios.types.batches import BatchTask
+
+ROW_BYTES_MAX: Final = 1 << 20
+CELLS_AT_ONCE: Final = 1 << 17
+_ENCODER: Final = json.JSONEncoder(ensure_ascii=False, separators=(",", ":"))
+
+
+@dataclass(frozen=True, slots=True)
+class RowError:
+    code: str
+    message: str
+
+
+@dataclass(frozen=True, slots=True)
+class InputRow:
+    number: int
+    """From 1, without the header."""
+    question: bytes | None
+    """What a worker gets (`parts`). None if the row has an error."""
+    error: RowError | None = None
+    kept: tuple[Any, ...] = ()
+    """The cells of `ReadingOptions.keep` as scalars of pyarrow, or the `custom_id` of a chat."""
+
+
+_Questions = Iterator[tuple[bytes | RowError, tuple[Any, ...]]]
+_BLANK: Final = RowError("text_blank", "the text is blank")
+_LARGE: Final = RowError("question_too_large", f"a row may have {ROW_BYTES_MAX >> 20} MiB")
+_BROKEN: Final = RowError(
+    "row_malformed",
+    "the line is no row of this table; CSV needs a value for each column, in quotes if it holds "
+    "the separator, and JSON Lines needs one object",
+)
+
+
+def read_rows(
+    source: str | Path,
+    chosen: ChosenModel,
+    options: ReadingOptions,
+    on_note: Callable[[str], None] = lambda _: None,
+) -> Iterator[InputRow]:
+    """on_note: after the last row, gets what the reader has assumed, and warnings of odd values.
+
+    Raises Invalid(`column_missing`), and as `load_table` and `local_copy`.
+    """
+    notes: list[str] = []
+    with local_copy(source) as path:
+        for number, (asked, kept) in enumerate(_read(path, chosen, options, notes), 1):
+            if isinstance(asked, RowError):
+                yield InputRow(number, None, asked, kept)
+            else:
+                yield InputRow(number, asked, None, kept)
+    for note in notes:
+        on_note(note.replace(str(path), str(source)))
+
+
+def _read(path: Path, chosen: ChosenModel, options: ReadingOptions, notes: list[str]) -> _Questions:
+    if chosen.model.task is BatchTask.CHAT:
+        skill = cast(ChatSkill, skills_of(chosen.source)[Skill.CHAT])
+        for asked, name in read_chats(path, skill, options.table, notes):
+            yield (
+                asked if isinstance(asked, bytes) else RowError(asked.code, asked.message),
+                (name,),
+            )
+        return
+    with open_marked(path, options.table, notes) as table:
+        names = {name: () for part in table.read() for name in part.column_names if name != BROKEN}
+        header = pa.table(names)
+        kept = _find_columns(header, *options.keep)
+        if chosen.model.task is BatchTask.EMBED:
+            yield from _read_texts(table, header, kept, options.text)
+        else:
+            yield from _read_inputs(table, header, kept, cast(TrainedModel, chosen.source), notes)
+
+
+def _read_texts(table: UntypedTable, header: pa.Table, kept: list[str], name: str) -> _Questions:
+    names = header.column_names
+    if not name and len(names) != 1 and not TableColumns(header).spelling("text"):
+        raise Invalid("column_missing", f"name the column to embed with --text: {listed(names)}")
+    (name,) = _find_columns(header, name or (names[0] if len(names) == 1 else "text"))
+    table = replace(table, options=replace(table.options, text=(*table.options.text, name)))
+    for part in _slices(ScannedTable(table, lambda _: False), [name, *kept]):
+        with naming_cell(name):
+            texts = as_text(part[name]).to_pylist()
+        asked = [_encode({"text": text}) if text.strip() else _BLANK for text in texts]
+        yield from _with_kept(part, _without_broken(part, asked), kept)
+
+
+def _read_inputs(
+    table: UntypedTable, header: pa.Table, kept: list[str], model: TrainedModel, notes: list[str]
+) -> _Questions:
+    features, settled = model.features, inputs_of(model.features).purpose.settled
+    inputs = find_inputs(features, header)
+    unsettled = {name for name, key, _ in inputs if column_key(key) not in settled}
+    scanned = ScannedTable(table, unsettled.__contains__)
+    columns = [SentColumn(scanned, name, use, features.missing) for name, _, use in inputs]
+    odd, start = OddValueTally(features, model.traits.ignores_tails), 0
+    for part in _slices(scanned, [*(name for name, _, _ in inputs), *kept]):
+        spelled = {}
+        errors: dict[int, RowError] = {}
+        for (name, key, _), column in zip(inputs, columns, strict=True):
+            with naming_cell(name, start):
+                spelled[key] = column.spell(part[name])
+            unfit = column.find_unfit(spelled[key])
+            for row, cell in enumerate(spelled[key].to_pylist() if unfit else ()):
+                if cell in unfit and row not in errors:
+                    errors[row] = RowError("cell_unfit", f"column {quoted(name)}: {unfit[cell]}")
+        sent = pa.table(spelled)
+        asked = [errors.get(row) or _encode(cells) for row, cells in enumerate(sent.to_pylist())]
+        asked = _without_broken(part, asked)
+        if len(good := np.flatnonzero([isinstance(question, bytes) for question in asked])):
+            odd.add(sent.take(good), start + good)
+        yield from _with_kept(part, asked, kept)
+        start += len(part)
+    notes += odd.describe()
+
+
+def _find_columns(header: pa.Table, *names: str) -> list[str]:
+    columns = TableColumns(header)
+    columns.require(names)
+    return [columns.spelling(name) or name for name in names]
+
+
+def _slices(table: ScannedTable, names: list[str]) -> Iterator[pa.Table]:
+    step = 1 + CELLS_AT_ONCE // (len(names) + 16)
+    for part in table.parts([*names, BROKEN]):
+        yield from (part.slice(start, step) for start in range(0, len(part), step))
+
+
+def _encode(cells: dict[str, Any]) -> bytes | RowError:
+    question = _ENCODER.encode(cells).encode()
+    return question if len(question) <= ROW_BYTES_MAX else _LARGE
+
+
+def _without_broken(part: pa.Table, asked: list[bytes | RowError]) -> list[bytes | RowError]:
+    pairs = zip(part[BROKEN].to_pylist(), asked, strict=True)
+    return [_BROKEN if is_broken else question for is_broken, question in pairs]
+
+
+def _with_kept(part: pa.Table, asked: list[bytes | RowError], kept: list[str]) -> _Questions:
+    columns = (
+        cell_texts(column).cast(pa.string()) if is_text(column.type) else column
+        for column in map(part.column, kept)
+    )
+    return ((row[0], row[1:]) for row in zip(asked, *columns, strict=True))

@@ -1,0 +1,75 @@
+"""The file `OUTPUT.job.json`, which says how an output was made. It proves nothing by itself."""
+
+import json
+from dataclasses import dataclass
+from pathlib import Path
+from typing import Annotated, Final
+
+from p2p_aios.codec import schema
+from p2p_aios.codec.limits import Range, Size
+from p2p_aios.documents import FileMalformed, FileMissing, FileUnreadable, read_json
+from p2p_aios.errors import Invalid
+from p2p_aios.system.files import open_result
+from p2p_aios.tables.options import DEFAULT_OPTIONS, OptionText, OptionTexts, TableOptions
+from p2p_aios.tables.s3 import local_copy, uploading
+from p2p_aios.types.batches import PART_ROWS_MAX, BatchModel
+from p2p_aios.units import Hash
+
+RECORD_SUFFIX: Final = ".job.json"
+RECORD_BYTES_MAX: Final = 128 << 20
+
+
+@dataclass(frozen=True, slots=True)
+class ReadingOptions:
+    """How the input is read, and the output is written. None of it leaves the machine."""
+
+    text: OptionText = ""
+    """The column to embed. Empty: the only one, or `text`."""
+    keep: OptionTexts = ()
+    """Columns that are copied to the output."""
+    table: TableOptions = DEFAULT_OPTIONS
+    positive: OptionText | None = None
+    threshold: OptionText | None = None
+    """Both as in `TrainedModel.with_decision`."""
+    escapes_formulas: bool = True
+
+
+@dataclass(frozen=True, slots=True)
+class RecordedPart:
+    job: Hash
+    rows: Annotated[int, Range(1, PART_ROWS_MAX)]
+
+
+@dataclass(frozen=True, slots=True)
+class BatchRecord:
+    model: BatchModel
+    model_name: OptionText
+    """For `choose_model`."""
+    input: OptionText
+    options: ReadingOptions
+    chain: Hash | None = None
+    """None for a local run."""
+    parts: Annotated[tuple[RecordedPart, ...], Size(0, 1 << 20)] = ()
+    """In order, they hold the rows that have a question."""
+    version: Annotated[int, Range(1, 1)] = 1
+
+
+def write_record(out: str | Path, record: BatchRecord) -> str:
+    """Returns the name of the file."""
+    name = f"{out}{RECORD_SUFFIX}"
+    with uploading(name) as path, open_result(path) as file:
+        file.write(json.dumps(schema.to_json(record), indent=1).encode() + b"\n")
+    return name
+
+
+def read_record(out: str | Path) -> BatchRecord:
+    """Raises Invalid(`job_record_unfit`), and as `local_copy`."""
+    name = f"{out}{RECORD_SUFFIX}"
+    with local_copy(name) as path:
+        try:
+            return schema.from_json(BatchRecord, read_json(path, RECORD_BYTES_MAX))
+        except FileMissing:
+            why = "is missing; `aios job run` writes it, and it must stay beside the output"
+        except (FileMalformed, FileUnreadable, Invalid) as fault:
+            why = f"is damaged, or of a newer release: {fault}"
+    raise Invalid("job_record_unfit", f"{name} {why}")

@@ -1,0 +1,139 @@
+"""A table in parts, with the rows of `load_table`. But a broken line is a row, too, not a fault."""
+
+import json
+from codecs import BOM_UTF8
+from collections.abc import Callable, Iterator
+from contextlib import closing, contextmanager
+from dataclasses import replace
+from functools import partial
+from pathlib import Path
+from typing import Final
+
+import numpy as np
+import pyarrow as pa
+
+from p2p_aios.system.steady import watch_file
+from p2p_aios.tables.csv_format import CsvFormat
+from p2p_aios.tables.faults import UNPACKED_BYTES_MAX, TableFault
+from p2p_aios.tables.json_format import JsonLines, spell_records
+from p2p_aios.tables.layout import name_columns
+from p2p_aios.tables.lines import LineFile, open_csv, open_json
+from p2p_aios.tables.loading import load_cells, load_dataset, parse_json
+from p2p_aios.tables.opening import open_file
+from p2p_aios.tables.options import TableOptions
+from p2p_aios.tables.parquet import ParquetParts
+from p2p_aios.tables.rows import check_total, find_headers, only_values
+from p2p_aios.tables.scanning import UntypedTable
+from p2p_aios.tables.unpacking import PlainFile
+
+BROKEN: Final = ""
+"""An added column, which is true in broken rows. No column of a file has this name."""
+GAP_ROWS_MAX: Final = 1 << 16
+_MarkedParts = Iterator[tuple[pa.Table, list[int]]]
+"""Each with the places of its broken rows, which are empty."""
+
+
+@contextmanager
+def open_plain(
+    path: Path, options: TableOptions, notes: list[str]
+) -> Iterator[tuple[PlainFile, str]]:
+    """As `open_file`."""
+    with watch_file(path):
+        opened = open_file(path, options, notes, UNPACKED_BYTES_MAX, UNPACKED_BYTES_MAX)
+        with closing(opened[0]):
+            yield opened
+
+
+@contextmanager
+def open_marked(path: Path, options: TableOptions, notes: list[str]) -> Iterator[UntypedTable]:
+    """Datasets, workbooks and .npz files are loaded as a whole. Raises as `load_table`."""
+
+    def table(
+        read: Callable[[], _MarkedParts], is_written: bool = False, separator: str = ""
+    ) -> UntypedTable:
+        rows = partial(_written_rows if is_written else _typed_rows, path, options)
+        return UntypedTable(path, lambda: rows(read()), replace(options, separator=separator))
+
+    if path.is_dir():
+        cells = load_dataset(path, options.sheet)
+        yield table(lambda: iter([(cells.table, [])]))
+        return
+    with open_plain(path, options, notes) as (file, form):
+        if form == "csv":
+            records = open_csv(file, options, notes)
+            yield table(partial(_mend_csv, records), True, records.form.separator)
+        elif form == "jsonl":
+            yield table(partial(_mend_json, open_json(file, options), options))
+        elif form == "parquet":
+            yield table(lambda: ((part, []) for part in ParquetParts(file).stream()))
+        else:
+            cells = load_cells(file, form, options, notes)
+            yield table(lambda: iter([(cells.table, [])]), cells.is_written)
+
+
+def _mend_csv(records: LineFile[CsvFormat]) -> _MarkedParts:
+    """A stray quote stays a fault of the file: after it, nobody knows where rows begin."""
+    form = records.form
+    width, mark = len(form.names), form.separator.encode()
+    for start, end in records.ranges():
+        data = records.read(start, end)
+        lines: list[bytes] = []
+        broken = []
+        with records.placing(start):
+            try:
+                part = form.parse(data)
+            except TableFault:
+                starts, widths = form.survey(data := form.checked(data))
+                for low, high, cells in zip(starts[:-1], starts[1:], widths, strict=True):
+                    if cells == width:
+                        lines.append(data[low:high])
+                    elif data[low:high].strip(b" \t\r\n\x1a" + mark):
+                        broken.append(len(lines))
+                        lines.append(b" " + mark * (width - 1) + b"\n")
+                part = form.parse(b"".join(lines))
+        yield part, broken
+
+
+def _mend_json(records: LineFile[JsonLines], options: TableOptions) -> _MarkedParts:
+    for start, end in records.ranges():
+        lines = [*filter(bytes.strip, records.read(start, end).splitlines())]
+        broken = [row for row, line in enumerate(lines) if not _is_object(line)]
+        for row in broken:
+            lines[row] = b"{}"
+        yield parse_json(records, start, b"\n".join(lines), options), broken
+
+
+def _is_object(line: bytes) -> bool:
+    try:
+        next(spell_records(line))
+        if b"\\ud" in line.lower():  # Half a surrogate pair is JSON, but no text.
+            json.dumps(json.loads(line), ensure_ascii=False).encode()
+    except (TableFault, UnicodeError):
+        return False
+    return not line.startswith(BOM_UTF8)
+
+
+def _typed_rows(path: Path, options: TableOptions, parts: _MarkedParts) -> Iterator[pa.Table]:
+    for part, broken in parts:
+        names = name_columns(path, part.column_names, options.names)
+        yield pa.table([*part.columns, np.isin(np.arange(len(part)), broken)], [*names, BROKEN])
+
+
+def _written_rows(path: Path, options: TableOptions, parts: _MarkedParts) -> Iterator[pa.Table]:
+    header: list[pa.Table] = []
+    gaps = 0
+    for part, broken in parts:
+        cells = pa.concat_tables([*header, part])
+        is_broken = np.isin(np.arange(-len(header), len(part)), broken)
+        header = [cells.take([row]) for row, _ in list(find_headers(cells))[-1:]]
+        cells, is_kept = only_values(cells)
+        if part.num_columns == 1:
+            # An empty line is a row only if a value follows, perhaps in a later part.
+            is_kept = np.logical_or.accumulate(cells[0].is_valid().to_numpy()[::-1])[::-1]
+            while gaps and is_kept.any():
+                gaps -= (rows := min(gaps, GAP_ROWS_MAX))
+                yield pa.table({BROKEN: np.zeros(rows, np.bool_)})
+            gaps += int((~is_kept).sum())
+        yield cells.append_column(BROKEN, [is_broken]).filter(is_kept | is_broken)
+    if options.skip_footer is None:
+        check_total(cells.filter(is_kept), lambda *_: f"{path}, last row")

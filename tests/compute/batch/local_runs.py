@@ -1,0 +1,44 @@
+"""Small batches from file to file."""
+
+import json
+
+import numpy as np
+
+from compute.batch.calculating import answer_rows
+from compute.batch.models import ChosenModel
+from compute.batch.reading import read_rows
+from compute.batch.record import ReadingOptions
+from compute.batch.writing import write_output
+from compute.exact.parameters import write_parameters
+from compute.export.model import AllowedFamily, TrainedModel
+from compute.features.encoding import encode_features, stamp_features
+from p2p_aios.codec.cid import cid_of
+from p2p_aios.types.batches import BatchModel, BatchTask, TrainedWeights
+from p2p_aios.types.model import ModelKind, ModelSpec, count_parameters
+
+PLAIN = ReadingOptions()
+
+
+def predictor(features):
+    features, spec = stamp_features(features), ModelSpec(ModelKind.MLP, (features.width, 8, 2))
+    weights = np.random.default_rng(0).integers(-(2**23), 2**23, count_parameters(spec), np.int32)
+    blobs = write_parameters(weights), encode_features(features)
+    model = BatchModel(BatchTask.PREDICT, None, TrainedWeights(spec, *map(cid_of, blobs)))
+    return ChosenModel(model, blobs, TrainedModel(features, AllowedFamily(spec), weights), "", 2)
+
+
+def run_file(source, out, chosen, options=PLAIN, fakes=()):
+    """Returns the questions, their results, and the notes. fakes: results by their place."""
+    notes = []
+    rows = list(read_rows(source, chosen, options, notes.append))
+    questions = [row.question for row in rows if row.question]
+    results = answer_rows(chosen.model, chosen.blobs, questions, None)
+    given = iter(results := [dict(fakes).get(place, own) for place, own in enumerate(results)])
+    write_output(out, chosen, options, ((row, row.question and next(given)) for row in rows))
+    return questions, results, notes
+
+
+def chat_line(name, text="hi", **more):
+    body = {"model": "any", "messages": [{"role": "user", "content": text}], "max_tokens": 3}
+    head = {"custom_id": name, "method": "POST", "url": "/v1/chat/completions"}
+    return json.dumps(head | {"body": body | more})

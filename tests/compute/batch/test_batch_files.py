@@ -1,0 +1,195 @@
+import io
+import json
+from dataclasses import replace
+from datetime import date
+from decimal import Decimal
+
+import numpy as np
+import pandas as pd
+import pyarrow as pa
+import pyarrow.parquet as pq
+import pytest
+
+from compute.batch.models import choose_model
+from compute.batch.parts import RowResult
+from compute.batch.reading import ROW_BYTES_MAX, read_rows
+from compute.batch.record import ReadingOptions
+from compute.batch.writing import check_output
+from compute.export.model import as_table, write_predictions
+from compute.features.document import AmountNotation, DateNotation, VectorFeature
+from p2p_aios.errors import Invalid
+from p2p_aios.types.batches import BatchTask
+from tests.compute.batch.local_runs import PLAIN, chat_line, predictor, run_file
+from tests.compute.features.samples import DOCUMENT
+from tests.compute.pretrained.tiny import BERT, write_pretrained
+
+AGE, TOWN, JOINED, NOTE = DOCUMENT.features
+NOTED = replace(
+    DOCUMENT,
+    features=(
+        replace(AGE, notation=AmountNotation(",", None)),
+        TOWN,
+        replace(JOINED, notation=DateNotation(True)),
+        NOTE,
+    ),
+)
+GERMAN = (
+    "id;age;home_town;joined;note;secret\n=1;52,125;Oslo;13/11/2023;call;s1\n;;;;;\n"
+    "007;NA;3;01/02/2024;;s2\nc;1.234,5;Lima;;back;s3\n"
+)
+TYPED = {
+    "id": [1.0, None],
+    "Home town": [3, None],
+    "Note": pa.array(["a", "b"]).dictionary_encode(),
+}
+MOMENTS = pa.array([1_700_003_999_999, -4 * 10**12], pa.timestamp("ms", "Europe/Berlin"))
+
+
+@pytest.fixture(autouse=True)
+def small_pieces(tmp_path, monkeypatch):
+    monkeypatch.chdir(tmp_path)
+    monkeypatch.setattr("compute.batch.reading.CELLS_AT_ONCE", 30)
+    monkeypatch.setattr("compute.batch.writing.GROUP_ROWS", 2)
+
+
+@pytest.fixture(scope="module")
+def encoder(tmp_path_factory):
+    return choose_model(BatchTask.EMBED, write_pretrained(tmp_path_factory.mktemp("bert"), BERT))
+
+
+def check_as_predict(source, document, options=PLAIN):
+    chosen, wanted = predictor(document), io.BytesIO()
+    questions, _, notes = run_file(source, out := source.with_name("out.csv"), chosen, options)
+    model = chosen.source.with_decision(
+        options.positive, options.threshold and float(options.threshold)
+    )
+    told = write_predictions(model, as_table(source, document), wanted, options.keep)
+    header, *lines = wanted.getvalue().decode().splitlines()
+    assert out.read_text().splitlines() == [f"{header},error", *(f"{line}," for line in lines)]
+    assert set(notes) == {note for note in told if "formulas" not in note}
+    return [json.loads(question) for question in questions]
+
+
+@pytest.mark.parametrize("document", [DOCUMENT, NOTED])
+@pytest.mark.parametrize(
+    "content",
+    [
+        GERMAN,
+        GERMAN.partition("\n")[0],
+        '{"id":1,"age":3,"home town":"3"}\n\n{"id":2,"age":4.125,"joined":"2024-01-02","note":5}',
+        TYPED | {"Age": pa.array([40.1, np.inf], pa.float32()), "Joined": MOMENTS},
+        TYPED | {"Age": [Decimal("1.234"), Decimal(-999)], "Joined": [date(2024, 1, 2), None]},
+        TYPED | {"Age": [True, None], "Joined": [None, None]},
+    ],
+)
+def test_predictions_and_warnings_are_those_of_the_model(tmp_path, document, content):
+    if isinstance(content, str):
+        (tmp_path / "in").write_text(content)
+    else:
+        pq.write_table(pa.table(content), tmp_path / "in")
+    options = ReadingOptions(keep=("ID",), positive="yes", threshold="0.01")
+    sent = check_as_predict(tmp_path / "in", document, options)
+    assert all(list(row) == ["Age", "Home town", "Joined", "Note"] for row in sent)
+
+
+def test_a_vector_keeps_its_order_and_leaves_its_label_here(tmp_path):
+    (tmp_path / "in.csv").write_text("z,paid,a\n1,yes,2.5\n")
+    (sent,) = check_as_predict(
+        tmp_path / "in.csv", replace(DOCUMENT, features=(VectorFeature("x", 2),))
+    )
+    assert list(sent.values()) == ["1", "2.5"]
+
+
+@pytest.mark.parametrize("document", [DOCUMENT, NOTED])
+def test_a_bad_cell_or_line_spoils_no_other_row(tmp_path, document):
+    (tmp_path / "good.csv").write_text(GERMAN)
+    (tmp_path / "bad.csv").write_text(GERMAN + "d;old;Oslo;;;\ne;1\nf;1;Oslo;soon;;\n")
+    run_file("good.csv", "good.parquet", predictor(document))
+    assert len(run_file("bad.csv", "bad.parquet", predictor(document))[0]) == 3
+    table = pq.read_table("bad.parquet")
+    assert table[:3] == pq.read_table("good.parquet")
+    assert table["prediction"].null_count == 3
+    errors = [error[:24] for error in table["error"][3:].to_pylist()]
+    assert errors == [
+        "cell_unfit: column 'age'",
+        "row_malformed: the line ",
+        "cell_unfit: column 'join",
+    ]
+
+
+@pytest.mark.parametrize(
+    ("name", "content", "wanted"),
+    [
+        ("a.csv", 'body\n007\n\nNA\n""\n\n', ["007", "text_blank", "NA", "text_blank"]),
+        (
+            "a.csv",
+            "text\na\n" + "\n" * 150 + "b\nc,d",
+            ["a", *["text_blank"] * 150, "b", "row_malformed"],
+        ),
+        ("a.csv", 'id,Text\n1,"a\nb"\n\n2, \ntext,id\nc,3\n', ["a\nb", "text_blank", "c"]),
+        (
+            "a.jsonl",
+            '{"text":1}\n{"te\n{}\n{"text":"\\ud800"}',
+            ["1", "row_malformed", "text_blank", "row_malformed"],
+        ),
+        ("a.jsonl", "[]\n" * 50 + '{"text":"a"}', [*["row_malformed"] * 50, "a"]),
+        ("a.csv", f"text\n{'a' * ROW_BYTES_MAX}\nb", ["question_too_large", "b"]),
+    ],
+    ids=range(6),
+)
+def test_each_text_has_its_row(tmp_path, monkeypatch, encoder, name, content, wanted):
+    monkeypatch.setattr("p2p_aios.tables.lines.FIRST_BYTES", 64)
+    (tmp_path / name).write_text(content)
+    rows = read_rows(name, encoder, PLAIN)
+    assert [r.error.code if r.error else json.loads(r.question)["text"] for r in rows] == wanted
+
+
+def test_pandas_reads_vectors_beside_failed_rows(tmp_path, encoder):
+    (tmp_path / "in.csv").write_text(f"id,text,none\n1,,\n2,a,\n3,b,\n4,c,\n5,{'b c' * 99},\n")
+    fakes = {
+        0: RowResult(b"\xff" * 4 * encoder.width),
+        1: RowResult(error="\x1b[2J"),
+        2: RowResult(),
+    }
+    options = ReadingOptions(keep=("id", "none"))
+    _, results, _ = run_file("in.csv", "out.parquet", encoder, options, fakes)
+    frame = pd.read_parquet("out.parquet")
+    assert frame["id"].tolist() == [1, 2, 3, 4, 5]
+    assert frame["id"][frame["is_cut"]].tolist() == [5]
+    assert np.stack(frame["embedding"].dropna()).tobytes() == results[3].value
+    codes = [error.partition(":")[0] for error in frame["error"][:4]]
+    assert codes == ["text_blank", *["result_malformed"] * 3]
+
+
+def test_chats_have_the_lines_of_openai(tmp_path):
+    lines = {
+        chat_line("a", logprobs=True): None,
+        json.dumps(json.loads(chat_line("bare"))["body"]): None,
+        chat_line("faked"): "result_malformed",
+        chat_line("a"): "duplicate_custom_id",
+        chat_line("b")[:-1]: "row_malformed",
+        chat_line("c", n=2): "unsupported_parameter",
+        chat_line("d", "hi" * 999): "context_exceeded",
+        chat_line("e", "hi" * 99_999): "question_too_large",
+        chat_line("f").replace("chat/completions", "embeddings"): "question_malformed",
+        chat_line("\ud800"): "question_malformed",
+    }
+    (tmp_path / "in.jsonl").write_text("\r\n\r\n".join(lines), "utf-8-sig")
+    chosen = choose_model(BatchTask.CHAT, write_pretrained(tmp_path / "base"))
+    sent, results, _ = run_file("in.jsonl", "out.jsonl", chosen, fakes={2: RowResult(b"{}")})
+    out = [json.loads(line) for line in (tmp_path / "out.jsonl").read_text().splitlines()]
+    assert [line["error"] and line["error"]["code"] for line in out] == list(lines.values())
+    assert [line["custom_id"] for line in out[:6]] == ["a", None, "faked", "a", None, "c"]
+    assert len({line["id"] for line in out}) == len(lines)
+    assert sent[1:] == [sent[1]] * 2
+    (choice,) = out[0]["response"]["body"]["choices"]
+    assert choice["message"]["content"] == json.loads(results[0].value)["text"]
+    assert choice["logprobs"]["content"]
+    assert out[2]["response"] is None
+
+
+def test_what_cannot_be_written_is_refused_beforehand(encoder):
+    with pytest.raises(Invalid, match="must end in"):
+        check_output("out.xlsx", encoder, PLAIN)
+    with pytest.raises(Invalid, match="two columns 'error'"):
+        check_output("out.csv", encoder, ReadingOptions(keep=("error",)))
