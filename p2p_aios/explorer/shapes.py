@@ -27,6 +27,7 @@ from p2p_aios.codec.tagged import Opaque, Vocabulary, is_family
 from p2p_aios.codec.versions import RecordField, record_fields
 from p2p_aios.ledger.governance.parameters import GOVERNED
 from p2p_aios.ledger.rulebook import Rulebook
+from p2p_aios.types.batches import BatchArguments
 from p2p_aios.types.block import Header
 from p2p_aios.types.committee import CommitteePair
 from p2p_aios.types.genesis import Genesis
@@ -50,7 +51,7 @@ def describe_shapes(rulebook: Rulebook) -> dict[str, Any]:
     edition has parameters, their `defaults` count, or else those of the genesis.
     """
     shapes = Shapes(rulebook.vocabulary)
-    for kind in MESSAGES:
+    for kind in (*MESSAGES, BatchArguments):
         shapes.of(kind)
     uses = Counter(table.name for table in rulebook.tables.values())
     tables = {

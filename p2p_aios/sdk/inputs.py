@@ -9,7 +9,7 @@ from p2p_aios.params import Params
 from p2p_aios.sdk.blobs import Blobs
 from p2p_aios.types.action import Action
 from p2p_aios.types.blob_checks import check_job, check_shard, check_task
-from p2p_aios.types.compute import RegisterWorker, SubmitJob
+from p2p_aios.types.compute import JobKind, RegisterWorker, SubmitJob
 from p2p_aios.types.fairness import columns_of
 from p2p_aios.types.learning import SubmitTask
 
@@ -54,5 +54,8 @@ async def check_inputs(blobs: Blobs, params: Params, action: SubmitTask | Submit
             base = await blobs.get(task.base)
             shard = None if task.test_shard is None else await blobs.get(task.test_shard)
             check_task(task, base, shard)
+        case SubmitJob(kind=JobKind.BATCH) as job:
+            for cid in job.inputs:  # the node checks the order, and a bad row only gets an error
+                await blobs.get(cid)
         case SubmitJob() as job:
             check_job(job, [await blobs.get(cid) for cid in job.inputs])

@@ -63,6 +63,7 @@ OWN: Final = {
     "Supply.held",
     "SupplyHistory.steps",
     "Validator.fault_epochs",
+    "Worker.parts",
 }
 """The chain, a committee or one owner decides who is in these lists."""
 

@@ -73,6 +73,7 @@ WITHOUT_PARAMETERS = (
     "chapter.list",
     "learn.list",
     "model.bases",
+    "batch.offers",
     "network.members",
     "node.peers",
     "node.status",

@@ -68,6 +68,7 @@ const HAPPENINGS = {
   WorkerLeft: ["A worker has left", returned],
   JobSubmitted: ["A job was submitted", ({ escrow }) => `For ${coins(escrow)}`],
   JobAssigned: ["A worker was drawn for a job", until],
+  JobDelivered: ["A part of a batch waits for its audit"],
   JobSettled: ["A job is done", ({ paid }) => `${coins(paid)} paid`],
   JobRefunded: ["A job was not done", ({ refunded }) => `${coins(refunded)} came back`],
   AuditOpened: ["Validators repeat a job", until],

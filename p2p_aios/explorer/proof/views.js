@@ -40,10 +40,16 @@ export const VIEWS = {
     return (await getPage(state, "Worker", addresses, parseAddress, asked, LISTING_MAX)).map(viewWorker);
   },
   "job.get": async (state, { id }) => viewJob(await state.get("ComputeJob", hexToBytes(id))),
-  "job.list": async (state, asked) => {
-    const { waiting, assigned } = await state.get("JobIndex");
-    const ids = [...waiting, ...assigned].map((each) => each.id).sort();
-    return (await getPage(state, "ComputeJob", ids, hexToBytes, asked, PAGE_MAX)).map(viewJob);
+  "job.list": async (state, { after, limit = PAGE_MAX }) => {
+    const [{ waiting, assigned, standing }, { fresh, open }] = await Promise.all([state.get("JobIndex"), state.get("AuditIndex")]);
+    const dues = [...waiting, ...assigned, ...standing, ...open.filter(({ offer }) => offer !== "0")];
+    const ids = [...fresh, ...dues.map(({ id }) => id)].filter((id) => id > (after ?? "")).sort();
+    const jobs = [];
+    while (jobs.length < limit && ids.length > 0) {
+      const next = await getPage(state, "ComputeJob", ids.splice(0, limit - jobs.length), hexToBytes, {}, limit);
+      jobs.push(...next.filter(({ status }) => status !== "settled"));
+    }
+    return jobs.map(viewJob);
   },
   "storage.providers": async (state, asked) => {
     const { active, leaving } = await state.get("ProviderIndex");

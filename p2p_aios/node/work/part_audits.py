@@ -79,7 +79,7 @@ async def _examine(tools: Tools, duty: PartDuty, job: ComputeJob, audit: JobAudi
         if output is None and not tools.blobs.can_tell_absence():
             raise Unavailable("blob_absent", "too few validators are connected to find the output")
         try:
-            return await _check(tools, duty, job, audit.output, output)
+            return await _check(tools, duty, job, audit, output)
         except (Invalid, Unavailable) as fault:
             if output is not None and isinstance(fault, Unavailable):
                 raise
@@ -88,7 +88,7 @@ async def _examine(tools: Tools, duty: PartDuty, job: ComputeJob, audit: JobAudi
 
 
 async def _check(
-    tools: Tools, duty: PartDuty, job: ComputeJob, claimed: Cid, output: bytes | None
+    tools: Tools, duty: PartDuty, job: ComputeJob, audit: JobAudit, output: bytes | None
 ) -> PartFinding:
     part, size = part_of(job.order), await hold_inputs(tools, job.order)
     # From memory, because the store may be full, and the worker need not serve it again.
@@ -99,11 +99,13 @@ async def _check(
 
     rows = audited_rows(part.rows) if shown else part.rows
     work = BYTE_WORK * size + (HEAVY_WORK * rows if part.model.base or not shown else 0)
-    async with tools.slots.take(job.submitter, work):
+    # A withheld output must not use up the turns and the time of the other parts of its batch.
+    async with tools.slots.take(job.submitter if shown else audit.worker, work):
         if _read_open(tools, duty) is None:
             return PartFinding.UNABLE
-        time_s = max(1, int(trio.current_effective_deadline() - trio.current_time()))
-        request = CheckPart(part, claimed, duty.seed if shown else None, tools.bases, time_s)
+        left_s = trio.current_effective_deadline() - trio.current_time()
+        time_s = int(max(1, left_s if shown else left_s / 2))
+        request = CheckPart(part, audit.output, duty.seed if shown else None, tools.bases, time_s)
         inputs = Inputs((*job.order.inputs, *shown), load)
         checked = await tools.calculator.ask(request, PartChecked, inputs, time_s)
     for restored in checked.blobs:

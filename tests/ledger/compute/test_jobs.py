@@ -7,7 +7,7 @@ import pytest
 from p2p_aios.codec import cbor
 from p2p_aios.ledger.chapters import RULEBOOK
 from p2p_aios.ledger.compute.audits import COVER, cover_of
-from p2p_aios.ledger.compute.jobs import WAIT_BLOCKS_MAX
+from p2p_aios.ledger.compute.escrow import WAIT_BLOCKS_MAX
 from p2p_aios.ledger.compute.records import (
     JOB_INDEX,
     JOBS,

@@ -6,7 +6,7 @@ import pytest
 
 from p2p_aios.codec import cbor
 from p2p_aios.crypto.keys import KeyPair
-from p2p_aios.ledger.compute.jobs import WAIT_BLOCKS_MAX
+from p2p_aios.ledger.compute.escrow import WAIT_BLOCKS_MAX
 from p2p_aios.ledger.compute.records import JobStatus
 from p2p_aios.ledger.lookup import read_job
 from p2p_aios.types.compute import (

@@ -20,8 +20,8 @@ export function WorkPage() {
       <${Jobs} title="Closed jobs" found=${closed} empty="No job is closed yet." />
       <div class="grid">
         <${Card} title="Submit a job" mark=${null}>
-          <p>Pay a worker to calculate the score of your model.</p>
-          <${Command} text="aios job submit evaluate model.bin test.bin --layers 64,64,10 --wait" />
+          <p>Pay workers to apply your model to each row of a table.</p>
+          <${Command} text="aios job run predict new.csv --model model -o predictions.csv" />
         <//>
         <${Card} title="Become a worker" mark=${null}>
           <p>Train for others with your own data, which stays with you.</p>
@@ -54,5 +54,5 @@ const JOBS = [
   ["Submitted by", ({ submitter }) => html`<${Id} page="account" id=${submitter} />`],
   ["Worker", ({ worker }) => html`<${Id} page="account" id=${worker} />`],
   ["Payment", ({ specification }) => html`<${Amount} units=${specification.payment} />`, "number"],
-  ["State", ({ state }) => html`<${State} name=${state} />`],
+  ["State", ({ state, code }) => html`<${State} name=${code === "not_audited" ? code : state} />`],
 ];

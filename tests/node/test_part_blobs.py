@@ -1,0 +1,46 @@
+"""A node accepts the output of a part, and keeps it for a client that comes back."""
+
+from dataclasses import replace
+
+from p2p_aios.ledger.chapters import RULEBOOK
+from p2p_aios.ledger.compute.audits import AUDITS
+from p2p_aios.ledger.lookup import read_job
+from p2p_aios.ledger.state import State
+from p2p_aios.node.archivist import Archivist
+from p2p_aios.rpc.guests.standing import Standings
+from p2p_aios.storage.blobs import BlobStore
+from p2p_aios.storage.retention import RetentionPeriods
+from p2p_aios.types.audit import PartFinding
+from tests.ledger.compute.test_batch_parts import batch_offer, part_order
+from tests.ledger.compute.test_jobs import receipt_for
+from tests.node.test_archivist import LATE
+from tests.rpc.world import ALICE, VALIDATOR, WORKER, make_blocks
+
+
+async def assign_part(solo):
+    await solo.act((WORKER, replace(batch_offer(), home=VALIDATOR.address)))
+    (id,) = await solo.act((ALICE, part_order()))
+    await solo.finalize()
+    with solo.chain.state() as state:
+        return read_job(state, id)
+
+
+async def deliver_part(solo, job):
+    await solo.act((WORKER, receipt_for(job)))
+    await solo.finalize()
+    with solo.chain.state() as state:
+        return State(state).require(AUDITS, job.id)
+
+
+async def test_rows_and_output_stay_for_the_period_of_rounds(backend, tmp_path):
+    store = BlobStore(tmp_path, blob_bytes_max=9, periods=RetentionPeriods(None, 8000))
+    rows, output, _ = (store.put(blob, until=1) for blob in (b"rows", b"output", b"other"))
+    archivist, job = Archivist(backend.chain, store), await assign_part(backend)
+    assert [*(await Standings(backend, RULEBOOK).open_seats()).seats.values()] == [WORKER.address]
+    await backend.act((VALIDATOR, (await deliver_part(backend, job)).report(PartFinding.RIGHT)))
+    archivist.collect(LATE)
+    assert set(store) == {rows, output}
+    await make_blocks(backend, 20)
+    archivist.collect(LATE)
+    assert not set(store)
+    store.close()

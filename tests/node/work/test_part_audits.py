@@ -1,0 +1,106 @@
+"""Validators audit a part with a real model, whatever its worker has done to the output."""
+
+from types import SimpleNamespace
+
+import pytest
+
+from compute.batch.calculating import answer_rows
+from compute.batch.models import choose_model
+from compute.batch.parts import RowResult, encode_results, encode_rows
+from compute.verify.batch_audit import check_output
+from p2p_aios.codec.cid import cid_of
+from p2p_aios.errors import Unavailable
+from p2p_aios.ledger.compute.parts import drawn_rows, part_of
+from p2p_aios.node.work.kinds import Seen
+from p2p_aios.node.work.part_audits import AUDIT_PART
+from p2p_aios.types.batches import PART_BYTES_MAX, BatchTask
+from p2p_aios.types.job_work import CheckPart
+from p2p_aios.types.pretrained import NONE_ALLOWED, AcceptedBases, AllowedBases
+from p2p_aios.units import ZERO_HASH
+from tests.compute.pretrained.tiny import BERT, write_pretrained
+from tests.ledger.compute.test_batch_parts import batch_world, deliver, outcome_of, part_order
+from tests.ledger.compute.test_jobs import job_of
+from tests.ledger.world import ALICE, VALIDATORS
+from tests.node.work.test_audits import Node
+from tests.node.work.test_calculator import open_beside
+
+TEXTS = [b"no JSON", *(b'{"text":"a %d"}' % number for number in range(69))]
+ROWS = encode_rows(TEXTS)
+FAKED = encode_results([RowResult(b"fake")] * len(TEXTS))
+
+
+class Auditor(Node):
+    """Its peers serve these blobs."""
+
+    def __init__(self, world, key, served, bases):
+        super().__init__(world, key)
+        self.tip, self.params, self.served = world, world.params, served
+        self.tools.blobs, self.tools.bases = self, bases
+
+    def can_tell_absence(self):
+        return True
+
+    async def fetch(self, cid, bytes_max=1 << 30, *_, **__):
+        if cid not in self.served or len(self.served[cid]) > bytes_max:
+            raise Unavailable("blob_absent", "no peer has it")
+        return self.served[cid]
+
+    async def hold(self, *wish):
+        return len(await self.fetch(*wish))
+
+    async def put(self, blob):
+        self.served[cid_of(blob)] = blob
+
+
+@pytest.fixture
+def part(tmp_path):
+    model = choose_model(BatchTask.EMBED, write_pretrained(tmp_path / "base", BERT)).model
+    return SimpleNamespace(
+        order=part_order(model, len(TEXTS), cid_of(ROWS)),
+        accepted=AcceptedBases((model.base.id,)),
+        allowed=AllowedBases((str(tmp_path / "base"),)),
+        results=answer_rows(model, (), TEXTS, None),
+    )
+
+
+async def test_hiding_or_garbling_an_output_never_pays(part, tmp_path):
+    right = encode_results(part.results)
+    async with open_beside(None, tmp_path) as (calculator, _):
+        for output, is_served, bases, outcome in (
+            (right, True, part.allowed, "passed"),
+            (right, False, part.allowed, "passed"),
+            (right, True, NONE_ALLOWED, "not_audited"),
+            (FAKED, True, part.allowed, "struck"),
+            (FAKED, False, part.allowed, "struck"),
+            (FAKED, False, NONE_ALLOWED, "missed"),
+            (bytes(PART_BYTES_MAX + 1), True, part.allowed, "struck"),
+            (encode_results(part.results[1:]), True, NONE_ALLOWED, "struck"),
+            (b"", True, NONE_ALLOWED, "struck"),
+            (b"\x81" * 100_000, True, NONE_ALLOWED, "struck"),
+            (ROWS, True, NONE_ALLOWED, "struck"),
+        ):
+            world = batch_world(bases=part.accepted)
+            id = world.last_id(ALICE, part.order)
+            audit = deliver(world, id, output=cid_of(output))
+            served = {cid_of(blob): blob for blob in (ROWS, output)[: 1 + is_served]}
+            for key in VALIDATORS:
+                tools = Auditor(world, key, served, bases).tools
+                tools.calculator = calculator
+                (duty,) = AUDIT_PART.find(Seen(audit, id, world.state, key.address))
+                await AUDIT_PART.perform(tools, duty)
+            assert outcome_of(job_of(world, id)) == outcome, (output[:20], is_served, bases)
+            assert outcome != "passed" or served[cid_of(right)] == right
+
+
+def test_just_the_drawn_rows_are_compared_and_only_while_there_is_time(part):
+    def passes(faked, time_s=3600):
+        results = [RowResult() if at in faked else own for at, own in enumerate(part.results)]
+        output = encode_results(results)
+        asked = CheckPart(part_of(part.order), cid_of(output), ZERO_HASH, part.allowed, time_s)
+        return check_output(asked, (ROWS, output)).answer.is_right
+
+    drawn = drawn_rows(ZERO_HASH, len(TEXTS))
+    assert [passes({at}) for at in drawn] == [False, False]
+    assert passes({*range(len(TEXTS))} - {*drawn})
+    with pytest.raises(Unavailable, match="compute_timeout"):
+        passes((), time_s=0)
