@@ -43,7 +43,7 @@ HEADINGS: Final = {
         "agent": "Serve models as agents, and get a receipt with each answer.",
         "fairness": "Hold models to a standard of fairness.",
         "worker": "Contribute data and computing power.",
-        "job": "Pay for a single calculation.",
+        "job": "Pay workers to run a model on a file, or for a single calculation.",
         "verify": "Repeat calculations of the chain, and compare the results.",
     },
     "Data": {

@@ -6,6 +6,7 @@ from typing import TYPE_CHECKING, Annotated
 import typer
 
 from p2p_aios.cli.job import order as joborder
+from p2p_aios.cli.job import run as jobrun
 from p2p_aios.cli.job.result import fetch_output, tell_arguments, tell_result, wait_for_receipt
 from p2p_aios.cli.shell.arguments import AfterOption, IdArgument, checked, parse_id
 from p2p_aios.cli.shell.display import emit, emit_table
@@ -18,7 +19,8 @@ from p2p_aios.units import Hash
 if TYPE_CHECKING:
     from p2p_aios.sdk.client import Client
 
-app = new_group("Pay for a single calculation.")
+app = new_group("Pay workers to run a model on a file, or for a single calculation.")
+app.add_typer(jobrun.app, name="run")
 app.add_typer(joborder.app, name="submit")
 
 
@@ -60,7 +62,7 @@ def output(
         Path | None, typer.Option("--out", "-o", help="File to write the output to.")
     ] = None,
 ) -> None:
-    """Fetch the output of a finished job: a score, a model or an update.
+    """Fetch the output of a finished job: a score, a model, an update, or the results of a part.
 
     \b
     aios job output 3f9c...
@@ -84,7 +86,7 @@ def list_all(
         bool, typer.Option("--closed", help="List finished and refunded jobs instead.")
     ] = False,
 ) -> None:
-    """List waiting and running jobs, at most 100 at a time.
+    """List waiting, running and delivered jobs, at most 100 at a time.
 
     \b
     aios job list

@@ -16,7 +16,7 @@ from p2p_aios.cli.shell.plugins import new_group
 from p2p_aios.cli.shell.session import ask
 from p2p_aios.cli.shell.signing import Signing, deliver, submit
 from p2p_aios.codec import schema
-from p2p_aios.ledger.compute.jobs import WAIT_BLOCKS_MAX
+from p2p_aios.ledger.compute.escrow import WAIT_BLOCKS_MAX
 from p2p_aios.ledger.compute.queries import JobView
 from p2p_aios.ledger.compute.records import REASSIGNMENTS_MAX
 from p2p_aios.scales import PARAMETER_ONE, RATE_ONE, parse_scaled

@@ -54,6 +54,8 @@ async def fetch_output(client: "Client", job: JobView) -> bytes:
 
     Raises Invalid(`job_unsettled`), Unavailable(`blob_unavailable`).
     """
+    if job.state is JobStatus.DELIVERED:
+        raise Invalid("job_unsettled", "the job is delivered, but validators still check it")
     if job.receipt is None:
         raise Invalid(
             "job_unsettled", f"the job has no receipt yet: it is {job.state.name.lower()}"

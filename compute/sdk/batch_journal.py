@@ -1,0 +1,137 @@
+"""The write-ahead journal of a batch: an order is on disk before a node gets it.
+
+It is one SQLite file, which also holds the results until the output is written.
+"""
+
+import os
+import sqlite3
+from collections.abc import Iterator
+from contextlib import closing, contextmanager
+from dataclasses import dataclass, replace
+from pathlib import Path
+from typing import Annotated, Any, Final
+
+from p2p_aios.codec import schema
+from p2p_aios.codec.limits import Size
+from p2p_aios.errors import Corrupt, Invalid, Unavailable
+from p2p_aios.system.files import make_parents, try_lock
+from p2p_aios.types.views import Natural
+from p2p_aios.units import Address, Amount, Hash
+
+_TABLES: Final = ("part", "results", "fact")
+_APPLICATION: Final = int.from_bytes(b"AIOS")
+_NOTHING: Final = Amount(0)
+
+
+@dataclass(frozen=True, slots=True)
+class PartEntry:
+    offset: Natural
+    """Of its first row in the `RowSpool`."""
+    rows: Natural
+    work_ms: Natural
+    """An estimate, for one core."""
+    job: Hash | None = None
+    """None while it has to be ordered."""
+    signed: Annotated[bytes, Size(0, 1 << 16)] = b""
+    """The transaction of the job, until its cost is counted."""
+    worker: Address | None = None
+    """Who was paid for the job."""
+    is_audited: bool = False
+    is_fetched: bool = False
+    struck: Annotated[tuple[Address, ...], Size(0, 1024)] = ()
+    """Workers whose output for it was wrong."""
+    fees: Amount = _NOTHING
+    paid: Amount = _NOTHING
+    lost: Amount = _NOTHING
+    """What of `paid` went to results that were thrown away."""
+
+
+class PartJournal:
+    def __init__(self, path: Path, database: sqlite3.Connection) -> None:
+        self.path, self._database = path, database
+        stored = database.execute("SELECT value FROM part ORDER BY key")
+        try:
+            self.parts = [schema.decode(PartEntry, value) for (value,) in stored]
+        except Invalid:
+            raise _damaged(path) from None
+
+    @property
+    def has_orders(self) -> bool:
+        return any(part.job or part.fees for part in self.parts)
+
+    def read(self, table: str, key: int | str) -> bytes:
+        stored = self._database.execute(f"SELECT value FROM {table} WHERE key = ?", (key,))
+        return b"".join(value for (value,) in stored)
+
+    def begin(self, identity: bytes, parts: list[PartEntry]) -> None:
+        with self._database:
+            for table in _TABLES:
+                self._database.execute(f"DELETE FROM {table}")
+            self._put("fact", "identity", identity)
+            for number, part in enumerate(parts):
+                self._put("part", number, schema.encode(part))
+        self.parts = parts
+
+    def note(self, number: int, results: bytes = b"", **changes: Any) -> None:
+        part = replace(self.parts[number], is_fetched=bool(results), **changes)
+        with self._database:
+            self._put("part", number, schema.encode(part))
+            self._put("results", number, results)
+        self.parts[number] = part
+
+    def note_fact(self, name: str, value: bytes) -> None:
+        with self._database:
+            self._put("fact", name, value)
+
+    def finish(self, fingerprint: bytes, counts: bytes) -> None:
+        """Drop the results. What stays keeps a second run from paying again."""
+        self.parts = [replace(part, is_fetched=False) for part in self.parts]
+        with self._database:
+            self._database.execute("DELETE FROM results")
+            for name, value in ("written", fingerprint), ("counts", counts), ("writing", b""):
+                self._put("fact", name, value)
+            for number, part in enumerate(self.parts):
+                self._put("part", number, schema.encode(part))
+        self._database.execute("VACUUM")
+
+    def _put(self, table: str, key: int | str, value: bytes) -> None:
+        self._database.execute(f"REPLACE INTO {table} VALUES (?, ?)", (key, value))
+
+
+@contextmanager
+def open_part_journal(path: Path) -> Iterator[PartJournal]:
+    """Locked. Raises Unavailable: `account_busy`, `file_unwritable`; Corrupt."""
+    make_parents(path)
+    with os.fdopen(os.open(path, os.O_RDWR | os.O_CREAT, 0o600), "rb") as lock:
+        # Without links, another run has removed it just now.
+        if not try_lock(lock.fileno(), path) or not os.fstat(lock.fileno()).st_nlink:
+            raise Unavailable("account_busy", f"another program is running this batch; see {path}")
+        # On macOS and NFS, SQLite's own locks would wait for ours.
+        place = f"{path.absolute().as_uri()}?nolock=1"
+        try:
+            with closing(sqlite3.connect(place, uri=True, check_same_thread=False)) as database:
+                _prepare(path, database)
+                journal = PartJournal(path, database)
+                try:
+                    yield journal
+                finally:
+                    if not journal.has_orders:
+                        path.unlink(missing_ok=True)
+        except sqlite3.OperationalError as error:
+            raise Unavailable("file_unwritable", f"cannot write {path}: {error}") from None
+        except sqlite3.DatabaseError:
+            raise _damaged(path) from None
+
+
+def _prepare(path: Path, database: sqlite3.Connection) -> None:
+    database.execute("PRAGMA synchronous = EXTRA")
+    if database.execute("PRAGMA application_id").fetchone() != (_APPLICATION,):
+        if path.stat().st_size:
+            raise _damaged(path)
+        tables = "".join(f"CREATE TABLE {table} (key PRIMARY KEY, value);" for table in _TABLES)
+        database.executescript(f"BEGIN; PRAGMA application_id = {_APPLICATION}; {tables} COMMIT")
+
+
+def _damaged(path: Path) -> Corrupt:
+    why = f"{path} is damaged, or no journal of a batch; without it, all parts are paid anew"
+    return Corrupt("batch_journal_damaged", why)

@@ -1,0 +1,332 @@
+"""Batch inference: embeds, predicts or answers each row of a file, on workers or here.
+
+with open_batch(BatchTask.EMBED, "texts.csv", MODEL, "vectors.parquet") as batch:
+    quote = await batch.quote(client, key.address)
+    summary = await batch.run(client, key)
+"""
+
+import hashlib
+import os
+from collections.abc import Callable, Iterator
+from contextlib import ExitStack, contextmanager
+from dataclasses import dataclass, replace
+from pathlib import Path
+from tempfile import TemporaryFile
+from typing import Final
+
+import trio
+
+from compute.batch.calculating import answer_rows
+from compute.batch.models import ChosenModel, choose_model
+from compute.batch.parts import RowResult, decode_results
+from compute.batch.reading import InputRow, read_rows
+from compute.batch.record import (
+    RECORD_SUFFIX,
+    BatchRecord,
+    ReadingOptions,
+    RecordedPart,
+    write_record,
+)
+from compute.batch.writing import WrittenOutput, check_output, write_output
+from compute.export.place import own_paths
+from compute.planning.tables import refuse_overwriting
+from compute.pretrained.bases import OnStep, quietly
+from compute.sdk.batch_journal import PartEntry, PartJournal, open_part_journal
+from compute.sdk.batch_orders import BatchTerms, PartOrders
+from compute.sdk.batch_rows import RowSpool
+from p2p_aios.codec import schema
+from p2p_aios.codec.cid import cid_of
+from p2p_aios.crypto.hashing import sha256
+from p2p_aios.crypto.keys import KeyPair
+from p2p_aios.errors import Invalid, require
+from p2p_aios.ledger.membership.queries import list_members
+from p2p_aios.ledger.query import NoParameters
+from p2p_aios.ledger.signing import choose_terms
+from p2p_aios.sdk.chapters import require_chapter
+from p2p_aios.sdk.client import Client
+from p2p_aios.system.files import flush_path, sync_folder
+from p2p_aios.system.paths import find_home, with_folders
+from p2p_aios.system.steady import changed
+from p2p_aios.tables.s3 import exists, is_s3, local_copy, object_key
+from p2p_aios.types.batches import BatchTask
+from p2p_aios.units import Address, Amount, Height, format_amount
+
+__all__ = ["BatchTask", "BatchTerms", "ReadingOptions", "open_batch"]
+
+JOURNAL_SUFFIX: Final = ".parts"
+_USUAL_TERMS: Final = BatchTerms()
+OnBatchRows = Callable[[int, int], None]
+"""Gets the number of rows that are done, and of all that can be calculated."""
+
+
+@dataclass(frozen=True, slots=True)
+class BatchQuote:
+    rows: int
+    bad_rows: int
+    """Those that are not sent."""
+    parts: int
+    done_parts: int
+    unpaid_parts: int
+    """The following fields are about these."""
+    workers: int
+    payment: Amount
+    fees: Amount
+    """An estimate."""
+    is_private: bool
+    """Whether only members can read the network."""
+
+
+@dataclass(frozen=True, slots=True)
+class BatchSummary:
+    """Of all runs that the batch took."""
+
+    out: str
+    record: str
+    rows: int
+    bad_rows: int
+    cut_texts: int
+    parts: int
+    audited_parts: int
+    unaudited_parts: int
+    repeated_parts: int
+    """Those that were paid again, because a result was distrusted or lost."""
+    workers: tuple[Address, ...]
+    struck: tuple[Address, ...]
+    paid: Amount
+    fees: Amount
+    repeated_cost: Amount
+    """It is a part of `paid`."""
+
+
+@contextmanager
+def open_batch(
+    task: BatchTask,
+    source: str | Path,
+    model: str | Path,
+    out: str | Path,
+    options: ReadingOptions | None = None,
+    *,
+    overwrite: bool = False,
+    on_progress: OnStep = quietly,
+) -> Iterator["FileBatch"]:
+    """Get the model, and lock the output. source, out: files, or s3://BUCKET/KEY.
+
+    Raises Invalid: `output_is_input`, `file_exists`; and as `choose_model` and `check_output`.
+    """
+    source, out, options = _full_name(source), _full_name(out), options or ReadingOptions()
+    if source == out:
+        raise Invalid("output_is_input", f"this command reads {out}; choose another name for --out")
+    for suffix in ("", RECORD_SUFFIX, JOURNAL_SUFFIX):
+        refuse_overwriting(Path(out + suffix), Path(source), *own_paths(Path(model)))
+    if os.path.isdir(out):
+        raise Invalid("file_exists", f"{out} is a folder; name a file with --out")
+    place = Path(out + JOURNAL_SUFFIX)
+    if is_s3(out):
+        home = find_home("AIOS_HOME", ".aios") or Path()
+        place = home / "batches" / (sha256(os.fsencode(out)).hex()[:32] + JOURNAL_SUFFIX)
+    with ExitStack() as stack:
+        journal = stack.enter_context(open_part_journal(place))
+        if exists(out) and not (overwrite or journal.has_orders):
+            raise _taken(out)
+        file = stack.enter_context(local_copy(source))
+        if not file.is_file():
+            why = "is no regular file; a batch reads it twice" if file.exists() else "is missing"
+            raise Invalid("data_file_missing", f"{source} {why}")
+        chosen = choose_model(task, model, on_progress)
+        check_output(out, chosen, options)
+        record = BatchRecord(chosen.model, with_folders([str(model)], Path())[0], source, options)
+        spool = RowSpool(stack.enter_context(TemporaryFile(dir=place.parent)), chosen)
+        yield FileBatch(chosen, record, file, out, overwrite, spool, journal)
+
+
+@dataclass
+class FileBatch:
+    """A file, a model and an output, from `open_batch`."""
+
+    chosen: ChosenModel
+    _record: BatchRecord
+    _file: Path
+    _out: str
+    _may_overwrite: bool
+    _spool: RowSpool
+    _journal: PartJournal
+
+    def __post_init__(self) -> None:
+        self.notes: list[str] = []
+        """What the user should know about the input and the output."""
+        self._rows, self._digest, self._is_written = 0, b"", False
+
+    def run_here(self, on_rows: OnBatchRows = lambda *_: None) -> BatchSummary:
+        """Calculate on this machine. The output has the same bytes as that of `run`."""
+
+        def calculate() -> Iterator[RowResult]:
+            done, model, blobs = 0, self.chosen.model, self.chosen.blobs
+            for part in self._spool.divide(1):
+                on_rows(done, self._spool.count)
+                yield from answer_rows(model, blobs, self._spool.rows(part), None)
+                done += part.rows
+
+        self._require_place()
+        self._read()
+        return self._summarize(self._write(self._record, calculate()), [])
+
+    async def quote(
+        self, client: Client, account: Address, terms: BatchTerms = _USUAL_TERMS
+    ) -> BatchQuote:
+        """What `run` would cost. It sends neither rows nor orders.
+
+        Raises Invalid: `unknown_action`, `no_worker`, `base_not_accepted`, `funds_insufficient`,
+        `batch_differs`, `file_exists`.
+        """
+        orders, parts = await self._plan(client, terms), self._journal.parts
+        left = [] if self._is_written else [n for n, it in enumerate(parts) if not it.is_fetched]
+        unpaid = [number for number in left if not parts[number].signed]
+        (chain, _), params = await client.chain(), await client.params()
+        jobs = [orders.write_order(number, cid_of(b"")) for number in unpaid]
+        workers = await orders.find_workers(max(job.payment for job in jobs)) if jobs else []
+        payment = Amount(sum(job.payment for job in jobs))
+        fees = Amount(sum(choose_terms(chain, params, Height(2**32), 2**32, j).fee for j in jobs))
+        if (balance := (await client.account(account)).balance) < payment + fees:
+            raise Invalid(
+                "funds_insufficient",
+                f"the batch needs {format_amount(Amount(payment + fees))} AIOS with its fees, but "
+                f"the balance is {format_amount(balance)}; use another --key, or a lower --price",
+            )
+        is_private = (await client.read(list_members, NoParameters())).is_private
+        counts = (self._rows, self._rows - self._spool.count, len(parts), len(parts) - len(left))
+        return BatchQuote(*counts, len(unpaid), len(workers), payment, fees, is_private)
+
+    async def run(
+        self,
+        client: Client,
+        key: KeyPair,
+        terms: BatchTerms = _USUAL_TERMS,
+        on_rows: OnBatchRows = lambda *_: None,
+    ) -> BatchSummary:
+        """Send the rows, pay and write the output, without asking. It continues an earlier run.
+
+        Raises Invalid(`job_refunded`), and as `quote`.
+        """
+        journal = self._journal
+        await self.quote(client, key.address, terms)
+        if not self._is_written:
+            journal.note_fact("written", b"")
+            await (await self._open_orders(client, terms)).run(key, on_rows)
+            parts = tuple(RecordedPart(require(it.job, "settled"), it.rows) for it in journal.parts)
+            record = replace(self._record, chain=(await client.chain())[0], parts=parts)
+            await trio.to_thread.run_sync(self._finish, record)
+        rows, failed, cut = map(int, journal.read("fact", "counts").split())
+        return self._summarize(WrittenOutput(rows, failed, cut), journal.parts)
+
+    async def _open_orders(self, client: Client, terms: BatchTerms) -> PartOrders:
+        terms.check(params := await client.params())
+        return PartOrders(client, params, self.chosen, self._spool, self._journal, terms)
+
+    async def _plan(self, client: Client, terms: BatchTerms) -> PartOrders:
+        """Divide the rows, or find out how far an earlier run has come."""
+        await require_batches(client)
+        journal, orders = self._journal, await self._open_orders(client, terms)
+        if not journal.has_orders:
+            await orders.find_workers()  # before a large file is read
+        await trio.to_thread.run_sync(self._read, trio.from_thread.check_cancelled)
+        chain, _ = await client.chain()
+        identity = sha256(chain + schema.encode(self.chosen.model) + self._spool.hasher.digest())
+        is_same, written = (
+            journal.read("fact", "identity") == identity,
+            journal.read("fact", "written"),
+        )
+        if journal.has_orders and not (is_same or written):
+            raise Invalid(
+                "batch_differs",
+                "the unfinished batch for this output has other rows, another model or another "
+                f"chain; restore them, or delete {journal.path} and pay for all parts anew",
+            )
+        if is_same and written and not self._is_written:
+            self._is_written = written == await trio.to_thread.run_sync(self._fingerprint)
+        if not self._is_written:
+            self._require_place()
+            if not (is_same and journal.has_orders):
+                workers = len(await orders.find_workers())
+                journal.begin(identity, self._spool.divide(workers, terms.part_rows))
+            await orders.collect()
+        return orders
+
+    def _require_place(self) -> None:
+        if not (self._may_overwrite or self._journal.read("fact", "writing")) and exists(self._out):
+            raise _taken(self._out)
+
+    def _read(self, check: Callable[[], None] = lambda: None) -> None:
+        if self._digest:
+            return
+        self._spool.clear()
+        digest = _hash_file(self._file)
+        for row in read_rows(self._file, self.chosen, self._record.options, self.notes.append):
+            check()
+            self._rows = row.number
+            if row.question is not None:
+                self._spool.add(row.question)
+        self._digest = digest
+
+    def _finish(self, record: BatchRecord) -> None:
+        def fetched() -> Iterator[RowResult]:
+            for number, part in enumerate(record.parts):
+                trio.from_thread.check_cancelled()
+                yield from decode_results(self._journal.read("results", number), part.rows)
+
+        self._require_place()
+        self._journal.note_fact("writing", b"1")
+        written = self._write(record, fetched())
+        if os.path.isfile(self._out):
+            flush_path(Path(self._out))
+            sync_folder(Path(self._out).parent)
+        counts = b"%d %d %d" % (written.rows, written.failed, written.cut)
+        self._journal.finish(self._fingerprint(), counts)
+
+    def _write(self, record: BatchRecord, results: Iterator[RowResult]) -> WrittenOutput:
+        def pair() -> Iterator[tuple[InputRow, RowResult | None]]:
+            for row in read_rows(self._file, self.chosen, record.options):
+                yield row, None if row.question is None else next(results, RowResult())
+            if _hash_file(self._file) != self._digest:
+                raise changed(self._file)
+
+        written = write_output(self._out, self.chosen, record.options, pair())
+        write_record(self._out, record)
+        self.notes += written.notes
+        return written
+
+    def _fingerprint(self) -> bytes:
+        """Differs if the input, the options or the output do."""
+        if not (exists(self._out) and exists(self._out + RECORD_SUFFIX)):
+            return b""
+        with local_copy(self._out) as out:
+            return sha256(self._digest + _hash_file(out) + schema.encode(self._record.options))
+
+    def _summarize(self, written: WrittenOutput, parts: list[PartEntry]) -> BatchSummary:
+        audited = sum(part.is_audited for part in parts)
+        return BatchSummary(
+            *(self._out, self._out + RECORD_SUFFIX, written.rows, written.failed, written.cut),
+            *(len(parts), audited, len(parts) - audited, sum(part.lost > 0 for part in parts)),
+            workers=tuple(sorted({part.worker for part in parts if part.worker})),
+            struck=tuple(sorted({worker for part in parts for worker in part.struck})),
+            paid=Amount(sum(part.paid for part in parts)),
+            fees=Amount(sum(part.fees for part in parts)),
+            repeated_cost=Amount(sum(part.lost for part in parts)),
+        )
+
+
+async def require_batches(client: Client) -> None:
+    """Raises Invalid(`unknown_action`)."""
+    await require_chapter(client, "compute", 3, "a batch")
+
+
+def _full_name(name: str | Path) -> str:
+    return f"s3://{object_key(name)}" if is_s3(name) else str(Path(name).absolute())
+
+
+def _hash_file(path: Path) -> bytes:
+    with path.open("rb") as file:
+        return hashlib.file_digest(file, "sha256").digest()
+
+
+def _taken(out: str) -> Invalid:
+    return Invalid("file_exists", f"{out} exists; name another --out, or add --overwrite")

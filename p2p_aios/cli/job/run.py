@@ -1,0 +1,192 @@
+"""`aios job run TASK`: a model calculates each row of a file, on the workers of the network."""
+
+import sys
+from collections.abc import Callable, Iterator
+from contextlib import ExitStack, contextmanager
+from dataclasses import asdict, dataclass
+from itertools import takewhile
+from typing import TYPE_CHECKING, Annotated, Any
+
+import typer
+
+from p2p_aios.cli.model.options import ModelPositiveOption, ModelThresholdOption
+from p2p_aios.cli.shell.arguments import KeyOption, PassphraseOption, checked, is_confirmed, unlock
+from p2p_aios.cli.shell.display import emit_fields
+from p2p_aios.cli.shell.optiongroup import spread
+from p2p_aios.cli.shell.plugins import new_group
+from p2p_aios.cli.shell.progress import open_row_progress, open_steps
+from p2p_aios.cli.shell.session import ask, current
+from p2p_aios.cli.shell.signing import show_amount
+from p2p_aios.cli.shell.table_options import FormulasOption, TableReading
+from p2p_aios.crypto.keys import KeyPair, format_address
+from p2p_aios.errors import AiosError, Invalid
+from p2p_aios.system.terminal import warn
+from p2p_aios.types.batches import BatchTask
+from p2p_aios.units import Amount, format_amount, parse_amount
+
+if TYPE_CHECKING:
+    from compute.sdk.batches import BatchQuote, BatchSummary, BatchTerms, FileBatch
+
+app = new_group("Let workers run a model on each row of a file. Repeat it after an interruption.")
+KeptOption = Annotated[
+    list[str] | None,
+    typer.Option("--keep", metavar="COLUMN", help="Copy this column to the output. Repeatable."),
+]
+
+
+@dataclass(frozen=True, slots=True)
+class BatchFlags:
+    source: Annotated[str, typer.Argument(metavar="INPUT", help="A file, or s3://BUCKET/KEY.")]
+    model: Annotated[
+        str,
+        typer.Option("--model", metavar="MODEL", help="A folder, or OWNER/NAME of Hugging Face."),
+    ]
+    out: Annotated[str, typer.Option("--out", "-o", metavar="FILE", help="A file, or s3://….")]
+    overwrite: Annotated[bool, typer.Option("--overwrite", help="Replace the output.")] = False
+    is_local: Annotated[bool, typer.Option("--local", help="Calculate here, for free.")] = False
+    yes: Annotated[bool, typer.Option("--yes", help="Send and pay without asking.")] = False
+    price: Annotated[
+        str | None, typer.Option(metavar="AMOUNT", help="AIOS for 1,000 rows. Default: by work.")
+    ] = None
+    part_rows: Annotated[
+        int | None, typer.Option(metavar="N", help="Rows of a part. Default: about 5 s of work.")
+    ] = None
+    window: Annotated[
+        int | None, typer.Option(metavar="BLOCKS", help="Time limit for a part. Default: by work.")
+    ] = None
+    key: KeyOption = "default"
+    passphrase_file: PassphraseOption = None
+
+
+@app.command()
+@spread
+def embed(
+    flags: BatchFlags,
+    reading: TableReading,
+    kept: KeptOption = None,
+    escapes: FormulasOption = True,
+) -> None:
+    """Calculate a vector for each text of the column --text.
+
+    \b
+    aios job run embed texts.csv --text text --model OWNER/NAME -o vectors.parquet
+    """
+    text, *others = reading.text or [""]
+    if others:
+        raise typer.BadParameter("name one column with --text")
+    keep, table = tuple(kept or ()), reading.options()
+    _run(BatchTask.EMBED, flags, text=text, keep=keep, table=table, escapes_formulas=escapes)
+
+
+@app.command()
+@spread
+def predict(
+    flags: BatchFlags,
+    reading: TableReading,
+    kept: KeptOption = None,
+    escapes: FormulasOption = True,
+    positive: ModelPositiveOption = None,
+    threshold: ModelThresholdOption = None,
+) -> None:
+    """Predict the label of each row of a table.
+
+    \b
+    aios job run predict new.csv --model model -o predictions.csv
+    """
+    decision = {"positive": positive, "threshold": None if threshold is None else repr(threshold)}
+    keep, table = tuple(kept or ()), reading.options()
+    _run(BatchTask.PREDICT, flags, keep=keep, table=table, escapes_formulas=escapes, **decision)
+
+
+@app.command()
+@spread
+def chat(flags: BatchFlags) -> None:
+    """Answer each line of a batch file of OpenAI.
+
+    \b
+    aios job run chat prompts.jsonl --model HuggingFaceTB/SmolLM2-135M-Instruct -o answers.jsonl
+    """
+    _run(BatchTask.CHAT, flags)
+
+
+def _run(task: BatchTask, flags: BatchFlags, **options: Any) -> None:
+    from compute.sdk.batches import BatchTerms, ReadingOptions, open_batch, require_batches
+
+    price = None if flags.price is None else checked(parse_amount)(flags.price)
+    key = None if flags.is_local else unlock(flags.key, flags.passphrase_file)
+    if key is not None:
+        ask(require_batches)  # before a model is downloaded
+    named = (task, flags.source, flags.model, flags.out, ReadingOptions(**options))
+    with ExitStack() as stack:
+        with open_steps() as show:
+            opening = open_batch(*named, overwrite=flags.overwrite, on_progress=show)
+            batch = stack.enter_context(opening)
+        if key is None:
+            with _show_rows() as on_rows:
+                summary = batch.run_here(on_rows)
+        else:
+            summary = _buy(batch, key, BatchTerms(price, flags.part_rows, flags.window), flags.yes)
+    _tell_notes(batch)
+    told = asdict(summary)
+    for name in ("workers", "struck"):
+        addresses = [*map(format_address, told[name])]
+        told[name] = addresses if current().is_json else len(addresses)
+    told |= {name: show_amount(told[name]) for name in ("paid", "fees", "repeated_cost")}
+    is_short = flags.is_local and not current().is_json
+    emit_fields(dict(takewhile(lambda pair: not is_short or pair[0] != "parts", told.items())))
+
+
+def _buy(batch: "FileBatch", key: KeyPair, terms: "BatchTerms", yes: bool) -> "BatchSummary":
+    quote = ask(lambda client: batch.quote(client, key.address, terms))
+    _tell_notes(batch)
+    if quote.done_parts == quote.parts:
+        warn("No part is left to calculate, so this run sends and pays nothing.")
+    else:
+        _tell_quote(quote, batch.chosen.model.trained is not None)
+        if not yes and not is_confirmed():
+            raise Invalid("batch_unconfirmed", "nothing was sent; --yes agrees to this")
+    try:
+        with _show_rows() as on_rows:
+            return ask(lambda client: batch.run(client, key, terms, on_rows))
+    except (AiosError, KeyboardInterrupt):
+        warn("Ordered parts go on. Repeat the command soon, while nodes still keep their results.")
+        raise
+
+
+def _tell_quote(quote: "BatchQuote", has_weights: bool) -> None:
+    from compute.sdk.batch_orders import ORDERS_MAX
+
+    ordered, total = quote.parts - quote.unpaid_parts, Amount(quote.payment + quote.fees)
+    readers = "All members of this private network" if quote.is_private else "Everybody"
+    warn(
+        f"Rows: {quote.rows:,}"
+        + f" (bad, and not sent: {quote.bad_rows:,})" * bool(quote.bad_rows),
+        f"Parts: {quote.parts:,}" + f" (ordered earlier: {ordered:,})" * bool(ordered),
+        *[f"Workers: {quote.workers}"] * bool(quote.workers),
+        f"Price: about {format_amount(total)} AIOS, of which {format_amount(quote.fees)} are fees",
+        "If a worker is caught cheating, its parts that had passed are ordered and paid again, and "
+        f"so is a lost result. This run orders a part at most {ORDERS_MAX} times.",
+        f"{readers} can read and keep the model's inputs and its outputs"
+        + ", and the model with its weights" * has_weights
+        + ". Other columns stay here.",
+    )
+
+
+def _tell_notes(batch: "FileBatch") -> None:
+    while batch.notes:
+        warn(f"note: {batch.notes.pop(0)}")
+
+
+@contextmanager
+def _show_rows() -> Iterator[Callable[[int, int], None]]:
+    """A bar on a terminal, and a line for each tenth in a log."""
+    shown = {0}
+
+    def show(done: int, rows: int) -> None:
+        bar(done, rows)
+        if not (sys.stderr.isatty() or current().is_json or 10 * done // rows in shown):
+            shown.add(10 * done // rows)
+            warn(f"{done:,} of {rows:,} rows are done")
+
+    with open_row_progress("calculating") as bar:
+        yield show
