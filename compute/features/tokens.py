@@ -37,6 +37,12 @@ class TextInputs(ColumnInputs):
 
         return find_coder(self.feature.base)
 
+    def describe_base(self) -> list[str]:
+        from compute.pretrained.bases import find_base
+
+        head = find_base(self.feature.base).head
+        return [f"the fine-tuning replaces the base's own head {head!r}"] if head else []
+
     def fill(self, x: Float32s, table: pa.Table, first_row: int) -> None:
         (column,) = TableColumns(table, self.document).require([self.feature.name])
         coder, length = self.find_coder(), self.feature.length

@@ -138,6 +138,7 @@ def add_test_rows(
     if labelled.unlabelled:
         notes.append(f"test {inputs.unlabelled} are left out: {labelled.unlabelled:,}")
     notes += (f"test rows: {note} (--max-tokens)" for note in inputs.describe_cut(labelled.x))
+    notes += inputs.describe_base()
     if planner.round_rows is not None:
         model, shard, base = planner.round_rows(model, content.recipes * is_new, shard, most)
         if rows > (used := len(shard.labels)):

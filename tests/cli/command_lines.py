@@ -184,6 +184,7 @@ STARTERS: Final = {
 DISKLESS: Final = {
     *(
         "bench aggregate",
+        "bench batch",
         "bench transformer",
         "bench tuning",
         "bench committee",

@@ -104,6 +104,7 @@ BENCHES: Final = {
     "transformer": Bench(
         "learning.transformer", "the exact pass of pretrained models, beside PyTorch", "encoder"
     ),
+    "batch": Bench("batch", "embeddings by one and two workers, beside a local run", "encoder"),
     "tuning": Bench(
         "learning.tuning", "a small fine-tuning, beside a head on the frozen encoder", "encoder"
     ),
@@ -148,6 +149,9 @@ BENCHES: Final = {
     ),
 }
 
+EncoderOption = Annotated[
+    str | None, typer.Option(metavar="MODEL", help="Default: all-MiniLM-L6-v2.")
+]
 Environments = Annotated[
     Path | None,
     typer.Option(
@@ -262,9 +266,7 @@ def _private(
 
 def _transformer(
     data: Annotated[Path, typer.Option(help="Has the folder banking77.")],
-    encoder: Annotated[
-        str | None, typer.Option(metavar="MODEL", help="Default: all-MiniLM-L6-v2.")
-    ] = None,
+    encoder: EncoderOption = None,
     decoder: Annotated[
         str | None, typer.Option(metavar="MODEL", help="Default: SmolLM2-135M-Instruct.")
     ] = None,
@@ -276,19 +278,33 @@ def _transformer(
 
 def _tuning(
     data: Annotated[Path, typer.Option(help="Has the folder sms-spam.")],
-    encoder: Annotated[
-        str | None, typer.Option(metavar="MODEL", help="Default: all-MiniLM-L6-v2.")
-    ] = None,
+    encoder: EncoderOption = None,
     as_json: JsonOption = False,
 ) -> None:
     run_bench("tuning", as_json or current().is_json, data=data, encoder=encoder)
 
 
+def _batch(
+    data: Annotated[Path, typer.Option(help="Has the folder banking77.")],
+    encoder: EncoderOption = None,
+    texts: Annotated[int, typer.Option(help="Rows of the file.", min=1000)] = 10_000,
+    validators: Annotated[int, typer.Option(help="Nodes of the testnet.", min=1, max=7)] = 4,
+    as_json: JsonOption = False,
+) -> None:
+    is_json = as_json or current().is_json
+    run_bench("batch", is_json, data=data, encoder=encoder, texts=texts, validators=validators)
+
+
 def _hub(
     seconds: Annotated[float | None, typer.Option(help="Length of each load.", min=1)] = None,
     chat: Annotated[
-        Path | None, typer.Option(metavar="FOLDER", help="Also chat with this fine-tuned model.")
+        Path | None,
+        typer.Option(metavar="MODEL", help="Also chat with this fine-tuned or pretrained model."),
     ] = None,
+    only_chat: Annotated[
+        bool,
+        typer.Option("--only-chat", help="Only chat, without a testnet. Default: SmolLM2-135M."),
+    ] = False,
     recommend: Annotated[
         Path | None,
         typer.Option(
@@ -298,7 +314,8 @@ def _hub(
     ] = None,
     as_json: JsonOption = False,
 ) -> None:
-    run_bench("hub", as_json or current().is_json, seconds=seconds, chat=chat, recommend=recommend)
+    is_json = as_json or current().is_json
+    run_bench("hub", is_json, seconds=seconds, chat=chat, recommend=recommend, only_chat=only_chat)
 
 
 def _start(
@@ -446,6 +463,7 @@ def _command_of(name: str) -> Callable[..., None]:
 
 
 _OWN: Final[dict[str, Callable[..., None]]] = {
+    "batch": _batch,
     "hub": _hub,
     "start": _start,
     "study": _study,

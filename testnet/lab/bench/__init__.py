@@ -8,7 +8,7 @@ option `--largest` measures growth; `ledger.growth` explains the names of its fi
 The folders: `network` (running nodes), `ledger` (one process), `learning`, `private`, `data`,
 `hub`, and `peers` (the other programs). They share `scratch` (a testnet), `usage` (processor time
 and memory), `machine` and `environments` (where the peers are installed). `start` times whole
-commands, and `study` compares studies with the statistics of pooled rows.
+commands, `batch` times batch jobs, and `study` compares studies with the statistics of pooled rows.
 """
 
 from enum import StrEnum

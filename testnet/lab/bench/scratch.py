@@ -12,10 +12,14 @@ from testnet.folder.layout import Layout, Plan, layout_at
 
 @contextmanager
 def scratch_testnet(
-    nodes: int, funds: tuple[tuple[Address, Amount], ...] = ()
+    nodes: int,
+    funds: tuple[tuple[Address, Amount], ...] = (),
+    batches: tuple[str, ...] | None = None,
 ) -> Iterator[tuple[Layout, Plan]]:
     """Validators without workers and Ray, in a temporary folder. They are not started yet."""
-    wish = Wish(nodes=nodes, workers=0, preset="testnet", has_ray=False, funds=funds)
+    wish = Wish(
+        nodes=nodes, workers=0, preset="testnet", has_ray=False, funds=funds, batches=batches
+    )
     with TemporaryDirectory(prefix="aios-bench-") as folder:
         layout = layout_at(Path(folder) / "net")
         yield layout, create(layout, wish)

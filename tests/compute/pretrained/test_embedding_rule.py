@@ -9,6 +9,7 @@ from compute.sdk.pretrained import Assistant, Embedder, open_pretrained
 from p2p_aios.errors import Invalid
 from p2p_aios.types.pretrained import EmbeddingRule, Pooling
 from tests.compute.pretrained.tiny import BERT, LLAMA, change, write_pretrained
+from tests.compute.pretrained.tuning import plan, texts
 
 TEXTS = ["a", "some words", "x y z " * 40]
 
@@ -92,6 +93,7 @@ def test_no_head_is_dropped_in_silence(tmp_path):
         Embedder(ranker, as_published=True)
     with pytest.warns(UserWarning, match="classifier"):
         Embedder(ranker)
+    assert any("classifier" in note for note in plan(ranker, texts()).choices)
     with pytest.warns(UserWarning, match="score"):
         Assistant(with_tensor("score", LLAMA))
     with pytest.raises(Invalid, match="Dense"):
