@@ -122,7 +122,7 @@ class AnswerWriter:
                 end -= 1
             answer.output["logprobs"] = answer.logprobs[: end - length or None]
 
-    def _decode(self, answer: GrowingAnswer, end: int, is_end: bool = False) -> str:
+    def _decode(self, answer: GrowingAnswer, end: int, is_end: bool = True) -> str:
         start = answer.start if answer.prompt_chars is None else 0
         return self._coder.decode_more(answer.tokens[start:end], answer.prompt_chars or 0, is_end)
 

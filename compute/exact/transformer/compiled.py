@@ -11,14 +11,15 @@ import numpy as np
 import numpy.typing as npt
 
 from compute.exact.compiling import compiled
-from compute.exact.quantize import Float64s
+from compute.exact.quantize import Float32s, Float64s
 from compute.exact.transformer.architecture import BITS, BOUND_MIN
 from compute.exact.transformer.functions import EXP, NORMAL_CDF, SIGMOID, STEPS, LookupTable
 
 _F = TypeVar("_F", bound=Callable[..., Any])
 Words = npt.NDArray[np.int16 | np.int32]
 """The bits of bfloat16 or of float32 values."""
-FEW_TOKENS: Final = 12
+_Four = tuple[float, float, float, float]
+FEW_TOKENS: Final = 40
 """For more, it pays to convert the weights for BLAS. The result does not depend on this number."""
 _EXPONENT: Final = 0x7FF << 52
 _WEIGHT_BITS: Final = ~(7 << 60)
@@ -44,7 +45,8 @@ def store(weights: Float64s) -> Words:
 
 def multiply(x: Float64s, weights: Words, out: Float64s) -> None:
     if len(x) <= FEW_TOKENS:
-        np.multiply(_multiply_few(x * _LIFT, weights), _LIFT, out=out)
+        product = _multiply_one if len(x) == 1 else _multiply_few
+        np.multiply(product(x * _LIFT, weights), _LIFT, out=out)
     else:
         np.matmul(x, _widen(weights, np.empty(weights.shape)).T, out=out)
 
@@ -59,6 +61,10 @@ def swiglu(x: Float64s) -> Float64s:
 
 def softmax(x: Float64s, factor: float, scales: Float64s, seen: int) -> Float64s:
     return _softmax(x, factor, np.ascontiguousarray(scales), seen, EXP)
+
+
+def attend_last(x: Float64s, keys: Float32s, values: Float32s, scales: Float32s, seen: int) -> None:
+    _attend_last(x, keys, values, scales[:, :seen].astype(np.float64), *EXP)
 
 
 @compiled
@@ -154,6 +160,32 @@ def _softmax(
 
 
 @compiled
+def _attend_last(
+    x: Float64s, keys: Float32s, values: Float32s, scales: Float64s, *exp: Any
+) -> None:
+    """exp: the fields of its table. Numba is slow to take a named tuple from Python."""
+    (groups, heads, width), seen = x.shape, scales.shape[1]
+    for group in range(groups):
+        weights = _multiply_few(x[group] * _LIFT, keys[group][:seen].view(np.int32)) * _LIFT
+        shaped = weights.reshape(1, heads, 1, seen)
+        totals = _softmax(shaped, 1 / np.sqrt(width), scales[group:], seen, LookupTable(*exp))
+        mixed = _mix(weights, values[group][:seen])
+        for head, i in np.ndindex(heads, width):
+            x[group, head, i] = mixed[head, i] * (1 / totals[0, head, 0])
+
+
+@_any_order
+def _mix(weights: Float64s, values: Float32s) -> Float64s:
+    y = np.zeros((len(weights), values.shape[1]))
+    for token in range(len(values)):
+        for head in range(len(y)):
+            weight = weights[head, token]
+            for i in range(y.shape[1]):
+                y[head, i] += weight * values[token, i]
+    return y
+
+
+@compiled
 def _place(value: float, low: float, high: float) -> np.uint32:
     return np.uint32(np.int32(min(max(value, low), high) * STEPS + (0.5 - low * STEPS)))
 
@@ -198,18 +230,50 @@ def _sum_squares(row: Float64s) -> float:
 
 
 @_any_order
-def _multiply_few(x: Float64s, weights: Words) -> Float64s:
+def _multiply_one(x: Float64s, weights: Words) -> Float64s:
     """The memory is the limit, and it delivers more if two places are read in turns."""
     y, half = np.empty((len(x), len(weights))), len(weights) // 2
     for first in range(len(weights) - half):
         a, b = weights[first], weights[first + half]
-        for token in range(len(x)):
-            row, sum_a, sum_b = x[token], 0.0, 0.0
-            for i in range(len(row)):
-                sum_a += row[i] * _shrunk(a[i], weights)
-                sum_b += row[i] * _shrunk(b[i], weights)
-            y[token, first], y[token, first + half] = sum_a, sum_b
+        row, sum_a, sum_b = x[0], 0.0, 0.0
+        for i in range(len(row)):
+            sum_a += row[i] * _shrunk(a[i], weights)
+            sum_b += row[i] * _shrunk(b[i], weights)
+        y[0, first], y[0, first + half] = sum_a, sum_b
     return y
+
+
+@_any_order
+def _multiply_few(x: Float64s, weights: Words) -> Float64s:
+    """Four tokens by four outputs at a time, so that each value that is read serves four sums."""
+    y = np.empty((len(x), len(weights)))
+    for first in range((len(weights) + 3) // 4):
+        outputs = _quarters(first, len(weights))
+        a, b = weights[outputs[0]], weights[outputs[1]]
+        c, d = weights[outputs[2]], weights[outputs[3]]
+        for token in range((len(x) + 3) // 4):
+            t0, t1, t2, t3 = _quarters(token, len(x))
+            x0, x1, x2, x3 = x[t0], x[t1], x[t2], x[t3]
+            y0 = y1 = y2 = y3 = (0.0, 0.0, 0.0, 0.0)
+            for i in range(len(a)):
+                w = _shrunk(a[i], a), _shrunk(b[i], b), _shrunk(c[i], c), _shrunk(d[i], d)
+                y0, y1 = _add_times(y0, x0[i], w), _add_times(y1, x1[i], w)
+                y2, y3 = _add_times(y2, x2[i], w), _add_times(y3, x3[i], w)
+            for n in range(4):
+                at = outputs[n]
+                y[t0, at], y[t1, at], y[t2, at], y[t3, at] = y0[n], y1[n], y2[n], y3[n]
+    return y
+
+
+@compiled
+def _quarters(first: int, count: int) -> tuple[int, int, int, int]:
+    """A row of each quarter. Unless four divides the count, the quarters overlap."""
+    return first, first + count // 4, first + count // 2, first + 3 * count // 4
+
+
+@_any_order
+def _add_times(sums: _Four, x: float, w: _Four) -> _Four:
+    return sums[0] + x * w[0], sums[1] + x * w[1], sums[2] + x * w[2], sums[3] + x * w[3]
 
 
 @compiled

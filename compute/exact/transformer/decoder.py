@@ -63,16 +63,15 @@ class KeyValueCache:
         """A copy of its first tokens."""
         other = KeyValueCache(room)
         for layer, held in self._layers.items():
-            other.extend(layer, KeyValues(*(whole[:, :length] for whole in held)))
+            other.extend(layer, [whole[:, :length] for whole in held])
         other.tokens = self.tokens[:length]
         return other
 
-    def extend(self, layer: int, new: KeyValues) -> KeyValues:
-        """Store what follows `tokens`, and give all."""
-        parts = [new.keys, new.values, new.scales]
+    def extend(self, layer: int, parts: Sequence[Float64s | Float32s]) -> list[Float32s]:
+        """Store the fields of the `KeyValues` that follow `tokens`. Gives all, and unused room."""
         start = len(self.tokens)
-        end = start + new.scales.shape[1]
-        held = self._layers.get(layer) or [part[:, :0] for part in parts]
+        end = start + parts[0].shape[1]
+        held = self._layers.get(layer) or [part[:, :0].astype(np.float32) for part in parts]
         if held[0].shape[1] < end:
             room = self._room if end <= self._room else 2 * end
             grown = [np.empty((len(part), room, *part.shape[2:]), np.float32) for part in parts]
@@ -81,7 +80,7 @@ class KeyValueCache:
             held = self._layers[layer] = grown
         for whole, part in zip(held, parts, strict=True):
             whole[:, start:end] = part
-        return KeyValues(*(whole[:, :end] for whole in held))
+        return held
 
 
 _Caches = Sequence[KeyValueCache]
@@ -235,11 +234,15 @@ class Decoder:
         for number, length in enumerate(lengths):
             own = slice(start, start := start + length)
             x = heads[own].swapaxes(0, 1)
-            seen = KeyValues(x[first_key:first_value], x[first_value:], scales[own].T)
-            if caches:
-                seen = caches[number].extend(layer, seen)
             queries = x[:first_key].reshape(groups, -1, *x.shape[1:], copy=False)
-            attend(self._kernels, queries, seen, is_causal=True)
+            seen = [x[first_key:first_value], x[first_value:], scales[own].T]
+            if caches:
+                held, end = caches[number].extend(layer, seen), len(caches[number].tokens) + length
+                if length == 1:
+                    self._kernels.attend_last(queries[:, :, 0], held[0], held[1], held[2], end)
+                    continue
+                seen = [whole[:, :end].astype(np.float64) for whole in held]
+            attend(self._kernels, queries, KeyValues(*seen), is_causal=True)
         return self._kernels.round_rows(heads[:, :first_key].copy().reshape(len(heads), -1))
 
 

@@ -12,7 +12,7 @@ from typing import Any, Final, Protocol
 import numpy as np
 import numpy.typing as npt
 
-from compute.exact.quantize import Float32s, Float64s
+from compute.exact.quantize import Float64s
 from compute.exact.transformer.architecture import BITS, WEIGHT_MAX, unsupported, weight_bits
 
 Tokens = Sequence[int]
@@ -37,6 +37,7 @@ class Kernels(Protocol):
     def swiglu(self, x: Float64s) -> Float64s: ...
     def rotate(self, x: Float64s, heads: int, cos: Float64s, sin: Float64s) -> None: ...
     def softmax(self, x: Float64s, factor: float, scales: Float64s, seen: int) -> Float64s: ...
+    def attend_last(self, x: Float64s, keys: Any, values: Any, scales: Any, seen: int) -> None: ...
     def layer_norm(
         self, x: Float64s, gain: Float64s, bias: Float64s, epsilon: float
     ) -> Float64s: ...
@@ -110,11 +111,11 @@ def _blocks(tensor: npt.NDArray[Any]) -> list[npt.NDArray[Any]]:
 class KeyValues:
     """What attention needs of the tokens that it sees. Groups are sequences × heads of keys."""
 
-    keys: Float64s | Float32s
+    keys: Float64s
     """(…groups, tokens, head width), rounded."""
-    values: Float64s | Float32s
+    values: Float64s
     """(…groups, tokens, head width), rounded, and divided by their scales."""
-    scales: Float64s | Float32s
+    scales: Float64s
     """(…groups, tokens), powers of two. A scale moves into the weight of its value, so that the sum
     over tokens has one unit, although each token was rounded by itself."""
 
@@ -138,9 +139,8 @@ def attend(kernels: Kernels, queries: Float64s, seen: KeyValues, is_causal: bool
     """
     count, width = queries.shape[-2:]
     total = seen.scales.shape[-1]
-    keys = np.asarray(seen.keys, np.float64)[..., np.newaxis, :, :]
-    values = np.asarray(seen.values, np.float64)[..., np.newaxis, :, :]
-    scales = np.asarray(seen.scales, np.float64).reshape(-1, total)
+    keys, values = seen.keys[..., np.newaxis, :, :], seen.values[..., np.newaxis, :, :]
+    scales = seen.scales.reshape(-1, total)
     for start in range(0, count, BLOCK_QUERIES):
         block = queries[..., start : start + BLOCK_QUERIES, :]
         first = total - count + start + 1 if is_causal else total

@@ -6,7 +6,7 @@ overwrite it, and gives rounded rows.
 
 import numpy as np
 
-from compute.exact.quantize import Float64s
+from compute.exact.quantize import Float32s, Float64s
 from compute.exact.transformer.architecture import BITS, BOUND_MIN
 from compute.exact.transformer.functions import EXP, NORMAL_CDF, SIGMOID
 
@@ -97,3 +97,10 @@ def softmax(x: Float64s, factor: float, scales: Float64s, seen: int) -> Float64s
     round_rows(np.multiply(weights, scales[:, np.newaxis, np.newaxis], out=x))
     totals: Float64s = weights.sum(-1)
     return totals
+
+
+def attend_last(x: Float64s, keys: Float32s, values: Float32s, scales: Float32s, seen: int) -> None:
+    """`layers.attend` for one token, which sees so many of a cache. x: (groups, heads, width)."""
+    weights, factor = x @ keys[:, :seen].mT, 1 / np.sqrt(x.shape[-1])
+    totals = softmax(weights[:, :, np.newaxis], factor, scales[:, :seen].astype(np.float64), seen)
+    x[:] = weights @ values[:, :seen] * (1 / totals)

@@ -102,11 +102,15 @@ def test_extreme_weights_give_finite_and_equal_results(architecture, change):
     expected = bits_of(model(architecture, reference, change), sequences)
     built = model(architecture, compiled, change)
     assert [bits_of(built, [tokens])[0] for tokens in sequences] == expected
+    if architecture.is_decoder:
+        cache = KeyValueCache()
+        cached = [built.next_logits(range(length), cache) for length in (8, 9)]
+        assert canonical(np.array(cached)) == canonical(next(built.logits(range(9), 7)))
 
 
 @both
 @pytest.mark.parametrize("length", [TERMS_MAX, TERMS_MAX + 1, 11008, INNER_MAX])
-@pytest.mark.parametrize("tokens", [1, compiled.FEW_TOKENS + 1])
+@pytest.mark.parametrize("tokens", [1, 5, compiled.FEW_TOKENS + 1])
 def test_the_longest_rows_with_the_largest_values_have_exact_sums(kernels, length, tokens):
     random = np.random.default_rng(length)
     weights = (1 - random.random((3, length)) / 1000).astype(np.float32)

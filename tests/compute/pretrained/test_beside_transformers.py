@@ -5,13 +5,17 @@ import re
 
 import numpy as np
 import pytest
-from tokenizers import Tokenizer
+from tokenizers import Tokenizer, decoders
 from tokenizers.models import BPE
 from tokenizers.normalizers import Prepend, Replace, Sequence
 
+from compute.answers.engine import Engine
+from compute.answers.skills import canonical
 from compute.exact.transformer.decoder import Decoder
 from compute.exact.transformer.encoder import Encoder
+from compute.pretrained.bases import open_base
 from compute.sdk.pretrained import Assistant, open_pretrained
+from p2p_aios.types.answers import ModelQuestion, Skill
 from testnet.lab.bench.learning import transformer as bench
 from tests.compute.pretrained.tiny import (
     BERT,
@@ -109,6 +113,12 @@ def test_decoders_agree(transformers, torch, tmp_path, config, dtype, options):
     expected, decoder = peer(ids, labels=ids), base.load(Decoder)
     assert np.allclose(np.concatenate(list(decoder.logits(TOKENS))), expected.logits[0], 0, 2e-3)
     assert abs(decoder.losses([TOKENS])[0].mean() - expected.loss.item()) < 1e-4
+    asked = canonical({"prompt": TOKENS, "echo": True, "logprobs": 5, "max_tokens": 0})
+    engine, logprobs = Engine(open_base(str(tmp_path)).base), expected.logits[0].log_softmax(-1)
+    entries = engine.answer(ModelQuestion(Skill.COMPLETE, asked, version=2)).output["logprobs"]
+    for entry, token, row in zip(entries[1:], TOKENS[1:], logprobs[:-1], strict=True):
+        ours = [own["logprob"] for own in (entry, *entry["top_logprobs"])]
+        assert np.allclose(ours, [row[token], *row.topk(5).values], 0, 4e-3)
 
 
 @pytest.mark.parametrize(
@@ -142,12 +152,17 @@ def test_the_first_tokenizers_of_llama_give_the_same_tokens(transformers, tmp_pa
     model = BPE({letter: n for n, letter in enumerate(letters)}, [], byte_fallback=True)
     tokenizer = Tokenizer(model)
     tokenizer.normalizer = Sequence([Prepend("▁"), Replace(" ", "▁")])
+    tokenizer.decoder = decoders.Sequence([decoders.Replace("▁", " "), decoders.ByteFallback()])
     tokenizer.add_special_tokens(SPECIAL)
     tokenizer.save(str(write_pretrained(tmp_path) / "tokenizer.json"))
     change(tmp_path / "tokenizer_config.json", tokenizer_class="LlamaTokenizer", **settings)
     peer, chat = transformers.LlamaTokenizer.from_pretrained(tmp_path), [CHAT[0], *CHAT[2:]]
     expected = peer.apply_chat_template(chat, add_generation_prompt=True)["input_ids"]
-    assert open_pretrained(tmp_path).coder.encode_chat(chat) == expected
+    coder = open_pretrained(tmp_path).coder
+    assert coder.encode_chat(chat) == expected
+    prompt = coder.encode_prompt("a b\n<|end|>")
+    assert prompt == peer.encode("a b\n<|end|>")
+    assert b"".join(map(coder.token_bytes, prompt)).lstrip() == b"a b\n<|end|>"
 
 
 @pytest.mark.parametrize(

@@ -71,10 +71,11 @@ def measure(
     chat: Path | None = None,
     recommend: Path | None = None,
     report: Callable[[str], None] = lambda _: None,
+    only_chat: bool = False,
 ) -> Measured:
-    """seconds: of each load. chat: a model folder. recommend: as for `measure_recommendation`."""
+    """seconds: of each load. chat, recommend: see `measure_chat`, `measure_recommendation`."""
     figures: dict[str, float] = {}
-    if chat is not None:
+    if chat is not None or only_chat:
         from testnet.lab.bench.hub.chat import measure_chat
 
         report("chatting")
@@ -85,7 +86,8 @@ def measure(
         report("training a recommendation")
         rates = asdict(measure_recommendation(recommend))
         figures |= {f"recommend_{name}": value for name, value in rates.items()}
-    figures = trio.run(_measure_tables, seconds, report) | figures
+    if not only_chat:
+        figures = trio.run(_measure_tables, seconds, report) | figures
     return {name: round(value, 2) for name, value in figures.items()}, {}
 
 

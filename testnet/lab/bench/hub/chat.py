@@ -1,12 +1,15 @@
 """Tokens per second of a chat through a hub, beside those of `aios model chat`.
 
 The latter is its `Assistant`, in this process. Both get the same prompts and seeds, in turns. A
-time includes reading the prompt, but not loading the model. The `Assistant` keeps what a prompt has
-in common with the one before it, such as the template's system message. A hub reads all of it.
+time includes reading the prompt, but not loading the model. Both keep the template's opening.
+Figures with `cpu` count the processor time of the hub, which other programs disturb less.
 """
 
 import time
-from collections import Counter
+from collections import defaultdict
+from collections.abc import Iterator
+from contextlib import contextmanager
+from dataclasses import dataclass, field
 from pathlib import Path
 from typing import Final
 
@@ -14,10 +17,11 @@ import httpx
 import trio
 
 from compute.answers.skills import Json
-from compute.sdk.agents import name_after
 from compute.sdk.pretrained import Assistant, TokenSampling
 from testnet.demo.servers import serving_agents
+from testnet.lab.bench.learning.transformer import DECODER
 from testnet.lab.bench.scratch import scratch_testnet
+from testnet.lab.bench.usage import usage_of
 
 TOPICS: Final = ("the sea", "a forest", "a train", "winter", "a city", "a dog", "bread", "the moon")
 """There is one chat about each."""
@@ -25,70 +29,102 @@ TEMPERATURE: Final = 1.5
 """So high that a model which was tuned for short answers gives long ones, too."""
 TOKENS_MAX: Final = 96
 ANSWER_S_MAX: Final = 600.0
+TURN: Final = 10 * "Here is one more note about {0} for you to keep. "
+"""About 125 tokens of SmolLM2. The long chat has one such turn about each topic."""
+TURN_ANSWER_TOKENS: Final = 3
 
 
-async def measure_chat(folder: Path) -> dict[str, float]:
-    """folder: of a fine-tuned chat model. Raises as `Assistant` and `serving`."""
-    assistant, folder = Assistant(folder), folder.resolve()
-    chats: list[Json] = [
-        {
-            "model": name_after(folder.name),
-            "messages": [{"role": "user", "content": f"Write a long story about {topic}."}],
-            "temperature": TEMPERATURE,
-            "seed": seed,
-            "max_tokens": TOKENS_MAX,
-        }
-        for seed, topic in enumerate(TOPICS, start=1)
-    ]
+@dataclass(frozen=True, slots=True)
+class _TimedHub:
+    http: httpx.AsyncClient
+    model: str
+    pid: int
+    wall_s: dict[str, float] = field(default_factory=lambda: defaultdict(float))
+    cpu_s: dict[str, float] = field(default_factory=lambda: defaultdict(float))
+
+    @contextmanager
+    def timing(self, name: str) -> Iterator[None]:
+        used_s, begun_s = usage_of([self.pid]).cpu_s, time.perf_counter()
+        yield
+        self.wall_s[name] += time.perf_counter() - begun_s
+        self.cpu_s[name] += max(0.01, usage_of([self.pid]).cpu_s - used_s)  # one tick of the clock
+
+    async def ask(self, messages: list[Json], **options: float) -> Json:
+        body = {"model": self.model, "messages": messages, **options}
+        response = await self.http.post("/v1/chat/completions", json=body)
+        return dict(response.raise_for_status().json()["receipt"]["output"])
+
+
+async def measure_chat(given: Path | None) -> dict[str, float]:
+    """given: a folder, or a pretrained model's name. Raises as `Assistant` and `serving`."""
+    model = str(given.resolve() if given and given.exists() else given or DECODER)
+    assistant = Assistant(model)
     with scratch_testnet(1) as (layout, plan):  # for its key and its folder; it does not run
         async with (
-            serving_agents(layout, plan, folder) as hub,
-            httpx.AsyncClient(base_url=hub.url, trust_env=False, timeout=ANSWER_S_MAX) as http,
+            serving_agents(layout, plan, model) as server,
+            httpx.AsyncClient(base_url=server.url, trust_env=False, timeout=ANSWER_S_MAX) as http,
         ):
-            return await _compare(assistant, http, chats)
+            name = (await http.get("/v1/models")).json()["data"][0]["id"]
+            hub = _TimedHub(http, name, server.pid)
+            return await _compare(assistant, hub) | await _take_turns(hub)
 
 
-async def _compare(
-    assistant: Assistant, http: httpx.AsyncClient, chats: list[Json]
-) -> dict[str, float]:
-    async def ask_hub(chat: Json, said: dict[int, tuple[str, int]]) -> None:
-        answer = (await http.post("/v1/chat/completions", json=chat)).raise_for_status().json()
-        text = answer["choices"][0]["message"]["content"]
-        said[chat["seed"]] = text, answer["usage"]["completion_tokens"]
-
-    def ask_directly(chat: Json) -> tuple[str, int]:
-        sampling = TokenSampling(TEMPERATURE, 1.0, chat["seed"])
-        answer = assistant.answer(chat["messages"], sampling, chat["max_tokens"])
-        return answer.text, len(answer.tokens)
-
-    warming = chats[-1] | {"max_tokens": 4}
-    await ask_hub(warming, {})
-    ask_directly(warming)
-    alone: dict[int, tuple[str, int]] = {}
-    together: dict[int, tuple[str, int]] = {}
-    direct, spent_ns = {}, Counter[str]()
-    for chat in chats:
-        begun_ns = time.perf_counter_ns()
-        direct[chat["seed"]] = ask_directly(chat)
-        spent_ns["direct"] += (between_ns := time.perf_counter_ns()) - begun_ns
-        await ask_hub(chat, alone)
-        spent_ns["alone"] += time.perf_counter_ns() - between_ns
-    begun_ns = time.perf_counter_ns()
-    async with trio.open_nursery() as nursery:
-        for chat in chats:
-            nursery.start_soon(ask_hub, chat, together)
-    spent_ns["together"] = time.perf_counter_ns() - begun_ns
-    tokens = {
-        way: sum(count for _, count in said.values())
-        for way, said in {"direct": direct, "alone": alone, "together": together}.items()
+async def _compare(assistant: Assistant, hub: _TimedHub) -> dict[str, float]:
+    chats = {
+        seed: [{"role": "user", "content": f"Write a long story about {topic}."}]
+        for seed, topic in enumerate(TOPICS, start=1)
     }
-    rates = {way: 1e9 * count / spent_ns[way] for way, count in tokens.items()}
+    said: dict[str, dict[int, tuple[str, int]]] = defaultdict(dict)
+
+    async def ask_hub(way: str, seed: int, tokens: int = TOKENS_MAX) -> None:
+        # Without `store`, or the second way would find the prompts of the first in a cache.
+        options = {"temperature": TEMPERATURE, "seed": seed, "max_tokens": tokens, "store": False}
+        output = await hub.ask(chats[seed], **options)
+        said[way][seed] = output["text"], output["output_tokens"]
+
+    def ask_directly(seed: int, tokens: int = TOKENS_MAX) -> None:
+        answer = assistant.answer(chats[seed], TokenSampling(TEMPERATURE, 1.0, seed), tokens)
+        said["direct"][seed] = answer.text, len(answer.tokens)
+
+    await ask_hub("alone", len(chats), 4)
+    ask_directly(len(chats), 4)
+    for seed in chats:
+        with hub.timing("direct"):
+            ask_directly(seed)
+        with hub.timing("alone"):
+            await ask_hub("alone", seed)
+    with hub.timing("together"):
+        async with trio.open_nursery() as nursery:
+            for seed in chats:
+                nursery.start_soon(ask_hub, "together", seed)
+    tokens = {way: sum(count for _, count in own.values()) for way, own in said.items()}
+    rates = {way: count / hub.wall_s[way] for way, count in tokens.items()}
     return {
         "chat_tokens": tokens["alone"],
         "chat_tokens_per_s": rates["alone"],
         "model_chat_tokens_per_s": rates["direct"],
         "chat_to_model_chat": rates["alone"] / rates["direct"],
         "chat_batch_tokens_per_s": rates["together"],
-        "chat_same_in_batch": float(alone == together),
-        "chat_same_as_model_chat": float(alone == direct),
+        "chat_batch_speedup": rates["together"] / rates["alone"],
+        "chat_batch_cpu_speedup": hub.cpu_s["alone"] / hub.cpu_s["together"],
+        "chat_same_in_batch": float(said["alone"] == said["together"]),
+        "chat_same_as_model_chat": float(said["alone"] == said["direct"]),
+    }
+
+
+async def _take_turns(hub: _TimedHub) -> dict[str, float]:
+    """At the end, the last turn is asked again without the attention cache."""
+    messages, outputs = list[Json](), {}
+    for turn, topic in enumerate(TOPICS, start=1):
+        messages.append({"role": "user", "content": TURN.format(topic)})
+        with hub.timing(name := f"turn_{turn}"):
+            outputs[name] = await hub.ask(messages, max_tokens=TURN_ANSWER_TOKENS, seed=0)
+        messages.append({"role": "assistant", "content": outputs[name]["text"]})
+    with hub.timing("turn_8_uncached"):
+        again = await hub.ask(messages[:-1], max_tokens=TURN_ANSWER_TOKENS, seed=0, store=False)
+    return {
+        **{f"{name}_tokens": outputs[name]["input_tokens"] for name in ("turn_1", "turn_8")},
+        **{f"{name}_cpu_s": hub.cpu_s[name] for name in ("turn_1", "turn_8", "turn_8_uncached")},
+        "turn_8_to_turn_1": hub.cpu_s["turn_8"] / hub.cpu_s["turn_1"],
+        "turn_same_as_uncached": float(outputs["turn_8"] == again),
     }
