@@ -6,7 +6,7 @@ with a secret finds one by its input, because others could guess inputs to learn
 
 import marshal
 from collections import Counter, deque
-from collections.abc import Sequence
+from collections.abc import Iterator, Sequence
 from dataclasses import dataclass
 from typing import Any, Final
 
@@ -87,10 +87,10 @@ class KeptAnswers:
             asked = "input {name} {skill} {input}".format_map(receipt["claim"])
             self.keep(caller, [f"receipt {id} {index}", *[asked] * bool(caller.secret)], receipt)
 
-    def receipts_of(self, caller: HubCaller, id: str) -> list[Json]:
+    def receipts_of(self, caller: HubCaller, id: str) -> Iterator[Json]:
         """Raises Invalid(`receipt_not_kept`)."""
         count = self._require(caller, f"call {id}")
-        return [self._require(caller, f"receipt {id} {index}") for index in range(count)]
+        return (self._require(caller, f"receipt {id} {index}") for index in range(count))
 
     def receipt_for(self, caller: HubCaller, agent: str, skill: str, input: bytes) -> Json:
         """The newest one whose input has this hash. Raises Invalid(`receipt_not_kept`)."""

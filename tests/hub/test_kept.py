@@ -69,8 +69,7 @@ def test_receipts_of_mcp_and_a2a_are_kept(send):
         assert send(GIVEN, "/v1/receipts", {"model": "plans", "arguments": row}).json() == receipt
 
 
-@pytest.mark.usefixtures("autojump_clock")
-async def test_room_and_time_are_bounded_and_a_flood_spares_others(monkeypatch):
+async def test_room_and_time_are_bounded_and_a_flood_spares_others(monkeypatch, autojump_clock):
     for name, most in {"KEPT_BYTES": 50_000, "SHARE_BYTES": 30_000, "SHARES": 3}.items():
         monkeypatch.setattr(kept, f"{name}_MAX", most)
     store, (modest, *floods, late) = KeptAnswers(), (HubCaller(n.encode(), n) for n in "abcd")
@@ -83,6 +82,8 @@ async def test_room_and_time_are_bounded_and_a_flood_spares_others(monkeypatch):
     assert store.find(modest, "mine") == 1
     store.keep(late, ["mine"], 2)
     assert (store.find(modest, "mine"), store.find(late, "mine")) == (None, 2)
-    with trio.move_on_after(kept.KEPT_S_MAX + 2 * kept.SWEEP_S):
+    autojump_clock.jump(kept.KEPT_S_MAX)
+    assert store.find(late, "mine") is None
+    with trio.move_on_after(2 * kept.SWEEP_S):
         await store.run()
     assert (store.size, store.find(late, "mine")) == (0, None)

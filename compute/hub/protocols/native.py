@@ -5,6 +5,7 @@ from functools import partial
 from pathlib import Path
 from typing import Final
 
+import trio
 from prometheus_client import CONTENT_TYPE_LATEST, generate_latest
 from starlette.routing import Route
 
@@ -12,6 +13,7 @@ from compute.answers.skills import Json, ModelSkill, check_names, encode_input, 
 from compute.hub.agents import HubAgent
 from compute.hub.hub import Hub
 from compute.hub.protocols.http import HubCall, HubEndpoint, dump
+from compute.hub.protocols.mcp import safe_names
 from p2p_aios.crypto.hashing import sha256
 from p2p_aios.errors import Invalid, Unavailable
 from p2p_aios.explorer.files import FOLDER, HEADERS, INDEX, MEDIA_TYPES, PageFile, read_files
@@ -75,17 +77,22 @@ def _read_question(agent: HubAgent, body: Json) -> tuple[ModelSkill, Json]:
     return skill, arguments | given.get("arguments", {})
 
 
-async def _find_by_id(hub: Hub, call: HubCall) -> Json:
+async def _find_by_id(hub: Hub, call: HubCall) -> None:
     """The ids of all protocols end with that of the call."""
     id = call.request.path_params["id"][-len(call.id) :]
-    first, *others = hub.kept.receipts_of(call.caller, id)
-    return {"receipts": [_with_proofs(hub, first), *others]} if others else _with_proofs(hub, first)
+    parts: list[bytes] = []
+    for receipt in hub.kept.receipts_of(call.caller, id):
+        parts.append(dump(receipt if parts else _with_proofs(hub, receipt)))
+        await trio.lowlevel.checkpoint()
+    await call.finish(parts[0] if len(parts) == 1 else b'{"receipts":[%s]}' % b",".join(parts))
 
 
 async def _find_by_input(hub: Hub, call: HubCall) -> Json:
     body = await call.read()
     agent = hub.agent(body.pop("model", None))
     skill, arguments = _read_question(agent, body)
+    names = {safe: own for own, safe in safe_names(tuple(skill.input_schema["properties"])).items()}
+    arguments = {names.get(name, name): value for name, value in arguments.items()}
     asked = skill.skill.name.lower(), sha256(encode_input(skill.read(arguments)))
     return _with_proofs(hub, hub.kept.receipt_for(call.caller, agent.name, *asked))
 
