@@ -50,6 +50,7 @@ ALLOWED = {
         "compute.verify.answers": 1,
         "p2p_aios.cli.learn.submitting": 1,
         "p2p_aios.node.work.panel": 1,
+        "p2p_aios.types.batches": 1,
         "testnet.lab.attack.play": 1,
         "testnet.train.network": 1,
         "testnet.train.run": 1,
