@@ -26,6 +26,7 @@ from p2p_aios.params import Params
 from p2p_aios.sdk.client import Client
 from p2p_aios.types.batches import AVOIDED_MAX, PART_ROWS_MAX, BatchArguments
 from p2p_aios.types.compute import JobKind, SubmitJob
+from p2p_aios.types.pretrained import TABLES_ONLY
 from p2p_aios.types.transaction import CheckedTransaction, check_transaction
 from p2p_aios.units import AIOS, Address, Amount, Cid, Hash, Height, format_amount
 
@@ -96,13 +97,14 @@ class PartOrders:
         """Those that fit. Raises Invalid: `no_worker`, `base_not_accepted`."""
         base = self._chosen.model.base
         offers = await self._client.read(get_offers, GetOffers(base))
-        if not (
-            workers := [offer for offer in offers.workers if offer.address not in self._struck]
-        ):
+        workers = [offer for offer in offers.workers if offer.address not in self._struck]
+        if not workers:
+            others = ", except those that have cheated" * bool(self._struck)
             raise Invalid(
                 "no_worker",
-                f"no worker takes batches of {self._chosen.title}; start one with "
-                "`aios worker join --allow-batch MODEL`, or calculate here with --local",
+                f"no worker takes batches of {self._chosen.title}{others}; start one with "
+                f"`aios worker join --allow-batch {'MODEL' if base else TABLES_ONLY}`, "
+                "or calculate here with --local",
             )
         if not offers.is_audited:
             raise Invalid(

@@ -149,7 +149,7 @@ def _buy(batch: "FileBatch", key: KeyPair, terms: "BatchTerms", yes: bool) -> "B
         with _show_rows() as on_rows:
             return ask(lambda client: batch.run(client, key, terms, on_rows))
     except (AiosError, KeyboardInterrupt):
-        warn("Ordered parts go on. Repeat the command soon, while nodes still keep their results.")
+        warn("Repeat the command to go on. What is ordered so far is not lost.")
         raise
 
 

@@ -1,0 +1,300 @@
+"""`aios job run` with tiny models, on a node and on workers in processes of their own."""
+
+import json
+import os
+import re
+import subprocess
+import time
+from contextlib import chdir, contextmanager
+from dataclasses import replace
+from pathlib import Path
+
+import pyarrow.csv
+import pyarrow.parquet
+import pytest
+import trio
+
+from compute.batch.record import read_record
+from compute.sdk import batch_orders
+from compute.sdk.batch_journal import PartJournal
+from compute.sdk.batches import BatchTask, open_batch
+from p2p_aios.crypto.keys import format_address
+from p2p_aios.crypto.keystore import generate_key, load_keystore
+from p2p_aios.errors import Unavailable
+from p2p_aios.ledger.learning.bases import list_bases
+from p2p_aios.ledger.query import NoParameters
+from p2p_aios.params import PRESETS
+from p2p_aios.sdk.blobs import Blobs
+from p2p_aios.sdk.transactions import Transactions
+from p2p_aios.system.children import python_command
+from p2p_aios.tables.s3 import local_copy, upload
+from p2p_aios.types.compute import RetireWorker
+from p2p_aios.units import AIOS, Amount
+from testnet.ensemble.readiness import REGISTERED
+from testnet.folder.creation import Wish
+from testnet.standalone import make_batch_worker
+from tests.compute.export.training import TEST, export
+from tests.compute.pretrained.tiny import BERT, write_pretrained
+from tests.live.manual import text_of
+from tests.live.standing_testnet import QUICK_BLOCKS, standing_testnet
+from tests.s3_server import bucket as bucket
+from tests.s3_server import s3_server as s3_server
+
+pytestmark = pytest.mark.slow
+
+KEYS = [generate_key() for _ in range(3)]
+WAIT_S_MAX = 120
+EMBED = ("job", "run", "embed", "texts.csv", "--text", "text", "--model", "encoder", "--keep", "id")
+PREDICT = ("job", "run", "predict", "new.csv", "--model", "model")
+CHAT = ("job", "run", "chat", "prompts.jsonl", "--model", "decoder")
+
+
+def write_inputs():
+    texts = ["", "long " * 200, *(f"text {number}" for number in range(10))]
+    pyarrow.csv.write_csv(pyarrow.table({"id": range(12), "text": texts}), "texts.csv")
+    pyarrow.csv.write_csv(TEST, "new.csv")
+    with open("prompts.jsonl", "w") as file:
+        for text in "abc":
+            body = {"messages": [{"role": "user", "content": text}], "max_tokens": 3}
+            line = {"custom_id": text, "method": "POST", "url": "/v1/chat/completions"}
+            print(json.dumps(line | {"body": body}), file=file)
+        print("no JSON", file=file)
+
+
+@contextmanager
+def working(net, number, faked=0):
+    """A registered worker, which is killed at the end."""
+    spec = make_batch_worker(net.layout, net.plan, number, KEYS[number], faked=faked).service.spec
+    with subprocess.Popen(spec.argv, env=spec.environment, stdout=subprocess.PIPE) as process:
+        try:
+            assert any(REGISTERED.encode() in line for line in process.stdout)
+            yield format_address(KEYS[number].address)
+        finally:
+            process.kill()
+            (net.layout.worker(spec.name) / "key.pem").unlink()
+
+
+def wait_until(holds):
+    deadline_s = time.monotonic() + WAIT_S_MAX
+    while not holds():
+        assert time.monotonic() < deadline_s
+        time.sleep(0.3)
+
+
+@pytest.fixture(scope="module")
+def net(tmp_path_factory):
+    root = tmp_path_factory.mktemp("batches")
+    bases = write_pretrained(root / "encoder", BERT), write_pretrained(root / "decoder")
+    export(root / "model")
+    with chdir(root):
+        write_inputs()
+    wish = Wish(
+        nodes=1,
+        workers=0,
+        has_ray=False,
+        funds=tuple((key.address, Amount(1000 * AIOS)) for key in KEYS),
+        params=replace(PRESETS["fast"], block_interval_ms=QUICK_BLOCKS),
+        batches=tuple(map(str, bases)),
+    )
+    with standing_testnet(root / ".testnet", wish) as standing, working(standing, 0):
+        wait_until(lambda: ask(standing, has_bases))
+        yield standing
+
+
+async def has_bases(client):
+    return any(member.bases.ids for member in await client.read(list_bases, NoParameters()))
+
+
+@pytest.fixture
+def aios(net, monkeypatch):
+    monkeypatch.chdir(net.layout.root.parent)
+    return net.aios(Path("home").absolute())
+
+
+def ask(net, question):
+    async def run():
+        async with net.client() as client:
+            return await question(client)
+
+    return trio.run(run)
+
+
+def account(net):
+    alice = load_keystore(net.layout.wallet("alice"), None).address
+    return ask(net, lambda client: client.account(alice))
+
+
+def refusal(aios, *words):
+    status, out, errors = aios.run(*words)
+    assert status != 0, out
+    return errors
+
+
+def check_run(net, aios, command, summary, before):
+    """The output is that of a local run, and the summary names all that was spent."""
+    out = Path(summary["out"])
+    aios(*command, "--local", "--overwrite", "-o", f"local{out.suffix}")
+    assert out.read_bytes() == Path(f"local{out.suffix}").read_bytes()
+    assert before.balance - account(net).balance == int(summary["paid"]) + int(summary["fees"])
+
+
+@contextmanager
+def interrupted(is_due):
+    """Ctrl-C comes as soon as the journal has noted such a part."""
+    note = PartJournal.note
+
+    def note_and_stop(journal, number, *results, **changes):
+        note(journal, number, *results, **changes)
+        if is_due(journal.parts[number]):
+            raise KeyboardInterrupt
+
+    with pytest.MonkeyPatch.context() as patch:
+        patch.setattr(PartJournal, "note", note_and_stop)
+        yield
+
+
+@pytest.mark.parametrize(
+    ("command", "out", "counts"),
+    [
+        (EMBED, "a.parquet", (12, 1, 1)),
+        (PREDICT, "a.csv", (120, 0, 0)),
+        (CHAT, "a.jsonl", (4, 1, 0)),
+    ],
+)
+def test_workers_write_the_bytes_of_a_local_run(net, aios, command, out, counts):
+    before, summary = account(net), aios(*command, "-o", out, "--yes")
+    assert (summary["rows"], summary["bad_rows"], summary["cut_texts"]) == counts
+    assert summary["workers"] == [format_address(KEYS[0].address)]
+    aios("verify", "job", out, "--all")
+    job = read_record(out).parts[0].job.hex()
+    assert summary["unaudited_parts"] == bool(aios("job", "show", job)["code"])
+    assert aios("job", "wait", job)["kind"] == "batch"
+    assert command[2] in aios.run("job", "show", job)[1]
+
+    assert aios(*command, "-o", out) == summary
+    Path(out).write_text("edited")
+    assert "file_exists" in refusal(aios, *command, "-o", out)
+    assert aios(*command, "-o", out, "--overwrite") == summary
+    check_run(net, aios, command, summary, before)
+
+
+def test_nothing_leaves_before_the_user_agrees(net, aios, monkeypatch):
+    before = account(net)
+    monkeypatch.setattr(Blobs, "put", lambda *_: pytest.fail("a blob was sent"))
+    write_pretrained(Path("other"), BERT | {"num_hidden_layers": 1})
+    aios("key", "new", "poor", "--no-passphrase")
+    told = refusal(aios, *PREDICT, "-o", "b.csv", "--price", "1")
+    for words in ("Rows: 120", "about 0.1", "Everybody can read", "weights", "batch_unconfirmed"):
+        assert words in told
+    for words, *line in (
+        ("output_is_input", *PREDICT, "-o", "./new.csv", "--overwrite"),
+        ("file_exists", *PREDICT, "-o", "texts.csv"),
+        ("funds_insufficient", *PREDICT, "-o", "b.csv", "--key", "poor"),
+        ("lower --price", *PREDICT, "-o", "b.csv", "--price", "9000"),
+        ("--window must be", *PREDICT, "-o", "b.csv", "--window", "1"),
+        ("--allow-batch", *EMBED[:4], "--model", "other", "-o", "b.csv"),
+    ):
+        assert words in refusal(aios, *line, "--yes")
+    with open_batch(BatchTask.PREDICT, "new.csv", "model", "b.csv"):
+        assert "account_busy" in refusal(aios, *PREDICT, "-o", "b.csv", "--yes")
+    assert account(net).next_nonce == before.next_nonce
+    assert not [*Path().glob("b.csv*")]
+
+
+def test_interruptions_pay_no_part_twice(net, aios, monkeypatch):
+    before, line = account(net), (*PREDICT, "-o", "c.csv", "--part-rows", "20", "--yes")
+    with interrupted(lambda part: part.signed):
+        assert "Repeat the command" in refusal(aios, *line)
+    assert account(net).next_nonce == before.nonce
+    assert "batch_differs" in refusal(aios, *EMBED, "-o", "c.csv", "--yes")
+
+    command = python_command("p2p_aios.cli.main", *line)
+    with subprocess.Popen(command, env=os.environ | aios.variables) as process:
+        try:
+            wait_until(lambda: account(net).next_nonce >= before.nonce + 2)
+        finally:
+            process.kill()
+
+    async def lose_answer(*arguments):
+        await submit(*arguments)
+        raise Unavailable("node_unreachable", "the answer is lost")
+
+    submit = Transactions.submit
+    monkeypatch.setattr(Transactions, "submit", lose_answer)
+    summary = aios(*line)
+    assert account(net).nonce - before.nonce == summary["parts"] == 6
+    check_run(net, aios, PREDICT, summary, before)
+
+
+def test_a_lost_output_is_bought_again_but_not_for_ever(net, aios, monkeypatch):
+    async def find_nothing(*_):
+        return None
+
+    before, line = account(net), (*PREDICT, "-o", "d.csv", "--yes")
+    with monkeypatch.context() as patch:
+        patch.setattr(Blobs, "find", find_nothing)
+        patch.setattr(batch_orders, "PATIENCE_S", 0)
+        assert "3 times in vain" in refusal(aios, *line)
+    summary = aios(*line)
+    assert 4 * int(summary["repeated_cost"]) == 3 * int(summary["paid"])
+    check_run(net, aios, PREDICT, summary, before)
+
+
+def test_who_delivers_an_undecodable_output_gets_no_further_part(net, aios, monkeypatch):
+    async def find_rubbish(*_):
+        return b"rubbish"
+
+    before = account(net)
+    monkeypatch.setattr(Blobs, "find", find_rubbish)
+    assert "except those that have cheated" in refusal(aios, *PREDICT, "-o", "g.csv", "--yes")
+    assert account(net).next_nonce == before.nonce + 1
+    assert not Path("g.csv").exists()
+
+
+def test_both_files_can_lie_in_s3(aios, bucket):
+    upload(Path("new.csv"), f"{bucket}/new.csv")
+    line = (*PREDICT[:3], f"{bucket}/new.csv", *PREDICT[4:], "-o")
+    assert "output_is_input" in refusal(aios, *line, f"{bucket}/new.csv", "--overwrite")
+    assert aios(*line, f"{bucket}/out.csv", "--yes") == aios(*line, f"{bucket}/out.csv")
+    aios(*PREDICT, "--local", "-o", "h.csv")
+    with local_copy(f"{bucket}/out.csv") as out:
+        assert out.read_bytes() == Path("h.csv").read_bytes()
+
+
+def test_the_programs_of_the_manual_get_the_same_vectors(aios, monkeypatch):
+    monkeypatch.setenv("AIOS_RPC", aios.variables["AIOS_RPC"])
+    page, names = text_of("how-to/batch-programs.md"), {}
+    for program in re.findall(r"```python\n(.*?)```", page, re.S):
+        exec(program.replace("sentence-transformers/all-MiniLM-L6-v2", "encoder"), names)
+    written = pyarrow.parquet.ParquetFile("vectors.parquet").read()["embedding"].to_pylist()
+    assert [*map(list, names["vectors"])] == written[2:4]
+
+
+def test_a_killed_workers_parts_go_to_another(net, aios):
+    with working(net, 1):
+        before = account(net)
+    try:
+        summary = aios(*PREDICT, "-o", "e.csv", "--part-rows", "20", "--window", "24", "--yes")
+    finally:
+        ask(net, lambda client: client.send_and_wait(KEYS[1], RetireWorker()))
+    jobs = ask(net, lambda client: client.jobs(is_closed=True))
+    assert any(KEYS[1].address in job.missed for job in jobs)
+    assert (len(summary["workers"]), summary["repeated_parts"]) == (1, 0)
+    check_run(net, aios, PREDICT, summary, before)
+
+
+def test_a_liars_earlier_parts_are_done_again(net, aios):
+    line = (*PREDICT, "-o", "f.csv", "--yes")
+    with working(net, 2):
+        # Its first start is slow. The other worker must not finish the next batch meanwhile.
+        assert aios(*PREDICT, "-o", "warm.csv", "--yes")["parts"] == 2
+        before = account(net)
+        with interrupted(lambda part: part.is_fetched and part.worker == KEYS[2].address):
+            refusal(aios, *line, "--part-rows", "6")
+    with working(net, 2, faked=1) as liar:
+        summary = aios(*line)
+    assert summary["struck"] == [liar]
+    assert liar not in summary["workers"]
+    assert int(summary["repeated_cost"]) == summary["repeated_parts"] * batch_orders.PAYMENT_MIN > 0
+    check_run(net, aios, PREDICT, summary, before)
+    aios("verify", "job", "f.csv", "--all")

@@ -1,0 +1,52 @@
+"""How the rows of a batch become parts, and what their journal refuses."""
+
+import io
+import sqlite3
+from contextlib import closing
+
+import pytest
+
+from compute.batch.models import ChosenModel
+from compute.batch.parts import encode_rows
+from compute.sdk.batch_journal import open_part_journal
+from compute.sdk.batch_rows import RowSpool
+from p2p_aios.errors import Corrupt
+from p2p_aios.types.batches import PART_BYTES_MAX, BatchModel, BatchTask
+from p2p_aios.types.pretrained import EmbeddingRule, Pooling, PretrainedBase
+
+BASE = PretrainedBase("", bytes(32), 22_000_000)
+MODEL = BatchModel(BatchTask.EMBED, BASE, embedding=EmbeddingRule(Pooling.MEAN, 256, True))
+
+
+@pytest.mark.parametrize(
+    ("count", "size", "workers", "part_rows", "expected"),
+    [
+        (0, 70, 2, None, []),
+        (2, 70, 5, None, [1, 1]),
+        (9, 70, 3, None, [3, 3, 3]),
+        (2000, 70, 2, None, [500] * 4),
+        (1200, 70, 2, None, [300] * 4),
+        (10, 70, 2, 4, [4, 4, 2]),
+        (9, 1 << 20, 1, 100, [4, 4, 1]),
+    ],
+)
+def test_parts_hold_all_rows_in_order(count, size, workers, part_rows, expected):
+    spool = RowSpool(io.BytesIO(), ChosenModel(MODEL, (), BASE, "", 384))
+    rows = [(b"%d" % number).ljust(size) for number in range(count)]
+    for row in rows:
+        spool.add(row)
+    parts = [spool.rows(part) for part in spool.divide(workers, part_rows)]
+    assert [*map(len, parts)] == expected
+    assert [row for part in parts for row in part] == rows
+    assert all(len(encode_rows(part)) <= PART_BYTES_MAX for part in parts)
+
+
+def test_another_file_in_the_place_of_the_journal_stays_as_it_is(tmp_path):
+    (tmp_path / "text").write_text("notes of the user")
+    with closing(sqlite3.connect(tmp_path / "database")) as database:
+        database.execute("CREATE TABLE part (name)")
+    for path in [*tmp_path.iterdir()]:
+        before = path.read_bytes()
+        with pytest.raises(Corrupt, match="batch_journal_damaged"), open_part_journal(path):
+            pass
+        assert path.read_bytes() == before
