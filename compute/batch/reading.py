@@ -100,6 +100,8 @@ def _read(path: Path, chosen: ChosenModel, options: ReadingOptions, notes: list[
         header = pa.table(names)
         kept = _find_columns(header, *options.keep)
         if chosen.model.task is BatchTask.EMBED:
+            if not options.text and len(names) == 1 and column_key(only := min(names)) != "text":
+                notes.append(f"the column {quoted(only)} is embedded; see --text and --no-header")
             yield from _read_texts(table, header, kept, options.text)
         else:
             yield from _read_inputs(table, header, kept, cast(TrainedModel, chosen.source), notes)

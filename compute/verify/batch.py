@@ -29,6 +29,7 @@ from p2p_aios.ledger.compute.parts import part_of
 from p2p_aios.ledger.compute.queries import JobView
 from p2p_aios.ledger.compute.records import JobStatus
 from p2p_aios.sdk import Client
+from p2p_aios.tables.options import DEFAULT_OPTIONS
 from p2p_aios.tables.s3 import exists, local_copy
 from p2p_aios.types.batches import PART_BYTES_MAX
 from p2p_aios.types.compute import JobKind
@@ -127,13 +128,10 @@ def _open_model(record: BatchRecord, name: str | Path) -> ChosenModel:
 
 
 def _list_assumed(options: ReadingOptions) -> tuple[str, ...]:
-    own, usual = (
-        asdict(o.table) | {"positive": o.positive, "threshold": o.threshold}
-        for o in (options, ReadingOptions())
-    )
-    return tuple(
-        f"--{name.replace('_', '-')} {own[name]!r}" for name in own if own[name] != usual[name]
-    )
+    texts = tuple(name for name in options.table.text if name != options.text)
+    own = {"text": texts, "positive": options.positive, "threshold": options.threshold}
+    usual, given = asdict(DEFAULT_OPTIONS), (asdict(options.table) | own).items()
+    return tuple(f"{name}={value!r}" for name, value in given if value != usual.get(name))
 
 
 @dataclass(slots=True)
