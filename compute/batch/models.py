@@ -71,7 +71,7 @@ def _choose_trained(task: BatchTask, folder: Path, on_progress: OnStep) -> Chose
     if not is_exact(spec):
         why = "a PyTorch module gives other bits on other machines; use `aios model predict`"
         raise Invalid("model_inexact", why)
-    sizes = base and find_base(base, on_progress=on_progress).architecture
+    sizes = find_base(base, on_progress=on_progress).architecture if base else None
     if task is BatchTask.PREDICT:
         source.check_predicts()
         width = max(1, len(source.classes))
