@@ -6,7 +6,7 @@ from typing import Any, Final
 
 from compute.exact.transformer.architecture import unsupported
 from compute.pretrained.config import malformed, read_document, read_settings
-from compute.pretrained.files import FetchFile, Pretrained
+from compute.pretrained.files import FindFile, Pretrained
 from p2p_aios.errors import Invalid
 from p2p_aios.types.pretrained import EmbeddingRule, Pooling
 
@@ -68,7 +68,7 @@ def _read_pooling(path: Path) -> Pooling:
     return _POOLINGS[name]
 
 
-def _read_length(pretrained: Pretrained, fetch: FetchFile, settings: dict[str, Any]) -> int:
+def _read_length(pretrained: Pretrained, fetch: FindFile, settings: dict[str, Any]) -> int:
     tokenizer, most = read_settings(fetch("tokenizer_config.json")), pretrained.architecture.context
     if tokenizer.get("truncation_side", "right") != "right":
         raise unsupported("it cuts off the beginning of a long text (truncation_side)")

@@ -22,7 +22,7 @@ from p2p_aios.types.pretrained import PretrainedBase
 from p2p_aios.units import Hash
 
 _M = TypeVar("_M", Encoder, Decoder)
-FetchFile = Callable[[str], Path | None]
+FindFile = Callable[[str], Path | None]
 SHARDS_MAX: Final = 256
 _OPTIONAL: Final = (
     "tokenizer_config.json",
@@ -76,7 +76,7 @@ class Pretrained:
             raise unsupported(f"it has a head ({head}), as a classifier or a reranker has")
 
     @contextmanager
-    def further_files(self, renew: bool = False) -> Iterator[FetchFile]:
+    def further_files(self, renew: bool = False) -> Iterator[FindFile]:
         """Gives files of the same folder or commit that `id` does not cover."""
         if not self.hub_name:
             yield lambda file: _existing(self.folder / file)
@@ -143,7 +143,7 @@ def open_pretrained(
 def _read(
     folder: Path,
     commit: str | None,
-    fetch: FetchFile,
+    fetch: FindFile,
     report: Callable[[str, float], None],
     parameters_max: int | None,
 ) -> Pretrained:
@@ -169,7 +169,7 @@ def _read(
         return pretrained
 
 
-def _fetch_weights(fetch: FetchFile) -> dict[str, Path]:
+def _fetch_weights(fetch: FindFile) -> dict[str, Path]:
     if whole := fetch(_WEIGHTS):
         return {_WEIGHTS: whole}
     if (index := fetch(_INDEX)) is None:
