@@ -59,7 +59,8 @@ def s3_server():
             **{f"{part}.localSocket": f"{folder}/{part}.sock" for part in ("s3", "filer")},
         }
         command = [f"{KIT}/bin/weed", "server", *(f"-{n}={v}" for n, v in options.items())]
-        with subprocess.Popen(command, cwd=folder, env=LOCAL | {"TMPDIR": folder}) as server:
+        env = LOCAL | {"TMPDIR": folder, "WEED_MASTER_VOLUME_GROWTH_COPY_1": "1"}
+        with subprocess.Popen(command, cwd=folder, env=env) as server:
             try:
                 url = f"http://127.0.0.1:{ports['s3.port']}"
                 while not has_bucket(url):

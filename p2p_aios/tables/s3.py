@@ -21,7 +21,9 @@ from p2p_aios.errors import AiosError, Invalid, Unavailable
 
 BLOCK_BYTES: Final = 8 << 20
 CONNECT_S_MAX: Final = 5
-SILENCE_S_MAX: Final = 20
+LOOKUP_S_MAX: Final = 8
+SILENCE_S_MAX: Final = 300
+"""A server may say nothing while it copies a large object."""
 ATTEMPTS_MAX: Final = 3
 _PASSING: Final = re.compile(r"NETWORK|TIMEOUT|SLOW_DOWN|THROTTL|UNAVAILABLE|INTERNAL|status 5")
 
@@ -50,8 +52,10 @@ def exists(name: str | Path) -> bool:
     """Whether there is such a file. A missing bucket is an error."""
     if not is_s3(name):
         return Path(name).exists()
-    with open_s3(name) as (s3, key):
-        if s3.get_file_info(key).is_file:
+    with open_s3(name, LOOKUP_S_MAX) as (s3, key):
+        if (kind := s3.get_file_info(key).type.name) == "Directory":
+            raise Invalid("data_address_wrong", f"s3://{key} is a prefix: name one object")
+        if kind == "File":
             return True
         bucket = key.partition("/")[0]
         with suppress(OSError):  # Who may use only a prefix may not ask for the bucket.
@@ -108,13 +112,13 @@ def upload(path: Path, name: str | Path, *, overwrite: bool = True) -> None:
 
 
 @contextmanager
-def open_s3(name: str | Path) -> Iterator[tuple[Any, str]]:
+def open_s3(name: str | Path, silence_s: int = SILENCE_S_MAX) -> Iterator[tuple[Any, str]]:
     """pyarrow's file system, and the path in it. Of a server's error only the kind is passed on,
     because its text can quote the signed request."""
     key = object_key(name)
     variables = frozenset(pair for pair in os.environ.items() if pair[0].startswith("AWS_"))
     try:
-        yield _connect(variables), key
+        yield _connect(variables, silence_s), key
     except OSError as error:
         if not (kind := re.search(r"AWS Error (\w+( \(HTTP status \d+\))?)", str(error))):
             raise
@@ -130,8 +134,8 @@ def open_s3(name: str | Path) -> Iterator[tuple[Any, str]]:
         ) from None
 
 
-@lru_cache(maxsize=1)
-def _connect(variables: frozenset[tuple[str, str]]) -> Any:
+@lru_cache(maxsize=2)
+def _connect(variables: frozenset[tuple[str, str]], silence_s: int) -> Any:
     """pyarrow finds the credentials itself, but not the endpoint."""
     from pyarrow import fs
 
@@ -144,7 +148,7 @@ def _connect(variables: frozenset[tuple[str, str]]) -> Any:
         region=region or ("us-east-1" if endpoint else None),
         tls_ca_file_path=given("AWS_CA_BUNDLE") or profile("ca_bundle"),
         connect_timeout=CONNECT_S_MAX,
-        request_timeout=SILENCE_S_MAX,
+        request_timeout=silence_s,
         retry_strategy=fs.AwsDefaultS3RetryStrategy(ATTEMPTS_MAX - 1),
         background_writes=False,  # They would queue the whole file in memory.
     )

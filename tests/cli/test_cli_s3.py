@@ -51,6 +51,8 @@ def test_a_write_is_whole_or_absent(bucket, monkeypatch):
     assert get(name) == data
     with s3.open_s3(bucket) as (files, key):
         assert [f"s3://{file.path}" for file in files.get_file_info(FileSelector(key))] == [name]
+    with pytest.raises(Invalid, match="is a prefix"):
+        get(bucket)
     assert get(put(name, b"")) == b""
 
 
@@ -83,6 +85,7 @@ def test_a_table_comes_back_through_an_interrupted_dataset(run, home, bucket, mo
     assert run("--json", "pump", "status", dataset).json["progress"] == "interrupted"
     assert "dataset_missing" in run("pump", "out", dataset, out).err
     assert run("pump", "resume", dataset).code == 0
+    assert f"no unfinished pump for {dataset}" in run("pump", "resume", dataset).err
     assert list((home / "pump").iterdir()) == []
     assert run("--json", "pump", "status", dataset + "/").json["progress"] == "complete"
     assert run("--json", "pump", "verify", dataset).json["rows"] == 30
@@ -154,5 +157,5 @@ def test_a_profile_gives_the_endpoint(s3_server, tmp_path, monkeypatch, lines):
     (tmp_path / "config").write_text(f"[profile lab]\n{lines}endpoint_url = {s3_server}\n")
     monkeypatch.setenv("AWS_CONFIG_FILE", str(tmp_path / "config"))
     monkeypatch.setattr("pyarrow.fs.S3FileSystem", dict)
-    options = s3._connect.__wrapped__(frozenset({("AWS_PROFILE", "lab")}))
+    options = s3._connect.__wrapped__(frozenset({("AWS_PROFILE", "lab")}), 1)
     assert options["endpoint_override"] == s3_server

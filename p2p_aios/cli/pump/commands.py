@@ -216,7 +216,7 @@ def resume(
     \b
     aios pump resume customers/
     """
-    order = open_journal(journal_folder(dataset, _work()), is_read_only=True).plan.order
+    order = open_journal(_unfinished(dataset), is_read_only=True).plan.order
     place = open_place(order.source, password_file, ask_password, is_source=True)
     _fill(resume_intake, place, order, dataset, jobs, owning, clustered)
 
@@ -244,7 +244,7 @@ def stop(dataset: DatasetArgument) -> None:
     \b
     aios pump stop customers/
     """
-    emit_fields({"stopped": stop_pump(journal_folder(dataset, _work()))})
+    emit_fields({"stopped": stop_pump(_unfinished(dataset))})
 
 
 @app.command()
@@ -290,6 +290,14 @@ def _fill(
 
 def _work() -> Path:
     return current().home / "pump"
+
+
+def _unfinished(dataset: Path) -> Path:
+    folder = journal_folder(dataset, _work())
+    if is_s3(dataset) and not (folder / JOURNAL).exists():
+        name = f"s3://{object_key(dataset)}"
+        raise Invalid("dataset_missing", f"this machine has no unfinished pump for {name}")
+    return folder
 
 
 @contextmanager
