@@ -104,6 +104,10 @@ def lasting(value, place=""):
             return {name: lasting(part, f"{place}/{name}") for name, part in value.items()}
         case list() if place.endswith("/required"):
             return dict.fromkeys(value)
+        case list() if place.endswith(("/keys", "/signatures")):  # More may follow the old ones.
+            return dict(enumerate(lasting(part, place) for part in value))
+        case list() if place.endswith("/tools"):
+            return {tool["name"]: lasting(tool, place) for tool in value}
         case list():
             return [lasting(part, place) for part in value]
         case str() if known := DRAWN_ID.fullmatch(value) or REFUSAL.fullmatch(value):
