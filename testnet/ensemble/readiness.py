@@ -4,6 +4,7 @@ import logging
 import time
 from collections.abc import Iterable
 from contextlib import suppress
+from pathlib import Path
 from typing import TYPE_CHECKING, Final
 
 import trio
@@ -11,6 +12,7 @@ import trio
 from p2p_aios.errors import AiosError, Unavailable
 from p2p_aios.system.terminal import join_lines
 from p2p_aios.types.views import GatewayState
+from p2p_aios.units import Address
 from testnet.ensemble.ensemble import Ensemble
 from testnet.ensemble.logs import tail
 from testnet.ensemble.service import ServiceProcess
@@ -26,8 +28,6 @@ REGISTERED: Final = '"event": "registered"'
 """What `aios worker join --json` prints when the cluster and the chain know the worker."""
 LOG_LINES: Final = 12
 """How many lines of the child's log the error message shows."""
-STATING_BLOCKS: Final = 120
-"""For so long, a new testnet waits until its validators have told the chain their bases."""
 LOG = logging.getLogger("aios.testnet")
 
 
@@ -61,8 +61,10 @@ async def _missing(ensemble: Ensemble, clients: "Clients") -> tuple[str, ...]:
             missing.append(name)
         elif status.gateway in (GatewayState.STARTING, GatewayState.DOWN):
             missing.append(f"gateway of {name}")
-        elif plan.batches and status.height < STATING_BLOCKS and not missing:
-            missing += [] if await _knows_bases(clients[name]) else ["pretrained models"]
+        elif plan.batches and await _owes_bases(
+            clients[name], status.validator, ensemble.layout.node(name)
+        ):
+            missing.append(f"pretrained models of {name}")
     workers = {worker.name for worker in plan.workers}
     # Do not ask the chain: it lists workers of an earlier run that have not started again yet.
     missing += [
@@ -73,15 +75,18 @@ async def _missing(ensemble: Ensemble, clients: "Clients") -> tuple[str, ...]:
     return tuple(missing)
 
 
-async def _knows_bases(client: "Client") -> bool:
-    """Before that, nobody would audit a batch."""
+async def _owes_bases(client: "Client", validator: Address | None, folder: Path) -> bool:
+    """Until a validator has told the chain its bases, it audits no batch of them."""
     from p2p_aios.ledger.learning.bases import list_bases
     from p2p_aios.ledger.query import NoParameters
+    from p2p_aios.node.config import load_config
 
     with suppress(AiosError):
         members = await client.read(list_bases, NoParameters())
-        return all(member.bases.ids or member.bases.owners for member in members)
-    return False
+        silent = [it.validator for it in members if not (it.bases.ids or it.bases.owners)]
+        compute = load_config(folder / "config.toml").compute if validator in silent else None
+        return bool(compute and compute.bases)
+    return True
 
 
 def require_hope(services: Iterable[ServiceProcess]) -> None:

@@ -124,7 +124,7 @@ async def test_a_part_goes_through_the_operators_cluster(testnet: Standing, tmp_
         await client.put_blob(PART)
         await client.wait(id := await client.send(alice, order_part(arguments)))
         with trio.fail_after(WAIT_S_MAX):
-            while (job := await client.job(id)).status is not JobStatus.SETTLED:
+            while (job := await client.job(id)).state is not JobStatus.SETTLED:
                 await trio.sleep(0.2)
         assert await client.get_blob(job.receipt.output) == output
 
