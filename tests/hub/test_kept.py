@@ -84,6 +84,7 @@ async def test_room_and_time_are_bounded_and_a_flood_spares_others(monkeypatch, 
     assert (store.find(modest, "mine"), store.find(late, "mine")) == (None, 2)
     autojump_clock.jump(kept.KEPT_S_MAX)
     assert store.find(late, "mine") is None
-    with trio.move_on_after(2 * kept.SWEEP_S):
+    with trio.move_on_after(2 * kept.SWEEP_S) as scope:
         await store.run()
+    assert scope.cancelled_caught
     assert (store.size, store.find(late, "mine")) == (0, None)
