@@ -74,7 +74,9 @@ def _first_version(skills: Mapping[Skill, ModelSkill]) -> dict[Skill, ModelSkill
         kept = {name: own for name, own in schema["properties"].items() if name not in names}
         return schema | {"properties": kept}
 
-    first = {skill: copy(own) for skill, own in skills.items() if skill is not Skill.COMPLETE}
+    first: dict[Skill, ModelSkill] = {
+        skill: copy(own) for skill, own in skills.items() if skill is not Skill.COMPLETE
+    }
     for own in first.values():
         if added := getattr(own, "added", ()):
             own.input_schema = without(own.input_schema, added)
