@@ -17,7 +17,6 @@ from compute.export.model import TrainedModel
 from compute.planning.tables import OnWarning, log
 from compute.sdk.answer_checks import (
     recompute_answer,
-    recompute_pretrained,
     verify_answer,
     verify_answer_offline,
 )
@@ -51,7 +50,7 @@ __all__ = [
     "quote_dispute",
     "read_receipt",
     "recompute_answer",
-    "recompute_pretrained",
+
     "verify_answer",
     "verify_answer_offline",
 ]  # fmt: skip

@@ -155,6 +155,10 @@ def verify_answer_offline(
     if changes := find_changes(receipt):
         return AnswerVerification(changes)
     if receipt.claim.base is not None:
+        if folder is not None:
+            return AnswerVerification(
+                ("the receipt is not of a trained model, but of a pretrained one",)
+            )
         return _check_pretrained(receipt, receipt.claim.base)
     if (
         folder is not None
@@ -186,9 +190,14 @@ def verify_answer_offline(
 
 
 def recompute_answer(
-    verification: AnswerVerification, receipt: AnswerReceipt, model: TrainedModel
+    verification: AnswerVerification, receipt: AnswerReceipt, model: TrainedModel | None = None
 ) -> AnswerVerification:
-    """Calculate the answer again. Raises Invalid: `answer_unrepeatable`, and as `Engine`."""
+    """Calculate the answer again. model: by default the pretrained one that the receipt names.
+
+    Raises Invalid: `answer_unrepeatable`, and as `Engine` and `recompute_pretrained`.
+    """
+    if model is None:
+        return recompute_pretrained(verification, receipt)
     claim = receipt.claim
     cids = cid_of(write_parameters(model.parameters)), model.features.cid
     if not is_exact(model.family.spec):
@@ -216,7 +225,7 @@ def recompute_pretrained(
     from compute.pretrained.embedding import embedding_rule
 
     if (base := receipt.claim.base) is None:
-        raise Invalid("answer_unrepeatable", "the receipt names no pretrained model")
+        raise Invalid("answer_unrepeatable", "the receipt names a trained model; give it")
     check_pretrained(base)
     if folder is None and not base.name:
         pretrained = find_base(base, None, on_progress)

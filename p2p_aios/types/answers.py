@@ -23,7 +23,7 @@ from p2p_aios.units import Address, Amount, Cid, Hash, Height, Signature
 ANSWER_VERSION: Final = 2
 """Of all that leads from an input to its output: `compute.answers`, and the arithmetic."""
 INPUT_BYTES_MAX: Final = 32 << 10
-LONG_INPUT_BYTES_MAX: Final = 62 << 10
+LONG_INPUT_BYTES_MAX: Final = 60 << 10
 """In version 2. With its claim, an input must fit the transaction that disputes it."""
 EMBEDDED_TOKENS_MAX: Final = 512
 CHAT_TOKENS_MAX: Final = 2048

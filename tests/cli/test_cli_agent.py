@@ -5,6 +5,7 @@ import shutil
 from base64 import b64encode
 from dataclasses import replace
 
+import httpx
 import pytest
 
 from compute.export.proofs import read_proofs
@@ -71,6 +72,22 @@ def test_an_answer_as_json_is_a_receipt_too(served, receipt, run):
     assert (changed.code, "'output' of the answer differs" in changed.out) == (1, True)
 
 
+def test_any_caller_gets_its_receipt_and_the_proofs(served, receipt, run, monkeypatch):
+    monkeypatch.setenv("AIOS_API_KEY", key := "4f0c9a1e6b7d42c8a35e19d07b6c2f81")
+    body = {"model": "plans", "messages": [{"role": "user", "content": json.dumps(ROW)}]}
+    headers, hub = {"authorization": f"Bearer {key}"}, ("--hub", served[1])
+    answer = httpx.post(f"{served[1]}/v1/chat/completions", json=body, headers=headers)
+    receipt.write_text(answer.text)
+    assert "--hub URL" in run("verify", "answer", "answer.json").err
+    assert run("verify", "answer", "answer.json", *hub).code == 0
+    assert run("agent", "receipt", answer.json()["id"], *hub, "-o", "kept.json").code == 0
+    assert run("verify", "answer", "kept.json").code == 0
+    found = run("agent", "receipt", "plans", *SET, *hub).json
+    assert found["signature"] == answer.json()["receipt"]["signature"]
+    monkeypatch.setenv("AIOS_API_KEY", key[::-1])
+    assert run("agent", "receipt", answer.json()["id"], *hub).code == 1
+
+
 def test_a_decision_names_its_threshold(run, tmp_path):
     features = stamp_features(replace(FEATURES, decision=DecisionRule("senior", "0.05")))
     export(folder := tmp_path / "plans", features=features)
@@ -96,7 +113,7 @@ def test_odd_values_and_unchecked_fields_are_named(served, receipt, run):
         (lambda own: own | {"proofs": "AAAA"}, "receipt_malformed"),
         (lambda own: own | {"signature": "00"}, "receipt_malformed"),
         (lambda own: own | {"input": {"age": 10**400}}, "receipt_malformed"),
-        (lambda own: own | {"claim": own["claim"] | {"version": 2}}, "receipt_too_new"),
+        (lambda own: own | {"claim": own["claim"] | {"version": 3}}, "receipt_too_new"),
     ],
 )
 def test_unfit_receipts(receipt, run, change, code):

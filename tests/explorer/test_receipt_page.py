@@ -15,6 +15,7 @@ from p2p_aios.types.datasets import DataUse, Purpose
 from p2p_aios.types.governance import ExecuteProposal
 from p2p_aios.types.model import ModelKind, ModelSpec, Objective
 from p2p_aios.types.model_records import ImportModel
+from p2p_aios.types.pretrained import EmbeddingRule, Pooling
 from p2p_aios.units import ZERO_HASH
 from tests.explorer.answering import AGENT, INPUT, OUTPUT, claim_of, signed
 from tests.explorer.auditing import MARKUP, train_fairly
@@ -75,12 +76,12 @@ def changed(receipt):
         (text.replace('"age"', '"age": 17, "age"'), "malformed", "twice"),
         (text.replace("null", "1e999", 1), "malformed", "too large"),
         (good | {"input": {"text": "\ud800"}}, "malformed", "UTF-8"),
-        (good | {"input": {"text": "x" * 40_000}}, "malformed", "larger than"),
+        (good | {"input": {"text": "x" * 70_000}}, "malformed", "larger than"),
         ("[" * 100_000 + "]" * 100_000, "malformed", "nested"),
         (good | {"verified": True}, "malformed", "`verified`"),
         (claiming(is_ai_generated="yes"), "malformed", "`is_ai_generated`"),
         (claiming(skill="guess"), "malformed", "guess"),
-        (claiming(version=2), "malformed", "newer AIOS"),
+        (claiming(version=3), "malformed", "newer AIOS"),
     ]
 
 
@@ -93,6 +94,8 @@ def misclaimed(solo, claim, imported):
     unrecorded = replace(claim, agent=None, model=None)
     return [
         (saying(), "genuine", ""),
+        (saying(imported, rules=2, embedding=EmbeddingRule(Pooling.CLS, 9, True)), "genuine", ""),
+        (saying(rules=2), "genuine", "takes disputes"),
         (saying(imported), "genuine", ""),
         (saying(imported, features=OTHER), "genuine", "the chain names none"),
         (saying(unrecorded, weights=cid_of(b"model 0")), "genuine", ""),

@@ -57,8 +57,8 @@ class AgentChain:
 
 
 @asynccontextmanager
-async def open_chain():
-    genesis = replace(GENESIS, chapters=CHAPTERS, timestamp_ms=time.time_ns() // 10**6)
+async def open_chain(chapters=CHAPTERS):
+    genesis = replace(GENESIS, chapters=chapters, timestamp_ms=time.time_ns() // 10**6)
     async with (
         open_solo(genesis, VALIDATOR) as solo,
         serving(backend=solo) as served,

@@ -59,17 +59,19 @@ def verify_answer(
     aios verify answer answer.json --recompute
     aios verify answer answer.json --hub http://127.0.0.1:8700
     """
+    from compute.export.manifest import is_model_folder
     from compute.sdk import agents
+    from compute.sdk.answer_checks import recompute_pretrained
 
     receipt = agents.read_receipt(file)
-    if receipt.claim.base is None:
+    if receipt.claim.base is None or (model and is_model_folder(str(model))):
         proven = ask_hub(hub, lambda client: client.with_proofs(receipt)) if hub else receipt
         checks = _check_trained(proven, file, recompute, model)
     else:
         checks = agents.verify_answer_offline(receipt)
-        if recompute and not checks.differences:
+        if (recompute or model) and not checks.differences:
             with open_steps() as show:
-                checks = agents.recompute_pretrained(checks, receipt, model, show)
+                checks = recompute_pretrained(checks, receipt, model, show)
     _tell(receipt, checks, file)
 
 

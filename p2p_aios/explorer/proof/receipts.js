@@ -5,7 +5,7 @@ import { bytesToHex, hexToBytes, sha256, signingDigest, utf8ToBytes } from "./co
 import { ProofFault } from "./fault.js";
 
 const VERSION = 2;
-const INPUT_BYTES_MAX = 62 << 10;
+const INPUT_BYTES_MAX = 60 << 10;
 const NAME_BYTES_MAX = 64;
 const STRINGS = /"[^"\\]*(?:\\.[^"\\]*)*"(\s*:)?/g;
 

@@ -6,14 +6,26 @@ from random import Random
 import pytest
 
 from p2p_aios.codec import schema
+from p2p_aios.crypto.hashing import sha256
+from p2p_aios.errors import Invalid
 from p2p_aios.ledger.agents import disputes, queries
 from p2p_aios.ledger.agents.queries import AgentStatus
-from p2p_aios.ledger.agents.records import DISPUTES_OPEN_MAX
+from p2p_aios.ledger.agents.records import DISPUTED_QUESTIONS, DISPUTES_OPEN_MAX
 from p2p_aios.ledger.chapters import FIRST_EDITIONS
 from p2p_aios.ledger.jury import answer_seal
+from p2p_aios.ledger.state import State
 from p2p_aios.types import agents
-from p2p_aios.types.answers import AnswerFinding, DisputeStatus, ReportDispute, SealDispute
+from p2p_aios.types.answers import (
+    INPUT_BYTES_MAX,
+    LONG_INPUT_BYTES_MAX,
+    AnswerFinding,
+    DisputeStatus,
+    ReportDispute,
+    SealDispute,
+    Skill,
+)
 from p2p_aios.types.model import ModelKind, ModelSpec
+from p2p_aios.types.pretrained import PretrainedBase
 from p2p_aios.types.proposals import RollBackModel
 from p2p_aios.units import AIOS, ZERO_HASH
 from tests.ledger.agents.entries import BOND, LISTING, OUTPUT, PRICE, collection, disputing, entry
@@ -31,9 +43,9 @@ TORCH = ModelSpec(ModelKind.TORCH, (64, 10), module="nets:Net", size=100)
 TRUE, FALSE = AnswerFinding(OUTPUT), AnswerFinding(ZERO_HASH)
 
 
-def trained(**changes):
+def trained(editions=EDITIONS, **changes):
     """Model 1 was trained, and model 2 imported."""
-    world = World(replace(PARAMS, epoch_blocks=1200), chapters=EDITIONS)
+    world = World(replace(PARAMS, epoch_blocks=1200), chapters=editions)
     world.register_workers()
     task = world.last_id(ALICE, make_task(rounds=1, **changes))
     world.block()
@@ -169,6 +181,30 @@ def test_only_what_the_agent_has_signed_can_be_disputed(world):
 def test_an_agent_is_held_to_its_model_whatever_it_names(world):
     id = world.last_id(BOB, disputing(world.chain_id, ALICE, model=2))
     assert queries.get_dispute.answer(world.state, PARAMS, queries.GetDispute(id)).model == 1
+
+
+def test_the_longest_input_of_version_2_can_be_disputed(world, monkeypatch):
+    monkeypatch.setattr("tests.ledger.world.FEE_BYTES", 64 << 10)
+    input = b"x" * LONG_INPUT_BYTES_MAX
+    largest = dict.fromkeys(("model", "seed", "height"), 2**40) | {"name": "n" * 64}
+    largest |= {"task": ZERO_HASH, "base": PretrainedBase("n" * 240, ZERO_HASH, 2**48)}
+    action = disputing(world.chain_id, ALICE, rules=2, input=sha256(input), **largest)
+    action = replace(action, input=input[:INPUT_BYTES_MAX], rest=input[INPUT_BYTES_MAX:])
+    assert world.do((BOB, replace(action, rest=b"x"))) == ("receipt_forged",)
+    id = world.last_id(BOB, action)
+    kept = State(world.state).require(DISPUTED_QUESTIONS, id)
+    assert (kept.question.version, kept.question.input + kept.rest) == (2, input)
+    judge(world, id, FALSE, FALSE, FALSE)
+    assert status(world, id) is DisputeStatus.UPHELD
+
+
+@pytest.mark.parametrize("changes", [{"rules": 2}, {"skill": Skill.COMPLETE}])
+def test_version_1_refuses_the_block_of_a_newer_dispute(changes):
+    world = trained(tuple(replace(e, version=1) if e.chapter == "agents" else e for e in EDITIONS))
+    world.last_id(ALICE, entry(ALICE))
+    assert world.do((BOB, disputing(world.chain_id, ALICE))) == ("ok",)
+    with pytest.raises(Invalid, match="unknown_action"):
+        world.do((BOB, disputing(world.chain_id, ALICE, **changes)))
 
 
 def test_open_disputes_are_limited(world):
