@@ -18,6 +18,9 @@ STEPS = (
     "helia",
     "asc",
     "mcp",
+    "s3",
+    "py-clients",
+    "js-clients",
     "conda",
     "compiler",
     "programs",
@@ -196,6 +199,8 @@ def test_the_tests_get_what_was_installed_at_the_second_try(checkout: Path) -> N
         ("AIOS_HELIA names no folder with Helia", 2),
         ("AIOS_WHEEL names no folder", 2),
         ("AIOS_PRETRAINED names no folder", 2),
+        ("AIOS_SEAWEEDFS names no folder", 2),
+        ("AIOS_JS_CLIENTS names no folder", 2),
         ("byzfl is not installed", 0),
     ],
 )

@@ -1,0 +1,69 @@
+"""The examples of docs/reference/hub-clients.md, with the real clients against a real hub."""
+
+import os
+import re
+import subprocess
+
+import httpx
+import pytest
+
+from tests.conftest import ROOT
+
+KITS = {"python": "AIOS_PYTHON_CLIENTS", "js": "AIOS_JS_CLIENTS"}
+PAGE = (ROOT / "docs/reference/hub-clients.md").read_text()
+PRIVATE = {"LANGSMITH_TRACING": "false", "OTEL_SDK_DISABLED": "true", "DO_NOT_TRACK": "1"}
+
+pytestmark = pytest.mark.slow
+
+
+def run_example(title, url):
+    """What it prints."""
+    language, code = re.search(rf"## {title}\n.*?```(\w+)\n(.*?)```", PAGE, re.DOTALL).groups()
+    if not (kit := os.environ.get(KITS[language])):
+        pytest.skip(f"{KITS[language]} names no folder with the clients: see .ci/install")
+    done = subprocess.run(
+        ["bin/python", "-Xutf8"] if language == "python" else ["node", "--input-type=module"],
+        input=code.replace("http://127.0.0.1:8700", url).encode(),
+        cwd=kit,
+        env=PRIVATE | {"PATH": os.environ["PATH"], "HOME": kit, "OMP_NUM_THREADS": "1"},
+        capture_output=True,
+    )
+    assert done.returncode == 0, done.stderr.decode()[-3000:]
+    return done.stdout.decode()
+
+
+def ask(url, name, **body):
+    response = httpx.post(f"{url}/agents/{name}", json=body, trust_env=False, timeout=None)
+    return response.json()["output"]
+
+
+def replies(url, *questions):
+    """The answers of one chat, each on its line."""
+    messages = []
+    for question in questions:
+        messages.append({"role": "user", "content": question})
+        text = ask(url, "assistant", arguments={"messages": messages, "max_tokens": 16})["text"]
+        assert text
+        messages.append({"role": "assistant", "content": text})
+    return "\n".join(message["content"] for message in messages[1::2])
+
+
+@pytest.mark.parametrize(
+    ("title", "more"), [("LangChain", []), ("LlamaIndex", []), ("Vercel AI", ["Go on"])]
+)
+def test_a_client_of_openai_chats_and_embeds(url, title, more):
+    texts, number, _ = run_example(title, url).rsplit("\n", 2)
+    assert texts.endswith(replies(url, "Hello", *more))
+    vector = ask(url, "intents", skill="embed", message="Hello")["embedding"]
+    assert float(number) == pytest.approx(vector[0], abs=1e-6)
+
+
+def test_the_a2a_sdk_checks_the_card_and_chats(url):
+    assert run_example("A2A SDK for JavaScript", url).endswith(replies(url, "Hello") + "\n")
+
+
+def test_the_page_names_the_versions_that_ci_installs():
+    rows = [line.split("|") for line in PAGE.splitlines() if "CI runs the example" in line]
+    pinned = re.findall(r"(?:==|@)([\d.]+)", (ROOT / ".ci/install").read_text())
+    assert len(rows) == 4
+    assert {version for row in rows for version in row[2].strip().split(", ")} <= set(pinned)
