@@ -5,4 +5,5 @@ asked), then the work: `rounds` with `commitments` and `refusals`, `assigned_job
 A contributor starts with `enrolment`, `loading` and `registration`. `standalone` runs it through
 the RPC of a node, and `examining` an examiner. `worker` runs it in an operator's Ray cluster, with
 `agent_socket`, `joining` and `actor`. `data` has the rows, and `studies` makes it a site.
+`batches` calculates the parts of batch jobs, in a `piped_child`.
 """

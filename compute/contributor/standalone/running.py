@@ -18,7 +18,7 @@ from compute.contributor.orders import ChainSource, ProvenOrders
 from compute.contributor.registration import WorkerOffer, measure_speed
 from compute.contributor.standalone.contact import PATIENCE_S_MAX, NodeContact
 from compute.contributor.standalone.errands import NodeVisit, open_tasks
-from compute.contributor.standalone.own_cluster import OwnCluster, open_runner
+from compute.contributor.standalone.own_cluster import ClusterRunner, OwnCluster, open_runner
 from compute.contributor.standalone.performing import DutyPerformer
 from compute.contributor.standalone.place import PlaceKeeper
 from compute.contributor.standalone.presence import PresenceKeeper
@@ -118,11 +118,7 @@ async def _run(
             await trio.sleep_forever()
         if config.cluster is not None:
             opening = open_runner(config.cluster, config.policy.consent.device)
-            runner = await stack.enter_async_context(opening)
-            for table in agent.tables.values():
-                table.trainer.runner = runner
-            if config.data is None:
-                runner.close()  # It has checked the cluster, and starts again if a job needs it.
+            _use_runner(agent, await stack.enter_async_context(opening))
         if config.data is None or config.further or config.policy.needs_approval:
             # A table may be meant only for studies, and be too small or too large for training.
             for origin in origins:
@@ -141,6 +137,13 @@ async def _run(
         if config.offer is not None:
             place.begin(replace(config.offer, speed=await trio.to_thread.run_sync(measure_speed)))
         await trio.sleep_forever()
+
+
+def _use_runner(agent: Agent, runner: ClusterRunner) -> None:
+    for table in agent.tables.values():
+        table.trainer.runner = runner
+    if JobKind.TRAIN not in agent.kinds:
+        runner.close()  # It has checked the cluster, and starts again if a job needs it.
 
 
 async def follow_chain(

@@ -183,13 +183,17 @@ class RayOptions:
             raise typer.BadParameter("in the cluster of an operator, name only its node with --rpc")
         return self.address, self.token_file
 
-    def place(self, head: str, keys: "KeyPair") -> str:
-        """Address of this machine in the operator's cluster. Raises as `address_towards`."""
+    def member(
+        self, head: str, token: Path, keys: "KeyPair", folder: Path
+    ) -> "partial[WorkerConfig]":
+        """This machine's place in the operator's cluster. Raises as `address_towards`."""
         from compute.contributor.enrolment import address_towards
+        from compute.contributor.worker import WorkerConfig
 
         place = self.node_ip or address_towards(head, keys.address)
         checked(check_host)(place)
-        return place
+        files = self.ray_folder or short_folder(folder), self.log_file or folder / "ray.log"
+        return partial(WorkerConfig, head, place, token, folder, *files)
 
     def own(self) -> "OwnCluster | None":
         """Raises typer.BadParameter, and as `check_token`."""
@@ -258,16 +262,13 @@ def join(
     os.environ.update(ONE_THREAD)  # before the next line imports numpy
     from compute.contributor.agent import Policy
     from compute.contributor.standalone.running import StandaloneConfig
-    from compute.contributor.worker import WorkerConfig
 
     studies, kinds = _widen(studies, work.kinds, bool(invite) or _is_invited(key))
     allowed = checked(_choose_kinds)(kinds, studies, tables, batching)
     urls, named = chain.open_nodes(as_json), chain.named()
     operators, own = cluster.operators(len(urls), consent, studies), cluster.own()
-    batches, limit = (
-        batching.consent(consent.base_parameters_max),
-        checked(parse_amount)(work.fee_max),
-    )
+    batches = batching.consent(consent.base_parameters_max)
+    limit = checked(parse_amount)(work.fee_max)
     early = checked(replace(consent, submitters=None).consent)()  # only members look up names
     site = studies.consent(early, rules.rules(), is_standalone=operators is None)
     offer, is_registered, page = work.offer(early, batches), work.is_registered, work.page
@@ -286,15 +287,9 @@ def join(
         )
         alone = StandaloneConfig(source, origin, policy, offer if is_registered else None, own)
         return _work_alone(replace(alone, further=origins[1:], page=page), keys)
-    place, url = cluster.place(operators[0], keys), current().rpc if is_registered else None
+    member, url = cluster.member(*operators, keys, kept), current().rpc if is_registered else None
     chain_id = _settle_chain(kept, named, url)
-    config = WorkerConfig(
-        ray_address=operators[0],
-        node_ip=place,
-        token_file=operators[1],
-        folder=kept,
-        ray_folder=cluster.ray_folder or short_folder(kept),
-        log_file=cluster.log_file or kept / "ray.log",
+    config = member(
         data=origin,
         policy=Policy(chain_id, limit, allowed, given, batches=batches),
         source=consent.source(chain_id, kept),

@@ -2,5 +2,5 @@
 
 Read in this order: `trial`, `roster`, `updates`, `play`; many trials in `results` and `player`;
 their figures in `tables` and `heat_map`. `grid`, `beside`, `byzfl` and `report` compare with ByzFL.
-`live` attacks a running testnet.
+`live` attacks a running testnet, and `fake_rows` makes a batch worker lie.
 """
