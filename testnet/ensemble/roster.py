@@ -7,6 +7,7 @@ import os
 from collections.abc import Mapping
 from typing import Final
 
+from compute.contributor.offering import CAPACITY
 from compute.studies import algorithms
 from compute.studies.rules import TRAININGS
 from p2p_aios.crypto.keys import format_address
@@ -133,7 +134,8 @@ def worker_service(
     modules = (word for each in plan.modules for word in ("--allow-module", each))
     bases = (f"--allow-base={name}" for name in plan.bases)
     if plan.batches is not None:
-        own_options += batch_options(plan)
+        # With more places, its bond would cover only cheaper single jobs.
+        own_options = (f"--capacity={CAPACITY}", *batch_options(plan), *own_options)
     ray_options: tuple[str, ...] = ()
     if ray is not None:
         place = ("--address", f"{ray.ip}:{ray.port}", "--node-ip", worker.ray_ip)
