@@ -21,8 +21,6 @@ from compute.sdk.batches import BatchTask, open_batch
 from p2p_aios.crypto.keys import format_address
 from p2p_aios.crypto.keystore import generate_key, load_keystore
 from p2p_aios.errors import Unavailable
-from p2p_aios.ledger.learning.bases import list_bases
-from p2p_aios.ledger.query import NoParameters
 from p2p_aios.params import PRESETS
 from p2p_aios.sdk.blobs import Blobs
 from p2p_aios.sdk.transactions import Transactions
@@ -97,12 +95,7 @@ def net(tmp_path_factory):
         batches=tuple(map(str, bases)),
     )
     with standing_testnet(root / ".testnet", wish) as standing, working(standing, 0):
-        wait_until(lambda: ask(standing, has_bases))
         yield standing
-
-
-async def has_bases(client):
-    return any(member.bases.ids for member in await client.read(list_bases, NoParameters()))
 
 
 @pytest.fixture
