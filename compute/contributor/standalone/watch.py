@@ -187,7 +187,7 @@ class DutyWatch:
         worker = (await self.prove(WORKERS, self._address)).record
         for task, number in list(self.rounds):
             await self._read_round(task, number)
-        for id in list(self.jobs):
+        for id in dict.fromkeys((*self.jobs, *(worker.parts if worker else ()))):
             await self._read_job(id)
         seats, held = (0, 0) if worker is None else (worker.seats, worker.held)
         is_searching = False

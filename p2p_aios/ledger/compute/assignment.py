@@ -55,7 +55,10 @@ def advance_jobs(env: Environment) -> None:
         for due in overdue(assigned, height)[:OVERDUE_PER_BLOCK_MAX]:
             _miss_deadline(env, state.require(JOBS, due.id))
     for due in overdue(state.require(JOB_INDEX).waiting, height)[:OVERDUE_PER_BLOCK_MAX]:
-        refund_job(env, state.require(JOBS, due.id), "no_worker")
+        if (job := state.require(JOBS, due.id)).status is JobStatus.ASSIGNED:
+            take_back_part(env, job)
+        else:
+            refund_job(env, job, "no_worker")
     chain = state.require(CHAIN)
     if chain.is_hiring:
         is_done = _assign(env, state.require(JOB_INDEX).waiting)
@@ -63,9 +66,6 @@ def advance_jobs(env: Environment) -> None:
 
 
 def _miss_deadline(env: Environment, job: ComputeJob) -> None:
-    if job.is_part:
-        take_back_part(env, job)
-        return
     if job.worker is not None:
         if job.is_standing:
             judge_work(env, job.worker, Kind.STANDING, DEFAULT_WORK, is_good=False)
@@ -100,7 +100,7 @@ def _assign(env: Environment, waiting: Sequence[Due]) -> bool:
             places = free.get(kind, {})
             candidates = [each for each in trainers.get(job.submitter, ()) if each in places]
         elif kind is JobKind.BATCH:
-            candidates = fitting.candidates(job)
+            candidates = fitting.candidates(job) if job.status is JobStatus.QUEUED else []
         elif value > covered.get(kind, value):
             # Do not ask all workers again for each of a thousand jobs that are too valuable.
             continue
@@ -164,13 +164,14 @@ def hand_over(env: Environment, job: ComputeJob, address: Address) -> None:
     """Assign a job to a worker."""
     state, deadline = env.state, Height(env.context.height + job.order.window_blocks)
     change_duties(env, address, jobs=1)
-    if job.is_part:
-        worker = state.require(WORKERS, address)
-        state.put(WORKERS, address, replace(worker, parts=(*worker.parts, job.id)))
     index = state.require(JOB_INDEX).without(job.id)
     due = Due(deadline, job.id, job.escrow)
     if job.is_standing:
         index = replace(index, standing=with_due(index.standing, due))
+    elif job.is_part:
+        index = replace(index, waiting=with_due(index.waiting, due))
+        worker = state.require(WORKERS, address)
+        state.put(WORKERS, address, replace(worker, parts=(*worker.parts, job.id)))
     else:
         index = replace(index, assigned=with_due(index.assigned, due))
     state.put(JOB_INDEX, b"", index)

@@ -148,7 +148,8 @@ class ComputeJob:
 @dataclass(frozen=True, slots=True)
 class JobIndex:
     waiting: Annotated[tuple[Due, ...], Size(0, JOBS_OPEN_MAX)]
-    """In the order in which they started to wait."""
+    """In the order in which they started to wait. An assigned part stays here, by its deadline:
+    contributors of 0.12.0 search the other two lists, and would stop at the record of a part."""
     assigned: Annotated[tuple[Due, ...], Size(0, JOBS_OPEN_MAX)]
     """Ascending by deadline."""
     standing: Annotated[tuple[Due, ...], Size(0, WORKERS_MAX)] = ()

@@ -59,7 +59,7 @@ def order_part(arguments):
 async def test_a_worker_without_data_delivers_and_a_liar_fakes_its_share(tmp_path):
     arguments, output = make_part(tmp_path / "bert")
     consent, folder = BatchConsent(AllowedBases((str(tmp_path / "bert"),))), tmp_path / "worker"
-    async with open_rig(tmp_path) as rig, trio.open_nursery() as nursery:
+    async with open_rig(tmp_path, has_events=False) as rig, trio.open_nursery() as nursery:
 
         async def deliver():
             (job,) = await rig.solo.act((ALICE, order_part(arguments)))

@@ -15,7 +15,7 @@ from p2p_aios.ledger.compute.audits import AUDITS, cover_of
 from p2p_aios.ledger.compute.fitting import FittingWorkers
 from p2p_aios.ledger.compute.parts import drawn_rows
 from p2p_aios.ledger.compute.queries import GetOffers, ListJobs, get_offers, list_jobs, view_job
-from p2p_aios.ledger.compute.records import JobStatus, Worker
+from p2p_aios.ledger.compute.records import JOB_INDEX, JobStatus, Worker
 from p2p_aios.ledger.lookup import read_worker
 from p2p_aios.ledger.state import State
 from p2p_aios.types.activation import AdoptChapter, Edition
@@ -172,6 +172,7 @@ def test_parts_of_one_block_are_spread_evenly():
     world.block(*(world.transaction(ALICE, part_order(), nonce=nonce) for nonce in range(9)))
     world.block()
     assert [read_worker(world.state, address).held for address in BY_ADDRESS] == [3, 3, 3]
+    assert not State(world.state).require(JOB_INDEX).assigned, "contributors of 0.12.0 read these"
 
 
 def test_a_missed_part_waits_for_a_busy_worker_and_is_refunded_in_the_end():
