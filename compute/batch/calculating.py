@@ -19,6 +19,7 @@ from compute.answers.opening import open_blobs
 from compute.answers.skills import (
     SEED,
     Json,
+    ModelSkill,
     canonical,
     is_exact_number,
     malformed,
@@ -88,8 +89,7 @@ def _load(model: BatchModel, blobs: tuple[bytes, ...]) -> _Answering:
         skill.encoder.embed([[0]])
         return partial(_in_slices, partial(_embed, skill, model.embedding), TEXTS_TOGETHER)
     if model.task is BatchTask.CHAT and source:
-        require_skill(skills_of(source), Skill.CHAT)
-        return partial(_chat, Engine(source))
+        return partial(_chat, require_skill(skills_of(source), Skill.CHAT), Engine(source))
     raise Invalid("job_inputs", "the model does not fit the task of the batch")
 
 
@@ -166,7 +166,7 @@ def _text_of(cell: Any) -> str | None:
     return cell if cell is None or isinstance(cell, str) else str(cell).lower()
 
 
-def _chat(engine: Engine, rows: Sequence[bytes]) -> list[RowResult]:
+def _chat(skill: ModelSkill, engine: Engine, rows: Sequence[bytes]) -> list[RowResult]:
     results: dict[int, RowResult] = {}
     waiting, running = enumerate(rows), set[int]()
     try:
@@ -178,10 +178,10 @@ def _chat(engine: Engine, rows: Sequence[bytes]) -> list[RowResult]:
                     arguments = parse_object(row, "a row")
                     seed = read_number(arguments, "seed", SEED) or 0
                     added[number] = ModelQuestion(
-                        Skill.CHAT, canonical(arguments), seed, version=_ANSWERS
+                        Skill.CHAT, canonical(skill.read(arguments)), seed, version=_ANSWERS
                     )
-                except Invalid as fault:
-                    results[number] = RowResult(error=fault.code)
+                except Invalid:  # Which fault comes first depends on how deep Python can parse.
+                    results[number] = RowResult(error="question_malformed")
             running |= added.keys()
             for number, step in engine.step(added).items():
                 if step.fault is not None:

@@ -70,6 +70,12 @@ def test_chats_are_those_of_an_assistant(tmp_path):
     assert last.error == "context_exceeded"
 
 
+def test_no_code_depends_on_how_deep_python_can_parse(tmp_path):
+    model = choose_model(BatchTask.CHAT, write_pretrained(tmp_path)).model
+    rows = [b'{"messages":[%s]}' % (b"0," * 5000 + b"[" * n + b"]" * n) for n in (1, 5000)]
+    assert {result.error for result in answer_rows(model, (), rows, None)} == {"question_malformed"}
+
+
 def test_no_prediction_depends_on_the_types_or_columns_of_other_rows(tmp_path):
     export(tmp_path / "model")
     chosen, chance = choose_model(BatchTask.PREDICT, tmp_path / "model"), Random(0)
