@@ -2,6 +2,7 @@
 
 import csv
 import json
+import re
 from collections.abc import Iterator, Sequence
 from pathlib import Path
 from typing import Any, Final
@@ -19,6 +20,11 @@ from p2p_aios.tables.texts import cell_texts
 from p2p_aios.tables.unpacking import PlainFile
 
 _UNREADABLE: Final = (Invalid, LookupError, TypeError, ValueError, ArithmeticError, RecursionError)
+_MESSAGES: Final = {
+    ".csv": re.compile(rb'(?<=,)(?:"(\w+): (?:[^"]|"")*+"|(\w+): [^",\r\n]*+)(?=\n\Z)'),
+    ".jsonl": re.compile(rb'("error": "\w+: |"message": ")(?:[^"\\]|\\.)*+("}+\n)\Z'),
+}
+"""The error at the end of a line. The groups hold what is not its message."""
 
 
 def read_entries(path: Path) -> Iterator[Any]:
@@ -39,6 +45,13 @@ def read_entries(path: Path) -> Iterator[Any]:
             if not quotes % 2 or len(entry) > RECORD_BYTES_MAX or not file.peek(1):
                 yield bytes(entry)
                 entry.clear()
+
+
+def without_message(entry: Any, suffix: str) -> Any:
+    """A row with only the code of its error, because another release may use other words."""
+    if suffix == ".parquet":
+        return *entry[:-1], entry[-1] and entry[-1].partition(": ")[0]
+    return _MESSAGES[suffix].sub(rb"\1\2", entry)
 
 
 def rebuild_results(entries: Sequence[Any], suffix: str) -> bytes:

@@ -1,7 +1,6 @@
 """Turns a file into the rows of a batch, in bounded memory. A bad row gets an error instead.
 
-The messages of rows become a part of the output, which `aios verify job` derives again. So they
-name no path, and with other words, older outputs would fail that check.
+The messages of rows become a part of the output, so they name no path.
 """
 
 import json

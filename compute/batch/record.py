@@ -7,6 +7,7 @@ from typing import Annotated, Final
 
 from p2p_aios.codec import schema
 from p2p_aios.codec.limits import Range, Size
+from p2p_aios.crypto.hashing import sha256
 from p2p_aios.documents import FileMalformed, FileMissing, FileUnreadable, read_json
 from p2p_aios.errors import Invalid
 from p2p_aios.system.files import open_result
@@ -52,6 +53,11 @@ class BatchRecord:
     parts: Annotated[tuple[RecordedPart, ...], Size(0, 1 << 20)] = ()
     """In order, they hold the rows that have a question."""
     version: Annotated[int, Range(1, 1)] = 1
+
+
+def identify_batch(chain: Hash, model: BatchModel, rows_digest: bytes) -> Hash:
+    """`BatchArguments.batch` of its parts. rows_digest: SHA-256 of all questions, in order."""
+    return sha256(chain + schema.encode(model) + rows_digest)
 
 
 def write_record(out: str | Path, record: BatchRecord) -> str:

@@ -25,6 +25,7 @@ from compute.batch.record import (
     BatchRecord,
     ReadingOptions,
     RecordedPart,
+    identify_batch,
     write_record,
 )
 from compute.batch.writing import WrittenOutput, check_output, write_output
@@ -230,7 +231,7 @@ class FileBatch:
             await orders.find_workers()  # before a large file is read
         await trio.to_thread.run_sync(self._read, trio.from_thread.check_cancelled)
         chain, _ = await client.chain()
-        identity = sha256(chain + schema.encode(self.chosen.model) + self._spool.hasher.digest())
+        identity = identify_batch(chain, self.chosen.model, self._spool.hasher.digest())
         is_same, written = (
             journal.read("fact", "identity") == identity,
             journal.read("fact", "written"),

@@ -3,6 +3,7 @@
 The record only says where to look. The chain has the model, the rows and the results of each part.
 """
 
+import hashlib
 import secrets
 from bisect import bisect_right
 from collections.abc import Callable, Iterator, Sequence
@@ -16,11 +17,17 @@ from typing import Any, Final, Literal
 import trio
 
 from compute.batch.calculating import answer_rows
-from compute.batch.entries import read_entries, rebuild_results
+from compute.batch.entries import read_entries, rebuild_results, without_message
 from compute.batch.models import ChosenModel, choose_model
 from compute.batch.parts import RowResult, decode_results, encode_results, encode_rows
 from compute.batch.reading import InputRow, read_rows
-from compute.batch.record import BatchRecord, ReadingOptions, RecordedPart, read_record
+from compute.batch.record import (
+    BatchRecord,
+    ReadingOptions,
+    RecordedPart,
+    identify_batch,
+    read_record,
+)
 from compute.batch.writing import write_output
 from p2p_aios.codec.cid import matches
 from p2p_aios.crypto.keys import format_address
@@ -33,7 +40,7 @@ from p2p_aios.tables.options import DEFAULT_OPTIONS
 from p2p_aios.tables.s3 import exists, local_copy
 from p2p_aios.types.batches import PART_BYTES_MAX
 from p2p_aios.types.compute import JobKind
-from p2p_aios.units import Cid
+from p2p_aios.units import Cid, Hash
 
 SAMPLE_ROWS: Final = 64
 DIFFERENCES_MAX: Final = 20
@@ -51,6 +58,7 @@ class JobVerification:
     rows: int = 0
     sent: int = 0
     """Rows for the model. The others had an error before."""
+    bad_rows: int = 0
     repeated: int = 0
     unaudited_parts: int = 0
     differences: tuple[str, ...] = ()
@@ -69,6 +77,7 @@ class JobVerification:
                 f"all {self.rows:,} rows follow from the input and from what the workers have "
                 f"committed; {told}; {self.unaudited_parts:,} of {self.parts:,} parts had no audit"
             )
+        told += "; of errors, only the codes are checked" * bool(self.bad_rows)
         return told + f"; this assumes {', '.join(self.assumed)}" * bool(self.assumed)
 
 
@@ -149,10 +158,12 @@ class _OutputCheck:
     """Numbers of the rows to repeat. None: all."""
     origins: list[tuple[int, str]] = field(default_factory=lambda: [(0, "")])
     """The first row of each part, and who has calculated it."""
+    batches: set[Hash] = field(default_factory=set)
+    """To which the parts belong."""
 
     def run(self, sample: int | None) -> None:
         outcome, options = self.outcome, self.record.options
-        self._draw(sample)
+        digest = self._draw(sample)
         if (rows := max(0, sum(1 for _ in self._entries()) - 1)) != outcome.rows:
             self.differ(f"the output has {rows:,} rows, but the input has {outcome.rows:,}")
         held = sum(part.rows for part in self.record.parts)
@@ -165,8 +176,13 @@ class _OutputCheck:
         results = self._local(sent) if outcome.is_local else self._committed(sent)
         pairs = ((row, next(results) if row.question else None) for row in self._rows())
         with TemporaryDirectory() as folder:
-            write_output(expected := Path(folder, self.output.name), self.chosen, options, pairs)
+            expected = Path(folder, self.output.name)
+            outcome.bad_rows = write_output(expected, self.chosen, options, pairs).failed
             self._compare(read_entries(expected), self._entries())
+        if (id := self.record.chain) and self.batches - {
+            identify_batch(id, self.chosen.model, digest)
+        }:
+            self.differ("the batch had other rows: whole parts are missing, added or swapped")
 
     def differ(self, difference: str) -> None:
         self.outcome.differences = (*self.outcome.differences, difference)[:DIFFERENCES_MAX]
@@ -186,10 +202,11 @@ class _OutputCheck:
         except Invalid as fault:
             raise _CheckEnded(fault.message) from None
 
-    def _draw(self, sample: int | None) -> None:
-        """Counts the rows, too (reservoir sampling)."""
-        drawn: list[int] = []
+    def _draw(self, sample: int | None) -> bytes:
+        """Reservoir sampling. It also counts the rows, and returns the digest of all questions."""
+        drawn, hasher = list[int](), hashlib.sha256()
         for row in self._rows():
+            hasher.update(row.question or b"")
             self.outcome.rows += 1
             self.outcome.sent += row.question is not None
             if row.question and sample:
@@ -198,6 +215,7 @@ class _OutputCheck:
                 elif (place := secrets.randbelow(self.outcome.sent)) < sample:
                     drawn[place] = row.number
         self.drawn = None if sample is None else set(drawn)
+        return hasher.digest()
 
     def _repeat(self, rows: dict[int, bytes], drawn: set[int] | None) -> dict[int, RowResult]:
         numbers = (number for number in rows if drawn is None or number in drawn)
@@ -246,6 +264,7 @@ class _OutputCheck:
             raise _CheckEnded(f"{name}: the job has another model")
         if terms.rows != part.rows or not matches(order.inputs[0], encode_rows(questions)):
             raise _CheckEnded(f"{name}: the job had other rows than this input gives")
+        self.batches.add(terms.batch)
         return job
 
     def _find_results(self, cid: Cid, entries: Sequence[Any]) -> Sequence[RowResult]:
@@ -262,9 +281,11 @@ class _OutputCheck:
             raise _CheckEnded(
                 "the output has other columns than the batch gives, or was saved anew"
             )
-        known = self.drawn if self.outcome.is_local else None
+        known, suffix = self.drawn if self.outcome.is_local else None, self.output.suffix.lower()
         for row, right, entry in zip(self._rows(), expected, found, strict=False):
-            if entry != right and (known is None or row.error or row.number in known):
+            if entry == right or not (known is None or row.error or row.number in known):
+                continue
+            if without_message(entry, suffix) != without_message(right, suffix):
                 place = bisect_right(self.origins, row.number, key=lambda origin: origin[0]) - 1
                 origin = "" if row.error else self.origins[place][1]
                 basis = "receipt" if origin else "model"

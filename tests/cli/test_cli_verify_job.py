@@ -1,5 +1,6 @@
 """Parts are settled on a real chain in one process. The second has no audit, so lies pass."""
 
+import re
 from dataclasses import replace
 from pathlib import Path
 
@@ -8,9 +9,16 @@ import pytest
 
 from compute.batch.models import choose_model
 from compute.batch.parts import RowResult, encode_results, encode_rows
-from compute.batch.record import BatchRecord, ReadingOptions, RecordedPart, write_record
+from compute.batch.record import (
+    BatchRecord,
+    ReadingOptions,
+    RecordedPart,
+    identify_batch,
+    write_record,
+)
 from p2p_aios.codec import schema
 from p2p_aios.codec.cid import cid_of
+from p2p_aios.crypto.hashing import sha256
 from p2p_aios.crypto.keys import format_address
 from p2p_aios.ledger.compute.audits import AUDITS
 from p2p_aios.ledger.state import State
@@ -71,9 +79,10 @@ async def settle(solo, record, questions, results):
     await solo.act(
         (WORKER, replace(offer, batches=model.base and AcceptedBases(ids=(model.base.id,))))
     )
+    batch = identify_batch(solo.chain_id, model, sha256(b"".join(questions)))
     for start in (0, 2):
         inputs = (cid_of(encode_rows(questions[start : start + 2])), *model.blobs)
-        arguments = schema.encode(BatchArguments(model, 2, ZERO_HASH, len(parts)))
+        arguments = schema.encode(BatchArguments(model, 2, batch, len(parts)))
         (job,) = await solo.act((ALICE, SubmitJob(JobKind.BATCH, inputs, arguments, 1000, 20)))
         await make_blocks(solo, 2)
         output = cid_of(encode_results(results[start : start + 2]))
@@ -111,10 +120,13 @@ def test_any_change_is_found_without_the_blobs(run, node, task, out):
         ([bad, third, fourth, last, '"'], "has 6 rows"),
         ([bad, fourth, third, last], "row 3 (part 1"),
         ([bad, third, fourth, last.replace("0", "1")], "row 5 (part 2"),
-        ([bad.replace("is ", "was "), third, fourth, last], "row 2: "),
+        ([re.sub("text_blank|duplicate_custom_id", "x", bad), third, fourth, last], "row 2: "),
+        ([bad.replace("is ", '", "more": "'), third, fourth, last], "row 2: "),
     ):
         Path(out).write_text("".join(head + lines))
         assert wanted in differences(run, out, "--sample", "0")
+    Path(out).write_text("".join([*head, bad.replace("is ", "was "), third, fourth, last]))
+    assert "only the codes are checked" in run("verify", "job", out, "--sample", "0").out
 
 
 def test_a_liar_is_named_and_the_record_is_not_believed(run, node):
@@ -131,6 +143,10 @@ def test_a_liar_is_named_and_the_record_is_not_believed(run, node):
     ):
         write_record("o.parquet", replace(record, **change))
         assert wanted in differences(run, "o.parquet")
+    write_record("o.parquet", replace(record, parts=record.parts[:1]))
+    pq.write_table(pq.read_table("o.parquet")[:3], "o.parquet")
+    Path("in").write_text(TEXTS.partition("4,c")[0])
+    assert differences(run, "o.parquet").startswith("the batch had other rows")
     write_record("o.parquet", replace(record, chain=ZERO_HASH))
     assert "ran on chain 0000" in run("verify", "job", "o.parquet").err
 
@@ -155,6 +171,9 @@ def test_a_local_run_needs_no_node(run):
     table = pq.read_table("o.parquet")
     pq.write_table(table.set_column(0, "id", [[1, 2, 3, 4, 6]]), "o.parquet")
     assert differences(run, "o.parquet").startswith("row 5: ")
+    errors = [None, "text_blank: other words", "", None, None]
+    pq.write_table(table.set_column(3, "error", [errors]), "o.parquet")
+    assert differences(run, "o.parquet").startswith("row 3: ")
     pq.write_table(table.drop_columns("error"), "o.parquet")
     assert "other columns" in differences(run, "o.parquet")
     Path("o.parquet").write_bytes(b"PAR1")
