@@ -18,7 +18,7 @@ from p2p_aios.types.receipt import SUCCESS
 from tests.sources import PACKAGES, ROOT, python_files, tree
 
 pytestmark = pytest.mark.xdist_group("sources")
-ERRORS = {"Invalid", "Unavailable", "Corrupt", "Outdated", "EngineFailed", "Trapped"}
+ERRORS = {"Invalid", "Unavailable", "Corrupt", "Outdated", "EngineFailed", "Trapped", "RowError"}
 CARRIERS = {
     *("void_round", "refund_job", "forfeit_bond", "RoundVoided", "JobRefunded", "UpdateRefused"),
     *(
