@@ -3,7 +3,9 @@
 import json
 import logging
 import threading
+from contextlib import closing
 from datetime import datetime
+from http.client import HTTPConnection
 from ipaddress import ip_address
 from itertools import count
 
@@ -260,3 +262,12 @@ def test_a_key_has_limits_by_default(tmp_path):
 @pytest.mark.parametrize("folder", ["My Model (2)", "7", "模型", "a" * 64, "a._b-", "x_1.2"])
 def test_each_folder_gives_a_name(folder):
     check_name(name_after(folder))
+
+
+def test_a_refusal_before_the_body_says_that_the_connection_ends(url):
+    with closing(HTTPConnection(url.removeprefix("http://"))) as connection:
+        for method, length in (("GET", 0), ("POST", 2)):
+            connection.request(method, "/agents/nobody", headers={"content-length": length})
+            response = connection.getresponse()
+            assert b"unknown_agent" in response.read()
+            assert response.will_close == bool(length)

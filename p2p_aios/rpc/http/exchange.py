@@ -15,6 +15,7 @@ from p2p_aios.rpc.http.wire import READ_BYTES_MAX, Wire
 CHUNKS_BYTES: Final = 1 << 14
 """Number of bytes that are read at once from a body of unknown length. It is small, so that little
 of the next request is read."""
+_CLOSE: Final = (b"connection", b"close")
 
 
 class Exchange:
@@ -39,12 +40,6 @@ class Exchange:
         self._has_body = scope["method"] != "HEAD"
         self._length = int(dict(scope["headers"]).get(b"content-length", 0))
         await app(scope, self._receive, self._send)
-        # Skip an unread part of the body that has already arrived. It must not be read as the next
-        # request.
-        while self._http.their_state is h11.SEND_BODY:
-            if self._http.next_event() is h11.NEED_DATA:
-                return False
-            await self._visitor.step()
         if {self._http.our_state, self._http.their_state} != {h11.DONE}:
             return False
         self._wire.give_back(self._http.trailing_data[0])
@@ -74,9 +69,22 @@ class Exchange:
         known = min(self._length, READ_BYTES_MAX)
         return await self._wire.take(self._visitor, known if known > 0 else CHUNKS_BYTES)
 
+    async def _skip_body(self) -> bool:
+        """Skip what has arrived of an unread body. Returns whether that was all of it."""
+        while self._http.their_state is h11.SEND_BODY:
+            if self._http.next_event() is h11.NEED_DATA:
+                return False
+            await self._visitor.step()
+        return True
+
     async def _send(self, message: Message) -> None:
         if message["type"] == "http.response.start":
-            response = h11.Response(status_code=message["status"], headers=message["headers"])
+            headers = list(message["headers"])
+            # The rest of a body must not be read as a request, so the connection ends. A client
+            # that is not told would send its next request into it.
+            if _CLOSE not in headers and not await self._skip_body():
+                headers.append(_CLOSE)
+            response = h11.Response(status_code=message["status"], headers=headers)
             self._head = self._http.send(response)
             return
         data, self._head = self._head, b""
