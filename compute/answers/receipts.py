@@ -163,6 +163,8 @@ def _parse_bare(value: Any) -> AnswerReceipt:
     version, fields = value["claim"].get("version"), dict(value)
     if type(version) in (int, float) and version > ANSWER_VERSION:
         raise Invalid("receipt_too_new", "a newer AIOS has made this receipt; update this one")
+    if "rules" in value["claim"]:
+        raise _malformed("in JSON, a claim names its rules only by `version`")
     if not isinstance(proofs := fields.pop("proofs", None), str | None):
         raise _malformed("`proofs` must be a text")
     try:
@@ -170,7 +172,7 @@ def _parse_bare(value: Any) -> AnswerReceipt:
         fields = json.loads(canonical(fields))
         input, output = fields.pop("input"), fields.pop("output")
         if version == ANSWER_VERSION:
-            fields["claim"] = {"rules": ANSWER_VERSION} | fields["claim"] | {"version": 1}
+            fields["claim"] |= {"rules": ANSWER_VERSION, "version": 1}
         encode_input(input)
         canonical(output)
         return AnswerReceipt(schema.from_json(SignedClaim, fields), input, output, proofs)

@@ -19,7 +19,8 @@ _KINDS: Final = {dict: "object", list: "array", str: "string", bool: "boolean", 
 class FieldSelection:
     """It raises Invalid: `unsupported_parameter`, `question_malformed`."""
 
-    def __init__(self, schema: Any, fields: Collection[str], param: str) -> None:
+    def __init__(self, schema: Any, fields: Collection[str], param: str, is_paid: bool) -> None:
+        """is_paid: a refusal costs nothing, so it must not tell the values of the answer."""
         match {"required": [], "properties": {}} | schema if isinstance(schema, dict) else None:
             case {"properties": dict(properties), "required": list(required)}:
                 named = [*properties, *required] or fields
@@ -28,9 +29,10 @@ class FieldSelection:
                 raise malformed("`schema` must be the JSON Schema of an object", param)
         if not self.names or any(name not in self.names for name in required):
             raise unsupported(param, f"the schema can ask only for {listed(list(fields))}")
-        self._schema, self._param, self._steps = schema, param, 0
+        self._schema, self._param, self._is_paid = schema, param, is_paid
 
     def select(self, output: Json) -> Json:
+        self._steps = 0
         selected = {name: output[name] for name in self.names if name in output}
         try:
             if self._fits(self._schema, selected):
@@ -54,6 +56,8 @@ class FieldSelection:
         match word:
             case "type":
                 return kind in rule or (kind == "number" and "integer" in rule and not value % 1)
+            case "enum" | "const" | "minimum" | "maximum" if self._is_paid:
+                raise unsupported(self._param, f"a paid agent takes no `{word}` in a schema")
             case "enum" | "const":
                 return value in (rule if word == "enum" else [rule])
             case "minimum" | "maximum":

@@ -34,7 +34,14 @@ from p2p_aios.errors import Invalid, Trait, Unavailable, require
 from p2p_aios.ledger.agents.records import AgentRecord
 from p2p_aios.ledger.agents.registry import check_serving
 from p2p_aios.ledger.fairness.report import FairnessReport
-from p2p_aios.types.answers import ANSWER_VERSION, NO_CHAIN, AnswerClaim, ModelQuestion, Skill
+from p2p_aios.types.answers import (
+    ANSWER_VERSION,
+    LONG_INPUT_BYTES_MAX,
+    NO_CHAIN,
+    AnswerClaim,
+    ModelQuestion,
+    Skill,
+)
 from p2p_aios.types.learning import METRIC_ONE
 from p2p_aios.types.pretrained import EmbeddingRule, PretrainedBase
 from p2p_aios.units import Amount, Cid, Hash, Height
@@ -137,6 +144,8 @@ class CallPayment:
     response: Json | None = None
     caller: bytes | None = field(default=None, repr=False)
     """What the hub keeps of a call is only for the same caller."""
+    check_answer: Callable[[HubAnswer], object] = lambda _: None
+    """If it raises Invalid, the question counts as refused: it is neither charged nor kept."""
     on_answers: Callable[["CallPayment", list[HubAnswer]], None] | None = None
 
 
@@ -156,6 +165,8 @@ class HubAgent:
     """Whether the last attempt to read its entry has failed."""
     disputable: int = 1
     """The newest version of answers that its chain can judge. With a bond, it signs no newer."""
+    input_bytes_max: int = LONG_INPUT_BYTES_MAX
+    """With a bond, no more than fits a dispute on its chain."""
 
     def check_healthy(self) -> None:
         """Raises as `check_ready`, and Unavailable(`node_unreachable`) if it cannot be paid."""
@@ -206,6 +217,7 @@ class HubAgent:
                 answers = []
                 for result in zip(questions, read, steps, strict=True):
                     answers.append(self._sign(served, height, *result))
+                    payment.check_answer(answers[-1])
                     if len(answers) % INPUTS_AT_ONCE == 0:
                         await trio.lowlevel.checkpoint()
         if payment.on_answers is not None:
@@ -247,7 +259,8 @@ class HubAgent:
         elif skill in (Skill.DECIDE, Skill.CLASSIFY) and served.trained.threshold is None:
             threshold = round(self.threshold * METRIC_ONE)
         rule = served.embedding if skill is Skill.EMBED else None
-        question = ModelQuestion(skill, encode_input(read), seed, threshold, ANSWER_VERSION, rule)
+        input = encode_input(read, self.input_bytes_max)
+        question = ModelQuestion(skill, input, seed, threshold, ANSWER_VERSION, rule)
         if not (self.entry and self.entry.bond) or self.disputable == ANSWER_VERSION:
             return question
         if addition := "its model's own pooling" if rule else find_addition(question, read):

@@ -22,6 +22,7 @@ from compute.sdk.models import prove_model
 from compute.verify.folder import compare_manifest
 from p2p_aios.crypto.keys import KeyPair
 from p2p_aios.errors import Invalid, Unavailable
+from p2p_aios.ledger.agents.disputes import disputable_bytes
 from p2p_aios.ledger.agents.queries import AgentView, GetAgent, get_agent
 from p2p_aios.ledger.agents.records import NAME
 from p2p_aios.ledger.agents.registry import check_serving
@@ -103,6 +104,8 @@ async def open_registered(
     served = await fetch_served(client, view.model, modules)
     served.height = view.height
     agent = HubAgent(entry.spec.name, key, served, entry=entry, channel=entry.spec.channel)
+    if entry.bond:
+        agent.input_bytes_max = disputable_bytes(await client.params())
     await _read_disputable(client, agent)
     return agent
 

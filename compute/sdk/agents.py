@@ -15,11 +15,7 @@ from compute.answers.skills import canonical
 from compute.export.manifest import is_model_folder
 from compute.export.model import TrainedModel
 from compute.planning.tables import OnWarning, log
-from compute.sdk.answer_checks import (
-    recompute_answer,
-    verify_answer,
-    verify_answer_offline,
-)
+from compute.sdk.answer_checks import recompute_answer, verify_answer, verify_answer_offline
 from compute.sdk.hub_client import HubClient
 from compute.sdk.learning import check_accepted, share_accepting
 from compute.sdk.models import fetch_model
@@ -41,17 +37,8 @@ from p2p_aios.types.views import PAGE_MAX
 from p2p_aios.units import Address, Amount
 
 __all__ = [
-    "HubClient",
-    "draft_agent",
-    "find_agent",
-    "list_agents",
-    "open_purse",
-    "parse_receipt",
-    "quote_dispute",
-    "read_receipt",
-    "recompute_answer",
-
-    "verify_answer",
+    "HubClient", "draft_agent", "find_agent", "list_agents", "open_purse",
+    "parse_receipt", "quote_dispute", "read_receipt", "recompute_answer", "verify_answer",
     "verify_answer_offline",
 ]  # fmt: skip
 

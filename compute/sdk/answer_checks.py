@@ -36,6 +36,7 @@ from compute.verify.lineage import ModelTrace, TracedDataset, read_datasets
 from p2p_aios.codec import schema
 from p2p_aios.codec.cid import cid_of
 from p2p_aios.errors import Invalid, Unavailable
+from p2p_aios.ledger.agents.disputes import disputable_bytes
 from p2p_aios.ledger.agents.queries import AgentView, GetAgent, get_agent
 from p2p_aios.ledger.agents.records import NAME
 from p2p_aios.ledger.fairness.report import FairnessReport
@@ -135,6 +136,9 @@ async def verify_answer(client: Client, receipt: AnswerReceipt) -> AnswerVerific
     is_new = any(own.needs_new_rules for own in receipt.batch)
     if is_new and agent.record.bond and not await follows_chapter(client, NAME, 2):
         differences.append("the agent has a bond, but has signed what its chain cannot judge")
+    longest = max(len(own.question.input) for own in receipt.batch)
+    if agent.record.bond and longest > disputable_bytes(await client.params()):
+        notes.append("the input may be too long for a dispute on this chain")
     return replace(
         verification,
         differences=(*verification.differences, *differences),

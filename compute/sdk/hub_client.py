@@ -30,6 +30,12 @@ from p2p_aios.types.answers import Skill
 
 CONNECT_S_MAX: Final = 10
 _JSON: Final = {"content-type": "application/json"}
+_ABSENT: Final[Json] = {
+    **dict.fromkeys(("messages", "prompt", "logprobs", "truncate")),
+    "stop": [],
+    "echo": False,
+}
+"""What it means if the input of a language model lacks these. A hub may not add or drop them."""
 FindPurse = Callable[[int], Awaitable[VoucherPurse]]
 """Gets the number of the agent that wants to be paid."""
 
@@ -227,7 +233,11 @@ def _is_about(receipt: AnswerReceipt, asked: Json) -> bool:
         with suppress(Invalid):
             given = parse_object(message, "the message")
     given |= asked["arguments"] or {}
-    return all(value is None or input.get(name, value) == value for name, value in given.items())
+    given = {name: value for name, value in given.items() if value is not None}
+    if skill in (Skill.CHAT, Skill.COMPLETE, Skill.EMBED):
+        input, given = _ABSENT | input, _ABSENT | given
+    is_skill = asked["skill"] in (None, skill.name.lower())
+    return is_skill and all(input.get(name, value) == value for name, value in given.items())
 
 
 async def _read(response: httpx.Response, on_text: Callable[[str], None] | None = None) -> bytes:

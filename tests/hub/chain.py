@@ -57,8 +57,9 @@ class AgentChain:
 
 
 @asynccontextmanager
-async def open_chain(chapters=CHAPTERS):
+async def open_chain(chapters=CHAPTERS, **params):
     genesis = replace(GENESIS, chapters=chapters, timestamp_ms=time.time_ns() // 10**6)
+    genesis = replace(genesis, params=replace(genesis.params, **params))
     async with (
         open_solo(genesis, VALIDATOR) as solo,
         serving(backend=solo) as served,

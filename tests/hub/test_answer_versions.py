@@ -16,12 +16,13 @@ from compute.sdk.models import export_model
 from compute.verify.answers import repeat_answer
 from compute.verify.folder import verify_folder
 from p2p_aios.codec import schema
-from p2p_aios.errors import Invalid
+from p2p_aios.errors import AiosError, Invalid
 from p2p_aios.types.answers import ModelQuestion, RepeatAnswer, Skill, answer_work
 from p2p_aios.types.model_records import ImportModel
 from p2p_aios.types.pretrained import AllowedBases, EmbeddingRule, Pooling
 from p2p_aios.types.workload import TRANSFORMER_SPEED
 from p2p_aios.units import AIOS
+from tests.compute.pretrained.tuning import chat
 from tests.hub.chain import CHAPTERS, open_chain
 from tests.hub.serving import ROW, agents_of, checked_output, open_hub
 from tests.hub.test_following import signed_again, verify
@@ -46,6 +47,25 @@ async def test_only_what_needs_version_2_is_signed_so(models):
         cut = (await hub.ask("intents", "a long text", skill="embed")).receipt
     assert (cut.claim.rules, cut.claim.embedding.tokens, cut.output["is_cut"]) == (2, 8, True)
     assert parse_receipt(cut.to_json()) == cut
+    disguised = cut.to_json()
+    disguised["claim"] |= {"version": 1, "rules": 2}
+    with pytest.raises(Invalid, match="receipt_malformed"):
+        parse_receipt(disguised)
+
+
+async def test_a_hub_cannot_add_or_drop_an_option_or_change_the_skill(models):
+    (agent,) = agents_of(models, "assistant")
+    honest, plain = agent.ask, {"messages": chat("a"), "max_tokens": 1}
+    async with open_hub([agent]) as url, HubClient(url) as hub:
+        await hub.ask("assistant", "a", {"stop": [], "echo": False}, skill="complete")
+        for asked, *answered in (
+            (plain, Skill.CHAT, [plain | {"stop": ["no"]}]),
+            (plain | {"logprobs": 0}, Skill.CHAT, [plain]),
+            (plain, Skill.COMPLETE, [{"prompt": "any text", "echo": True, "max_tokens": 1}]),
+        ):
+            agent.ask = lambda _, __, *rest, answered=answered: honest(*answered, *rest)
+            with pytest.raises(AiosError, match="another question"):
+                await hub.ask("assistant", arguments=asked)
 
 
 @pytest.mark.parametrize(("written", "version"), [(48, 1), (49, 2)])
@@ -96,7 +116,7 @@ async def test_a_new_folder_embeds_by_the_rule_of_its_base(models, chain, tmp_pa
 
 async def test_with_a_bond_it_signs_only_what_its_chain_can_judge(models):
     released = (replace(own, version=1) if own.chapter == "agents" else own for own in CHAPTERS)
-    async with open_chain(tuple(released)) as chain:
+    async with open_chain(tuple(released), transaction_bytes_max=16_096) as chain:
         agent = await chain.register(bond=AIOS)
         chatting = replace(agent, name="assistant", served=replace(models["assistant"]))
         async with open_hub([agent, chatting]) as url, HubClient(url) as hub:
@@ -104,6 +124,12 @@ async def test_with_a_bond_it_signs_only_what_its_chain_can_judge(models):
             assert not (await hub.ask("assistant", "a", {"max_tokens": 1})).receipt.needs_new_rules
             with pytest.raises(Invalid, match=r"answer_undisputable.*`stop`"):
                 await hub.ask("assistant", "a", {"stop": ["x"]})
+            long = ROW | {"town": "x" * 12_000}
+            with pytest.raises(Invalid, match=r"question_too_large.*12,000"):
+                await hub.ask("plans", arguments=long)
+            agent.input_bytes_max *= 2
+            unsafe = (await hub.ask("plans", arguments=long)).receipt
+        assert "too long for a dispute" in (await verify(chain, unsafe)).notes[-1]
         assert (await verify(chain, receipt)).differences == ()
         evading = signed_again(receipt, rules=2)
         assert "cannot judge" in (await verify(chain, evading)).differences[0]

@@ -1,5 +1,7 @@
 """Paid calls: x402's envelope, and that neither side loses more than one call."""
 
+from dataclasses import replace
+
 import httpx
 import mcp
 import pytest
@@ -8,6 +10,7 @@ from x402.http import utils as x402
 from x402.schemas import PaymentPayload
 
 from compute.hub.agents import CallPayment
+from compute.hub.cashier import Cashier
 from compute.hub.server import HubSettings, serve_hub
 from compute.sdk.agents import HubClient, open_purse
 from compute.sdk.vouchers import decode_header, encode_header
@@ -114,6 +117,32 @@ async def test_a_collected_voucher_does_not_reach_the_credit_of_a_failed_call(
         assert set(required["extensions"]["aios-voucher"]) == {"info", "schema"}
         for overtaking in (second, fourth, third):
             assert (await post(url, overtaking)).status_code == 200
+
+
+async def test_what_one_price_buys_and_that_refusals_are_free(chain, purse, models, tmp_path):
+    def selecting(rule):
+        form = {"type": "json_schema", "schema": {"properties": {"probability": rule}}}
+        return {"input": "a", "text": {"format": form}}
+
+    async def ask(path, body):
+        return await post(url, paying(purse.chain, PRICE), f"/v1/{path}", body | {"model": "plans"})
+
+    agent = replace(await chain.agent(), served=replace(models["intents"]))
+    agent.cashier = Cashier(chain.client, purse.chain, agent.entry, tmp_path)
+    async with open_hub([agent]) as url:
+        for path, body, why in (
+            ("embeddings", {"input": ["a"] * 257}, "1 to 256"),
+            ("completions", {"prompt": ["a", "b"]}, "one prompt"),
+            ("responses", selecting({"minimum": 0}), "takes no `minimum`"),
+            ("responses", selecting({"type": "string"}), "does not fit"),
+        ):
+            refused = await ask(path, body)
+            assert why in refused.json()["error"]["message"]
+        async with HubClient(url) as hub:
+            with pytest.raises(Invalid, match="receipt_not_kept"):
+                await hub.fetch_receipt(refused.headers["x-request-id"])
+        for status in (200, 402):
+            assert (await ask("responses", selecting({"type": "number"}))).status_code == status
 
 
 async def test_a_caller_signs_for_no_second_call_without_an_answer(chain, purse, tmp_path):

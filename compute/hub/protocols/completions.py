@@ -30,6 +30,8 @@ from p2p_aios.types.answers import Skill
 
 PROMPTS_MAX: Final = 32
 EMBEDDED_BYTES_MAX: Final = 4 << 20
+PAID_TEXTS_MAX: Final = 256
+"""One price buys the embeddings of so many texts."""
 FULL_RECEIPTS_MAX: Final = 256
 """Up to so many texts, a receipt repeats its vector by default, as callers of 0.12 expect."""
 _FOREIGN_TOKENS: Final = (
@@ -146,8 +148,9 @@ async def _embed(hub: Hub, call: HubCall) -> Json | None:
     match texts:
         case [int() | [int(), *_], *_]:
             raise unsupported("input", _FOREIGN_TOKENS)
-    if not isinstance(texts, list) or not 0 < len(texts) <= EMBEDDED_MAX:
-        raise malformed(f"`input` must be a text, or a list of 1 to {EMBEDDED_MAX:,}", "input")
+    most = EMBEDDED_MAX if agent.cashier is None else PAID_TEXTS_MAX
+    if not isinstance(texts, list) or not 0 < len(texts) <= most:
+        raise malformed(f"`input` must be a text, or a list of 1 to {most:,}", "input")
     width = getattr(agent.skill(Skill.EMBED), "width", None)
     if body.get("dimensions", width) != width:
         raise unsupported("dimensions", f"the vectors of this agent have {width} dimensions")

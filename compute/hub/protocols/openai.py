@@ -46,7 +46,8 @@ def read_format(agent: HubAgent, form: object, param: str) -> FieldSelection | N
         case {"type": "json_object"}:
             return None
         case {"json_schema": {"schema": schema}} | {"type": "json_schema", "schema": schema}:
-            return FieldSelection(schema, [*skill.output_schema["properties"], "odd_values"], param)
+            fields = [*skill.output_schema["properties"], "odd_values"]
+            return FieldSelection(schema, fields, param, agent.cashier is not None)
     raise unsupported(param)
 
 
@@ -68,6 +69,8 @@ async def reply(
     for index, arguments in enumerate(inputs):
         with naming_input(index, len(inputs)):
             questions.append(skill.from_text(_plain_message(arguments)))
+    if selection is not None:
+        call.payment.check_answer = lambda answer: _as_text(answer, selection)
     answers = await hub.ask(agent, skill.skill, questions, call.payment)
     replies = [_as_text(answer, selection) for answer in answers]
     if on_text is not None:

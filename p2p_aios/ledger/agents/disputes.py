@@ -42,6 +42,7 @@ from p2p_aios.ledger.state import State
 from p2p_aios.ledger.table import number_key
 from p2p_aios.params import Params
 from p2p_aios.types.answers import (
+    LONG_INPUT_BYTES_MAX,
     DisputeAnswer,
     DisputeEnded,
     DisputeId,
@@ -58,6 +59,13 @@ JURY_BLOCKS: Final = 2400
 """How long the committee has for a dispute: twenty minutes."""
 LONG_TIMES: Final = 8
 """An answer of version 2 may take so many times as long."""
+OVERHEAD_BYTES: Final = 4096
+"""The most that the transaction of a dispute weighs besides its input."""
+
+
+def disputable_bytes(params: Params) -> int:
+    """The size up to which every input fits the transaction that disputes it."""
+    return max(0, min(LONG_INPUT_BYTES_MAX, params.transaction_bytes_max - OVERHEAD_BYTES))
 
 
 def dispute_price(
