@@ -77,8 +77,7 @@ def test_the_pages(tmp_path, monkeypatch, capsys):
             follow(tmp_path, joining, waiting, listing, paying, closing)
             trio.run(use, *examples(REGISTERED))
             assert capsys.readouterr().out == "ALIVE 1\n()\n"
-            follow(tmp_path, joining, retiring)
-        dispute(tmp_path, joining.commands, load_keystore(layout.wallet("alice"), None))
+        dispute(tmp_path, joining, retiring, load_keystore(layout.wallet("alice"), None))
     finally:
         trio.run(take_down, layout)
     with serving(tmp_path, {"AIOS_RPC": own["AIOS_RPC"]}) as url:
@@ -89,7 +88,7 @@ def test_the_pages(tmp_path, monkeypatch, capsys):
     assert [name for name in agents.__all__ if f"agents.{name}(" not in shown] == []
 
 
-def dispute(folder, joining, owner):
+def dispute(folder, joining, retiring, owner):
     """A true receipt is dismissed, and a false one costs the bond, also after the retirement."""
     true = agents.read_receipt(folder / "answer.json")
     output = true.output | {"decision": "no"}
@@ -98,9 +97,10 @@ def dispute(folder, joining, owner):
     (folder / "false.json").write_text(json.dumps(false.to_json()))
     told = run(
         folder,
-        joining,
+        joining.commands,
         "! aios agent dispute false.json",
         "! aios agent dispute answer.json --yes",
+        retiring.commands,  # as late as this, because the bond is free a minute later
         "aios agent dispute false.json --yes",
         "! aios verify answer false.json --recompute",
         "aios agent show 1",
