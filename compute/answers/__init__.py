@@ -3,6 +3,10 @@
 `skills` has what all questions share, and `decisions`, `language` and `recommendations` the kinds.
 An `engine` answers many questions at once, and `receipts` are the signed results.
 
+The skills of a `transformer` are `embedding`, `chat` and `completion`; the last two share `writing`
+and its `caches`. `opening` makes a model of blobs, and `versions` chooses the rules of a claim.
+`openai_chat` and `selection` translate requests, and `envelopes` compares answers with receipts.
+
 Validators hold agents to these outputs, byte for byte. So a change of any output is a new
 `types.answers.ANSWER_VERSION`.
 """

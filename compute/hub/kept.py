@@ -7,7 +7,7 @@ with a secret finds one by its input, because others could guess inputs to learn
 import marshal
 from collections import Counter, deque
 from collections.abc import Iterator, Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from typing import Any, Final
 
 import trio
@@ -29,7 +29,7 @@ _OVERHEAD_BYTES: Final = 512
 
 @dataclass(frozen=True, slots=True)
 class HubCaller:
-    secret: bytes | None = None
+    secret: bytes | None = field(default=None, repr=False)
     """The hash of its API key, or of a key of its own choice."""
     share: str = ""
     """Whose room its entries take: that of a key, a payer or an address."""

@@ -31,7 +31,7 @@ class _Watch:
 
         if trio.from_thread.run(self._look, trio_token=self._token):
             raise Unavailable(
-                "training_too_slow", "the round or job ended before the training; it was stopped"
+                "training_too_slow", "the round or job ended before its work; this was stopped"
             )
         self._looked_s = time.monotonic()
 

@@ -18,7 +18,7 @@ from compute.batch.parts import decode_results, encode_rows
 from compute.sdk.batch_journal import PartEntry, PartJournal
 from compute.sdk.batch_rows import RowSpool
 from p2p_aios.codec import schema
-from p2p_aios.crypto.keys import KeyPair, address_of
+from p2p_aios.crypto.keys import KeyPair, address_of, format_address
 from p2p_aios.errors import Invalid, Trait, Unavailable, require
 from p2p_aios.ledger.chapters import RULEBOOK
 from p2p_aios.ledger.compute.queries import BatchOffer, GetOffers, JobView, get_offers
@@ -41,7 +41,8 @@ PATIENCE_S: Final = 60.0
 """With a silent node, and with a paid output that nobody serves."""
 AVOIDING_S: Final = 600.0
 POLL_BLOCKS: Final = 2
-_START_S: Final = 30
+_START_S: Final = 60
+"""A worker may have to start a process and to compile its kernels."""
 _SLACK: Final = 9
 """A worker may have three parts for each core, and be three times as slow as we estimate."""
 _DOWNLOADED_PARAMETERS_PER_S: Final = 2_000_000
@@ -80,6 +81,7 @@ class PartOrders:
         spool: RowSpool,
         journal: PartJournal,
         terms: BatchTerms,
+        tell: Callable[[str], None],
     ) -> None:
         self._client, self._params, self._chosen = client, params, chosen
         self._spool, self._journal, self._terms = spool, journal, terms
@@ -88,7 +90,7 @@ class PartOrders:
         self._missed_s: dict[Address, float] = {}
         self._unserved_s: dict[Hash, float] = {}
         self._struck = {worker for part in journal.parts for worker in part.struck}
-        self._doublings = 0
+        self._doublings, self._tell = 0, tell
 
     def open_parts(self) -> list[int]:
         return [n for n, part in enumerate(self._journal.parts) if part.job and not part.is_fetched]
@@ -127,7 +129,9 @@ class PartOrders:
         blocks = max(params.reveal_blocks_min, math.ceil(window_ms / params.block_interval_ms))
         window = self._terms.window_blocks or min(blocks, params.window_blocks_max)
         batch = Hash(self._journal.read("fact", "identity"))
-        arguments = schema.encode(BatchArguments(model, part.rows, batch, number, tuple(avoided)))
+        arguments = schema.encode(
+            BatchArguments(model, part.rows, batch, number + 1, tuple(avoided))
+        )
         inputs = (rows, *model.blobs)
         return SubmitJob(JobKind.BATCH, inputs, arguments, self._terms.payment(part), window)
 
@@ -222,6 +226,8 @@ class PartOrders:
         return is_over and await self._find_job(number, account.height) is None
 
     async def _follow(self, number: int, job: JobView) -> None:
+        for worker in set(job.missed) - self._missed_s.keys():
+            self._tell(f"{format_address(worker)} has missed the --window of part {number + 1}")
         self._missed_s |= dict.fromkeys(job.missed, trio.current_time())
         self._distrust(number, *job.struck)
         if job.state.is_open:
@@ -257,9 +263,11 @@ class PartOrders:
         if new := set(workers) - self._struck:
             self._journal.note(number, struck=(*self._journal.parts[number].struck, *sorted(new)))
             self._struck |= new
+            self._tell(f"a worker of part {number + 1} has cheated; others repeat its parts")
 
     def _discard(self, number: int, cause: str) -> None:
         paid = self._journal.parts[number].paid
         self._journal.note(number, job=None, signed=b"", worker=None, lost=paid)
         self._failures[number] += 1
         self._causes[number] = cause
+        self._tell(f"part {number + 1} must be ordered again ({cause})")

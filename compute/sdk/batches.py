@@ -154,7 +154,7 @@ class FileBatch:
 
     def __post_init__(self) -> None:
         self.notes: list[str] = []
-        """What the user should know about the input and the output."""
+        """What the user should know about the input, the workers and the output."""
         self._rows, self._digest, self._is_written = 0, b"", False
 
     def run_here(self, on_rows: OnBatchRows = lambda *_: None) -> BatchSummary:
@@ -221,7 +221,9 @@ class FileBatch:
 
     async def _open_orders(self, client: Client, terms: BatchTerms) -> PartOrders:
         terms.check(params := await client.params())
-        return PartOrders(client, params, self.chosen, self._spool, self._journal, terms)
+        return PartOrders(
+            client, params, self.chosen, self._spool, self._journal, terms, self.notes.append
+        )
 
     async def _plan(self, client: Client, terms: BatchTerms) -> PartOrders:
         """Divide the rows, or find out how far an earlier run has come."""

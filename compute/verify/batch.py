@@ -289,6 +289,4 @@ class _OutputCheck:
                 place = bisect_right(self.origins, row.number, key=lambda origin: origin[0]) - 1
                 origin = "" if row.error else self.origins[place][1]
                 basis = "receipt" if origin else "model"
-                self.differ(
-                    f"row {row.number:,}{origin}: it does not follow from input and {basis}"
-                )
+                self.differ(f"row {row.number:,}{origin}: the file differs from input and {basis}")

@@ -122,7 +122,7 @@ def _run(task: BatchTask, flags: BatchFlags, **options: Any) -> None:
             opening = open_batch(*named, overwrite=flags.overwrite, on_progress=show)
             batch = stack.enter_context(opening)
         if key is None:
-            with _show_rows() as on_rows:
+            with _show_rows(batch) as on_rows:
                 summary = batch.run_here(on_rows)
         else:
             summary = _buy(batch, key, BatchTerms(price, flags.part_rows, flags.window), flags.yes)
@@ -146,7 +146,7 @@ def _buy(batch: "FileBatch", key: KeyPair, terms: "BatchTerms", yes: bool) -> "B
         if not yes and not is_confirmed():
             raise Invalid("batch_unconfirmed", "nothing was sent; --yes agrees to this")
     try:
-        with _show_rows() as on_rows:
+        with _show_rows(batch) as on_rows:
             return ask(lambda client: batch.run(client, key, terms, on_rows))
     except (AiosError, KeyboardInterrupt):
         warn("Repeat the command to go on. What is ordered so far is not lost.")
@@ -163,7 +163,9 @@ def _tell_quote(quote: "BatchQuote", has_weights: bool) -> None:
         + f" (bad, and not sent: {quote.bad_rows:,})" * bool(quote.bad_rows),
         f"Parts: {quote.parts:,}" + f" (ordered earlier: {ordered:,})" * bool(ordered),
         *[f"Workers: {quote.workers}"] * bool(quote.workers),
-        f"Price: about {format_amount(total)} AIOS, of which {format_amount(quote.fees)} are fees",
+        f"Price: about {format_amount(total)} AIOS, of which {format_amount(quote.fees)} are fees"
+        if total
+        else "Price: nothing more",
         "If a worker is caught cheating, its parts that had passed are ordered and paid again, and "
         f"so is a lost result. This run orders a part at most {ORDERS_MAX} times.",
         f"{readers} can read and keep the model's inputs and its outputs"
@@ -178,11 +180,12 @@ def _tell_notes(batch: "FileBatch") -> None:
 
 
 @contextmanager
-def _show_rows() -> Iterator[Callable[[int, int], None]]:
+def _show_rows(batch: "FileBatch") -> Iterator[Callable[[int, int], None]]:
     """A bar on a terminal, and a line for each tenth in a log."""
     shown = {0}
 
     def show(done: int, rows: int) -> None:
+        _tell_notes(batch)
         bar(done, rows)
         if not (sys.stderr.isatty() or current().is_json or 10 * done // rows in shown):
             shown.add(10 * done // rows)
