@@ -226,8 +226,8 @@ class PartOrders:
         return is_over and await self._find_job(number, account.height) is None
 
     async def _follow(self, number: int, job: JobView) -> None:
-        for worker in set(job.missed) - self._missed_s.keys():
-            self._tell(f"{format_address(worker)} has missed the --window of part {number + 1}")
+        for late in set(job.missed) - self._missed_s.keys():
+            self._tell(f"{format_address(late)} has missed the --window of part {number + 1}")
         self._missed_s |= dict.fromkeys(job.missed, trio.current_time())
         self._distrust(number, *job.struck)
         if job.state.is_open:

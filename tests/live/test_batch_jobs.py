@@ -227,7 +227,9 @@ def test_a_lost_output_is_bought_again_but_not_for_ever(net, aios, monkeypatch):
     with monkeypatch.context() as patch:
         patch.setattr(Blobs, "find", find_nothing)
         patch.setattr(batch_orders, "PATIENCE_S", 0)
-        assert "3 times in vain" in refusal(aios, *line)
+        errors = refusal(aios, *line)
+    assert "3 times in vain" in errors
+    assert "part 1 must be ordered again" in errors
     summary = aios(*line)
     assert 4 * int(summary["repeated_cost"]) == 3 * int(summary["paid"])
     check_run(net, aios, PREDICT, summary, before)
