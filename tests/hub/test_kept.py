@@ -41,7 +41,9 @@ def test_a_receipt_is_found_by_its_id_and_brings_proofs(send, key):
     assert verify_answer_offline(parse_receipt(receipt)).differences == ()
     assert send(OTHER, path).status_code == 404
     assert send("none", path).status_code == (200 if key == PLACEHOLDER else 404)
-    unstored = send(key, "/v1/responses", ASKED | {"store": False}).json()
+    unstored = send(key, "/v1/responses", ASKED | {"store": False, "metadata": 1}).json()
+    assert unstored["metadata"] == {}
+    assert (unstored["store"], send(key, "/v1/responses", ASKED).json()["store"]) == (False, True)
     assert send(key, f"/v1/receipts/{unstored['id']}").json()["error"]["code"] == "receipt_not_kept"
 
 

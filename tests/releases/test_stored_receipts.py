@@ -26,10 +26,10 @@ ROUTES = {
 FREE = re.compile(
     r"/(created|created_at|completed_at|messageId|protected|serverInfo/version"
     r"|description|instructions|error/message"
-    r"|signature|claim/output|claim/version)$"
+    r"|signature|claim/output|claim/version|store)$"
 )
-"""Places where only the type must stay: what differs between two hubs, sentences for people, and
-what changes in a receipt if the output gains a field."""
+"""Places where only the type must stay: what differs between two hubs, sentences for people,
+what changes in a receipt if the output gains a field, and whether the hub has kept a response."""
 DRAWN_ID = re.compile(r"(chatcmpl-|resp_|msg_)[0-9a-f]+")
 REFUSAL = re.compile(r"([a-z]+(?:_[a-z]+)+): .*")
 

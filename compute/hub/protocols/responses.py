@@ -24,7 +24,7 @@ _ECHOED: Final[Json] = {
     "previous_response_id": None,
     "prompt_cache_key": None,
     "safety_identifier": None,
-    "store": False,
+    "store": True,
     "temperature": 0,
     "text": {"format": {"type": "text"}},
     "tool_choice": "auto",
@@ -105,6 +105,8 @@ class _ResponseDraft:
         self._call, self._item = call, f"msg_{call.id}"
         self._place = {"item_id": self._item, "output_index": 0, "content_index": 0}
         echoed = {name: body.get(name, default) for name, default in _ECHOED.items()}
+        if not isinstance(echoed["metadata"], dict):  # The response would fail its own check.
+            echoed["metadata"] = {}
         canonical(echoed)  # refuses what is no JSON, such as 1e999
         self._begun = {
             **_FIXED,
