@@ -56,7 +56,7 @@ def tiny_tables() -> Iterator[None]:
             patch.setattr(f"p2p_aios.ledger.{name}", value)
         patch.setattr("p2p_aios.ledger.compute.audits.AUDIT_BLOCKS", WAIT_BLOCKS)
         for module in (
-            "compute.assignment",
+            "compute.escrow",
             "compute.jobs",
             "learning.submission",
             "learning.tasks",
