@@ -1,4 +1,4 @@
-"""Replaces parts of py-libp2p 0.8.1: four to make it faster, three to set missing limits.
+"""Replaces parts of py-libp2p 0.8.1, to make it faster, to set missing limits, and to mend a bug.
 
 Each function says what it replaces, and why. The replacements are installed once in each process.
 They work only with the pinned version: `tests/network/test_network_overrides.py` fails if a
@@ -9,10 +9,14 @@ import logging
 import weakref
 from typing import Any, Final
 
+import libp2p.host.ping as ping_module
+import libp2p.io.msgio as msgio_module
 import libp2p.pubsub.gossipsub as gossipsub_module
 import libp2p.pubsub.pubsub as pubsub_module
 import libp2p.stream_muxer.yamux.yamux as yamux_module
+import libp2p.utils.varint as varint_module
 import trio
+from libp2p.io.exceptions import IncompleteReadError
 from libp2p.peer.id import ID
 from libp2p.pubsub.rpc_queue import RpcQueue
 from libp2p.stream_muxer.yamux.yamux import YamuxStream
@@ -46,6 +50,8 @@ def install_overrides() -> None:
     _fit_frames()
     yamux_module.MAX_WINDOW_SIZE = RECEIVE_WINDOW_BYTES_MAX
     pubsub_module.RpcQueue = OutboundQueue
+    for module in (msgio_module, ping_module, varint_module, yamux_module):
+        module.read_exactly = read_exactly
     # A peer could make libp2p write any number of error messages to the log. This package logs the
     # important ones once. (One logger of libp2p sets its own level.)
     for name in ("libp2p", "libp2p.network.auto_connector"):
@@ -121,6 +127,21 @@ def _fit_frames() -> None:
     problem the speed is 140 MB/s instead of 100 MB/s.
     """
     yamux_module.MAX_MESSAGE_SIZE = MUX_FRAME_BYTES_MAX
+
+
+async def read_exactly(reader: Any, size: int) -> bytes:
+    """Read until there are `size` bytes, or raise IncompleteReadError at the end of the stream.
+
+    libp2p reads 101 times, whatever it gets. So a peer that only connects and hangs up costs the
+    node a hundred turns of its event loop, and a few hundred such peers delay every vote. And a
+    message that a slow link delivers in more pieces ends the connection.
+    """
+    data = bytearray(piece := await reader.read(size))
+    while len(data) < size:
+        if not piece:
+            raise IncompleteReadError("the stream has ended", size, len(data))
+        data += (piece := await reader.read(size - len(data)))
+    return bytes(data)
 
 
 class OutboundQueue(RpcQueue):

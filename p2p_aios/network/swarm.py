@@ -31,6 +31,8 @@ HANDSHAKES_MAX: Final = 256
 """Largest number of unfinished handshakes."""
 ARRIVALS_PER_S_MAX: Final = 64
 """Largest number of new connections per second from one address."""
+BACKLOG: Final = 4096
+"""Largest number of connections that wait in the kernel until the node accepts them."""
 
 
 class GuardedSwarm(Swarm):
@@ -57,6 +59,15 @@ class GuardedSwarm(Swarm):
         # others. Here `admit` counts connections, and there is a separate limit for handshakes.
         self._handshakes = Handshakes()
         self._inbound_limiter = trio.CapacityLimiter(2 * (connections_max + HANDSHAKES_MAX))
+
+    async def listen(self, *multiaddrs: Any) -> bool:
+        """Let more than libp2p's 128 connections wait. Beyond them the kernel drops new ones, so
+        that a burst of strangers would shut out peers before `Handshakes` can make room."""
+        is_listening: bool = await super().listen(*multiaddrs)
+        for listener in self.listeners.values():
+            for bound in listener.listeners:
+                bound.socket.listen(BACKLOG)
+        return is_listening
 
     async def add_conn(self, muxed_conn: Any, direction: str = "unknown") -> Any:
         self._handshakes.finish()

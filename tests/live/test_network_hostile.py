@@ -9,8 +9,9 @@ import os
 import struct
 from collections import Counter
 from collections.abc import AsyncIterator
-from contextlib import AsyncExitStack, asynccontextmanager
+from contextlib import AsyncExitStack, ExitStack, asynccontextmanager
 from functools import partial
+from socket import create_connection
 
 import pytest
 import trio
@@ -226,13 +227,15 @@ async def test_a_flood_that_ignores_its_window_is_cut_off(loopback, accept_all):
 async def test_accepting_and_losing_peers_uses_up_no_slots(loopback):
     """Stock keeps the slot of every connection it ever accepted."""
     async with open_network(loopback.config(0, connections_max=4, known_reserved=0)) as victim:
-        victim.host._swarm._inbound_limiter.total_tokens = 4
+        own = victim.host._swarm
+        own._inbound_limiter.total_tokens = 4
         for index in range(12):
             async with open_host(loopback.config(100 + index)) as visitor:
                 await visitor.dial(parse_address(victim.addresses[0]))
-            await loopback.until(lambda: not victim.peers.connected())
-        await loopback.until(lambda: victim.host._swarm._inbound_limiter.borrowed_tokens == 0)
-        assert not [p for p in victim.host._swarm.peerstore.peer_ids() if p != victim.host.peer]
+            # A closed connection counts for libp2p's own limit for another 0.1 s.
+            await loopback.until(lambda: not own.get_connections())
+        await loopback.until(lambda: own._inbound_limiter.borrowed_tokens == 0)
+        await loopback.until(lambda: all(p == victim.host.peer for p in own.peerstore.peer_ids()))
 
 
 async def test_full_nodes_keep_room_for_the_peers_they_know(loopback):
@@ -278,6 +281,15 @@ async def test_silent_sockets_lock_nobody_out(loopback, monkeypatch):
                     await visitor.dial(parse_address(node.addresses[0]))
                     await loopback.until(lambda v=visitor: node.host.is_connected(v.peer))
             nursery.cancel_scope.cancel()
+
+
+async def test_a_burst_of_connections_waits_while_the_node_is_busy(loopback):
+    """The test blocks the node's event loop, so nothing is accepted meanwhile."""
+    async with open_host(loopback.config(0)) as host:
+        place = ("127.0.0.1", int(host.addresses[0].split("/")[4]))
+        with ExitStack() as stack:
+            for _ in range(swarm.HANDSHAKES_MAX):
+                assert stack.enter_context(create_connection(place, 10)).getpeername() == place
 
 
 async def test_control_entries_without_number_are_garbage(loopback, accept_all):

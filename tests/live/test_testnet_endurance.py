@@ -39,7 +39,7 @@ SHIFTING = supervisor_with("shifting_node", 0, 1, 2, 3)
 RETURN_S_MAX = 60.0
 SMALL_DISK_BYTES = 64 << 20
 CROWD = HANDSHAKES_MAX + 44
-"""Silent sockets at each node: more than it waits for."""
+"""Silent sockets at each node: more than it waits for. As many again hang up at once."""
 CROWD_ADDRESSES = 24
 STALLS_S = (0.5, 1.5, 2.5, 4.0)
 """One for each node."""
@@ -184,17 +184,19 @@ async def test_stalls_under_load_ban_nobody(network: Standing) -> None:
 async def crowd(port: int) -> AsyncIterator[None]:
     """Strangers at many addresses, who open more connections than a node takes, and say nothing."""
 
-    async def hold(source: str) -> None:
+    async def hold(source: str, hangs_up: bool) -> None:
         while True:
             with contextlib.suppress(OSError, trio.BrokenResourceError):
                 stream = await trio.open_tcp_stream("127.0.0.1", port, local_address=source)
                 async with stream:
-                    await stream.receive_some()
+                    # The node speaks first.
+                    while await stream.receive_some() and not hangs_up:
+                        pass
             await trio.sleep(5)
 
     async with trio.open_nursery() as nursery:
-        for index in range(CROWD):
-            nursery.start_soon(hold, f"127.0.0.{100 + index % CROWD_ADDRESSES}")
+        for index in range(2 * CROWD):
+            nursery.start_soon(hold, f"127.0.0.{100 + index % CROWD_ADDRESSES}", index >= CROWD)
         yield
         nursery.cancel_scope.cancel()
 

@@ -1,15 +1,20 @@
 """The names inside libp2p that this package replaces still exist, and the replacements hold."""
 
 import inspect
+from functools import partial
 from importlib.metadata import version
 
 import libp2p.pubsub.gossipsub as gossipsub_module
 import libp2p.pubsub.pubsub as pubsub_module
 import libp2p.stream_muxer.yamux.yamux as yamux_module
+import pytest
 from libp2p.host.basic_host import BasicHost
+from libp2p.io.exceptions import IncompleteReadError
+from libp2p.io.msgio import read_length
 from libp2p.network.swarm import Swarm
 from libp2p.peer.id import ID
 from libp2p.pubsub.pb import rpc_pb2
+from libp2p.utils.varint import encode_varint_prefixed, read_varint_prefixed_bytes
 
 from p2p_aios.network import connection, pubsub, swarm
 from p2p_aios.network.overrides import (
@@ -36,6 +41,7 @@ def test_every_overridden_method_exists_in_stock_with_the_same_parameters():
         swarm.GuardedSwarm: (
             Swarm,
             (
+                "listen",
                 "add_conn",
                 "dial_peer",
                 "_schedule_prune",
@@ -94,6 +100,36 @@ def test_peer_ids_hash_and_compare_as_before():
     assert one == b"\x00\x01a"
     assert one == one.to_base58()
     assert {one: 1}[same] == 1
+
+
+class Trickle:
+    """A stream that gives one byte at a time."""
+
+    def __init__(self, data: bytes) -> None:
+        self.rest, self.reads = data, 0
+
+    async def read(self, _size: int) -> bytes:
+        self.reads += 1
+        byte, self.rest = self.rest[:1], self.rest[1:]
+        return byte
+
+
+@pytest.mark.parametrize(
+    "read", [read_varint_prefixed_bytes, partial(read_length, size_len_bytes=2)]
+)
+@pytest.mark.parametrize("data", [b"", b"\x05"])
+async def test_a_peer_that_hangs_up_costs_one_more_read(read, data):
+    install_overrides()
+    stream = Trickle(data)
+    with pytest.raises(IncompleteReadError):
+        await read(stream)
+    assert stream.reads == len(data) + 1
+
+
+async def test_a_message_may_arrive_in_any_number_of_pieces():
+    install_overrides()
+    message = bytes(range(250)) * 4
+    assert await read_varint_prefixed_bytes(Trickle(encode_varint_prefixed(message))) == message
 
 
 async def test_the_outbound_queue_is_bounded_in_number_and_bytes():
