@@ -37,6 +37,7 @@ def read_chats(
         if form != "jsonl":
             raise faults.malformed(path, "chats must be JSON Lines, each with `body` or `messages`")
         seen.execute("CREATE TABLE ids (id BLOB PRIMARY KEY) WITHOUT ROWID")
+        line = b""
         for start, end in open_json(file, options).ranges():
             for line in filter(bytes.strip, file.read(start, end).splitlines()):
                 name = None
@@ -48,6 +49,8 @@ def read_chats(
                     yield _read_request(request, skill), name
                 except Invalid as fault:
                     yield fault, name
+        if not line:
+            raise faults.malformed(path, "it is empty")
 
 
 def _read_line(line: bytes) -> tuple[Json, str | None]:

@@ -25,6 +25,7 @@ from compute.features.cells import as_text
 from compute.features.columns import TableColumns, naming_cell
 from compute.features.transform import inputs_of
 from p2p_aios.errors import Invalid
+from p2p_aios.tables import faults
 from p2p_aios.tables.names import column_key, listed, quoted
 from p2p_aios.tables.s3 import local_copy
 from p2p_aios.tables.scanning import ScannedTable, UntypedTable
@@ -96,6 +97,8 @@ def _read(path: Path, chosen: ChosenModel, options: ReadingOptions, notes: list[
         return
     with open_marked(path, options.table, notes) as table:
         names = {name: () for part in table.read() for name in part.column_names if name != BROKEN}
+        if not names:
+            raise faults.malformed(path, "it is empty")
         header = pa.table(names)
         kept = _find_columns(header, *options.keep)
         if chosen.model.task is BatchTask.EMBED:

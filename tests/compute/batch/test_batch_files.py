@@ -188,6 +188,16 @@ def test_chats_have_the_lines_of_openai(tmp_path):
     assert out[2]["response"] is None
 
 
+@pytest.mark.parametrize("task", [BatchTask.CHAT, BatchTask.EMBED])
+@pytest.mark.parametrize("content", ["", "\r\n\n"])
+def test_an_empty_file_is_refused(tmp_path, encoder, task, content):
+    (tmp_path / "in.jsonl").write_text(content)
+    is_chat = task is BatchTask.CHAT
+    chosen = choose_model(task, write_pretrained(tmp_path / "base")) if is_chat else encoder
+    with pytest.raises(Invalid, match="it is empty"):
+        list(read_rows("in.jsonl", chosen, PLAIN))
+
+
 def test_what_cannot_be_written_is_refused_beforehand(encoder):
     with pytest.raises(Invalid, match="must end in"):
         check_output("out.xlsx", encoder, PLAIN)
