@@ -45,7 +45,9 @@ class CompleteSkill(WritingSkill):
     def begin(self, asked: ReadQuestion) -> GrowingAnswer:
         coder, prompt = self.pretrained.coder, asked.arguments["prompt"]
         is_text = isinstance(prompt, str)
-        answer = self._follow(coder.encode_prompt(prompt) if is_text else prompt, asked, "prompt")
+        if not len(tokens := coder.encode_prompt(prompt) if is_text else prompt):
+            raise malformed("`prompt` is empty", "prompt")
+        answer = self._follow(tokens, asked, "prompt")
         decoded = coder.decode_more(answer.tokens, 0, is_end=is_text)
         answer.prompt_chars = len(decoded)
         if "echo" in asked.arguments:

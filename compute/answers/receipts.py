@@ -120,7 +120,10 @@ def parse_receipt(value: Any) -> AnswerReceipt:
     """
     if not isinstance(value, dict) or "claim" in value:
         return _parse_bare(value)
-    first, *others = map(_parse_bare, receipts_in(value))
+    receipts = receipts_in(value)
+    if "id" in value and all(receipt is None for receipt in receipts):
+        raise _malformed("it has none; fetch it with `aios agent receipt` and the answer's `id`")
+    first, *others = map(_parse_bare, receipts)
     return replace(first, envelope=value, others=tuple(others))
 
 

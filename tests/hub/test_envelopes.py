@@ -132,6 +132,12 @@ def test_added_and_removed_parts(decisions, folder):
         parse_receipt(native["receipt"] | {"choices": completion["choices"]})
 
 
+def test_an_answer_without_its_receipt_says_how_to_get_it(url):
+    asked = {"model": "intents", "input": ["a", "b"], "receipts": "none"}
+    with pytest.raises(Invalid, match="aios agent receipt"):
+        parse_receipt(httpx.post(f"{url}/v1/embeddings", json=asked).json())
+
+
 def test_answers_as_the_library_of_openai_saves_them(url, models):
     with openai.OpenAI(base_url=f"{url}/v1", api_key="none") as client:
         asked = {"model": "plans", "messages": chat(json.dumps(ROW))}

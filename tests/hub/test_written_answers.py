@@ -135,10 +135,10 @@ def test_unfit_arguments_are_refused(base):
     for code, cases in {
         "question_malformed": [
             *({"stop": stop} for stop in ("a", [""], [1], ["a"] * 65, ["a" * 257])),
-            *({"prompt": prompt} for prompt in (None, [1.5], [True], [[1]], ["a"], [1e30])),
+            *({"prompt": prompt} for prompt in (None, [], [1.5], [True], [[1]], ["a"], [1e30])),
             *({"logprobs": True}, {"logprobs": 6}, {"echo": 1}, {"max_tokens": -1}),
         ],
-        "tokens_malformed": [{"prompt": prompt} for prompt in ([], [-1], [258])],
+        "tokens_malformed": [{"prompt": prompt} for prompt in ([-1], [258])],
         "context_exceeded": [{"prompt": [1] * 2100}],
     }.items():
         for case in cases:
