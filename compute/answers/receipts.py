@@ -121,7 +121,7 @@ def parse_receipt(value: Any) -> AnswerReceipt:
     if not isinstance(value, dict) or "claim" in value:
         return _parse_bare(value)
     receipts = receipts_in(value)
-    if "id" in value and all(receipt is None for receipt in receipts):
+    if {"id", "model"} <= value.keys() and all(receipt is None for receipt in receipts):
         raise _malformed("it has none; fetch it with `aios agent receipt` and the answer's `id`")
     first, *others = map(_parse_bare, receipts)
     return replace(first, envelope=value, others=tuple(others))
