@@ -83,6 +83,12 @@ def test_predictions_are_those_of_model_predict_whatever_the_neighbours(run, nam
     results_of(chosen, [empty | {column: cell} for column in empty for cell in CELLS])
 
 
+def test_a_prediction_tells_of_cut_texts(run):
+    Path("long.csv").write_text(f"note\nshort\n{'long words ' * 500}\n")
+    ran = run("job", "run", "predict", "long.csv", "--model=tuned", "-o", "long.out.csv", "--local")
+    assert ["cut", "texts", "1"] in map(str.split, ran.out.splitlines())
+
+
 def test_a_tuned_encoder_embeds_from_s3_to_s3(run, bucket):
     upload(Path("tuned.csv"), f"{bucket}/in.csv")
     vectors = []

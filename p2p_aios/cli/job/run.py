@@ -132,8 +132,6 @@ def _run(task: BatchTask, flags: BatchFlags, **options: Any) -> None:
         addresses = [*map(format_address, told[name])]
         told[name] = addresses if current().is_json else len(addresses)
     told |= {name: show_amount(told[name]) for name in ("paid", "fees", "repeated_cost")}
-    if task is not BatchTask.EMBED and not current().is_json:
-        del told["cut_texts"]
     is_short = flags.is_local and not current().is_json
     emit_fields(dict(takewhile(lambda pair: not is_short or pair[0] != "parts", told.items())))
 
