@@ -142,7 +142,7 @@ class JointModel(TrainedModel):
         return repr(self.result)
 
 
-def train(tables: Any = None, *, label: str, **options: Any) -> JointModel:
+def train(tables: Any = None, *, label: str | None = None, **options: Any) -> JointModel:
     """Boosted trees or a linear model. options: those of `aios study train`, such as `epsilon`."""
     from compute.studies.training.outcome import unpack_outcome
 

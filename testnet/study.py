@@ -29,7 +29,7 @@ from compute.sdk.study_folder import SavedStudy, check_study_place, save_study
 from compute.studies.algorithm import write_settings
 from compute.studies.cohort import read_cohort
 from compute.studies.rows import RowNeeds
-from compute.studies.rules import TRAININGS, DisclosureRules
+from compute.studies.rules import TABLE_TRAININGS, TRAININGS, DisclosureRules
 from p2p_aios.crypto.keys import KeyPair, format_address
 from p2p_aios.crypto.keystore import load_keystore
 from p2p_aios.errors import AiosError, Invalid, first_error
@@ -75,6 +75,13 @@ class LocalSites:
     """Default: as fast as the number of validators allows."""
     public: Any = None
     """Rows that a training with an ε takes as public. No site may have them."""
+
+
+@dataclass(frozen=True, slots=True)
+class SiteOptions:
+    """In place of a table: options of `aios worker join` for a site that reads its own data."""
+
+    words: tuple[str, ...]
 
 
 @dataclass(frozen=True, slots=True)
@@ -146,8 +153,9 @@ async def open_sites(
         files = {
             name: _as_file(table, sites.reading, scratch.root / f".{number}.parquet")
             for number, (name, table) in enumerate(tables.items())
+            if not isinstance(table, SiteOptions)
         }
-        for order in orders:
+        for order in orders if files else ():
             notes = trio.to_thread.run_sync(_check_files, files, order, abandon_on_cancel=True)  # type: ignore[call-arg]
             for note in await notes:
                 tell(StudyNews("note", note))
@@ -156,7 +164,7 @@ async def open_sites(
                 check_public(as_table(sites.public), name, own, order.needs.complete)
         tell(StudyNews("note", CONSENT_TEXT))
         layout = scratch if keep is None else layout_at(keep)
-        plan = _create_network(layout, sites, list(files.values()), orders)
+        plan = _create_network(layout, sites, [files.get(n, tables[n]) for n in tables], orders)
         named = tuple(map(StudySite, network.addresses_of(layout, plan), tables))
         key = load_keystore(layout.wallet("alice"), None)
         try:
@@ -254,7 +262,7 @@ def _check_files(files: Mapping[str, _SiteFile], order: StudyOrder) -> list[str]
                 kinds, _ = check_table(file.path, file.reading, RowNeeds(None), cohort)
                 why += f"; {quoted(lacking[0])} has {listed(list(kinds))}"
             raise Invalid("unknown_column", why)
-    if order.kind.name in TRAININGS:
+    if order.kind.name in TABLE_TRAININGS:
         from testnet.study_values import check_values
 
         notes += check_values(order, {name: (f.path, f.reading) for name, f in files.items()})
@@ -262,10 +270,14 @@ def _check_files(files: Mapping[str, _SiteFile], order: StudyOrder) -> list[str]
 
 
 def _create_network(
-    layout: Layout, sites: LocalSites, files: Sequence[_SiteFile], orders: Sequence[StudyOrder]
+    layout: Layout,
+    sites: LocalSites,
+    files: Sequence[_SiteFile | SiteOptions],
+    orders: Sequence[StudyOrder],
 ) -> Plan:
     preset, rules = PRESETS["fast"], sites.rules
     block_ms = sites.block_ms or min(preset.block_interval_ms, network.BLOCK_MS * sites.validators)
+    modules = (*sites.modules, *(module for order in orders for module in order.modules))
     wish = Wish(
         nodes=sites.validators,
         workers=len(files),
@@ -274,7 +286,7 @@ def _create_network(
             preset, block_interval_ms=Millis(block_ms), epoch_blocks=network.EPOCH_BLOCKS
         ),
         worker_options=(CONSENT,) * len(files),
-        search_path=(*network.search_path(), os.getcwd()) if sites.modules else (),
+        search_path=(*network.search_path(), os.getcwd()) if modules else (),
     )
     layout.root.mkdir(mode=0o700, parents=True, exist_ok=True)
     plan = create(layout, wish)
@@ -284,7 +296,8 @@ def _create_network(
         *(f"--min-cell={rules.cell_min}", f"--max-parameters={rules.parameters_percent}"),
         *(f"--min-cohort={rules.cohort_min}", f"--max-levels={rules.levels_max}"),
         *(f"--partner={format_address(site)}" for site in network.addresses_of(layout, plan)),
-        *(f"--allow-module={module}" for module in sites.modules),
+        *(f"--allow-module={module}" for module in modules),
+        *(f"--allow-base={base}" for order in orders for base in order.bases),
     ]
     for attachment in (order.attachment for order in orders if order.kind.name == "score"):
         from compute.studies.scoring.attachment import base_folders
@@ -292,6 +305,9 @@ def _create_network(
         shared += (f"--allow-base={base}" for base in base_folders(attachment))
     options = []
     for worker, file in zip(plan.workers, files, strict=True):
+        if isinstance(file, SiteOptions):
+            options.append((*shared, *file.words))
+            continue
         path = file.path.absolute()
         if file.is_copy:
             path = Path(shutil.move(path, layout.worker(worker.name) / "data.parquet"))

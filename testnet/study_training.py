@@ -16,7 +16,7 @@ from compute.contributor.studies.journal import StudyJournal
 from compute.sdk.studies import StudyListener, StudyNews, StudyOrder
 from compute.sdk.study_folder import SavedStudy
 from compute.studies.result import ResultTable
-from compute.studies.rules import TRAININGS
+from compute.studies.rules import TABLE_TRAININGS
 from p2p_aios.errors import Invalid
 from p2p_aios.tables.names import column_key, quoted
 from p2p_aios.types.studies import StudySite
@@ -25,6 +25,7 @@ MODELS_TEXT: Final = (
     "they also allow trees and wide models. Real sites must agree with --allow-trees and "
     "--allow-wide-models: exact histograms show single rows, labels included, to the other sites"
 )
+_COMPILED: Final = (*TABLE_TRAININGS, "train-head")
 _AT_HOME: Final = "No ε holds for this table, so the folder lacks it. A real site keeps it at home."
 
 
@@ -33,7 +34,7 @@ async def preparing_training(
     orders: Sequence[StudyOrder], tell: StudyListener
 ) -> AsyncIterator[trio.Event]:
     """Compile while the network starts. The event says that its sites will find the code."""
-    asked = [json.loads(order.settings) for order in orders if order.kind.name in TRAININGS]
+    asked = [json.loads(order.settings) for order in orders if order.kind.name in _COMPILED]
     prepared = trio.Event()
     has_trees = any(settings.get("model") in ("auto", "trees") for settings in asked)
     if has_trees:

@@ -25,7 +25,7 @@ from compute.studies.algorithm import write_settings
 from compute.studies.cohort import parse_where, read_cohort
 from compute.studies.protocol import steps_needed
 from compute.studies.rows import RowNeeds
-from compute.studies.rules import TRAININGS
+from compute.studies.rules import TABLE_TRAININGS
 from compute.studies.sealing import SHARED_REASON, box_key, open_reason, result_secret, seal_box
 from p2p_aios.codec import schema
 from p2p_aios.codec.durations import parse_duration
@@ -59,6 +59,7 @@ PATIENCE_S_MAX: Final = 120.0
 PAGES_MAX: Final = 100
 """The beginning of an id is searched in this many pages of the newest studies."""
 _ONLY_EXACT: Final = {"depth", "time", "class_weight", "group", "reweigh"}
+_ONLY_BASE: Final = {"text", "image", "pixels", "window", "max_tokens"}
 _ONLY_PRIVATE: Final = {"delta", "schema", "public", "colluders"}
 _CAUSES: Final = {
     StopCause.DECLINED: "its owner does not allow it",
@@ -78,6 +79,9 @@ class StudyOrder:
     attachment: bytes = field(repr=False)
     purpose: str = ""
     table: str = ""
+    bases: tuple[str, ...] = ()
+    modules: tuple[str, ...] = ()
+    """What the sites must allow, as the submitter's machine names it."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -109,6 +113,8 @@ def order_study(
     order = StudyOrder(
         algorithm.kind, *texts, algorithm.needs(settings), attachment, purpose, table
     )
+    if base := options.get("base"):
+        order = replace(order, bases=(os.path.abspath(base) if os.path.isdir(base) else base,))
     _draft(order, [StudySite(Address(bytes(20)), "any")] * 2, 1, Amount(0))
     return order
 
@@ -123,16 +129,36 @@ def choose_training(
     given = {name: it for name, it in options.items() if it is not None}
     if not given.get("reweigh"):
         given.pop("reweigh", None)
+    if "base" in given:
+        return "train-head", _check_head_options(given)
+    if unfit := given.keys() & _ONLY_BASE:
+        raise Invalid("wish_malformed", f"{_flag(min(unfit))} needs --base, a pretrained encoder")
+    if "label" not in given:
+        raise Invalid("wish_malformed", "give --label, or for folders of images --base")
     is_private = "epsilon" in given
     if unfit := given.keys() & (_ONLY_EXACT if is_private else _ONLY_PRIVATE):
         why = "cannot be combined with" if is_private else "needs"
         why += " --epsilon, which fits a linear model from noisy sums"
-        raise Invalid("wish_malformed", f"--{min(unfit).replace('_', '-')} {why}")
+        raise Invalid("wish_malformed", f"{_flag(min(unfit))} {why}")
     if isinstance(public := given.get("public"), str | os.PathLike):
         from p2p_aios.tables.reader import read_table
 
         given["public"] = read_table(Path(public), reading)
-    return TRAININGS[is_private], given
+    return TABLE_TRAININGS[is_private], given
+
+
+def _check_head_options(given: dict[str, Any]) -> dict[str, Any]:
+    if given.get("model") == "linear":
+        del given["model"]
+    make = algorithms.find_algorithm(studies.StudyKind("train-head", 1)).make
+    if unfit := given.keys() - inspect.signature(make).parameters.keys():
+        why = "cannot be combined with --base, which fits a linear head to a frozen encoder"
+        raise Invalid("wish_malformed", f"{_flag(min(unfit))} {why}")
+    return given
+
+
+def _flag(option: str) -> str:
+    return f"--{option.replace('_', '-')}"
 
 
 def parse_sites(texts: Iterable[str]) -> tuple[StudySite, ...]:

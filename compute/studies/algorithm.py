@@ -105,6 +105,10 @@ class Algorithm(Generic[Settings]):
     """Raises Invalid if there is no result. Its message obeys the disclosure rules, too."""
     steps_max: int
     """The most questions that `conduct` asks."""
+    discloses: Callable[[Settings, DisclosureRules], str] | None = None
+    """For the owner of a site: the most that a training discloses under these rules."""
+    vector_bytes_max: int = (4 << 20) - 16
+    """Of one site in one step."""
 
 
 def together(*parts: Asking[Any]) -> Asking[list[Any]]:

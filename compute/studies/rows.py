@@ -3,6 +3,7 @@
 from collections.abc import Callable, Collection, Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field
 from itertools import repeat
+from pathlib import Path
 from typing import Any, Final, Literal, Protocol, TypeVar
 
 import numpy as np
@@ -99,6 +100,10 @@ def spell_level(value: str | float) -> str:
     return value if isinstance(value, str) else repr(value + 0.0).removesuffix(".0")
 
 
+class ChunkRunner(Protocol):
+    def map(self, function: Callable[..., T], *arguments: Iterable[Any]) -> Iterator[T]: ...
+
+
 class ChunkSource(Protocol):
     def map(self, function: Callable[..., T], *arguments: Iterable[Any]) -> Iterator[T]:
         """As the built-in `map` over the chunks, of which there is at least one, perhaps empty.
@@ -129,6 +134,12 @@ class SiteRows:
     """Stores a file for the site's owner alone."""
     chance: RandomBytes | None = field(default=None, compare=False, repr=False)
     """The secret source of the noise of one answer. None: a new one."""
+    home: Path | None = None
+    """The site's own folder, for what outlasts a study."""
+    place: Path | None = None
+    """Of the table. Paths in its cells begin there."""
+    runner: ChunkRunner | None = field(default=None, compare=False, repr=False)
+    """The site's Ray cluster, for work other than on `chunks`."""
 
     def kind_of(self, column: str) -> CellKind:
         return self.kinds.get(match_column(column, self.kinds), "absent")

@@ -7,8 +7,10 @@ from typing import Annotated, Final
 from p2p_aios.codec.limits import Range
 
 LEVELS_MAX: Final = 200
-TRAININGS: Final = ("train", "train-private")
-"""The kinds of study whose result is a model: from exact sums, and from noisy ones."""
+TABLE_TRAININGS: Final = ("train", "train-private")
+"""The kinds of study that fit trees or a linear model: from exact sums, and from noisy ones."""
+TRAININGS: Final = (*TABLE_TRAININGS, "train-head", "fedavg")
+"""Those whose result is a model folder."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -32,6 +34,8 @@ class DisclosureRules:
     """Whether a training may fit a linear model beyond the limit on parameters."""
     allows_publishing: bool = False
     """Whether a trained model may get a record on the chain."""
+    allows_averaging: bool = False
+    """Whether a study may average models that the sites have trained. Their mean can show rows."""
 
     @property
     def sites_min(self) -> int:
@@ -49,9 +53,5 @@ def strictest(rules: Sequence[DisclosureRules]) -> DisclosureRules:
         max(max(site.cohort_min, site.cell_min) for site in rules),
         min(site.parameters_percent for site in rules),
         min(site.levels_max for site in rules),
-        all(site.allows_two_sites for site in rules),
-        all(site.allows_site_figures for site in rules),
-        all(site.allows_trees for site in rules),
-        all(site.allows_wide_models for site in rules),
-        all(site.allows_publishing for site in rules),
+        **{name: all(getattr(site, name) for site in rules) for name in PERMISSIONS},
     )

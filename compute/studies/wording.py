@@ -9,7 +9,7 @@ from compute.studies.cohort import describe_cohort, read_cohort
 from compute.studies.descriptive.population import PopulationShare
 from compute.studies.regression.formula import ModelFormula
 from compute.studies.regression.terms import Factor
-from compute.studies.rules import TRAININGS, DisclosureRules
+from compute.studies.rules import DisclosureRules
 from compute.studies.scoring.attachment import ModelOutline
 from compute.studies.scoring.questions import GroupWish
 from p2p_aios.codec.cid import format_cid
@@ -30,34 +30,17 @@ def describe_request(spec: SubmitStudy) -> dict[str, str]:
 
 def describe_training(spec: SubmitStudy, rules: DisclosureRules) -> str:
     """The most that it discloses under the rules of one site. Empty for other studies."""
-    if spec.kind.name not in TRAININGS:
+    if (algorithm := find_algorithm(spec.kind)).discloses is None:
         return ""
-    asked, said = read_settings(find_algorithm(spec.kind).settings, spec.settings), []
-    if spec.kind.name != "train":
-        said.append(f"Differential privacy holds, with {asked.privacy}.")
-    else:
-        if asked.model != "linear":
-            said.append(
-                "The exact histograms of trees show single rows, labels included, to the other "
-                "sites."
-                if rules.allows_trees
-                else "No trees are grown: that needs --allow-trees."
-            )
-        if asked.model != "trees" and rules.allows_wide_models:
-            said.append("The sums and weights of a wide linear model can show single rows.")
-        if rules.allows_wide_models or (rules.allows_trees and asked.model != "linear"):
-            said.append("The model may name more categories than --max-levels.")
-        said.append(
-            "Even without trees, a site that knows a person's other columns can often read the "
-            "label from the totals. The model has no ε, and shows how your site differs if a "
-            "column tells the sites apart."
-        )
+    asked = read_settings(algorithm.settings, spec.settings)
+    publishes = getattr(asked, "publishes", False)
     record = "It gets no record on the chain, but they can pass it on."
-    if asked.publishes and rules.allows_publishing:
+    if publishes and rules.allows_publishing:
         record = "It may be published on the chain, with its weights, features, scores and any ε."
-    elif asked.publishes:
+    elif publishes:
         record = "It is meant to be published, so the study ends without --allow-publishing."
-    return " ".join([*said, "The submitter and all sites get the model.", record])
+    said = algorithm.discloses(asked, rules)
+    return f"{said} The submitter and all sites get the model. {record}"
 
 
 def _spell_fields(asked: Any) -> dict[str, str]:

@@ -9,7 +9,7 @@ from typing import Final
 
 from compute.contributor.offering import CAPACITY
 from compute.studies import algorithms
-from compute.studies.rules import TRAININGS
+from compute.studies.rules import TABLE_TRAININGS, TRAININGS
 from p2p_aios.crypto.keys import format_address
 from p2p_aios.crypto.keystore import load_keystore
 from p2p_aios.errors import Corrupt, Invalid, Unavailable
@@ -51,7 +51,12 @@ WORKER_MODULES: Final = (
 TABLE_MODULES: Final = ("compute.contributor.data.file_rows", "pyarrow.parquet", "pandas")
 """For contributors with tables. Arrow imports pandas if it is installed."""
 ALL_STUDIES: Final = "--allow-study=all"
-ALL_MODELS: Final = ("--allow-trees", "--allow-wide-models", "--allow-publishing")
+ALL_MODELS: Final = (
+    "--allow-trees",
+    "--allow-wide-models",
+    "--allow-publishing",
+    "--allow-averaging",
+)
 ATTACK: Final = "sign-flip"
 """What the hostile workers of a testnet do."""
 RAY_SETTINGS: Final = {"RAY_ENABLE_UV_RUN_RUNTIME_ENV": "0", "RAY_USAGE_STATS_ENABLED": "0"}
@@ -126,7 +131,7 @@ def worker_service(
         preload += tuple(
             f"{algorithms.__name__}.{name}"
             for kind, name in algorithms.MODULES.items()
-            if trains or kind.name not in TRAININGS
+            if kind.name in TABLE_TRAININGS * trains or kind.name not in (*TRAININGS, "flower")
         )
     named = (word for option in options.items() for word in option)
     accounts = [*dict.fromkeys((*_wallets(layout), *plan.submitters))][:SUBMITTERS_MAX]

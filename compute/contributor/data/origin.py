@@ -78,6 +78,11 @@ class DataOrigin:
     name: str = DEFAULT_TABLE
     """By which tasks and studies choose it."""
 
+    @property
+    def path(self) -> Path | None:
+        """None on the storage network."""
+        return self.place if isinstance(self.place, Path) else None
+
     def unmapped(self) -> "DataOrigin":
         """Its privacy account is found by the rows as they are stored, whatever the mapping is."""
         own = self.use.mapping.own

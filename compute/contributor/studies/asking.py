@@ -16,6 +16,9 @@ QUESTIONS: Final = {
     "score": "how well the submitter's model predicts",
     "train": "a model, trained from exact sums",
     "train-private": "a linear model, trained from noisy sums",
+    "train-head": "a linear head on a pretrained encoder, trained from exact sums",
+    "fedavg": "a neural network, trained by federated averaging",
+    "flower": "a Flower app that you have installed, with federated averaging",
 }
 _EXACT: Final = (
     "Exact counts and sums over your rows, masked so that only the total of all sites can be read, "

@@ -8,14 +8,14 @@ from itertools import chain
 from pathlib import Path
 from tempfile import TemporaryFile
 from threading import RLock
-from typing import Any, Final, Protocol, TypeVar
+from typing import Any, Final, TypeVar
 
 import numpy as np
 import pyarrow as pa
 import pyarrow.compute as pc
 from threadpoolctl import ThreadpoolController
 
-from compute.studies.rows import CHUNK_ROWS, RowChunk
+from compute.studies.rows import CHUNK_ROWS, ChunkRunner, RowChunk
 from p2p_aios.crypto.hashing import sha256
 from p2p_aios.errors import Invalid, Trait
 from p2p_aios.system.steady import stamp_of
@@ -32,10 +32,6 @@ _CALCULATING: Final = RLock()
 _libraries: Final = cache(ThreadpoolController)
 
 T = TypeVar("T")
-
-
-class ChunkRunner(Protocol):
-    def map(self, function: Callable[..., T], *arguments: Iterable[Any]) -> Iterator[T]: ...
 
 
 @dataclass(frozen=True, slots=True)

@@ -221,7 +221,8 @@ class SitePart:
                 self._journal.keep_key(member.opened.key)
             modules, bases = site.consent.modules, site.consent.bases
             rows = replace(rows, attachment=start.attachment, modules=modules, bases=bases)
-            rows = replace(rows, memo=self._memo, keep=self._journal.keep_file)
+            rows = replace(rows, memo=self._memo, keep=self._journal.keep_file, home=site.folder)
+            rows = replace(rows, place=self._origin.path)
             is_last = member.opened is not None and member.opened.course.result is not None
             with self._stopping(StopCause.REFUSED, is_shared=is_last):
                 kept = self._unwritten or KeptAnswer(*member.answer(rows, start.snapshot))

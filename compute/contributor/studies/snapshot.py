@@ -19,7 +19,6 @@ from compute.contributor.data.origin import DataOrigin
 from compute.contributor.data.tables import TableUse
 from compute.contributor.studies.cells import StudyCells, select_rows
 from compute.contributor.studies.chunks import (
-    ChunkRunner,
     StoredChunks,
     cut_chunks,
     encode_chunk,
@@ -31,7 +30,7 @@ from compute.contributor.studies.used_rows import RowSketcher, RowUse, UsedRows
 from compute.contributor.studies.written import judge_cells, read_written_cells
 from compute.features.columns import TableColumns
 from compute.studies.cohort import Cohort
-from compute.studies.rows import CellKind, RowNeeds, SiteRows, match_column
+from compute.studies.rows import CellKind, ChunkRunner, RowNeeds, SiteRows, match_column
 from p2p_aios.codec import schema
 from p2p_aios.codec.limits import Size
 from p2p_aios.crypto.hashing import sha256
@@ -81,7 +80,7 @@ class RowSnapshot:
     def rows(self, runner: ChunkRunner | None = None) -> SiteRows:
         manifest, chunks = self.manifest, StoredChunks(self.paths, self.manifest.chunks, runner)
         kinds = zip(manifest.columns, cast(tuple[CellKind, ...], manifest.kinds), strict=True)
-        return SiteRows(chunks, dict(kinds), self.use.count, manifest.incomplete)
+        return SiteRows(chunks, dict(kinds), self.use.count, manifest.incomplete, runner=runner)
 
 
 def take_snapshot(

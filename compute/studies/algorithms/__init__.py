@@ -16,6 +16,9 @@ MODULES: Final = {
     StudyKind("score", 1): "score",
     StudyKind("train", 1): "train",
     StudyKind("train-private", 1): "train_private",
+    StudyKind("train-head", 1): "train_head",
+    StudyKind("fedavg", 1): "fedavg",
+    StudyKind("flower", 1): "flower",
 }
 """The module here has `ALGORITHM`, and that of the same name in `reports` has `present`."""
 

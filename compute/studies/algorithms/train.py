@@ -6,12 +6,13 @@ from typing import Final
 from compute.studies.algorithm import Algorithm, Asking, StudyFacts, together
 from compute.studies.census import CENSUS_STEPS_MAX
 from compute.studies.result import Figure, ResultTable, StudyResult
+from compute.studies.rules import DisclosureRules
 from compute.studies.training.boosting import fit_trees
 from compute.studies.training.comparison import compare_at_sites
 from compute.studies.training.linear import explain_excess, fit_linear, is_wide
 from compute.studies.training.outcome import pack_outcome
 from compute.studies.training.preparing import prepare_table
-from compute.studies.training.scores import score_held
+from compute.studies.training.scores import score_held, table_outputs
 from compute.studies.training.settings import TrainSettings, make_settings, needs
 from compute.studies.training.summing import Summing, across_sites
 from compute.studies.training.table import FittedModels, PooledTable
@@ -43,7 +44,8 @@ def conduct(settings: TrainSettings, study: StudyFacts) -> Asking[StudyResult]:
     name = min(fits, key=lambda name: fits[name].loss)
     best = fits[name]
     scores, comparison = yield from together(
-        score_held(prepared, best, study), compare_at_sites(prepared, best, settings, study)
+        score_held(prepared, table_outputs(prepared, best), study),
+        compare_at_sites(prepared, best, settings, study),
     )
     # A loss is a score, and each curve begins at the baseline, so they are hidden with these.
     metrics = [*scores["metrics"].records()]
@@ -96,6 +98,26 @@ def _explain(name: str, losses: dict[str, float | None]) -> str:
     return f"Kept {TITLES[name]}: no other model was fitted."
 
 
+def _discloses(settings: TrainSettings, rules: DisclosureRules) -> str:
+    said = []
+    if settings.model != "linear":
+        said.append(
+            "The exact histograms of trees show single rows, labels included, to the other sites."
+            if rules.allows_trees
+            else "No trees are grown: that needs --allow-trees."
+        )
+    if settings.model != "trees" and rules.allows_wide_models:
+        said.append("The sums and weights of a wide linear model can show single rows.")
+    if rules.allows_wide_models or (rules.allows_trees and settings.model != "linear"):
+        said.append("The model may name more categories than --max-levels.")
+    said.append(
+        "Even without trees, a site that knows a person's other columns can often read the "
+        "label from the totals. The model has no ε, and shows how your site differs if a "
+        "column tells the sites apart."
+    )
+    return " ".join(said)
+
+
 ALGORITHM: Final = Algorithm(
     StudyKind("train", 1),
     TrainSettings,
@@ -103,4 +125,5 @@ ALGORITHM: Final = Algorithm(
     needs,
     conduct,
     steps_max=STEPS_MAX - 1 - CENSUS_STEPS_MAX,
+    discloses=_discloses,
 )

@@ -96,4 +96,5 @@ ALGORITHM: Final = Algorithm(
     needs,
     conduct,
     steps_max=NOISY_ROUNDS_MAX + SCALING_STEPS + 6,
+    discloses=lambda settings, _: f"Differential privacy holds, with {settings.privacy}.",
 )

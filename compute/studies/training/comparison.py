@@ -19,10 +19,9 @@ from compute.studies.rows import SiteRows
 from compute.studies.rules import strictest
 from compute.studies.training.adapting import NUMBER_GOALS, fit_site, take_rows
 from compute.studies.training.losses import expected_labels, row_losses
-from compute.studies.training.preparing import PreparedTable
 from compute.studies.training.settings import TrainSettings
 from compute.studies.training.summing import RowCoder
-from compute.studies.training.table import CodedRows, FittedModels
+from compute.studies.training.table import CodedRows, CodedTable, FittedModels
 
 _COLUMNS: Final = ("rows", "metric", "alone", "joint", "adapted")
 _SLOT_SIZE: Final = 7
@@ -32,7 +31,7 @@ log = logging.getLogger(__name__)
 
 
 def compare_at_sites(
-    prepared: PreparedTable, fitted: FittedModels, settings: TrainSettings, study: StudyFacts
+    prepared: CodedTable, fitted: FittedModels, settings: TrainSettings, study: StudyFacts
 ) -> Asking[dict[str, ResultTable]]:
     """One step. Rows and losses add up to the pooled ones, so they are shown only if subtraction
     cannot give those of a site that is not shown."""
@@ -60,7 +59,7 @@ class CompareModels:
 
     shows_sums: bool
     study: StudyFacts = field(compare=False)
-    prepared: PreparedTable = field(compare=False)
+    prepared: CodedTable = field(compare=False)
     fitted: FittedModels = field(compare=False)
     settings: TrainSettings = field(compare=False)
 

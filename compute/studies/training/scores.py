@@ -1,11 +1,11 @@
 """The scores of a training: each held-back row is scored by the fit that has left it out."""
 
+from collections.abc import Callable
 from dataclasses import dataclass, field
 
 import numpy as np
 
-from compute.exact.quantize import ONE, Int64s
-from compute.exact.tabular import TableModel
+from compute.exact.quantize import ONE, Int32s, Int64s
 from compute.fairness.tally import decide, positive_of
 from compute.features.document import FeaturesDocument, NumberLabel
 from compute.features.groups import choose_positive
@@ -19,14 +19,24 @@ from compute.studies.scoring import questions as q
 from compute.studies.scoring.attachment import outline_model
 from compute.studies.scoring.cells import add_parts
 from compute.studies.training.losses import LOSS_ONE, sum_rounded
-from compute.studies.training.preparing import PreparedTable
-from compute.studies.training.table import FittedModels
+from compute.studies.training.table import CodedTable, FittedModels
 from p2p_aios.errors import require
 from p2p_aios.types.fairness import columns_of, count_groups
 
+HeldOutputs = Callable[[int, SiteRows, Int64s], Int32s]
+"""From the place of a fold in `PooledTable.held` and places of its rows in `CodedTable.read`, to
+`ModelFamily.outputs` of the model that has not learned from this fold."""
+
+
+def table_outputs(prepared: CodedTable, fitted: FittedModels) -> HeldOutputs:
+    def outputs(fit: int, rows: SiteRows, places: Int64s) -> Int32s:
+        return coded_outputs(fitted.held[fit], prepared.read(rows).codes.take(places, axis=1))
+
+    return outputs
+
 
 def score_held(
-    prepared: PreparedTable, fitted: FittedModels, study: StudyFacts
+    prepared: CodedTable, outputs: HeldOutputs, study: StudyFacts
 ) -> Asking[dict[str, ResultTable]]:
     """The tables of the algorithm `score`, without weights. It adds to the study's warnings.
 
@@ -46,7 +56,7 @@ def score_held(
     mean = total / (rows * LOSS_ONE)
     if isinstance(label := prepared.features.label, NumberLabel):
         mean += float(label.center) / float(label.scale)
-    source = HeldScorer(prepared, fitted.held, settings).add
+    source = HeldScorer(prepared, outputs, settings).add
     tables, pooled, parts = yield from assessing.assess(
         settings, mean, rules.cell_min, columns, source
     )
@@ -81,7 +91,7 @@ class CountHeldBack:
     """Held-back rows, sites that have some, the sum of their labels, and as `CountHolders`."""
 
     allows_figures: tuple[bool, ...]
-    prepared: PreparedTable = field(compare=False)
+    prepared: CodedTable = field(compare=False)
 
     @property
     def layout(self) -> SumLayout:
@@ -98,8 +108,8 @@ class CountHeldBack:
 
 @dataclass(frozen=True, slots=True, eq=False)
 class HeldScorer:
-    prepared: PreparedTable
-    models: tuple[TableModel, ...]
+    prepared: CodedTable
+    outputs: HeldOutputs
     settings: q.ScoreSettings
 
     def add(self, question: q.CountScores | q.SumErrors, rows: SiteRows) -> list[int]:
@@ -107,16 +117,16 @@ class HeldScorer:
             folds = self.prepared.read(rows).folds
             held = (np.flatnonzero(folds == fold) for fold in self.prepared.table.held)
             rows.memo[self] = [
-                self._score(model, rows, places[start : start + CHUNK_ROWS])
-                for model, places in zip(self.models, held, strict=True)
+                self._score(fit, rows, places[start : start + CHUNK_ROWS])
+                for fit, places in enumerate(held)
                 for start in range(0, len(places), CHUNK_ROWS)
             ]
         parts = (list(question.add(batch)) for batch in rows.memo[self])
         return add_parts([[0] * layout_values(question.layout), *parts])
 
-    def _score(self, model: TableModel, rows: SiteRows, places: Int64s) -> q.ScoredBatch:
+    def _score(self, fit: int, rows: SiteRows, places: Int64s) -> q.ScoredBatch:
         features, coded = self.prepared.features, self.prepared.read(rows)
-        outputs, label = coded_outputs(model, coded.codes.take(places, axis=1)), features.label
+        outputs, label = self.outputs(fit, rows, places), features.label
         truth, groups = coded.labels[places], self.prepared.groups(rows)
         if isinstance(label, NumberLabel):
             truth = truth * float(label.scale) + float(label.center)

@@ -2,11 +2,13 @@
 
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field
-from typing import Any, Final
+from typing import Any, Final, Protocol
 
-from compute.exact.quantize import Float64s, Int32s
+from compute.exact.quantize import Float64s, Int32s, Int64s
 from compute.exact.tabular import InputColumn, TableGoal, TableModel, UInt8s
+from compute.features.document import FeaturesDocument
 from compute.studies.result import Figure
+from compute.studies.rows import SiteRows
 
 FOLDS: Final = 5
 NO_FOLD: Final = 255
@@ -50,6 +52,21 @@ class CodedRows:
     folds: UInt8s
     memo: dict[Any, Any] = field(default_factory=dict, init=False, repr=False)
     """What questions keep for later steps. It only saves time: a restart empties it."""
+
+
+class CodedTable(Protocol):
+    """What all sites know of the pooled table, and how each codes its rows."""
+
+    @property
+    def features(self) -> FeaturesDocument: ...
+
+    @property
+    def table(self) -> PooledTable: ...
+
+    def read(self, rows: SiteRows) -> CodedRows: ...
+
+    def groups(self, rows: SiteRows) -> Int64s | None:
+        """As `find_groups`, for the rows of `read`."""
 
 
 @dataclass(frozen=True, slots=True)

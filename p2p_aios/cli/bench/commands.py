@@ -1,7 +1,6 @@
 """`aios bench NAME`: one benchmark, as a table for people or one line of JSON for programs."""
 
 from collections.abc import Callable
-from dataclasses import dataclass
 from functools import partial
 from importlib import import_module
 from inspect import signature
@@ -12,142 +11,13 @@ from typing import Annotated, Any, Final
 import typer
 
 from p2p_aios.cli.bench.bucketing import bucketing
+from p2p_aios.cli.bench.catalogue import BENCHES
 from p2p_aios.cli.shell.arguments import JsonOption
 from p2p_aios.cli.shell.display import emit_json
 from p2p_aios.cli.shell.plugins import new_group
 from p2p_aios.cli.shell.session import current
-from testnet.lab.bench import StudyPart, TrainWork, TreesPart
+from testnet.lab.bench import ImagesPart, StudyPart, TrainWork, TreesPart
 from testnet.lab.bench.private import PrivatePart
-
-
-@dataclass(frozen=True, slots=True)
-class Bench:
-    """Description of a benchmark. It is here so that the help need not import the benchmark."""
-
-    module: str
-    """Its name in `testnet.lab.bench`."""
-    measures: str
-    takes: str | None = None
-    """Option of its function `measure`: `seconds`, `largest`, `environments`, `megabytes`,
-    `rows` and `environments`, `attack` and `seconds`, `data` and `work`, `protection`
-    and `data`, or `encoder`, `decoder` and `data`."""
-    has_page: bool = False
-    """Whether its function `write_page` makes a page in Markdown from the figures."""
-
-
-BENCHES: Final = {
-    "finality": Bench(
-        "network.finality",
-        "time between blocks, and until a transfer is final (four validators)",
-        "seconds",
-    ),
-    "tx": Bench(
-        "network.tx", "transfers per second, in steps up to saturation (four validators)", "seconds"
-    ),
-    "execute": Bench(
-        "ledger.execute", "time for the parts of a block: signatures, execution, trie and disk"
-    ),
-    "contracts": Bench(
-        "ledger.contracts", "calls of a token per second, and full blocks of the worst contracts"
-    ),
-    "node": Bench(
-        "network.node", "memory and processor time of idle nodes (four validators)", "seconds"
-    ),
-    "start": Bench(
-        "start", "wall and processor time of a training and of the demo's start", "data"
-    ),
-    "join": Bench("network.join", "time for a new node to join an old chain with a snapshot"),
-    "unpaid": Bench(
-        "network.unpaid",
-        "effect of 12,000 transactions that cannot be included (four validators)",
-        "seconds",
-    ),
-    "rpc": Bench(
-        "network.rpc",
-        "requests per second, and the cost of 200 subscribers (one validator)",
-        "seconds",
-    ),
-    "explorer": Bench(
-        "network.explorer",
-        "cost of 50 open web pages for a node, and times of a page in a browser",
-        "seconds",
-    ),
-    "hostile": Bench(
-        "network.hostile", "effect of attacks on the RPC on blocks and on other clients", "attack"
-    ),
-    "learning": Bench(
-        "learning.rounds",
-        "rounds of federated learning, beside Flower and pfl",
-        "environments",
-        has_page=True,
-    ),
-    "contributors": Bench(
-        "learning.contributors",
-        "rounds with 50 contributors without Ray, and their bytes and seconds (four validators)",
-    ),
-    "train": Bench(
-        "learning.train", "models from published tables, beside a training in one place", "data"
-    ),
-    "study": Bench("study", "studies, beside statsmodels and lifelines on the pooled rows", "data"),
-    "trees": Bench("trees.parts", "models from sums, beside XGBoost on the pooled rows", "data"),
-    "membership": Bench(
-        "network.membership", "a private network beside an open one: finality, studies", "data"
-    ),
-    "fairness": Bench(
-        "learning.fairness", "gap between women and men, with and without mitigation", "protection"
-    ),
-    "private": Bench(
-        "private.parts",
-        "cost of masks beside Flower, accuracy by ε, hostile members, and an audit of ε",
-        "environments",
-    ),
-    "transformer": Bench(
-        "learning.transformer", "the exact pass of pretrained models, beside PyTorch", "encoder"
-    ),
-    "batch": Bench("batch", "embeddings by one and two workers, beside a local run", "encoder"),
-    "tuning": Bench(
-        "learning.tuning", "a small fine-tuning, beside a head on the frozen encoder", "encoder"
-    ),
-    "aggregate": Bench(
-        "learning.aggregate", "time to combine 100 updates with a million parameters, for each rule"
-    ),
-    "hub": Bench(
-        "hub.answers", "answers of agents with receipts, and a hub under overload", "seconds"
-    ),
-    "scan": Bench("data.scan", "reading the files of Bitcoin Core, to find dormant bitcoin"),
-    "pump": Bench(
-        "data.pump",
-        "reading tables of PostgreSQL and SQLite into a dataset, beside other programs",
-        "rows",
-    ),
-    "storage": Bench(
-        "data.storage",
-        "encrypting, storing and reading objects, also after losses, and the memory",
-        "megabytes",
-    ),
-    "repair": Bench(
-        "data.repair",
-        "time to replace the lost part of a large file (five storage providers)",
-        "megabytes",
-    ),
-    "trie": Bench("ledger.trie", "updates, proofs and reads of the state trie"),
-    "pash": Bench("ledger.pash", "updates, proofs and draws with a million participants"),
-    "settle": Bench("ledger.settle", "time to pay the rewards of an epoch to 100,000 contributors"),
-    "state": Bench(
-        "ledger.state",
-        "cost of a block with 5,000 updates as the number of accounts grows",
-        "largest",
-    ),
-    "chain": Bench(
-        "ledger.chain", "cost of a block with 20 transfers as the chain grows", "largest"
-    ),
-    "history": Bench(
-        "ledger.history", "cost of the index of accounts as the chain grows", "largest"
-    ),
-    "committee": Bench(
-        "ledger.committee", "cost of a block for each validator as the committee grows", "largest"
-    ),
-}
 
 EncoderOption = Annotated[
     str | None, typer.Option(metavar="MODEL", help="Default: all-MiniLM-L6-v2.")
@@ -374,6 +244,26 @@ def _trees(
     run_bench("trees", as_json or current().is_json, data=data, further=further, part=parts)
 
 
+def _images(
+    data: Annotated[Path, typer.Option(help="Has the folders beans and eurosat.")],
+    part: Annotated[
+        list[ImagesPart] | None, typer.Option(help="Run only this part. Repeat it for several.")
+    ] = None,
+    as_json: JsonOption = False,
+) -> None:
+    if not all((data / name).is_dir() for name in ("beans", "eurosat")):
+        raise typer.BadParameter(f"{data} lacks beans or eurosat", param_hint="--data")
+    run_bench("images", as_json or current().is_json, data=data, part=[*(part or ImagesPart)])
+
+
+def _flower(
+    data: Annotated[Path, typer.Option(help="Has the folder mnist.")],
+    environments: Environments = None,
+    as_json: JsonOption = False,
+) -> None:
+    run_bench("flower", as_json or current().is_json, data=data, environments=environments)
+
+
 def _membership(
     data: Annotated[Path, typer.Option(help="Has the folder sites/heart.")],
     pairs: Annotated[int, typer.Option(help="Turns of each network.", min=2)] = 10,
@@ -468,6 +358,8 @@ _OWN: Final[dict[str, Callable[..., None]]] = {
     "start": _start,
     "study": _study,
     "trees": _trees,
+    "images": _images,
+    "flower": _flower,
     "membership": _membership,
     "join": _join,
     "contributors": _contributors,

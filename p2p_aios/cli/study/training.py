@@ -1,5 +1,6 @@
 """`aios study train`."""
 
+from dataclasses import replace
 from pathlib import Path
 from typing import Annotated
 
@@ -21,7 +22,9 @@ def train(
     study: StudyOptions,
     rules: DisclosureOptions,
     reading: TableReading,
-    label: Annotated[str, option("COLUMN", "What the model predicts.")],
+    label: Annotated[
+        str | None, option("COLUMN", "What the model predicts. For images, by default: label.")
+    ] = None,
     goal: Annotated[
         str | None, option("NAME", "classification, regression or poisson. Default: by the label.")
     ] = None,
@@ -61,6 +64,21 @@ def train(
     colluders: Annotated[
         int | None, option("N", "With --epsilon: it holds against so many sites. Default: 1.")
     ] = None,
+    base: Annotated[
+        str | None, option("MODEL", "A pretrained encoder for images or --text: a name or folder.")
+    ] = None,
+    image: Annotated[
+        str | None, option("COLUMN", "With --base: the paths of the images. Default: file.")
+    ] = None,
+    pixels: Annotated[
+        int | None, option("N", "With --base: resize images to N × N. Default: by the base.")
+    ] = None,
+    window: Annotated[
+        str | None, option("LOW,HIGH", "With --base: black and white in 16-bit images.")
+    ] = None,
+    max_tokens: Annotated[
+        int | None, option("N", "With --base: cut longer texts. Default: 256 for a head.")
+    ] = None,
 ) -> None:
     """Train a model as on the pooled rows: gradient-boosted trees, or a linear model.
 
@@ -69,6 +87,7 @@ def train(
     \b
     aios study train site-*.csv --label disease -o model
     aios study train site-*.csv --label disease --epsilon 1 --schema schema.toml
+    aios study train farm-a/ farm-b/ farm-c/ --base facebook/dinov2-small -o leaves
     """
     from compute.sdk.studies import choose_training
 
@@ -79,5 +98,10 @@ def train(
     given |= {"person": person, "time": time, "seed": seed, "group": group, "reweigh": reweigh}
     given |= {"positive": positive, "threshold": threshold, "publish": publish, "epsilon": epsilon}
     given |= {"delta": delta, "schema": schema, "public": public, "colluders": colluders}
+    given |= {"base": base, "image": image, "pixels": pixels, "window": window}
+    given |= {"max_tokens": max_tokens}
+    if base and (texts := reading.texts_besides(label or "")):
+        given["text"] = texts[0]
+        reading = replace(reading, text=None) if study.site else reading
     kind, asked = choose_training(given, reading.options())
     study.run(kind, rules, reading, **asked)

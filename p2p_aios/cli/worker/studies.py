@@ -55,7 +55,8 @@ class StudyConsentOptions:
         _option(
             metavar="KIND",
             help="Answer such studies: describe, regress, survival, score, train, train-private, "
-            "all or none. Repeat it for more. Learning tasks then need --kinds.",
+            "train-head, fedavg, flower, all or none. Repeat it for more. Learning tasks then "
+            "need --kinds.",
         ),
     ] = None
     allows_two_sites: Annotated[
@@ -85,6 +86,14 @@ class StudyConsentOptions:
         _option(
             "--allow-publishing",
             help="If a training asks for it, its model and scores may be published on the chain.",
+        ),
+    ] = False
+    allows_averaging: Annotated[
+        bool,
+        _option(
+            "--allow-averaging",
+            help="A study may average neural networks that the sites train (fedavg, flower). The "
+            "mean of their updates has no ε, and can show single rows.",
         ),
     ] = False
     approves_all: Annotated[

@@ -2,7 +2,7 @@
 
 A module with the constant NAME is a benchmark. Its function `measure()` returns (figures, peers):
 the medians of AIOS and those of the other program. A figure's name ends with its unit.
-`p2p_aios.cli.bench.commands.BENCHES` lists the options that it accepts. A benchmark with the
+`p2p_aios.cli.bench.catalogue.BENCHES` lists the options that it accepts. A benchmark with the
 option `--largest` measures growth; `ledger.growth` explains the names of its figures.
 
 The folders: `network` (running nodes), `ledger` (one process), `learning`, `private`, `data`,
@@ -42,6 +42,15 @@ class TreesPart(StrEnum):
     EPSILON = "epsilon"
     PACE = "pace"
     SPEED = "speed"
+
+
+class ImagesPart(StrEnum):
+    """What `aios bench images` can measure."""
+
+    BEANS = "beans"
+    EUROSAT = "eurosat"
+    ENCODING = "encoding"
+    MEMORY = "memory"
 
 
 class StudyPart(StrEnum):

@@ -14,7 +14,7 @@ from compute.studies.rules import DisclosureRules
 from compute.studies.training.linear import fit_linear
 from compute.studies.training.losses import expected_labels
 from compute.studies.training.preparing import prepare_table
-from compute.studies.training.scores import score_held
+from compute.studies.training.scores import score_held, table_outputs
 from compute.studies.training.settings import TrainSettings, make_settings, needs
 from compute.studies.training.summing import across_sites
 from p2p_aios.types.studies import StudyKind
@@ -37,7 +37,8 @@ def scored(frame, rules=CLOSED, **options):
     def conduct(settings, study):
         prepared = yield from prepare_table(settings, study)
         made.extend([prepared, (yield from across_sites(fit_linear(prepared.table), prepared))])
-        return StudyResult((yield from score_held(*made, replace(study, rules=rules))), {}, [])
+        scoring = score_held(made[0], table_outputs(*made), replace(study, rules=rules))
+        return StudyResult((yield from scoring), {}, [])
 
     algorithm = Algorithm(StudyKind("train", 1), TrainSettings, make_settings, needs, conduct, 200)
     result = local.run(algorithm, settings, [frame[n::3] for n in range(3)], rules=CLOSED)
