@@ -23,7 +23,7 @@ from compute.sdk.sites import check_offered
 from compute.studies import algorithms
 from compute.studies.algorithm import write_settings
 from compute.studies.cohort import parse_where, read_cohort
-from compute.studies.protocol import steps_needed
+from compute.studies.protocol import message_bytes_needed, steps_needed
 from compute.studies.rows import RowNeeds
 from compute.studies.rules import TABLE_TRAININGS
 from compute.studies.sealing import SHARED_REASON, box_key, open_reason, result_secret, seal_box
@@ -368,9 +368,11 @@ def _draft(
 ) -> studies.SubmitStudy:
     """Without attachment and result key. Raises Invalid(`study_malformed`) beyond its limits."""
     asked = tuple(sites), order.kind, order.settings, order.cohort
-    salt, steps = Hash(secrets.token_bytes(32)), steps_needed(algorithms.find_algorithm(order.kind))
+    algorithm = algorithms.find_algorithm(order.kind)
+    salt, steps = Hash(secrets.token_bytes(32)), steps_needed(algorithm)
     spec = studies.SubmitStudy(*asked, None, salt, bytes(32), steps, blocks, budget)
-    spec = replace(spec, purpose=order.purpose, table=order.table)
+    size = message_bytes_needed(algorithm)
+    spec = replace(spec, purpose=order.purpose, table=order.table, message_bytes_max=size)
     try:
         return schema.decode(studies.SubmitStudy, schema.encode(spec))
     except Invalid as fault:

@@ -20,7 +20,7 @@ from p2p_aios.crypto.keys import KeyPair, format_address
 from p2p_aios.errors import Invalid, Unavailable, require
 from p2p_aios.sdk import Client
 from p2p_aios.system.files import write_new
-from p2p_aios.types.studies import MESSAGE_BYTES_MAX, StudyId
+from p2p_aios.types.studies import StudyId
 from p2p_aios.units import Hash
 
 STEPS_BYTES_MAX: Final = 256 << 20
@@ -96,12 +96,13 @@ async def save_study(
 
 
 async def _open_result(client: Client, proven: ProvenStudy, key: KeyPair) -> bytes:
-    record = proven.record
+    record, spec = proven.record, proven.agreement.spec
     if key.address != record.submitter:
         owner = format_address(record.submitter)
         raise Invalid("study_unreadable", f"only the key of {owner} opens the result of this study")
-    box = await client.get_blob(require(record.messages[0], "all have signed"), MESSAGE_BYTES_MAX)
-    return open_box(box, result_secret(key, proven.agreement.spec))
+    message = require(record.messages[0], "all have signed")
+    box = await client.get_blob(message, spec.message_bytes_max)
+    return open_box(box, result_secret(key, spec))
 
 
 async def _save_steps(client: Client, proven: ProvenStudy, place: Path, must: bool | None) -> bool:
@@ -109,7 +110,7 @@ async def _save_steps(client: Client, proven: ProvenStudy, place: Path, must: bo
     size = 0
     for cid in (cid for step in proven.steps[1:] for cid in step.messages):
         try:
-            message = await client.get_blob(cid, MESSAGE_BYTES_MAX)
+            message = await client.get_blob(cid, proven.agreement.spec.message_bytes_max)
         except Unavailable:
             if must:
                 raise

@@ -17,10 +17,14 @@ from compute.studies.rows import SiteRows
 from compute.studies.rules import DisclosureRules
 from p2p_aios.crypto.hashing import sha256
 from p2p_aios.errors import Invalid, require
-from p2p_aios.types.studies import MESSAGE_BYTES_MAX
+from p2p_aios.types.studies import LARGE_MESSAGE_BYTES_MAX, MESSAGE_BYTES_MAX
 from p2p_aios.units import Hash
 
-VECTOR_BYTES_MAX: Final = MESSAGE_BYTES_MAX - 16
+TAG_BYTES: Final = 16
+"""What encryption adds to a vector."""
+VECTOR_BYTES_MAX: Final = MESSAGE_BYTES_MAX - TAG_BYTES
+LARGE_VECTOR_BYTES_MAX: Final = LARGE_MESSAGE_BYTES_MAX - TAG_BYTES
+"""The most for `Algorithm.vector_bytes_max`."""
 DECIMALS: Final = decimal.Context(
     prec=60,
     rounding=decimal.ROUND_HALF_EVEN,
@@ -45,6 +49,7 @@ class StudyCourse:
     ) -> None:
         self._asking = _conduct(algorithm, settings, sites, rules, salt)
         self._steps_left = algorithm.steps_max + CENSUS_STEPS_MAX
+        self._bytes_max = algorithm.vector_bytes_max
         self.question: SumQuestion | None = None
         self.result: StudyResult | None = None
         self.state = Hash(bytes(32))
@@ -85,11 +90,11 @@ class StudyCourse:
             why = f"the algorithm cannot use the totals ({type(fault).__name__})"
             raise Invalid("study_failed", why) from fault
         self._steps_left -= 1
-        if self._steps_left < 0 or layout_bytes(question.layout) > VECTOR_BYTES_MAX:
+        if self._steps_left < 0 or layout_bytes(question.layout) > self._bytes_max:
             raise Invalid(
                 "study_too_large",
-                f"the study needs too many steps, or more than {MESSAGE_BYTES_MAX >> 20} MiB from "
-                "a site in one step; ask for fewer columns, groups or terms",
+                f"the study needs too many steps, or more than {round(self._bytes_max / 2**20)} "
+                "MiB from a site in one step; ask for fewer columns, groups or terms",
             )
         self.question = question
         self.state = sha256(self.state + json.dumps(question, default=_plain).encode())

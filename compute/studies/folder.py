@@ -40,7 +40,7 @@ from p2p_aios.documents import (
 )
 from p2p_aios.errors import Invalid
 from p2p_aios.tables.writer import CsvWriter
-from p2p_aios.types.studies import MESSAGE_BYTES_MAX, StudyId
+from p2p_aios.types.studies import StudyId
 from p2p_aios.units import Hash
 
 VERSION: Final = 1
@@ -136,7 +136,7 @@ def read_study(folder: Path) -> ProvenStudy:
 def read_result(folder: Path, proven: ProvenStudy) -> tuple[Hash, bytes]:
     """The salt, and the result that the sites have signed. Raises as `read_study`."""
     salt, path = read_study_manifest(folder).salt, folder / RESULT_FILE
-    data = read_study_file(path, MESSAGE_BYTES_MAX)
+    data = read_study_file(path, proven.agreement.spec.message_bytes_max)
     try:
         proven.check_result(salt + data)
     except Invalid as fault:

@@ -24,7 +24,7 @@ from compute.privacy.study_noise import StudyPrivacy
 from compute.studies.algorithm import Algorithm, read_settings, write_settings
 from compute.studies.algorithms import find_algorithm
 from compute.studies.census import CENSUS_STEPS_MAX
-from compute.studies.course import StudyCourse
+from compute.studies.course import TAG_BYTES, StudyCourse
 from compute.studies.result import encode_result
 from compute.studies.ring import add_vectors
 from compute.studies.rows import SiteRows
@@ -36,7 +36,6 @@ from p2p_aios.crypto.keys import KeyPair, address_of, is_signed
 from p2p_aios.errors import Invalid, require
 from p2p_aios.ledger.studies.records import StudyAgreement, first_transcript, next_transcript
 from p2p_aios.types.studies import (
-    MESSAGE_BYTES_MAX,
     AnswerStep,
     JoinStudy,
     SignResult,
@@ -53,6 +52,11 @@ SALT_BYTES: Final = 32
 def steps_needed(algorithm: Algorithm[Any]) -> int:
     """The least `SubmitStudy.steps_max`: the shares of the key, the census and the algorithm."""
     return 1 + CENSUS_STEPS_MAX + algorithm.steps_max
+
+
+def message_bytes_needed(algorithm: Algorithm[Any]) -> int:
+    """The least `SubmitStudy.message_bytes_max`."""
+    return algorithm.vector_bytes_max + TAG_BYTES
 
 
 def privacy_of(spec: SubmitStudy) -> StudyPrivacy | None:
@@ -80,7 +84,9 @@ class OpenedStudy:
     def __init__(self, chain_id: Hash, study: StudyId, agreement: StudyAgreement, key: bytes):
         """Raises Invalid: `unknown_study_kind`, `study_malformed`."""
         spec, algorithm = agreement.spec, find_algorithm(agreement.spec.kind)
-        self.key = key
+        if spec.message_bytes_max < message_bytes_needed(algorithm):
+            raise Invalid("study_malformed", "the study allows too small messages")
+        self.key, self._bytes_max = key, spec.message_bytes_max
         self._origin = chain_id + study + first_transcript(agreement)
         self._result_key = spec.result_key
         self._step = 1
@@ -121,7 +127,7 @@ class OpenedStudy:
         """The commitment and the message. Raises Invalid(`study_too_large`)."""
         salted = self.salt_result()
         box = seal_box(salted, [self._result_key], self._derive(b"result box"))
-        if len(box) > MESSAGE_BYTES_MAX:
+        if len(box) > self._bytes_max:
             raise Invalid("study_too_large", "the result is too large; ask for fewer columns")
         return sha256(salted), box
 

@@ -35,7 +35,7 @@ from p2p_aios.documents import (
 from p2p_aios.errors import Invalid
 from p2p_aios.sdk import Trusted
 from p2p_aios.tables.names import listed
-from p2p_aios.types.studies import MESSAGE_BYTES_MAX, SITES_MAX, StudyId, StudySite
+from p2p_aios.types.studies import SITES_MAX, StudyId, StudySite
 from p2p_aios.units import Hash
 
 _Sentences = Annotated[tuple[Annotated[str, Size(0, 1 << 16)], ...], Size(0, 1 << 16)]
@@ -155,7 +155,7 @@ def repeat_steps(folder: Path, proven: ProvenStudy, key: bytes) -> Iterator[list
         messages = []
         for cid in step.messages:
             path = folder / files.STEPS_FOLDER / format_cid(cid)
-            messages.append(read_study_file(path, MESSAGE_BYTES_MAX))
+            messages.append(read_study_file(path, proven.agreement.spec.message_bytes_max))
             if not matches(cid, messages[-1]):
                 raise study_damaged(path, "it is not the message that the chain names")
         yield opened.absorb(messages)

@@ -19,7 +19,9 @@ from p2p_aios.units import Address, Amount, Cid, Hash, PublicKey, Signature
 SITES_MAX: Final = 64
 STEPS_MAX: Final = 256
 MESSAGE_BYTES_MAX: Final = 4 << 20
-"""Of one site in one step, and of a result."""
+"""Of one site in one step, and of a result, unless the study states more."""
+LARGE_MESSAGE_BYTES_MAX: Final = 64 << 20
+"""The most that it can state: the largest blob."""
 
 StudyId = Hash
 StepNumber = Annotated[int, Range(0, STEPS_MAX)]
@@ -89,6 +91,8 @@ class SubmitStudy(Action, tag=171, since=3):
     """In equal shares for the sites, if all sign a result. Otherwise it returns."""
     purpose: RequestPurpose = ""
     table: TableName = ""
+    message_bytes_max: Annotated[int, Range(1, LARGE_MESSAGE_BYTES_MAX)] = MESSAGE_BYTES_MAX
+    """Of one site in one step, and of the result, which validators keep."""
 
     def named_sites(self) -> tuple[Address, ...]:
         return tuple(site.address for site in self.sites)

@@ -53,6 +53,8 @@ class AttendedStudy:
         self._uploaded: Action | None = None
         self._serves_at_s = self._woken_s = self._proven_s = 0.0
         self._record: StudyRecord | None = None
+        self._sent: dict[int, Cid] = {}
+        """By step. A long step would otherwise read all earlier messages again and again."""
 
     def wake(self) -> None:
         self._woken_s = trio.current_time()
@@ -156,11 +158,13 @@ class AttendedStudy:
     async def _serve(self, visit: NodeVisit, part: SitePart, steps: int) -> None:
         """Upload what the node lacks: a site that has restarted needs the messages of all steps."""
         for step in range(steps):
-            message = await self._call(part, partial(part.recall, step))
+            recall = partial(part.recall, step)
+            if step not in self._sent:
+                self._sent[step] = cid_of(await self._call(part, recall))
             with visit.contact.patiently():
-                is_held = await visit.client.has_blob(cid_of(message))
+                is_held = await visit.client.has_blob(self._sent[step])
             if not is_held:
-                await visit.performer.upload(visit.client, message)
+                await visit.performer.upload(visit.client, await self._call(part, recall))
         self._serves_at_s = trio.current_time() + STALLED_S
 
     async def _call(self, part: SitePart, work: Callable[[], T]) -> T:

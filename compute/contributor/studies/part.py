@@ -48,7 +48,7 @@ from p2p_aios.ledger.studies.records import StudyAgreement, StudyRecord
 from p2p_aios.tables.dataset import DataTexts
 from p2p_aios.types.action import Action
 from p2p_aios.types.studies import (
-    MESSAGE_BYTES_MAX,
+    LARGE_MESSAGE_BYTES_MAX,
     AnswerStep,
     JoinStudy,
     SignResult,
@@ -86,7 +86,7 @@ class StudyStart:
 @dataclass(frozen=True, slots=True)
 class KeptAnswer:
     action: Action
-    message: Annotated[bytes, Size(1, MESSAGE_BYTES_MAX)]
+    message: Annotated[bytes, Size(1, LARGE_MESSAGE_BYTES_MAX)]
 
     @property
     def cid(self) -> Cid:

@@ -7,7 +7,7 @@ from p2p_aios.ledger.blobs import Keeper, KeptBlobs, Uploader
 from p2p_aios.ledger.state import State
 from p2p_aios.ledger.studies import lists
 from p2p_aios.ledger.studies.records import AGREEMENTS, STUDIES, STUDY_STEPS, StudyRecord, step_key
-from p2p_aios.types.studies import MESSAGE_BYTES_MAX, StudyId, StudyStatus
+from p2p_aios.types.studies import StudyId, StudyStatus
 
 LATEST_STUDIES: Final = 256
 """The sites of an older study upload within the quotas of their accounts."""
@@ -28,8 +28,8 @@ def _latest(state: State) -> list[StudyId]:
 def _study_blobs(state: State, study: StudyRecord, recorded: int) -> KeptBlobs:
     """The submission and each message count as progress, since a study may wait long after any."""
     messages = list(filter(None, study.messages))
-    attachment = state.require(AGREEMENTS, study.id).spec.attachment
-    inputs = {*messages, attachment} if attachment else {*messages}
+    spec = state.require(AGREEMENTS, study.id).spec
+    inputs = {*messages, spec.attachment} if spec.attachment else {*messages}
     for step in range(max(0, recorded - 1) // len(study.sites), study.step):
         inputs.update(state.require(STUDY_STEPS, step_key(study.id, step)).messages)
     progress = 1 + study.step * len(study.sites) + len(messages)
@@ -40,7 +40,7 @@ def _study_blobs(state: State, study: StudyRecord, recorded: int) -> KeptBlobs:
         progress,
         not study.status.is_open,
         is_fetched=True,
-        fetched_bytes_max=MESSAGE_BYTES_MAX,
+        fetched_bytes_max=spec.message_bytes_max,
         may_idle=True,
     )
 

@@ -33,6 +33,12 @@ def _prepaid(action: type[steps.SiteAction], weight: int) -> Rule[Any]:
     )
 
 
+def _study_bytes(spec: studies.SubmitStudy) -> int:
+    """The actions of the sites. A large result costs as many messages as it could fill."""
+    further = (spec.message_bytes_max - 1) // studies.MESSAGE_BYTES_MAX
+    return len(spec.sites) * (SITE_BYTES + spec.steps_max * ANSWER_BYTES) + further * ANSWER_BYTES
+
+
 def _published_bytes(action: PublishModel) -> int:
     """The record, and three blobs that validators fetch, at the price of messages."""
     messages = 1 + update_bytes_max(action.statement.model) // studies.MESSAGE_BYTES_MAX
@@ -55,7 +61,7 @@ STUDY_CHAPTER: Final = Chapter(
             submission.submit_study,
             check=on_state(submission.check_submission),
             spends=lambda _, __, spec: spec.budget,
-            stores=lambda _, spec: len(spec.sites) * (SITE_BYTES + spec.steps_max * ANSWER_BYTES),
+            stores=lambda _, spec: _study_bytes(spec),
             weight=lambda spec: weights.RECORD + len(spec.sites) * weights.RECORD // 4,
             members=submission.named_members,
             is_lasting=True,
