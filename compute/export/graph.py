@@ -23,6 +23,7 @@ from compute.features.document import (
     DateFeature,
     Feature,
     FeaturesDocument,
+    ImageFeature,
     NumberFeature,
     NumberLabel,
     TextFeature,
@@ -132,7 +133,7 @@ def describe_input(feature: Feature) -> str:
             return f"**prepare:** float32, rows × {feature.buckets}, with 1 for each hashed word"
         case VectorFeature():
             return f"float32, rows × {feature.size}"
-        case TokenFeature() | BasketFeature():
+        case TokenFeature() | BasketFeature() | ImageFeature():
             return ""
 
 
@@ -142,7 +143,7 @@ def _input_form(feature: Feature) -> tuple[int, list[str | int]]:
             return TensorProto.DOUBLE, ["rows"]
         case CategoryFeature():
             return TensorProto.STRING, ["rows"]
-        case TextFeature() | VectorFeature() | TokenFeature() | BasketFeature():
+        case TextFeature() | VectorFeature() | TokenFeature() | BasketFeature() | ImageFeature():
             return TensorProto.FLOAT, ["rows", width_of(feature)]
 
 

@@ -6,5 +6,6 @@ and `cells` and `notation` say what its values mean.
 To make a document: `choices` and a `summary` of the columns go into `fit`, which asks
 `identifiers`, `scaling`, `arrays`, `groups` and `decision`.
 
-To apply one: `transform` picks the class for its kind, from `inputs`, `tokens` or `baskets`.
+To apply one: `transform` picks the class for its kind, from `inputs`, `tokens`, `pixels` or
+`baskets`.
 """

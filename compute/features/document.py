@@ -37,6 +37,7 @@ TEXT_BYTES_MAX: Final = 256
 FeatureText = Annotated[str, Size(1, TEXT_BYTES_MAX)]
 DecimalText = Annotated[str, Size(1, 64)]
 """A number in its only spelling: no exponent, no plus, and no zeros that can be left out."""
+WindowEnd = Annotated[int, Range(-(1 << 32), 1 << 32)]
 
 
 @dataclass(frozen=True, slots=True)
@@ -160,6 +161,18 @@ class BasketFeature:
 
 
 @dataclass(frozen=True, slots=True)
+class ImageFeature:
+    """The pixels of an image for a pretrained model. A document with it has no other feature."""
+
+    name: FeatureText
+    base: PretrainedBase
+    side: Annotated[int, Range(1, 1 << 10)]
+    """The whole image is resized to this width and height."""
+    window: Annotated[tuple[WindowEnd, WindowEnd] | None, Since(3)] = None
+    """The values that are black and white in an image of more than 8 bits. None: it is refused."""
+
+
+@dataclass(frozen=True, slots=True)
 class AnswerLabel:
     """The model learns the answers in the chats of its feature, which has the same name."""
 
@@ -191,7 +204,8 @@ Feature = Annotated[
     | TextFeature
     | VectorFeature
     | TokenFeature
-    | BasketFeature,
+    | BasketFeature
+    | ImageFeature,
     Variants(
         {
             1: NumberFeature,
@@ -201,7 +215,9 @@ Feature = Annotated[
             5: VectorFeature,
             6: TokenFeature,
             7: BasketFeature,
-        }
+            8: ImageFeature,
+        },
+        since={8: 3},
     ),
 ]
 FeatureLabel = Annotated[
@@ -268,6 +284,8 @@ def width_of(feature: Feature) -> int:
             return feature.size
         case TokenFeature():
             return feature.length
+        case ImageFeature():
+            return feature.side * feature.side * 3
 
 
 def tokens_of(document: FeaturesDocument) -> TokenFeature | None:
@@ -276,6 +294,10 @@ def tokens_of(document: FeaturesDocument) -> TokenFeature | None:
 
 def basket_of(document: FeaturesDocument) -> BasketFeature | None:
     return next((one for one in document.features if isinstance(one, BasketFeature)), None)
+
+
+def image_of(document: FeaturesDocument) -> ImageFeature | None:
+    return next((one for one in document.features if isinstance(one, ImageFeature)), None)
 
 
 def outputs_of(document: FeaturesDocument) -> tuple[int, Objective]:

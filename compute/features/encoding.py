@@ -28,6 +28,7 @@ from compute.features.document import (
     NumberLabel,
     VectorFeature,
     basket_of,
+    image_of,
     outputs_of,
     tokens_of,
 )
@@ -38,7 +39,7 @@ from p2p_aios.errors import Invalid
 from p2p_aios.tables.names import column_key
 from p2p_aios.types.fairness import FairnessTerms, check_terms
 from p2p_aios.types.model import DOCUMENT_BYTES_MAX, Objective
-from p2p_aios.types.pretrained import check_pretrained
+from p2p_aios.types.pretrained import PretrainedBase, check_pretrained
 
 JSON_BYTES_MAX: Final = 8 << 20
 UNPRINTABLE: Final = re.compile(r"[\x00-\x1f\x7f-\x9f\u2028-\u202e\u2066-\u2069]")
@@ -151,6 +152,7 @@ def _check(document: FeaturesDocument) -> None:
     _check_texts([column.name for column in named], column_key, "the columns")
     _check_tokens(document)
     _check_basket(document)
+    _check_image(document)
     _check_texts(document.missing, value_key, "the missing values")
     for column in columns:
         match column:
@@ -193,8 +195,22 @@ def _check_tokens(document: FeaturesDocument) -> None:
         raise _malformed("only chats have a layout")
     if tokens.layout and tokens.layout.prompt:
         _check_texts([tokens.name, tokens.layout.prompt], column_key, "the columns")
+    _check_base(tokens.base)
+
+
+def _check_image(document: FeaturesDocument) -> None:
+    if (image := image_of(document)) is None:
+        return
+    if len(document.features) > 1 or document.fairness is not None:
+        raise _malformed("a model for images has no other features, and no sensitive columns")
+    if image.window is not None and image.window[0] >= image.window[1]:
+        raise _malformed("the window must name its lower value first")
+    _check_base(image.base)
+
+
+def _check_base(base: PretrainedBase) -> None:
     try:
-        check_pretrained(tokens.base)
+        check_pretrained(base)
     except Invalid as fault:
         raise _malformed(fault.message) from None
 

@@ -6,6 +6,7 @@ from compute.features.document import (
     FeaturesDocument,
     NumberLabel,
     basket_of,
+    image_of,
     tokens_of,
 )
 from p2p_aios.errors import Invalid
@@ -14,8 +15,9 @@ from p2p_aios.types.model import ModelSpec, Objective, count_classes, is_exact, 
 
 def check_features_fit(features: FeaturesDocument, model: ModelSpec) -> None:
     """Raises Invalid(`features_misfit`) unless the model has their inputs and outputs."""
-    tokens, is_chat = tokens_of(features), isinstance(features.label, AnswerLabel)
-    if (tokens and tokens.base, is_chat) != (
+    based = tokens_of(features) or image_of(features)
+    is_chat = isinstance(features.label, AnswerLabel)
+    if (based and based.base, is_chat) != (
         pretrained_of(model),
         model.objective is Objective.CHAT,
     ):

@@ -4,14 +4,17 @@ import pyarrow as pa
 
 from compute.exact.quantize import Float32s
 from compute.features.baskets import BasketInputs
-from compute.features.document import FeaturesDocument, basket_of, tokens_of
+from compute.features.document import FeaturesDocument, basket_of, image_of, tokens_of
 from compute.features.inputs import ColumnInputs, LabelledRows
+from compute.features.pixels import ImageInputs
 from compute.features.tokens import ChatInputs, TextInputs
 
 
 def inputs_of(document: FeaturesDocument) -> ColumnInputs:
     if tokens := tokens_of(document):
         return (ChatInputs if tokens.is_chat else TextInputs)(document, tokens)
+    if image := image_of(document):
+        return ImageInputs(document, image)
     return BasketInputs(document) if basket_of(document) else ColumnInputs(document)
 
 

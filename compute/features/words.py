@@ -11,6 +11,7 @@ from compute.features.document import (
     DateFeature,
     Feature,
     FeatureLabel,
+    ImageFeature,
     NumberFeature,
     NumberLabel,
     TextFeature,
@@ -41,6 +42,9 @@ def describe_column(column: Feature | FeatureLabel) -> tuple[str, str]:
             return kind, f"at most {column.length} tokens of {column.base.title}"
         case BasketFeature():
             return "users", f"no input: it says which of {column.size:,} items belong together"
+        case ImageFeature():
+            window = ", window {},{}".format(*column.window) if column.window else ""
+            return "image", f"{column.side} × {column.side} pixels for {column.base.title}{window}"
         case AnswerLabel():
             return "answers", "what the assistant says"
         case ClassLabel():

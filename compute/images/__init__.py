@@ -1,0 +1,5 @@
+"""From image files to pixels. Decoders disagree, so this happens only at the edge, never in a
+calculation that others repeat.
+
+`folders` finds the files, `decoding` reads one, and `depth` maps more than 8 bits to 8.
+"""
