@@ -24,7 +24,7 @@ VERSION: Final = 1
 NAMED_VALUES_MAX: Final = 2 * PARAMETERS_MAX
 """Largest number of values that are sent, if tied weights count once for each of their names. A
 saved model holds as many."""
-FIRST_LEARNING: Final = {3: 3}
+FIRST_LEARNING: Final = {3: 3, 4: 3}
 """By family: the version of `learning` from which on all validators know it."""
 _LEARNING: Final[ContextVar[int | None]] = ContextVar("learning", default=None)
 

@@ -65,6 +65,13 @@ FAMILIES: Final = {
         model="compute.models.tabular.family:TabularFamily",
         export="compute.families.tabular.export:traits_of",
     ),
+    "vision": Family(
+        planner="compute.families.tabular.planning:PLANNER",
+        number=4,
+        recipe="compute.models.vision.recipe:VisionRecipe",
+        model="compute.models.vision.family:VisionFamily",
+        export="compute.families.vision.export:traits_of",
+    ),
 }
 
 

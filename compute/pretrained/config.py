@@ -4,11 +4,12 @@ Keys that have no effect in transformers are ignored. Absent keys have the defau
 """
 
 from collections.abc import Mapping
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from pathlib import Path
 from typing import Any, Final
 
 from compute.exact.transformer.architecture import TERMS_MAX, Architecture, Rope, unsupported
+from compute.exact.transformer.image_architecture import CHANNELS, Colour, ImageArchitecture
 from p2p_aios.documents import (
     FileMalformed,
     FileMissing,
@@ -20,18 +21,21 @@ from p2p_aios.documents import (
 from p2p_aios.errors import Invalid
 
 SETTINGS_BYTES_MAX: Final = 16 << 20
-FAMILIES: Final = ("bert", "distilbert", "llama")
+IMAGE_FAMILIES: Final = ("vit", "dinov2")
+FAMILIES: Final = ("bert", "distilbert", "llama", *IMAGE_FAMILIES)
+PREPROCESSOR: Final = "preprocessor_config.json"
 _SHOWN_CHARS: Final = 40
 
 
 @dataclass(frozen=True, slots=True)
 class _Config:
     values: Mapping[str, Any]
+    file: str = "config.json"
 
     def count(self, key: str, default: int) -> int:
         value = default if self.values.get(key) is None else self.values[key]
         if type(value) is not int or not 0 < value < 1 << 63:
-            raise malformed(f"{key} in config.json must be a whole number above 0")
+            raise malformed(f"{key} in {self.file} must be a whole number above 0")
         return value
 
     def number(self, key: str, default: float | None = None) -> float:
@@ -39,7 +43,22 @@ class _Config:
         try:
             return float(str(value) if not isinstance(value, str) else "")
         except ValueError:
-            raise malformed(f"{key} in config.json must be a number") from None
+            raise malformed(f"{key} in {self.file} must be a number") from None
+
+    def square(self, key: str, default: int) -> int:
+        """A side, which may be given as height and width."""
+        if not isinstance(sides := self.values.get(key), list):
+            return self.count(key, default)
+        if len(sides) != 2 or sides[0] != sides[1]:
+            raise unsupported(f"its {key} is {_shown(sides)}, not a square")
+        return _Config({key: sides[0]}).count(key, default)
+
+    def colour(self, key: str, default: float | None) -> Colour:
+        given = default if self.values.get(key) is None else self.values[key]
+        values = given if isinstance(given, list) else [given] * CHANNELS
+        if len(values) != CHANNELS:
+            raise malformed(f"{key} in {self.file} must be {CHANNELS} numbers")
+        return tuple(_Config({key: value}, self.file).number(key) for value in values)
 
     def choice(self, key: str, *built: Any) -> Any:
         """The first of the values that are built is the default."""
@@ -49,8 +68,11 @@ class _Config:
         return value
 
 
-def read_config(path: Path) -> Architecture:
-    """Raises Invalid: `pretrained_malformed`, `pretrained_unsupported`."""
+def read_config(path: Path) -> Architecture | ImageArchitecture:
+    """For images, `read_preprocessor` completes it.
+
+    Raises Invalid: `pretrained_malformed`, `pretrained_unsupported`.
+    """
     config = _Config(read_settings(path))
     family = config.values.get("model_type")
     if family not in FAMILIES:
@@ -61,9 +83,29 @@ def read_config(path: Path) -> Architecture:
         raise unsupported("it is quantized; use the model from which it was made")
     config.choice("transformers_weights", "model.safetensors", "model.safetensors.index.json")
     config.choice("is_causal", family == "llama")
+    if family in IMAGE_FAMILIES:
+        return _image_encoder(config, family)
     if family == "llama":
         return _llama(config)
     return _bert(config) if family == "bert" else _distilbert(config)
+
+
+def read_preprocessor(path: Path, sizes: ImageArchitecture) -> ImageArchitecture:
+    """How pixels are normalized. How the makers resize and crop them does not count.
+
+    Raises as `read_config`.
+    """
+    config = _Config(read_settings(path), PREPROCESSOR)
+    kind = config.values.get("image_processor_type") or config.values.get("feature_extractor_type")
+    if kind is not None and not str(kind).startswith(("ViT", "DeiT", "Bit")):
+        raise unsupported(f"its image processor is {_shown(kind)}, not that of ViT, DeiT or BiT")
+    is_rescaled = config.choice("do_rescale", True, False)
+    sizes = replace(sizes, rescale=config.number("rescale_factor", 1 / 255) if is_rescaled else 1.0)
+    if not config.choice("do_normalize", True, False):
+        return replace(sizes, mean=(0.0,) * CHANNELS, deviation=(1.0,) * CHANNELS)
+    usual = None if str(kind).startswith("Bit") or (kind is None and sizes.is_dinov2) else 0.5
+    mean, deviation = (config.colour(key, usual) for key in ("image_mean", "image_std"))
+    return replace(sizes, mean=mean, deviation=deviation)
 
 
 def write_config(sizes: Architecture) -> dict[str, Any]:
@@ -155,6 +197,30 @@ def _encoder(
     sizes = config.count("vocab_size", 30522), config.count("max_position_embeddings", 512)
     return Architecture(
         *sizes, layers, width, inner, heads, heads, width // heads, epsilon, token_types=types
+    )
+
+
+def _image_encoder(config: _Config, family: str) -> ImageArchitecture:
+    config.choice("hidden_act", "gelu")
+    config.choice("num_channels", CHANNELS)
+    width, heads = config.count("hidden_size", 768), config.count("num_attention_heads", 12)
+    config.choice("head_dim", width // heads)
+    if is_dinov2 := family == "dinov2":
+        config.choice("use_swiglu_ffn", False)
+        inner = width * config.count("mlp_ratio", 4)
+    else:
+        inner = config.count("intermediate_size", 3072)
+    patch = config.square("patch_size", 14 if is_dinov2 else 16)
+    return ImageArchitecture(
+        model_type=family,
+        layers=config.count("num_hidden_layers", 12),
+        width=width,
+        inner=inner,
+        heads=heads,
+        epsilon=config.number("layer_norm_eps", 1e-6 if is_dinov2 else 1e-12),
+        patch=patch,
+        grid=config.square("image_size", 224) // patch,
+        has_head_bias=config.choice("qkv_bias", True, False),
     )
 
 

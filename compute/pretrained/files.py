@@ -4,7 +4,7 @@ import hashlib
 import os
 import re
 from collections.abc import Callable, Iterator, Mapping
-from contextlib import contextmanager
+from contextlib import AbstractContextManager, contextmanager
 from dataclasses import dataclass, replace
 from pathlib import Path
 from typing import Final, TypeVar
@@ -12,9 +12,17 @@ from typing import Final, TypeVar
 from compute.exact.transformer.architecture import Architecture, unsupported
 from compute.exact.transformer.decoder import Decoder
 from compute.exact.transformer.encoder import Encoder
+from compute.exact.transformer.image_architecture import ImageArchitecture
+from compute.exact.transformer.image_encoder import ImageEncoder
 from compute.exact.transformer.known import checked_kernels
-from compute.exact.transformer.layers import Kernels
-from compute.pretrained.config import malformed, read_config, read_settings
+from compute.exact.transformer.layers import Kernels, Tensors
+from compute.pretrained.config import (
+    PREPROCESSOR,
+    malformed,
+    read_config,
+    read_preprocessor,
+    read_settings,
+)
 from compute.pretrained.text import TOKENIZER, TextCoder
 from compute.pretrained.weights import find_head, open_tensors
 from p2p_aios.errors import Invalid, Unavailable
@@ -37,17 +45,42 @@ _SHARD: Final = re.compile(r"\w[\w.-]{0,100}\.safetensors", re.ASCII)
 
 @dataclass(frozen=True, slots=True, eq=False)
 class Pretrained:
+    """What only a model for texts has, or only one for images, raises `pretrained_misfit`."""
+
     folder: Path
     commit: str | None
     """Of the hub; None for a folder."""
-    architecture: Architecture
+    sizes: Architecture | ImageArchitecture
     hashes: Mapping[str, str]
     """The SHA-256 of each file that has an effect, by its name, in the order of the names."""
-    coder: TextCoder
+    text_coder: TextCoder | None
     repository: str = ""
     """OWNER/NAME on the hub. Empty for a folder, or if a mirror names no owner."""
     hub_name: str = ""
     """The same, also without an owner."""
+
+    @property
+    def takes_images(self) -> bool:
+        return isinstance(self.sizes, ImageArchitecture)
+
+    @property
+    def architecture(self) -> Architecture:
+        """Of a model for texts."""
+        if isinstance(self.sizes, ImageArchitecture):
+            raise self._misfit("images", "texts")
+        return self.sizes
+
+    @property
+    def image_architecture(self) -> ImageArchitecture:
+        if not isinstance(self.sizes, ImageArchitecture):
+            raise self._misfit("texts", "images")
+        return self.sizes
+
+    @property
+    def coder(self) -> TextCoder:
+        if self.text_coder is None:
+            raise self._misfit("images", "texts")
+        return self.text_coder
 
     @property
     def id(self) -> str:
@@ -59,7 +92,7 @@ class Pretrained:
     def base(self) -> PretrainedBase:
         """As a task names it."""
         name = self.repository and f"{self.repository}@{self.commit}"
-        return PretrainedBase(name, Hash(bytes.fromhex(self.id)), self.architecture.parameters)
+        return PretrainedBase(name, Hash(bytes.fromhex(self.id)), self.sizes.parameters)
 
     @property
     def weights(self) -> list[Path]:
@@ -67,8 +100,8 @@ class Pretrained:
 
     @property
     def head(self) -> str | None:
-        """As `find_head`."""
-        return find_head(self.weights)
+        """As `find_head`. None for images: such a model serves only as the base of a new head."""
+        return None if self.takes_images else find_head(self.weights)
 
     def check_headless(self) -> None:
         """Raises Invalid(`pretrained_unsupported`): without its head, it would be another model."""
@@ -93,13 +126,25 @@ class Pretrained:
         if self.architecture.is_decoder != (kind is Decoder):
             why = "is an encoder, and cannot chat" if kind is Decoder else "is no encoder"
             raise Invalid("pretrained_misfit", f"this model {why}")
+        with self._open_tensors() as tensors:
+            return kind(self.architecture, tensors, kernels or checked_kernels())
+
+    def load_image_encoder(self, kernels: Kernels | None = None) -> ImageEncoder:
+        """Raises as `load`."""
+        sizes = self.image_architecture
+        with self._open_tensors() as tensors:
+            return ImageEncoder(sizes, tensors, kernels or checked_kernels())
+
+    def _open_tensors(self) -> AbstractContextManager[Tensors]:
         size = sum(path.stat().st_size for path in self.weights)
         if size > os.sysconf("SC_PAGE_SIZE") * os.sysconf("SC_PHYS_PAGES"):
             raise Unavailable(
                 "memory_exhausted", f"the weights need {size / 1e9:.1f} GB of memory, or more"
             )
-        with open_tensors(self.weights, self.architecture) as tensors:
-            return kind(self.architecture, tensors, kernels or checked_kernels())
+        return open_tensors(self.weights, self.sizes)
+
+    def _misfit(self, taken: str, wanted: str) -> Invalid:
+        return Invalid("pretrained_misfit", f"{self.base.title} takes {taken}, not {wanted}")
 
 
 def open_pretrained(
@@ -153,11 +198,14 @@ def _read(
     architecture = read_config(config)
     if parameters_max is not None and architecture.parameters > parameters_max:
         raise unsupported(f"it has more than {parameters_max:,} parameters")
-    files = {name: path for name in (TOKENIZER, *_OPTIONAL) if (path := fetch(name))}
-    if TOKENIZER not in files:
-        raise unsupported(f"it has no {TOKENIZER}; `AutoTokenizer.save_pretrained` writes one")
-    files[config.name] = config
-    coder = TextCoder(files, architecture.vocabulary)
+    files, coder = {config.name: config}, None
+    if isinstance(architecture, ImageArchitecture):
+        files[PREPROCESSOR] = _fetch_needed(fetch, PREPROCESSOR, "AutoImageProcessor")
+        architecture = read_preprocessor(files[PREPROCESSOR], architecture)
+    else:
+        files[TOKENIZER] = _fetch_needed(fetch, TOKENIZER, "AutoTokenizer")
+        files |= {name: path for name in _OPTIONAL if (path := fetch(name))}
+        coder = TextCoder(files, architecture.vocabulary)
     files |= _fetch_weights(fetch)
     hashes = {}
     for done, name in enumerate(sorted(files)):
@@ -167,6 +215,12 @@ def _read(
     pretrained = Pretrained(folder, commit, architecture, hashes, coder)
     with open_tensors(pretrained.weights, architecture):
         return pretrained
+
+
+def _fetch_needed(fetch: FindFile, name: str, writer: str) -> Path:
+    if (path := fetch(name)) is None:
+        raise unsupported(f"it has no {name}; `{writer}.save_pretrained` writes one")
+    return path
 
 
 def _fetch_weights(fetch: FindFile) -> dict[str, Path]:

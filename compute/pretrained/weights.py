@@ -1,8 +1,9 @@
 """Finds the tensors of an architecture in safetensors files."""
 
 import re
-from collections.abc import Iterator, Sequence
+from collections.abc import Callable, Iterator, Sequence
 from contextlib import ExitStack, contextmanager
+from functools import partial
 from pathlib import Path
 from typing import Any, Final
 
@@ -11,6 +12,7 @@ import numpy as np
 import safetensors
 
 from compute.exact.transformer.architecture import Architecture, unsupported
+from compute.exact.transformer.image_architecture import ImageArchitecture
 from compute.exact.transformer.layers import Tensors
 from compute.pretrained.config import malformed
 
@@ -38,14 +40,21 @@ _NO_HEAD: Final = re.compile(r"(embeddings|encoder|model|lm_head|pooler|cls)\.|v
 
 
 @contextmanager
-def open_tensors(files: Sequence[Path], architecture: Architecture) -> Iterator[Tensors]:
+def open_tensors(
+    files: Sequence[Path], architecture: Architecture | ImageArchitecture
+) -> Iterator[Tensors]:
     """Checks names, shapes and types at once. Other tensors, such as a head, are left out.
 
     Raises Invalid: `pretrained_malformed`, `pretrained_unsupported`.
     """
     shapes = architecture.shapes()
     found: dict[str, tuple[Any, str]] = {}
-    is_tied = architecture.is_decoder and not architecture.has_own_output
+    is_tied = False
+    rename: Callable[[str], str] = _encoder_name
+    if isinstance(architecture, ImageArchitecture):
+        rename = partial(re.sub, rf"^{architecture.model_type}\.", "")
+    elif architecture.is_decoder:
+        is_tied, rename = not architecture.has_own_output, str
     wanted = shapes | ({_OUTPUT: shapes[_WORDS]} if is_tied else {})
 
     def read(name: str) -> Any:
@@ -56,7 +65,7 @@ def open_tensors(files: Sequence[Path], architecture: Architecture) -> Iterator[
         for path in files:
             file = stack.enter_context(_open(path))
             for stored in file.keys():  # noqa: SIM118
-                name = stored if architecture.is_decoder else _encoder_name(stored)
+                name = rename(stored)
                 if name in found:
                     raise malformed(f"the weights have the tensor {name} twice")
                 if name in wanted:

@@ -90,8 +90,8 @@ def test_only_the_listed_places_ask_for_the_kind_of_a_model():
 
 def test_a_recipe_has_the_number_of_its_family():
     numbered = [family for family in FAMILIES.values() if family.recipe]
-    assert [load_part(family.recipe).FAMILY for family in numbered] == [1, 2, 3]
-    assert [family.number for family in numbered] == [1, 2, 3]
+    assert [load_part(family.recipe).FAMILY for family in numbered] == [1, 2, 3, 4]
+    assert [family.number for family in numbered] == [1, 2, 3, 4]
 
 
 def test_no_family_or_exporter_is_loaded_before_it_is_used():

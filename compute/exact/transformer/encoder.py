@@ -3,7 +3,6 @@
 from collections.abc import Sequence
 from copy import copy
 from dataclasses import dataclass
-from itertools import groupby
 from typing import Final, Self
 
 import numpy as np
@@ -12,14 +11,12 @@ from compute.exact.quantize import Float64s
 from compute.exact.transformer.architecture import BOUND_MIN, Architecture
 from compute.exact.transformer.layers import (
     Kernels,
-    KeyValues,
     Linear,
     Tensors,
     Tokens,
     WeightReader,
-    attend,
+    attend_within,
     batches,
-    round_heads,
 )
 from compute.exact.transformer.lora import LoraFactors, adapt_layers
 from p2p_aios.types.pretrained import Pooling
@@ -120,26 +117,13 @@ class Encoder:
     def _run(self, x: Float64s, lengths: Sequence[int], layers: range) -> Float64s:
         kernels, epsilon = self._kernels, self.architecture.epsilon
         for layer in self._layers[layers.start : layers.stop]:
-            y = layer.mix(self._attention(layer.heads(x), lengths))
+            y = layer.mix(attend_within(kernels, layer.heads(x), lengths, self.architecture.heads))
             y += x
             x = kernels.layer_norm(y, *layer.mix_norm, epsilon)
             y = layer.down(kernels.gelu(layer.up(x)))
             y += x
             x = kernels.layer_norm(y, *layer.down_norm, epsilon)
         return x
-
-    def _attention(self, x: Float64s, lengths: Sequence[int]) -> Float64s:
-        """Neighbours of equal length are calculated together."""
-        count, width = self.architecture.heads, self.architecture.head_width
-        scales = round_heads(self._kernels, x.reshape(len(x), -1, width), 2 * count)
-        start = 0
-        for length, equals in groupby(lengths):
-            own = slice(start, start := start + length * len(list(equals)))
-            heads = x[own].reshape(-1, length, 3, count, width)
-            queries, keys, values = heads.transpose(2, 0, 3, 1, 4)
-            seen = KeyValues(keys, values, scales[own].reshape(-1, length, count).mT)
-            attend(self._kernels, queries[:, :, np.newaxis], seen, is_causal=False)
-        return self._kernels.round_rows(x[:, : count * width].copy())
 
 
 def _read_layer(read: WeightReader, at: str) -> _EncoderLayer:

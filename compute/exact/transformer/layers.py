@@ -5,7 +5,7 @@ The tokens of a batch follow each other without padding, one row for each.
 
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from dataclasses import dataclass
-from itertools import accumulate, pairwise, starmap
+from itertools import accumulate, groupby, pairwise, starmap
 from math import sqrt
 from typing import Any, Final, Protocol
 
@@ -13,7 +13,13 @@ import numpy as np
 import numpy.typing as npt
 
 from compute.exact.quantize import Float64s
-from compute.exact.transformer.architecture import BITS, WEIGHT_MAX, unsupported, weight_bits
+from compute.exact.transformer.architecture import (
+    BITS,
+    BOUND_MIN,
+    WEIGHT_MAX,
+    unsupported,
+    weight_bits,
+)
 
 Tokens = Sequence[int]
 Tensors = Callable[[str], npt.NDArray[Any]]
@@ -77,6 +83,7 @@ class WeightReader:
     def linear(self, *names: str, has_bias: bool = False) -> Linear:
         """One map that gives the outputs of all these, side by side."""
         parts = [self._checked(f"{name}.weight") for name in names]
+        parts = [part.reshape(len(part), -1) for part in parts]  # a convolution over whole patches
         weights = parts[0] if len(parts) == 1 else np.concatenate(parts, dtype=np.float32)
         bits = weight_bits(weights.shape[1])
         blocks = [
@@ -90,6 +97,11 @@ class WeightReader:
 
     def vector(self, name: str) -> Float64s:
         return self.kernels.round_rows(self._checked(name).astype(np.float64)[np.newaxis]).ravel()
+
+    def unrounded(self, name: str) -> Float64s:
+        """For what enters no sum of products. Values below BOUND_MIN count as 0."""
+        values = self._checked(name).astype(np.float64)
+        return np.where(np.abs(values) < BOUND_MIN, 0.0, values)
 
     def embedding(self, name: str) -> npt.NDArray[Any]:
         """It stays as it is. Whoever takes rows from it rounds them."""
@@ -150,6 +162,23 @@ def attend(kernels: Kernels, queries: Float64s, seen: KeyValues, is_causal: bool
         totals = kernels.softmax(grouped, 1 / sqrt(width), scales[:, :end], first)
         np.matmul(weights, values[..., :end, :], out=block)
         block *= (1 / totals).reshape(*block.shape[:-1], 1)
+
+
+def attend_within(kernels: Kernels, x: Float64s, lengths: Sequence[int], count: int) -> Float64s:
+    """Each token attends to all of its sequence. Neighbours of equal length go together.
+
+    x: (tokens, 3 · width): `count` heads each of queries, keys and values. It is overwritten.
+    """
+    width = x.shape[1] // (3 * count)
+    scales = round_heads(kernels, x.reshape(len(x), -1, width), 2 * count)
+    start = 0
+    for length, equals in groupby(lengths):
+        own = slice(start, start := start + length * len(list(equals)))
+        heads = x[own].reshape(-1, length, 3, count, width)
+        queries, keys, values = heads.transpose(2, 0, 3, 1, 4)
+        seen = KeyValues(keys, values, scales[own].reshape(-1, length, count).mT)
+        attend(kernels, queries[:, :, np.newaxis], seen, is_causal=False)
+    return kernels.round_rows(x[:, : count * width].copy())
 
 
 def batches(sequences: Sequence[Tokens]) -> Iterator[list[int]]:

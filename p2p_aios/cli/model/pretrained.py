@@ -17,7 +17,7 @@ from p2p_aios.errors import Invalid, Unavailable
 from p2p_aios.system.terminal import say, say_piece, warn
 
 if TYPE_CHECKING:
-    from compute.sdk.pretrained import ChatAnswer
+    from compute.sdk.pretrained import ChatAnswer, Pretrained
 
 PretrainedArgument = Annotated[
     str,
@@ -37,6 +37,7 @@ def pull(model: PretrainedArgument) -> None:
 
     \b
     aios model pull sentence-transformers/all-MiniLM-L6-v2
+    aios model pull facebook/dinov2-small
     aios model pull ./my-model --json
     """
     from compute.pretrained.embedding import embedding_rule
@@ -44,18 +45,15 @@ def pull(model: PretrainedArgument) -> None:
 
     with open_steps() as show:
         pretrained = open_pretrained(model, renew=True, on_progress=show)
-    sizes = pretrained.architecture
     fields = {
         "id": pretrained.id,
-        "kind": "decoder" if sizes.is_decoder else "encoder",
-        "parameters": sizes.parameters,
-        "context": sizes.context,
+        **_describe_sizes(pretrained),
         "commit": pretrained.commit,
         "folder": str(pretrained.folder),
     }
     try:
         pretrained.check_headless()
-        if not sizes.is_decoder:
+        if fields["kind"] == "encoder":
             rule = embedding_rule(pretrained, renew=True)
             fields |= {
                 "pooling": rule.pooling.name.lower(),
@@ -69,6 +67,16 @@ def pull(model: PretrainedArgument) -> None:
     else:
         emit_fields(fields)
         say("", *(f"{digest}  {name}" for name, digest in pretrained.hashes.items()))
+
+
+def _describe_sizes(pretrained: "Pretrained") -> dict[str, object]:
+    if pretrained.takes_images:
+        images = pretrained.image_architecture
+        sides = {"patch": images.patch, "side": images.default_side, "side_max": images.side_max}
+        return {"kind": "image encoder", "parameters": images.parameters, **sides}
+    sizes = pretrained.architecture
+    kind = "decoder" if sizes.is_decoder else "encoder"
+    return {"kind": kind, "parameters": sizes.parameters, "context": sizes.context}
 
 
 def chat(

@@ -1,0 +1,1 @@
+"""A linear head on a frozen ViT or DINOv2, which a study has fitted."""

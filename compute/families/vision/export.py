@@ -1,0 +1,43 @@
+"""The card of a head on an image encoder."""
+
+from typing import Final
+
+from compute.export.markup import quoted
+from compute.export.model import AllowedFamily
+from compute.export.traits import ExportTraits
+from compute.models.vision.recipe import VisionRecipe
+from p2p_aios.errors import require
+
+_USE: Final = """\
+```sh
+aios model predict FOLDER photos/ -o predictions.csv
+```
+
+Each image is resized to {side} × {side} pixels, and is not cropped. For transformers:
+
+```sh
+aios model export FOLDER --merged -o merged
+```
+
+```python
+from transformers import pipeline
+
+pipeline("image-classification", "merged")("photo.jpg")
+```
+
+The base is not in this folder, and has its own licence. Its id is `{id}`."""
+
+
+def traits_of(family: AllowedFamily, _features: object) -> ExportTraits:
+    recipe = require(family.recipe_of(VisionRecipe), "its recipe has chosen this family")
+    repository = recipe.base.name.partition("@")[0]
+    metadata = {"pipeline_tag": "image-classification"}
+    where = "" if repository else ", nor the path to it in base.txt"
+    return ExportTraits(
+        base=recipe.base,
+        unchecked=(f"the pretrained base that other tools load{where}",),
+        opening="It is ",
+        use=_USE.format(side=recipe.side, id=recipe.base.id.hex()),
+        metadata=metadata | ({"base_model": quoted(repository)} if repository else {}),
+        hub_limits=(16, 64),
+    )
