@@ -17,6 +17,7 @@ from compute.exact.transformer import reference
 from compute.exact.transformer.architecture import Architecture, Rope
 from compute.exact.transformer.decoder import Decoder, KeyValueCache
 from compute.exact.transformer.encoder import Encoder
+from compute.exact.transformer.image_architecture import ImageArchitecture
 from compute.exact.transformer.layers import Kernels
 from compute.exact.transformer.sampling import TokenSampling, canonical, generate
 from p2p_aios.errors import Unavailable
@@ -66,12 +67,12 @@ def known_hash(kernels: Kernels) -> str:
     return trail.hexdigest()
 
 
-def seeded_tensors(architecture: Architecture) -> dict[str, Float32s]:
+def seeded_tensors(architecture: Architecture | ImageArchitecture) -> dict[str, Float32s]:
     """Weights from a hash of their names. A decoder's fit into bfloat16, as those of most do."""
     tensors = {}
     for name, shape in architecture.shapes().items():
         words = np.frombuffer(hashlib.shake_128(name.encode()).digest(4 * prod(shape)), "<i4")
-        kept = 24 if architecture.is_decoder else 8
+        kept = 24 if isinstance(architecture, Architecture) and architecture.is_decoder else 8
         values = (words >> kept) / (1 << 31 - kept) / (4 if len(shape) == 2 else 0.5)
         tensors[name] = values.astype(np.float32).reshape(shape)
     return tensors

@@ -28,6 +28,23 @@ SIZES = {
 }
 LLAMA = {"model_type": "llama", "num_key_value_heads": 2, "eos_token_id": END, **SIZES}
 BERT = {"model_type": "bert", **SIZES}
+_IMAGE_SIZES = {"hidden_size": 32, "num_hidden_layers": 2, "num_attention_heads": 4}
+VIT = {"model_type": "vit", "intermediate_size": 48, "patch_size": 4, "image_size": 16}
+VIT |= _IMAGE_SIZES
+DINOV2 = {"model_type": "dinov2", "mlp_ratio": 2, "patch_size": 4, "image_size": 20}
+DINOV2 |= _IMAGE_SIZES
+COLOURS = {"image_mean": [0.485, 0.456, 0.406], "image_std": [0.229, 0.224, 0.225]}
+
+
+def write_image_model(folder: Path, config=DINOV2) -> Path:
+    folder.mkdir(parents=True, exist_ok=True)
+    (folder / "preprocessor_config.json").write_text(json.dumps(COLOURS))
+    (folder / "config.json").write_text(json.dumps(config))
+    tensors = seeded_tensors(read_config(folder / "config.json"))
+    # Smaller, or all images would look alike to it.
+    small = {name: t / 8 for name, t in tensors.items() if t.ndim > 2 or name.endswith("bias")}
+    save_file(tensors | small, folder / "model.safetensors")
+    return folder
 
 
 def write_pretrained(folder: Path, config=LLAMA) -> Path:
