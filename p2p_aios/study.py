@@ -12,7 +12,7 @@ fields of `StudyWishes`, and raise AiosError. They also work under a running eve
 
 import os
 from collections.abc import Mapping, Sequence
-from dataclasses import dataclass, field, fields
+from dataclasses import dataclass, field, fields, replace
 from pathlib import Path
 from tempfile import TemporaryDirectory
 from typing import Any, Final
@@ -143,7 +143,7 @@ class JointModel(TrainedModel):
 
 
 def train(tables: Any = None, *, label: str | None = None, **options: Any) -> JointModel:
-    """Boosted trees or a linear model. options: those of `aios study train`, such as `epsilon`."""
+    """Trees, a linear model or a neural network. options: those of `aios study train`."""
     from compute.studies.training.outcome import unpack_outcome
 
     reading = options.get("reading", DEFAULT_OPTIONS)
@@ -152,7 +152,8 @@ def train(tables: Any = None, *, label: str | None = None, **options: Any) -> Jo
     for text in result.warnings:
         warn(text, stacklevel=2)
     model = unpack_outcome(result._result)
-    return JointModel(model.features, model.family, model.parameters, result)
+    family = replace(model.family, modules=frozenset(filter(None, [options.get("module")])))
+    return JointModel(model.features, family, model.parameters, result)
 
 
 def describe(tables: Any = None, **options: Any) -> StudyFrames:

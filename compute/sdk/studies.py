@@ -60,6 +60,10 @@ PAGES_MAX: Final = 100
 """The beginning of an id is searched in this many pages of the newest studies."""
 _ONLY_EXACT: Final = {"depth", "time", "class_weight", "group", "reweigh"}
 _ONLY_BASE: Final = {"text", "image", "pixels", "window", "max_tokens"}
+_ONLY_NETWORK: Final = {
+    *("function", "optimizer", "rate", "momentum", "weight_decay", "schedule", "batch", "epochs"),
+    *("patience", "server_momentum", "lora_layers", "lora_rank"),
+}
 _ONLY_PRIVATE: Final = {"delta", "schema", "public", "colluders"}
 _CAUSES: Final = {
     StopCause.DECLINED: "its owner does not allow it",
@@ -113,6 +117,7 @@ def order_study(
     order = StudyOrder(
         algorithm.kind, *texts, algorithm.needs(settings), attachment, purpose, table
     )
+    order = replace(order, modules=order.needs.modules)
     if base := options.get("base"):
         order = replace(order, bases=(os.path.abspath(base) if os.path.isdir(base) else base,))
     _draft(order, [StudySite(Address(bytes(20)), "any")] * 2, 1, Amount(0))
@@ -129,6 +134,11 @@ def choose_training(
     given = {name: it for name, it in options.items() if it is not None}
     if not given.get("reweigh"):
         given.pop("reweigh", None)
+    if given.get("model") in ("mlp", "lora") or given.keys() & {"module", "hidden"}:
+        return "fedavg", _check_options("fedavg", given, "a neural network")
+    if unfit := given.keys() & _ONLY_NETWORK:
+        why = "is for a neural network: --model mlp, --module, or --base with --model lora"
+        raise Invalid("wish_malformed", f"{_flag(min(unfit))} {why}")
     if "base" in given:
         return "train-head", _check_head_options(given)
     if unfit := given.keys() & _ONLY_BASE:
@@ -150,10 +160,14 @@ def choose_training(
 def _check_head_options(given: dict[str, Any]) -> dict[str, Any]:
     if given.get("model") == "linear":
         del given["model"]
-    make = algorithms.find_algorithm(studies.StudyKind("train-head", 1)).make
+    why = "--base, which fits a linear head to a frozen encoder"
+    return _check_options("train-head", given, why)
+
+
+def _check_options(kind: str, given: dict[str, Any], what: str) -> dict[str, Any]:
+    make = algorithms.find_algorithm(studies.StudyKind(kind, 1)).make
     if unfit := given.keys() - inspect.signature(make).parameters.keys():
-        why = "cannot be combined with --base, which fits a linear head to a frozen encoder"
-        raise Invalid("wish_malformed", f"{_flag(min(unfit))} {why}")
+        raise Invalid("wish_malformed", f"{_flag(min(unfit))} cannot be combined with {what}")
     return given
 
 

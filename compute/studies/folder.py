@@ -212,7 +212,8 @@ def _methods(proven: ProvenStudy, result: StudyResult) -> str:
     )
     if guarantee := _guarantee(result):
         return f"{sums} Each added a share of the noise, so no count is exact. {guarantee}"
-    is_waived = bool(result.documents) and (rules.allows_trees or rules.allows_wide_models)
+    is_lifted = rules.allows_trees or rules.allows_wide_models or rules.allows_averaging
+    is_waived = bool(result.documents) and is_lifted
     but = ", except in the kinds of model that all sites had consented to" * is_waived
     return (
         f"{sums} Their disclosure rules "

@@ -14,7 +14,7 @@ from compute.exact.quantize import Float64s, Int64s
 from compute.privacy.discrete import RandomBytes
 from compute.privacy.study_noise import StudyPrivacy
 from p2p_aios.tables.names import column_key
-from p2p_aios.types.pretrained import NONE_ALLOWED, AllowedBases
+from p2p_aios.types.pretrained import NONE_ALLOWED, AllowedBases, PretrainedBase
 
 CHUNK_ROWS: Final = 1 << 16
 MISSING: Final = -1
@@ -42,6 +42,9 @@ class RowNeeds:
     """Without `columns`: those that the settings name. Some site must have each."""
     privacy: StudyPrivacy | None = None
     """With it, there is no census. Every site needs all `columns`, and gives them as written."""
+    modules: tuple[str, ...] = ()
+    base: PretrainedBase | None = None
+    """What it runs on the rows. A site whose owner has not allowed it declines before it joins."""
 
 
 @dataclass(frozen=True, slots=True)

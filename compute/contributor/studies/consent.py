@@ -4,6 +4,7 @@ from dataclasses import dataclass, field
 
 from compute.privacy.consent import Consent
 from compute.studies.algorithms import MODULES
+from compute.studies.rows import RowNeeds
 from compute.studies.rules import DisclosureRules
 from p2p_aios.codec import schema
 from p2p_aios.crypto.keys import format_address
@@ -53,3 +54,17 @@ class StudyConsent:
             why = "of two sites, each sees the other's sums; its owner must allow that "
             why += "with `aios worker join --allow-two-sites`"
             raise Invalid("two_sites_not_allowed", why)
+
+
+def check_runnable(consent: Consent, needs: RowNeeds) -> None:
+    """Raises Invalid, for the submitter: `module_not_allowed`, `base_not_allowed`."""
+    if strange := set(needs.modules) - consent.modules:
+        why = f"its owner has not allowed {min(strange)} (--allow-module)"
+        raise Invalid("module_not_allowed", why)
+    if needs.base is None:
+        return
+    from compute.pretrained.bases import accept_bases
+
+    if not accept_bases(consent.bases).covers(needs.base):  # They were opened at the start.
+        why = f"its owner has not allowed {needs.base.title} (--allow-base)"
+        raise Invalid("base_not_allowed", why)

@@ -21,6 +21,7 @@ from compute.contributor.approval.request import SiteRequest, UsedData
 from compute.contributor.data.changes import hash_version, stamp_place
 from compute.contributor.data.origin import DataOrigin
 from compute.contributor.studies.asking import word_study
+from compute.contributor.studies.consent import check_runnable
 from compute.contributor.studies.holdings import SiteHoldings
 from compute.contributor.studies.journal import StudyJournal, state_lost
 from compute.contributor.studies.snapshot import RowSnapshot, open_snapshot, take_snapshot
@@ -160,9 +161,11 @@ class SitePart:
         self._journal.create()
         with self._stopping(StopCause.REFUSED):
             algorithm, _ = find_algorithm(spec.kind), read_cohort(spec.cohort)
-            algorithm.needs(read_settings(algorithm.settings, spec.settings))
+            needs = algorithm.needs(read_settings(algorithm.settings, spec.settings))
             if spec.steps_max < steps_needed(algorithm):
                 raise Invalid("study_malformed", "the study allows too few steps")
+            with self._stopping(StopCause.DECLINED):
+                check_runnable(self._site.consent, needs)
             self.attachment = b"" if sealed is None else self._open_attachment(sealed)
 
     def agree(self, step: int) -> bool:

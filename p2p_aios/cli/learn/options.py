@@ -26,7 +26,7 @@ def _option(name: str, metavar: str, text: str) -> Any:
     return typer.Option(flag, metavar=metavar, help=text, show_default=False, rich_help_panel=panel)
 
 
-def _options(*names: str) -> Any:
+def declare_wishes(*names: str) -> Any:
     """A dataclass for `spread`, with these wishes as a command line writes them."""
     kinds = get_type_hints(TaskWishes) | dict.fromkeys(_REPEATED, list[str] | None)
     kinds["hidden"] = str | None
@@ -38,8 +38,8 @@ def _options(*names: str) -> Any:
 GoalOption = Annotated[str | None, _option("goal", *FLAGS["goal"][:2])]
 PurposeOption = Annotated[str, _option("purpose", "TEXT", "Why you ask, for those who approve.")]
 SiteTableOption = Annotated[str, _option("table", "NAME", "Of each site. Default: its first.")]
-_ALL: Any = _options(*FLAGS)
-_OF_FEATURES: Any = _options(
+_ALL: Any = declare_wishes(*FLAGS)
+_OF_FEATURES: Any = declare_wishes(
     "goal", "kinds", "category_rows", "groups", "positive", "per", "person", "threshold"
 )
 
@@ -74,11 +74,15 @@ def parse_wishes(**values: Any) -> TaskWishes:
     for name, flag in FLAGS.items():
         if flag.words and values.get(name):
             values[name] = values[name].strip().lower()
-    if (hidden := values.get("hidden")) is not None:
-        if not _WIDTHS.fullmatch(hidden):
-            raise wrong_wish("hidden", "takes widths such as 128,64")
-        values["hidden"] = tuple(map(int, hidden.split(",")))
+    values["hidden"] = parse_widths(values.get("hidden"))
     pairs = [text.rpartition("=") for text in values.get("kinds") or ()]
     values["kinds"] = {name: kind.strip().lower() if name else "" for name, _, kind in pairs}
     values["groups"] = tuple(values.get("groups") or ())
     return TaskWishes(**values)
+
+
+def parse_widths(hidden: str | None) -> tuple[int, ...] | None:
+    """Of `--hidden`. Raises Invalid(`wish_malformed`)."""
+    if hidden is not None and not _WIDTHS.fullmatch(hidden):
+        raise wrong_wish("hidden", "takes widths such as 128,64")
+    return None if hidden is None else tuple(map(int, hidden.split(",")))

@@ -1,9 +1,10 @@
 """`aios study train`."""
 
-from dataclasses import replace
+from dataclasses import asdict, dataclass, replace
 from pathlib import Path
-from typing import Annotated
+from typing import Annotated, Any
 
+from p2p_aios.cli.learn.options import declare_wishes, parse_widths
 from p2p_aios.cli.shell.optiongroup import spread
 from p2p_aios.cli.shell.table_options import TableReading
 from p2p_aios.cli.study.running import (
@@ -16,22 +17,37 @@ from p2p_aios.cli.study.running import (
 )
 from p2p_aios.cli.worker.studies import DisclosureOptions
 
+_OF_TASKS: Any = declare_wishes(
+    *("hidden", "module", "function", "optimizer", "rate", "momentum", "weight_decay", "schedule"),
+    *("batch", "epochs", "patience", "lora_layers", "lora_rank"),
+)
+
+
+@dataclass(frozen=True)
+class NetworkOptions(_OF_TASKS):  # type: ignore[misc]
+    server_momentum: Annotated[
+        float | None, option("X", "For a neural network: of the averaged updates, such as 0.9.")
+    ] = None
+
 
 @spread
 def train(
     study: StudyOptions,
     rules: DisclosureOptions,
     reading: TableReading,
+    network: NetworkOptions,
     label: Annotated[
         str | None, option("COLUMN", "What the model predicts. For images, by default: label.")
     ] = None,
     goal: Annotated[
         str | None, option("NAME", "classification, regression or poisson. Default: by the label.")
     ] = None,
-    model: Annotated[str | None, option("NAME", "trees, linear, or auto: the better one.")] = None,
+    model: Annotated[
+        str | None, option("NAME", "trees, linear, or auto: the better one. Also mlp, or lora.")
+    ] = None,
     depth: Annotated[int | None, option("N", "Of the trees. Default: by the rows.")] = None,
     rounds: Annotated[
-        int | None, option("N", "Most rounds of boosting, each of several trees; or noisy steps.")
+        int | None, option("N", "Most rounds of boosting or of averaging; or noisy steps.")
     ] = None,
     columns: ColumnsOption = None,
     ignore: Annotated[list[str] | None, option("A,B,…", "Do not learn from these.")] = None,
@@ -80,13 +96,15 @@ def train(
         int | None, option("N", "With --base: cut longer texts. Default: 256 for a head.")
     ] = None,
 ) -> None:
-    """Train a model as on the pooled rows: gradient-boosted trees, or a linear model.
+    """Train a joint model: gradient-boosted trees, a linear model, or a neural network.
 
     The exact histograms of trees show single rows, labels included, to the other sites.
+    So can the averaged updates of a network.
 
     \b
     aios study train site-*.csv --label disease -o model
     aios study train site-*.csv --label disease --epsilon 1 --schema schema.toml
+    aios study train site-*.csv --label disease --model mlp --hidden 64,32
     aios study train farm-a/ farm-b/ farm-c/ --base facebook/dinov2-small -o leaves
     """
     from compute.sdk.studies import choose_training
@@ -99,7 +117,7 @@ def train(
     given |= {"positive": positive, "threshold": threshold, "publish": publish, "epsilon": epsilon}
     given |= {"delta": delta, "schema": schema, "public": public, "colluders": colluders}
     given |= {"base": base, "image": image, "pixels": pixels, "window": window}
-    given |= {"max_tokens": max_tokens}
+    given |= {"max_tokens": max_tokens, **asdict(network), "hidden": parse_widths(network.hidden)}
     if base and (texts := reading.texts_besides(label or "")):
         given["text"] = texts[0]
         reading = replace(reading, text=None) if study.site else reading
