@@ -20,6 +20,7 @@ import pyarrow as pa
 import pyarrow.parquet as pq
 import trio
 
+from compute.contributor.data.origin import has_images
 from compute.contributor.studies.journal import read_study_key
 from compute.contributor.studies.snapshot import check_table
 from compute.export.model import as_table
@@ -28,7 +29,7 @@ from compute.sdk.studies import StudyListener, StudyNews, StudyOrder
 from compute.sdk.study_folder import SavedStudy, check_study_place, save_study
 from compute.studies.algorithm import write_settings
 from compute.studies.cohort import read_cohort
-from compute.studies.rows import RowNeeds
+from compute.studies.rows import RowNeeds, match_column
 from compute.studies.rules import TABLE_TRAININGS, TRAININGS, DisclosureRules
 from p2p_aios.crypto.keys import KeyPair, format_address
 from p2p_aios.crypto.keystore import load_keystore
@@ -151,7 +152,7 @@ async def open_sites(
     temporary = temporary_layout("aios-study-", lambda text: tell(StudyNews("note", text)), Invalid)
     with temporary as scratch:
         files = {
-            name: _as_file(table, sites.reading, scratch.root / f".{number}.parquet")
+            name: _as_file(table, sites.reading, scratch.root / f".{number}.parquet", orders)
             for number, (name, table) in enumerate(tables.items())
             if not isinstance(table, SiteOptions)
         }
@@ -159,6 +160,10 @@ async def open_sites(
             notes = trio.to_thread.run_sync(_check_files, files, order, abandon_on_cancel=True)  # type: ignore[call-arg]
             for note in await notes:
                 tell(StudyNews("note", note))
+            for name, file in files.items() if order.kind.name == "train-head" else ():
+                from testnet.study_embedding import embed_ahead
+
+                await embed_ahead(name, file.path, file.reading, order, scratch.root, tell)
             for name, file in files.items() if sites.public is not None else ():
                 own = read_table(file.path, file.reading)
                 check_public(as_table(sites.public), name, own, order.needs.complete)
@@ -222,11 +227,20 @@ def _fit_name(text: str) -> str:
     return escape(text).encode()[: studies.NAME_BYTES_MAX - 3].decode(errors="ignore") or "site"
 
 
-def _as_file(table: Any, reading: TableOptions, copy: Path) -> _SiteFile:
+def _as_file(
+    table: Any, reading: TableOptions, copy: Path, orders: Sequence[StudyOrder]
+) -> _SiteFile:
     """A contributor reads a file where it is. A data frame or a dataset needs a copy."""
-    if _is_path(table) and os.path.isfile(table):
+    if _is_path(table) and (os.path.isfile(table) or has_images(Path(table))):
         return _SiteFile(Path(table), reading, False)
-    pq.write_table(read_table(Path(table), reading) if _is_path(table) else _flatten(table), copy)
+    rows = read_table(Path(table), reading) if _is_path(table) else _flatten(table)
+    for name in {match_column(order.needs.images or "", rows.column_names) for order in orders}:
+        if name and name in rows.column_names:  # The copy lies in another folder.
+            paths = [cell and os.path.abspath(str(cell)) for cell in rows[name].to_pylist()]
+            rows = rows.set_column(
+                rows.column_names.index(name), name, pa.array(paths, pa.string())
+            )
+    pq.write_table(rows, copy)
     return _SiteFile(copy, TableOptions(text=reading.text, missing=reading.missing), True)
 
 
@@ -248,6 +262,11 @@ def _check_files(files: Mapping[str, _SiteFile], order: StudyOrder) -> list[str]
     present, notes, cohort = {}, [], read_cohort(order.cohort)
     for name, file in files.items():
         place = quoted(name) if file.is_copy else str(file.path)
+        if file.path.is_dir() and order.kind.name in TRAININGS and not order.needs.images:
+            why = (
+                f"{place} has images, so name an image encoder, as in --base facebook/dinov2-small"
+            )
+            raise Invalid("wish_malformed", why)
         try:
             kinds, own = check_table(file.path, file.reading, order.needs, cohort)
         except Invalid as fault:

@@ -112,7 +112,7 @@ def adapt_table(model: TrainedModel, table: pa.Table) -> tuple[TrainedModel, Tra
 
 def _open_joint(model: TrainedModel) -> TableModel:
     if (joint := as_tabular(model)) is None:
-        raise Invalid("unknown_model", "only a model of `aios study train` can be adapted")
+        raise Invalid("unknown_model", "only trees and linear models of tables can be adapted")
     return joint
 
 

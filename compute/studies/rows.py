@@ -19,6 +19,9 @@ from p2p_aios.types.pretrained import NONE_ALLOWED, AllowedBases, PretrainedBase
 CHUNK_ROWS: Final = 1 << 16
 MISSING: Final = -1
 UNLISTED: Final = -2
+FILE_COLUMN: Final = "file"
+LABEL_COLUMN: Final = "label"
+"""The columns of a folder of images."""
 
 T = TypeVar("T")
 CellKind = Literal["number", "text", "date", "empty", "absent"]
@@ -42,6 +45,10 @@ class RowNeeds:
     """Without `columns`: those that the settings name. Some site must have each."""
     privacy: StudyPrivacy | None = None
     """With it, there is no census. Every site needs all `columns`, and gives them as written."""
+    app: str = ""
+    """The hash of a Flower app, which reads its own data. Then there is no table and no census."""
+    images: str | None = None
+    """A column of `complete` with paths. Its cells become `compute.studies.fixed_files`."""
     modules: tuple[str, ...] = ()
     base: PretrainedBase | None = None
     """What it runs on the rows. A site whose owner has not allowed it declines before it joins."""
@@ -139,10 +146,11 @@ class SiteRows:
     """The secret source of the noise of one answer. None: a new one."""
     home: Path | None = None
     """The site's own folder, for what outlasts a study."""
-    place: Path | None = None
-    """Of the table. Paths in its cells begin there."""
     runner: ChunkRunner | None = field(default=None, compare=False, repr=False)
     """The site's Ray cluster, for work other than on `chunks`."""
+    app: Callable[[int, Mapping[str, Any], bytes], tuple[bytes, bytes]] | None = None
+    """From the number of a step, an order for `compute.flower.host` and arrays, to its reply and
+    arrays. The same number gives the same answer."""
 
     def kind_of(self, column: str) -> CellKind:
         return self.kinds.get(match_column(column, self.kinds), "absent")

@@ -1,12 +1,14 @@
 """Notices that the data of a running contributor is no longer what it has read."""
 
 import hashlib
+import os
 from dataclasses import dataclass, field
 from pathlib import Path
 
 import trio
 
-from compute.contributor.data.origin import DataOrigin, order_reading
+from compute.contributor.data.origin import DataOrigin, has_images, order_reading
+from compute.images.folders import list_images
 from compute.privacy.accounts import DataNames, name_place
 from p2p_aios.codec import schema
 from p2p_aios.crypto.keys import KeyPair
@@ -42,15 +44,23 @@ def stamp_place(place: Path | Cid) -> tuple[int, ...] | None:
     if not isinstance(place, Path):
         return None
     try:
+        if has_images(place):  # It is asked often, so it looks only at the folders of the classes.
+            folders = (place, *filter(Path.is_dir, sorted(place.iterdir())))
+            return tuple(part for folder in folders for part in stamp_of(folder.stat()))
         return stamp_of((place / MANIFEST if place.is_dir() else place).stat())
     except OSError:
         return None
 
 
 def hash_version(origin: DataOrigin) -> Hash:
-    """SHA-256 of a file, or of a dataset's manifest or CID. A mapping and options for reading
-    are hashed after them. Raises OSError."""
-    if isinstance(place := origin.place, Path):
+    """SHA-256 of a file, of a dataset's manifest or CID, or of the names and sizes of images. A
+    mapping and options for reading are hashed after them. Raises OSError, and as `list_images`."""
+    if has_images(place := origin.place):
+        digest = hashlib.sha256()
+        for name in list_images(place).files:
+            size = os.path.getsize(place / name) if os.path.exists(place / name) else -1
+            digest.update(b"%s\0%d\0" % (os.fsencode(name), size))
+    elif isinstance(place, Path):
         with (place / MANIFEST if place.is_dir() else place).open("rb") as file:
             digest = hashlib.file_digest(file, "sha256")
     else:

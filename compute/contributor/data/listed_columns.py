@@ -9,8 +9,9 @@ from typing import Final
 import pyarrow as pa
 import trio
 
-from compute.contributor.data.origin import DataOrigin, describe_dataset, is_arrays
+from compute.contributor.data.origin import DataOrigin, describe_dataset, has_images, is_arrays
 from compute.contributor.studies.source import list_offered, open_source, order_cells
+from compute.studies.rows import FILE_COLUMN, LABEL_COLUMN
 from p2p_aios.crypto.keys import KeyPair
 from p2p_aios.tables.columns import MISSING_WORDS
 from p2p_aios.tables.scanning import ScannedTable
@@ -23,6 +24,8 @@ log = logging.getLogger(__name__)
 
 def list_columns(origin: DataOrigin, reader: KeyPair, scratch: Path) -> tuple[str, ...]:
     """Call it in a thread. Raises as `open_source` and `describe_dataset`."""
+    if has_images(origin.place):
+        return FILE_COLUMN, LABEL_COLUMN
     if not isinstance(origin.place, Path) or origin.place.is_dir():
         return trio.run(describe_dataset, trio.run(order_cells, origin, reader), reader).features
     if is_arrays(origin.place):

@@ -7,7 +7,7 @@ from pathlib import Path
 from typing import Final
 
 from compute.contributor.data.mapping_file import MappingDraft
-from compute.contributor.data.origin import DataOrigin, is_arrays
+from compute.contributor.data.origin import DataOrigin, has_images, is_arrays
 from compute.contributor.data.tables import choose_table
 from p2p_aios.errors import Invalid, Unavailable
 from p2p_aios.tables.dataset import read_manifest
@@ -78,11 +78,14 @@ def _leave_out(origins: Sequence[DataOrigin], wanted: Sequence[str]) -> tuple[Da
 
 def _read_names(origin: DataOrigin) -> list[str]:
     """The table's own. There are none yet for a dataset on the storage network."""
+    from compute.studies.rows import FILE_COLUMN, LABEL_COLUMN
     from p2p_aios.tables.scanning import open_untyped
 
     if not isinstance(place := origin.place, Path):
         return []
-    if place.is_dir():
+    if has_images(place):
+        names = [FILE_COLUMN, LABEL_COLUMN]
+    elif place.is_dir():
         names = [each.name for each in choose_table(read_manifest(place), origin.use.table).columns]
     else:
         with open_untyped(place, origin.reading) as table:

@@ -7,7 +7,7 @@ from contextlib import aclosing
 from dataclasses import dataclass, field, replace
 from pathlib import Path
 from textwrap import shorten
-from typing import TYPE_CHECKING, Annotated, Final, TypeVar
+from typing import TYPE_CHECKING, Annotated, Final, TypeGuard, TypeVar
 
 import numpy as np
 import trio
@@ -21,6 +21,7 @@ from compute.contributor.data.tables import (
     TableUse,
     find_unscaled,
 )
+from compute.images.folders import is_image_folder
 from compute.models.local_data import LocalData, checked_data
 from p2p_aios.codec import schema
 from p2p_aios.codec.cid import format_cid
@@ -39,7 +40,7 @@ from p2p_aios.storage.objects.transfer import fetch_map
 from p2p_aios.system.children import ask_child, python_command
 from p2p_aios.system.memory_file import open_memory_file
 from p2p_aios.system.support import require_linux
-from p2p_aios.tables.dataset import DataText, DataTexts
+from p2p_aios.tables.dataset import MANIFEST, DataText, DataTexts
 from p2p_aios.tables.formats import zip_format
 from p2p_aios.tables.options import DEFAULT_OPTIONS, TableOptions
 from p2p_aios.types.fairness import columns_of
@@ -62,7 +63,7 @@ class DataOrigin:
     """Where the rows of a contributor are."""
 
     place: Path | Cid
-    """A file, the folder of a dataset, or such a folder on the storage network."""
+    """A file, a folder of images, that of a dataset, or a dataset on the storage network."""
     use: TableUse
     """For a table."""
     node: str
@@ -77,11 +78,6 @@ class DataOrigin:
     """As for `Client`."""
     name: str = DEFAULT_TABLE
     """By which tasks and studies choose it."""
-
-    @property
-    def path(self) -> Path | None:
-        """None on the storage network."""
-        return self.place if isinstance(self.place, Path) else None
 
     def unmapped(self) -> "DataOrigin":
         """Its privacy account is found by the rows as they are stored, whatever the mapping is."""
@@ -151,6 +147,9 @@ def find_table(tables: Mapping[str, T], name: str) -> T:
 
 async def order_reading(origin: DataOrigin, reader: KeyPair) -> ReadingOrder:
     """For a dataset, with the keys that open it. Raises as `find_key` and `open_chunks`."""
+    if has_images(origin.place):
+        why = "a folder of images serves only studies; give --allow-study, and no --kinds train"
+        raise Invalid("data_malformed", why)
     require_linux("training from a dataset", "give --data a file, such as CSV or Parquet")
     place = origin.place
     ca_file = None if origin.ca_file is None else str(origin.ca_file.absolute())
@@ -215,6 +214,13 @@ async def read_with_features(
     if document.fairness is None:
         return LocalData(x, y), counts
     return LocalData(x[:, : document.width], y, x[:, document.width :].astype(np.int64)), counts
+
+
+def has_images(place: Path | Cid) -> TypeGuard[Path]:
+    """Whether it is a folder of images, which only studies read."""
+    if not isinstance(place, Path) or not place.is_dir() or (place / MANIFEST).exists():
+        return False
+    return is_image_folder(place)
 
 
 def is_arrays(path: Path) -> bool:

@@ -56,6 +56,9 @@ def word_study(
     if privacy := privacy_of(spec):
         seen = f"The sites see the noisy totals. {circle.submitter} sees the result."
     training = describe_training(spec, rules)
+    leaves = f"{training or 'No rows.'} {_NOISY if privacy else _EXACT}"
+    if spec.kind.name == "flower":  # The app reads the data, so no rule for tables holds.
+        leaves, seen = training, f"{totals}. {circle.submitter} sees the result."
     return SiteRequest(
         chain_id=site.chain_id,
         site=site.key.address,
@@ -66,7 +69,7 @@ def word_study(
         sites=circle.sites,
         data=data,
         question="; ".join([QUESTIONS.get(spec.kind.name, spec.kind.name), *settings]),
-        leaves=f"{training or 'No rows.'} {_NOISY if privacy else _EXACT}",
+        leaves=leaves,
         readers=f"{seen} {circle.standing} Question, purpose, cohort and who takes part "
         f"are open to {circle.audience}.",
         is_masked=len(spec.sites) > 2,

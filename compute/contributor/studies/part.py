@@ -20,6 +20,7 @@ from compute.contributor.approval.parties import RequestCircle
 from compute.contributor.approval.request import SiteRequest, UsedData
 from compute.contributor.data.changes import hash_version, stamp_place
 from compute.contributor.data.origin import DataOrigin
+from compute.contributor.studies.app import SiteApp
 from compute.contributor.studies.asking import word_study
 from compute.contributor.studies.consent import check_runnable
 from compute.contributor.studies.holdings import SiteHoldings
@@ -176,7 +177,9 @@ class SitePart:
         """
         site = self._site
         # The journal counts too, because a node may show an old state.
-        if not self._journal.has("answer-1") and not self._is_current():
+        if self._app:
+            self._fix_app(self._app)
+        elif not self._journal.has("answer-1") and not self._is_current():
             if step == 0 and not self._journal.has("answer-0"):
                 self._fix_rows()
             elif site.needs_approval or not self._started.is_agreed:
@@ -190,7 +193,7 @@ class SitePart:
             with self._stopping(StopCause.REFUSED):
                 raise self._refusal[1]
         if not self._privacy:
-            site.memory.remember(self._id.hex(), self._snapshot.use, self._partners)
+            site.memory.remember(self._id.hex(), self._used.use, self._partners)
         self._keep(replace(self._started, is_agreed=True))
         return True
 
@@ -216,16 +219,16 @@ class SitePart:
             # Another secret, or other rows, would give other noise, and must pay again.
             receipt = sha256(b"receipt" + start.secret + start.snapshot).hex()
             with self._stopping(StopCause.DECLINED):
-                site.budget.pay(start.charge, receipt if self._privacy else None)
+                for charge in self._app.charges() if self._app else [start.charge]:
+                    site.budget.pay(charge, receipt if self._privacy else None)
             self._is_charged = True
         if (kept := self._journal.read(name, KeptAnswer)) is None:
-            member, rows = self._member, self._snapshot.rows(site.runner)
+            member, rows = self._member, self._used.rows(site.runner)
             if member.opened is not None:
                 self._journal.keep_key(member.opened.key)
             modules, bases = site.consent.modules, site.consent.bases
             rows = replace(rows, attachment=start.attachment, modules=modules, bases=bases)
             rows = replace(rows, memo=self._memo, keep=self._journal.keep_file, home=site.folder)
-            rows = replace(rows, place=self._origin.path)
             is_last = member.opened is not None and member.opened.course.result is not None
             with self._stopping(StopCause.REFUSED, is_shared=is_last):
                 kept = self._unwritten or KeptAnswer(*member.answer(rows, start.snapshot))
@@ -310,6 +313,15 @@ class SitePart:
         used = origin.use.left_out, self.attachment or b"", stored, rows.manifest.data
         self._keep(StudyStart(self._order, secret, rows.digest, charge, *used))
 
+    def _fix_app(self, app: SiteApp) -> None:
+        if self.start is None:
+            with self._stopping(StopCause.DECLINED):
+                app.check_files()
+                for charge in app.charges():
+                    self._check_protection(charge)
+            secret, used = Hash(secrets.token_bytes(32)), (self.attachment or b"", None, app.data)
+            self._keep(StudyStart(self._order, secret, app.data.version, charge, (), *used))
+
     def _keep(self, start: StudyStart) -> None:
         self._journal.write("start", start)
         self.start = start
@@ -326,7 +338,7 @@ class SitePart:
         elif self._privacy:  # Its ε bounds differencing, and a hold would tell of the rows.
             concerns = []
         else:
-            use, least = self._snapshot.use, strictest([site.studies.rules]).cohort_min
+            use, least = self._used.use, strictest([site.studies.rules]).cohort_min
             concerns = site.memory.concerns(use, self._partners, least, self._id.hex())
         self.needs_circle |= bool(site.desk.latest(self._id) or (concerns and not self._refusal))
         if self.circle is None:
@@ -349,7 +361,10 @@ class SitePart:
         ):
             consent = replace(consent, submitters=frozenset({self.submitter}))
         site.studies.check(consent, site.key.address, self.submitter, spec)
-        site.origin_of(spec.table)
+        if self._app:
+            self._app.check_consent()
+        else:
+            site.origin_of(spec.table)
         self._check_not_withdrawn()
 
     def _check_not_withdrawn(self) -> None:
@@ -361,7 +376,7 @@ class SitePart:
         self._check_protection(start.charge)
         rules = self._site.studies.rules
         agreed = rules if join is None else read_settings(DisclosureRules, join.rules)
-        hides_more = not set(self._origin.use.left_out) <= set(start.left_out)
+        hides_more = not (self._app or set(self._origin.use.left_out) <= set(start.left_out))
         if hides_more or strictest([agreed, rules]) != strictest([agreed]):
             raise Invalid("study_rejected", "its owner has set stricter rules since it began")
 
@@ -395,6 +410,16 @@ class SitePart:
     @cached_property
     def _privacy(self) -> StudyPrivacy | None:
         return privacy_of(self.agreement.spec)
+
+    @cached_property
+    def _app(self) -> SiteApp | None:
+        if (spec := self.agreement.spec).kind.name != "flower":
+            return None
+        return SiteApp(self._site, self._journal, spec, self._check_not_withdrawn)
+
+    @property
+    def _used(self) -> SiteApp | RowSnapshot:
+        return self._app or self._snapshot
 
     @cached_property
     def _snapshot(self) -> RowSnapshot:

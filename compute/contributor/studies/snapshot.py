@@ -5,7 +5,7 @@ The manifest is written last, so a snapshot is either whole or absent. Call all 
 
 import logging
 from collections.abc import Iterator, Sequence
-from contextlib import ExitStack, contextmanager, suppress
+from contextlib import ExitStack, contextmanager, nullcontext, suppress
 from dataclasses import dataclass
 from pathlib import Path
 from shutil import rmtree
@@ -15,7 +15,7 @@ import pyarrow as pa
 
 from compute.contributor.approval.request import UsedData
 from compute.contributor.data.changes import hash_version, stamp_place
-from compute.contributor.data.origin import DataOrigin
+from compute.contributor.data.origin import DataOrigin, has_images
 from compute.contributor.data.tables import TableUse
 from compute.contributor.studies.cells import StudyCells, select_rows
 from compute.contributor.studies.chunks import (
@@ -25,6 +25,7 @@ from compute.contributor.studies.chunks import (
     rows_lost,
     sort_descending,
 )
+from compute.contributor.studies.images import fix_files, open_folder
 from compute.contributor.studies.source import list_offered, open_source
 from compute.contributor.studies.used_rows import RowSketcher, RowUse, UsedRows
 from compute.contributor.studies.written import judge_cells, read_written_cells
@@ -168,7 +169,8 @@ def check_table(
     path: Path, options: TableOptions, needs: RowNeeds, cohort: Cohort
 ) -> tuple[dict[str, CellKind], list[str]]:
     """The kinds and notes of the user's own file. Raises as `load_table`, `StudyCells.check`."""
-    with open_untyped(path, options) as source:
+    opened = nullcontext(open_folder(path, options)) if has_images(path) else None
+    with opened or open_untyped(path, options) as source:
         selection = _RowSelection(source, DataOrigin(path, TableUse(), ""), needs, cohort)
     try:
         selection.cells.check(cohort)
@@ -238,7 +240,11 @@ class _RowSelection:
             self._incomplete += int(is_selected.sum() - is_used.sum())
             for sketcher in sketchers:
                 sketcher.add(rows, is_used)
-            yield pa.table(columns).filter(is_used)
+            part, name = pa.table(columns).filter(is_used), self._needs.images
+            if name and self.kinds[name] != "absent":
+                files = fix_files(part[name], self._origin.place)
+                part = part.set_column(part.column_names.index(name), name, files)
+            yield part
 
 
 def _match_columns(needs: RowNeeds, offered: list[str]) -> dict[str, str]:

@@ -1,4 +1,4 @@
-"""A contributor's file or dataset as a table in parts, however large it is."""
+"""A contributor's file, dataset or folder of images as a table in parts, however large it is."""
 
 import json
 import os
@@ -19,10 +19,12 @@ from compute.contributor.data.origin import (
     DataOrigin,
     ReadingOrder,
     describe_dataset,
+    has_images,
     order_reading,
     run_reader,
 )
 from compute.contributor.data.row_names import name_parts
+from compute.contributor.studies.images import open_folder
 from compute.privacy.accounts import DataNames, name_cids, name_place
 from p2p_aios.crypto.keys import KeyPair
 from p2p_aios.errors import Invalid
@@ -38,7 +40,9 @@ LINE_BYTES_MAX: Final = 128 << 20
 def open_source(origin: DataOrigin, reader: KeyPair, scratch: Path) -> Iterator[UntypedTable]:
     """scratch: a folder for a file without a name. Raises as `open_untyped` and `run_reader`."""
     options = origin.reading
-    if path := _file_of(origin):
+    if has_images(origin.place):
+        yield _mapped(open_folder(origin.place, options), origin.use.mapping)
+    elif path := _file_of(origin):
         with open_untyped(path, replace(options, sheet=origin.use.table or options.sheet)) as table:
             yield _mapped(table, origin.use.mapping)
     else:
@@ -52,7 +56,7 @@ def list_offered(origin: DataOrigin, table: ScannedTable) -> list[str]:
     """The columns that studies may use. Raises Invalid(`unknown_column`)."""
     names = list(table.types)
     hidden = set(find_numbering(names, table.options.separator))
-    if path := _file_of(origin):
+    if path := (origin.place if has_images(origin.place) else _file_of(origin)):
         hidden.update(find_columns(names, origin.use.left_out, path))
     return [name for name in names if name not in hidden]
 
@@ -63,6 +67,8 @@ def name_data(origin: DataOrigin, reader: KeyPair) -> DataNames:
     Raises OSError, and as `describe_dataset`.
     """
     names = name_place(origin.place)
+    if has_images(origin.place):
+        return names
     if (path := _file_of(origin)) is None:
         order = trio.run(order_cells, origin, reader)
         return names | name_cids(trio.run(describe_dataset, order, reader).first_chunks)

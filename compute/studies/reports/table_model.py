@@ -7,7 +7,8 @@ from typing import Final
 from compute.export.card import describe_use
 from compute.export.graph import describe_input, input_names
 from compute.export.model import TrainedModel
-from compute.export.tabular import importances
+from compute.export.tabular import as_tabular, importances
+from compute.features.document import image_of
 from compute.features.transform import inputs_of
 from compute.features.words import describe_column, describe_notation
 from compute.studies.reports.blocks import BarPlot, ReportBlock, ReportText, StudyReport, TextTable
@@ -25,8 +26,26 @@ def report_model(
     title: str, model: TrainedModel, findings: Iterable[ReportBlock], methods: str
 ) -> StudyReport:
     pipeline = "classification" if len(model.classes) else "regression"
-    metadata = f"pipeline_tag: tabular-{pipeline}\ntags: [aios, federated-learning]"
-    return StudyReport(title, [*findings, *_blocks(model)], methods, metadata)
+    tags = {"pipeline_tag": f"tabular-{pipeline}", **model.traits.metadata}
+    tags["tags"] = "[aios, federated-learning]"
+    metadata = "\n".join(f"{name}: {value}" for name, value in tags.items())
+    blocks = _blocks(model) if as_tabular(model) else _plain_blocks(model)
+    return StudyReport(title, [*findings, *blocks], methods, metadata)
+
+
+def _plain_blocks(model: TrainedModel) -> Iterator[ReportBlock]:
+    """For a family whose columns have no importances."""
+    features = model.features
+    has_onnx = inputs_of(features).has_graph and not model.family.spec.recipe
+    use = _USE.replace("new.csv", "photos/") if image_of(features) else _USE
+    yield ReportText("Use it", [use, _CHECKS], f"{describe_use(model, has_onnx)}\n\n{_CHECKS}")
+    rows = [(feature.name, *describe_column(feature)) for feature in features.features]
+    yield TextTable("Columns", ("column", "kind", "values"), rows, _label(model), is_printed=False)
+
+
+def _label(model: TrainedModel) -> str:
+    said = ": ".join(inputs_of(model.features).describe_label())
+    return f"The label is {model.features.label.name} ({said})."
 
 
 def _blocks(model: TrainedModel) -> Iterator[ReportBlock]:
@@ -44,9 +63,8 @@ def _blocks(model: TrainedModel) -> Iterator[ReportBlock]:
             values, onnx = f"{values}; {notation}", f"{onnx}; convert its notation first"
         rows.append((feature.name, f"{shares[feature.name]:.1%}", kind, values, onnx))
     note = (
-        f"The label is {features.label.name} ({': '.join(inputs_of(features).describe_label())}). "
-        "An importance is a column's share of the gain of all splits, or of the sizes of the "
-        "scaled weights. It does not say what causes the label."
+        f"{_label(model)} An importance is a column's share of the gain of all splits, or of the "
+        "sizes of the scaled weights. It does not say what causes the label."
     )
     head = ("column", "importance", "kind", "values", "in model.onnx")
     yield TextTable("Columns", head, rows, note, is_printed=False)

@@ -48,7 +48,7 @@ _HISTOGRAMS: Final = (
     "site that knows a person's other columns can often read that person's label from them. So can "
     "whoever has the study's key and its steps."
 )
-_NO_GUARANTEE: Final = "The model has no ε, so it may itself show something about a row or a site."
+NO_GUARANTEE: Final = "The model has no ε, so it may itself show something about a row or a site."
 _COMPARED: Final = (
     "Alone: trained on the site's rows only. Adapted: a blend of the joint model and the site's "
     "own, as “aios model adapt” makes it. With few rows, small differences can be chance."
@@ -63,18 +63,23 @@ def present(settings: TrainSettings, result: StudyResult) -> StudyReport:
     blocks = [*describe_outcome(model, replace(result, tables=tables), f"{STATED} {_OPTIMISM}")]
     if "sites" in result.tables:
         blocks.insert(2, compare_sites(result.tables["sites"], _AGREED))
-    seen = [_SUMS, *[_HISTOGRAMS] * ("trees" in fitted), _NO_GUARANTEE]
-    blocks += [ReportText(SEEN, seen), *_tuning(tables["tuning"].rows)]
+    seen = [_SUMS, *[_HISTOGRAMS] * ("trees" in fitted), NO_GUARANTEE]
+    blocks += [ReportText(SEEN, seen), *plot_tuning(tables["tuning"].rows)]
+    holding = describe_holding(settings, model, result)
+    methods = f"Features, bins and categories came from sums. {holding}"
+    return report_model(f"A joint model that predicts {settings.label}", model, blocks, methods)
+
+
+def describe_holding(settings: TrainSettings, model: TrainedModel, result: StudyResult) -> str:
     weights = [f"class ({', '.join(settings.class_weight)})"] * bool(settings.class_weight)
     weights += [f"group and label ({', '.join(settings.sensitive)})"] * settings.reweighs
-    methods = (
-        f"Features, bins and categories came from sums. Held back: {result.facts['held_back']}, "
+    return (
+        f"Held back: {result.facts['held_back']}, "
         f"with the seed {settings.seed}. Each such row was scored by a model that was fitted "
         "without it; the saved model was then fitted to all rows. "
         + _WEIGHTED.format(" and by ".join(weights)) * bool(weights)
         + f"{describe_scoring(score_settings(model.features))} A dash is hidden, or not defined."
     )
-    return report_model(f"A joint model that predicts {settings.label}", model, blocks, methods)
 
 
 def describe_outcome(
@@ -109,7 +114,7 @@ def compare_sites(table: ResultTable, basis: str = "On this site's held-back row
     return TextTable("Alone, joint and adapted", names, rows, f"{basis} {_COMPARED}")
 
 
-def _tuning(rows: Any) -> Iterator[LinePlot]:
+def plot_tuning(rows: Any) -> Iterator[LinePlot]:
     trees = [(count, loss) for name, count, loss in rows if name == "trees"]
     linear = [(float(Decimal(x).log10()), loss) for name, x, loss in rows if name == "linear" and x]
     for title, axis, points in (

@@ -55,13 +55,17 @@ class FoldRule:
 
 def code_site(site: SiteTable, features: FeaturesDocument) -> tuple[Int32s, Float64s]:
     """Codes and labels."""
+    columns = pa.table({own.name: site.column(own.name) for own in features.features})
+    return code_table(features, columns), site.once(scale_labels, features)
+
+
+def scale_labels(site: SiteTable, features: FeaturesDocument) -> Float64s:
     label = features.label
     assert isinstance(label, ClassLabel | NumberLabel), "a table has no chats"
     labels = site.labels(label)
     if isinstance(label, NumberLabel):
         labels = (labels.clip(-1e100, 1e100) - float(label.center)) / float(label.scale)
-    columns = pa.table({own.name: site.column(own.name) for own in features.features})
-    return code_table(features, columns), labels.clip(-LABEL_MAX, LABEL_MAX) + 0.0
+    return labels.clip(-LABEL_MAX, LABEL_MAX) + 0.0
 
 
 def find_latest(
@@ -113,7 +117,7 @@ def plan_folds(
     ):
         raise Invalid(
             "cohort_too_small",
-            f"there are too few {'persons or ' * bool(rule.person)}rows to hold some back: the "
+            f"there are too few {'persons or ' * bool(scope.person)}rows to hold some back: the "
             f"sites demand {rules.cell_min} in each of {FOLDS} folds, and {rules.cohort_min} rows "
             "each to learn from and to score",
         )
@@ -123,11 +127,11 @@ def plan_folds(
 def _hash_rows(
     site: SiteTable, features: FeaturesDocument, seed: int, person: str | None
 ) -> Int64s:
+    hashes = mix_bits(np.full(len(site.table), seed))
+    if person:
+        return mix_bits(hashes ^ site.once(SiteTable.hashes, person))
     codes, labels = site.once(code_site, features)
-    hashes = mix_bits(np.full(len(labels), seed))
-    for part in (
-        [site.once(SiteTable.hashes, person)] if person else [labels.view(np.int64), *codes]
-    ):
+    for part in (labels.view(np.int64), *codes):
         hashes = mix_bits(hashes ^ part)
     return hashes
 

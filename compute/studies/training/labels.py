@@ -24,16 +24,16 @@ _YES: Final = frozenset({"1", "true", "t", "yes", "y"})
 
 
 def find_label(
-    name: str, goal: str | None, scope: RowScope, study: StudyFacts
+    name: str, goal: str | None, scope: RowScope, study: StudyFacts, most: int = CLASSES_MAX
 ) -> Asking[tuple[ClassLabel | NumberLabel, ColumnProfile, ColumnSummary]]:
-    """A number has no scale yet. Raises Invalid(`label_unfit`)."""
-    values_max = 4 * CLASSES_MAX * len(study.sites) if goal in (None, "classification") else 1
+    """most: classes. A number has no scale yet. Raises Invalid(`label_unfit`)."""
+    values_max = 4 * most * len(study.sites) if goal in (None, "classification") else 1
     profile, summary = yield from together(
         profile_column(name, scope),
-        find_values(name, CLASSES_MAX, 2 * CLASSES_MAX, scope, study, values_max),
+        find_values(name, most, 2 * most, scope, study, values_max),
     )
     classes, rare = ordered(summary.counts(class_key)), 1 - summary.total / max(1, profile.filled)
-    is_many = len(classes) > CLASSES_MAX or profile.distinct > 2 * CLASSES_MAX
+    is_many = len(classes) > most or profile.distinct > 2 * most
     reading = profile.reading if isinstance(profile.reading, NumberFeature) else None
     if not is_many and len(classes) <= limit_values(study):
         _check_coding(name, classes, study)
@@ -46,7 +46,7 @@ def find_label(
             raise _unfit(name, "has cells that are no numbers; the sites name gaps with --missing")
         return NumberLabel(name, "0", "1", reading.notation), profile, summary
     if is_many:
-        raise _unfit(name, f"needs at most {CLASSES_MAX} classes, or only numbers for a regression")
+        raise _unfit(name, f"needs at most {most} classes, or only numbers for a regression")
     if len(classes) > (most := limit_values(study)):
         raise _unfit(name, f"needs at most {most} classes, which is the sites' limit on levels")
     least = f"{study.rules.cell_min} {'persons' if scope.person else 'rows'}"

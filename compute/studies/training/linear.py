@@ -40,16 +40,16 @@ def is_wide(table: PooledTable, rules: DisclosureRules) -> bool:
     return count_terms(table) > min(NEWTON_TERMS_MAX, table.rows * rules.parameters_percent // 100)
 
 
-def explain_excess(table: PooledTable) -> str | None:
+def explain_excess(table: PooledTable, values_max: int = _VALUES_MAX) -> str | None:
     """Why the model is too large even with that consent, if it is."""
-    most = (_VALUES_MAX // len(table.fits) - table.outputs * len(table.columns)) // 2
+    most = (values_max // len(table.fits) - table.outputs * len(table.columns)) // 2
     why = f"it has {count_terms(table):,} terms, and at most {max(0, most):,} fit in a step"
     return why if count_terms(table) > most else None
 
 
-def fit_linear(table: PooledTable) -> Summing[FittedModels]:
+def fit_linear(table: PooledTable, values_max: int = _VALUES_MAX) -> Summing[FittedModels]:
     """In at most 100 steps. Raises Invalid(`study_too_large`)."""
-    if why := explain_excess(table):
+    if why := explain_excess(table, values_max):
         raise Invalid("study_too_large", f"use fewer columns for a linear model: {why}")
     terms = _choose_terms(table, (yield CountTerms(table.columns)))
     starts = np.zeros((len(table.fits), table.outputs, len(terms.used)), np.int32)

@@ -93,24 +93,14 @@ def _prepare(settings: TrainSettings, study: StudyFacts) -> Asking[PreparedTable
     profiles, scope = {own.name: own for own in described}, replace(scope, label=label)
     wishes = zip(settings.groups, sensitive, strict=True)
     _, label, latest, chosen, *groups = yield from together(
-        _check_sites(scope, study),
+        check_sites(scope, study),
         scale_label(scope, target, settings.goal, study),
         find_latest(profiles.get(time), scope, least),
         _fit_features([profiles[name] for name in inputs], settings, scope, study),
-        *(_find_groups(wish, profiles[name], scope, study) for wish, name in wishes),
+        *(find_group_values(wish, profiles[name], scope, study) for wish, name in wishes),
     )
-    choices = FitChoices(category_rows_min=least, groups=settings.groups)
-    choices = replace(choices, positive=settings.positive, threshold=settings.threshold)
-    terms = choose_terms(TableSummary((classes, *groups)), label, choices)
-    features = d.FeaturesDocument(1, label, tuple(chosen), MISSING, CLIP, *terms)
-    features = stamp_features(sort_classes(features))
-    goal, outputs, rarest = TableGoal.REGRESSION, 1, study.rows
-    if isinstance(label, d.ClassLabel):
-        goal, rarest = TableGoal.BINARY, min(classes.counts(class_key).values())
-        if len(label.classes) > 2:
-            goal, outputs = TableGoal.MULTICLASS, len(label.classes)
-    elif settings.goal == "poisson":
-        goal = TableGoal.POISSON
+    features = settle_features(settings, label, tuple(chosen), (classes, *groups), study)
+    goal, outputs, rarest = choose_goal(settings, features, classes, study)
     (rule, held, counts), weights, cuts = yield from together(
         plan_folds(FoldRule(features, settings.seed, scope.person, latest), rarest, scope, study),
         find_weights(settings, features, scope),
@@ -130,13 +120,40 @@ def _prepare(settings: TrainSettings, study: StudyFacts) -> Asking[PreparedTable
     return PreparedTable(features, table, facts, scope, rule, weights)
 
 
+def settle_features(
+    settings: TrainSettings,
+    label: d.FeatureLabel,
+    inputs: tuple[d.Feature, ...],
+    summaries: tuple[ColumnSummary, ...],
+    study: StudyFacts,
+) -> d.FeaturesDocument:
+    """summaries: of the label and of the groups."""
+    choices = FitChoices(category_rows_min=study.rules.cell_min, groups=settings.groups)
+    choices = replace(choices, positive=settings.positive, threshold=settings.threshold)
+    terms = choose_terms(TableSummary(summaries), label, choices)
+    return stamp_features(sort_classes(d.FeaturesDocument(1, label, inputs, MISSING, CLIP, *terms)))
+
+
+def choose_goal(
+    settings: TrainSettings, features: d.FeaturesDocument, classes: ColumnSummary, study: StudyFacts
+) -> tuple[TableGoal, int, int]:
+    """With the number of outputs, and the rows of the rarest class."""
+    if not isinstance(label := features.label, d.ClassLabel):
+        goal = TableGoal.POISSON if settings.goal == "poisson" else TableGoal.REGRESSION
+        return goal, 1, study.rows
+    rarest = min(classes.counts(class_key).values())
+    if len(label.classes) > 2:
+        return TableGoal.MULTICLASS, len(label.classes), rarest
+    return TableGoal.BINARY, 1, rarest
+
+
 def _spell(name: str) -> str:
     """With single blanks, unless a table's column would no longer be found by that name."""
     return tidy(name) if column_key(tidy(name)) == column_key(name) else name
 
 
-def _list_inputs(settings: TrainSettings, study: StudyFacts) -> list[str]:
-    """In the order of their names, since the sites' files may differ in theirs."""
+def check_offered(settings: TrainSettings, study: StudyFacts) -> None:
+    """Raises Invalid(`unknown_column`)."""
     wanted, hidden = (*settings.columns, *settings.categorical), settings.sensitive
     for name in (
         *settings.complete,
@@ -149,6 +166,12 @@ def _list_inputs(settings: TrainSettings, study: StudyFacts) -> list[str]:
         needed = name not in settings.ignore or name in (*settings.complete, *hidden)
         if needed and (lacking := listed(study.sites_with(own, "absent"))):
             raise Invalid("unknown_column", f"column {quoted(name)} is not offered at {lacking}")
+
+
+def _list_inputs(settings: TrainSettings, study: StudyFacts) -> list[str]:
+    """In the order of their names, since the sites' files may differ in theirs."""
+    check_offered(settings, study)
+    wanted, hidden = (*settings.columns, *settings.categorical), settings.sensitive
     unused = {*map(column_key, (settings.label, settings.person or "", *hidden, *settings.ignore))}
     named, inputs = {*map(column_key, wanted)}, []
     for key, name in sorted((column_key(name), name) for name in study.kinds):
@@ -170,7 +193,7 @@ def _list_inputs(settings: TrainSettings, study: StudyFacts) -> list[str]:
     return inputs
 
 
-def _check_sites(scope: RowScope, study: StudyFacts) -> Asking[None]:
+def check_sites(scope: RowScope, study: StudyFacts) -> Asking[None]:
     """The census has taken a label such as NA for a value."""
     (filled,) = yield from scope.count(1, lambda site: [len(site.table) > 0])
     if filled < study.rules.sites_min:
@@ -210,7 +233,7 @@ def _say_left_out(name: str, why: str) -> str:
     return f"Column {in_quotes(name)} was left out: {why}." + advice * why.startswith("an ident")
 
 
-def _find_groups(
+def find_group_values(
     wish: str, column: ColumnProfile, scope: RowScope, study: StudyFacts
 ) -> Asking[ColumnSummary]:
     if ":" in wish.partition("=")[0]:

@@ -11,7 +11,7 @@ from compute.features.document import ClassLabel, FeaturesDocument
 from compute.features.inputs import find_groups
 from compute.studies.algorithm import Asking
 from compute.studies.training.counting import RowScope, SiteTable
-from compute.studies.training.folds import code_site
+from compute.studies.training.folds import scale_labels
 from compute.studies.training.settings import BALANCED, TrainSettings
 from compute.studies.training.table import WEIGHT_MAX
 from p2p_aios.errors import Invalid
@@ -49,7 +49,7 @@ def find_weights(
 
 def place_rows(site: SiteTable, features: FeaturesDocument, shape: tuple[int, ...]) -> Int64s:
     """The place of each row among the flattened weights."""
-    places = site.once(code_site, features)[1].astype(np.int64)
+    places = site.once(scale_labels, features).astype(np.int64)
     if len(shape) > 1 and (groups := find_groups(features, site.table)) is not None:
         for axis, own in enumerate(groups.T, 1):
             places = places * shape[axis] + own - sum(shape[1:axis])

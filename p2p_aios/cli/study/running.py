@@ -14,6 +14,7 @@ import typer
 from compute.studies.rules import TRAININGS
 from p2p_aios.cli.shell.arguments import KeyOption, PassphraseOption, checked, unlock
 from p2p_aios.cli.shell.display import emit_json
+from p2p_aios.cli.shell.progress import open_steps
 from p2p_aios.cli.shell.session import ask, current
 from p2p_aios.cli.shell.table_options import TableReading
 from p2p_aios.cli.study.printing import print_report
@@ -50,7 +51,7 @@ GroupsOption = Annotated[
 class StudyOptions:
     tables: Annotated[
         list[Path] | None,
-        typer.Argument(metavar="[TABLE...]", help="Your own files: one for each site."),
+        typer.Argument(metavar="[TABLE...]", help="Your own files or folders: one for each site."),
     ] = None
     site: Annotated[
         list[str] | None,
@@ -96,6 +97,11 @@ class StudyOptions:
             )
         from compute.sdk.studies import order_study
 
+        if base := asked.get("base"):
+            from compute.pretrained.bases import open_base
+
+            with open_steps() as show:  # It may be a download.
+                open_base(base, show)
         order = order_study(kind, self.where, purpose=self.purpose, table=self.table, **asked)
         out = self.out or Path("model" if kind in TRAININGS else "study")
         if not self.tables:
@@ -169,9 +175,11 @@ def print_saved(saved: "SavedStudy") -> None:
     say(f"saved in {saved.folder}; open {saved.folder / 'report.html'}")
     if saved.has_model:
         folder = shlex.quote(str(saved.folder))
+        new = "photos/" if "pipeline_tag: image" in saved.report.card_metadata else "new.csv"
+        is_tabular = "model" not in saved.result.documents
         say(
-            f"use it:    aios model predict {folder} new.csv -o predictions.csv",
-            f"at a site: aios model adapt {folder} own.csv -o adapted",
+            f"use it:    aios model predict {folder} {new} -o predictions.csv",
+            *[f"at a site: aios model adapt {folder} own.csv -o adapted"] * is_tabular,
             f"check it:  aios verify model {folder}",
         )
     elif not saved.has_steps:
