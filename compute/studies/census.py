@@ -20,9 +20,9 @@ _KINDS: Final[tuple[CellKind, ...]] = get_args(CellKind)
 def take_census(
     needs: RowNeeds, sites: tuple[str, ...], site_rules: tuple[DisclosureRules, ...], salt: bytes
 ) -> Asking[StudyFacts]:
-    """Raises Invalid: `unknown_column`, `cohort_too_small`. With an ε, it counts nothing."""
+    """Raises Invalid: `unknown_column`, `cohort_too_small`. It counts only exact tables."""
     count, rules = len(sites), strictest(site_rules)
-    if needs.privacy:
+    if needs.privacy or needs.app:
         return StudyFacts(sites, site_rules, rules, salt, 0, 0, {})
     columns = (yield from _find_columns(count)) if needs.columns is None else needs.columns
     rows, incomplete, filled, *codes = yield CountRows(columns, count)

@@ -17,6 +17,8 @@ from p2p_aios.units import Address, Hash
 Sentences = Annotated[str, Size(0, 1 << 20)]
 STUDY_TRAIN: Final = "study-train"
 """The study `train`. A standing rule for learning tasks must not approve it."""
+APP_TABLE: Final = "(Flower app)"
+"""Stands for what an app reads. No table can have this name."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -36,6 +38,10 @@ class UsedData:
     """It changes with the content of the table, and with its mapping."""
     columns: DataTexts
     rows: Count
+
+    @property
+    def known_rows(self) -> int | None:
+        return None if self.table == APP_TABLE else self.rows
 
 
 @dataclass(frozen=True, slots=True)

@@ -94,7 +94,7 @@ class SiteLog:
             self.note_submitter(work, filed.request.submitter.address)
             approval, by = filed.request.digest.hex(), filed.decisions[0].by
         used = {"table": data.table, "version": data.version.hex(), "columns": list(data.columns)}
-        self.note(work, step, **used, rows=data.rows, approval=approval, approver=by, **facts)
+        self.note(work, step, **used, rows=data.known_rows, approval=approval, approver=by, **facts)
 
     def facts(self, work: Hash, step: int | None = None) -> dict[str, Any]:
         with self.understanding():

@@ -2,6 +2,7 @@
 
 from dataclasses import dataclass, field
 
+from compute.flower.child import InstalledApp
 from compute.privacy.consent import Consent
 from compute.studies.algorithms import MODULES
 from compute.studies.rows import RowNeeds
@@ -22,10 +23,12 @@ class StudyConsent:
     rules: DisclosureRules = field(default_factory=DisclosureRules)
     approves_all: bool = False
     """Whether the owner agrees beforehand to studies that differ little from earlier ones."""
+    app: InstalledApp | None = None
 
     @property
     def offered(self) -> tuple[StudyKind, ...]:
-        return tuple(kind for kind in MODULES if {kind.name, "all"} & set(self.kinds))
+        named = (kind for kind in MODULES if {kind.name, "all"} & set(self.kinds))
+        return tuple(kind for kind in named if self.app or kind.name != "flower")
 
     def validate(self, consent: Consent, *, needs_approval: bool = False) -> None:
         """Raises Invalid: `kinds_malformed`, `unknown_partner`, and for rules out of range."""

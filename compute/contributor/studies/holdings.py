@@ -26,6 +26,7 @@ from p2p_aios.ledger.studies.records import StudyRecord
 from p2p_aios.tables.scanning import ScannedTable
 from p2p_aios.types.privacy import UNBOUNDED
 from p2p_aios.types.sites import DEFAULT_TABLE
+from p2p_aios.types.studies import StudyId
 
 T = TypeVar("T")
 
@@ -54,6 +55,8 @@ class SiteHoldings:
         """It pays the charges of all tables, which name their accounts."""
         self._stamps: dict[str, object] = {}
         self._turn = trio.CapacityLimiter(1)
+        self.unlisted: set[StudyId] = set()
+        """Studies that the chain has ceased to list for this site. Their apps are stopped."""
 
     async def in_turn(self, work: Callable[[], T]) -> T:
         """One thread at a time, which ends its work also after a cancel. So no step is measured
@@ -66,7 +69,13 @@ class SiteHoldings:
 
     def origin_of(self, table: str) -> DataOrigin:
         """Raises as `find_table`."""
+        if not self._origins:
+            raise Invalid("table_not_offered", "the site offers no table")
         return find_table(self._origins, table)
+
+    @property
+    def tables(self) -> list[str]:
+        return list(self._origins)
 
     def check_data(self) -> None:
         """Try to read the data. Raises as the reader and `find_charge`, unless a grant may come."""
@@ -118,4 +127,5 @@ class SiteHoldings:
         if record.step == 0:
             self.memory.forget(record.id.hex())
         self.desk.close(record.id)
+        self.unlisted.discard(record.id)
         journal.erase()

@@ -31,6 +31,8 @@ from p2p_aios.types.studies import (
 )
 
 HEARD: Final = tuple(kind.__name__ for kind in (StudySubmitted, StudyStepOpened, StudyEnded))
+CLOSING_S_MAX: Final = 5.0
+"""Then the site looks at the chain again: the study that has the turn may have ended, too."""
 
 log = logging.getLogger(__name__)
 
@@ -78,6 +80,8 @@ class OfferedSite:
         ids = () if listed is None else listed.open
         for id in self._open.keys() - ids:
             self._open.pop(id).errand.end()
+            self.holdings.unlisted.add(id)
+        self.holdings.unlisted.difference_update(ids)
         for id in ids:
             if id not in self._open:
                 self._open[id] = AttendedStudy(self.holdings, id)
@@ -101,8 +105,9 @@ class OfferedSite:
             # That the offer does not list it is not enough: the node may be behind.
             record = (await visit.watch.prove(STUDIES, journal.study)).record
             if record is not None and not record.status.is_open:
-                await self.holdings.in_turn(partial(self.holdings.close, journal, record))
-                log.info("study %s: %s", record.id.hex()[:16], record.status.name.lower())
+                with trio.move_on_after(CLOSING_S_MAX):
+                    await self.holdings.in_turn(partial(self.holdings.close, journal, record))
+                    log.info("study %s: %s", record.id.hex()[:16], record.status.name.lower())
 
     async def _listen(self, visit: NodeVisit) -> None:
         while True:

@@ -4,8 +4,8 @@
 four basic operations, or by `decimal`.
 """
 
-from collections.abc import Sequence
-from dataclasses import dataclass
+from collections.abc import Mapping, Sequence
+from dataclasses import dataclass, field
 from typing import Final
 
 from compute.studies.result import Figure
@@ -86,6 +86,8 @@ class StudyReport:
     """The statistical methods, as a paper would state them."""
     card_metadata: str = ""
     """Only the report of a model has it: the YAML with which its card begins."""
+    files: Mapping[str, bytes] = field(default_factory=dict, repr=False)
+    """Further files of the folder, which are not text."""
 
 
 def show_figure(value: Figure, digits: int = 3) -> str:

@@ -14,6 +14,7 @@ from p2p_aios.cli.shell.plugins import new_group
 from p2p_aios.cli.shell.session import ask, current
 from p2p_aios.cli.shell.signing import Signing, send, show_amount
 from p2p_aios.cli.shell.table_options import TableReading
+from p2p_aios.cli.study.flower import flower
 from p2p_aios.cli.study.printing import print_comparison
 from p2p_aios.cli.study.running import (
     CategoricalOption,
@@ -138,6 +139,7 @@ def score(
 
 
 app.command()(train)
+app.command()(flower)
 
 
 @app.command("list")

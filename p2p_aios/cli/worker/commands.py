@@ -14,6 +14,7 @@ from p2p_aios.cli.shell.optiongroup import spread
 from p2p_aios.cli.shell.plugins import PluginGroup, new_group
 from p2p_aios.cli.shell.session import ask, reopen_session
 from p2p_aios.cli.shell.signing import Signing, submit
+from p2p_aios.cli.worker.app import show_app
 from p2p_aios.cli.worker.approvals import allow, approve, reject, requests, rules, withdraw
 from p2p_aios.cli.worker.budget import budget
 from p2p_aios.cli.worker.joining import RayFolder, check_host, join, say_event
@@ -78,6 +79,7 @@ def _drain(signing: Signing) -> None:
 
 app.command(cls=OptionalPort)(join)
 app.command()(service)
+app.command("app")(show_app)
 app.command()(budget)
 app.command()(requests)
 app.command()(approve)

@@ -25,6 +25,7 @@ from p2p_aios.cli.shell.display import emit_json
 from p2p_aios.cli.shell.optiongroup import spread
 from p2p_aios.cli.shell.session import current
 from p2p_aios.cli.shell.table_options import TableReading
+from p2p_aios.cli.worker.app import AppOptions
 from p2p_aios.cli.worker.batches import BatchConsentOptions
 from p2p_aios.cli.worker.log import PageOption
 from p2p_aios.cli.worker.options import (
@@ -241,6 +242,7 @@ def join(
     cluster: RayOptions,
     work: ContributorOptions,
     batching: BatchConsentOptions,
+    app: AppOptions,
     invite: InviteOption = None,
     key: KeyOption = "default",
     passphrase_file: PassphraseOption = None,
@@ -264,13 +266,14 @@ def join(
     from compute.contributor.standalone.running import StandaloneConfig
 
     studies, kinds = _widen(studies, work.kinds, bool(invite) or _is_invited(key))
-    allowed = checked(_choose_kinds)(kinds, studies, tables, batching)
+    allowed = checked(_choose_kinds)(kinds, studies, tables, batching, app)
     urls, named = chain.open_nodes(as_json), chain.named()
     operators, own = cluster.operators(len(urls), consent, studies), cluster.own()
     batches = batching.consent(consent.base_parameters_max)
     limit = checked(parse_amount)(work.fee_max)
     early = checked(replace(consent, submitters=None).consent)()  # only members look up names
     site = studies.consent(early, rules.rules(), is_standalone=operators is None)
+    site = app.add_to(site, early, has_data=bool(tables.data))
     offer, is_registered, page = work.offer(early, batches), work.is_registered, work.page
     if invite is not None:
         tables.origins(use, reading)  # before the invitation is spent
@@ -463,10 +466,13 @@ def _choose_kinds(
     studies: StudyConsentOptions,
     tables: SiteTableOptions,
     batching: BatchConsentOptions,
+    app: AppOptions,
 ) -> tuple[JobKind, ...]:
     named, has_batches = None if text is None else _parse_kinds(text), bool(batching.allow_batch)
     if named and JobKind.BATCH in named and not has_batches:
         raise Invalid("kinds_malformed", "the kind batch needs --allow-batch")
+    if app.app and not (tables.data or has_batches):
+        return ()
     is_site = bool(studies.allow_study)
     return choose_kinds(named, has_data=bool(tables.data), is_site=is_site, has_batches=has_batches)
 

@@ -29,7 +29,7 @@ class SiteTableOptions:
             help="Your data: a table such as CSV, Excel or Parquet, an .npz file with x (rows × "
             "columns) and y (class numbers), the folder of a dataset, or a dataset on the storage "
             "network. Repeat it with names for more tables; that publishes their columns' names. "
-            "Only --allow-batch works without it.",
+            "Only --allow-batch and --app work without it.",
         ),
     ] = None
     mapping: Annotated[

@@ -1,0 +1,113 @@
+"""The owner's Flower app in one study. It stands where other studies have a snapshot of rows."""
+
+import json
+import logging
+import os
+from collections.abc import Callable, Mapping
+from dataclasses import dataclass, replace
+from pathlib import Path
+from typing import Any, Final
+
+from compute.contributor.approval.request import APP_TABLE, UsedData
+from compute.contributor.studies.holdings import SiteHoldings
+from compute.contributor.studies.journal import StudyJournal, state_lost
+from compute.contributor.studies.used_rows import BUCKETS, RowSketch, RowUse
+from compute.flower.child import HostReply, InstalledApp
+from compute.privacy.accounts import name_place
+from compute.privacy.budget import PrivacyCharge
+from compute.studies.algorithm import read_settings
+from compute.studies.algorithms import find_algorithm
+from compute.studies.rows import SiteRows
+from p2p_aios.errors import Invalid, Unavailable, require
+from p2p_aios.types.privacy import UNBOUNDED
+from p2p_aios.types.studies import SubmitStudy
+from p2p_aios.units import ZERO_HASH, Hash
+
+OUTPUT: Final = "app-output"
+ERROR: Final = "app-error"
+"""What the journal keeps for the owner."""
+_COLUMNS: Final = ("whatever the app reads",)
+"""No standing rule that names columns covers this one."""
+
+log = logging.getLogger(__name__)
+
+
+@dataclass(frozen=True, slots=True)
+class SiteApp:
+    site: SiteHoldings
+    journal: StudyJournal
+    spec: SubmitStudy
+    check_approval: Callable[[], None]
+
+    @property
+    def data(self) -> UsedData:
+        return UsedData(APP_TABLE, Hash(bytes.fromhex(self._app.hash)), _COLUMNS, 0)
+
+    @property
+    def use(self) -> RowUse:
+        """Rows that may be those of any study, so that other partners are a concern."""
+        return RowUse(1 << 40, ZERO_HASH, (RowSketch(_COLUMNS, 0, 0, bytes(8 * BUCKETS), None),))
+
+    def check_consent(self) -> None:
+        """Raises Invalid, with a message for the submitter."""
+        if self._settings.app != self._app.hash:
+            why = "its owner has approved an app with another hash; compare `aios worker app`"
+            raise Invalid("flower_app_not_approved", why)
+        if not self.site.studies.rules.allows_averaging:
+            raise Invalid("flower_app_not_approved", "its owner has not given --allow-averaging")
+        if self.spec.cohort or self.spec.table:
+            raise Invalid("study_malformed", "an app reads its own data, and no table or cohort")
+
+    def check_files(self) -> None:
+        """Raises as `InstalledApp.read` and `AppProject.run_config`."""
+        self._app.read().run_config(json.loads(self._settings.run_config))
+
+    def charges(self) -> list[PrivacyCharge]:
+        """The app may read all tables of the site, its folder, and what its node_config names."""
+        site, app = self.site, self._app
+        named = (app.folder / it for it in app.node_config.values() if isinstance(it, str))
+        places: list[Path] = [*filter(os.path.exists, named), app.folder]
+        names = (tuple(sorted(map(os.fsencode, name_place(place)))) for place in places)
+        own = (PrivacyCharge(UNBOUNDED, 0, account) for account in names)
+        return [*map(site.charge_for_submitter, site.tables), *own]
+
+    def rows(self, _runner: object) -> SiteRows:
+        return SiteRows(_NoChunks(), {}, 0, 0, app=self._call)
+
+    def _call(self, number: int, order: Mapping[str, Any], arrays: bytes) -> tuple[bytes, bytes]:
+        """The reply and the new state are one file, so that a restart repeats no round."""
+        journal = self.journal
+        kept = journal.read("app", HostReply) or HostReply(0, b"", b"", b"")
+        if kept.number not in (number - 1, number):
+            raise state_lost("the site has lost the state of the app")
+        if kept.number < number:
+            order = {**order, "run": int.from_bytes(journal.study[:7])}
+            given, output = replace(kept, number=number, arrays=arrays), journal.kept_file(OUTPUT)
+            try:
+                kept = self._app.call(order, given, journal.place, output, self._check_going_on)
+            except Invalid as fault:
+                if (whole := fault.details.get("whole")) is not None:
+                    journal.keep_file(ERROR, whole.encode(errors="replace"))
+                    for line in [*whole.splitlines(), f"all that it has printed is in {output}"]:
+                        log.error("study %s: the app: %s", journal.study.hex()[:16], line)
+                raise
+            journal.write("app", kept)
+        return kept.fields, kept.arrays
+
+    def _check_going_on(self) -> None:
+        self.check_approval()
+        if self.journal.study in self.site.unlisted:
+            raise Unavailable("flower_app_stopped", "the study has ended")
+
+    @property
+    def _app(self) -> InstalledApp:
+        return require(self.site.studies.app, "the site offers the kind")
+
+    @property
+    def _settings(self) -> Any:
+        return read_settings(find_algorithm(self.spec.kind).settings, self.spec.settings)
+
+
+class _NoChunks:
+    def map(self, *_: object, **__: object) -> Any:
+        return iter(())

@@ -1,0 +1,160 @@
+"""Runs `host` in the environment of an app, on a private copy of the files that have its hash."""
+
+import json
+import os
+import re
+import signal
+import subprocess
+import time
+from collections.abc import Callable, Mapping
+from contextlib import suppress
+from dataclasses import dataclass, field
+from pathlib import Path
+from tempfile import TemporaryDirectory
+from typing import Annotated, Any, Final
+
+from compute.flower import host
+from compute.flower.project import AppConfig, AppProject, environment_missing, read_project
+from p2p_aios.codec.limits import Size
+from p2p_aios.errors import Invalid, Unavailable
+from p2p_aios.system.children import PYTHON, child_environment
+from p2p_aios.system.process import ONE_THREAD
+
+POLL_S: Final = 0.02
+EXIT_S_MAX: Final = 3.0
+"""After its reply. A thread of the app may keep it from ending by itself."""
+OUTPUT_BYTES_SHOWN: Final = 4096
+QUIET: Final = {"FLWR_TELEMETRY_ENABLED": "0", "FLWR_DISABLE_UPDATE_CHECK": "1"}
+_WITHHELD: Final = re.compile(
+    r"^(AIOS_|RAY_|FLWR_|PYTHON|VIRTUAL_ENV$|PGPASS)"
+    r"|PASSW|PASSPHRASE|SECRET|CREDENTIAL|(KEY|TOKEN|AUTH|PASS|_PWD)S?(_|$)",
+    re.IGNORECASE,
+)
+_HAS_PASSWORD: Final = re.compile(r"://[^/]*@")
+_FIND_FLOWER: Final = "from importlib.metadata import version; print(version('flwr'))"
+FLOWER_MIN: Final = (1, 22)
+_WATCH: Final = str(Path(__file__).parents[1] / "cluster" / "parent_watch.py")
+"""By its path, because the app must not get the search path with which AIOS may be found."""
+
+_Blob = Annotated[bytes, Size(0, 1 << 32)]
+
+
+@dataclass(frozen=True, slots=True)
+class HostReply:
+    number: int
+    """The caller's, for keeping it."""
+    fields: _Blob
+    """A JSON object."""
+    arrays: _Blob = field(repr=False)
+    state: _Blob = field(repr=False)
+
+
+@dataclass(frozen=True, slots=True)
+class InstalledApp:
+    folder: Path
+    hash: str
+    """What the owner has approved."""
+    python: Path
+    node_config: AppConfig = field(default_factory=dict, repr=False)
+    threads: int | None = None
+    """None: one for each core."""
+
+    def read(self) -> AppProject:
+        """Raises Invalid(`flower_app_changed`), which names no path."""
+        try:
+            if (project := read_project(self.folder)).hash == self.hash:
+                return project
+        except Invalid:
+            pass
+        why = "the files of the app are not those that were approved; see `aios worker app`"
+        raise Invalid("flower_app_changed", why)
+
+    def check_environment(self) -> None:
+        """Runs nothing of the app. Raises Invalid(`flower_environment_missing`)."""
+        command = [str(self.python), "-I", "-c", _FIND_FLOWER]
+        try:
+            found = subprocess.run(command, env=self._environment(), capture_output=True).stdout
+        except OSError:
+            found = b""
+        if tuple(map(int, re.findall(rb"\d+", found))) < FLOWER_MIN:
+            why = "{} lacks flwr {}.{} or later".format(self.python, *FLOWER_MIN)
+            raise environment_missing(self.folder, why)
+
+    def call(
+        self,
+        order: Mapping[str, Any],
+        given: HostReply,
+        scratch: Path,
+        output: Path,
+        check: Callable[[], None] = lambda: None,
+    ) -> HostReply:
+        """given: has the arrays and the state. output: gets what the app prints. check: stops the
+        app and its descendants by raising.
+
+        Raises Invalid(`flower_app_failed`), whose message has only the kind of error, and whose
+        detail `whole` has all of it; Unavailable(`flower_app_stopped`); OSError; the refusals of
+        `host`; and as `read` and `AppProject.run_config`.
+        """
+        project = self.read()
+        order = {**order, **project.components, "node_config": self.node_config}
+        order["run_config"] = project.run_config(order["run_config"])
+        with TemporaryDirectory(prefix="app-", dir=scratch) as name:
+            folder = Path(name).absolute()
+            project.copy_to(folder / "code")
+            (folder / "order").write_text(json.dumps(order))
+            (folder / "arrays").write_bytes(given.arrays)
+            (folder / "state").write_bytes(given.state)
+            if (status := self._run(folder, output, check)) is not None:
+                raise _explain_exit(status, output)
+            parts = [(folder / name).read_bytes() for name in ("reply", "arrays", "state")]
+        said = json.loads(parts[0].replace(os.fsencode(folder / "code"), b"."))
+        if "error" in said:
+            raise _failed(f"in {said['doing']}, with {said['error'][:64]}", said["details"])
+        if "refusal" in said:
+            raise Invalid(said["refusal"], said["why"])
+        return HostReply(given.number, *parts)
+
+    def _run(self, folder: Path, output: Path, check: Callable[[], None]) -> int | None:
+        """The exit status, if there is no reply."""
+        script = self.python, "-I", "-u", host.__file__, folder
+        with open(output, "ab", opener=lambda path, flags: os.open(path, flags, 0o600)) as file:
+            # The watch ends all descendants when its input closes: also if this process is killed.
+            watch = subprocess.Popen(
+                [*PYTHON, _WATCH, "", "--", *map(str, script)],
+                stdin=subprocess.PIPE,
+                stdout=file,
+                stderr=file,
+                cwd=self.folder,
+                env=self._environment(),
+                start_new_session=True,
+            )
+        with watch, suppress(subprocess.TimeoutExpired):
+            while watch.poll() is None and not (folder / "reply").exists():
+                check()
+                time.sleep(POLL_S)
+            watch.wait(EXIT_S_MAX)
+        return None if (folder / "reply").exists() else watch.returncode
+
+    def _environment(self) -> dict[str, str]:
+        kept = {
+            name: value
+            for name, value in child_environment().items()
+            if not _WITHHELD.search(name) and not _HAS_PASSWORD.search(value)
+        }
+        threads = dict.fromkeys(ONE_THREAD, str(self.threads or len(os.sched_getaffinity(0))))
+        path = os.pathsep.join([str(self.python.parent), kept.get("PATH", os.defpath)])
+        return kept | threads | QUIET | {"PATH": path}
+
+
+def _explain_exit(status: int, output: Path) -> Exception:
+    if status == 128 + signal.SIGTERM:  # As when the machine shuts down. The step runs again.
+        return Unavailable("flower_app_stopped", "the app was stopped from outside")
+    with output.open("rb") as file:
+        file.seek(max(0, output.stat().st_size - OUTPUT_BYTES_SHOWN))
+        last = file.read().decode(errors="replace")
+    memory = ", perhaps for lack of memory" * (status == 128 + signal.SIGKILL)
+    return _failed(f"with exit status {status}{memory}", last)
+
+
+def _failed(kind: str, whole: str) -> Invalid:
+    return Invalid("flower_app_failed", f"the app has failed {kind}", whole=whole.rstrip())

@@ -1,0 +1,88 @@
+"""`aios study flower`."""
+
+from dataclasses import dataclass
+from pathlib import Path
+from typing import TYPE_CHECKING, Annotated, ClassVar
+
+import typer
+
+from p2p_aios.cli.shell.optiongroup import spread
+from p2p_aios.cli.study.running import StudyOptions, option, print_saved, tell
+from p2p_aios.cli.worker.app import AppArgument, refuse_epsilon
+from p2p_aios.errors import Invalid
+from p2p_aios.system.process import ending_as_interrupt
+from p2p_aios.system.terminal import warn
+
+if TYPE_CHECKING:
+    from compute.sdk.studies import StudyOrder
+
+
+@dataclass(frozen=True)
+class AppStudyOptions(StudyOptions):
+    """An app reads its own data, so the options about tables are none here."""
+
+    tables: ClassVar[None] = None  # type: ignore[misc]
+    table: ClassVar[str] = ""  # type: ignore[misc]
+    where: ClassVar[None] = None  # type: ignore[misc]
+
+    def submit(self, order: "StudyOrder", out: Path) -> None:
+        self._submit(order, out)
+
+
+@spread
+def flower(
+    folder: AppArgument,
+    study: AppStudyOptions,
+    contributors: Annotated[
+        int | None, typer.Option(min=2, max=64, help="Sites on this machine. Default: 3.")
+    ] = None,
+    rounds: Annotated[int | None, typer.Option(min=1, help="Default: the ServerApp's.")] = None,
+    run_config: Annotated[
+        list[str] | None,
+        option("PAIRS", "As in Flower: 'lr=0.1 epochs=2', or FILE.toml.", "--run-config", "-c"),
+    ] = None,
+    node_config: Annotated[
+        list[str] | None, option("PAIRS", "Once for all sites on this machine, or once for each.")
+    ] = None,
+    python: Annotated[
+        Path | None, option("PATH", "The app's environment or Python. Default: its .venv.")
+    ] = None,
+    epsilon: Annotated[float | None, typer.Option(hidden=True)] = None,
+) -> None:
+    """Run a Flower app, unchanged, with masks and without a server. Its code has your rights.
+
+    \b
+    aios study flower ./my-app --contributors 3 --rounds 5 -o result
+    aios study flower ./my-app --site north --site south --site east --run-config lr=0.05
+    """
+    from compute.flower.project import parse_config
+    from compute.sdk.studies import order_study
+    from compute.sdk.study_folder import check_study_place
+    from testnet.study_flower import install_apps, study_apps
+
+    if epsilon is not None:
+        raise refuse_epsilon()
+    if study.site and (contributors or study.save_key or study.keep):
+        raise typer.BadParameter("--contributors, --save-key and --keep do not go with --site")
+    if not study.site and (study.budget or study.deadline or study.detach):
+        raise typer.BadParameter("--budget, --deadline and --detach need --site")
+    configs, out = (
+        [parse_config([text]) for text in node_config or [""]],
+        study.out or Path("study"),
+    )
+    sites = len(study.site or ()) or contributors or (len(configs) if configs[1:] else 3)
+    if len(configs) not in (1, sites):
+        raise typer.BadParameter(f"give --node-config once, or for each of the {sites} sites")
+    asked = {"rounds": rounds, "run_config": parse_config(run_config or ()), "sites": sites}
+    apps = install_apps(folder, python, configs * (sites // len(configs)))
+    if not study.detach:
+        check_study_place(out)
+    try:
+        with ending_as_interrupt():
+            order = order_study("flower", purpose=study.purpose, app=apps[0], **asked)
+            if not study.site:
+                return print_saved(study_apps(apps, order, out, tell, study.save_key, study.keep))
+    except Invalid as fault:
+        warn(*fault.details.get("whole", "").splitlines())
+        raise
+    return study.submit(order, out)

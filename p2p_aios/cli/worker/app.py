@@ -1,0 +1,87 @@
+"""For the owner of a site: `aios worker app`, and the options that approve a Flower app."""
+
+import shlex
+from dataclasses import dataclass, replace
+from functools import partial
+from pathlib import Path
+from typing import TYPE_CHECKING, Annotated
+
+import typer
+
+from p2p_aios.cli.shell.display import emit_json
+from p2p_aios.cli.shell.session import current
+from p2p_aios.errors import Invalid
+from p2p_aios.system.terminal import say
+
+if TYPE_CHECKING:
+    from compute.contributor.studies.consent import StudyConsent
+    from compute.privacy.consent import Consent
+
+AppArgument = Annotated[Path, typer.Argument(metavar="APP", help="Has the app's pyproject.toml.")]
+_option = partial(typer.Option, rich_help_panel="If you run a Flower app", show_default=False)
+
+
+@dataclass(frozen=True, slots=True)
+class AppOptions:
+    app: Annotated[
+        Path | None,
+        _option(metavar="FOLDER", help="Studies may run this app. Its code has your rights."),
+    ] = None
+    app_hash: Annotated[
+        str | None, _option(metavar="HASH", help="Approve these files; see `aios worker app`.")
+    ] = None
+    app_python: Annotated[
+        Path | None, _option(metavar="PATH", help="Its environment or Python. Default: its .venv.")
+    ] = None
+    app_threads: Annotated[int | None, _option(min=1, help="Default: one for each core.")] = None
+    node_config: Annotated[
+        list[str] | None,
+        _option(metavar="PAIRS", help="""As in Flower: 'path="/data/a.csv" n=2', or FILE.toml."""),
+    ] = None
+
+    def add_to(self, site: "StudyConsent", given: "Consent", *, has_data: bool) -> "StudyConsent":
+        """Raises typer.BadParameter, and as the checks of `InstalledApp`."""
+        from compute.flower.child import InstalledApp
+        from compute.flower.project import find_python, parse_config, read_project
+
+        if self == AppOptions() and "flower" not in site.kinds:
+            return site
+        is_allowed = site.kinds & {"flower", "all"} and site.rules.allows_averaging
+        if not (self.app and self.app_hash and is_allowed):
+            why = "a Flower app needs --allow-study flower, --allow-averaging, --app and --app-hash"
+            raise typer.BadParameter(f"{why}; `aios worker app FOLDER` prints them")
+        if given.epsilon_max not in (None, float("inf")):
+            raise refuse_epsilon()
+        folder = read_project(self.app).folder
+        python, config = find_python(folder, self.app_python), parse_config(self.node_config or ())
+        installed = InstalledApp(folder, self.app_hash.lower(), python, config, self.app_threads)
+        installed.read()
+        installed.check_environment()
+        return replace(site, app=installed, kinds=site.kinds if has_data else frozenset({"flower"}))
+
+
+def refuse_epsilon() -> Invalid:
+    why = "an ε for each row (--epsilon) cannot hold for a Flower app, which reads the rows itself"
+    return Invalid("flower_unsupported", why)
+
+
+def show_app(folder: AppArgument) -> None:
+    """Show the hash of a Flower app, and the files that it covers. Nothing of the app runs.
+
+    Read these files before you approve them: their code runs with your rights.
+
+    \b
+    aios worker app ./my-app
+    """
+    from compute.flower.project import read_project
+
+    project = read_project(folder)
+    if current().is_json:
+        return emit_json({"hash": project.hash, "files": list(map(str, project.files))})
+    options = ["--allow-study=flower", "--allow-averaging", f"--app={project.folder}"]
+    return say(
+        *(f"  {name}" for name in project.files),
+        f"hash {project.hash}",
+        "This code runs with your rights. To approve it, add to `aios worker join`:",
+        f"  {shlex.join(options)} --app-hash={project.hash}",
+    )
