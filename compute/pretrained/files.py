@@ -133,7 +133,7 @@ class Pretrained:
         """Raises as `load`."""
         sizes = self.image_architecture
         with self._open_tensors() as tensors:
-            return ImageEncoder(sizes, tensors, kernels or checked_kernels())
+            return ImageEncoder(sizes, tensors, kernels or checked_kernels(takes_images=True))
 
     def _open_tensors(self) -> AbstractContextManager[Tensors]:
         size = sum(path.stat().st_size for path in self.weights)

@@ -1,10 +1,11 @@
-"""BERT and Llama in float64, with the same bits on every machine.
+"""BERT, Llama, ViT and DINOv2 in float64, with the same bits on every machine.
 
 Two rules make a result independent of BLAS, threads, the batch and the processor:
 
 1. Every sum is exact. Before a product, each row is rounded to 20 bits below the power of two that
    bounds it. A dot product then adds at most 2^13 integers of at most 2^40, times one power of two.
    No partial sum exceeds 2^53, so neither the order nor a fused multiply-add can matter.
+   The layers of image models shorten their factors to 16 bits, so that their sums fit into int32.
 2. All else is an operation that IEEE 754 defines to the last bit: + - * / sqrt, rounding, max,
    frexp and ldexp. The tables of exp, GELU and SiLU are built from these, too.
 
@@ -13,7 +14,7 @@ with a cache equals one pass over all tokens.
 
 Read in this order: `architecture` (sizes and limits), `functions`, `reference` (the definition of
 each step; `compiled` is the same, but faster), `layers`, `encoder`, `decoder`, `sampling`, `known`,
-`lora`.
+`lora`. For images: `image_architecture`, `image_encoder`, `compiled_short`.
 """
 
 from typing import Final

@@ -23,6 +23,12 @@ WEIGHT_MAX: Final = float(1 << 16)
 BOUND_MIN: Final = 1 / (1 << 60)
 """No row is rounded more finely than one with this value. So nothing depends on subnormal numbers,
 which a process can be set to treat as zero."""
+SHORT_MAX: Final = (1 << 15) - 1
+"""A short row holds integers of at most this size, times one unit."""
+SPAN: Final = 128
+SPAN_NORM_MAX: Final = 46_330
+"""Euclidean norm of each SPAN integers of a short row, before they are rounded. Rounding adds less
+than 6, so it stays below √2^31. By Cauchy and Schwarz, all sums over a span then fit into int32."""
 
 
 @dataclass(frozen=True, slots=True)

@@ -12,6 +12,7 @@ import numpy.typing as npt
 
 from compute.exact.compiling import compiled
 from compute.exact.quantize import Float32s, Float64s
+from compute.exact.transformer import compiled_short
 from compute.exact.transformer.architecture import BITS, BOUND_MIN
 from compute.exact.transformer.functions import EXP, NORMAL_CDF, SIGMOID, STEPS, LookupTable
 
@@ -27,6 +28,9 @@ _WEIGHT_BITS: Final = ~(7 << 60)
 _LIFT: Final = float(1 << (1023 - 127) // 2)
 """Its square makes up for the other bias of that exponent. With one factor before a product and one
 after it, nothing overflows or becomes subnormal."""
+shorten = compiled_short.shorten
+store_short = compiled_short.store_short
+multiply_short = compiled_short.multiply_short
 
 
 def _any_order(function: _F) -> _F:
@@ -197,12 +201,13 @@ def _round(row: Float64s, bits: int) -> None:
         row[i] = (row[i] + shift) - shift
 
 
-@_any_order
+@compiled
 def _bound(row: Float64s) -> float:
-    top = BOUND_MIN
+    """It compares bits: the compiler uses vectors for a maximum of integers, but not of floats."""
+    top = np.float64(BOUND_MIN).view(np.int64)
     for i in range(len(row)):
-        top = max(top, abs(row[i]))
-    return 2 * float(np.int64(np.float64(top).view(np.int64) & _EXPONENT).view(np.float64))
+        top = max(top, np.float64(row[i]).view(np.int64) & _EXPONENT)
+    return 2 * float(np.int64(top).view(np.float64))
 
 
 @_any_order

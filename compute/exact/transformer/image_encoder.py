@@ -4,10 +4,11 @@ Unlike BERT, they normalize before each part of a layer, so the sum of the parts
 """
 
 from dataclasses import dataclass
+from typing import Final
 
 import numpy as np
-import numpy.typing as npt
 
+from compute.exact.pixels import Pixels
 from compute.exact.quantize import Float64s
 from compute.exact.transformer.image_architecture import (
     CHANNELS,
@@ -19,16 +20,15 @@ from compute.exact.transformer.image_architecture import (
     ImageArchitecture,
 )
 from compute.exact.transformer.layers import (
-    BATCH_TOKENS,
     Kernels,
-    Linear,
+    ShortLinear,
     Tensors,
     WeightReader,
     attend_within,
 )
 
-Pixels = npt.NDArray[np.uint8]
-"""(images, side, side, 3): red, green and blue."""
+BATCH_TOKENS: Final = 256
+"""So few stay in the cache. No result depends on it."""
 _Norm = tuple[Float64s, Float64s]
 """Gain and bias."""
 
@@ -36,12 +36,11 @@ _Norm = tuple[Float64s, Float64s]
 @dataclass(frozen=True, slots=True)
 class _Block:
     first_norm: _Norm
-    heads: Linear
-    mix: Linear
+    heads: ShortLinear
+    mix: ShortLinear
     second_norm: _Norm
-    up: Linear
-    down: Linear
-    scales: tuple[Float64s, ...]
+    up: ShortLinear
+    down: ShortLinear
 
 
 class ImageEncoder:
@@ -63,7 +62,7 @@ class ImageEncoder:
     def embed(self, pixels: Pixels) -> Float64s:
         """What transformers gives to a classifier: (images, embedding width).
 
-        Raises as `ImageArchitecture.check_side`.
+        pixels: (images, side, side, 3), red, green and blue. Raises as `ImageArchitecture.check_side`.
         """
         sizes = self.architecture
         sizes.check_side(pixels.shape[1])
@@ -91,9 +90,9 @@ class ImageEncoder:
         x, lengths = states.reshape(-1, sizes.width), [states.shape[1]] * len(states)
         for block in self._blocks:
             y = block.heads(kernels.layer_norm(x.copy(), *block.first_norm, sizes.epsilon))
-            x += block.mix(attend_within(kernels, y, lengths, sizes.heads)) * block.scales[0]
+            x += block.mix(attend_within(kernels, y, lengths, sizes.heads))
             y = block.up(kernels.layer_norm(x.copy(), *block.second_norm, sizes.epsilon))
-            x += block.down(kernels.gelu(y)) * block.scales[1]
+            x += block.down(kernels.gelu(y))
         return kernels.layer_norm(x, *self._last_norm, sizes.epsilon).reshape(states.shape)
 
     def _pooled(self, states: Float64s) -> Float64s:
@@ -129,14 +128,14 @@ def _bicubic(values: Float64s, count: int) -> Float64s:
 
 
 def _read_block(read: WeightReader, names: BlockNames, sizes: ImageArchitecture) -> _Block:
+    mix_scale, down_scale = names.scales or ("", "")
     return _Block(
         _read_norm(read, names.first_norm),
-        read.linear(*names.heads, has_bias=sizes.has_head_bias),
-        read.linear(names.mix, has_bias=True),
+        read.short_linear(*names.heads, has_bias=sizes.has_head_bias),
+        read.short_linear(names.mix, gain=mix_scale),
         _read_norm(read, names.second_norm),
-        read.linear(names.up, has_bias=True),
-        read.linear(names.down, has_bias=True),
-        tuple(map(read.unrounded, names.scales)) or (np.ones(sizes.width),) * 2,
+        read.short_linear(names.up),
+        read.short_linear(names.down, gain=down_scale),
     )
 
 

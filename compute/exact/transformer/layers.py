@@ -22,6 +22,7 @@ from compute.exact.transformer.architecture import (
 )
 
 Tokens = Sequence[int]
+Shorts = npt.NDArray[np.int16]
 Tensors = Callable[[str], npt.NDArray[Any]]
 """Gives each tensor of `Architecture.shapes` by its name, as float32, float16 or bfloat16."""
 
@@ -38,6 +39,11 @@ class Kernels(Protocol):
     def round_rows(self, x: Float64s, bits: int = BITS) -> Float64s: ...
     def store(self, weights: Float64s) -> Any: ...
     def multiply(self, x: Float64s, weights: Any, out: Float64s) -> None: ...
+    def shorten(self, x: Float64s) -> tuple[Shorts, Float64s]: ...
+    def store_short(self, weights: Shorts) -> Any: ...
+    def multiply_short(
+        self, x: Float64s, weights: Any, units: Float64s, bias: Float64s
+    ) -> Float64s: ...
     def rms_norm(self, x: Float64s, gain: Float64s, epsilon: float) -> Float64s: ...
     def gelu(self, x: Float64s) -> Float64s: ...
     def swiglu(self, x: Float64s) -> Float64s: ...
@@ -74,6 +80,20 @@ class Linear:
 
 
 @dataclass(frozen=True, slots=True)
+class ShortLinear:
+    """As `Linear`, but both factors are shortened to 16 bits: less precise, and much faster."""
+
+    kernels: Kernels
+    weights: Any
+    """As the kernels store them."""
+    units: Float64s
+    bias: Float64s
+
+    def __call__(self, x: Float64s) -> Float64s:
+        return self.kernels.multiply_short(x, self.weights, self.units, self.bias)
+
+
+@dataclass(frozen=True, slots=True)
 class WeightReader:
     """Turns tensors into the parts of a model. Raises Invalid(`pretrained_unsupported`)."""
 
@@ -94,6 +114,16 @@ class WeightReader:
         ends = starmap(slice, pairwise(accumulate(map(len, parts), initial=0)))
         bias = np.concatenate(biases) if biases else None
         return Linear(self.kernels, tuple(blocks), bias, dict(zip(names, ends, strict=True)))
+
+    def short_linear(self, *names: str, has_bias: bool = True, gain: str = "") -> ShortLinear:
+        """As `linear`. gain: a vector by which the outputs are multiplied."""
+        weights = np.concatenate([self._checked(f"{n}.weight") for n in names], dtype=np.float64)
+        shorts, units = self.kernels.shorten(self.kernels.round_rows(weights))
+        biases = [self.unrounded(f"{name}.bias") for name in names if has_bias]
+        bias = np.concatenate(biases) if biases else np.zeros(len(units))
+        gains = self.unrounded(gain) if gain else 1.0
+        stored = self.kernels.store_short(shorts)
+        return ShortLinear(self.kernels, stored, units * gains, bias * gains)
 
     def vector(self, name: str) -> Float64s:
         return self.kernels.round_rows(self._checked(name).astype(np.float64)[np.newaxis]).ravel()

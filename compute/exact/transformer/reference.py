@@ -7,8 +7,9 @@ overwrite it, and gives rounded rows.
 import numpy as np
 
 from compute.exact.quantize import Float32s, Float64s
-from compute.exact.transformer.architecture import BITS, BOUND_MIN
+from compute.exact.transformer.architecture import BITS, BOUND_MIN, SHORT_MAX, SPAN, SPAN_NORM_MAX
 from compute.exact.transformer.functions import EXP, NORMAL_CDF, SIGMOID
+from compute.exact.transformer.layers import Shorts
 
 
 def bounds(x: Float64s) -> Float64s:
@@ -35,6 +36,33 @@ def store(weights: Float64s) -> Float64s:
 def multiply(x: Float64s, weights: Float64s, out: Float64s) -> None:
     """out = x · weightsᵀ, for rounded rows. It is exact, and is not rounded."""
     np.matmul(x, weights.T, out=out)
+
+
+def shorten(x: Float64s) -> tuple[Shorts, Float64s]:
+    """Rounded rows as 16-bit integers, as large as they may be, and the unit of each row.
+
+    It leaves x as it is.
+    """
+    top = np.abs(x).max(-1, initial=BOUND_MIN)
+    spans = np.add.reduceat(x * x, range(0, x.shape[-1], SPAN), axis=-1)
+    squares = spans.max(-1, initial=BOUND_MIN * BOUND_MIN)
+    factors = np.minimum(SHORT_MAX / top, SPAN_NORM_MAX / np.sqrt(squares))
+    return np.rint(x * factors[:, np.newaxis]).astype(np.int16), 1 / factors
+
+
+def store_short(weights: Shorts) -> Float64s:
+    """Short weights, in the form that `multiply_short` takes."""
+    return weights.astype(np.float64)
+
+
+def multiply_short(x: Float64s, weights: Float64s, units: Float64s, bias: Float64s) -> Float64s:
+    """x · weightsᵀ + bias, after x was shortened. The sums are exact, and are not rounded."""
+    shorts, x_units = shorten(x)
+    y = shorts.astype(np.float64) @ weights.T
+    y *= x_units[:, np.newaxis]
+    y *= units
+    y += bias
+    return y
 
 
 def layer_norm(x: Float64s, gain: Float64s, bias: Float64s, epsilon: float) -> Float64s:

@@ -11,10 +11,11 @@ from compute.exact import transformer
 from compute.exact.arithmetic import affine, limbs_of
 from compute.exact.forward import TrailWatch, score_rows
 from compute.exact.layout import NamedShape
+from compute.exact.pixels import Pixels
 from compute.exact.quantize import FRACTION_BITS, INT32_MAX, INT32_MIN, ONE, Int32s, quantize
 from compute.exact.shard import Shard
 from compute.exact.transformer.image_architecture import CHANNELS
-from compute.exact.transformer.image_encoder import ImageEncoder, Pixels
+from compute.exact.transformer.image_encoder import ImageEncoder
 from compute.models import permission
 from compute.models.family import ModelFamily
 from compute.models.tabular.family import refuse_training
