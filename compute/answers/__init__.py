@@ -1,7 +1,7 @@
 """From a question to its answer: the same code for an agent, its callers and the validators.
 
-`skills` has what all questions share, and `decisions`, `language` and `recommendations` the kinds.
-An `engine` answers many questions at once, and `receipts` are the signed results.
+`skills` has what all questions share, and `decisions`, `pictures`, `language` and `recommendations`
+the kinds. An `engine` answers many questions at once, and `receipts` are the signed results.
 
 The skills of a `transformer` are `embedding`, `chat` and `completion`; the last two share `writing`
 and its `caches`. `opening` makes a model of blobs, and `versions` chooses the rules of a claim.

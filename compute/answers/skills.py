@@ -20,6 +20,9 @@ PROBABILITY: Final = {"type": "number", "minimum": 0, "maximum": 1}
 COUNT: Final = {"type": "integer", "minimum": 0}
 SEED: Final = {"type": "integer", "minimum": 0, "maximum": NUMBER_MAX}
 TEXT: Final = {"type": "string"}
+PIXELS: Final = "pixels"
+PIXELS_BYTES_MAX: Final = 3 << 19
+"""Of an input that has only an image. Only up to `LONG_INPUT_BYTES_MAX` can it be disputed."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -71,9 +74,11 @@ def is_exact_number(value: Any) -> bool:
     return type(value) in (int, float) and abs(value) <= NUMBER_MAX
 
 
-def encode_input(arguments: Json, bytes_max: int = LONG_INPUT_BYTES_MAX) -> bytes:
+def encode_input(arguments: Json, bytes_max: int | None = None) -> bytes:
     """Raises Invalid: `question_malformed`, `question_too_large`."""
     encoded = canonical(arguments)
+    if bytes_max is None:
+        bytes_max = PIXELS_BYTES_MAX if arguments.keys() == {PIXELS} else LONG_INPUT_BYTES_MAX
     if len(encoded) > bytes_max:
         raise Invalid(
             "question_too_large",

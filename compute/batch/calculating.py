@@ -9,6 +9,7 @@ from collections import defaultdict
 from collections.abc import Callable, Sequence
 from functools import lru_cache, partial
 from itertools import islice
+from math import isqrt
 from typing import TYPE_CHECKING, Any, Final, cast
 
 import numpy as np
@@ -16,7 +17,9 @@ import pyarrow as pa
 
 from compute.answers.engine import Engine, require_skill, skills_of
 from compute.answers.opening import open_blobs
+from compute.answers.pictures import pixel_arguments
 from compute.answers.skills import (
+    PIXELS,
     SEED,
     Json,
     ModelSkill,
@@ -28,7 +31,9 @@ from compute.answers.skills import (
     read_text,
 )
 from compute.batch.parts import RowResult
+from compute.exact.quantize import ONE
 from compute.export.model import TrainedModel
+from compute.features.pixels import read_pixels
 from compute.features.transform import inputs_of
 from compute.models.overtime import check_overtime
 from p2p_aios.codec.cid import matches
@@ -40,11 +45,13 @@ from p2p_aios.types.pretrained import AllowedBases, EmbeddingRule, PretrainedBas
 
 if TYPE_CHECKING:
     from compute.answers.embedding import EmbedSkill
+    from compute.pretrained.files import Pretrained
 
 LOADED_MAX: Final = 2
 """Models that a process keeps."""
 CHATS_TOGETHER: Final = 8
 TEXTS_TOGETHER: Final = 256
+IMAGES_TOGETHER: Final = 16
 ROWS_TOGETHER: Final = 4096
 _LEARNING: Final = 3
 _ANSWERS: Final = 2
@@ -85,6 +92,13 @@ def _load(model: BatchModel, blobs: tuple[bytes, ...]) -> _Answering:
             _in_slices, partial(_predict, source), TEXTS_TOGETHER if model.base else ROWS_TOGETHER
         )
     if model.task is BatchTask.EMBED and source and model.embedding:
+        from compute.pretrained.bases import find_base
+
+        if model.pretrained and (pretrained := find_base(model.pretrained)).takes_images:
+            sizes = pretrained.image_architecture
+            sizes.check_side(side := isqrt(model.embedding.tokens - 1) * sizes.patch)
+            _embed_images(pretrained, side, [canonical(pixel_arguments(bytes(3 * side * side)))])
+            return partial(_in_slices, partial(_embed_images, pretrained, side), IMAGES_TOGETHER)
         skill = cast("EmbedSkill", require_skill(skills_of(source), Skill.EMBED))
         skill.encoder.embed([[0]])
         return partial(_in_slices, partial(_embed, skill, model.embedding), TEXTS_TOGETHER)
@@ -117,6 +131,16 @@ def _embed(skill: "EmbedSkill", rule: EmbeddingRule, rows: Sequence[bytes]) -> l
     vectors = skill.vectors([tokens for tokens, _ in texts], rule).astype("<f4")
     pairs = zip(vectors, texts, strict=True)
     return [RowResult(vector.tobytes(), is_cut=is_cut) for vector, (_, is_cut) in pairs]
+
+
+def _embed_images(base: "Pretrained", side: int, rows: Sequence[bytes]) -> list[RowResult]:
+    from compute.models.vision.family import embed_pixels
+
+    images = [read_pixels(parse_object(row, "a row").get(PIXELS), 3 * side * side) for row in rows]
+    if None in images:
+        raise malformed("a row needs the pixels of an image")
+    pixels = np.frombuffer(b"".join(filter(None, images)), np.uint8).reshape(-1, side, side, 3)
+    return [RowResult(row.tobytes()) for row in (embed_pixels(base, pixels) / ONE).astype("<f4")]
 
 
 def _predict(model: TrainedModel, rows: Sequence[bytes]) -> list[RowResult]:

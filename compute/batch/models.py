@@ -11,6 +11,7 @@ from compute.exact.parameters import write_parameters
 from compute.exact.transformer.architecture import TERMS_MAX
 from compute.export.manifest import is_model_folder, read_manifest
 from compute.export.model import TrainedModel, load_model
+from compute.features.document import ImageFeature, image_of
 from compute.features.encoding import encode_features
 from compute.pretrained.bases import OnStep, find_base, open_base, quietly
 from compute.pretrained.embedding import embedding_rule
@@ -19,7 +20,7 @@ from p2p_aios.errors import Invalid, require
 from p2p_aios.types.answers import EMBEDDED_TOKENS_MAX, Skill
 from p2p_aios.types.batches import BatchModel, BatchTask, TrainedWeights
 from p2p_aios.types.model import is_exact
-from p2p_aios.types.pretrained import PretrainedBase
+from p2p_aios.types.pretrained import EmbeddingRule, Pooling, PretrainedBase
 from p2p_aios.types.workload import TRANSFORMER_SPEED, evaluation_work
 
 SKILLS: Final = {BatchTask.EMBED: Skill.EMBED, BatchTask.CHAT: Skill.CHAT}
@@ -44,6 +45,8 @@ class ChosenModel:
     title: str
     width: int
     """Numbers in the result of a row; 0 for chats."""
+    image: ImageFeature | None = None
+    """How its images are read, if it takes such."""
 
 
 def choose_model(task: BatchTask, name: str | Path, on_progress: OnStep = quietly) -> ChosenModel:
@@ -54,7 +57,14 @@ def choose_model(task: BatchTask, name: str | Path, on_progress: OnStep = quietl
     if task is BatchTask.PREDICT or is_model_folder(str(name)):
         return _choose_trained(task, Path(name), on_progress)
     pretrained = open_base(str(name), on_progress)
-    base, sizes = pretrained.base, pretrained.architecture
+    base = pretrained.base
+    if task is BatchTask.EMBED and pretrained.takes_images:
+        shape = pretrained.image_architecture
+        rule = EmbeddingRule(Pooling.CLS, (shape.default_side // shape.patch) ** 2 + 1, False)
+        image = ImageFeature("image", base, shape.default_side)
+        model = BatchModel(task, base, embedding=rule)
+        return ChosenModel(model, (), base, base.title, shape.embedding_width, image)
+    sizes = pretrained.architecture
     if task is BatchTask.EMBED:
         model = BatchModel(task, base, embedding=embedding_rule(pretrained))
         return ChosenModel(model, (), base, base.title, sizes.width)
@@ -71,7 +81,7 @@ def _choose_trained(task: BatchTask, folder: Path, on_progress: OnStep) -> Chose
     if not is_exact(spec):
         why = "a PyTorch module gives other bits on other machines; use `aios model predict`"
         raise Invalid("model_inexact", why)
-    sizes = find_base(base, on_progress=on_progress).architecture if base else None
+    pretrained = find_base(base, on_progress=on_progress) if base else None
     if task is BatchTask.PREDICT:
         source.check_predicts()
         width = max(1, len(source.classes))
@@ -79,11 +89,13 @@ def _choose_trained(task: BatchTask, folder: Path, on_progress: OnStep) -> Chose
         raise Invalid("pretrained_misfit", f"this model cannot {task.name.lower()}")
     elif task is BatchTask.EMBED:
         rule = read_manifest(folder).embedding or FIRST_RULE
-        width = require(sizes, "only a transformer embeds").width
+        width = require(pretrained, "only a transformer embeds").architecture.width
     weights, features = write_parameters(source.parameters), encode_features(source.features)
     model = BatchModel(task, None, TrainedWeights(spec, cid_of(weights), cid_of(features)), rule)
     blobs = (weights, features, *source.family.documents)
-    return ChosenModel(model, blobs, source, folder.resolve().name, width)
+    return ChosenModel(
+        model, blobs, source, folder.resolve().name, width, image_of(source.features)
+    )
 
 
 def row_work(model: BatchModel, row: bytes) -> int:
@@ -97,6 +109,11 @@ def row_work(model: BatchModel, row: bytes) -> int:
     most = model.embedding.tokens if model.embedding else EMBEDDED_TOKENS_MAX
     # About half of a small encoder is its table of words, which is only looked up.
     return min(tokens, most) * base.parameters // 2
+
+
+def image_work(image: ImageFeature) -> int:
+    """`row_work` for an image."""
+    return find_base(image.base).image_architecture.work(image.side)
 
 
 def result_bytes(chosen: ChosenModel, row: bytes) -> int:

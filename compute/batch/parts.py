@@ -2,8 +2,9 @@
 
 A row is a JSON object in a byte string:
 
-- EMBED: `{"text": …}`.
-- PREDICT: the model's columns, each with a text, a number, a truth value or null.
+- EMBED: `{"text": …}`, or `{"pixels": …}` with as many patches as the rule has tokens, less one.
+- PREDICT: the model's columns, each with a text, a number, a truth value or null. An image is its
+  resized pixels in base64, and never a file.
 - CHAT: the arguments of the skill `chat`. Without a `seed`, it is 0.
 
 The value of its result is:

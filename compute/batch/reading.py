@@ -4,7 +4,8 @@ The messages of rows become a part of the output, so they name no path.
 """
 
 import json
-from collections.abc import Callable, Iterator
+from base64 import b64encode
+from collections.abc import Callable, Iterable, Iterator
 from dataclasses import dataclass, replace
 from pathlib import Path
 from typing import Any, Final, cast
@@ -14,17 +15,19 @@ import pyarrow as pa
 
 from compute.answers.chat import ChatSkill
 from compute.answers.engine import skills_of
+from compute.answers.skills import PIXELS
 from compute.batch.cells import SentColumn, find_inputs
 from compute.batch.chats import read_chats
 from compute.batch.models import ChosenModel
 from compute.batch.record import ReadingOptions as ReadingOptions
 from compute.batch.table_parts import BROKEN, open_marked
+from compute.export.image_rows import FILE_COLUMN, ImageReader, find_paths, named_images
 from compute.export.model import TrainedModel
 from compute.export.odd_values import OddValueTally
 from compute.features.cells import as_text
 from compute.features.columns import TableColumns, naming_cell
 from compute.features.transform import inputs_of
-from p2p_aios.errors import Invalid
+from p2p_aios.errors import Invalid, require
 from p2p_aios.tables import faults
 from p2p_aios.tables.names import column_key, listed, quoted
 from p2p_aios.tables.s3 import local_copy
@@ -52,9 +55,11 @@ class InputRow:
     """What a worker gets (`parts`). None if the row has an error."""
     error: RowError | None = None
     kept: tuple[Any, ...] = ()
-    """The cells of `ReadingOptions.keep` as scalars of pyarrow, or the `custom_id` of a chat."""
+    """The cells of `ReadingOptions.keep` as scalars of pyarrow, after the path of an image; or the
+    `custom_id` of a chat."""
 
 
+_Asked = Iterable[bytes | RowError]
 _Questions = Iterator[tuple[bytes | RowError, tuple[Any, ...]]]
 _BLANK: Final = RowError("text_blank", "the text is blank")
 _LARGE: Final = RowError("question_too_large", f"a row may have {ROW_BYTES_MAX >> 20} MiB")
@@ -95,13 +100,21 @@ def _read(path: Path, chosen: ChosenModel, options: ReadingOptions, notes: list[
                 (name,),
             )
         return
+    if chosen.image and (images := named_images(chosen.image, path)):
+        cells = images.table.append_column(BROKEN, [np.zeros(len(images.cells), np.bool_)])
+        kept = [FILE_COLUMN, *_find_columns(images.table, *options.keep)]
+        yield from _with_kept(cells, _ask_images(chosen, images.reader, images.cells), kept)
+        notes += images.notes
+        return
     with open_marked(path, options.table, notes) as table:
         names = {name: () for part in table.read() for name in part.column_names if name != BROKEN}
         if not names:
             raise faults.malformed(path, "it is empty")
         header = pa.table(names)
         kept = _find_columns(header, *options.keep)
-        if chosen.model.task is BatchTask.EMBED:
+        if chosen.image:
+            yield from _read_paths(table, header, kept, chosen, notes)
+        elif chosen.model.task is BatchTask.EMBED:
             if not options.text and len(names) == 1 and column_key(only := min(names)) != "text":
                 notes.append(f"the column {quoted(only)} is embedded; see --text and --no-header")
             yield from _read_texts(table, header, kept, options.text)
@@ -143,12 +156,35 @@ def _read_inputs(
                     errors[row] = RowError("cell_unfit", f"column {quoted(name)}: {unfit[cell]}")
         sent = pa.table(spelled)
         asked = [errors.get(row) or _encode(cells) for row, cells in enumerate(sent.to_pylist())]
-        asked = _without_broken(part, asked)
+        asked = [*_without_broken(part, asked)]
         if len(good := np.flatnonzero([isinstance(question, bytes) for question in asked])):
             odd.add(sent.take(good), start + good)
         yield from _with_kept(part, asked, kept)
         start += len(part)
     notes += odd.describe()
+
+
+def _read_paths(
+    table: UntypedTable, header: pa.Table, kept: list[str], chosen: ChosenModel, notes: list[str]
+) -> _Questions:
+    reader = ImageReader(require(chosen.image, "it takes images"), table.path.parent)
+    name = find_paths(reader.feature, next(table.read(), header).select(header.column_names))
+    table = replace(table, options=replace(table.options, text=(*table.options.text, name)))
+    for part in _slices(ScannedTable(table, lambda _: False), [name, *kept]):
+        with naming_cell(name):
+            asked = _ask_images(chosen, reader, as_text(part[name]).to_pylist())
+        yield from _with_kept(part, _without_broken(part, asked), [name, *kept])
+    notes += reader.notes
+
+
+def _ask_images(chosen: ChosenModel, reader: ImageReader, cells: Iterable[str]) -> _Asked:
+    """One at a time, so that memory stays flat."""
+    key = PIXELS if chosen.model.task is BatchTask.EMBED else reader.feature.name
+    for read in map(reader.read, cells):
+        if isinstance(read, Invalid):
+            yield RowError(read.code, read.message)
+        else:
+            yield _encode({key: b64encode(read).decode()})
 
 
 def _find_columns(header: pa.Table, *names: str) -> list[str]:
@@ -168,12 +204,12 @@ def _encode(cells: dict[str, Any]) -> bytes | RowError:
     return question if len(question) <= ROW_BYTES_MAX else _LARGE
 
 
-def _without_broken(part: pa.Table, asked: list[bytes | RowError]) -> list[bytes | RowError]:
+def _without_broken(part: pa.Table, asked: _Asked) -> _Asked:
     pairs = zip(part[BROKEN].to_pylist(), asked, strict=True)
-    return [_BROKEN if is_broken else question for is_broken, question in pairs]
+    return (_BROKEN if is_broken else question for is_broken, question in pairs)
 
 
-def _with_kept(part: pa.Table, asked: list[bytes | RowError], kept: list[str]) -> _Questions:
+def _with_kept(part: pa.Table, asked: _Asked, kept: list[str]) -> _Questions:
     columns = (
         cell_texts(column).cast(pa.string()) if is_text(column.type) else column
         for column in map(part.column, kept)

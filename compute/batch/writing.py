@@ -3,7 +3,7 @@
 import json
 import re
 from collections.abc import Iterable, Iterator
-from dataclasses import asdict, dataclass, field
+from dataclasses import asdict, dataclass, field, replace
 from hashlib import sha256
 from itertools import chain, islice
 from pathlib import Path
@@ -18,6 +18,7 @@ from compute.batch.models import ChosenModel
 from compute.batch.parts import RowResult
 from compute.batch.reading import InputRow, RowError
 from compute.batch.record import ReadingOptions
+from compute.export.image_rows import FILE_COLUMN
 from compute.export.model import TrainedModel, kept_cells, prediction_cells, prediction_names
 from p2p_aios.errors import Invalid, require
 from p2p_aios.system.files import open_result
@@ -75,7 +76,7 @@ def check_output(out: str | Path, chosen: ChosenModel, options: ReadingOptions) 
         )
     if task is BatchTask.CHAT and options.keep:
         raise Invalid("table_option_wrong", "chats have no columns to keep; use `custom_id`")
-    names = _name_columns(_predictor(chosen, options), options)
+    names = _name_columns(_predictor(chosen, options), _with_file(chosen, options))
     for name in options.keep:
         if names.count(name) > 1:
             why = f"with this --keep, the output would have two columns {quoted(name)}"
@@ -92,7 +93,7 @@ def write_output(
         if chosen.model.task is BatchTask.CHAT:
             file.writelines(_chat_lines(chosen, pairs, written))
         else:
-            tables = _tables(chosen, options, pairs, written, suffix == ".csv")
+            tables = _tables(chosen, _with_file(chosen, options), pairs, written, suffix == ".csv")
             written.notes += _write_tables(file, suffix, tables, options.escapes_formulas)
     if written.cut:
         written.notes.append(f"texts that are cut at the model's length: {written.cut:,}")
@@ -185,6 +186,10 @@ def _predictor(chosen: ChosenModel, options: ReadingOptions) -> TrainedModel | N
     except ValueError:
         raise Invalid("decision_malformed", "the threshold is no number") from None
     return cast(TrainedModel, chosen.source).with_decision(options.positive, threshold)
+
+
+def _with_file(chosen: ChosenModel, options: ReadingOptions) -> ReadingOptions:
+    return replace(options, keep=(FILE_COLUMN, *options.keep)) if chosen.image else options
 
 
 def _name_columns(model: TrainedModel | None, options: ReadingOptions) -> list[str]:

@@ -42,7 +42,7 @@ from compute.fairness.tally import Decisions, decide, positive_of
 from compute.features.cells import read_texts
 from compute.features.columns import TableColumns, naming_cell
 from compute.features.decision import choose_decision
-from compute.features.document import AnswerLabel, ClassLabel, FeaturesDocument, basket_of
+from compute.features.document import AnswerLabel, ClassLabel, FeaturesDocument, basket_of, image_of
 from compute.features.encoding import read_features, stamp_features
 from compute.features.inputs import read_labels
 from compute.features.model_fit import check_features_fit
@@ -146,10 +146,11 @@ class PredictedRows:
 class TrainedModel:
     """`rows` may be the path of a table, a pandas or Polars data frame, a pyarrow table, a dict of
     columns, a list of dicts, or a matrix for numbered columns. Needless columns are ignored.
+    A model of images takes a folder, a list of paths, or a table with a column of paths.
 
     The methods raise Invalid: `rows_unfit`, `column_missing`, `column_ambiguous`, `cell_unfit`,
-    and for a path as `p2p_aios.tables.reader.load_table`. Predictions give an `OddValueWarning`
-    for each column with values unlike those that the model has learned.
+    for a path as `load_table`, and for an image as `read_image`. Predictions give an
+    `OddValueWarning` for each column with values unlike those that the model has learned.
     """
 
     features: FeaturesDocument = field(repr=False)
@@ -225,7 +226,7 @@ class TrainedModel:
 
     def score(self, rows: Any, y: Any, sample_weight: Any = None) -> float:
         """As in scikit-learn: the accuracy, or R². Rows without a label are left out."""
-        label, decided = self.features.label, self.decide(rows)
+        label, decided = self.features.label, self.decide_here(rows)
         cells = as_table({"y": y, "decided": decided})["y"]
         labels, is_labelled = read_labels(label, cells, self.features.missing)
         labels, decided = labels[is_labelled], decided[is_labelled]
@@ -260,14 +261,36 @@ class TrainedModel:
         on_warning: gets the sentences about odd values after the last batch, in place of warnings.
         """
         self.check_predicts()
-        table = as_table(rows, self.features)
-        for outputs, cut in self.output_batches(table):
-            yield self.read_outputs(outputs, cut)
-        for note in describe_odd_values(self.features, table, self.traits.ignores_tails):
+        notes: list[str] = []
+        for table in self._tables(rows, Path(), notes):
+            for outputs, cut in self.output_batches(table):
+                yield self.read_outputs(outputs, cut)
+            notes += describe_odd_values(self.features, table, self.traits.ignores_tails)
+        for note in notes:
             if on_warning is None:
                 warnings.warn(note, OddValueWarning, stacklevel=3)
             else:
                 on_warning(note)
+
+    def _tables(self, rows: Any, folder: Path, notes: list[str]) -> Iterator[pa.Table]:
+        """The whole table, or the pixels of a few images at a time."""
+        if (feature := image_of(self.features)) is None:
+            yield as_table(rows, self.features)
+            return
+        from compute.export.image_rows import named_images, table_images  # They load Pillow.
+
+        if (images := named_images(feature, rows)) is None:
+            folder = Path(rows).parent if isinstance(rows, str | os.PathLike) else folder
+            images = table_images(feature, as_table(rows, self.features), folder)
+        for _, pixels, faults in images.parts():
+            for fault in faults.values():
+                raise fault
+            yield pixels
+        notes += images.reader.notes
+
+    def decide_here(self, rows: Any, folder: Path = Path()) -> Decisions:
+        """As `decide`, but it reads images. folder: where relative paths in a table begin."""
+        return np.concatenate([*map(self.decide, self._tables(rows, folder, []))])
 
     def read_outputs(self, outputs: Int32s, cut: int = 0) -> PredictedRows:
         """What one of `output_batches` means."""
@@ -277,7 +300,10 @@ class TrainedModel:
         return PredictedRows(decided, np.zeros((len(outputs), 0)), cut)
 
     def decide(self, rows: Any) -> Decisions:
-        """As `predict`, but a class is its place in `classes`, and nothing is warned of."""
+        """As `predict`, but a class is its place in `classes`, and nothing is warned of.
+
+        Validators call this with the rows of strangers, so no cell is ever taken for a path.
+        """
         label, positive = self.features.label, positive_of(self.features)
         return np.concatenate([decide(label, z, positive) for z, _ in self.output_batches(rows)])
 

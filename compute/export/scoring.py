@@ -1,7 +1,7 @@
 """The score of a trained model on a whole table, calculated as a panel does it."""
 
 import re
-from collections.abc import Callable
+from collections.abc import Callable, Sequence
 from dataclasses import dataclass, field
 from fractions import Fraction
 from pathlib import Path
@@ -9,8 +9,8 @@ from typing import Any, Final
 
 import numpy as np
 
-from compute.exact.quantize import Int64s
-from compute.exact.shard import make_shard
+from compute.exact.quantize import Int32s, Int64s
+from compute.exact.shard import Shard, make_shard
 from compute.export.descriptions import mean_loss, metric_values, metrics_text
 from compute.export.manifest import CARD_FILE
 from compute.export.markup import plain
@@ -24,6 +24,7 @@ from compute.models.metrics import HIT_RATE, score_model, score_recommender
 from p2p_aios.codec import schema
 from p2p_aios.tables.names import listed
 from p2p_aios.types.learning import ModelMetrics, Score
+from p2p_aios.types.model import ModelSpec
 from p2p_aios.types.workload import TRANSFORMER_OUTPUTS_MAX, evaluation_work, frozen_work
 
 _SECTION: Final = """
@@ -112,34 +113,49 @@ def score_table(
     """rows: as `TrainedModel` takes them, with the label. Raises as `transform_labelled`."""
     features, spec = model.features, model.family.spec
     labelled = transform_labelled(features, table := as_table(rows, features))
-    shard, label = make_shard(labelled.x, labelled.y), features.label
+    shard, inputs = make_shard(labelled.x, labelled.y), inputs_of(features)
     step = max(1, PART_WORK // (evaluation_work(spec, 1) + frozen_work(spec, 1)))
     step = min(step, TRANSFORMER_OUTPUTS_MAX // spec.layers[-1])
     parts = [shard.select(slice(at, at + step)) for at in range(0, len(shard.labels), step)]
-    scale = Fraction(label.scale if isinstance(label, NumberLabel) else 1)
-    notes = inputs_of(features).describe_cut(labelled.x)
+    notes = inputs.describe_cut(labelled.x)
     notes += describe_odd_values(features, table, model.traits.ignores_tails)
-
-    def note_unfound(decided: Int64s) -> None:
-        if isinstance(label, ClassLabel) and len(unfound := np.setdiff1d(labelled.y, decided)):
-            notes.append(
-                f"the model never predicts {listed([label.classes[n] for n in unfound])}, so "
-                f"recall and F1 are 0 for these {np.isin(labelled.y, unfound).sum():,} rows; "
-                "see --positive and --threshold"
-            )
-
     with model.family.allowed():
-        if inputs_of(features).is_by_row:
-            score, metrics = score_model(
-                spec, model.parameters, parts, scale, on_progress,
-                positive=positive_of(features), on_decided=note_unfound,
-            )  # fmt: skip
+        if inputs.is_by_row:
+            scored = score_parts(features, spec, model.parameters, parts, on_progress)
+            score, metrics, notes = scored.score, scored.metrics, [*notes, *scored.notes]
         else:
             score, metrics = score_recommender(
                 spec, model.parameters, parts, labelled.unlisted, on_progress
             )
     if labelled.unlabelled:
-        notes.append(f"{inputs_of(features).unlabelled} are left out: {labelled.unlabelled:,}")
+        notes.append(f"{inputs.unlabelled} are left out: {labelled.unlabelled:,}")
     if labelled.unlisted:
         notes.append(f"{labelled.unlisted:,} of these count as misses: the model lacks their item")
     return TableScore(score, metrics, tuple(notes), score.rows + labelled.unlisted, features)
+
+
+def score_parts(
+    features: FeaturesDocument,
+    spec: ModelSpec,
+    parameters: Int32s,
+    parts: Sequence[Shard],
+    on_progress: Callable[[float], None] = lambda _: None,
+) -> TableScore:
+    """For a model that predicts a label for each row. Raises as `score_model`."""
+    label, notes = features.label, []
+    scale = Fraction(label.scale if isinstance(label, NumberLabel) else 1)
+
+    def note_unfound(decided: Int64s) -> None:
+        y = np.concatenate([part.labels for part in parts])
+        if isinstance(label, ClassLabel) and len(unfound := np.setdiff1d(y, decided)):
+            notes.append(
+                f"the model never predicts {listed([label.classes[n] for n in unfound])}, so "
+                f"recall and F1 are 0 for these {np.isin(y, unfound).sum():,} rows; "
+                "see --positive and --threshold"
+            )
+
+    score, metrics = score_model(
+        spec, parameters, parts, scale, on_progress,
+        positive=positive_of(features), on_decided=note_unfound,
+    )  # fmt: skip
+    return TableScore(score, metrics, tuple(notes), score.rows, features)

@@ -45,6 +45,13 @@ def check_features_fit(features: FeaturesDocument, model: ModelSpec) -> None:
         )
 
 
+def check_features_learnable(features: FeaturesDocument) -> None:
+    """Raises Invalid(`features_misfit`) for what only a study trains on."""
+    if image_of(features) is not None:
+        why = "a learning task takes no images; train on them with `aios study train --base MODEL`"
+        raise Invalid("features_misfit", why)
+
+
 def check_features_protectable(features: FeaturesDocument) -> None:
     """Raises Invalid(`protection_impossible`) if DP-SGD would not give the ε that it states."""
     if basket_of(features) is not None:

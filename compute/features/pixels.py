@@ -19,7 +19,7 @@ class ImageInputs(ColumnInputs):
 
     revealed = "the size to which images are resized"
     has_graph = False
-    rows_at_once = 8
+    rows_at_once = 16
 
     def __init__(self, document: FeaturesDocument, feature: ImageFeature) -> None:
         self.document, self.base = document, feature.base

@@ -18,14 +18,17 @@ from compute.answers.engine import (
     skills_of,
 )
 from compute.answers.envelopes import fairness_remark
+from compute.answers.pictures import PictureSkill
 from compute.answers.receipts import AnswerReceipt, sign_claim
 from compute.answers.skills import SEED, Json, ModelSkill, canonical, encode_input, read_number
 from compute.answers.versions import find_addition, oldest_question
 from compute.export.descriptions import full_name, metrics_of
 from compute.export.manifest import ModelManifest
 from compute.export.model import TrainedModel
+from compute.features.document import ImageFeature
 from compute.hub.batching import Batcher, BatchLimits, OnPiece, naming_input
 from compute.hub.cashier import Cashier
+from compute.hub.uploads import too_large, with_pixels
 from p2p_aios.codec import schema
 from p2p_aios.codec.cid import cid_of, format_cid
 from p2p_aios.crypto.hashing import sha256
@@ -36,7 +39,6 @@ from p2p_aios.ledger.agents.registry import check_serving
 from p2p_aios.ledger.fairness.report import FairnessReport
 from p2p_aios.types.answers import (
     ANSWER_VERSION,
-    LONG_INPUT_BYTES_MAX,
     NO_CHAIN,
     AnswerClaim,
     ModelQuestion,
@@ -98,6 +100,10 @@ class ServedModel:
         return next(iter(self.skills.values()))
 
     @property
+    def image(self) -> ImageFeature | None:
+        return skill.image if isinstance(skill := self.first_skill, PictureSkill) else None
+
+    @property
     def number(self) -> int | None:
         return self.manifest.record.number if self.manifest and self.manifest.record else None
 
@@ -147,6 +153,8 @@ class CallPayment:
     check_answer: Callable[[HubAnswer], object] = lambda _: None
     """If it raises Invalid, the question counts as refused: it is neither charged nor kept."""
     on_answers: Callable[["CallPayment", list[HubAnswer]], None] | None = None
+    upload: bytes = field(default=b"", repr=False)
+    """What `lift_upload` has taken out of the body."""
 
 
 @dataclass(eq=False)
@@ -165,7 +173,7 @@ class HubAgent:
     """Whether the last attempt to read its entry has failed."""
     disputable: int = 1
     """The newest version of answers that its chain can judge. With a bond, it signs no newer."""
-    input_bytes_max: int = LONG_INPUT_BYTES_MAX
+    input_bytes_max: int | None = None
     """With a bond, no more than fits a dispute on its chain."""
 
     def check_healthy(self) -> None:
@@ -202,17 +210,32 @@ class HubAgent:
         self.check_ready()
         served, own = self.served, self.skill(skill)
         batcher, height = require(served.batcher, "a served model runs"), served.height
-        with batcher.holding(len(inputs)):
-            read, questions = [], []
+        read: list[Json] = []
+        questions: list[ModelQuestion] = []
+        if payment.upload and not served.image:
+            raise too_large()
+
+        async def read_all() -> None:
             for index, given in enumerate(inputs):
                 with naming_input(index, len(inputs)):
-                    read.append(own.read(given))
+                    if served.image:
+                        read.append(
+                            own.read(await with_pixels(served.image, given, payment.upload))
+                        )
+                    else:
+                        read.append(own.read(given))
                     questions.append(self._question(served, skill, given, read[-1]))
                 if len(read) % INPUTS_AT_ONCE == 0:
                     await trio.lowlevel.checkpoint()
+
+        with batcher.holding(len(inputs)):
+            if not served.image:
+                await read_all()
             charge = self.cashier and self.cashier.charging(payment.payload, len(inputs))
             async with charge or nullcontext() as response:
                 payment.response = response
+                if served.image:  # To decode is work, too, which only a payer may cause.
+                    await read_all()
                 steps = await batcher.answer(questions, on_piece, payment.caller)
                 answers = []
                 for result in zip(questions, read, steps, strict=True):
@@ -242,6 +265,7 @@ class HubAgent:
             "model": manifest and manifest.record and full_name(manifest.record),
             "base": served.base and schema.to_json(served.base),
             "embedding": served.embedding and schema.to_json(served.embedding),
+            "image": served.image and {"side": served.image.side, "window": served.image.window},
             "weights": format_cid(served.weights),
             "decision_rule": rule and schema.to_json(rule),
             "metrics": metrics_of(manifest.best) if manifest else {},

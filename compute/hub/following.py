@@ -9,6 +9,7 @@ from typing import Final
 
 import trio
 
+from compute.answers.pictures import check_disputable
 from compute.export import manifest as files
 from compute.export.embedding import inherited_rule
 from compute.export.manifest import ModelSource
@@ -106,6 +107,7 @@ async def open_registered(
     agent = HubAgent(entry.spec.name, key, served, entry=entry, channel=entry.spec.channel)
     if entry.bond:
         agent.input_bytes_max = disputable_bytes(await client.params())
+        check_disputable(served.trained, agent.input_bytes_max)
     await _read_disputable(client, agent)
     return agent
 

@@ -12,6 +12,7 @@ from compute.hub.access import HubAccess
 from compute.hub.agents import CallPayment, HubAgent, HubAnswer
 from compute.hub.batching import OnPiece
 from compute.hub.kept import KeptAnswers
+from compute.hub.uploads import UploadRoom
 from p2p_aios.errors import AiosError, Invalid
 from p2p_aios.tables.names import listed
 from p2p_aios.types.answers import Skill
@@ -59,7 +60,7 @@ class Hub:
             if base and base.name
             for name in (base.title, base.name)
         } | self.agents
-        self.kept = KeptAnswers()
+        self.kept, self.uploads = KeptAnswers(), UploadRoom()
         self.url, self.access = url, access
         self.metrics = HubMetrics(agents)
         self.started_s = int(time.time())

@@ -80,6 +80,20 @@ def is_image_file(path: Path) -> bool:
     return form is not None and not (form == "TIFF" and path.suffix)
 
 
+def find_file(folder: Path, cell: str) -> Path:
+    """The file that a cell names. Other systems spell accents and slashes otherwise."""
+    plain = cell.strip().replace("\\", "/")
+    names = (cell, plain, unicodedata.normalize("NFC", plain), unicodedata.normalize("NFD", plain))
+    return folder / next((name for name in names if os.path.exists(folder / name)), cell)
+
+
+def endangered(source: Path, out: Path) -> Path | None:
+    """The input that a result could replace. It may lie among images, but must not be one."""
+    if not is_image_folder(source):
+        return source
+    return out if is_image_file(out) else None
+
+
 def format_of(start: bytes) -> str | None:
     return next((name for name, mark in _SIGNATURES.items() if re.match(mark, start, re.S)), None)
 

@@ -71,6 +71,7 @@ FAMILIES: Final = {
         recipe="compute.models.vision.recipe:VisionRecipe",
         model="compute.models.vision.family:VisionFamily",
         export="compute.families.vision.export:traits_of",
+        skills="compute.answers.pictures:picture_skills",
     ),
 }
 

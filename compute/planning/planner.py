@@ -14,6 +14,7 @@ from compute.export.model import AllowedFamily, TrainedModel
 from compute.features.choices import FitChoices
 from compute.features.document import FeaturesDocument, basket_of, tokens_of
 from compute.features.fit import FittedFeatures
+from compute.features.model_fit import check_features_learnable
 from compute.features.transform import inputs_of
 from compute.features.words import describe_column
 from compute.models.registry import FAMILIES, further_family, further_names, load_part
@@ -155,6 +156,7 @@ def planner_in_file(features: FeaturesDocument | None, kind: object) -> Planner:
     """kind: as `[model]` has it. Raises as `further_family`."""
     if features is None:
         return _choose(None)
+    check_features_learnable(features)
     return _choose(kind, recommender=basket_of(features), lora=tokens_of(features))
 
 

@@ -10,8 +10,9 @@ from pathlib import Path
 from typing import Final
 
 from compute.answers.engine import kind_of, schemas_of, skills_of
+from compute.answers.pictures import check_disputable
 from compute.answers.receipts import AnswerReceipt, parse_receipt, read_receipt
-from compute.answers.skills import canonical
+from compute.answers.skills import canonical, encode_input
 from compute.export.manifest import is_model_folder
 from compute.export.model import TrainedModel
 from compute.planning.tables import OnWarning, log
@@ -26,12 +27,13 @@ from p2p_aios.crypto.hashing import sha256
 from p2p_aios.crypto.keys import KeyPair, format_address, parse_address
 from p2p_aios.errors import Invalid, Trait
 from p2p_aios.ledger.agents import queries
-from p2p_aios.ledger.agents.disputes import check_bonded, dispute_price, no_bond
+from p2p_aios.ledger.agents.disputes import check_bonded, disputable_bytes, dispute_price, no_bond
 from p2p_aios.ledger.agents.queries import AgentView
 from p2p_aios.ledger.agents.records import NAME
 from p2p_aios.sdk import Client
 from p2p_aios.sdk.chapters import require_chapter
 from p2p_aios.types.agents import AgentListing, RegisterAgent
+from p2p_aios.types.answers import LONG_INPUT_BYTES_MAX
 from p2p_aios.types.model_records import check_name
 from p2p_aios.types.views import PAGE_MAX
 from p2p_aios.units import Address, Amount
@@ -73,7 +75,8 @@ async def draft_agent(
 ) -> RegisterAgent:
     """The action that registers an agent. model: as for `find_model`; a channel is followed.
 
-    Raises Invalid: `name_malformed`, `base_not_accepted`, and as `find_model` and `fetch_model`.
+    Raises Invalid: `name_malformed`, `base_not_accepted`, `answer_undisputable`, and as
+    `find_model` and `fetch_model`.
     """
     await require_chapter(client, NAME, 1, "an agent")
     record = await find_model(client, model, owner or key.address, on_warning=on_warning)
@@ -83,7 +86,10 @@ async def draft_agent(
     check_name(name)
     if bond:
         check_accepted(record, await share_accepting(client, record), "a bond")
-    listing = listing_of(await fetch_model(client, record.number), endpoint)
+    trained = await fetch_model(client, record.number)
+    if bond:
+        check_disputable(trained, disputable_bytes(await client.params()))
+    listing = listing_of(trained, endpoint)
     number = None if channel else record.number
     return RegisterAgent(name, number, channel, price, bond, key.public_key, listing)
 
@@ -91,7 +97,8 @@ async def draft_agent(
 async def quote_dispute(client: Client, receipt: AnswerReceipt) -> tuple[Amount, Amount]:
     """The most that `receipt.dispute` costs, and the bond at stake. No node sees the input.
 
-    Raises Invalid: `receipt_forged`, `receipt_malformed`, `agent_unbonded`, `unknown_agent`.
+    Raises Invalid: `receipt_forged`, `receipt_malformed`, `agent_unbonded`, `unknown_agent`,
+    `question_too_large`.
     """
     if receipt.others:
         raise Invalid("receipt_malformed", "this answer has several receipts; give the false one")
@@ -106,6 +113,7 @@ async def quote_dispute(client: Client, receipt: AnswerReceipt) -> tuple[Amount,
     check_bonded(view.record, view.height + 1)
     if view.record.spec.public_key != receipt.signed.signer:
         raise Invalid("receipt_forged", f"agent {claim.agent} has not signed this receipt")
+    encode_input(receipt.input, LONG_INPUT_BYTES_MAX)  # Large images fit no transaction.
     if receipt.needs_new_rules:
         await require_chapter(client, NAME, 2, "a dispute of this answer")
     model = None

@@ -8,7 +8,7 @@ from contextlib import suppress
 from itertools import islice
 from typing import BinaryIO, Final
 
-from compute.batch.models import ROW_WORK_PER_S, ChosenModel, result_bytes, row_work
+from compute.batch.models import ROW_WORK_PER_S, ChosenModel, image_work, result_bytes, row_work
 from compute.sdk.batch_journal import PartEntry
 from p2p_aios.errors import Invalid
 from p2p_aios.ledger.compute.parts import CHATS_MAX
@@ -32,6 +32,7 @@ _HEAD: Final = struct.Struct("<IQd")
 class RowSpool:
     def __init__(self, file: BinaryIO, chosen: ChosenModel) -> None:
         self._file, self._chosen, self._rows_max = file, chosen, _most_rows(chosen.model)
+        self._image_work = image_work(chosen.image) if chosen.image else 0
         self.clear()
 
     def clear(self) -> None:
@@ -40,7 +41,7 @@ class RowSpool:
 
     def add(self, row: bytes) -> None:
         room = max(len(row), result_bytes(self._chosen, row))
-        work_s = row_work(self._chosen.model, row) / ROW_WORK_PER_S
+        work_s = (self._image_work or row_work(self._chosen.model, row)) / ROW_WORK_PER_S
         self._file.write(_HEAD.pack(len(row), room, work_s) + row)
         self.hasher.update(row)
         self._shares += self._share(room, work_s)

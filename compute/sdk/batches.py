@@ -30,6 +30,7 @@ from compute.batch.record import (
 )
 from compute.batch.writing import WrittenOutput, check_output, write_output
 from compute.export.place import own_paths
+from compute.images.folders import endangered, is_image_folder, list_images
 from compute.planning.tables import refuse_overwriting
 from compute.pretrained.bases import OnStep, quietly
 from compute.sdk.batch_journal import PartEntry, PartJournal, open_part_journal
@@ -118,7 +119,8 @@ def open_batch(
     if source == out:
         raise Invalid("output_is_input", f"this command reads {out}; choose another name for --out")
     for suffix in ("", RECORD_SUFFIX, JOURNAL_SUFFIX):
-        refuse_overwriting(Path(out + suffix), Path(source), *own_paths(Path(model)))
+        place = Path(out + suffix)
+        refuse_overwriting(place, endangered(Path(source), place), *own_paths(Path(model)))
     if os.path.isdir(out):
         raise Invalid("file_exists", f"{out} is a folder; name a file with --out")
     place = Path(out + JOURNAL_SUFFIX)
@@ -130,10 +132,12 @@ def open_batch(
         if exists(out) and not (overwrite or journal.has_orders):
             raise _taken(out)
         file = stack.enter_context(local_copy(source))
-        if not file.is_file():
+        if not (file.is_file() or is_image_folder(file)):
             why = "is no regular file; a batch reads it twice" if file.exists() else "is missing"
             raise Invalid("data_file_missing", f"{source} {why}")
         chosen = choose_model(task, model, on_progress)
+        if file.is_dir() and not chosen.image:
+            raise Invalid("pretrained_misfit", f"{source} has images, and this model takes none")
         check_output(out, chosen, options)
         record = BatchRecord(chosen.model, with_folders([str(model)], Path())[0], source, options)
         spool = RowSpool(stack.enter_context(TemporaryFile(dir=place.parent)), chosen)
@@ -287,9 +291,12 @@ class FileBatch:
 
     def _write(self, record: BatchRecord, results: Iterator[RowResult]) -> WrittenOutput:
         def pair() -> Iterator[tuple[InputRow, RowResult | None]]:
+            hasher = hashlib.sha256()  # The images of a table can change while the table does not.
             for row in read_rows(self._file, self.chosen, record.options):
+                hasher.update(row.question or b"")
                 yield row, None if row.question is None else next(results, RowResult())
-            if _hash_file(self._file) != self._digest:
+            is_same = hasher.digest() == self._spool.hasher.digest()
+            if not is_same or _hash_file(self._file) != self._digest:
                 raise changed(self._file)
 
         written = write_output(self._out, self.chosen, record.options, pair())
@@ -327,6 +334,9 @@ def _full_name(name: str | Path) -> str:
 
 
 def _hash_file(path: Path) -> bytes:
+    """Of a folder, only the names of its images."""
+    if path.is_dir():
+        return sha256(os.fsencode("\0".join(list_images(path).files)))
     with path.open("rb") as file:
         return hashlib.file_digest(file, "sha256").digest()
 

@@ -1,10 +1,12 @@
 """Asks the agents of a hub, pays for it, and checks that the receipts are signed."""
 
+import os
 import ssl
 from base64 import b64encode
 from collections.abc import AsyncIterator, Awaitable, Callable
 from contextlib import asynccontextmanager, suppress
 from dataclasses import dataclass, replace
+from pathlib import Path
 from typing import Any, Final
 from urllib.parse import quote
 
@@ -12,7 +14,7 @@ import httpx
 
 from compute.answers.envelopes import compare_envelope
 from compute.answers.receipts import RECEIPT_BYTES_MAX, AnswerReceipt, parse_receipt
-from compute.answers.skills import Json, canonical, parse_object
+from compute.answers.skills import PIXELS_BYTES_MAX, Json, canonical, parse_object
 from compute.sdk.vouchers import (
     ANSWER_S_MAX,
     REQUIRED_HEADER,
@@ -74,6 +76,26 @@ class HubClient:
         """Its model, price and skills, with their JSON Schemas."""
         async with self._open("GET", _path_of(name)) as response:
             return _parse(await _read(response))
+
+    async def read_image(self, name: str, file: str | os.PathLike[str] | bytes) -> Json:
+        """The arguments for an agent of images. Only resized pixels leave, and no metadata.
+
+        Raises Invalid(`skill_missing`), and as `read_image`.
+        """
+        from compute.answers.pictures import pixel_arguments
+        from compute.images.decoding import read_image
+
+        match (await self.describe(name)).get("image"):
+            case None:
+                raise Invalid("skill_missing", "this agent takes no images")
+            case {"side": int(side), "window": None | [int(), int()] as window} if (
+                0 < 4 * side * abs(side) < PIXELS_BYTES_MAX
+                and (not window or window[0] < window[1])
+            ):
+                source = file if isinstance(file, bytes) else Path(file)
+                pixels = read_image(source, side, window and (window[0], window[1]))
+                return pixel_arguments(pixels.tobytes())
+        raise _faulty("it describes its images wrongly")
 
     async def add_proofs(self, reply: HubReply) -> HubReply:
         """If the agent serves a folder, the receipt can then be checked without it, or a chain."""

@@ -64,7 +64,7 @@ def measure_fairness(
         numbers = number_groups(terms, columns, missing)
         # A model that takes columns by their order must know which ones are not for it.
         told = replace(features, label=target, fairness=terms)
-        decided = replace(model, features=told).decide(table)
+        decided = replace(model, features=told).decide_here(table, loaded.path.parent)
     warn_of_text(features, loaded, on_warning)
     for note in describe_odd_values(features, loaded.table, model.traits.ignores_tails):
         on_warning(note)
@@ -92,7 +92,7 @@ def find_ideal(
         if ideal is None:
             (column,) = TableColumns(table, features).require([label])
             return replace(loaded, table=pa.table({label: column}))
-        places = ideal.decide(table)
+        places = ideal.decide_here(table, loaded.path.parent)
         decided = pa.table({label: ideal.classes[places] if len(ideal.classes) else places})
     return replace(loaded, path=Path(f"the reference model on {loaded.path}"), table=decided)
 

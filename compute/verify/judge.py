@@ -19,7 +19,7 @@ from compute.exact.shard import Shard, read_shard
 from compute.fairness.tally import positive_of, tally_rows
 from compute.features.document import ClassLabel, FeaturesDocument, NumberLabel, basket_of
 from compute.features.encoding import decode_features
-from compute.features.model_fit import check_features_fit
+from compute.features.model_fit import check_features_fit, check_features_learnable
 from compute.models.evaluate import evaluate, paid_rows
 from compute.models.metrics import add_scores, score_model, score_recommender
 from compute.privacy.sums import with_momentum
@@ -206,6 +206,7 @@ def _read_features(task: SubmitTask, blobs: BlobsByCid, version: int) -> Feature
     if task.features is None:
         return None
     features = decode_features(blobs[task.features], version)
+    check_features_learnable(features)
     check_features_fit(features, task.model)
     label, terms, mitigation = features.label, features.fairness, task.plan.mitigation
     is_alike = terms == task.fairness

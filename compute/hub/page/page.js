@@ -1,5 +1,6 @@
 // A form for each skill of each agent, made from its JSON Schema. All that is shown is text.
 
+const FILE_MIB_MAX = 24;
 const main = document.querySelector("main");
 let apiKey = "";
 let lists = 0;
@@ -83,6 +84,7 @@ function shown(answer, agent) {
   const href = `data:application/json,${encodeURIComponent(JSON.stringify({ ...answer, receipt: { ...receipt, proofs: agent.proofs } }, null, 1))}`;
   return [
     !output.items && make("p", { class: "result" }, headline(output)),
+    agent.image && seen(receipt.input.pixels, agent.image.side),
     output.items?.length === 0 && make("p", {}, "No other item is left."),
     output.unknown_values?.length > 0 && make("p", { class: "fault" }, `The model has not learned the value of ${output.unknown_values.join(", ")}.`),
     ...odd.map(({ feature, problem }) => make("p", { class: "fault" }, `The value of ${feature} is ${PROBLEMS[problem]}`)),
@@ -97,10 +99,26 @@ function shown(answer, agent) {
   ].filter(Boolean);
 }
 
+/** The pixels that the agent has signed. */
+function seen(pixels, side) {
+  const canvas = make("canvas", { width: side, height: side, role: "img", "aria-label": "The resized image" });
+  const [bytes, image] = [atob(pixels), new ImageData(side, side)];
+  image.data.set(image.data.map((_, at) => (at % 4 === 3 ? 255 : bytes.charCodeAt(at - (at >> 2)))));
+  canvas.getContext("2d").putImageData(image, 0, 0);
+  return make("figure", {}, canvas, make("figcaption", { class: "note" }, `What the model has seen: ${side} × ${side} pixels.`));
+}
+
+const dataUrlOf = (file) => new Promise((resolve, reject) => {
+  if (file.size > FILE_MIB_MAX << 20) throw new Error(`The file has more than ${FILE_MIB_MAX} MiB.`);
+  const reader = Object.assign(new FileReader(), { onload: () => resolve(reader.result), onerror: () => reject(reader.error) });
+  reader.readAsDataURL(file);
+});
+
 function skillForm(agent, skill, { description, input }) {
   const isText = ["chat", "classify", "complete", "embed"].includes(skill);
-  const entries = isText ? [] : Object.entries(input.properties);
+  const entries = isText || agent.image ? [] : Object.entries(input.properties);
   const fields = isText ? [make("label", {}, "text", make("textarea", { name: "text", required: "" }))] : entries.map(([name, schema]) => field(name, schema));
+  if (agent.image) fields.push(make("label", {}, "image: JPEG, PNG, TIFF or WebP", make("input", { name: "image", type: "file", accept: "image/jpeg,image/png,image/tiff,image/webp", required: "" })));
   const answer = make("div", { class: "answer", "aria-live": "polite" });
   const button = make("button", {}, "Ask");
   const form = make("form", { "data-skill": skill }, make("h3", {}, description), make("div", { class: "fields" }, fields), button, answer);
@@ -115,6 +133,7 @@ function skillForm(agent, skill, { description, input }) {
     // A button that is `disabled` loses the focus of the keyboard.
     button.ariaDisabled = "true";
     try {
+      if (agent.image) asked.arguments.image = await dataUrlOf(values.get("image"));
       agent.proofs ??= await proofsOf(agent);
       for await (const told of events(await call(`agents/${agent.name}`, { skill, stream: true, ...asked }))) {
         if (told.error) throw new Error(told.error.message);

@@ -13,29 +13,30 @@ import coincurve
 from cryptography.hazmat.primitives.asymmetric.ed25519 import Ed25519PrivateKey
 from starlette.routing import Route
 
+from compute.answers.pictures import PictureSkill
 from compute.answers.receipts import RECEIPT_KEY
 from compute.answers.skills import Json, ModelSkill, canonical, malformed
 from compute.hub.agents import HubAgent
 from compute.hub.hub import Hub
 from compute.hub.protocols.http import (
-    BODY_BYTES_MAX,
-    BODY_S_MAX,
     HubCall,
     HubEndpoint,
     HubFault,
     dump,
     status_of,
 )
+from compute.hub.protocols.openai import only_images
 from p2p_aios.codec.cid import format_cid
 from p2p_aios.crypto.hashing import sha256
 from p2p_aios.crypto.keys import KeyPair, format_address
 from p2p_aios.documents import FileMalformed, decode_text, parse_json
 from p2p_aios.errors import Invalid
-from p2p_aios.rpc.http.bodies import JSON_TYPE, read_body
+from p2p_aios.rpc.http.bodies import JSON_TYPE
 from p2p_aios.types.answers import Skill
 
 VERSION: Final = "1.0"
 MODES: Final = ["text/plain", JSON_TYPE]
+IMAGE_MODES: Final = ["image/jpeg", "image/png", "image/tiff", "image/webp"]
 _ERRORS: Final = {
     "PARSE_ERROR": (-32700, "the body is no JSON"),
     "INVALID_REQUEST": (-32600, "this is no request of JSON-RPC 2.0"),
@@ -110,7 +111,7 @@ def _card_of(hub: Hub, agent: HubAgent) -> Json:
         "supportedInterfaces": [interface | {"url": f"{hub.url}/a2a/{agent.name}"}],
         "documentationUrl": f"{hub.url}/agents/{agent.name}",
         "capabilities": {"streaming": False, "pushNotifications": False},
-        "defaultInputModes": MODES,
+        "defaultInputModes": [*IMAGE_MODES, JSON_TYPE] if agent.served.image else MODES,
         "defaultOutputModes": MODES,
         "skills": [
             {"id": name, "name": name, "description": own.description, "tags": ["aios", name]}
@@ -156,7 +157,7 @@ async def _answer(hub: Hub, call: HubCall) -> Json:
 
 async def _read_request(call: HubCall) -> tuple[str, Json]:
     try:
-        body = await read_body(call.request, BODY_BYTES_MAX, BODY_S_MAX)
+        body = await call.read_bytes()
         request = parse_json(decode_text(body), float)
     except FileMalformed:
         raise _refusal("PARSE_ERROR") from None
@@ -207,6 +208,8 @@ def _is_among(mode: str, ranges: list[Any]) -> bool:
 def _arguments(skill: ModelSkill, parts: list[Any]) -> Json:
     """The texts are one message. Parts with data have arguments, which go first."""
     texts, arguments = [], Json()
+    if isinstance(skill, PictureSkill):
+        parts = only_images(parts) or parts
     for part in parts:
         if not isinstance(part, dict) or not part.keys() & {"text", "data", "raw", "url"}:
             raise malformed("a part needs a `text` or `data`")

@@ -3,7 +3,7 @@
 import json
 import secrets
 from collections.abc import Awaitable, Callable
-from contextlib import nullcontext
+from contextlib import ExitStack, nullcontext
 from dataclasses import dataclass, replace
 from functools import partial
 from typing import Any, Final
@@ -17,6 +17,7 @@ from compute.answers.skills import Json, parse_object
 from compute.hub.agents import CallPayment, HubAnswer
 from compute.hub.hub import Hub
 from compute.hub.kept import OWN_KEY_CHARS_MIN, OWN_KEY_LETTERS_MIN, HubCaller
+from compute.hub.uploads import UPLOAD_BYTES_MAX, UPLOAD_S_MAX, UploadRoom, lift_upload
 from compute.sdk import vouchers
 from p2p_aios.codec.hosts import address_group
 from p2p_aios.crypto.hashing import sha256
@@ -38,6 +39,7 @@ _STATUS: Final = {
     "agent_ended": 410,
     "body_too_large": 413,
     "question_too_large": 413,
+    "image_too_large": 413,
     "rate_limited": 429,
     "overloaded": 429,
 }
@@ -65,6 +67,9 @@ class HubCall:
         self.is_streaming = False
         self.state: Json = {}
         """For the protocol's errors."""
+        self.held = ExitStack()
+        """Until it is answered."""
+        self._room: UploadRoom | None = None
 
     def identify(self, hub: Hub, key: str) -> None:
         """Say for whom the hub remembers this call. key: the name of its API key, if it has one."""
@@ -76,11 +81,22 @@ class HubCall:
         self.caller = HubCaller(digest if key or is_own else None, share)
         self.payment.caller = self.caller.secret if is_stranger else digest
         self.payment.on_answers = partial(self._keep, hub)
+        if any(agent.served.image for agent in hub.agents.values()):
+            self._room = hub.uploads
+
+    async def read_bytes(self) -> bytes:
+        """Raises as `read_body`, `UploadRoom.holding` and `lift_upload`."""
+        size = self.request.headers.get("content-length", "")[:20]
+        if self._room is None or not size.isdecimal() or int(size) <= self.body_bytes_max:
+            return await read_body(self.request, self.body_bytes_max, BODY_S_MAX)
+        self.held.enter_context(self._room.holding(self.caller.share))
+        content = await read_body(self.request, UPLOAD_BYTES_MAX, UPLOAD_S_MAX)
+        content, self.payment.upload = lift_upload(content, BODY_BYTES_MAX)
+        return content
 
     async def read(self) -> Json:
-        """After `store: false`, nothing is kept. Raises as `read_body` and `parse_object`."""
-        content = await read_body(self.request, self.body_bytes_max, BODY_S_MAX)
-        if (body := parse_object(content, "the body")).get("store") is False:
+        """After `store: false`, nothing is kept. Raises as `read_bytes` and `parse_object`."""
+        if (body := parse_object(await self.read_bytes(), "the body")).get("store") is False:
             self.payment.caller = self.payment.on_answers = None
         return body
 
@@ -162,7 +178,7 @@ class HubEndpoint:
             access.check_site(call.request)
             key, limits = ("", nullcontext()) if self.is_open else access.admit(call.request)
             call.identify(self.hub, key)
-            with limits:
+            with limits, call.held:
                 answer = await self.handle(self.hub, call)
             if answer is not None or call.is_streaming:
                 await call.finish(b"" if answer is None else dump(answer))

@@ -25,8 +25,6 @@ from compute.answers.skills import Json, ModelSkill, malformed
 from compute.hub.agents import CallPayment, HubAgent
 from compute.hub.hub import Hub
 from compute.hub.protocols.http import (
-    BODY_BYTES_MAX,
-    BODY_S_MAX,
     HubCall,
     HubEndpoint,
     HubFault,
@@ -34,7 +32,6 @@ from compute.hub.protocols.http import (
 )
 from p2p_aios import __version__
 from p2p_aios.errors import Invalid, Unavailable
-from p2p_aios.rpc.http.bodies import read_body
 from p2p_aios.tables.names import column_key, quoted
 from p2p_aios.types.answers import Skill
 
@@ -62,13 +59,15 @@ async def open_route(hub: Hub) -> AsyncIterator[Route]:
     manager = StreamableHTTPSessionManager(_server_of(hub), json_response=True, stateless=True)
 
     async def handle(_: Hub, call: HubCall) -> None:
-        body = await read_body(call.request, BODY_BYTES_MAX, BODY_S_MAX)
+        body = await call.read_bytes()
         unread = [{"type": "http.request", "body": body}]
 
         async def receive() -> Message:
             return unread.pop() if unread else await call.request.receive()
 
-        await manager.handle_request(call.request.scope, receive, call.forward)
+        scope = call.request.scope  # Its SDK refuses a large body by the announced length.
+        scope["headers"] = [pair for pair in scope["headers"] if pair[0] != b"content-length"]
+        await manager.handle_request(scope, receive, call.forward)
 
     async with manager.run():
         yield Route("/mcp", HubEndpoint(hub, "mcp", handle, _describe_error), methods=["POST"])

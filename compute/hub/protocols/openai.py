@@ -5,6 +5,7 @@ An agent that writes no text reads the last message, and its text is its output 
 
 from collections.abc import Collection
 from dataclasses import dataclass
+from typing import Any
 
 from compute.answers.engine import WRITING
 from compute.answers.openai_chat import STEERING, check_parameters, unsupported
@@ -31,8 +32,27 @@ async def read_request(hub: Hub, call: HubCall, own: Collection[str]) -> tuple[H
     if not isinstance(body.get("model"), str):
         raise malformed("`model` must be the name of an agent", "model")
     agent = hub.agent(body["model"])
+    for name in ("messages", "input") if agent.served.image else ():
+        match body.get(name):
+            case [*_, {"content": list(parts)} as last]:
+                body[name] = [last | {"content": only_images(parts) or parts}]
     idle = () if agent.skill().skill in WRITING else STEERING
     return agent, check_parameters(body | {"model": agent.name}, (*own, *idle))
+
+
+def only_images(parts: list[Any]) -> list[Json]:
+    """The image among the parts of a message, as its only text. Words beside it ask for nothing.
+
+    Raises Invalid(`question_malformed`) for several.
+    """
+    images = []
+    for part in parts:
+        match part:
+            case {"image_url": {"url": file} | str(file)} | {"raw": str(file)} | {"url": str(file)}:
+                images.append({"type": "text", "text": file})
+    if len(images) > 1:
+        raise malformed("a question has one image")
+    return images
 
 
 def read_format(agent: HubAgent, form: object, param: str) -> FieldSelection | None:

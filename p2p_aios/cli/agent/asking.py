@@ -53,6 +53,10 @@ def ask_agent(
     message: MessageArgument = None,
     pairs: PairsOption = None,
     skill: SkillOption = None,
+    image: Annotated[
+        Path | None,
+        typer.Option(metavar="FILE", help="Ask about this image. Only resized pixels are sent."),
+    ] = None,
     receipt: Annotated[
         Path | None, typer.Option(metavar="FILE", help="Save the receipt. It has the question.")
     ] = None,
@@ -74,11 +78,12 @@ def ask_agent(
     aios agent ask intents "My card has not arrived" --receipt answer.json
     aios agent ask income -s age=39 -s hours=40 -s education=Masters
     aios agent ask shop "1008, 1034" -s top=3
+    aios agent ask leaves --image photo.jpg
     """
     from compute.sdk.agents import HubClient, open_purse
 
-    if message is None and not pairs:
-        raise typer.BadParameter("give a message, or features with --set")
+    if (message is None and not pairs) == (image is None):
+        raise typer.BadParameter("give a message, or features with --set, or else an --image")
     text, arguments = _read_message(message), _read_pairs(pairs or [])
     entry = None if is_pretrained_name(agent) else _find_entry(agent, hub)
     name = entry.spec.name if entry else agent if "/" in agent else agent.lower()
@@ -93,7 +98,8 @@ def ask_agent(
         async with HubClient(url, _api_key_for(url, hub)) as caller:
             on_text = None if current().is_json else say_piece
             more: dict[str, Any] = {"skill": skill, "on_text": on_text, "writes_off": write_off}
-            answer = await caller.ask(name, text, arguments, purse=find_purse, **more)
+            asked = arguments if image is None else await caller.read_image(name, image)
+            answer = await caller.ask(name, text, asked, purse=find_purse, **more)
             answer = await caller.add_proofs(answer) if receipt else answer
             return answer, await _describe_threshold(caller, answer)
 

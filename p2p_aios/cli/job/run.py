@@ -36,7 +36,9 @@ KeptOption = Annotated[
 
 @dataclass(frozen=True, slots=True)
 class BatchFlags:
-    source: Annotated[str, typer.Argument(metavar="INPUT", help="A file, or s3://BUCKET/KEY.")]
+    source: Annotated[
+        str, typer.Argument(metavar="INPUT", help="A file, images, or s3://BUCKET/KEY.")
+    ]
     model: Annotated[
         str,
         typer.Option("--model", metavar="MODEL", help="A folder, or OWNER/NAME of Hugging Face."),
@@ -66,10 +68,11 @@ def embed(
     kept: KeptOption = None,
     escapes: FormulasOption = True,
 ) -> None:
-    """Calculate a vector for each text of the column --text.
+    """Calculate a vector for each text of the column --text, or for each image.
 
     \b
     aios job run embed texts.csv --text text --model OWNER/NAME -o vectors.parquet
+    aios job run embed photos/ --model facebook/dinov2-small -o vectors.parquet
     """
     text, *others = reading.text or [""]
     if others:
@@ -88,10 +91,11 @@ def predict(
     positive: ModelPositiveOption = None,
     threshold: ModelThresholdOption = None,
 ) -> None:
-    """Predict the label of each row of a table.
+    """Predict the label of each row of a table, or of each image.
 
     \b
     aios job run predict new.csv --model model -o predictions.csv
+    aios job run predict photos/ --model leaves -o predictions.csv
     """
     decision = {"positive": positive, "threshold": None if threshold is None else repr(threshold)}
     keep, table = tuple(kept or ()), reading.options()

@@ -159,12 +159,13 @@ def rows(
     aios learn rows mine.csv --features features.json -o mine.npz
     """
     from compute.features.encoding import read_features
+    from compute.features.model_fit import check_features_learnable
     from compute.features.transform import inputs_of, transform_labelled
     from compute.models.local_data import LocalData, write_prepared
     from compute.planning.split import locating
 
     tables.refuse_overwriting(out, table, document)
-    chosen = read_features(document)
+    check_features_learnable(chosen := read_features(document))
     fetch_base_of(chosen)
     loaded = tables.read_noted(table, reading.options(), warn, chosen)
     with locating(loaded) as cells:

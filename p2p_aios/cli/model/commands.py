@@ -9,6 +9,7 @@ from typing import TYPE_CHECKING, Annotated, Any, Final
 
 import typer
 
+from compute.images.folders import endangered
 from compute.planning.tables import open_table, refuse_overwriting, warn_of_text
 from p2p_aios.cli.fairness.measuring import fairness
 from p2p_aios.cli.model.adapt import adapt
@@ -53,8 +54,8 @@ MergedOption = Annotated[
     bool,
     typer.Option(
         "--merged",
-        help="Save a fine-tuning with its base, as a plain folder of transformers. MODEL may be a "
-        "model folder.",
+        help="Save a fine-tuning or a model of images with its base, as a plain folder of "
+        "transformers. MODEL may be a model folder.",
     ),
 ]
 
@@ -191,7 +192,10 @@ def show(model: ModelArgument, flags: ModelFlags) -> None:
 def predict(
     model: ModelArgument,
     file: Annotated[
-        Path, typer.Argument(metavar="TABLE", help="The rows: CSV, Parquet, Excel, .npz and more.")
+        Path,
+        typer.Argument(
+            metavar="TABLE", help="The rows: CSV, Parquet, Excel, .npz and more. Or images."
+        ),
     ],
     flags: ModelFlags,
     reading: TableReading,
@@ -213,23 +217,35 @@ def predict(
     """Predict the label of each row of a table, with the probability of each class, if any.
 
     The result has one row for each row of the table, in the same order. Values that are unlike
-    those that the model has learned are counted in warnings.
+    those that the model has learned are counted in warnings. A model of images takes a folder, one
+    image, or a table with their paths.
 
     \b
     aios model predict model new.csv -o predictions.csv
     aios model predict income new.xlsx --keep id
+    aios model predict leaves photos/ -o predictions.csv
     """
     from compute.export.model import write_predictions
     from compute.export.place import own_paths
+    from compute.features.document import image_of
 
     if out is None and current().is_json:
         raise typer.BadParameter("with --json, name a file for the predictions with --out")
     if out is not None:
-        refuse_overwriting(out, file, flags.features, *own_paths(Path(model)))
+        refuse_overwriting(out, endangered(file, out), flags.features, *own_paths(Path(model)))
         if out.suffix.lower() in NOT_CSV:
             raise typer.BadParameter(f"the predictions are CSV: name the file {out.stem}.csv")
     trained = flags.load(model, last=last).with_decision(positive, threshold)
     trained.check_predicts()
+    if feature := image_of(trained.features):
+        from p2p_aios.cli.model.images import open_run
+
+        running = open_run(trained, feature, file, reading.options(), has_bar=out is not None)
+        with running as run, open_output(out) as output:
+            run.write(output, kept or (), escape_formulas)
+        if out is not None:
+            emit_fields({"file": str(out), "rows": run.rows, "unread": run.unread})
+        return
     # A bar would mix with predictions on the terminal.
     bar = open_progress("predicting") if out else nullcontext(lambda _: None)
     with (
@@ -269,23 +285,31 @@ def score(
     """Score a model on all rows of a table, as validators do.
 
     Every machine gets the same integers, unless the model is a PyTorch module. For a
-    recommendation, each item of each user is held out in turn.
+    recommendation, each item of each user is held out in turn. Images may lie in a folder for each
+    class.
 
     \b
     aios model score intents test.csv
     aios model score model test.csv --positive died --threshold 0.05
     """
     from compute.export.scoring import score_table
+    from compute.features.document import image_of
 
     trained = flags.load(model, last=last).with_decision(positive, threshold)
-    with (
-        open_table(file, reading.options(), warn, trained.features) as loaded,
-        open_progress("scoring") as report,
-    ):
-        scored = score_table(trained, loaded.table, report)
+    if feature := image_of(trained.features):
+        from p2p_aios.cli.model.images import open_run
+
+        with open_run(trained, feature, file, reading.options(), has_bar=True) as run:
+            scored = run.score()
+    else:
+        with (
+            open_table(file, reading.options(), warn, trained.features) as loaded,
+            open_progress("scoring") as report,
+        ):
+            scored = score_table(trained, loaded.table, report)
+        warn_of_text(trained.features, loaded, warn)
     for note in scored.notes:
         warn(note)
-    warn_of_text(trained.features, loaded, warn)
     if current().is_json:
         emit_json(scored.figures)
     else:

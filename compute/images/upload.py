@@ -1,0 +1,32 @@
+"""A program that decodes the image of a stranger in a sandbox (`compute.hub.uploads` starts it)."""
+
+import json
+from base64 import b64decode, b64encode
+from typing import Final
+
+import numpy.ma  # noqa: F401
+from PIL import Image, ImageCms, ImageOps  # noqa: F401
+
+from compute.images.decoding import read_image
+from p2p_aios.errors import Invalid
+from p2p_aios.system.sandbox.inside import ProcessLimits, ReadPiece, serve
+
+LIMITS: Final = ProcessLimits(memory_bytes=2 << 30, processor_s=20)
+
+
+def decode_upload(read: ReadPiece) -> str:
+    """It reads side and window, and then a JSON text with base64, perhaps as a data: URL."""
+    side, window = json.loads(read())
+    try:
+        text = "".join(json.loads(read()).rpartition(",")[2].split())
+        file = b64decode(text + "=" * (-len(text) % 4), b"-_", validate=True)
+    except ValueError:
+        why = "send the image itself, in base64 or as a data: URL (`aios agent ask` has --image)"
+        raise Invalid("question_malformed", why) from None
+    return b64encode(read_image(file, side, window and tuple(window)).tobytes()).decode()
+
+
+if __name__ == "__main__":
+    # What Pillow loads at its first use must be there before the sandbox closes.
+    Image.preinit()
+    serve(decode_upload, LIMITS)

@@ -1,0 +1,172 @@
+"""A model of images in `aios model`, in local batches, and from Python."""
+
+import csv
+import json
+import tracemalloc
+from io import StringIO
+from pathlib import Path
+
+import numpy as np
+import pandas as pd
+import pyarrow as pa
+import pyarrow.parquet as pq
+import pytest
+
+from compute.batch.calculating import answer_rows
+from compute.batch.models import choose_model
+from compute.export.model import load_model
+from compute.export.scoring import score_table
+from compute.images.decoding import read_image
+from compute.models.vision.family import embed_pixels
+from compute.pretrained.bases import open_base
+from p2p_aios.errors import Invalid
+from p2p_aios.types.batches import BatchTask
+from tests.compute.images.pictures import COLOURS, deep_png, png, write_model, write_photos
+
+TRUE = [colour for colour in COLOURS for _ in range(2)]
+
+
+@pytest.fixture
+def names(tmp_path, monkeypatch):
+    monkeypatch.chdir(tmp_path)
+    write_model(tmp_path / "model", window=(0, 4095))
+    return write_photos(Path("photos"))
+
+
+def spoil():
+    Path("photos/blue/cut.png").write_bytes(Path("photos/blue/0.png").read_bytes()[:99])
+    Path("photos/red/huge.png").write_bytes(png(20_000, 20_000, 8, 2))
+    Path("photos/notes.txt").write_text("leaves")
+
+
+def rows_of(text):
+    return list(csv.DictReader(StringIO(text)))
+
+
+def test_a_folder_gets_a_row_for_each_image_whatever_is_wrong_with_it(run, names):
+    spoil()
+    Path("photos/=deep.png").write_bytes(deep_png(np.full((4, 4, 1), 5000)))
+    ran = run("--json", "model", "predict", "model", "photos", "-o", "photos/out.csv")
+    assert ran.json == {"file": "photos/out.csv", "rows": 9, "unread": 2}
+    rows = {row["file"]: row for row in rows_of(Path("photos/out.csv").read_text())}
+    assert [rows[name]["prediction"] for name in names] == TRUE
+    assert [*rows["blue/cut.png"].values()] == ["blue/cut.png", "", "", "", ""]
+    assert [*rows["'=deep.png"]] == ["file", "prediction", *(f"probability_{c}" for c in COLOURS)]
+    told = ("blue/cut.png: this PNG file is damaged", "red/huge.png: the image has 20,000 × 20,000")
+    for words in (*told, "read: 2 of 9", "'notes.txt'", "as black or white: 1"):
+        assert words in ran.err
+    assert (
+        "output_is_input"
+        in run("model", "predict", "model", "photos", "-o", "photos/red/0.png").err
+    )
+
+
+def test_one_image_and_a_table_of_paths(run, names):
+    (row,) = rows_of(run("model", "predict", "model", "photos/red/1.png").out)
+    assert (row["file"], row["prediction"]) == ("1.png", "red")
+    Path("photos/list.csv").write_text(f"id;Photo\n1;{names[0]}\n2;\n3;red\\0.png\n4;gone.jpg\n")
+    ran = run("model", "predict", "model", "photos/list.csv", "--keep", "id")
+    told = [(row["id"], row["prediction"]) for row in rows_of(ran.out)]
+    assert told == [("1", "blue"), ("2", ""), ("3", "red"), ("4", "")]
+    assert "row 2: the row names no file" in ran.err
+    assert "gone.jpg: there is no such file" in ran.err
+    Path("two.csv").write_text("a,b\nx.jpg,y.jpg\n")
+    Path("empty").mkdir()
+    assert "column_missing" in run("model", "predict", "model", "two.csv").err
+    assert "image_folder_unfit" in run("model", "predict", "model", "empty").err
+
+
+def test_a_folder_is_scored_as_the_pixels_of_its_images(run, names):
+    Path("photos/red/1.png").rename("photos/blue/2.png")
+    names, labels = [*names[:-1], "blue/2.png"], [*TRUE[:-1], "blue"]
+    pixels = [read_image(Path("photos", name), 16).tobytes() for name in names]
+    true = score_table(load_model("model"), {"image": pixels, "colour": labels}).figures
+    assert true["score"]["correct"] == 5
+    spoil()
+    Path("photos/top.png").write_bytes(Path("photos/red/0.png").read_bytes())
+    pd.DataFrame({"path": names, "colour": labels, "farm": [*"aaabbb"]}).to_csv("photos/all.csv")
+    for source in ("photos", "photos/all.csv"):
+        assert run("--json", "model", "score", "model", source).json == true
+    ran = run(
+        "model", "fairness", "model", "photos/all.csv", "--group", "farm", "--positive", "red"
+    )
+    assert (ran.code, "farm" in ran.out) == (0, True), ran.err
+    assert "a folder for each class" in run("model", "score", "model", "photos/red").err
+    Path("photos/red").rename("photos/pink")
+    assert "the folder 'pink'" in run("model", "score", "model", "photos").err
+
+
+def test_python_takes_folders_paths_and_tables(names):
+    model, paths = load_model("model"), [Path("photos", name) for name in names]
+    pd.DataFrame({"file": names}).to_csv("photos/list.csv", index=False)
+    frame = pd.DataFrame({"id": range(6), "where": [*map(str, paths)]})
+    for rows in ("photos", Path("photos/list.csv"), paths, frame, frame["where"], iter(paths)):
+        assert model.predict(rows).tolist() == TRUE
+    assert (model.score(paths, TRUE), model.predict_proba([]).shape) == (1, (0, 3))
+    spoil()
+    with pytest.raises(Invalid, match=r"image_damaged: blue/cut\.png"):
+        model.predict("photos")
+
+
+def test_memory_does_not_grow_with_the_images(names):
+    model, peaks = load_model("model"), []
+    for count in (16, 32, 320):
+        tracemalloc.start()
+        model.predict([f"photos/{names[0]}"] * count)
+        peaks.append(tracemalloc.get_traced_memory()[1])
+        tracemalloc.stop()
+    assert peaks[2] - peaks[1] < 288 * 16 * 16 * 3 // 2
+
+
+def test_validators_and_workers_never_take_a_cell_for_a_path(names):
+    path = str(Path("photos", names[0]).absolute())
+    with pytest.raises(Invalid, match="cell_unfit"):
+        load_model("model").decide(pa.table({"image": [path]}))
+    for task, name in ((BatchTask.PREDICT, "model"), (BatchTask.EMBED, "base")):
+        chosen = choose_model(task, name)
+        rows = [json.dumps({"image": cell, "pixels": cell}).encode() for cell in (path, 5, None)]
+        assert all(result.error for result in answer_rows(chosen.model, chosen.blobs, rows, None))
+
+
+@pytest.mark.parametrize("source", ["photos", "photos/list.csv"])
+def test_a_batch_gives_the_same_predictions_and_is_verified(run, names, source):
+    spoil()
+    pd.DataFrame({"path": [*names, "blue/cut.png"]}).to_csv("photos/list.csv", index=False)
+    ran = run("job", "run", "predict", source, "--model", "model", "-o", "out.csv", "--local")
+    assert ran.code == 0, ran.err
+    rows = rows_of(Path("out.csv").read_text())
+    errors = {row["file"]: row.pop("error") for row in rows}
+    assert rows == rows_of(run("model", "predict", "model", source).out)
+    assert errors["blue/cut.png"].startswith("image_damaged: ")
+    assert "✓ a local run: 6 of 6" in run("verify", "job", "out.csv").out
+    Path("photos/blue/0.png").write_bytes(Path("photos/red/0.png").read_bytes())
+    assert run("verify", "job", "out.csv").code == 1
+
+
+def test_a_batch_embeds_images(run, names):
+    ran = run("job", "run", "embed", "photos", "--model", "base", "-o", "out.parquet", "--local")
+    assert ran.code == 0, ran.err
+    pixels = np.stack([read_image(Path("photos", name), 32) for name in names])
+    table = pq.read_table("out.parquet").to_pydict()
+    assert table["file"] == names
+    assert (
+        table["embedding"] == (embed_pixels(open_base("base"), pixels) / 2**24).astype("f4")
+    ).all()
+    assert "✓ a local run: 6 of 6" in run("verify", "job", "out.parquet").out
+
+
+@pytest.mark.usefixtures("names")
+@pytest.mark.parametrize(
+    ("command", "words"),
+    [
+        ("model chat model", "pretrained_misfit"),
+        ("model recommend model red", "recommender_misfit"),
+        ("job run embed photos --model model -o out.csv --local", "cannot embed"),
+        ("job run chat photos --model base -o out.jsonl --local", "takes images"),
+        ("learn rows t.csv --features model/features.json -o t.bin", "takes no images"),
+    ],
+)
+def test_what_takes_no_images_says_so(run, command, words):
+    Path("t.csv").write_text("image,colour\nphotos/red/0.png,red\n")
+    ran = run(*command.split())
+    assert (ran.code, words in ran.err) == (1, True), ran.err
