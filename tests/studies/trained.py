@@ -10,6 +10,7 @@ from compute.sdk.studies import order_study
 from compute.sdk.study_folder import save_study
 from compute.studies.algorithms import find_algorithm
 from compute.studies.protocol import join_study, steps_needed
+from compute.studies.rows import SiteRows
 from compute.studies.sealing import box_key, result_secret
 from p2p_aios.crypto.hashing import sha256
 from p2p_aios.ledger.studies.records import StudyAgreement
@@ -43,7 +44,8 @@ async def conduct_training(
     solo, client, folder, frames=PATIENTS, kind="train", rules=WILLING, with_steps=None, **options
 ):
     """ALICE submits it to three sites. Returns the `SavedStudy` and the study's key."""
-    order = order_study(kind, **{"label": "ill", "rounds": 4} | options)
+    usual = {} if kind == "train-head" else {"label": "ill", "rounds": 4}
+    order = order_study(kind, **usual | options)
     await solo.act(*((ALICE, Transfer(site.address, AIOS)) for site in SITES))
     offer = replace(OFFER, kinds=(order.kind,), submitters=(ALICE.address,))
     await solo.act(*((site, offer) for site in SITES))
@@ -53,7 +55,8 @@ async def conduct_training(
     (study,) = await solo.act((ALICE, spec))
     actions = tuple(join_study(chain, study, key, sha256(key.secret), rules) for key in SITES)
     members = members_of(StudyAgreement(spec, actions), chain, study, SITES)
-    rows = [replace(rows_of(frame, order.needs), attachment=order.attachment) for frame in frames]
+    rows = [own if isinstance(own, SiteRows) else rows_of(own, order.needs) for own in frames]
+    rows = [replace(own, attachment=order.attachment) for own in rows]
     await solo.act(*zip(SITES, actions, strict=True))
     while not isinstance(actions[0], SignResult):
         answers = (member.answer(own) for member, own in zip(members, rows, strict=True))

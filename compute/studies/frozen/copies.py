@@ -12,6 +12,8 @@ THUMBNAIL_SIDE: Final = 16
 THUMBNAIL_BYTES: Final = THUMBNAIL_SIDE**2
 CORRELATION_MIN: Final = 0.995
 """Of the thumbnails of an image and its copy, which may be saved again, or in another size."""
+FAINT_CORRELATION_MIN: Final = 0.9
+"""Saving moves a value by about one level, so for a faint image the limit falls, down to this."""
 _LENGTH: Final = 4000
 """Of a thumbnail as a vector of integers. All sums of products are then exact in float32."""
 _CELLS_MAX: Final = 1 << 22
@@ -26,12 +28,13 @@ def find_alike(thumbnails: npt.NDArray[np.uint8]) -> Int64s:
     """For each image the earlier one that is most like it, if that is a copy, or else itself."""
     centred = thumbnails - thumbnails.mean(axis=1, keepdims=True).astype(np.float32)
     lengths = np.sqrt(np.square(centred).sum(axis=1, keepdims=True))
-    # Of a nearly even image, only the rounding would be compared.
-    units = np.rint(centred * (lengths >= THUMBNAIL_SIDE) * _LENGTH / lengths.clip(1))
+    units = np.rint(centred * _LENGTH / lengths.clip(1))
+    noise = THUMBNAIL_BYTES / 2 / np.square(lengths[:, 0].clip(1))
+    limits = (CORRELATION_MIN - noise).clip(FAINT_CORRELATION_MIN) * _LENGTH**2
     alike, step = np.arange(len(units)), 1 + _CELLS_MAX // max(1, len(units))
     for start in range(0, len(units), step):
         products = np.tril(units[start : start + step] @ units[: start + step].T, start - 1)
-        found = np.flatnonzero(products.max(axis=1) >= CORRELATION_MIN * _LENGTH**2)
+        found = np.flatnonzero(products.max(axis=1) >= limits[start : start + step])
         alike[start + found] = products[found].argmax(axis=1)
     return alike
 
