@@ -1,4 +1,4 @@
-"""A fine-tuning with its base as one plain folder of transformers. It needs no torch."""
+"""A fine-tuning or a head with its base, as one plain folder of transformers. It needs no torch."""
 
 import json
 import os
@@ -10,14 +10,18 @@ from typing import Any, Final
 import numpy as np
 import safetensors.numpy
 
+from compute.exact.quantize import ONE, Float64s
 from compute.exact.transformer.architecture import Architecture
 from compute.export.drafts import FILE_MODE
 from compute.export.model import TrainedModel
 from compute.export.place import open_folder
+from compute.families.vision.merged import classifier_config, encoder_tensors, preprocessor_config
 from compute.features.document import ClassLabel, NumberLabel
 from compute.models.lora.recipe import HEAD, LoraRecipe
+from compute.models.vision.recipe import VisionRecipe
 from compute.pretrained.bases import find_base
-from compute.pretrained.config import read_settings, write_config
+from compute.pretrained.config import PREPROCESSOR, read_settings, write_config
+from compute.pretrained.files import Pretrained
 from compute.pretrained.weights import open_tensors
 from p2p_aios.errors import Invalid
 from p2p_aios.system.files import write_new
@@ -30,34 +34,57 @@ _FLAT: Final = 1 << 12
 
 
 def write_merged(model: TrainedModel, folder: str | os.PathLike[str]) -> None:
-    """A decoder becomes a `LlamaForCausalLM`, and an encoder a `BertForSequenceClassification`.
+    """A decoder becomes a `LlamaForCausalLM`, an encoder a `BertForSequenceClassification`, and a
+    model of images a `ViTForImageClassification` or a `Dinov2ForImageClassification`.
 
     Raises Invalid: `pretrained_misfit`, and as `find_base` and `open_folder`.
     """
-    if (recipe := model.family.recipe_of(LoraRecipe)) is None:
+    recipe = model.family.recipe_of(LoraRecipe) or model.family.recipe_of(VisionRecipe)
+    if recipe is None:
         raise Invalid("pretrained_misfit", "this model has no pretrained base to merge it with")
     pretrained = find_base(recipe.base)
-    sizes = pretrained.architecture
-    recipe.check_fit(sizes)
     with open_folder(Path(folder)) as draft:
-        with open_tensors(pretrained.weights, sizes) as read:
-            tensors = {name: read(name) for name in sizes.shapes()}
-        for name, (a, b) in recipe.factors(model.parameters).items():
-            key = f"{name}.weight"
-            tensors[key] = (tensors[key].astype(np.float64) + b @ a).astype(np.float32)
-        if recipe.is_chat:
-            config = read_settings(pretrained.folder / "config.json")
-            config.pop("torch_dtype", None)
-            config.pop("transformers_weights", None)
+        if isinstance(recipe, VisionRecipe):
+            tensors, config = _merge_images(model, recipe, pretrained, draft)
         else:
-            tensors, config = _as_classifier(model, recipe, sizes, tensors)
-        for name in pretrained.hashes:
-            if name != "config.json" and ".safetensors" not in name:
-                shutil.copyfile(pretrained.folder / name, draft / name)
-        text = json.dumps(config | {"dtype": "float32"}, indent=2, default=float)
-        write_new(draft / "config.json", text.encode() + b"\n", FILE_MODE)
+            tensors, config = _merge_texts(model, recipe, pretrained, draft)
+        _write_settings(draft / "config.json", config | {"dtype": "float32"})
         weights = safetensors.numpy.save(tensors, {"format": "pt"})
         write_new(draft / "model.safetensors", weights, FILE_MODE)
+
+
+def _merge_images(
+    model: TrainedModel, recipe: VisionRecipe, pretrained: Pretrained, draft: Path
+) -> tuple[_Tensors, dict[str, Any]]:
+    """It writes the settings of the image processor."""
+    sizes, side = pretrained.image_architecture, recipe.side
+    recipe.check_fit(sizes)
+    _write_settings(draft / PREPROCESSOR, preprocessor_config(sizes, side))
+    weight, bias = recipe.split(model.parameters)
+    head, labels = _classifier(model, weight / ONE, bias / ONE)
+    return encoder_tensors(pretrained, side) | head, classifier_config(sizes, side) | labels
+
+
+def _merge_texts(
+    model: TrainedModel, recipe: LoraRecipe, pretrained: Pretrained, draft: Path
+) -> tuple[_Tensors, dict[str, Any]]:
+    """It copies the files of the tokenizer."""
+    sizes = pretrained.architecture
+    recipe.check_fit(sizes)
+    with open_tensors(pretrained.weights, sizes) as read:
+        tensors = {name: read(name) for name in sizes.shapes()}
+    for name, (a, b) in recipe.factors(model.parameters).items():
+        key = f"{name}.weight"
+        tensors[key] = (tensors[key].astype(np.float64) + b @ a).astype(np.float32)
+    for name in pretrained.hashes:
+        if name != "config.json" and ".safetensors" not in name:
+            shutil.copyfile(pretrained.folder / name, draft / name)
+    if not recipe.is_chat:
+        return _as_classifier(model, recipe, sizes, tensors)
+    config = read_settings(pretrained.folder / "config.json")
+    config.pop("torch_dtype", None)
+    config.pop("transformers_weights", None)
+    return tensors, config
 
 
 def _as_classifier(
@@ -76,16 +103,26 @@ def _as_classifier(
     tensors[f"{at}attention.output.dense.weight"] = same * _GAIN
     tensors |= {"pooler.dense.weight": same / _FLAT, "pooler.dense.bias": same[0] * 0}
     weight, bias = map(recipe.split(model.parameters).__getitem__, HEAD)
+    head, labels = _classifier(model, weight * _FLAT, bias)
+    config = write_config(deeper) | {"architectures": ["BertForSequenceClassification"]} | labels
+    return {f"bert.{name}": values for name, values in (encoder | tensors).items()} | head, config
+
+
+def _classifier(
+    model: TrainedModel, weight: Float64s, bias: Float64s
+) -> tuple[_Tensors, dict[str, Any]]:
+    """The last layer, and its part of config.json. A number gets the unit of its label."""
     label = model.features.label
     if isinstance(label, NumberLabel):
         weight, bias = weight * float(label.scale), bias * float(label.scale) + float(label.center)
     names = label.classes if isinstance(label, ClassLabel) else (label.name,)
-    head = {"classifier.weight": weight * _FLAT, "classifier.bias": bias}
-    config = write_config(deeper) | {
-        "architectures": ["BertForSequenceClassification"],
+    head = {"classifier.weight": weight, "classifier.bias": bias}
+    return {name: values.astype(np.float32) for name, values in head.items()}, {
         "problem_type": "single_label_classification" if names[1:] else "regression",
         "id2label": dict(enumerate(names)),
         "label2id": {name: number for number, name in enumerate(names)},
     }
-    whole = {f"bert.{name}": values for name, values in (encoder | tensors).items()}
-    return whole | {name: values.astype(np.float32) for name, values in head.items()}, config
+
+
+def _write_settings(path: Path, settings: dict[str, Any]) -> None:
+    write_new(path, json.dumps(settings, indent=2, default=float).encode() + b"\n", FILE_MODE)

@@ -107,7 +107,7 @@ def _fingerprint_with(setting: Mapping[str, str], pair: Sequence[Pretrained]) ->
 def _measure_encoder(pretrained: Pretrained, texts: list[str]) -> Measured:
     torch = import_extra()
     rows = sorted(pretrained.coder.encode_texts(texts, pretrained.architecture.context)[0], key=len)
-    peer = _load_peer("AutoModel", pretrained)
+    peer = load_peer("AutoModel", pretrained)
 
     def embed() -> Float64s:
         means = []
@@ -127,7 +127,7 @@ def _measure_encoder(pretrained: Pretrained, texts: list[str]) -> Measured:
 
 def _measure_decoder(pretrained: Pretrained, texts: list[str]) -> Measured:
     torch = import_extra()
-    peer = _load_peer("AutoModelForCausalLM", pretrained)
+    peer = load_peer("AutoModelForCausalLM", pretrained)
     models = [pretrained.load(Decoder), pretrained.load(Decoder, reference)]
     joined = [" ".join(texts[first::PASSAGES]) for first in range(PASSAGES)]
     passages = pretrained.coder.encode_texts(
@@ -161,8 +161,8 @@ def _measure_answer(pretrained: Pretrained, models: Sequence[Decoder], peer: Any
         *(partial(repeat, model, prompt, tokens, _GREEDY) for model in models),
     )
     figures, peers = _compare("decode", times[:3], len(tokens))
-    figures["verify_ratio"] = _ratio(times[3], times[0])
-    return figures, peers | {"numpy_verify_ratio": _ratio(times[4], times[1])}
+    figures["verify_ratio"] = median_ratio(times[3], times[0])
+    return figures, peers | {"numpy_verify_ratio": median_ratio(times[4], times[1])}
 
 
 def _measure_products() -> float:
@@ -170,10 +170,10 @@ def _measure_products() -> float:
     x, weights = np.ones((1024, 576)), np.ones((1536, 576))
     narrow = [import_extra().tensor(matrix).float() for matrix in (x, weights)]
     times, _ = _take_turns(lambda: x @ weights.T, lambda: narrow[0] @ narrow[1].T)
-    return _ratio(*times)
+    return median_ratio(*times)
 
 
-def _load_peer(kind: str, pretrained: Pretrained) -> Any:
+def load_peer(kind: str, pretrained: Pretrained) -> Any:
     loader = getattr(import_extra("transformers", "transformers"), kind)
     return loader.from_pretrained(pretrained.folder, dtype="float32", use_safetensors=True).eval()
 
@@ -195,11 +195,11 @@ def _compare(work: str, times: Sequence[Sequence[float]], tokens: int) -> Measur
     ours, numpy, torch = (round(tokens / statistics.median(seconds), 1) for seconds in times)
     speed, ratio = f"{work}_tokens_per_s", f"{work}_ratio"
     peers = {f"numpy_{speed}": numpy, f"torch_{speed}": torch}
-    peers[f"numpy_{ratio}"] = _ratio(times[1], times[2])
-    return {speed: ours, ratio: _ratio(times[0], times[2])}, peers
+    peers[f"numpy_{ratio}"] = median_ratio(times[1], times[2])
+    return {speed: ours, ratio: median_ratio(times[0], times[2])}, peers
 
 
-def _ratio(above: Sequence[float], below: Sequence[float]) -> float:
+def median_ratio(above: Sequence[float], below: Sequence[float]) -> float:
     return round(statistics.median(a / b for a, b in zip(above, below, strict=True)), 3)
 
 
