@@ -1,5 +1,5 @@
 """`aios pump in --ray`: all machines of a real Ray cluster read the same snapshot of PostgreSQL,
-or the same file. The chunks of a study use this cluster, too."""
+or the same file. The chunks and images of a study use this cluster, too."""
 
 import json
 import os
@@ -18,13 +18,17 @@ import pyarrow.parquet as pq
 import pytest
 
 from compute.contributor.standalone.own_cluster import WINDOW_CALLS, ClusterRunner, OwnCluster
+from compute.sdk.studies import order_study
+from compute.studies.frozen.embedding import BATCH_IMAGES
 from p2p_aios.errors import Invalid
 from p2p_aios.system.children import child_environment
 from p2p_aios.tables.dataset import read_manifest
 from testnet.lab.bench.data.databases import serve_postgres
+from tests.compute.pretrained.tiny import write_image_model
 from tests.live.raylets import TwoMachines, two_machines
 from tests.pump.conftest import serve
 from tests.pump.datasets import PASSWORD, rows_of
+from tests.studies.pictures import embed, write_farms
 from tests.studies.snapshots import snap
 
 pytestmark = pytest.mark.slow
@@ -56,6 +60,7 @@ def test_two_machines_read_one_snapshot(tmp_path: Path) -> None:
                 pump_in(cluster, str(tmp_path / "t.csv"), tmp_path / "file")
                 assert cluster.have_all_worked()
                 check_chunks_of_a_study(cluster, tmp_path / "site.parquet")
+                check_embeddings_of_a_study(cluster, tmp_path / "images")
         finally:
             is_over.set()
             writer.join()
@@ -92,6 +97,20 @@ def check_chunks_of_a_study(cluster: TwoMachines, path: Path) -> None:
         assert os.getpid() not in (*there.values(), runner(os.getpid))
     assert list(here) == list(there)
     assert len(there) == WINDOW_CALLS + 2
+
+
+def check_embeddings_of_a_study(cluster: TwoMachines, folder: Path) -> None:
+    farm = write_farms(folder / "farms", 2 * BATCH_IMAGES + 1)[0]
+    (farm / "blue" / "3.png").write_bytes(b"")
+    order = order_study("train-head", base=write_image_model(folder / "base"))
+    here = embed(farm, order, home=None)
+    with (
+        closing(ClusterRunner(OwnCluster(cluster.address, cluster.token_file), "cpu")) as runner,
+        patch("compute.studies.frozen.encoders.embed_pixels", side_effect=AssertionError),
+    ):
+        there = embed(farm, order, home=None, runner=runner)
+    assert np.array_equal(here.vectors, there.vectors)
+    assert (len(there.faults), there.vectors.any(axis=0).sum()) == (1, 2 * BATCH_IMAGES)
 
 
 def pump_in(cluster: TwoMachines, source: str, dataset: Path, *options: str) -> str:

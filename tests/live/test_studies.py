@@ -38,10 +38,12 @@ from testnet.folder.layout import layout_at, read_plan, variables
 from testnet.study import LocalSites, StudyNetwork, open_sites
 from testnet.study_training import preparing_training
 from testnet.train import network as training
+from tests.compute.pretrained.tiny import write_image_model
 from tests.live.aios_here import AiosHere
 from tests.live.manual import run, steps_of, text_of
 from tests.releases.trained.stored import unpacked
 from tests.releases.trained.tables import people, write_csv
+from tests.studies.pictures import write_farms
 
 PAGE = "how-to/studies.md"
 RARE_TEXT, RARE_NUMBER = "Zzyzx Springs", 9876.54321987
@@ -307,6 +309,22 @@ def test_a_reader_gets_the_pooled_answer_under_an_event_loop(tmp_path, scratch):
     assert "std_error" in repr(result)
     assert not hasattr(result, "curves")
     assert list(scratch.iterdir()) == []
+
+
+@pytest.mark.usefixtures("scratch")
+def test_folders_of_images_become_a_model_that_predicts(tmp_path):
+    farms, base = write_farms(tmp_path / "farms", 12), write_image_model(tmp_path / "base")
+    (farms[0] / "blue" / "torn.jpg").write_bytes(b"\xff\xd8\xff")
+    (farms[0] / "notes.txt").write_text("no image")
+    aios, model = AiosHere({"AIOS_HOME": str(tmp_path / "home")}), tmp_path / "leaves"
+    assert "--base" in error_of(aios, "train", *farms, "--label", "label")["message"]
+    status, printed, errors = aios.run("study", "train", *farms, "--base", base, "-o", model)
+    assert status == 0, printed + errors
+    for said in ("torn.jpg is left out", "notes.txt", "embedded 12 of 13", "1 damaged", "photos/"):
+        assert said in printed + errors
+    assert aios.run("model", "predict", model, farms[2], "-o", tmp_path / "said.csv")[0] == 0
+    assert [*pd.read_csv(tmp_path / "said.csv")][:2] == ["file", "prediction"]
+    assert aios.run("verify", "model", model)[0] == 0
 
 
 def test_nothing_stays_after_an_interrupt(tmp_path, scratch):

@@ -5,6 +5,10 @@ from dataclasses import replace
 import numpy as np
 from PIL import Image
 
+from compute.studies.algorithm import read_settings
+from compute.studies.frozen.embedding import embed_cells
+from compute.studies.frozen.preparing import read_cells
+from compute.studies.frozen.settings import HeadSettings
 from p2p_aios.types.pretrained import AllowedBases
 from tests.studies.snapshots import snap
 
@@ -29,3 +33,12 @@ def site_rows(path, order, **more):
     """As a contributor gives them to an algorithm."""
     rows = snap(path, needs=order.needs).rows()
     return replace(rows, **{"bases": AllowedBases(order.bases), "home": path.parent} | more)
+
+
+def settings_of(order):
+    return read_settings(HeadSettings, order.settings)
+
+
+def embed(path, order, tell=lambda _: None, **more):
+    rows, settings = site_rows(path, order, **more), settings_of(order)
+    return embed_cells(settings.encoder, read_cells(settings, rows)[1], rows, tell)

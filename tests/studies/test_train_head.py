@@ -17,7 +17,6 @@ from compute.export.model import load_model
 from compute.images.decoding import read_image
 from compute.sdk.adapting import adapt_model
 from compute.sdk.studies import choose_training, order_study
-from compute.studies.algorithm import read_settings
 from compute.studies.algorithms.train_head import ALGORITHM
 from compute.studies.frozen import embedding
 from compute.studies.frozen.copies import find_alike, join_rows, thumbnail_of
@@ -30,7 +29,7 @@ from p2p_aios.types.pretrained import AllowedBases
 from tests.compute.pretrained import tiny
 from tests.ledger.studies.sites import request
 from tests.studies.local import OPEN, begin
-from tests.studies.pictures import TINTS, picture, site_rows, write_farms
+from tests.studies.pictures import TINTS, embed, picture, settings_of, site_rows, write_farms
 from tests.studies.trained import WILLING, save_training
 
 pytestmark = pytest.mark.xdist_group("heads")
@@ -52,10 +51,6 @@ def home(tmp_path, monkeypatch):
     return tmp_path / "home"
 
 
-def settings_of(order):
-    return read_settings(ALGORITHM.settings, order.settings)
-
-
 def train(paths, rules=WILLING, **options):
     order = order_study("train-head", **options)
     sites = [site_rows(path, order) for path in paths]
@@ -74,11 +69,6 @@ def folds_of(trained, site):
     return dict(zip(names, memo[table].folds.tolist(), strict=True))
 
 
-def embed(path, order, tell=lambda _: None, **more):
-    rows, settings = site_rows(path, order, **more), settings_of(order)
-    return embedding.embed_cells(settings.encoder, read_cells(settings, rows)[1], rows, tell)
-
-
 def test_sites_with_one_class_each_get_the_pooled_head(base, tmp_path):
     farms = write_farms(tmp_path / "apart")
     mixed = write_farms(tmp_path / "mixed", site_of=lambda _, number: "aaaaabbc"[number % 8])
@@ -93,6 +83,17 @@ def test_sites_with_one_class_each_get_the_pooled_head(base, tmp_path):
     assert trained.model.classes.tolist() == [*TINTS]
     (accuracy,) = (r for r in trained.result.tables["metrics"].rows if r[0] == "accuracy")
     assert accuracy[1] > 0.6 > accuracy[4]
+
+
+def test_dinov2_learns_bean_leaves_from_sites_with_one_class(shared, tmp_path, monkeypatch):
+    monkeypatch.setattr("huggingface_hub.constants.HF_HUB_CACHE", tiny.real_cache())
+    for kind in (shared / "data/beans/train").iterdir():
+        (folder := tmp_path / "farms" / kind.name / kind.name).mkdir(parents=True)
+        for path in sorted(kind.iterdir())[:25]:
+            (folder / path.name).symlink_to(path)
+    model = train(sorted((tmp_path / "farms").iterdir()), base="facebook/dinov2-small").model
+    unseen = sorted((shared / "data/beans/test").glob("*/*"))[::3]
+    assert np.mean(model.predict(unseen) == [path.parent.name for path in unseen]) > 0.65
 
 
 def test_the_folder_verifies_without_the_base_and_refuses_adapting(base, tmp_path):
