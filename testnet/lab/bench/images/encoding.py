@@ -44,10 +44,11 @@ def measure(
     """Returns (figures, peers). data: has the folders beans and eurosat."""
     import_extra("transformers", "transformers").logging.disable_progress_bar()
     import_extra().set_num_threads(1)
+    import_extra("sklearn", "bench")
     report("getting the model")
     pretrained = open_pretrained(base)
     side = pretrained.image_architecture.default_side
-    embedders = (lambda pixels: embed_pixels(pretrained, pixels) / ONE, _open_peer(pretrained))
+    embedders = (lambda pixels: embed_pixels(pretrained, pixels) / ONE, open_peer(pretrained))
     times: tuple[list[float], ...] = ([], [])
     agreed, gaps = [], []
     for name in SETS:
@@ -90,7 +91,8 @@ def _fingerprint_with(setting: Mapping[str, str], pretrained: Pretrained, kernel
     )
 
 
-def _open_peer(pretrained: Pretrained) -> _Embed:
+def open_peer(pretrained: Pretrained) -> _Embed:
+    """The embeddings of transformers, at the default side."""
     torch, sizes = import_extra(), pretrained.image_architecture
     peer = load_peer("AutoModel", pretrained)
     mean, deviation = torch.tensor(sizes.mean), torch.tensor(sizes.deviation)
