@@ -101,19 +101,22 @@ def write_adapter(folder, model):
     return folder
 
 
-@pytest.mark.parametrize("kind", ["bert", "distilbert", "numbers"])
+@pytest.mark.parametrize("kind", ["bert", "distilbert", "numbers", "head"])
 def test_transformers_classifies_as_the_exact_pass(libraries, tmp_path, kind):
     torch, transformers, peft = libraries
     base, table = tmp_path / "base", texts(30)
     write_distilled(base, transformers) if kind == "distilbert" else write_pretrained(base, BERT)
     if kind == "numbers":
         table = table.set_column(1, "price", pa.array([0.5, 2.5, 9.0] * 10))
-    model = model_of(plan(base, table))
+    model = model_of(plan(base, table, lora_layers=0 if kind == "head" else None))
     write_merged(model, tmp_path / "merged")
     coder = transformers.PreTrainedTokenizerFast.from_pretrained(tmp_path / "merged")
     merged = transformers.AutoModelForSequenceClassification.from_pretrained(tmp_path / "merged")
-    plain = transformers.AutoModel.from_pretrained(base)
-    adapted = peft.PeftModel.from_pretrained(plain, write_adapter(tmp_path / "adapter", model))
+    adapted = transformers.AutoModel.from_pretrained(base)
+    if kind != "head":
+        adapted = peft.PeftModel.from_pretrained(
+            adapted, write_adapter(tmp_path / "adapter", model)
+        )
     assert model.family.recipe is None
     head = model.family.lora.split(model.parameters)
     for row, text in enumerate(table["text"].to_pylist()[:4]):

@@ -16,7 +16,7 @@ from huggingface_hub import constants
 from compute.pretrained import hub as hub_module
 from compute.sdk.pretrained import open_pretrained
 from p2p_aios.errors import Invalid, Unavailable
-from tests.compute.pretrained.tiny import LLAMA, change, write_pretrained
+from tests.compute.pretrained.tiny import LLAMA, change, write_image_model, write_pretrained
 
 NAME, TOKEN, WEIGHTS = "owner/tiny", "hf_secret", "model.safetensors"
 
@@ -101,6 +101,15 @@ def hub(tmp_path, monkeypatch):
         monkeypatch.setattr(hub_module, "PAUSE_S", 0.01)
         monkeypatch.setenv("HF_TOKEN", TOKEN)
         yield hub
+
+
+def test_a_model_of_images_is_downloaded_without_a_tokenizer(hub, tmp_path):
+    hub.folder = write_image_model(tmp_path / "images")
+    base = open_pretrained(NAME)
+    assert base.takes_images
+    assert base.id == open_pretrained(hub.folder).id
+    asked = {path.rpartition("/")[2] for _, path, _ in hub.requests}
+    assert asked == {*base.hashes} == {"config.json", "preprocessor_config.json", WEIGHTS}
 
 
 def test_a_model_is_downloaded_once_and_the_library_of_the_hub_finds_it(hub):
