@@ -13,7 +13,12 @@ BATCH_CAPACITY: Final = 3
 
 
 def choose_kinds(
-    named: Iterable[JobKind] | None, *, has_data: bool, is_site: bool, has_batches: bool
+    named: Iterable[JobKind] | None,
+    *,
+    has_data: bool,
+    is_site: bool,
+    has_batches: bool,
+    has_app: bool = False,
 ) -> tuple[JobKind, ...]:
     """Only `has_batches` adds BATCH. Whoever allows studies has not agreed to public updates.
 
@@ -22,7 +27,8 @@ def choose_kinds(
     if named is None:
         named = () if is_site else USUAL_KINDS if has_data else (JobKind.STANDING,)
     kinds = set(named) - {JobKind.BATCH}
-    if not has_data and (is_site or JobKind.TRAIN in kinds or not has_batches):
+    is_idle = not has_app and (is_site or not has_batches)
+    if not has_data and (is_idle or JobKind.TRAIN in kinds):
         why = "name your data with --data; without it, a worker needs --allow-batch"
         raise Invalid("kinds_malformed", f"{why}, and can neither train nor be a site")
     return tuple(sorted(kinds | {JobKind.BATCH} if has_batches else kinds))

@@ -90,7 +90,11 @@ async def contribute(
     """
     source, given = await _open_source(nodes, key, folder, checked, ca_file), consent or Consent()
     allowed = choose_kinds(
-        kinds, has_data=data is not None, is_site=studies is not None, has_batches=bool(batches)
+        kinds,
+        has_data=data is not None,
+        is_site=studies is not None,
+        has_batches=bool(batches),
+        has_app=bool(studies and studies.app),
     )
     drafts = {name: MappingDraft().read(file) for name, file in (mappings or {}).items()}
     given_use = TableUse("", label, tuple(left_out), ())

@@ -28,6 +28,7 @@ from p2p_aios.store.writer import SerialWriter
 from p2p_aios.types.genesis import chain_id
 from testnet.folder.creation import Asked, prepare
 from testnet.folder.layout import layout_at
+from tests.compute.flower.apps import write_app
 from tests.compute.pretrained.tiny import write_pretrained
 from tests.live.test_gateway_ray import BASE, SHARD, rows
 from tests.node.entries import entry_of
@@ -68,7 +69,7 @@ SAMPLES: Final[dict[str, str]] = {
     "[TABLE...]": " ".join(f"--site={format_address(key.address)}" for key in (ALICE, BOB)),
     "--formula": "y ~ x",
     **{f"study {kind} --out": "result" for kind in ("describe", "regress", "survival", "follow")},
-    "study train --out": "result",
+    **{f"study {kind} --out": "result" for kind in ("train", "flower")},
     "--time": "x",
     "--event": "y",
     "--model": "model",
@@ -111,6 +112,7 @@ SAMPLES: Final[dict[str, str]] = {
     "--round": "0",
     "--version": "2",
     "WORKER": "bob",
+    "APP": "app",
     "DATE": "2012-01-01",
     "btc scan snapshot": "utxo.dat",
     "SOURCE": "shop.db",
@@ -239,6 +241,7 @@ def fill(folder: Path) -> None:
     (folder / "task.toml").write_text(example_task().replace("[64, 64, 10]", "[6, 8, 3]"))
     create_contract(folder / "contract")
     write_pretrained(folder / "tiny")
+    write_app(folder / "app")
     (folder / "north.json").write_bytes(encode_document(entry_of(0)))
     (folder / "base.bin").write_bytes(BASE)
     (folder / "test.bin").write_bytes(SHARD)

@@ -40,7 +40,7 @@ class AppOptions:
     ] = None
 
     def add_to(self, site: "StudyConsent", given: "Consent", *, has_data: bool) -> "StudyConsent":
-        """Raises typer.BadParameter, and as the checks of `InstalledApp`."""
+        """Raises Invalid(`flower_app_not_approved`), and as the checks of `InstalledApp`."""
         from compute.flower.child import InstalledApp
         from compute.flower.project import find_python, parse_config, read_project
 
@@ -49,7 +49,7 @@ class AppOptions:
         is_allowed = site.kinds & {"flower", "all"} and site.rules.allows_averaging
         if not (self.app and self.app_hash and is_allowed):
             why = "a Flower app needs --allow-study flower, --allow-averaging, --app and --app-hash"
-            raise typer.BadParameter(f"{why}; `aios worker app FOLDER` prints them")
+            raise Invalid("flower_app_not_approved", f"{why}; `aios worker app APP` prints them")
         if given.epsilon_max not in (None, float("inf")):
             raise refuse_epsilon()
         folder = read_project(self.app).folder

@@ -280,8 +280,7 @@ def join(
         urls = _accept(invite, chain, key, passphrase_file)
     given, keys = checked(consent.consent)(), unlock(key, passphrase_file)
     origins = tables.origins(use, reading, is_standalone=operators is None)
-    origin = next(iter(origins), None)
-    kept = work.folder or _default_folder(keys)
+    origin, kept = next(iter(origins), None), work.folder or _default_folder(keys)
     log_to_stderr()
     if operators is None:
         source = chain.source(urls, kept)
@@ -471,10 +470,8 @@ def _choose_kinds(
     named, has_batches = None if text is None else _parse_kinds(text), bool(batching.allow_batch)
     if named and JobKind.BATCH in named and not has_batches:
         raise Invalid("kinds_malformed", "the kind batch needs --allow-batch")
-    if app.app and not (tables.data or has_batches):
-        return ()
-    is_site = bool(studies.allow_study)
-    return choose_kinds(named, has_data=bool(tables.data), is_site=is_site, has_batches=has_batches)
+    has = {"has_data": bool(tables.data), "has_batches": has_batches, "has_app": bool(app.app)}
+    return choose_kinds(named, is_site=bool(studies.allow_study), **has)
 
 
 def _parse_kinds(text: str) -> tuple[JobKind, ...]:

@@ -1,0 +1,1 @@
+"""One Flower app in a study, and in Flower's own deployment."""

@@ -1,0 +1,25 @@
+"""`aios study flower` on a network of its own."""
+
+import pytest
+import safetensors.numpy
+
+from tests.compute.flower.apps import MESSAGES, PYTHON, needs_flower, write_app
+from tests.live.aios_here import AiosHere
+
+pytestmark = [pytest.mark.slow, needs_flower]
+
+
+def test_an_app_runs_from_its_own_environment_and_its_result_can_be_repeated(tmp_path):
+    code = MESSAGES.replace("10 * (site + 1)", "context.node_config['rows']")
+    code = code.replace("[site, 1]", "[site, context.node_config['num-partitions']]")
+    app, aios = write_app(tmp_path / "app", code), AiosHere({"AIOS_HOME": str(tmp_path / "home")})
+    (app / ".venv").symlink_to(PYTHON.parents[1])
+    out, key = tmp_path / "result", tmp_path / "key"
+    sites = "--node-config=rows=30", "--node-config=rows=10"
+    options = "--rounds=1", "--run-config=step.size=4", f"--save-key={key}"
+    result = aios("study", "flower", app, *sites, *options, "-o", out)
+    metrics = {row["metric"]: row["value"] for row in result["tables"]["metrics"]}
+    assert metrics == {"calls": 1, "round": 1, "pair[0]": 0.25, "pair[1]": 2, "seen": 1005}
+    assert safetensors.numpy.load_file(out / "model.safetensors")["weight"].tolist() == [[1005, 5]]
+    assert "<svg" in (out / "report.html").read_text()
+    assert aios("verify", "study", out, "--key-file", key)["steps"] == 5
