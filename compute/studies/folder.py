@@ -100,7 +100,7 @@ def present_report(
     texts = {REPORT_FILE: write_page(report, summary, result.warnings, [origin])}
     if report.card_metadata:
         texts |= write_card_files(report, summary, result.warnings, [origin])
-    files = {name: text.encode() for name, text in texts.items()}
+    files = {name: text.encode() for name, text in texts.items()} | dict(report.files)
     files |= {_file_name(name): _csv(table) for name, table in result.tables.items()}
     return PresentedStudy(result, report, summary, files)
 
@@ -152,7 +152,8 @@ def compare_texts(folder: Path, expected: dict[str, bytes], source: str) -> Iter
             yield fault.message
             continue
         # git may have changed the ends of the lines.
-        if given.splitlines() != content.splitlines():
+        is_text = not name.endswith(".safetensors")
+        if given != content and not (is_text and given.splitlines() == content.splitlines()):
             yield f"{folder / name} does not follow from {source}"
 
 
@@ -210,6 +211,8 @@ def _methods(proven: ProvenStudy, result: StudyResult) -> str:
         f"The {len(spec.sites)} sites kept their rows, and combined sums by secure aggregation "
         f"(AIOS, algorithm {spec.kind.name}, version {spec.kind.version})."
     )
+    if spec.kind.name == "flower":
+        return f"{sums} The least cohort was {rules.cohort_min} examples. No ε holds."
     if guarantee := _guarantee(result):
         return f"{sums} Each added a share of the noise, so no count is exact. {guarantee}"
     is_lifted = rules.allows_trees or rules.allows_wide_models or rules.allows_averaging
