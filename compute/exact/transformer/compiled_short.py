@@ -7,7 +7,7 @@ LLVM. It names no instruction, and so compiles for every processor. No sum can o
 from typing import Any, Final
 
 import numpy as np
-from llvmlite import ir
+from llvmlite import ir  # type: ignore[import-untyped]
 from numba import types
 from numba.core import cgutils
 from numba.core.registry import cpu_target
@@ -94,7 +94,7 @@ def _multiply(
                     out[i] = totals[row, i] * unit * own_units[i] + own_bias[i]
 
 
-@intrinsic  # type: ignore[untyped-decorator]
+@intrinsic
 def _add_span(_, totals, x, weights, first, tile, start, end):  # type: ignore[no-untyped-def]
     """Add to `totals` the products of the rows from `first` with a tile, over these pairs."""
     return types.void(totals, x, weights, first, tile, start, end), _write_span

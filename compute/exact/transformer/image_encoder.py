@@ -62,7 +62,8 @@ class ImageEncoder:
     def embed(self, pixels: Pixels) -> Float64s:
         """What transformers gives to a classifier: (images, embedding width).
 
-        pixels: (images, side, side, 3), red, green and blue. Raises as `ImageArchitecture.check_side`.
+        pixels: (images, side, side, 3), red, green and blue.
+        Raises as `ImageArchitecture.check_side`.
         """
         sizes = self.architecture
         sizes.check_side(pixels.shape[1])
