@@ -4,6 +4,9 @@ from abc import ABC, abstractmethod
 from collections.abc import Iterable, Sequence
 from typing import Protocol, runtime_checkable
 
+import numpy as np
+import numpy.typing as npt
+
 from compute.exact.forward import TrailWatch, score_rows
 from compute.exact.layout import GraphNodes, NamedShape
 from compute.exact.quantize import Float32s, Float64s, Int32s
@@ -86,6 +89,10 @@ class ModelFamily(ABC):
     @abstractmethod
     def tensors(self) -> tuple[NamedShape, ...]:
         """How the parameters are divided, in their order."""
+
+    def descended(self) -> bool | npt.NDArray[np.bool_]:
+        """Which parameters follow a gradient. The others are statistics of the rows."""
+        return True
 
     def add_outputs(self, graph: GraphNodes, parameters: Int32s, x: str) -> str | None:  # noqa: ARG002
         """`outputs` in float32, as nodes of an ONNX graph. None if the family has no graph."""

@@ -1,14 +1,18 @@
-"""Plans the neural network of a study, with the defaults of a task. Each site does so itself."""
+"""Plans the neural network of a study, mostly as a task would. Each site does so itself."""
 
-from typing import Any
+from dataclasses import replace
+from typing import Any, Final
 
 import numpy as np
 
-from compute.features.document import FeaturesDocument
+from compute.features.document import ClassLabel, FeaturesDocument
 from compute.planning.defaults import PATIENCE, ROUNDS, choose_plan
 from compute.planning.planner import planner_for
 from compute.planning.wishes import TaskWishes
 from compute.studies.averaging.planned import PlannedNetwork
+
+NARROW_WIDTH: Final = 128
+"""A wider layer curves the loss more, so SGD takes shorter steps."""
 
 
 def check_wishes(**asked: Any) -> TaskWishes:
@@ -21,11 +25,17 @@ def plan_network(features: FeaturesDocument, rows: int, asked: dict[str, Any]) -
 
     Raises Invalid, as the planner of the family does.
     """
-    wishes = check_wishes(**asked)
+    # Adam enlarges the tiny gradients of classes that a site lacks. A module may need it, though.
+    is_mlp = not asked.keys() & {"module", "base"}
+    is_sgd = is_mlp and isinstance(features.label, ClassLabel)
+    wishes = check_wishes(**({"optimizer": "sgd"} if is_sgd else {}) | asked)
     planner = planner_for(wishes)
     planner.check_machine("cpu")
     model, recipes = planner.make_model(features, [rows], wishes)
     chosen = planner.training(model, recipes, np.zeros((0, 0), np.float32), [rows], wishes)
     plan = choose_plan(model, [rows], wishes.privacy, chosen)
+    if is_mlp and wishes.rate is None and wishes.optimizer == "sgd":
+        share = min(1, NARROW_WIDTH / max(model.layers[1:]))
+        plan = replace(plan, learning_rate=max(1, round(plan.learning_rate * share)))
     patience = PATIENCE if chosen.patience is None else chosen.patience
     return PlannedNetwork(model, recipes, plan, chosen.rounds or ROUNDS, patience)

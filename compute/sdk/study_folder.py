@@ -8,7 +8,9 @@ from pathlib import Path
 from typing import Final
 
 from compute.export.drafts import FILE_MODE, list_place, open_draft
+from compute.export.manifest import BASE_FILE
 from compute.studies import folder as files
+from compute.studies.algorithms import find_algorithm
 from compute.studies.evidence import ProvenStudy, check_study, prove_study
 from compute.studies.protocol import SALT_BYTES
 from compute.studies.reports.blocks import StudyReport
@@ -79,7 +81,7 @@ async def save_study(
     if shown.has_model:
         from compute.studies.model_folder import joint_files
 
-        contents |= joint_files(proven, shown.result)
+        contents |= joint_files(proven, shown.result) | _name_base(proven)
         with_steps = bool(with_steps)
     with open_draft(Path(folder), check_study_place) as draft:
         for name, content in contents.items():
@@ -93,6 +95,16 @@ async def save_study(
         Path(folder), study, shown.result, shown.report, shown.summary, *pace, has_steps,
         shown.has_model,
     )  # fmt: skip
+
+
+def _name_base(proven: ProvenStudy) -> dict[str, bytes]:
+    """Where a base without a name is, if this process has opened it."""
+    base = find_algorithm(proven.agreement.spec.kind).needs(files.settings_of(proven)).base
+    if base is None or base.name:
+        return {}
+    from compute.pretrained.bases import find_opened
+
+    return {BASE_FILE: os.fsencode(opened.folder)} if (opened := find_opened(base)) else {}
 
 
 async def _open_result(client: Client, proven: ProvenStudy, key: KeyPair) -> bytes:

@@ -41,5 +41,7 @@ def _compare_model(folder: Path, own: set[str]) -> FileFindings:
         findings.differences.append(f"{folder / files.MANIFEST_FILE} does not fit its model")
     own = own | compare_exports(folder, manifest, model, findings)
     own |= {files.MANIFEST_FILE, files.FEATURES_FILE, files.BEST_FILE}
+    if model.traits.base and not model.traits.base.name:
+        own |= {files.BASE_FILE}
     name_others(folder, own | {files.RECIPE_FILE for _ in model.family.documents}, findings)
     return findings

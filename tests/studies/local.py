@@ -73,9 +73,10 @@ def frame_of(result, name):
     return pd.DataFrame(result.tables[name].rows, columns=result.tables[name].columns)
 
 
-def check_golden(name, algorithm, settings, frames, **options):
+def check_golden(name, algorithm, settings, frames, is_exact=True, **options):
     """Stored totals must give the stored questions and result, to the bit. Today's totals must give
-    nearly that result. AIOS_WRITE_VECTORS=1 writes the vectors of an unreleased version."""
+    nearly that result. AIOS_WRITE_VECTORS=1 writes the vectors of an unreleased version.
+    is_exact: false if the sites train in float32, so that today's totals depend on the machine."""
     course, steps = trace(algorithm, settings, frames, **options)
     totals, expected = VECTORS / f"{name}.totals.z", VECTORS / f"{name}.json"
     if os.environ.get("AIOS_WRITE_VECTORS"):
@@ -86,7 +87,7 @@ def check_golden(name, algorithm, settings, frames, **options):
     for total in json.loads(zlib.decompress(totals.read_bytes())):
         again.step(pack_vector(again.question.layout, total))
     assert outcome_of(again) == expected.read_text()
-    for table in again.result.tables:
+    for table in again.result.tables if is_exact else ():
         today, stored = (frame_of(each.result, table) for each in (course, again))
         pd.testing.assert_frame_equal(today, stored, rtol=1e-7)
 

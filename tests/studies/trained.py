@@ -9,7 +9,7 @@ import trio
 from compute.sdk.studies import order_study
 from compute.sdk.study_folder import save_study
 from compute.studies.algorithms import find_algorithm
-from compute.studies.protocol import join_study, steps_needed
+from compute.studies.protocol import join_study, message_bytes_needed, steps_needed
 from compute.studies.rows import SiteRows
 from compute.studies.sealing import box_key, result_secret
 from p2p_aios.crypto.hashing import sha256
@@ -51,6 +51,7 @@ async def conduct_training(
     await solo.act(*((site, offer) for site in SITES))
     chain, steps = (await client.chain())[0], steps_needed(find_algorithm(order.kind))
     spec = replace(request(ALICE, SITES), kind=order.kind, settings=order.settings, steps_max=steps)
+    spec = replace(spec, message_bytes_max=message_bytes_needed(find_algorithm(order.kind)))
     spec = replace(spec, result_key=box_key(result_secret(ALICE, spec)))
     (study,) = await solo.act((ALICE, spec))
     actions = tuple(join_study(chain, study, key, sha256(key.secret), rules) for key in SITES)

@@ -3,9 +3,11 @@
 from collections.abc import Sequence
 from dataclasses import dataclass, replace
 from functools import lru_cache
+from math import prod
 from typing import Any, Final
 
 import numpy as np
+import numpy.typing as npt
 
 from compute.exact.forward import fixed_outputs
 from compute.exact.layout import NamedShape
@@ -14,7 +16,7 @@ from compute.models import permission
 from compute.models.family import ModelFamily
 from compute.models.local_data import LocalData
 from compute.models.pytorch.running import import_extra, open_device, running, seeded
-from compute.models.pytorch.state import ModuleRecipe
+from compute.models.pytorch.state import ModuleRecipe, TensorRole
 from compute.privacy.dp_sgd import DpSgd
 from p2p_aios.errors import Invalid
 from p2p_aios.types.model import ModelSpec, RecipeTerms, TrainingPlan
@@ -93,6 +95,11 @@ class RecipeModuleFamily(ModelFamily):
 
     def tensors(self) -> tuple[NamedShape, ...]:
         return tuple(NamedShape(tensor.names[0], tensor.shape) for tensor in self.recipe.tensors)
+
+    def descended(self) -> npt.NDArray[np.bool_]:
+        tensors = self.recipe.tensors
+        sizes = [prod(tensor.shape) for tensor in tensors]
+        return np.repeat([tensor.role is TensorRole.TRAINED for tensor in tensors], sizes)
 
     def _scored_outputs(self, parameters: Int32s, x: Int32s) -> Int32s:
         """An update that leads to NaN gets a score, too."""

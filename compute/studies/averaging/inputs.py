@@ -7,19 +7,15 @@ from typing import Final
 import numpy as np
 
 from compute.exact.quantize import Int64s
-from compute.exact.tabular import TableGoal
 from compute.features import document as d
-from compute.features.choices import MISSING, FitChoices
-from compute.features.decision import sort_classes
 from compute.features.encoding import stamp_features
-from compute.features.fit import choose_terms
 from compute.features.inputs import CELLS_MAX, VALUE_MAX
-from compute.features.summary import TableSummary
 from compute.features.transform import transform
 from compute.models.local_data import LocalData
 from compute.studies.algorithm import Asking, StudyFacts, together
 from compute.studies.averaging.settings import NetworkSettings
 from compute.studies.rows import SiteRows, match_column
+from compute.studies.training import preparing
 from compute.studies.training.counting import RowScope, SiteTable
 from compute.studies.training.folds import FoldRule, plan_folds
 from compute.studies.training.labels import find_label, scale_label
@@ -76,7 +72,7 @@ def prepare_inputs(settings: NetworkSettings, study: StudyFacts) -> Asking[Netwo
         text = match_column(settings.text, study.kinds)
         if lacking := study.sites_with(text, "absent", "empty"):
             raise Invalid("unknown_column", f"{quoted(text)} has no texts at {listed(lacking)}")
-        # Folds need a column with codes. With the text as the person, its copies stay together.
+        # The table needs a column with codes. Copies of a text count as one person.
         stand_in, person = d.CategoryFeature(text, (), False), settings.person or text
         prepared = yield from _prepare_given([stand_in], person, settings, study)
         tokens = d.TokenFeature(text, settings.base, settings.max_tokens, False)
@@ -126,28 +122,22 @@ def _prepare_given(
     scope, name = RowScope(study.rows, settings.person), match_column(settings.label, study.kinds)
     label, target, classes = yield from find_label(name, settings.goal, scope, study)
     scope, numbers = replace(scope, label=label), [f for f in inputs if type(f) is d.NumberFeature]
-    (filled, beyond), label = yield from together(
-        scope.count(2, _count_sites, numbers), scale_label(scope, target, settings.goal, study)
+    _, (beyond,), label = yield from together(
+        preparing.check_sites(scope, study),
+        scope.count(1, _is_beyond, numbers),
+        scale_label(scope, target, settings.goal, study),
     )
-    if filled < study.rules.sites_min:
-        why = f"the sites demand rows with a label from {study.rules.sites_min} sites or more"
-        raise Invalid("cohort_too_small", why)
     if beyond:
         why = f"a module gets an array as it is, and needs it within ±{ARRAY_MAX}; scale it"
         raise Invalid("study_column_unfit", why)
-    choices = FitChoices(positive=settings.positive, threshold=settings.threshold)
-    terms = choose_terms(TableSummary((classes,)), label, choices)
-    features = d.FeaturesDocument(1, label, tuple(inputs), MISSING, ARRAY_MAX, *terms)
-    features = stamp_features(sort_classes(features))
+    features = preparing.settle_features(settings.table, label, tuple(inputs), (classes,), study)
+    features = replace(features, clip=ARRAY_MAX)
+    goal, outputs, rarest = preparing.choose_goal(settings.table, features, classes, study)
     rule = FoldRule(features, settings.seed, person, None)
-    rule, held, counts = yield from plan_folds(rule, study.rows, scope, study)
-    rows, outputs = int(counts.sum()), d.outputs_of(features)[0]
-    goal = TableGoal.MULTICLASS if outputs > 1 else TableGoal.REGRESSION
-    table = PooledTable(goal, outputs, (), (), rows, held, study.rules.cell_min)
+    rule, held, counts = yield from plan_folds(rule, rarest, scope, study)
+    table = PooledTable(goal, outputs, (), (), int(counts.sum()), held, study.rules.cell_min)
     return PreparedTable(features, table, {}, scope, rule, None)
 
 
-def _count_sites(site: SiteTable, numbers: Sequence[d.NumberFeature]) -> list[bool]:
-    """Whether it has rows, and whether it has values that would be clipped."""
-    is_beyond = any((np.abs(site.values(feature)) > ARRAY_MAX).any() for feature in numbers)
-    return [len(site.table) > 0, is_beyond]
+def _is_beyond(site: SiteTable, numbers: Sequence[d.NumberFeature]) -> list[bool]:
+    return [any((np.abs(site.values(feature)) > ARRAY_MAX).any() for feature in numbers)]

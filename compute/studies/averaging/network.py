@@ -4,7 +4,6 @@ from collections.abc import Iterator
 from contextlib import contextmanager
 from dataclasses import dataclass, field
 from decimal import Decimal
-from math import prod
 from typing import Final
 
 import numpy as np
@@ -15,7 +14,6 @@ from compute.export.model import AllowedFamily
 from compute.features.document import outputs_of
 from compute.models.family import ModelFamily
 from compute.models.opening import family_of
-from compute.models.pytorch.state import ModuleRecipe, TensorRole
 from compute.studies.algorithm import COUNT_BITS, Asking
 from compute.studies.averaging.inputs import HELD_FOLD, NetworkTable
 from compute.studies.averaging.planned import PlannedNetwork, as_allowed
@@ -191,10 +189,8 @@ def _find_start(network: JointNetwork, sites: int) -> Asking[Float64s]:
 def _momentum_of(network: JointNetwork) -> float | Float64s:
     """Running statistics get none: they are measured, not descended."""
     momentum = float(network.settings.server_momentum or 0)
-    if not momentum or (recipe := network.family.recipe_of(ModuleRecipe)) is None:
-        return momentum
-    by_tensor = [momentum * (tensor.role is TensorRole.TRAINED) for tensor in recipe.tensors]
-    return np.repeat(by_tensor, [prod(tensor.shape) for tensor in recipe.tensors])
+    with network.family.allowed():
+        return momentum and momentum * family_of(network.planned.spec).descended()
 
 
 def _fixed(weights: Float64s) -> Int32s:

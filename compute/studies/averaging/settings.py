@@ -1,5 +1,6 @@
 """What a submitter asks of a neural network. The options are those of a learning task."""
 
+import os
 from collections.abc import Sequence
 from dataclasses import dataclass, fields, replace
 from typing import Annotated, Any, Final
@@ -79,7 +80,9 @@ class NetworkSettings:
         asked = {name: getattr(self, name) for name in (*names, "optimizer", "schedule")}
         asked |= {name: float(text) for name in _DECIMALS if (text := getattr(self, name))}
         asked |= {"batch": self.batch, "epochs": self.epochs, "base": self.base and self.base.title}
-        return {name: value for name, value in asked.items() if value not in ("", ())}
+        if self.patience is None and float(self.server_momentum or 0):
+            asked["patience"] = 0  # With momentum, the loss goes up and down for a while.
+        return {name: value for name, value in asked.items() if value not in (None, "", ())}
 
 
 _SHARED: Final = ({f.name for f in fields(TrainSettings)} - {"model"}) & {
@@ -94,7 +97,7 @@ def make_settings(
     hidden: Sequence[int] | None = None,
     module: str | None = None,
     function: str | None = None,
-    base: str | None = None,
+    base: str | os.PathLike[str] | None = None,
     text: str | None = None,
     max_tokens: int | None = None,
     lora_layers: int | None = None,
@@ -126,18 +129,8 @@ def make_settings(
     counts |= {"rounds": rounds, "patience": patience, "epochs": epochs}
     counts |= {"optimizer": optimizer, "schedule": schedule}
     numbers: dict[str, Any] = {"rate": rate, "momentum": momentum, "weight_decay": weight_decay}
-    _refuse(
-        (model == "lora" and not base, "--model lora needs --base, a pretrained encoder"),
-        (base and model != "lora", "--base takes the options of a network only with --model lora"),
-        (module and model, "--module is the model, so leave out --model"),
-        (model not in (None, "mlp", "lora"), "a neural network is --model mlp, lora, or --module"),
-        (
-            base and not (label and text),
-            "--model lora needs --text and --label; it learns no chats",
-        ),
-        (not label, "give --label"),
-        (rounds not in (None, *range(1, ROUNDS_MAX + 1)), f"--rounds takes 1 to {ROUNDS_MAX}"),
-    )
+    _check_choice(model, module, base := base and os.fspath(base), label, text)
+    _refuse((rounds not in (None, *range(1, ROUNDS_MAX + 1)), f"--rounds takes 1 to {ROUNDS_MAX}"))
     code = {"hidden": hidden, "module": module, "function": function, "base": base, "text": text}
     load_part(f"{PLANNING}:check_wishes")(**counts, **numbers, **code, max_tokens=max_tokens)
     table = tables.make_settings(
@@ -181,6 +174,22 @@ def needs(settings: NetworkSettings) -> RowNeeds:
     if base:
         check_pretrained(base)
     return replace(tables.needs(settings.table), modules=settings.modules, base=base)
+
+
+def _check_choice(
+    model: str | None, module: str | None, base: str | None, label: str | None, text: str | None
+) -> None:
+    _refuse(
+        (model == "lora" and not base, "--model lora needs --base, a pretrained encoder"),
+        (base and model != "lora", "--base takes the options of a network only with --model lora"),
+        (module and model, "--module is the model, so leave out --model"),
+        (model not in (None, "mlp", "lora"), "a neural network is --model mlp, lora, or --module"),
+        (
+            base and not (label and text),
+            "--model lora needs --text and --label; it learns no chats",
+        ),
+        (not label, "give --label"),
+    )
 
 
 def _with_base(settings: NetworkSettings, name: str, max_tokens: int | None) -> NetworkSettings:

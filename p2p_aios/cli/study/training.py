@@ -30,12 +30,50 @@ class NetworkOptions(_OF_TASKS):  # type: ignore[misc]
     ] = None
 
 
+@dataclass(frozen=True)
+class PrivateOptions:
+    epsilon: Annotated[
+        float | None, option("NUMBER", "Differential privacy: a linear model from noisy sums.")
+    ] = None
+    delta: Annotated[float | None, option("NUMBER", "With --epsilon. Default: 1e-6.")] = None
+    schema: Annotated[
+        Path | None, option("FILE", "With --epsilon: the ranges and categories, as TOML.")
+    ] = None
+    public: Annotated[
+        Path | None, option("TABLE", "With --epsilon: public rows, in place of --schema.")
+    ] = None
+    colluders: Annotated[
+        int | None, option("N", "With --epsilon: it holds against so many sites. Default: 1.")
+    ] = None
+
+
+@dataclass(frozen=True)
+class BaseOptions:
+    base: Annotated[
+        str | None, option("MODEL", "A pretrained encoder for images or --text: a name or folder.")
+    ] = None
+    image: Annotated[
+        str | None, option("COLUMN", "With --base: the paths of the images. Default: file.")
+    ] = None
+    pixels: Annotated[
+        int | None, option("N", "With --base: resize images to N × N. Default: by the base.")
+    ] = None
+    window: Annotated[
+        str | None, option("LOW,HIGH", "With --base: black and white in 16-bit images.")
+    ] = None
+    max_tokens: Annotated[
+        int | None, option("N", "With --base: cut longer texts. Default: 256 for a head.")
+    ] = None
+
+
 @spread
 def train(
+    private: PrivateOptions,
+    based: BaseOptions,
+    network: NetworkOptions,
     study: StudyOptions,
     rules: DisclosureOptions,
     reading: TableReading,
-    network: NetworkOptions,
     label: Annotated[
         str | None, option("COLUMN", "What the model predicts. For images, by default: label.")
     ] = None,
@@ -67,34 +105,6 @@ def train(
     publish: Annotated[
         bool, option("", "Ask the sites to agree to `aios model publish`.", "--publish")
     ] = False,
-    epsilon: Annotated[
-        float | None, option("NUMBER", "Differential privacy: a linear model from noisy sums.")
-    ] = None,
-    delta: Annotated[float | None, option("NUMBER", "With --epsilon. Default: 1e-6.")] = None,
-    schema: Annotated[
-        Path | None, option("FILE", "With --epsilon: the ranges and categories, as TOML.")
-    ] = None,
-    public: Annotated[
-        Path | None, option("TABLE", "With --epsilon: public rows, in place of --schema.")
-    ] = None,
-    colluders: Annotated[
-        int | None, option("N", "With --epsilon: it holds against so many sites. Default: 1.")
-    ] = None,
-    base: Annotated[
-        str | None, option("MODEL", "A pretrained encoder for images or --text: a name or folder.")
-    ] = None,
-    image: Annotated[
-        str | None, option("COLUMN", "With --base: the paths of the images. Default: file.")
-    ] = None,
-    pixels: Annotated[
-        int | None, option("N", "With --base: resize images to N × N. Default: by the base.")
-    ] = None,
-    window: Annotated[
-        str | None, option("LOW,HIGH", "With --base: black and white in 16-bit images.")
-    ] = None,
-    max_tokens: Annotated[
-        int | None, option("N", "With --base: cut longer texts. Default: 256 for a head.")
-    ] = None,
 ) -> None:
     """Train a joint model: gradient-boosted trees, a linear model, or a neural network.
 
@@ -114,11 +124,10 @@ def train(
     given: dict[str, object] = {name: split_names(texts) for name, texts in lists.items() if texts}
     given |= {"label": label, "goal": goal, "model": model, "depth": depth, "rounds": rounds}
     given |= {"person": person, "time": time, "seed": seed, "group": group, "reweigh": reweigh}
-    given |= {"positive": positive, "threshold": threshold, "publish": publish, "epsilon": epsilon}
-    given |= {"delta": delta, "schema": schema, "public": public, "colluders": colluders}
-    given |= {"base": base, "image": image, "pixels": pixels, "window": window}
-    given |= {"max_tokens": max_tokens, **asdict(network), "hidden": parse_widths(network.hidden)}
-    if base and (texts := reading.texts_besides(label or "")):
+    given |= {"positive": positive, "threshold": threshold, "publish": publish}
+    given |= {**asdict(private), **asdict(based), **asdict(network)}
+    given["hidden"] = parse_widths(network.hidden)
+    if based.base and (texts := reading.texts_besides(label or "")):
         given["text"] = texts[0]
         reading = replace(reading, text=None) if study.site else reading
     kind, asked = choose_training(given, reading.options())

@@ -278,6 +278,13 @@ def test_the_submitter_pays_for_the_space_of_all_free_actions() -> None:
         world.block(world.free(ALICE, request()))
 
 
+def test_a_study_pays_for_the_large_result_that_validators_keep() -> None:
+    usual, large = (
+        RULEBOOK.fee_min(PARAMS, 0, request(message_bytes_max=mib << 20)) for mib in (4, 64)
+    )
+    assert large - usual >= 15 * 1024 * PARAMS.fee_per_byte
+
+
 def test_any_actions_end_a_study_once_and_pay_only_for_all_signatures() -> None:
     ends = set()
     for seed in range(30):
