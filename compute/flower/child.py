@@ -5,7 +5,6 @@ import os
 import re
 import signal
 import subprocess
-import time
 from collections.abc import Callable, Mapping
 from contextlib import suppress
 from dataclasses import dataclass, field
@@ -20,7 +19,7 @@ from p2p_aios.errors import Invalid, Unavailable
 from p2p_aios.system.children import PYTHON, child_environment
 from p2p_aios.system.process import ONE_THREAD
 
-POLL_S: Final = 0.02
+CHECK_S: Final = 0.25
 EXIT_S_MAX: Final = 3.0
 """After its reply. A thread of the app may keep it from ending by itself."""
 OUTPUT_BYTES_SHOWN: Final = 4096
@@ -131,7 +130,8 @@ class InstalledApp:
         with watch, suppress(subprocess.TimeoutExpired):
             while watch.poll() is None and not (folder / "reply").exists():
                 check()
-                time.sleep(POLL_S)
+                with suppress(subprocess.TimeoutExpired):
+                    watch.wait(CHECK_S)
             watch.wait(EXIT_S_MAX)
         return None if (folder / "reply").exists() else watch.returncode
 

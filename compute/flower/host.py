@@ -19,6 +19,7 @@ import sys
 import time
 import traceback
 from collections.abc import Mapping
+from contextlib import suppress
 from pathlib import Path
 from typing import Any, Final, NoReturn
 
@@ -56,7 +57,7 @@ def unpack_arrays(data: bytes) -> NamedArrays:
 
 class AppHost:
     def __init__(self, folder: Path, order: dict[str, Any]) -> None:
-        from flwr.common import Context, RecordDict
+        from flwr.app import Context, RecordDict
 
         self._folder, self._order = folder, order
         state = (folder / "state").read_bytes()
@@ -67,6 +68,9 @@ class AppHost:
             state=pickle.loads(state) if state else RecordDict(),
             run_config=order["run_config"],
         )
+        with suppress(ImportError):  # Without it, later releases of Flower make no new Message.
+            identity = pkgutil.resolve_name("flwr.supercore.task_identity:TaskIdentity")
+            identity.task_id, identity.run_id, identity.node_id = 1, order["run"], order["site"] + 2
         self._client = _load_client(order["clientapp"])
 
     def step(self) -> dict[str, Any]:
@@ -86,7 +90,7 @@ class AppHost:
         return reply
 
     def record(self) -> NoReturn:
-        from flwr.common import Context, RecordDict
+        from flwr.app import Context, RecordDict
         from flwr.server import ServerApp, workflow
         from flwr.server.server import Server, init_defaults
         from flwr.serverapp.strategy import Strategy
@@ -142,7 +146,8 @@ class AppHost:
         )
 
     def _record_legacy(self, strategy: Any, rounds: int) -> NoReturn:
-        from flwr.common import ConfigRecord, parameters_to_ndarrays
+        from flwr.app import ConfigRecord
+        from flwr.common import parameters_to_ndarrays
 
         _check_strategy(strategy)
         rounds = self._order["rounds"] or rounds
@@ -183,7 +188,7 @@ class AppHost:
         raise HostAnswer(plan | {"messages": messages, "momentum": options.get("server_momentum")})
 
     def _talk(self, phase: str, number: int, arrays: NamedArrays, config: Any, sent: Any) -> Any:
-        from flwr.common import ConfigRecord
+        from flwr.app import ConfigRecord
 
         arrays_key, config_key, weight_key = sent["keys"]
         config = ConfigRecord({**config, "server-round": number})
@@ -198,7 +203,7 @@ class AppHost:
     def _talk_legacy(
         self, phase: str, number: int, arrays: NamedArrays, config: Any, _: Any
     ) -> Any:
-        from flwr.common import ConfigRecord
+        from flwr.app import ConfigRecord
 
         verb = "fit" if phase == "train" else phase
         records = {"parameters": _record_of(arrays), "config": ConfigRecord(config)}
@@ -212,7 +217,7 @@ class AppHost:
         return content[f"{verb}res.num_examples"]["num_examples"], numbers
 
     def _ask(self, kind: str, number: int, records: dict[str, Any]) -> Any:
-        from flwr.common import Message, Metadata, RecordDict
+        from flwr.app import Message, Metadata, RecordDict
 
         self._order["doing"], context = f"{kind} of round {number}", self._context
         route = context.run_id, f"{kind}-{number}", 1, context.node_id, "", str(number)
@@ -233,7 +238,7 @@ class _IdleGrid:
         self.get_node_ids = lambda: list(range(2, sites + 2))
 
     def __getattr__(self, name: str) -> NoReturn:
-        _unsupported(f"the app's own strategy or loop, which uses Grid.{name},")
+        _unsupported(f"the app's own loop, which uses Grid.{name},")
 
 
 def _load_client(reference: str) -> Any:
@@ -273,7 +278,7 @@ def _is_own(part: Any) -> bool:
 
 
 def _record_of(arrays: NamedArrays) -> Any:
-    from flwr.common import Array, ArrayRecord
+    from flwr.app import Array, ArrayRecord
 
     return ArrayRecord({name: Array(array) for name, array in arrays.items()})
 

@@ -96,8 +96,8 @@ class SiteApp:
 
     def _check_going_on(self) -> None:
         self.check_approval()
-        if self.journal.study in self.site.unlisted:
-            raise Unavailable("flower_app_stopped", "the study has ended")
+        if self.site.is_stopped or self.journal.study in self.site.unlisted:
+            raise Unavailable("flower_app_stopped", "the study or the site has ended")
 
     @property
     def _app(self) -> InstalledApp:

@@ -57,6 +57,7 @@ class SiteHoldings:
         self._turn = trio.CapacityLimiter(1)
         self.unlisted: set[StudyId] = set()
         """Studies that the chain has ceased to list for this site. Their apps are stopped."""
+        self.is_stopped = False
 
     async def in_turn(self, work: Callable[[], T]) -> T:
         """One thread at a time, which ends its work also after a cancel. So no step is measured

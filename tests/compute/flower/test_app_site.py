@@ -14,15 +14,19 @@ import safetensors.numpy
 import trio
 
 from compute.contributor.approval.desk import RequestDesk
+from compute.contributor.approval.limits import USED
 from compute.contributor.approval.standing import StandingRule
 from compute.contributor.log.listing import read_entries
 from compute.contributor.log.store import SiteLog
+from compute.contributor.studies.app import SiteApp
+from compute.contributor.studies.used_rows import UsedRows
 from compute.privacy.accounts import find_accounts, name_place, read_account
 from compute.privacy.budget import PrivacyBudget
 from compute.sdk.contributing import StudyConsent
 from compute.sdk.studies import cancel_study, order_study, submit_study
 from compute.sdk.study_folder import save_study
 from compute.verify.study import verify_study
+from p2p_aios.crypto.keys import format_address
 from p2p_aios.types.privacy import UNBOUNDED
 from p2p_aios.types.studies import StopCause, StudyStatus
 from tests.compute.contributor.test_study_site import (  # noqa: F401
@@ -106,6 +110,10 @@ async def test_an_approved_app_keeps_its_state_over_a_restart_and_is_on_record(s
     assert {(it.table, it.version, it.rows) for it in sent} == {
         ("(Flower app)", install(sites.app).hash, None)
     }
+    memory, partner = UsedRows(sites.folders[0] / USED), format_address(KEYS[1].address)
+    use = SiteApp(None, None, None, None).use
+    assert not memory.concerns(use, [partner], 10)
+    assert "other partners" in memory.concerns(use, [partner, "another"], 10)[0]
     assert read_account(find_accounts(folder), name_place(sites.rows[0])).cost == UNBOUNDED
 
 
@@ -144,8 +152,13 @@ async def test_an_error_reaches_the_log_whole_and_the_submitter_by_its_kind(site
     assert 'File "./sums/app.py"' in caplog.text
 
 
-async def test_cancelling_stops_the_app_and_its_descendants(sites):
+async def test_stopping_the_site_or_the_study_ends_the_app_and_its_descendants(sites):
     id = await submit(sites, await sites.order(fault=HANG))
+    await sites.rig.until((sites.app / "pids").exists)
+    await sites.stop(0)
+    await sites.rig.until(lambda: are_gone(sites.app))
+    (sites.app / "pids").unlink()
+    await sites.start_app(0)
     await sites.rig.until((sites.app / "pids").exists)
     assert not are_gone(sites.app)
     await send(sites, cancel_study, id)

@@ -75,7 +75,10 @@ def test_too_few_examples_end_the_study_before_weights_leave(tmp_path):
     ("code", "named"),
     [
         ("class Mine(strategy.FedAvg): pass\nchoose = lambda _: Mine()", "own strategy Mine"),
-        ("choose = lambda grid: grid.send_and_receive([])", "Grid.send_and_receive"),
+        (
+            "choose = lambda it: [Message(RecordDict(), 2, 'train'), it.push_messages]",
+            "own loop",
+        ),
         ("choose = lambda _: strategy.FedMedian()", "the strategy FedMedian"),
         ("choose = lambda _: strategy.FedXgbBagging()", r"XGBoost \(FedXgbBagging\)"),
         (

@@ -54,7 +54,8 @@ def make_client(context: Context) -> Any:
     return DigitsClient(context).to_client()
 
 
-client, server = ClientApp(client_fn=make_client), ServerApp()
+client = ClientApp(client_fn=make_client)
+server = ServerApp()
 
 
 @server.main()  # type: ignore[untyped-decorator]
