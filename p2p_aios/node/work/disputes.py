@@ -6,7 +6,6 @@ from typing import ClassVar, Final
 
 from p2p_aios.errors import require
 from p2p_aios.ledger.activation.records import active_version
-from p2p_aios.ledger.agents.disputes import LONG_TIMES
 from p2p_aios.ledger.agents.records import DISPUTED_QUESTIONS, DISPUTES, Dispute, index_of
 from p2p_aios.ledger.learning.models import MODELS
 from p2p_aios.ledger.state import State, StateReader
@@ -29,6 +28,8 @@ from p2p_aios.types.workload import update_bytes_max
 
 REPEAT_S_MAX: Final = 900.0
 """A long chat takes minutes."""
+LONG_REPEAT_S_MAX: Final = 3600.0
+"""For an answer of version 2. No call to the gateway may ask for more."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -51,7 +52,7 @@ async def _repeat(tools: Tools, id: DisputeId) -> AnswerFinding:
         record = state.require(MODELS, number_key(require(dispute.model, "it is open")))
         learning = require(active_version(state, "learning"), "it has recorded the model")
     question = disputed.question
-    limit_s = REPEAT_S_MAX * (LONG_TIMES if question.version > 1 else 1)
+    limit_s = LONG_REPEAT_S_MAX if question.version > 1 else REPEAT_S_MAX
     request = RepeatAnswer(
         question, record.model, record.best, record.features, tools.bases, learning, disputed.rest
     )
