@@ -23,6 +23,7 @@ from p2p_aios.sdk import Client
 from p2p_aios.types.model import ModelKind, ModelSpec, Objective
 from p2p_aios.types.model_records import ImportModel
 from tests.compute.export.training import FEATURES, SPEC, TRAIN, train
+from tests.compute.images.pictures import COLOURS, coloured, saved, served_colours, write_model
 from tests.explorer.auditing import MARKUP, TERMS, tallies_of
 from tests.explorer.test_dao_pages import see
 from tests.explorer.test_explorer_access import AXE, AXE_SCRIPT, ask
@@ -120,4 +121,26 @@ async def test_a_person_with_a_key_asks_and_checks_the_receipt(tmp_path):
         await visit(browser, "receipt")
         await paste(browser, file.read_text())
         await see(browser, "The receipt is genuine", "=free")
+        nursery.cancel_scope.cancel()
+
+
+async def test_a_person_uploads_an_image_and_sees_its_pixels(tmp_path):
+    agent = HubAgent("colours", WORKER, served_colours(write_model(tmp_path / "colours")))
+    (tmp_path / "red.tif").write_bytes(saved(coloured("red", size=(700, 700)), "TIFF"))
+    (tmp_path / "notes.jpg").write_text("no image")
+    async with browsing(tmp_path / "browser") as browser, trio.open_nursery() as nursery:
+        url = await nursery.start(serve_hub, [agent], HubSettings(port=0))
+        await browser.send("Page.navigate", url=url)
+        await browser.until(field := "document.querySelector('[type=file]')")
+        element = (await browser.send("Runtime.evaluate", expression=field))["result"]["objectId"]
+        for name, words in (("notes.jpg", "this is no JPEG"), ("red.tif", "16 × 16 pixels")):
+            files = [str(tmp_path / name)]
+            await browser.send("DOM.setFileInputFiles", objectId=element, files=files)
+            await submit(browser, "form")
+            await see(browser, words)
+        assert await browser.run("document.querySelector('.result').innerText") == "red"
+        corner = "document.querySelector('canvas').getContext('2d').getImageData(15, 15, 1, 1).data"
+        assert await browser.run(f"[...{corner}]") == pytest.approx([*COLOURS["red"], 255], abs=12)
+        await browser.run(AXE_SCRIPT.read_text())
+        assert await ask(browser, AXE) == []
         nursery.cancel_scope.cancel()

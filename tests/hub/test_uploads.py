@@ -161,7 +161,7 @@ async def test_112_pixels_can_be_disputed_and_224_only_verified(chain, tmp_path,
     blobs = await record(chain, model := colour_model(tmp_path / "base", side))
     await chain.solo.act((VALIDATOR, AcceptBases(AcceptedBases((model.traits.base.id,)))))
     if side == 224:
-        with pytest.raises(Invalid, match="answer_undisputable.*200,717"):
+        with pytest.raises(Invalid, match=r"answer_undisputable.*200,717"):
             await chain.register("colours", bond=AIOS)
     agent = await chain.register("colours")
     async with open_hub([agent]) as url, HubClient(url) as hub:

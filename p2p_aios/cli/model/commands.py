@@ -9,7 +9,6 @@ from typing import TYPE_CHECKING, Annotated, Any, Final
 
 import typer
 
-from compute.images.folders import endangered
 from compute.planning.tables import open_table, refuse_overwriting, warn_of_text
 from p2p_aios.cli.fairness.measuring import fairness
 from p2p_aios.cli.model.adapt import adapt
@@ -216,9 +215,8 @@ def predict(
 ) -> None:
     """Predict the label of each row of a table, with the probability of each class, if any.
 
-    The result has one row for each row of the table, in the same order. Values that are unlike
-    those that the model has learned are counted in warnings. A model of images takes a folder, one
-    image, or a table with their paths.
+    The rows keep their order. Values unlike those that the model has learned are counted in
+    warnings. A model of images takes a folder, one image, or a table with their paths.
 
     \b
     aios model predict model new.csv -o predictions.csv
@@ -226,15 +224,9 @@ def predict(
     aios model predict leaves photos/ -o predictions.csv
     """
     from compute.export.model import write_predictions
-    from compute.export.place import own_paths
     from compute.features.document import image_of
 
-    if out is None and current().is_json:
-        raise typer.BadParameter("with --json, name a file for the predictions with --out")
-    if out is not None:
-        refuse_overwriting(out, endangered(file, out), flags.features, *own_paths(Path(model)))
-        if out.suffix.lower() in NOT_CSV:
-            raise typer.BadParameter(f"the predictions are CSV: name the file {out.stem}.csv")
+    _check_out(out, file, model, flags)
     trained = flags.load(model, last=last).with_decision(positive, threshold)
     trained.check_predicts()
     if feature := image_of(trained.features):
@@ -266,6 +258,18 @@ def predict(
     warn_of_text(trained.features, loaded, warn)
     if out is not None:
         emit_fields({"file": str(out), "rows": loaded.table.num_rows})
+
+
+def _check_out(out: Path | None, file: Path, model: str, flags: ModelFlags) -> None:
+    from compute.export.place import own_paths
+    from compute.images.folders import endangered
+
+    if out is None and current().is_json:
+        raise typer.BadParameter("with --json, name a file for the predictions with --out")
+    if out is not None:
+        refuse_overwriting(out, endangered(file, out), flags.features, *own_paths(Path(model)))
+        if out.suffix.lower() in NOT_CSV:
+            raise typer.BadParameter(f"the predictions are CSV: name the file {out.stem}.csv")
 
 
 @app.command()
