@@ -16,7 +16,7 @@ from compute.flower import host
 from compute.flower.project import AppConfig, AppProject, environment_missing, read_project
 from p2p_aios.codec.limits import Size
 from p2p_aios.errors import Invalid, Unavailable
-from p2p_aios.system.children import PYTHON, child_environment
+from p2p_aios.system.children import PYTHON, public_environment
 from p2p_aios.system.process import ONE_THREAD
 
 CHECK_S: Final = 0.25
@@ -138,7 +138,7 @@ class InstalledApp:
     def _environment(self) -> dict[str, str]:
         kept = {
             name: value
-            for name, value in child_environment().items()
+            for name, value in public_environment().items()
             if not _WITHHELD.search(name) and not _HAS_PASSWORD.search(value)
         }
         threads = dict.fromkeys(ONE_THREAD, str(self.threads or len(os.sched_getaffinity(0))))

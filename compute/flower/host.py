@@ -315,7 +315,7 @@ def main(folder: Path) -> None:
     except HostAnswer as answer:
         (reply,) = answer.args
     except (Exception, SystemExit) as fault:  # noqa: BLE001  # boundary: the app's own code
-        reply = {"error": type(fault).__name__, "doing": order.get("doing", "its start")}
+        reply = {"error": type(fault).__name__, "doing": order.get("doing", "loading")}
         reply["details"] = traceback.format_exc()
     (folder / "draft").write_text(json.dumps(reply))
     (folder / "draft").rename(folder / "reply")

@@ -77,9 +77,9 @@ def make(
     if not 0 < values <= VALUES_MAX or len(reply.arrays) > ARRAYS_BYTES_MAX:
         why = f"the start weights need 1 to {VALUES_MAX:,} values in {ARRAYS_BYTES_MAX >> 20} MiB"
         raise Invalid("flower_unsupported", f"{why}, not {values:,} in {len(reply.arrays) >> 20}")
-    strategy = plan["strategy"], round((plan["momentum"] or 0) * 1e6)
+    strategy = plan["rounds"], plan["strategy"], round((plan["momentum"] or 0) * 1e6)
     sent = json.dumps(changes), plan["messages"], len(reply.arrays), tuple(plan["ignored"])
-    return FlowerSettings(app.hash, plan["rounds"], *strategy, *sent), reply.arrays
+    return FlowerSettings(*(app.hash, *strategy, *sent)), reply.arrays
 
 
 def needs(settings: FlowerSettings) -> RowNeeds:

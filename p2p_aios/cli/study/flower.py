@@ -2,7 +2,7 @@
 
 from dataclasses import dataclass
 from pathlib import Path
-from typing import TYPE_CHECKING, Annotated, ClassVar
+from typing import TYPE_CHECKING, Annotated, Any, ClassVar
 
 import typer
 
@@ -73,7 +73,11 @@ def flower(
     sites = len(study.site or ()) or contributors or (len(configs) if configs[1:] else 3)
     if len(configs) not in (1, sites):
         raise typer.BadParameter(f"give --node-config once, or for each of the {sites} sites")
-    asked = {"rounds": rounds, "run_config": parse_config(run_config or ()), "sites": sites}
+    asked: dict[str, Any] = {
+        "rounds": rounds,
+        "run_config": parse_config(run_config or ()),
+        "sites": sites,
+    }
     apps = install_apps(folder, python, configs * (sites // len(configs)))
     if not study.detach:
         check_study_place(out)
@@ -83,6 +87,9 @@ def flower(
             if not study.site:
                 return print_saved(study_apps(apps, order, out, tell, study.save_key, study.keep))
     except Invalid as fault:
-        warn(*fault.details.get("whole", "").splitlines())
+        if whole := fault.details.get("whole"):
+            warn(*whole.splitlines())
+            if whole.rpartition("\n")[2].startswith("ModuleNotFoundError"):
+                warn(f"install the app's libraries: {apps[0].python} -m pip install -e {folder}")
         raise
     return study.submit(order, out)

@@ -179,3 +179,15 @@ def test_the_app_ends_when_its_site_is_killed(tmp_path):
     while not are_gone(tmp_path):
         assert time.monotonic() < gives_up_s
         time.sleep(0.05)
+
+
+async def test_withdrawing_the_approval_ends_the_app(sites):
+    await sites.start_app(0, needs_approval=True)
+    id = await submit(sites, await sites.order(fault=HANG))
+    await sites.rig.until(lambda: RequestDesk(sites.folders[0]).latest(id))
+    (shown,) = await sites.aios("worker", "requests", id.hex())
+    await sites.aios("worker", "approve", shown["id"], "--fingerprint", shown["fingerprint"])
+    await sites.rig.until((sites.app / "pids").exists)
+    await sites.aios("worker", "withdraw", shown["id"])
+    assert (await sites.ending(id))[:2] == (StopCause.DECLINED, "study_rejected")
+    assert are_gone(sites.app)
