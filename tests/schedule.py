@@ -39,7 +39,7 @@ LARGE = {
 }
 PATIENT = {
     *("test_bench_on_ray", "test_fine_tuning", "test_notebook", "test_pump_on_ray"),
-    *("test_recommendation", "test_scan_on_ray", "test_studies"),
+    *("test_recommendation", "test_scan_on_ray", "test_studies", "test_flower_study"),
 }
 """Live tests without close deadlines. They need no group. All other live tests are small."""
 CALCULATIONS = (
