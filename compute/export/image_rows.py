@@ -132,15 +132,22 @@ def find_paths(feature: ImageFeature, table: pa.Table) -> str:
     Raises Invalid(`column_missing`).
     """
     names = table.column_names
+    if any(map(_names_image, names)):
+        why = "the first row names an image, not a column; give --no-header"
+        raise Invalid("column_missing", why, columns=[feature.name])
     found = [
         name
         for name, column in zip(names, table.slice(0, LOOKED_AT_MAX).columns, strict=True)
-        if any(Path(str(cell).strip()).suffix.lower() in SUFFIXES for cell in column.to_pylist())
+        if any(map(_names_image, column.to_pylist()))
     ]
     own = TableColumns(table).spelling(feature.name)
     if own is not None and (own in found or not found):
         return own
-    if len(found or names) == 1:
+    if len(found or names) == 1 or (names and not table.num_rows):
         return str((found or names)[0])
     why = f"call the column with the paths of the images {feature.name!r}; the table has"
     raise Invalid("column_missing", f"{why} {listed(names)}", columns=[feature.name])
+
+
+def _names_image(cell: object) -> bool:
+    return isinstance(cell, str) and Path(cell.strip()).suffix.lower() in SUFFIXES

@@ -78,7 +78,6 @@ async def with_pixels(image: ImageFeature, arguments: Json, lifted: bytes) -> Js
         await send(json.dumps([image.side, image.window]).encode())
         await send(lifted if lifted and text == LIFTED else json.dumps(text).encode())
 
-    if (decoders := _DECODERS.get(None)) is None:
-        _DECODERS.set(decoders := trio.CapacityLimiter(DECODERS_MAX))
+    _DECODERS.set(decoders := _DECODERS.get(trio.CapacityLimiter(DECODERS_MAX)))
     async with decoders:
         return rest | {PIXELS: await ask_sandboxed("compute.images.upload", feed=feed)}

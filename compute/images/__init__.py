@@ -2,4 +2,5 @@
 calculation that others repeat.
 
 `folders` finds the files, `decoding` reads one, and `depth` maps more than 8 bits to 8.
+`upload` decodes the file of a stranger in a sandbox.
 """

@@ -84,7 +84,8 @@ def find_file(folder: Path, cell: str) -> Path:
     """The file that a cell names. Other systems spell accents and slashes otherwise."""
     plain = cell.strip().replace("\\", "/")
     names = (cell, plain, unicodedata.normalize("NFC", plain), unicodedata.normalize("NFD", plain))
-    return folder / next((name for name in names if os.path.exists(folder / name)), cell)
+    spelled = (os.fsdecode(name.encode(errors="surrogateescape")) for name in names)  # any locale
+    return folder / next((name for name in spelled if os.path.exists(folder / name)), cell)
 
 
 def endangered(source: Path, out: Path) -> Path | None:

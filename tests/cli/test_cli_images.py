@@ -5,6 +5,7 @@ import json
 import tracemalloc
 from io import StringIO
 from pathlib import Path
+from types import SimpleNamespace
 
 import numpy as np
 import pandas as pd
@@ -16,9 +17,12 @@ from compute.batch.calculating import answer_rows
 from compute.batch.models import choose_model
 from compute.export.model import load_model
 from compute.export.scoring import score_table
+from compute.features.encoding import encode_features
 from compute.images.decoding import read_image
 from compute.models.vision.family import embed_pixels
+from compute.planning.planner import planner_in_file
 from compute.pretrained.bases import open_base
+from compute.verify.judge import _read_features
 from p2p_aios.errors import Invalid
 from p2p_aios.types.batches import BatchTask
 from tests.compute.images.pictures import COLOURS, deep_png, png, write_model, write_photos
@@ -71,6 +75,10 @@ def test_one_image_and_a_table_of_paths(run, names):
     assert "row 2: the row names no file" in ran.err
     assert "gone.jpg: there is no such file" in ran.err
     Path("two.csv").write_text("a,b\nx.jpg,y.jpg\n")
+    Path("photos/bare.csv").write_text("\n".join(names))
+    assert "--no-header" in run("model", "predict", "model", "photos/bare.csv").err
+    ran = run("model", "predict", "model", "photos/bare.csv", "--no-header")
+    assert [row["prediction"] for row in rows_of(ran.out)] == TRUE
     Path("empty").mkdir()
     assert "column_missing" in run("model", "predict", "model", "two.csv").err
     assert "image_folder_unfit" in run("model", "predict", "model", "empty").err
@@ -153,6 +161,18 @@ def test_a_batch_embeds_images(run, names):
         table["embedding"] == (embed_pixels(open_base("base"), pixels) / 2**24).astype("f4")
     ).all()
     assert "✓ a local run: 6 of 6" in run("verify", "job", "out.parquet").out
+
+
+@pytest.mark.usefixtures("names")
+def test_no_task_is_planned_or_judged_with_images():
+    model = load_model("model")
+    with pytest.raises(Invalid, match="takes no images"):
+        planner_in_file(model.features, "recipe")
+    task, blob = SimpleNamespace(features=model.features.cid), encode_features(model.features)
+    with pytest.raises(Invalid, match="takes no images"):
+        _read_features(task, {task.features: blob}, 3)
+    with pytest.raises(Invalid, match="features_too_new"):
+        _read_features(task, {task.features: blob}, 2)
 
 
 @pytest.mark.usefixtures("names")

@@ -6,7 +6,7 @@ from dataclasses import replace
 import pytest
 import trio
 
-from compute.features.document import AnswerLabel, TokenFeature
+from compute.features.document import AnswerLabel, ImageFeature, TokenFeature
 from compute.features.encoding import encode_features, format_features
 from compute.sdk.models import export_model
 from p2p_aios.codec.cid import format_cid
@@ -39,6 +39,9 @@ MODEL_READS = [
 WORDS = "<img src=x> no column 'age'"
 TOKENS = TokenFeature("chat", PretrainedBase(f"a/b@{'0' * 40}", bytes(32), 2**33), 128, True)
 CHATS = replace(DOCUMENT, label=AnswerLabel("chat"), features=(TOKENS,))
+SCANS = replace(
+    DOCUMENT, version=2, features=(ImageFeature("file", TOKENS.base, 112, (-9, 2**32)),)
+)
 
 
 async def make_models(solo):
@@ -116,7 +119,7 @@ async def test_models_are_shown_found_and_downloaded(tmp_path):
             assert (tmp_path / name).read_bytes() == (tmp_path / "model" / name).read_bytes()
 
         grouped = replace(DOCUMENT, fairness=replace(TERMS, positive="yes"))
-        for document in (grouped, GROCERIES, CHATS):
+        for document in (grouped, GROCERIES, CHATS, SCANS):
             cid = format_cid(served.backend.blobs.put(encode_features(document)))
             make = f"{MAKER}.then((maker) => maker.makeFeatures('{cid}'))"
             assert bytes(await browser.run(f"{make}.then(Array.from)")) == format_features(document)

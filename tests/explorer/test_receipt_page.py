@@ -77,6 +77,7 @@ def changed(receipt):
         (text.replace("null", "1e999", 1), "malformed", "too large"),
         (good | {"input": {"text": "\ud800"}}, "malformed", "UTF-8"),
         (good | {"input": {"text": "x" * 70_000}}, "malformed", "larger than"),
+        (good | {"input": {"pixels": "A" * 200_704}}, "false", "The input is not"),
         ("[" * 100_000 + "]" * 100_000, "malformed", "nested"),
         (good | {"verified": True}, "malformed", "`verified`"),
         (claiming(is_ai_generated="yes"), "malformed", "`is_ai_generated`"),

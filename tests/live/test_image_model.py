@@ -64,7 +64,8 @@ def test_validators_repeat_parts_and_answers_from_their_pixels(net, tmp_path):
     with hub_in_thread([trio.run(open_agent)]) as url:
         asked = ("--image", "farms/red/red/0.png", "--hub", url, "--receipt", "true.json")
         aios("agent", "ask", "leaves", *asked)
-    assert "this answer again" in aios.run("verify", "answer", "true.json", "--recompute")[1]
+    told = aios.run("verify", "answer", "true.json", "--recompute")[1]
+    assert all(words in told for words in ("an image of 112 × 112 pixels", "this answer again"))
     true = read_receipt("true.json")
     output = true.output | {"decision": "pink"}
     false = signed_again(replace(true, output=output), alice, output=sha256(canonical(output)))

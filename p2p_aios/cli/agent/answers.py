@@ -3,6 +3,7 @@
 import json
 from collections.abc import Sequence
 from contextlib import suppress
+from math import isqrt
 from typing import Any, Final
 
 SHOWN_CHARS_MAX: Final = 600
@@ -29,6 +30,9 @@ def odd_fields(odd_values: Sequence[Any]) -> dict[str, str]:
 
 
 def brief(value: Any) -> str:
+    match value:
+        case {"pixels": str(pixels), **rest} if not rest and len(pixels) > SHOWN_CHARS_MAX:
+            return "an image of {0} × {0} pixels".format(isqrt(len(pixels) // 4))
     text = json.dumps(value, ensure_ascii=False)
     return text if len(text) <= SHOWN_CHARS_MAX else f"{text[:SHOWN_CHARS_MAX]}…"
 

@@ -22,7 +22,7 @@ const FEATURES = new Shapes({
     FeaturesDocument: record({
       version: "int",
       label: { variants: { 1: "ClassLabel", 2: "NumberLabel", 3: "AnswerLabel" } },
-      features: { list: { variants: { 1: "NumberFeature", 2: "CategoryFeature", 3: "DateFeature", 4: "TextFeature", 5: "VectorFeature", 6: "TokenFeature", 7: "BasketFeature" } } },
+      features: { list: { variants: { 1: "NumberFeature", 2: "CategoryFeature", 3: "DateFeature", 4: "TextFeature", 5: "VectorFeature", 6: "TokenFeature", 7: "BasketFeature", 8: "ImageFeature" } } },
       missing: TEXTS,
       clip: "int",
     }, optional("fairness", "FairnessTerms"), optional("decision", "DecisionRule")),
@@ -42,6 +42,7 @@ const FEATURES = new Shapes({
     ChatLayout: record({}, optional("prompt", "text"), REQUIRED),
     PretrainedBase: record({ name: "text", id: "hex", parameters: "int" }),
     BasketFeature: record({ name: "text", size: "int" }),
+    ImageFeature: record({ name: "text", base: "PretrainedBase", side: "int" }, optional("window", { list: "int" })),
     VectorFeature: record({ name: "text", size: "int" }),
     DateCycle: { words: { 1: "season", 2: "weekday", 3: "hour" } },
   },

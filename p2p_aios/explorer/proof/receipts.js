@@ -6,6 +6,7 @@ import { ProofFault } from "./fault.js";
 
 const VERSION = 2;
 const INPUT_BYTES_MAX = 60 << 10;
+const PIXELS_BYTES_MAX = 3 << 19;
 const NAME_BYTES_MAX = 64;
 const STRINGS = /"[^"\\]*(?:\\.[^"\\]*)*"(\s*:)?/g;
 
@@ -84,7 +85,7 @@ function checkFields(value, fields) {
 
 function findForgeries(shapes, { input, output, chain, claim, signer, signature }) {
   const [asked, answered] = [input, output].map((value) => utf8ToBytes(canonical(value)));
-  if (asked.length > INPUT_BYTES_MAX) throw new Error("its input is larger than an agent accepts");
+  if (asked.length > (Object.keys(input).join() === "pixels" ? PIXELS_BYTES_MAX : INPUT_BYTES_MAX)) throw new Error("its input is larger than an agent accepts");
   const digest = signingDigest("answer", hexToBytes(chain), shapes.encode("AnswerClaim", { ...claim, version: 1, rules: claim.version }));
   return [
     !isSigned(signer, digest, signature) && "The signature is not that of the signer.",

@@ -98,7 +98,7 @@ const Genuine = ({ given, receipt: { claim, input, output }, signer, agent, reco
     <${Command} text="aios verify answer answer.json --recompute" />
   <//>
   <div class="grid signed">
-    <${Card} title="Question" mark=${null}><${Signed} value=${input} /><//>
+    <${Card} title="Question" mark=${null}><${Signed} value=${withoutPixels(input)} /><//>
     <${Card} title="Answer" mark=${null}><${Signed} value=${output} /><//>
   </div>
   <div class="grid">
@@ -135,6 +135,11 @@ function WayBack({ record, task, weights }) {
     ]} />
   `;
 }
+
+/** In base64, a pixel has four characters. */
+const withoutPixels = (input) => (
+  Object.keys(input).join() === "pixels" && input.pixels?.length > 1000 ? { pixels: `an image of ${count(input.pixels.length >> 2)} pixels` } : input
+);
 
 /** An input or an output. Its names and texts are a stranger's: unlike `Value`, this reads no meaning into them. */
 const Signed = ({ value }) => html`
