@@ -146,9 +146,10 @@ def train(tables: Any = None, *, label: str | None = None, **options: Any) -> Jo
     """Trees, a linear model or a neural network. options: those of `aios study train`."""
     from compute.studies.training.outcome import unpack_outcome
 
-    reading = options.get("reading", DEFAULT_OPTIONS)
+    given = {f.name: options.pop(f.name) for f in fields(StudyWishes) if f.name in options}
+    reading = given.get("reading", DEFAULT_OPTIONS)
     kind, options = studies.choose_training({"label": label, **options}, reading)
-    result = _run(kind, tables, options)
+    result = _run(kind, tables, options | given)
     for text in result.warnings:
         warn(text, stacklevel=2)
     model = unpack_outcome(result._result)

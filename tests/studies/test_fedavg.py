@@ -20,6 +20,7 @@ from compute.studies.course import StudyCourse
 from compute.studies.ring import add_vectors
 from compute.studies.training.outcome import unpack_outcome
 from compute.verify.study import verify_study
+from p2p_aios import study
 from p2p_aios.errors import Invalid
 from p2p_aios.types.pretrained import AllowedBases
 from tests.compute.pretrained.tiny import BERT, DINOV2, write_image_model, write_pretrained
@@ -43,8 +44,7 @@ def sites_of(frames, settings, **allowed):
 
 def train_allowed(frames, settings, **allowed):
     course = begin(ALGORITHM, settings, len(frames), AVERAGING)
-    for _ in course.run_locally(sites_of(frames, settings, **allowed)):
-        pass
+    assert list(course.run_locally(sites_of(frames, settings, **allowed)))
     return course.result
 
 
@@ -177,6 +177,11 @@ def test_sites_that_plan_different_networks_stop(monkeypatch):
 def test_options_that_do_not_apply_are_refused_by_name(options, words):
     with pytest.raises(Invalid, match=f"wish_malformed.*{words}"):
         order_options(options)
+
+
+def test_the_python_function_keeps_its_own_options_apart():
+    with pytest.raises(Invalid, match="--depth cannot"):
+        study.train(PATIENTS, label="ill", model="mlp", depth=2, budget="1", quiet=True)
 
 
 def order_options(options):

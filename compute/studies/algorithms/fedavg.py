@@ -55,7 +55,7 @@ def conduct(settings: NetworkSettings, study: StudyFacts) -> Asking[StudyResult]
     if isinstance(label := inputs.features.label, NumberLabel):
         losses = [loss.sqrt() * Decimal(label.scale) for loss in losses]
     name = "rmse" if trivial is None else "log_loss"
-    shown = next((row for row in scores["metrics"].records() if row["metric"] == name), {})
+    shown = {row["metric"]: row for row in scores["metrics"].records()}.get(name, {})
     # A loss is a score, and is hidden with it.
     curve = [] if shown.get("estimate") is None else [*enumerate(map(float, losses), 1)]
     baseline = shown.get("baseline") if trivial is None else trivial

@@ -15,6 +15,7 @@ from compute.models.local_data import LocalData
 from compute.studies.algorithm import Asking, StudyFacts, together
 from compute.studies.averaging.settings import NetworkSettings
 from compute.studies.rows import SiteRows, match_column
+from compute.studies.scoring.attachment import CLASSES_MAX
 from compute.studies.training import preparing
 from compute.studies.training.counting import RowScope, SiteTable
 from compute.studies.training.folds import FoldRule, plan_folds
@@ -120,7 +121,7 @@ def _prepare_given(
 ) -> Asking[PreparedTable]:
     """As `prepare_table`, for features that need no sums. person: of the folds."""
     scope, name = RowScope(study.rows, settings.person), match_column(settings.label, study.kinds)
-    label, target, classes = yield from find_label(name, settings.goal, scope, study)
+    label, target, classes = yield from find_label(name, settings.goal, scope, study, CLASSES_MAX)
     scope, numbers = replace(scope, label=label), [f for f in inputs if type(f) is d.NumberFeature]
     _, (beyond,), label = yield from together(
         preparing.check_sites(scope, study),

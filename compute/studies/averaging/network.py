@@ -190,7 +190,7 @@ def _momentum_of(network: JointNetwork) -> float | Float64s:
     """Running statistics get none: they are measured, not descended."""
     momentum = float(network.settings.server_momentum or 0)
     with network.family.allowed():
-        return momentum and momentum * family_of(network.planned.spec).descended()
+        return momentum and np.where(family_of(network.planned.spec).descended(), momentum, 0.0)
 
 
 def _fixed(weights: Float64s) -> Int32s:

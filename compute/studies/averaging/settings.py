@@ -129,7 +129,8 @@ def make_settings(
     counts |= {"rounds": rounds, "patience": patience, "epochs": epochs}
     counts |= {"optimizer": optimizer, "schedule": schedule}
     numbers: dict[str, Any] = {"rate": rate, "momentum": momentum, "weight_decay": weight_decay}
-    _check_choice(model, module, base := base and os.fspath(base), label, text)
+    base = None if base is None else os.fspath(base)
+    _check_choice(model, module, base, label, text)
     _refuse((rounds not in (None, *range(1, ROUNDS_MAX + 1)), f"--rounds takes 1 to {ROUNDS_MAX}"))
     code = {"hidden": hidden, "module": module, "function": function, "base": base, "text": text}
     load_part(f"{PLANNING}:check_wishes")(**counts, **numbers, **code, max_tokens=max_tokens)
@@ -139,13 +140,13 @@ def make_settings(
         publish=publish,
     )  # fmt: skip
     numbers["server_momentum"] = server_momentum
+    counts |= {name: str(value) for name, value in numbers.items() if value is not None}
     settings = NetworkSettings(
         model="module" if module else model or "mlp",
         hidden=tuple(hidden or ()),
         module=module or "",
         function=function or "",
         **counts,
-        **{name: str(value) for name, value in numbers.items() if value is not None},
         **{name: getattr(table, name) for name in _SHARED},
     )
     if base and text:
