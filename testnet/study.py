@@ -121,11 +121,7 @@ def study_tables(
     sites: LocalSites, order: StudyOrder, out: Path, key_file: Path | None, tell: StudyListener
 ) -> SavedStudy:
     """One study, for callers without Trio. Raises AiosError; KeyboardInterrupt."""
-    check_study_place(out)
-    check_kept_folder(sites.keep, out)
-    if key_file and (os.path.lexists(key_file) or key_file.resolve().is_relative_to(out.resolve())):
-        why = f"--save-key needs a new file outside {out}: the key opens totals that show people"
-        raise Invalid("wish_malformed", why)
+    check_places(sites.keep, out, key_file)
     if sites.keep is None and json.loads(order.settings).get("publishes"):
         why = "with files, --publish needs --keep: a model is published on the chain of its study"
         raise Invalid("wish_malformed", why)
@@ -137,6 +133,15 @@ def study_tables(
         return None
 
     return run_blocking(work)
+
+
+def check_places(keep: Path | None, out: Path, key_file: Path | None) -> None:
+    """Raises Invalid(`wish_malformed`), and as `check_study_place` and `check_kept_folder`."""
+    check_study_place(out)
+    check_kept_folder(keep, out)
+    if key_file and (os.path.lexists(key_file) or key_file.resolve().is_relative_to(out.resolve())):
+        why = f"--save-key needs a new file outside {out}: the key opens totals that show people"
+        raise Invalid("wish_malformed", why)
 
 
 @asynccontextmanager
@@ -297,6 +302,7 @@ def _create_network(
     preset, rules = PRESETS["fast"], sites.rules
     block_ms = sites.block_ms or min(preset.block_interval_ms, network.BLOCK_MS * sites.validators)
     modules = (*sites.modules, *(module for order in orders for module in order.modules))
+    bases = tuple(dict.fromkeys(base for order in orders for base in order.bases))
     wish = Wish(
         nodes=sites.validators,
         workers=len(files),
@@ -305,6 +311,7 @@ def _create_network(
             preset, block_interval_ms=Millis(block_ms), epoch_blocks=network.EPOCH_BLOCKS
         ),
         worker_options=(CONSENT,) * len(files),
+        bases=bases if sites.keep else (),  # Its validators may have to judge an agent.
         search_path=(*network.search_path(), os.getcwd()) if modules else (),
     )
     layout.root.mkdir(mode=0o700, parents=True, exist_ok=True)
@@ -316,7 +323,7 @@ def _create_network(
         *(f"--min-cohort={rules.cohort_min}", f"--max-levels={rules.levels_max}"),
         *(f"--partner={format_address(site)}" for site in network.addresses_of(layout, plan)),
         *(f"--allow-module={module}" for module in modules),
-        *(f"--allow-base={base}" for order in orders for base in order.bases),
+        *(f"--allow-base={base}" for base in bases),
     ]
     for attachment in (order.attachment for order in orders if order.kind.name == "score"):
         from compute.studies.scoring.attachment import base_folders

@@ -17,9 +17,9 @@ from compute.images.folders import list_images, readable
 from compute.sdk.studies import StudyListener, StudyNews, StudyOrder
 from compute.studies.algorithm import read_settings
 from compute.studies.cohort import read_cohort
-from compute.studies.frozen.embedding import NAMED_MAX, NEEDS_WINDOW, embed_cells
-from compute.studies.frozen.preparing import read_cells
+from compute.studies.frozen.embedding import NAMED_MAX, embed_cells
 from compute.studies.frozen.settings import HeadSettings
+from compute.studies.frozen.usable import read_cells
 from p2p_aios.crypto.hashing import sha256
 from p2p_aios.crypto.keys import KeyPair
 from p2p_aios.errors import Invalid
@@ -54,13 +54,13 @@ async def embed_ahead(
             say(f"left out as no images: {listed([*map(readable, strays)])}")
         if has_images(path) and rows.incomplete:
             say(f"{rows.incomplete:,} of the images lie in no folder of a class, and are left out")
-        cells = read_cells(settings, rows)[1]
+        cells = read_cells(settings.encoder, rows)[1]
         shutil.rmtree(folder)
         rows = replace(rows, home=scratch, bases=AllowedBases(order.bases))
         embedded = embed_cells(settings.encoder, cells, rows, say)
-        for file, fault in embedded.faults.values():
-            if fault.code == NEEDS_WINDOW:
-                raise Invalid(fault.code, f"{readable(str(file))}: {fault.message}")
+        if embedded.unwindowed:
+            file, fault = embedded.unwindowed
+            raise Invalid(fault.code, f"{readable(str(file))}: {fault.message}")
         lines = [*embedded.name_faults()]
         if lines and len(lines) == len(cells):
             raise Invalid("image_damaged", f"no image of {quoted(site)} can be used. {lines[0]}")

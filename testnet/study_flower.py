@@ -13,11 +13,10 @@ from compute.contributor.studies.journal import KEYS
 from compute.flower.child import InstalledApp
 from compute.flower.project import AppConfig, find_python, read_project
 from compute.sdk.studies import StudyListener, StudyNews, StudyOrder
-from compute.sdk.study_folder import SavedStudy, check_study_place
+from compute.sdk.study_folder import SavedStudy
 from p2p_aios.errors import Invalid
 from p2p_aios.system.background import run_blocking
-from testnet.study import CONSENT_TEXT, LocalSites, SiteOptions, open_sites
-from testnet.train.preparation import check_kept_folder
+from testnet.study import CONSENT_TEXT, LocalSites, SiteOptions, check_places, open_sites
 
 APP_CONSENT: Final = (
     "the app is your own, so these sites approve it and allow averaging; it runs with your rights"
@@ -55,10 +54,7 @@ def study_apps(
 ) -> SavedStudy:
     """Raises as `study_tables`. These sites are the user's, so an app's error is given whole."""
     sites = LocalSites(name_app_sites(apps), keep=keep)
-    check_study_place(out)
-    check_kept_folder(keep, out)
-    if key_file and (os.path.lexists(key_file) or key_file.resolve().is_relative_to(out.resolve())):
-        raise Invalid("wish_malformed", f"--save-key needs a new file outside {out}")
+    check_places(keep, out, key_file)
 
     def retell(news: StudyNews) -> None:
         tell(StudyNews("note", APP_CONSENT) if news.text == CONSENT_TEXT else news)

@@ -156,6 +156,7 @@ def _decode(
                 "image_window_missing",
                 "this image has more than 8 bits a value, so its model must be trained with "
                 "--window LOW,HIGH: the values for black and white, such as 0,4095",
+                needs_window=True,
             )
         deep = DeepImage(opened, window)
         image = deep.image

@@ -14,6 +14,7 @@ from compute.studies.scoring.attachment import ModelOutline
 from compute.studies.scoring.questions import GroupWish
 from p2p_aios.codec.cid import format_cid
 from p2p_aios.errors import Invalid
+from p2p_aios.types.pretrained import PretrainedBase
 from p2p_aios.types.studies import SubmitStudy
 
 
@@ -60,6 +61,8 @@ def _spell(value: object) -> str:
             return f"{name} ({'cut at ' * has_bands}{_spell(values)})"
         case PopulationShare(column, level):
             return f"{column} = {level}"
+        case PretrainedBase():
+            return value.title
         case ModelOutline():
             return f"weights {format_cid(value.weights)}, threshold {value.threshold or 'default'}"
         case _ if is_dataclass(value) and str(value) == repr(value):

@@ -339,7 +339,7 @@ def _without_secrets(message: str, given: Sequence[str]) -> str:
     """The parser's message, unless it would repeat a word that may be a passphrase or a key."""
     if message.startswith("Got unexpected extra argument"):
         return "there are too many words for this command"
-    for word in given:
+    for word in (part for own in given for part in own.split("=", own.startswith("--"))):
         if len(word) > NAME_CHARS_MAX and word[:8] in message:
             return f"a word of {len(word)} characters is not valid here"
     return message

@@ -33,7 +33,7 @@ pytestmark = pytest.mark.slow
 def net(tmp_path, monkeypatch):
     monkeypatch.chdir(tmp_path)
     base = str(write_image_model(tmp_path / "base", DINOV2 | {"patch_size": 14, "image_size": 28}))
-    more = {"bases": (base,), "funds": ((KEYS[0].address, 1000 * AIOS),)}
+    more = {"funds": ((KEYS[0].address, 1000 * AIOS),)}
     monkeypatch.setattr(study, "Wish", partial(study.Wish, **more))
     farms, layout = write_farms(tmp_path / "farms", 12), layout_at(tmp_path / "net")
     options = ("--base", base, "--pixels", 112, "--publish", "--keep", "net", "-o", "leaves")

@@ -7,8 +7,8 @@ from PIL import Image
 
 from compute.studies.algorithm import read_settings
 from compute.studies.frozen.embedding import embed_cells
-from compute.studies.frozen.preparing import read_cells
 from compute.studies.frozen.settings import HeadSettings
+from compute.studies.frozen.usable import read_cells
 from p2p_aios.types.pretrained import AllowedBases
 from tests.studies.snapshots import snap
 
@@ -41,4 +41,4 @@ def settings_of(order):
 
 def embed(path, order, tell=lambda _: None, **more):
     rows, settings = site_rows(path, order, **more), settings_of(order)
-    return embed_cells(settings.encoder, read_cells(settings, rows)[1], rows, tell)
+    return embed_cells(settings.encoder, read_cells(settings.encoder, rows)[1], rows, tell)

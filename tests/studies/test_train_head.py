@@ -17,10 +17,13 @@ from compute.export.model import load_model
 from compute.images.decoding import read_image
 from compute.sdk.adapting import adapt_model
 from compute.sdk.studies import choose_training, order_study
+from compute.studies.algorithm import read_settings
+from compute.studies.algorithms import score
 from compute.studies.algorithms.train_head import ALGORITHM
 from compute.studies.frozen import embedding
 from compute.studies.frozen.copies import find_alike, join_rows, thumbnail_of
-from compute.studies.frozen.preparing import EmbeddedTable, read_cells
+from compute.studies.frozen.preparing import EmbeddedTable
+from compute.studies.frozen.usable import read_cells
 from compute.studies.training.outcome import unpack_outcome
 from compute.studies.wording import describe_request, describe_training
 from compute.verify.study import verify_study
@@ -96,6 +99,19 @@ def test_dinov2_learns_bean_leaves_from_sites_with_one_class(shared, tmp_path, m
     assert np.mean(model.predict(unseen) == [path.parent.name for path in unseen]) > 0.65
 
 
+def check_score_at_other_sites(folder, farms, base):
+    files = [path for farm in farms for path in farm.glob("*/*")]
+    hits = load_model(folder).predict(files) == [path.parent.name for path in files]
+    (farms[0] / "blue" / "torn.png").write_bytes(b"")
+    order = order_study("score", model=folder)
+    sites = [site_rows(farm, order, bases=AllowedBases((str(base),))) for farm in farms]
+    course = begin(score.ALGORITHM, read_settings(score.ScoreSettings, order.settings), 3)
+    list(course.run_locally([replace(rows, attachment=order.attachment) for rows in sites]))
+    metrics = {row[0]: row[1] for row in course.result.tables["metrics"].rows}
+    assert metrics["accuracy"] == pytest.approx(hits.mean())
+    assert [course.result.facts[name] for name in ("rows", "images_left_out")] == [60, 1]
+
+
 def test_the_folder_verifies_without_the_base_and_refuses_adapting(base, tmp_path):
     own = shutil.copytree(base, tmp_path / "base")
     (own / "config.json").write_text((own / "config.json").read_text() + "\n")  # another id
@@ -104,6 +120,7 @@ def test_the_folder_verifies_without_the_base_and_refuses_adapting(base, tmp_pat
     saved, key = save_training(tmp_path / "m", rows, kind="train-head", base=own, with_steps=True)
     assert len(load_model(saved.folder).predict(farms[0])) == 12
     assert "pipeline_tag: image-classification" in (saved.folder / "README.md").read_text()
+    check_score_at_other_sites(saved.folder, write_farms(tmp_path / "others", 20), own)
     with pytest.raises(Invalid, match="only trees and linear models"):
         adapt_model(saved.folder, farms[0], tmp_path / "adapted")
     shutil.rmtree(own)
@@ -229,7 +246,7 @@ def test_an_image_that_changes_during_a_study_ends_it(base, tmp_path):
     rows, settings = site_rows(farm, order), settings_of(order)
     picture("red", 5).save(farm / "blue/1.png")
     with pytest.raises(Invalid, match="has changed") as refusal:
-        embedding.embed_cells(settings.encoder, read_cells(settings, rows)[1], rows)
+        embedding.embed_cells(settings.encoder, read_cells(settings.encoder, rows)[1], rows)
     assert refusal.value.code == "study_rows_lost"
 
 

@@ -10,7 +10,7 @@ from compute.contributor.agent import Agent, Policy
 from compute.contributor.approval.desk import RequestDesk
 from compute.contributor.approval.limits import check_limits
 from compute.contributor.approval.tasks import TaskRequests
-from compute.contributor.data.origin import DataOrigin
+from compute.contributor.data.origin import DataOrigin, has_images
 from compute.contributor.enrolment import holding_folder
 from compute.contributor.loading import await_data, load_granted
 from compute.contributor.log.checking import keep_blocks
@@ -119,7 +119,8 @@ async def _run(
         if config.cluster is not None:
             opening = open_runner(config.cluster, config.policy.consent.device)
             _use_runner(agent, await stack.enter_async_context(opening))
-        if config.data is None or config.further or config.policy.needs_approval:
+        is_for_studies = config.policy.studies.kinds and any(has_images(o.place) for o in origins)
+        if config.data is None or config.further or config.policy.needs_approval or is_for_studies:
             # A table may be meant only for studies, and be too small or too large for training.
             for origin in origins:
                 agent.table(origin.name).unread = origin

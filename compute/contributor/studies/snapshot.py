@@ -240,10 +240,10 @@ class _RowSelection:
             self._incomplete += int(is_selected.sum() - is_used.sum())
             for sketcher in sketchers:
                 sketcher.add(rows, is_used)
-            part, name = pa.table(columns).filter(is_used), self._needs.images
-            if name and self.kinds[name] != "absent":
-                files = fix_files(part[name], self._origin.place)
-                part = part.set_column(part.column_names.index(name), name, files)
+            part, images = pa.table(columns).filter(is_used), self._needs.images
+            if images and self.kinds[images] != "absent":
+                files = fix_files(part[images], self._origin.place)
+                part = part.set_column(part.column_names.index(images), images, files)
             yield part
 
 

@@ -5,12 +5,13 @@ import re
 from collections.abc import Iterable, Sequence
 from dataclasses import dataclass, replace
 from decimal import localcontext
+from functools import partial
 from itertools import islice
 from typing import Any, Final
 
 from compute.export.model import load_model
 from compute.features.cells import tidy, value_key
-from compute.features.document import ClassLabel
+from compute.features.document import ClassLabel, image_of
 from compute.features.groups import choose_positive, split_listing
 from compute.studies.algorithm import Algorithm, Asking, StudyFacts, ask, in_slot, together
 from compute.studies.course import DECIMALS
@@ -68,7 +69,7 @@ def make_request(
     named = str(positive) if positive is not None else own.positive if own else None
     if named or groups or len(outline.classes) <= 2:
         named = choose_positive(features.label, named)
-    needs(settings := ScoreSettings(outline, label, named, groups))
+    needs(settings := ScoreSettings(outline, label, named, groups, bool(image_of(features))))
     return settings, attachment
 
 
@@ -100,17 +101,29 @@ def needs(settings: ScoreSettings) -> RowNeeds:
     inputs = {*map(column_key, model.columns)}
     settled = tuple(key if key in inputs else label for key in model.settled)
     columns = tuple(dict.fromkeys((*model.columns, *names))) if model.columns else None
-    return RowNeeds(columns, (label,), verbatim=True, settled=settled)
+    if settings.images and len(model.columns) != 1:
+        raise Invalid("study_malformed", "a model of images has one column")
+    images = model.columns[0] if settings.images else None
+    complete = (label, images) if images else (label,)
+    return RowNeeds(columns, complete, verbatim=True, settled=settled, images=images)
 
 
 def conduct(settings: ScoreSettings, study: StudyFacts) -> Asking[StudyResult]:
     """Raises Invalid: `unknown_column`, `cohort_too_small`, `groups_malformed`."""
-    rules, site_rules = study.rules, study.site_rules
     for name in (settings.label, *settings.model.columns, *(g.name for g in settings.groups)):
         own = match_column(name, study.kinds)
         if lacking := study.sites_with(own, "absent") if own in study.kinds else study.sites:
             why = f"column {quoted(name)} is not offered at {listed(lacking)}"
             raise Invalid("unknown_column", why)
+    if not settings.images:
+        return _score(settings, study)
+    from compute.studies.frozen.scoring import score_images  # Other models need no encoder.
+
+    return score_images(settings, study, partial(_score, settings))
+
+
+def _score(settings: ScoreSettings, study: StudyFacts) -> Asking[StudyResult]:
+    rules, site_rules = study.rules, study.site_rules
     consenting = tuple(site for site, own in enumerate(site_rules) if own.allows_site_figures)
     (rows, filled, unwilling, total), *columns = yield from together(
         ask(CountLabelled(settings, consenting)),

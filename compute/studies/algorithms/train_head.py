@@ -1,13 +1,15 @@
 """A linear head on a frozen encoder of images or texts, as from the pooled rows."""
 
+from functools import partial
 from typing import Final
 
 from compute.exact.tabular import LinearModel
 from compute.studies.algorithm import Algorithm, Asking, StudyFacts
 from compute.studies.census import CENSUS_STEPS_MAX
 from compute.studies.frozen.encoders import with_head
-from compute.studies.frozen.preparing import VALUES_MAX, on_embedded, prepare_embedded
+from compute.studies.frozen.preparing import VALUES_MAX, embed_rows, prepare_embedded
 from compute.studies.frozen.settings import HeadSettings, make_settings, needs
+from compute.studies.frozen.usable import on_embedded
 from compute.studies.result import ResultTable, StudyResult
 from compute.studies.rules import DisclosureRules
 from compute.studies.training.linear import fit_linear
@@ -28,7 +30,7 @@ def conduct(settings: HeadSettings, study: StudyFacts) -> Asking[StudyResult]:
     if settings.publishes and not study.rules.allows_publishing:
         why = "not all sites allow that a model is published (--allow-publishing)"
         raise Invalid("model_disclosive", f"{why}; leave out --publish")
-    return on_embedded(settings, _fit(settings, study))
+    return on_embedded(partial(embed_rows, settings), _fit(settings, study))
 
 
 def _fit(settings: HeadSettings, study: StudyFacts) -> Asking[StudyResult]:

@@ -35,7 +35,6 @@ BATCH_TEXTS: Final = 64
 PROGRESS_S: Final = 5.0
 NAMED_MAX: Final = 20
 """Unusable files that a command names. The log of a site names all."""
-NEEDS_WINDOW: Final = "image_window_missing"
 _READER: Final = b"1"
 """Raise it when `read_image` gives other pixels for a file, since caches have the old ones."""
 
@@ -51,6 +50,8 @@ class EmbeddedCells:
     is_clipped: npt.NDArray[np.bool_]
     faults: dict[int, tuple[Path, Invalid]] = field(default_factory=dict)
     """By row. They are for the site's owner alone."""
+    unwindowed: tuple[Path, Invalid] | None = None
+    """An image that needs a window. The rest is then incomplete."""
 
     def fill(self, row: int, value: bytes) -> None:
         end = 4 * len(self.vectors)
@@ -103,7 +104,7 @@ def embed_cells(
             if time.monotonic() >= told_s + PROGRESS_S:
                 told_s = time.monotonic()
                 tell(f"embedded {done:,} of {count:,} {noun}")
-    if NEEDS_WINDOW not in embedded.count_faults():
+    if not embedded.unwindowed:
         tell(f"embedded {done:,} of {count:,} {noun}{known}")
     return embedded
 
@@ -130,7 +131,8 @@ def _embed_new(
                 embedded.faults |= {
                     row: (FixedFile.parse(cells[row]).path, fault) for row in places
                 }
-                if fault.code == NEEDS_WINDOW:
+                if fault.details.get("needs_window"):
+                    embedded.unwindowed = embedded.faults[places[0]]
                     return
                 continue
             waiting.append((key, rest))

@@ -1,10 +1,8 @@
 """From a site's embedded rows to all that the linear learner needs: label, folds and weights."""
 
-import logging
-from collections.abc import Mapping, Sequence
-from dataclasses import dataclass, field, replace
-from operator import attrgetter
-from typing import Any, Final, TypeVar
+from collections.abc import Mapping
+from dataclasses import dataclass, replace
+from typing import Final
 from zlib import crc32
 
 import numpy as np
@@ -13,21 +11,19 @@ import pyarrow as pa
 from compute.exact.quantize import Float64s, Int64s
 from compute.exact.tabular import GAP, InputColumn
 from compute.features import document as d
-from compute.features.cells import read_texts
 from compute.features.inputs import CELLS_MAX, find_groups
-from compute.studies.algorithm import COUNT_BITS, Asking, StudyFacts, SumQuestion, together
+from compute.studies.algorithm import Asking, StudyFacts, together
 from compute.studies.frozen.copies import find_alike, join_rows
-from compute.studies.frozen.embedding import NEEDS_WINDOW, EmbeddedCells, embed_cells
+from compute.studies.frozen.embedding import EmbeddedCells
 from compute.studies.frozen.settings import HeadSettings
+from compute.studies.frozen.usable import count_embedded, embed_site
 from compute.studies.result import Figure, in_quotes
-from compute.studies.ring import SumLayout
 from compute.studies.rows import SiteRows, match_column
 from compute.studies.training import preparing
-from compute.studies.training.counting import RowScope, SiteTable, in_portions
+from compute.studies.training.counting import RowScope, in_portions
 from compute.studies.training.folds import FoldRule, plan_folds, scale_labels
 from compute.studies.training.labels import find_label, scale_label
 from compute.studies.training.linear import explain_excess
-from compute.studies.training.own_rows import OneChunk
 from compute.studies.training.profiles import profile_column
 from compute.studies.training.table import CodedRows, PooledTable
 from compute.studies.training.weighing import find_weights, place_rows
@@ -36,87 +32,19 @@ from p2p_aios.errors import Invalid
 CLASSES_MAX: Final = 100
 VALUES_MAX: Final = 520_000
 """Of one step, which then has under 4 MiB."""
-LEFT_OUT: Final = {
-    "image_damaged": "damaged or missing",
-    "image_too_large": "too large",
-    "image_unsupported": "of a kind that cannot be read",
-}
 _PLACE, _CASE = "\0place", "\0case"
 """Further columns: where a row's embedding is, and the name that it shares with its copies."""
 
-T = TypeVar("T")
 
-log = logging.getLogger(__name__)
-
-
-def on_embedded(settings: HeadSettings, asking: Asking[T]) -> Asking[T]:
-    """Its questions get only the rows that have an embedding."""
-    total: Any = None
-    while True:
-        try:
-            question = asking.send(total)
-        except StopIteration as end:
-            result: T = end.value
-            return result
-        total = yield OnEmbedded(question, settings)
-
-
-@dataclass(frozen=True, slots=True)
-class OnEmbedded:
-    question: SumQuestion
-    settings: HeadSettings = field(compare=False)
-
-    @property
-    def layout(self) -> SumLayout:
-        return self.question.layout
-
-    def measure(self, rows: SiteRows) -> Sequence[int]:
-        if OnEmbedded not in rows.memo:
-            rows.memo[OnEmbedded] = _embed_rows(self.settings, rows)
-        usable, embedded = rows.memo[OnEmbedded]
-        rows.memo[EmbeddedCells] = embedded
-        return self.question.measure(replace(rows, chunks=OneChunk(usable), count=len(usable)))
-
-
-def read_cells(settings: HeadSettings, rows: SiteRows) -> tuple[SiteTable, list[str]]:
-    """The site's rows, and the column that the encoder reads."""
-    site = SiteTable(pa.concat_tables(rows.chunks.map(attrgetter("table"))))
-    distinct = read_texts(site.column(settings.encoder.feature.name))
-    return site, [distinct.texts[place] for place in distinct.indices]
-
-
-def _embed_rows(settings: HeadSettings, rows: SiteRows) -> tuple[pa.Table, EmbeddedCells]:
-    site, cells = read_cells(settings, rows)
-    embedded = embed_cells(settings.encoder, cells, rows)
-    for line in embedded.name_faults():
-        log.warning("%s", line)
-    if NEEDS_WINDOW in embedded.count_faults():
-        why = "the site has images with more than 8 bits a value; give --window LOW,HIGH"
-        raise Invalid(NEEDS_WINDOW, why)
-    places = np.setdiff1d(np.arange(len(cells)), [*embedded.faults])
-    names = np.array([crc32(embedded.vectors[:, row].astype("<i4")) for row in places], np.int64)
+def embed_rows(settings: HeadSettings, rows: SiteRows) -> tuple[pa.Table, EmbeddedCells]:
+    """For `on_embedded`."""
+    site, embedded, places = embed_site(settings.encoder, rows)
+    names = np.array([crc32(embedded.vectors[:, row].astype("<i4").data) for row in places], int)
     _, firsts, equals = np.unique(names, return_index=True, return_inverse=True)
-    links = [
-        firsts[equals],
-        *([find_alike(embedded.thumbnails[places])] if settings.images else []),
-    ]
-    cases = join_rows(site.hashes(settings.person)[places] if settings.person else names, *links)
-    usable = site.table.take(places).append_column(_PLACE, [places]).append_column(_CASE, [cases])
-    return usable, embedded
-
-
-@dataclass(frozen=True, slots=True)
-class CountEmbedded:
-    """The usable rows, those with values outside the window, and the others by `LEFT_OUT`."""
-
-    @property
-    def layout(self) -> SumLayout:
-        return ((2 + len(LEFT_OUT), COUNT_BITS),)
-
-    def measure(self, rows: SiteRows) -> list[int]:
-        embedded: EmbeddedCells = rows.memo[EmbeddedCells]
-        faults = embedded.count_faults()
-        return [rows.count, int(embedded.is_clipped.sum()), *(faults[code] for code in LEFT_OUT)]
+    alike = [find_alike(embedded.thumbnails[places])] if settings.images else []
+    names = site.hashes(settings.person)[places] if settings.person else names
+    cases, usable = join_rows(names, firsts[equals], *alike), site.table.take(places)
+    return usable.append_column(_PLACE, [places]).append_column(_CASE, [cases]), embedded
 
 
 @dataclass(frozen=True, slots=True, eq=False)
@@ -154,22 +82,9 @@ def prepare_embedded(settings: HeadSettings, study: StudyFacts) -> Asking[Embedd
         why = f"a head on this base takes at most {CELLS_MAX // width:,} rows; choose with --where"
         raise Invalid("study_too_large", why)
     preparing.check_offered(asked, study)
-    usable, clipped, *faults = yield CountEmbedded()
-    study = replace(study, rows=usable)
-    study.warnings.extend(_warn(clipped, faults))
+    study, counts = yield from count_embedded(study)
     prepared = yield from in_portions(_prepare(settings, study))
-    counts = {"images_left_out": sum(faults), "images_clipped": clipped}
-    return replace(prepared, facts={**prepared.facts, **{k: n for k, n in counts.items() if n}})
-
-
-def _warn(clipped: int, faults: Sequence[int]) -> list[str]:
-    warnings = []
-    if parts := [f"{n:,} {why}" for n, why in zip(faults, LEFT_OUT.values(), strict=True) if n]:
-        warnings.append(f"Images were left out: {', '.join(parts)}. Each site's log names its own.")
-    if clipped:
-        why = "have values outside --window, which became black or white"
-        warnings.append(f"{clipped:,} of the images {why}.")
-    return warnings
+    return replace(prepared, facts={**prepared.facts, **counts})
 
 
 def _prepare(settings: HeadSettings, study: StudyFacts) -> Asking[EmbeddedTable]:

@@ -22,7 +22,7 @@ from compute.studies.rows import FILE_COLUMN, LABEL_COLUMN, RowNeeds, distinct_c
 from compute.studies.training import settings as training
 from compute.studies.training.settings import Several, TrainSettings, TrainTexts
 from p2p_aios.codec.limits import Range, Size
-from p2p_aios.errors import Invalid, require
+from p2p_aios.errors import Invalid
 from p2p_aios.types.fairness import SENSITIVE_MAX
 
 GOALS: Final = ("classification", "regression")
@@ -47,7 +47,9 @@ class HeadSettings:
 
     @property
     def encoder(self) -> FrozenEncoder:
-        return require(self.images or self.texts, "`needs` has checked it")
+        encoder: FrozenEncoder | None = self.images or self.texts
+        assert encoder is not None, "`needs` has checked it"
+        return encoder
 
     @property
     def training(self) -> TrainSettings:
@@ -113,8 +115,8 @@ def needs(settings: HeadSettings) -> RowNeeds:
     columns = training.needs(asked).columns
     if len(distinct_columns((column, *asked.sensitive))) == len(distinct_columns(asked.sensitive)):
         raise Invalid("study_malformed", "--group cannot name the column that the base reads")
-    images = column if settings.images else None
-    return RowNeeds(columns, (*asked.complete, column), verbatim=True, images=images)
+    images, base = column if settings.images else None, settings.encoder.feature.base
+    return RowNeeds(columns, (*asked.complete, column), verbatim=True, images=images, base=base)
 
 
 def _refuse(why: str, *options: object) -> None:

@@ -15,7 +15,6 @@ from compute.features.document import (
     NumberLabel,
     VectorFeature,
     basket_of,
-    image_of,
 )
 from compute.features.encoding import decode_features, encode_features
 from compute.features.model_fit import check_features_fit
@@ -65,9 +64,6 @@ class ModelOutline:
 
 def pack_model(model: TrainedModel) -> tuple[ModelOutline, bytes]:
     """Raises Invalid: `study_model_unfit`, `study_too_large`."""
-    if image_of(model.features):
-        why = "a study scores no model of images; each site can run `aios model score` by itself"
-        raise Invalid("study_model_unfit", why)
     family, weights = model.family, write_parameters(model.parameters)
     packed = AttachedModel(family.spec, encode_features(model.features), family.documents, weights)
     if len(attachment := schema.encode(packed)) > ATTACHMENT_BYTES_MAX:

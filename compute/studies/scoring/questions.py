@@ -37,6 +37,8 @@ LIKELIEST: Final = -1
 """In place of a positive class: the one that is predicted for the row."""
 PART_SIZE: Final = CELLS + 7
 """The cells of some rows, and then the sums of `_terms`."""
+OUTPUTS: Final = "\0outputs"
+"""The column in which a site has the outputs for its images."""
 
 ScoreSource = Callable[["CountScores | SumErrors", SiteRows], list[int]]
 """Scores a site's rows, and sums what the question adds for each `ScoredBatch`."""
@@ -58,6 +60,8 @@ class ScoreSettings:
     positive: FeatureText | None
     """As in `FairnessTerms`. More than two classes need none."""
     groups: Annotated[tuple[GroupWish, ...], Size(0, SENSITIVE_MAX)]
+    images: bool = field(default=False, compare=False)
+    """Whether the model's one column has the paths of images."""
 
     @property
     def watched(self) -> int:
@@ -217,7 +221,8 @@ def add_attached(question: CountScores | SumErrors, rows: SiteRows) -> list[int]
         if not settings.model.columns and table.num_columns > features.width:
             spelled = (TableColumns(table).spelling(group.name) for group in settings.groups)
             inputs = table.drop_columns([*filter(None, spelled)])
-        for z, _ in model.output_batches(inputs):
+        known = [(np.array(table[OUTPUTS].to_pylist(), np.int32), 0)] if settings.images else None
+        for z, _ in known or model.output_batches(inputs):
             part = slice(start, start := start + len(z))
             decided = decide(features.label, z, positive_of(features))
             groups = partial(_groups_of, settings, table=table[part])

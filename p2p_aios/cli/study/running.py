@@ -2,7 +2,7 @@
 
 import csv
 import shlex
-from collections.abc import Iterator
+from collections.abc import Iterator, Sequence
 from contextlib import contextmanager
 from dataclasses import dataclass
 from functools import partial
@@ -111,7 +111,9 @@ class StudyOptions:
         own = self.tables, reading.options(), rules.rules(), tuple(asked.get("allow_modules", ()))
         sites = LocalSites(*own, self.keep, public=asked.get("public"))
         with ending_as_interrupt():
-            return print_saved(study_tables(sites, order, out, self.save_key, tell))
+            return print_saved(
+                study_tables(sites, order, out, self.save_key, tell), order.modules[:1]
+            )
 
     def _submit(self, order: "StudyOrder", out: Path) -> None:
         from compute.sdk.studies import find_sites, parse_deadline, parse_sites, submit_study
@@ -163,7 +165,7 @@ def tell(news: "StudyNews") -> None:
         say(news.text, is_aside=news.event != "submitted")
 
 
-def print_saved(saved: "SavedStudy") -> None:
+def print_saved(saved: "SavedStudy", modules: Sequence[str] = ()) -> None:
     if current().is_json:
         tables = {name: table.records() for name, table in saved.result.tables.items()}
         place = {"event": "result", "study": saved.id.hex(), "folder": str(saved.folder)}
@@ -176,9 +178,10 @@ def print_saved(saved: "SavedStudy") -> None:
     if saved.has_model:
         folder = shlex.quote(str(saved.folder))
         new = "photos/" if "pipeline_tag: image" in saved.report.card_metadata else "new.csv"
+        allowing = "".join(f" --allow-module {shlex.quote(name)}" for name in modules)
         is_tabular = "model" not in saved.result.documents
         say(
-            f"use it:    aios model predict {folder} {new} -o predictions.csv",
+            f"use it:    aios model predict {folder} {new} -o predictions.csv{allowing}",
             *[f"at a site: aios model adapt {folder} own.csv -o adapted"] * is_tabular,
             f"check it:  aios verify model {folder}",
         )
