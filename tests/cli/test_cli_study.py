@@ -216,3 +216,13 @@ def test_a_request_is_shown_in_words(kind, options, columns):
     assert words.items() >= (options | {"cohort": "w > 1"}).items()
     assert sorted(words["columns_read"].split(", ")) == columns.split(", ")
     assert describe_request(replace(order, settings="{"))["settings"] == "{"
+
+
+@pytest.mark.parametrize("glue", [" ", "="])
+def test_a_long_value_hides_only_a_message_that_would_repeat_it(glue):
+    aios, word = AiosHere({}), "s3cret" * 8
+    asked = f"study describe {A} {B} --save-key{glue}{word}".replace("--site ", "--site=")
+    assert "only for files" in "".join(aios.run(*asked.split())[1:])
+    refusal = "".join(aios.run(*f"study describe a.csv --min-cell{glue}{word}".split())[1:])
+    assert "48 characters" in refusal
+    assert "s3cret" not in refusal

@@ -146,6 +146,15 @@ def test_unusable_files_are_counted_and_named_only_at_their_site(base, tmp_path,
     assert "patient" not in repr((trained.result, [question for question, _ in trained.steps]))
 
 
+def test_a_site_may_have_no_usable_image(base, tmp_path):
+    farms = write_farms(tmp_path, 12)
+    for path in farms[0].glob("*/*"):
+        path.write_bytes(b"")
+    assert train(farms, base=base).model.classes.tolist() == ["green", "red"]
+    with pytest.raises(Invalid, match="from 3 sites or more"):
+        train(farms, replace(WILLING, allows_two_sites=False), base=base)
+
+
 def test_a_table_of_paths_and_odd_names_give_the_model_of_the_folders(base, tmp_path):
     farms = write_farms(tmp_path / "farms", 12)
     expected = train(farms, base=base).model.parameters

@@ -18,6 +18,7 @@ import numpy as np
 from compute.export.model import load_model
 from compute.images.decoding import read_image
 from compute.images.folders import list_images
+from compute.models.pytorch.running import import_extra
 from compute.pretrained.bases import open_base
 from p2p_aios.errors import Invalid
 from p2p_aios.system.children import child_environment, python_command
@@ -42,6 +43,7 @@ def measure(
     if not all(map(find_spec, ("sklearn", "transformers"))):
         why = "this benchmark needs AIOS with the extras `bench` and `transformers`"
         raise Invalid("sklearn_missing", why)
+    import_extra("transformers", "transformers").logging.disable_progress_bar()
     open_base(encoding.BASE)
     bench = ImagesBench(data.absolute(), report)
     for name in part:
