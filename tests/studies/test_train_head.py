@@ -147,7 +147,7 @@ def test_unusable_files_are_counted_and_named_only_at_their_site(base, tmp_path,
 
 
 def test_a_site_may_have_no_usable_image(base, tmp_path):
-    farms = write_farms(tmp_path, 12)
+    farms = write_farms(tmp_path, 24)
     for path in farms[0].glob("*/*"):
         path.write_bytes(b"")
     assert train(farms, base=base).model.classes.tolist() == ["green", "red"]
