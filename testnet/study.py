@@ -21,7 +21,7 @@ import pyarrow.parquet as pq
 import trio
 
 from compute.contributor.data.origin import has_images
-from compute.contributor.studies.journal import read_study_key
+from compute.contributor.studies.journal import StudyJournal, read_study_key
 from compute.contributor.studies.snapshot import check_table
 from compute.export.model import as_table
 from compute.sdk import studies
@@ -29,7 +29,7 @@ from compute.sdk.studies import StudyListener, StudyNews, StudyOrder
 from compute.sdk.study_folder import SavedStudy, check_study_place, save_study
 from compute.studies.algorithm import write_settings
 from compute.studies.cohort import read_cohort
-from compute.studies.rows import RowNeeds, match_column
+from compute.studies.rows import ERROR_FILE, RowNeeds, match_column
 from compute.studies.rules import TABLE_TRAININGS, TRAININGS, DisclosureRules
 from p2p_aios.crypto.keys import KeyPair, format_address
 from p2p_aios.crypto.keystore import load_keystore
@@ -39,7 +39,7 @@ from p2p_aios.sdk import Client
 from p2p_aios.system.background import run_blocking
 from p2p_aios.system.files import make_parents, write_new
 from p2p_aios.system.terminal import escape
-from p2p_aios.tables.names import column_key, listed, quoted
+from p2p_aios.tables.names import column_key, default_name, listed, quoted
 from p2p_aios.tables.options import DEFAULT_OPTIONS, TableOptions
 from p2p_aios.tables.reader import read_table
 from p2p_aios.types.studies import StudySite
@@ -105,7 +105,14 @@ class StudyNetwork:
     async def run(self, order: StudyOrder, out: Path, key_file: Path | None = None) -> SavedStudy:
         """key_file: gets the study's key. Raises as `follow_study` and `save_study`."""
         id = await studies.submit_study(self.client, self.key, order, self.sites)
-        await studies.follow_study(self.client, id, self.key, self.tell)
+        try:
+            await studies.follow_study(self.client, id, self.key, self.tell)
+        except Invalid as fault:  # These sites are the user's, so the error of its code is shown.
+            for site, worker in zip(self.sites, self.plan.workers, strict=True):
+                kept = StudyJournal(self.layout.worker(worker.name), id).kept_file(ERROR_FILE)
+                if site.name == fault.details.get("site") and kept.exists():
+                    fault.details["whole"] = kept.read_text()
+            raise
         saved = await save_study(self.client, id, self.key, out, with_steps=bool(key_file) or None)
         if key_file is not None:
             secret = read_study_key(self.layout.worker(self.plan.workers[0].name), id)
@@ -275,7 +282,8 @@ def _check_files(files: Mapping[str, _SiteFile], order: StudyOrder) -> list[str]
         try:
             kinds, own = check_table(file.path, file.reading, order.needs, cohort)
         except Invalid as fault:
-            raise Invalid(fault.code, fault.message.replace(str(file.path), place)) from None
+            why = fault.message.replace(str(file.path), place)
+            raise Invalid(fault.code, why if place in why else f"{place}: {why}") from None
         notes += [note.replace(str(file.path), place) for note in own]
         present[name] = {column_key(column) for column in kinds if kinds[column] != "absent"}
     for column in order.needs.columns or order.needs.named:
@@ -285,6 +293,7 @@ def _check_files(files: Mapping[str, _SiteFile], order: StudyOrder) -> list[str]
             with suppress(Invalid):
                 kinds, _ = check_table(file.path, file.reading, RowNeeds(None), cohort)
                 why += f"; {quoted(lacking[0])} has {listed(list(kinds))}"
+                why += "; if its first row has the names, say --header" * (default_name(0) in kinds)
             raise Invalid("unknown_column", why)
     if order.kind.name in TABLE_TRAININGS:
         from testnet.study_values import check_values

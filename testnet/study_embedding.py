@@ -9,11 +9,11 @@ from pathlib import Path
 
 import trio
 
-from compute.contributor.data.origin import DataOrigin, has_images
+from compute.contributor.data.origin import DataOrigin
 from compute.contributor.data.tables import TableUse
 from compute.contributor.studies.snapshot import take_snapshot
 from compute.contributor.studies.used_rows import UsedRows
-from compute.images.folders import list_images, readable
+from compute.images.folders import readable
 from compute.sdk.studies import StudyListener, StudyNews, StudyOrder
 from compute.studies.algorithm import read_settings
 from compute.studies.cohort import read_cohort
@@ -23,7 +23,7 @@ from compute.studies.frozen.usable import read_cells
 from p2p_aios.crypto.hashing import sha256
 from p2p_aios.crypto.keys import KeyPair
 from p2p_aios.errors import Invalid
-from p2p_aios.tables.names import listed, quoted
+from p2p_aios.tables.names import quoted
 from p2p_aios.tables.options import TableOptions
 from p2p_aios.types.pretrained import AllowedBases
 
@@ -50,10 +50,6 @@ async def embed_ahead(
         memory = UsedRows(scratch / ".used")
         reader = KeyPair.from_secret(sha256(b"only datasets need a key"))
         rows = take_snapshot(folder, origin, reader, order.needs, cohort, memory).rows()
-        if has_images(path) and (strays := list_images(path).strays):
-            say(f"left out as no images: {listed([*map(readable, strays)])}")
-        if has_images(path) and rows.incomplete:
-            say(f"{rows.incomplete:,} of the images lie in no folder of a class, and are left out")
         cells = read_cells(settings.encoder, rows)[1]
         shutil.rmtree(folder)
         rows = replace(rows, home=scratch, bases=AllowedBases(order.bases))

@@ -8,13 +8,10 @@ from typing import Final
 
 import trio
 
-from compute.contributor.studies.app import ERROR
-from compute.contributor.studies.journal import KEYS
 from compute.flower.child import InstalledApp
 from compute.flower.project import AppConfig, find_python, read_project
 from compute.sdk.studies import StudyListener, StudyNews, StudyOrder
 from compute.sdk.study_folder import SavedStudy
-from p2p_aios.errors import Invalid
 from p2p_aios.system.background import run_blocking
 from testnet.study import CONSENT_TEXT, LocalSites, SiteOptions, check_places, open_sites
 
@@ -62,14 +59,7 @@ def study_apps(
     async def work(interruption: trio.CancelScope) -> SavedStudy | None:
         with interruption:
             async with open_sites(sites, [order], retell) as network:
-                try:
-                    return await network.run(order, out, key_file)
-                except Invalid as fault:
-                    for site, worker in zip(network.sites, network.plan.workers, strict=True):
-                        kept = (network.layout.worker(worker.name) / KEYS).glob(f"*.{ERROR}")
-                        if site.name == fault.details.get("site"):
-                            fault.details["whole"] = "".join(map(Path.read_text, kept))
-                    raise
+                return await network.run(order, out, key_file)
         return None
 
     return run_blocking(work)

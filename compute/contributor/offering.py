@@ -5,6 +5,7 @@ from typing import Final
 
 from p2p_aios.errors import Invalid
 from p2p_aios.types.compute import JobKind
+from p2p_aios.types.pretrained import AllowedBases
 
 USUAL_KINDS: Final = (JobKind.TRAIN, JobKind.EVALUATE, JobKind.AGGREGATE, JobKind.STANDING)
 CAPACITY: Final = 2
@@ -32,3 +33,17 @@ def choose_kinds(
         why = "name your data with --data; without it, a worker needs --allow-batch"
         raise Invalid("kinds_malformed", f"{why}, and can neither train nor be a site")
     return tuple(sorted(kinds | {JobKind.BATCH} if has_batches else kinds))
+
+
+def check_tunable(kinds: Iterable[JobKind], bases: AllowedBases, device: str) -> None:
+    """Only a worker that may be drawn for a fine-tuning needs PyTorch: heads and scores do not.
+
+    Raises as `check_trainable` and `open_base`.
+    """
+    if JobKind.TRAIN not in kinds or not bases.names:
+        return
+    from compute.models.lora.family import check_trainable
+    from compute.pretrained.bases import open_base
+
+    if bases.owners or not all(open_base(name).takes_images for name in bases.models):
+        check_trainable(device)

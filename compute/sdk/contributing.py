@@ -20,13 +20,12 @@ from compute.contributor.data.origin import DataOrigin
 from compute.contributor.data.tables import TableUse
 from compute.contributor.enrolment import settle_source
 from compute.contributor.examining import run_examiner
-from compute.contributor.offering import BATCH_CAPACITY, CAPACITY, choose_kinds
+from compute.contributor.offering import BATCH_CAPACITY, CAPACITY, check_tunable, choose_kinds
 from compute.contributor.orders import ChainSource
 from compute.contributor.registration import WorkerOffer
 from compute.contributor.standalone.own_cluster import OwnCluster
 from compute.contributor.standalone.running import StandaloneConfig, run_standalone
 from compute.contributor.studies.consent import StudyConsent
-from compute.models.lora.family import check_trainable
 from compute.pretrained.bases import accept_bases
 from compute.privacy.consent import Consent
 from compute.studies.rules import DisclosureRules
@@ -108,8 +107,8 @@ async def contribute(
     )
     bases = None
     if given.bases.names:
-        check_trainable(given.device)
         bases = await trio.to_thread.run_sync(accept_bases, given.bases)
+        check_tunable(allowed, given.bases, given.device)
     models = None
     if batches and batches.bases.names:
         batches.bases.check()

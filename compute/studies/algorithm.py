@@ -136,6 +136,18 @@ def ask(question: SumQuestion) -> Asking[list[int]]:
     return (yield question)
 
 
+def relay(inner: Generator[Any, Any, T], answer: Callable[[Any], Asking[Any]]) -> Asking[T]:
+    """Answer each question of `inner` by steps of another form."""
+    total = None
+    while True:
+        try:
+            question = inner.send(total)
+        except StopIteration as end:
+            result: T = end.value
+            return result
+        total = yield from answer(question)
+
+
 @dataclass(frozen=True, slots=True)
 class JointQuestion:
     parts: tuple[SumQuestion, ...]

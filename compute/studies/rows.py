@@ -19,6 +19,8 @@ from p2p_aios.types.pretrained import NONE_ALLOWED, AllowedBases, PretrainedBase
 CHUNK_ROWS: Final = 1 << 16
 MISSING: Final = -1
 UNLISTED: Final = -2
+ERROR_FILE: Final = "error"
+"""For `SiteRows.keep`: the whole error of the owner's code."""
 FILE_COLUMN: Final = "file"
 LABEL_COLUMN: Final = "label"
 """The columns of a folder of images."""

@@ -196,6 +196,8 @@ def _has_header(
 ) -> bool:
     if options.names and _are_same(top.cells, options.names):
         return True
+    if not options.names and {*map(column_key, top.cells)} & {*map(column_key, options.text)}:
+        return True  # Its user has named a column by it.
     body = [row for row in body if len(row.cells) == len(top.cells)]
     own = list(map(_kind, top.cells))
     kinds = _column_kinds(body or [top], len(own))

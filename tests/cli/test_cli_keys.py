@@ -10,6 +10,8 @@ import pytest
 
 from p2p_aios.cli.doctor.diagnosis import Finding, check_keys
 from p2p_aios.cli.main import hoist
+from p2p_aios.cli.shell.arguments import unlock
+from p2p_aios.cli.shell.session import open_session
 from p2p_aios.crypto.keys import format_address, parse_address
 from p2p_aios.crypto.keystore import generate_key, load_keystore, save_keystore
 from p2p_aios.crypto.pkcs8 import encode_pem
@@ -62,6 +64,8 @@ def test_passphrase_file(
     monkeypatch.setenv("AIOS_PASSPHRASE", "not this one: the file goes before it")
     assert run("key", "new", "carol").code == 0
     assert load_keystore(home / "keys" / "carol.pem", PASSPHRASE)
+    open_session(None, False, "")  # as for a command that has no --passphrase-file
+    assert unlock("carol", None) == load_keystore(home / "keys" / "carol.pem", PASSPHRASE)
 
 
 def test_passphrase_from_a_pipe(run: Run, home: Path) -> None:

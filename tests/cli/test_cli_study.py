@@ -20,6 +20,7 @@ from p2p_aios.cli.shell.table_options import TableReading
 from p2p_aios.crypto.keys import format_address
 from p2p_aios.errors import Invalid
 from p2p_aios.tables.options import TableOptions
+from p2p_aios.tables.reader import read_table
 from p2p_aios.types.studies import StopCause, StopStudy, StudyStatus
 from testnet.study import name_sites, spell_reading
 from testnet.study_values import check_values
@@ -226,3 +227,12 @@ def test_a_long_value_hides_only_a_message_that_would_repeat_it(glue):
     refusal = "".join(aios.run(*f"study describe a.csv --min-cell{glue}{word}".split())[1:])
     assert "48 characters" in refusal
     assert "s3cret" not in refusal
+
+
+def test_a_header_that_repeats_a_label_is_found_or_named():
+    rows = "spam,buy now\nham,see you\n" * 10
+    for name in ("h1.csv", "h2.csv"):
+        Path(name).write_text("spam,message\n" + rows)
+    said = "".join(AiosHere({}).run("study", "describe", "h1.csv", "h2.csv", "--by", "spam")[1:])
+    assert "say --header" in said
+    assert read_table(Path("h1.csv"), TableOptions(text=("Message",))).column_names[0] == "spam"

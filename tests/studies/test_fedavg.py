@@ -234,9 +234,10 @@ def test_a_module_gets_an_array_as_it_is_and_is_repeated_without_pytorch(tmp_pat
     ],
 )
 def test_a_module_that_does_not_fit_the_rows_is_refused(frames, words):
-    settings = ALGORITHM.make(frames[0].columns[-1], module=CNN)
+    settings, kept = ALGORITHM.make(frames[0].columns[-1], module=CNN), {}
     with pytest.raises(Invalid, match=words):
-        train_allowed(frames, settings, modules=frozenset({CNN}))
+        train_allowed(frames, settings, modules=frozenset({CNN}), keep=kept.__setitem__)
+    assert (b"Traceback" in kept.get("error", b"")) == words.startswith("module_broken")
 
 
 @needs_peft

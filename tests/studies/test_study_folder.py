@@ -11,6 +11,8 @@ import trio
 from compute.sdk.study_folder import save_study
 from compute.studies import evidence
 from compute.studies.algorithms.regress import ALGORITHM
+from compute.studies.reports.blocks import LinePlot, PlotLine
+from compute.studies.reports.plots import draw_lines
 from compute.verify.study import read_study, read_study_key, verify_study
 from p2p_aios.errors import Invalid
 from p2p_aios.ledger.studies.records import STUDIES
@@ -140,3 +142,9 @@ def test_a_key_is_read_as_editors_save_it_and_never_repeated(tmp_path):
     assert SALT.hex() not in refusal.value.message
     with pytest.raises(Invalid, match=r"there is no file .*s\.key"):
         read_study_key(tmp_path / "s.key")
+
+
+def test_a_constant_line_has_a_scale_and_rounds_are_whole():
+    drawn = draw_lines(LinePlot("t", "x", "y", [PlotLine("", [(1, 0.8), (2, 0.8)])], False, True))
+    assert ">0.75<" in drawn
+    assert ">1.2<" not in drawn

@@ -2,6 +2,7 @@
 
 import os
 import shutil
+import sys
 from dataclasses import replace
 from types import SimpleNamespace
 
@@ -13,6 +14,8 @@ from hypothesis import strategies as st
 from PIL import Image
 from sklearn.linear_model import LogisticRegression
 
+from compute.contributor.offering import check_tunable
+from compute.contributor.studies.snapshot import check_table
 from compute.export.model import load_model
 from compute.images.decoding import read_image
 from compute.sdk.adapting import adapt_model
@@ -20,14 +23,18 @@ from compute.sdk.studies import choose_training, order_study
 from compute.studies.algorithm import read_settings
 from compute.studies.algorithms import score
 from compute.studies.algorithms.train_head import ALGORITHM
+from compute.studies.cohort import parse_where
 from compute.studies.frozen import embedding
 from compute.studies.frozen.copies import find_alike, join_rows, thumbnail_of
 from compute.studies.frozen.preparing import EmbeddedTable
 from compute.studies.frozen.usable import read_cells
+from compute.studies.rows import RowNeeds
 from compute.studies.training.outcome import unpack_outcome
 from compute.studies.wording import describe_request, describe_training
 from compute.verify.study import verify_study
 from p2p_aios.errors import Invalid
+from p2p_aios.tables.options import TableOptions
+from p2p_aios.types.compute import JobKind
 from p2p_aios.types.pretrained import AllowedBases
 from tests.compute.pretrained import tiny
 from tests.ledger.studies.sites import request
@@ -142,7 +149,7 @@ def test_unusable_files_are_counted_and_named_only_at_their_site(base, tmp_path,
     assert trained.result.facts["images_left_out"] == 4
     assert trained.result.facts["rows_incomplete"] == 1
     assert "2 damaged or missing, 1 too large, 1 of a kind" in " ".join(trained.result.warnings)
-    assert "patient-4711" in caplog.text
+    assert all(name in caplog.text for name in ("patient-4711", "notes.txt", "no-class.png"))
     assert "patient" not in repr((trained.result, [question for question, _ in trained.steps]))
 
 
@@ -153,6 +160,21 @@ def test_a_site_may_have_no_usable_image(base, tmp_path):
     assert train(farms, base=base).model.classes.tolist() == ["green", "red"]
     with pytest.raises(Invalid, match="from 3 sites or more"):
         train(farms, replace(WILLING, allows_two_sites=False), base=base)
+
+
+def test_folders_of_splits_are_no_classes(base, tmp_path):
+    write_farms(tmp_path / "farm", 2, site_of=lambda _, number: ("Train", "test")[number])
+    with pytest.raises(Invalid, match="splits such as train and test"):
+        check_table(tmp_path / "farm", TableOptions(), RowNeeds(None), parse_where(""))
+    assert site_rows(tmp_path / "farm/Train", order_study("train-head", base=base)).count == 3
+
+
+def test_only_a_worker_that_may_fine_tune_needs_pytorch(base, bert, monkeypatch):
+    monkeypatch.setitem(sys.modules, "torch", None)
+    check_tunable([], AllowedBases((base, bert)), "cpu")
+    check_tunable([JobKind.TRAIN], AllowedBases((base,)), "cpu")
+    with pytest.raises(Invalid, match="torch is not installed"):
+        check_tunable([JobKind.TRAIN], AllowedBases((base, bert)), "cpu")
 
 
 def test_a_table_of_paths_and_odd_names_give_the_model_of_the_folders(base, tmp_path):
@@ -226,6 +248,7 @@ def test_deep_images_need_a_window_and_clipping_is_told(base, tmp_path):
     narrow = train(farms, base=base, window=(0, 1000))
     assert narrow.result.facts["images_clipped"] == 1
     assert narrow.model.features.features[0].window == (0, 1000)
+    assert "0 becomes 0 and 1000 becomes 255" in narrow.model.traits.use
 
 
 def test_the_cache_serves_the_same_bytes_and_may_be_damaged(base, tmp_path, home, monkeypatch):

@@ -17,14 +17,13 @@ from compute.privacy.accounts import name_place
 from compute.privacy.budget import PrivacyCharge
 from compute.studies.algorithm import read_settings
 from compute.studies.algorithms import find_algorithm
-from compute.studies.rows import SiteRows
+from compute.studies.rows import ERROR_FILE, SiteRows
 from p2p_aios.errors import Invalid, Unavailable, require
 from p2p_aios.types.privacy import UNBOUNDED
 from p2p_aios.types.studies import SubmitStudy
 from p2p_aios.units import ZERO_HASH, Hash
 
 OUTPUT: Final = "app-output"
-ERROR: Final = "app-error"
 """What the journal keeps for the owner."""
 _COLUMNS: Final = ("whatever the app reads",)
 """No standing rule that names columns covers this one."""
@@ -87,7 +86,7 @@ class SiteApp:
                 kept = self._app.call(order, given, journal.place, output, self._check_going_on)
             except Invalid as fault:
                 if (whole := fault.details.get("whole")) is not None:
-                    journal.keep_file(ERROR, whole.encode(errors="replace"))
+                    journal.keep_file(ERROR_FILE, whole.encode(errors="replace"))
                     for line in [*whole.splitlines(), f"all that it has printed is in {output}"]:
                         log.error("study %s: the app: %s", journal.study.hex()[:16], line)
                 raise

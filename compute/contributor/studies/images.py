@@ -2,23 +2,31 @@
 
 from collections.abc import Iterator
 from pathlib import Path
+from typing import Final
 
 import pyarrow as pa
 
 from compute.contributor.data.origin import has_images
 from compute.features.cells import CellUnfit, read_texts
-from compute.images.folders import find_file, list_images
+from compute.images.folders import find_file, list_images, readable
 from compute.studies.fixed_files import FixedFile, spell_path, unspell_path
 from compute.studies.rows import FILE_COLUMN, LABEL_COLUMN
 from p2p_aios.errors import Invalid
+from p2p_aios.tables.names import listed
 from p2p_aios.tables.options import TableOptions
 from p2p_aios.tables.scanning import UntypedTable
 from p2p_aios.units import Cid
 
+_SPLITS: Final = {"train", "training", "test", "testing", "val", "valid", "validation"}
+
 
 def open_folder(folder: Path, options: TableOptions) -> UntypedTable:
-    """A row for each image. Raises as `list_images`."""
+    """A row for each image. Raises Invalid(`image_folder_unfit`), and as `list_images`."""
     listing = list_images(folder)
+    labels = {label.lower() for label in listing.labels if label}
+    if labels <= _SPLITS and any(name.count("/") > 1 for name in listing.files):
+        why = "this folder has splits such as train and test, and no classes; name one of these"
+        raise Invalid("image_folder_unfit", why)
     cells = [*map(spell_path, listing.files)], listing.labels
     table = pa.table([pa.array(own, pa.string()) for own in cells], [FILE_COLUMN, LABEL_COLUMN])
 
@@ -27,6 +35,15 @@ def open_folder(folder: Path, options: TableOptions) -> UntypedTable:
 
     reading = TableOptions(text=(FILE_COLUMN, LABEL_COLUMN), missing=options.missing)
     return UntypedTable(folder, read, reading)
+
+
+def name_left_out(folder: Path) -> Iterator[str]:
+    """For the owner: the files that are no rows with a label. Raises as `list_images`."""
+    listing = list_images(folder)
+    loose = [name for name, label in zip(listing.files, listing.labels, strict=True) if not label]
+    for why, names in (("no images", listing.strays), ("in no folder of a class", loose)):
+        if names:
+            yield f"left out, as {why}: {listed([*map(readable, names)])}"
 
 
 def fix_files(cells: pa.ChunkedArray, place: Path | Cid) -> pa.Array:

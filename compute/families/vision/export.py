@@ -5,6 +5,7 @@ from typing import Final
 from compute.export.markup import quoted
 from compute.export.model import AllowedFamily
 from compute.export.traits import ExportTraits
+from compute.features.document import FeaturesDocument, image_of
 from compute.models.vision.recipe import VisionRecipe
 from p2p_aios.errors import require
 
@@ -25,19 +26,30 @@ from transformers import pipeline
 pipeline("image-classification", "merged")("photo.jpg")
 ```
 
-The base is not in this folder, and has its own licence. Its id is `{id}`."""
+{window}The base is not in this folder, and has its own licence. Its id is `{id}`."""
 
 
-def traits_of(family: AllowedFamily, _features: object) -> ExportTraits:
+def warn_of_window(features: FeaturesDocument) -> str:
+    """For whoever uses the merged model. Empty if nothing is lost."""
+    if not (window := (image := image_of(features)) and image.window):
+        return ""
+    return (
+        "transformers does not apply this model's window, and clips images of more than 8 bits. "
+        f"Convert them first, so that {window[0]} becomes 0 and {window[1]} becomes 255."
+    )
+
+
+def traits_of(family: AllowedFamily, features: FeaturesDocument) -> ExportTraits:
     recipe = require(family.recipe_of(VisionRecipe), "its recipe has chosen this family")
     repository = recipe.base.name.partition("@")[0]
+    lost = warn_of_window(features)
     metadata = {"pipeline_tag": "image-classification"}
     where = "" if repository else ", nor the path to it in base.txt"
     return ExportTraits(
         base=recipe.base,
         unchecked=(f"the pretrained base that other tools load{where}",),
         opening="It is ",
-        use=_USE.format(side=recipe.side, id=recipe.base.id.hex()),
+        use=_USE.format(side=recipe.side, id=recipe.base.id.hex(), window=lost and f"{lost}\n\n"),
         metadata=metadata | ({"base_model": quoted(repository)} if repository else {}),
         hub_limits=(16, 64),
     )

@@ -51,6 +51,7 @@ def _discloses(_settings: HeadSettings, rules: DisclosureRules) -> str:
     if not rules.allows_wide_models:
         return "The study ends without --allow-wide-models."
     return (
+        "No image, text or name of a file leaves, but the names of your classes do. "
         "The other sites see sums of embeddings for each class. The sums of a class that only you "
         "have are yours alone. Sums and weights can show whether a known image or text was used, "
         "and for a small class what it looks like. The model has no ε."

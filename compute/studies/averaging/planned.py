@@ -8,6 +8,7 @@ import logging
 from collections.abc import Iterator
 from contextlib import contextmanager
 from dataclasses import dataclass, field
+from traceback import format_exception
 from typing import Annotated, Final
 
 from compute.features.document import FeaturesDocument, outputs_of
@@ -18,7 +19,7 @@ from compute.pretrained.bases import find_base
 from compute.studies.algorithm import Asking, in_slot
 from compute.studies.averaging.settings import PLANNING, ROUNDS_MAX, NetworkSettings
 from compute.studies.ring import SumLayout
-from compute.studies.rows import SiteRows
+from compute.studies.rows import ERROR_FILE, SiteRows
 from compute.training.local import check_step
 from p2p_aios.codec import schema
 from p2p_aios.codec.cid import cid_of
@@ -141,6 +142,7 @@ def as_allowed(
             while cause.__cause__:
                 cause = cause.__cause__
             log.warning("%s has failed", settings.module, exc_info=cause)
+            rows.keep(ERROR_FILE, "".join(format_exception(cause)).encode(errors="replace"))
             why = (
                 f"{settings.module} has failed ({type(cause).__name__}; the site's log has more). "
             )

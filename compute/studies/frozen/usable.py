@@ -4,14 +4,14 @@ import logging
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass, field, replace
 from operator import attrgetter
-from typing import Any, Final, TypeVar
+from typing import Final, TypeVar
 
 import numpy as np
 import pyarrow as pa
 
 from compute.exact.quantize import Int64s
 from compute.features.cells import read_texts
-from compute.studies.algorithm import COUNT_BITS, Asking, StudyFacts, SumQuestion
+from compute.studies.algorithm import COUNT_BITS, Asking, StudyFacts, SumQuestion, ask, relay
 from compute.studies.frozen.embedding import EmbeddedCells, embed_cells
 from compute.studies.frozen.encoders import FrozenEncoder
 from compute.studies.ring import SumLayout
@@ -35,14 +35,7 @@ log = logging.getLogger(__name__)
 
 def on_embedded(embedder: RowEmbedder, asking: Asking[T]) -> Asking[T]:
     """Its questions get only the usable rows, and `EmbeddedCells` in their memo."""
-    total: Any = None
-    while True:
-        try:
-            question = asking.send(total)
-        except StopIteration as end:
-            result: T = end.value
-            return result
-        total = yield OnEmbedded(question, embedder)
+    return relay(asking, lambda question: ask(OnEmbedded(question, embedder)))
 
 
 @dataclass(frozen=True, slots=True)

@@ -36,8 +36,8 @@ class PlotAxis:
         share = (value - self.low) / (self.high - self.low or 1)
         return round(self.start + min(1, max(0, share)) * (self.end - self.start), 1)
 
-    def ticks(self) -> list[tuple[float, str]]:
-        step = round_step(Decimal(self.high - self.low or 1) / 7)
+    def ticks(self, is_whole: bool = False) -> list[tuple[float, str]]:
+        step = max(Decimal(is_whole), round_step(Decimal(self.high - self.low or 1) / 7))
         counts = range(ceil(Decimal(self.low) / step), floor(Decimal(self.high) / step) + 1)
         return [(self(float(n * step)), f"{float(n * step):,.8g}") for n in counts]
 
@@ -78,8 +78,10 @@ def draw_lines(plot: LinePlot) -> str:
     width = WIDTH // 2 if plot.has_diagonal or plot.is_detail else WIDTH
     xs, ys = (xs, ys) if plot.is_detail else ([0, *xs], [0, *ys])
     x = PlotAxis(min(xs), max(xs), 70, width - 24)
-    y = PlotAxis(min(ys), max(ys), 300, 8)
-    parts = [*_x_axis(x, x.ticks(), y.start, plot.x_axis), *_y_axis(y, x, plot.y_axis)]
+    margin = (abs(ys[0]) / 8 or 1) * (min(ys) == max(ys))
+    y = PlotAxis(min(ys) - margin, max(ys) + margin, 300, 8)
+    ticks = x.ticks(is_whole=all(isinstance(own, int) for own in xs))
+    parts = [*_x_axis(x, ticks, y.start, plot.x_axis), *_y_axis(y, x, plot.y_axis)]
     if plot.has_diagonal:
         parts.append(f'<path class="null" d="M{x.start} {y.start}L{x.end} {y.end}"/>')
 

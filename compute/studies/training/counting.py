@@ -16,7 +16,7 @@ from compute.features import cells
 from compute.features.choices import MISSING_KEYS
 from compute.features.document import ClassLabel, NumberLabel
 from compute.features.notation import ScaledColumn, read_values
-from compute.studies.algorithm import Asking, JointQuestion, SumQuestion
+from compute.studies.algorithm import Asking, JointQuestion, SumQuestion, relay
 from compute.studies.ring import SumLayout, layout_bytes
 from compute.studies.rows import SiteRows, match_column
 from compute.studies.training.summing import bits_for, pack_array, packed_layout, unpack_array
@@ -123,21 +123,18 @@ class CountInScope:
 
 def in_portions(asking: Asking[T]) -> Asking[T]:
     """Spread questions that share a step over several, if they exceed `STEP_BYTES`."""
-    total: Any = None
-    while True:
-        try:
-            question = asking.send(total)
-        except StopIteration as end:
-            result: T = end.value
-            return result
-        total, portion, size = [], list[SumQuestion](), 0
-        for part in _single_questions(question):
-            if portion and size + layout_bytes(part.layout) > STEP_BYTES:
-                total += yield JointQuestion(tuple(portion))
-                portion, size = [], 0
-            portion.append(part)
-            size += layout_bytes(part.layout)
-        total += yield JointQuestion(tuple(portion))
+    return relay(asking, _ask_portions)
+
+
+def _ask_portions(question: SumQuestion) -> Asking[list[int]]:
+    total, portion, size = list[int](), list[SumQuestion](), 0
+    for part in _single_questions(question):
+        if portion and size + layout_bytes(part.layout) > STEP_BYTES:
+            total += yield JointQuestion(tuple(portion))
+            portion, size = [], 0
+        portion.append(part)
+        size += layout_bytes(part.layout)
+    return total + (yield JointQuestion(tuple(portion)))
 
 
 def mix_bits(values: Int64s) -> Int64s:

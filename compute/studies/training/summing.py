@@ -8,7 +8,7 @@ from typing import Any, Protocol, TypeVar
 import numpy as np
 
 from compute.exact.quantize import Int64s
-from compute.studies.algorithm import Asking
+from compute.studies.algorithm import Asking, relay
 from compute.studies.course import DECIMALS
 from compute.studies.ring import SumLayout, halves_of, layout_values
 from compute.studies.rows import SiteRows
@@ -53,14 +53,10 @@ def answer_all(asking: Generator[Any, Any, T], answer: Callable[[Any], object]) 
 
 
 def across_sites(learner: Summing[T], coder: RowCoder) -> Asking[T]:
-    total: Any = None
-    while True:
-        try:
-            question = learner.send(total)
-        except StopIteration as end:
-            result: T = end.value
-            return result
-        total = unpack_array(question.layout, (yield PackedQuestion(question, coder)))
+    def answer(question: ArrayQuestion) -> Asking[Int64s]:
+        return unpack_array(question.layout, (yield PackedQuestion(question, coder)))
+
+    return relay(learner, answer)
 
 
 @dataclass(frozen=True, slots=True)

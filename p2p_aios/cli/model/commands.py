@@ -115,10 +115,13 @@ def export(
     current().signers.append(owning.unlock)
     if is_merged:
         from compute.families.lora.merged import write_merged
+        from compute.families.vision.export import warn_of_window
 
         if with_rounds or may_replace or days is not None:
             raise typer.BadParameter("--merged does not work with --with-rounds, --force or --days")
-        write_merged(flags.load(model), out)
+        write_merged(trained := flags.load(model), out)
+        if lost := warn_of_window(trained.features):
+            warn(f"warning: {lost}")
         emit_fields({"folder": str(out)})
         return
     from compute.sdk.models import check_providers, describe_deal, export_model, keep_model

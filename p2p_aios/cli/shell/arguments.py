@@ -184,7 +184,8 @@ def read_passphrase(file: Path | None, question: str, *, is_new: bool = False) -
         return read_first_line(file)
     if (given := os.environ.get("AIOS_PASSPHRASE")) is not None:
         return given
-    return ask_secret(question, "use --passphrase-file, or set AIOS_PASSPHRASE", is_new=is_new)
+    instead = "set AIOS_PASSPHRASE_FILE or AIOS_PASSPHRASE; most commands take --passphrase-file"
+    return ask_secret(question, instead, is_new=is_new)
 
 
 def ask_secret(question: str, instead: str, *, is_new: bool = False) -> str:
@@ -224,7 +225,9 @@ def unlock(name: str, passphrase_file: Path | None) -> KeyPair:
     path, unlocked = key_path(name), current().unlocked
     if path not in unlocked:
         keystore, question = read_keystore(path), f"Passphrase of {name}"
-        passphrase = read_passphrase(passphrase_file, question) if keystore.is_encrypted else None
+        named = os.environ.get("AIOS_PASSPHRASE_FILE")  # Not every command has the option.
+        file = passphrase_file or (Path(named) if named else None)
+        passphrase = read_passphrase(file, question) if keystore.is_encrypted else None
         unlocked[path] = keystore.open(passphrase)
     return unlocked[path]
 

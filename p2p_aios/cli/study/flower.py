@@ -7,7 +7,7 @@ from typing import TYPE_CHECKING, Annotated, Any, ClassVar
 import typer
 
 from p2p_aios.cli.shell.optiongroup import spread
-from p2p_aios.cli.study.running import StudyOptions, option, print_saved, tell
+from p2p_aios.cli.study.running import StudyOptions, option, print_saved, showing_whole_error, tell
 from p2p_aios.cli.worker.app import AppArgument, refuse_epsilon
 from p2p_aios.errors import Invalid
 from p2p_aios.system.process import ending_as_interrupt
@@ -82,14 +82,12 @@ def flower(
     if not study.detach:
         check_study_place(out)
     try:
-        with ending_as_interrupt():
+        with ending_as_interrupt(), showing_whole_error():
             order = order_study("flower", purpose=study.purpose, app=apps[0], **asked)
             if not study.site:
                 return print_saved(study_apps(apps, order, out, tell, study.save_key, study.keep))
     except Invalid as fault:
-        if whole := fault.details.get("whole"):
-            warn(*whole.splitlines())
-            if whole.rpartition("\n")[2].startswith("ModuleNotFoundError"):
-                warn(f"install the app's libraries: {apps[0].python} -m pip install -e {folder}")
+        if fault.details.get("whole", "").rpartition("\n")[2].startswith("ModuleNotFoundError"):
+            warn(f"install the app's libraries: {apps[0].python} -m pip install -e {folder}")
         raise
     return study.submit(order, out)

@@ -20,6 +20,7 @@ from p2p_aios.cli.shell.table_options import TableReading
 from p2p_aios.cli.study.printing import print_report
 from p2p_aios.cli.worker.studies import DisclosureOptions
 from p2p_aios.crypto.keys import KeyPair
+from p2p_aios.errors import Invalid
 from p2p_aios.system.process import ending_as_interrupt
 from p2p_aios.system.terminal import say, warn
 from p2p_aios.units import Hash, parse_amount
@@ -110,7 +111,7 @@ class StudyOptions:
 
         own = self.tables, reading.options(), rules.rules(), tuple(asked.get("allow_modules", ()))
         sites = LocalSites(*own, self.keep, public=asked.get("public"))
-        with ending_as_interrupt():
+        with ending_as_interrupt(), showing_whole_error():
             return print_saved(
                 study_tables(sites, order, out, self.save_key, tell), order.modules[:1]
             )
@@ -179,9 +180,10 @@ def print_saved(saved: "SavedStudy", modules: Sequence[str] = ()) -> None:
         folder = shlex.quote(str(saved.folder))
         new = "photos/" if "pipeline_tag: image" in saved.report.card_metadata else "new.csv"
         allowing = "".join(f" --allow-module {shlex.quote(name)}" for name in modules)
+        here = "PYTHONPATH=. " * bool(modules)
         is_tabular = "model" not in saved.result.documents
         say(
-            f"use it:    aios model predict {folder} {new} -o predictions.csv{allowing}",
+            f"use it:    {here}aios model predict {folder} {new} -o predictions.csv{allowing}",
             *[f"at a site: aios model adapt {folder} own.csv -o adapted"] * is_tabular,
             f"check it:  aios verify model {folder}",
         )
@@ -195,6 +197,17 @@ def _how_to_go_on(id: Hash, out: Path) -> str:
         f"the study goes on without you. With the same node and key, `aios study follow {short} -o "
         f"{shlex.quote(str(out))}` collects its result, and `aios study cancel {short}` ends it"
     )
+
+
+@contextmanager
+def showing_whole_error() -> Iterator[None]:
+    """The user's own code has failed at the user's own site."""
+    try:
+        yield
+    except Invalid as fault:
+        if whole := fault.details.get("whole"):
+            warn(*whole.splitlines())
+        raise
 
 
 @contextmanager

@@ -10,7 +10,13 @@ import trio
 import typer
 
 from compute.cluster.environment import check_token, parse_host_port, short_folder
-from compute.contributor.offering import BATCH_CAPACITY, CAPACITY, USUAL_KINDS, choose_kinds
+from compute.contributor.offering import (
+    BATCH_CAPACITY,
+    CAPACITY,
+    USUAL_KINDS,
+    check_tunable,
+    choose_kinds,
+)
 from p2p_aios.cli.shell.arguments import (
     JsonOption,
     KeyOption,
@@ -42,7 +48,7 @@ from p2p_aios.system.settings import read_settings
 from p2p_aios.system.terminal import join_lines, log_to_stderr, say
 from p2p_aios.types.compute import JobKind
 from p2p_aios.types.membership import MemberRole
-from p2p_aios.types.pretrained import TABLES_ONLY, AcceptedBases
+from p2p_aios.types.pretrained import TABLES_ONLY
 from p2p_aios.types.protection import Protection
 from p2p_aios.units import FIXED_ONE, Amount, Hash, format_amount, parse_amount
 
@@ -227,7 +233,8 @@ class ContributorOptions:
         validator = checked(parse_address)(self.home) if self.home else None
         capacity = self.capacity or (BATCH_CAPACITY if batches else CAPACITY)
         models = fetch_allowed(batches.bases) if batches else None
-        return WorkerOffer(validator, capacity, locked, bases=_open_bases(consent), batches=models)
+        bases = fetch_allowed(consent.bases)
+        return WorkerOffer(validator, capacity, locked, bases=bases, batches=models)
 
 
 @spread
@@ -275,6 +282,7 @@ def join(
     site = studies.consent(early, rules.rules(), is_standalone=operators is None)
     site = app.add_to(site, early, has_data=bool(tables.data))
     offer, is_registered, page = work.offer(early, batches), work.is_registered, work.page
+    check_tunable(allowed, early.bases, early.device)
     if invite is not None:
         tables.origins(use, reading)  # before the invitation is spent
         urls = _accept(invite, chain, key, passphrase_file)
@@ -345,15 +353,6 @@ def _settle_chain(folder: Path, named: Hash | None, url: str | None) -> Hash:
     return trio.run(
         settle_chain, folder, named, url, current().token, current().ca_file, current().find_signer
     )
-
-
-def _open_bases(consent: "Consent") -> AcceptedBases | None:
-    """Before the chain is told of them. Raises as `check_trainable` and `fetch_allowed`."""
-    if consent.bases.names:
-        from compute.models.lora.family import check_trainable
-
-        check_trainable(consent.device)
-    return fetch_allowed(consent.bases)
 
 
 def _work_alone(config: "StandaloneConfig", keys: "KeyPair") -> None:
