@@ -7,7 +7,7 @@ from collections.abc import Callable, Iterator, Mapping
 from contextlib import AbstractContextManager, contextmanager
 from dataclasses import dataclass, replace
 from pathlib import Path
-from typing import Final, TypeVar
+from typing import Any, Final, TypeVar
 
 from compute.exact.transformer.architecture import Architecture, unsupported
 from compute.exact.transformer.decoder import Decoder
@@ -50,37 +50,30 @@ class Pretrained:
     folder: Path
     commit: str | None
     """Of the hub; None for a folder."""
-    sizes: Architecture | ImageArchitecture
+    architecture: Architecture
     hashes: Mapping[str, str]
     """The SHA-256 of each file that has an effect, by its name, in the order of the names."""
-    text_coder: TextCoder | None
+    coder: TextCoder
     repository: str = ""
     """OWNER/NAME on the hub. Empty for a folder, or if a mirror names no owner."""
     hub_name: str = ""
     """The same, also without an owner."""
+    images: ImageArchitecture | None = None
+    """Of a model for images. Each use of its `architecture` or `coder` raises."""
 
     @property
     def takes_images(self) -> bool:
-        return isinstance(self.sizes, ImageArchitecture)
+        return self.images is not None
 
     @property
-    def architecture(self) -> Architecture:
-        """Of a model for texts."""
-        if isinstance(self.sizes, ImageArchitecture):
-            raise self._misfit("images", "texts")
-        return self.sizes
+    def sizes(self) -> Architecture | ImageArchitecture:
+        return self.images or self.architecture
 
     @property
     def image_architecture(self) -> ImageArchitecture:
-        if not isinstance(self.sizes, ImageArchitecture):
-            raise self._misfit("texts", "images")
-        return self.sizes
-
-    @property
-    def coder(self) -> TextCoder:
-        if self.text_coder is None:
-            raise self._misfit("images", "texts")
-        return self.text_coder
+        if self.images is None:
+            raise Invalid("pretrained_misfit", f"{self.base.title} takes texts, not images")
+        return self.images
 
     @property
     def id(self) -> str:
@@ -143,8 +136,14 @@ class Pretrained:
             )
         return open_tensors(self.weights, self.sizes)
 
-    def _misfit(self, taken: str, wanted: str) -> Invalid:
-        return Invalid("pretrained_misfit", f"{self.base.title} takes {taken}, not {wanted}")
+
+class _ForTexts:
+    """Stands for what a model of images lacks."""
+
+    def __getattr__(self, name: str) -> Any:
+        if name.startswith("_"):
+            raise AttributeError(name)
+        raise Invalid("pretrained_misfit", "this model takes images, not texts")
 
 
 def open_pretrained(
@@ -198,10 +197,11 @@ def _read(
     architecture = read_config(config)
     if parameters_max is not None and architecture.parameters > parameters_max:
         raise unsupported(f"it has more than {parameters_max:,} parameters")
-    files, coder = {config.name: config}, None
+    lacking: Any = _ForTexts()
+    files, coder, images = {config.name: config}, lacking, None
     if isinstance(architecture, ImageArchitecture):
         files[PREPROCESSOR] = _fetch_needed(fetch, PREPROCESSOR, "AutoImageProcessor")
-        architecture = read_preprocessor(files[PREPROCESSOR], architecture)
+        images = read_preprocessor(files[PREPROCESSOR], architecture)
     else:
         files[TOKENIZER] = _fetch_needed(fetch, TOKENIZER, "AutoTokenizer")
         files |= {name: path for name in _OPTIONAL if (path := fetch(name))}
@@ -212,7 +212,8 @@ def _read(
         report("checking the files", done / len(files))
         with files[name].open("rb") as file:
             hashes[name] = hashlib.file_digest(file, "sha256").hexdigest()
-    pretrained = Pretrained(folder, commit, architecture, hashes, coder)
+    of_texts = lacking if images else architecture
+    pretrained = Pretrained(folder, commit, of_texts, hashes, coder, images=images)
     with open_tensors(pretrained.weights, architecture):
         return pretrained
 
