@@ -74,8 +74,12 @@ BENCHES: Final = {
     ),
     "study": Bench("study", "studies, beside statsmodels and lifelines on the pooled rows", "data"),
     "trees": Bench("trees.parts", "models from sums, beside XGBoost on the pooled rows", "data"),
-    "images": Bench("images.parts", "image models from sums, beside PyTorch on the pooled images"),
-    "flower": Bench("flower.parts", "a Flower app in a study, beside Flower's own deployment"),
+    "images": Bench(
+        "images.parts", "image models from sums, beside PyTorch on the pooled images", "data"
+    ),
+    "flower": Bench(
+        "flower.parts", "a Flower app in a study, beside Flower's own deployment", "environments"
+    ),
     "membership": Bench(
         "network.membership", "a private network beside an open one: finality, studies", "data"
     ),

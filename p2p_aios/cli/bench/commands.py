@@ -261,7 +261,9 @@ def _flower(
     environments: Environments = None,
     as_json: JsonOption = False,
 ) -> None:
-    run_bench("flower", as_json or current().is_json, data=data, environments=environments)
+    if not (mnist := data / "mnist").is_dir():
+        raise typer.BadParameter(f"{data} has no folder mnist", param_hint="--data")
+    run_bench("flower", as_json or current().is_json, mnist=mnist, environments=environments)
 
 
 def _membership(

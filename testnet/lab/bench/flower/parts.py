@@ -59,14 +59,12 @@ client = ClientApp(client_fn=make_client, mods=[secaggplus_mod])
 
 
 def measure(
-    report: Callable[[str], None], data: Path, environments: Path | None = None
+    report: Callable[[str], None], mnist: Path, environments: Path | None = None
 ) -> Measured:
     """Raises Unavailable: `peer_not_installed`, `peer_failed`; and as `load_mnist`."""
     with TemporaryDirectory(prefix="aios-bench-") as name:
         scratch = Path(name)
-        configs: list[AppConfig] = [
-            {"rows": str(path)} for path in _write_sites(data / "mnist", scratch)
-        ]
+        configs: list[AppConfig] = [{"rows": str(path)} for path in _write_sites(mnist, scratch)]
         python = make_environment((environments or scratch).absolute() / "flower-app", PACKAGES)
         plain, masked = (
             write_app(scratch / name, name == "masked") for name in ("plain", "masked")
