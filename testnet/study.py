@@ -240,7 +240,7 @@ def _fit_name(text: str) -> str:
 
 
 def _as_file(
-    table: Any, reading: TableOptions, copy: Path, orders: Sequence[StudyOrder]
+    table: Any, reading: TableOptions, copy: Path, orders: Sequence[StudyOrder] = ()
 ) -> _SiteFile:
     """A contributor reads a file where it is. A data frame or a dataset needs a copy."""
     if _is_path(table) and (os.path.isfile(table) or has_images(Path(table))):

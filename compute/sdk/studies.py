@@ -111,6 +111,8 @@ def order_study(
     algorithm = algorithms.find_algorithm(studies.StudyKind(name, max(versions, default=1)))
     if unknown := sorted(options.keys() - inspect.signature(algorithm.make).parameters.keys()):
         raise Invalid("wish_malformed", f"{name} has no option {listed(unknown)}")
+    if name in TABLE_TRAININGS and "label" not in options:
+        raise Invalid("wish_malformed", "give --label, or for folders of images --base")
     made = algorithm.make(**options)
     settings, attachment = made if isinstance(made, tuple) else (made, b"")
     texts = write_settings(settings), write_settings(parse_where(where)) if where else ""
@@ -143,8 +145,6 @@ def choose_training(
         return "train-head", _check_head_options(given)
     if unfit := given.keys() & _ONLY_BASE:
         raise Invalid("wish_malformed", f"{_flag(min(unfit))} needs --base, a pretrained encoder")
-    if "label" not in given:
-        raise Invalid("wish_malformed", "give --label, or for folders of images --base")
     is_private = "epsilon" in given
     if unfit := given.keys() & (_ONLY_EXACT if is_private else _ONLY_PRIVATE):
         why = "cannot be combined with" if is_private else "needs"
