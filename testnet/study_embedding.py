@@ -49,7 +49,8 @@ async def embed_ahead(
         )
         memory = UsedRows(scratch / ".used")
         reader = KeyPair.from_secret(sha256(b"only datasets need a key"))
-        rows = take_snapshot(folder, origin, reader, order.needs, cohort, memory).rows()
+        asked = folder, origin, reader, order.needs, cohort, memory
+        rows = take_snapshot(*asked, on_note=lambda _: None).rows()  # They were told before.
         cells = read_cells(settings.encoder, rows)[1]
         shutil.rmtree(folder)
         rows = replace(rows, home=scratch, bases=AllowedBases(order.bases))

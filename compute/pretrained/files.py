@@ -212,7 +212,7 @@ def _read(
         report("checking the files", done / len(files))
         with files[name].open("rb") as file:
             hashes[name] = hashlib.file_digest(file, "sha256").hexdigest()
-    of_texts = lacking if images else architecture
+    of_texts = lacking if isinstance(architecture, ImageArchitecture) else architecture
     pretrained = Pretrained(folder, commit, of_texts, hashes, coder, images=images)
     with open_tensors(pretrained.weights, architecture):
         return pretrained

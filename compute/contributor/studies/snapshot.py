@@ -4,7 +4,7 @@ The manifest is written last, so a snapshot is either whole or absent. Call all 
 """
 
 import logging
-from collections.abc import Iterator, Sequence
+from collections.abc import Callable, Iterator, Sequence
 from contextlib import ExitStack, contextmanager, nullcontext, suppress
 from dataclasses import dataclass
 from pathlib import Path
@@ -91,6 +91,7 @@ def take_snapshot(
     needs: RowNeeds,
     cohort: Cohort,
     memory: UsedRows,
+    on_note: Callable[[str], None] = log.warning,
 ) -> RowSnapshot:
     """The snapshot in this folder, which holds nothing else. It is made if it is not there.
 
@@ -104,7 +105,7 @@ def take_snapshot(
     if needs.privacy:
         manifest = _copy_written(folder, origin, reader, needs, cohort)
     else:
-        manifest = _copy_typed(folder, origin, reader, needs, cohort, memory)
+        manifest = _copy_typed(folder, origin, reader, needs, cohort, memory, on_note)
     snapshot = RowSnapshot(folder, manifest)
     write_new(folder / MANIFEST, snapshot.digest + schema.encode(manifest))
     sync_folder(folder.parent)
@@ -136,6 +137,7 @@ def _copy_typed(
     needs: RowNeeds,
     cohort: Cohort,
     memory: UsedRows,
+    on_note: Callable[[str], None],
 ) -> SnapshotManifest:
     stamp = stamp_place(origin.place)
     with ExitStack() as stack:
@@ -143,7 +145,7 @@ def _copy_typed(
             source = stack.enter_context(open_source(origin, reader, folder))
             selection = _RowSelection(source, origin, needs, cohort)
         for note in selection.notes:
-            log.warning("%s", note)
+            on_note(note)
         try:
             selection.cells.check(cohort)
         except Invalid:

@@ -36,6 +36,7 @@ from p2p_aios.errors import AiosError
 
 if TYPE_CHECKING:
     from compute.export.manifest import ModelSource
+    from compute.export.model import TrainedModel
     from compute.sdk.models import ChainModel
     from p2p_aios.crypto.keys import KeyPair
     from p2p_aios.sdk import Client
@@ -114,15 +115,9 @@ def export(
     """
     current().signers.append(owning.unlock)
     if is_merged:
-        from compute.families.lora.merged import write_merged
-        from compute.families.vision.export import warn_of_window
-
         if with_rounds or may_replace or days is not None:
             raise typer.BadParameter("--merged does not work with --with-rounds, --force or --days")
-        write_merged(trained := flags.load(model), out)
-        if lost := warn_of_window(trained.features):
-            warn(f"warning: {lost}")
-        emit_fields({"folder": str(out)})
+        _export_merged(flags.load(model), out)
         return
     from compute.sdk.models import check_providers, describe_deal, export_model, keep_model
     from p2p_aios.cli.model.showing import tell_model
@@ -400,3 +395,13 @@ async def _tell_record(
         status = await client.wait(id, signing.timeout_s)
         require_success(status)
         tell_import(recorded_by(status), stated)
+
+
+def _export_merged(model: "TrainedModel", out: Path) -> None:
+    from compute.families.lora.merged import write_merged
+    from compute.families.vision.export import warn_of_window
+
+    write_merged(model, out)
+    if lost := warn_of_window(model.features):
+        warn(f"warning: {lost}")
+    emit_fields({"folder": str(out)})

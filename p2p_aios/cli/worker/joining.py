@@ -226,6 +226,9 @@ class ContributorOptions:
     bond: BondOption = None
     fee_max: Annotated[str, typer.Option(help="Highest fee of one transaction, in AIOS.")] = "0.1"
 
+    def fee_limit(self) -> Amount:
+        return checked(parse_amount)(self.fee_max)
+
     def offer(self, consent: "Consent", batches: "BatchConsent | None") -> "WorkerOffer":
         from compute.contributor.registration import WorkerOffer
 
@@ -276,8 +279,7 @@ def join(
     allowed = checked(_choose_kinds)(kinds, studies, tables, batching, app)
     urls, named = chain.open_nodes(as_json), chain.named()
     operators, own = cluster.operators(len(urls), consent, studies), cluster.own()
-    batches = batching.consent(consent.base_parameters_max)
-    limit = checked(parse_amount)(work.fee_max)
+    batches, limit = batching.consent(consent.base_parameters_max), work.fee_limit()
     early = checked(replace(consent, submitters=None).consent)()  # only members look up names
     site = studies.consent(early, rules.rules(), is_standalone=operators is None)
     site = app.add_to(site, early, has_data=bool(tables.data))
