@@ -14,7 +14,7 @@ from typing import Any
 from p2p_aios.system.sandbox.callfilter import ALLOWED
 from p2p_aios.system.sandbox.inside import ProcessLimits, ReadPiece, serve
 
-LIMITS = ProcessLimits(memory_bytes=1 << 28, processor_s=1)
+MEMORY_BYTES = 1 << 28
 CALLS_MAX = 1024
 """Above the numbers of all system calls of Linux."""
 OTHER_CALLS = 1 << 30
@@ -130,4 +130,4 @@ def work(read: ReadPiece) -> Any:
 
 
 if __name__ == "__main__":
-    serve(work, LIMITS)
+    serve(work, ProcessLimits(MEMORY_BYTES, processor_s=int(sys.argv[1])))

@@ -21,10 +21,14 @@ REFUSED = "PermissionError"
 
 
 async def attack(attacks: dict[str, Any]) -> Any:
+    """Only who calculates meets the limit of processor time. On a virtual machine, the first use of
+    the captive's memory alone can take a second of it."""
+    processor_s = 1 if "calculate" in attacks else 300
+
     async def feed(send: SendPiece) -> None:
         await send(json.dumps(attacks).encode())
 
-    return await ask_sandboxed("tests.system.captive", feed=feed)
+    return await ask_sandboxed("tests.system.captive", processor_s, feed=feed)
 
 
 @pytest.fixture(autouse=True)
