@@ -1,4 +1,4 @@
-"""The owner's Flower app in one study. It stands where other studies have a snapshot of rows."""
+"""The owner's Flower app as the `StudyInput` of one study."""
 
 import json
 import logging
@@ -6,10 +6,11 @@ import os
 from collections.abc import Callable, Mapping
 from dataclasses import dataclass, replace
 from pathlib import Path
-from typing import Any, Final
+from typing import Any, Final, Self
 
 from compute.contributor.approval.request import APP_TABLE, UsedData
 from compute.contributor.studies.holdings import SiteHoldings
+from compute.contributor.studies.inputs import AdmitCharge, FixedInput
 from compute.contributor.studies.journal import StudyJournal, state_lost
 from compute.contributor.studies.used_rows import BUCKETS, RowSketch, RowUse
 from compute.flower.child import HostReply, InstalledApp
@@ -19,6 +20,7 @@ from compute.studies.algorithm import read_settings
 from compute.studies.algorithms import find_algorithm
 from compute.studies.rows import ERROR_FILE, SiteRows
 from p2p_aios.errors import Invalid, Unavailable, require
+from p2p_aios.tables.dataset import DataTexts
 from p2p_aios.types.privacy import UNBOUNDED
 from p2p_aios.types.studies import SubmitStudy
 from p2p_aios.units import ZERO_HASH, Hash
@@ -39,10 +41,6 @@ class SiteApp:
     check_approval: Callable[[], None]
 
     @property
-    def data(self) -> UsedData:
-        return UsedData(APP_TABLE, Hash(bytes.fromhex(self._app.hash)), _COLUMNS, 0)
-
-    @property
     def use(self) -> RowUse:
         """Rows that may be those of any study, so that other partners are a concern."""
         return RowUse(1 << 40, ZERO_HASH, (RowSketch(_COLUMNS, 0, 0, bytes(8 * BUCKETS), None),))
@@ -57,11 +55,24 @@ class SiteApp:
         if self.spec.cohort or self.spec.table:
             raise Invalid("study_malformed", "an app reads its own data, and no table or cohort")
 
-    def check_files(self) -> None:
+    def hides_more(self, _left_out: DataTexts) -> bool:
+        return False
+
+    def is_current(self, data: UsedData | None) -> bool:
+        """The study names the hash of the app, so there is no other version to follow."""
+        return data is not None
+
+    def fix(self, admit: AdmitCharge) -> FixedInput:
         """Raises as `InstalledApp.read` and `AppProject.run_config`."""
         self._app.read().run_config(json.loads(self._settings.run_config))
+        *_, own = map(admit, self.charges())
+        version = Hash(bytes.fromhex(self._app.hash))
+        return FixedInput(version, UsedData(APP_TABLE, version, _COLUMNS, 0), own)
 
-    def charges(self) -> list[PrivacyCharge]:
+    def open(self, _digest: Hash) -> Self:
+        return self
+
+    def charges(self, _fixed: PrivacyCharge | None = None) -> list[PrivacyCharge]:
         """The app may read all tables of the site, its folder, and what its node_config names."""
         site, app = self.site, self._app
         named = (app.folder / it for it in app.node_config.values() if isinstance(it, str))

@@ -6,26 +6,23 @@ after a restart, it follows again from the messages of all steps.
 
 import logging
 import secrets
-import shutil
 import traceback
 from collections.abc import Callable, Iterator, Sequence
 from contextlib import contextmanager
 from dataclasses import dataclass, field, replace
 from functools import cached_property
-from pathlib import Path
 from typing import Annotated, Final, NoReturn, TypeVar, cast
 
 from compute.contributor.approval.desk import RequestState
 from compute.contributor.approval.parties import RequestCircle
 from compute.contributor.approval.request import SiteRequest, UsedData
-from compute.contributor.data.changes import hash_version, stamp_place
-from compute.contributor.data.origin import DataOrigin
 from compute.contributor.studies.app import SiteApp
 from compute.contributor.studies.asking import word_study
 from compute.contributor.studies.consent import check_runnable
 from compute.contributor.studies.holdings import SiteHoldings
+from compute.contributor.studies.inputs import InputRefusal, OpenInput, StudyInput
 from compute.contributor.studies.journal import StudyJournal, state_lost
-from compute.contributor.studies.snapshot import RowSnapshot, open_snapshot, take_snapshot
+from compute.contributor.studies.table import TableInput
 from compute.privacy.budget import PrivacyCharge
 from compute.privacy.study_noise import StudyPrivacy
 from compute.studies.algorithm import read_settings
@@ -57,7 +54,7 @@ from p2p_aios.types.studies import (
     StopCause,
     StopStudy,
 )
-from p2p_aios.units import ZERO_HASH, Cid, Hash
+from p2p_aios.units import Cid, Hash
 
 ENVELOPE_BYTES_MAX: Final = 4096
 """The size of a message without its vector. A message of step 0 has no vector."""
@@ -116,10 +113,7 @@ class SitePart:
         """Its proofs are fetched only if the owner is asked."""
         self._is_charged = False
         self._request: SiteRequest | None = None
-        self._refusal: tuple[UsedData, Invalid] | None = None
-        """It tells something about the rows, so it waits for the approval, too."""
-        self._version: tuple[object, Hash] = (None, ZERO_HASH)
-        """Of the table, with its stamp."""
+        self._refusal: InputRefusal | None = None
         self._unwritten: KeptAnswer | None = None
         """An answer that could not be stored yet, because the disk is full."""
         self._memo: dict[object, object] = {}
@@ -177,11 +171,9 @@ class SitePart:
         """
         site = self._site
         # The journal counts too, because a node may show an old state.
-        if self._app:
-            self._fix_app(self._app)
-        elif not self._journal.has("answer-1") and not self._is_current():
+        if not self._journal.has("answer-1") and not self._is_current():
             if step == 0 and not self._journal.has("answer-0"):
-                self._fix_rows()
+                self._fix_input()
             elif site.needs_approval or not self._started.is_agreed:
                 self.decline("its table has changed as the study began; submit it again")
         is_agreed = not self._refusal and self._started.is_agreed
@@ -191,7 +183,7 @@ class SitePart:
             return False
         if self._refusal:
             with self._stopping(StopCause.REFUSED):
-                raise self._refusal[1]
+                raise self._refusal.fault
         if not self._privacy:
             site.memory.remember(self._id.hex(), self._used.use, self._partners)
         self._keep(replace(self._started, is_agreed=True))
@@ -199,7 +191,7 @@ class SitePart:
 
     @property
     def data(self) -> UsedData:
-        return self._refusal[0] if self._refusal else self._started.data
+        return self._refusal.data if self._refusal else self._started.data
 
     def join(self) -> JoinStudy:
         site, join = self._site, self._journal.read("join", JoinStudy)
@@ -219,7 +211,7 @@ class SitePart:
             # Another secret, or other rows, would give other noise, and must pay again.
             receipt = sha256(b"receipt" + start.secret + start.snapshot).hex()
             with self._stopping(StopCause.DECLINED):
-                for charge in self._app.charges() if self._app else [start.charge]:
+                for charge in self._input.charges(start.charge):
                     site.budget.pay(charge, receipt if self._privacy else None)
             self._is_charged = True
         if (kept := self._journal.read(name, KeptAnswer)) is None:
@@ -276,51 +268,30 @@ class SitePart:
 
     def _is_current(self) -> bool:
         """Whether the rows, or the refusal, are from the table as it is now."""
-        if (stamp := (stamp_place(self._origin.place),)) != self._version[0]:
-            try:
-                self._version = stamp, hash_version(self._origin)
-            except (OSError, Invalid):
-                self._version = stamp, ZERO_HASH
-        return bool(self._refusal or self.start) and self.data.version == self._version[1]
+        return self._input.is_current(self.data if self._refusal or self.start else None)
 
-    def _fix_rows(self) -> None:
-        site, spec, origin = self._site, self.agreement.spec, self._origin
+    def _fix_input(self) -> None:
         if self.start is not None:  # Its rows are about to go, also if the old table comes back.
             gone = replace(self.start.data, version=sha256(b"no table"))
             self._keep(replace(self.start, data=gone, is_agreed=False))
-        if (folder := self._journal.place / "rows").exists():
-            shutil.rmtree(folder)
         self._request = self._refusal = self._unwritten = None
         self._memo.clear()
-        algorithm, cohort = find_algorithm(spec.kind), read_cohort(spec.cohort)
-        needs = algorithm.needs(read_settings(algorithm.settings, spec.settings))
-        try:
-            # Before the snapshot, because its refusals tell something about the rows.
-            self._check_protection(charge := site.charge_for_submitter(spec.table))
-            if needs.privacy:
-                charge = replace(charge, cost=needs.privacy.cost)
-                with self._stopping(StopCause.DECLINED):
-                    site.budget.check_payable(charge)
-            rows = self._snapshot = take_snapshot(
-                folder, origin, site.key, needs, cohort, site.memory
-            )
-        except Invalid as fault:
-            self._refusal = UsedData(origin.name, self._version[1], (), 0), fault
+        with self._stopping(StopCause.DECLINED):
+            fixed = self._input.fix(self._admit)
+        if isinstance(fixed, InputRefusal):
+            self._refusal = fixed
             return
-        self._version = self._version[0], rows.manifest.data.version
         secret = self.start.secret if self.start else Hash(secrets.token_bytes(32))
-        stored = None if isinstance(origin.place, Path) else origin.place
-        used = origin.use.left_out, self.attachment or b"", stored, rows.manifest.data
-        self._keep(StudyStart(self._order, secret, rows.digest, charge, *used))
+        used = fixed.left_out, self.attachment or b"", fixed.stored, fixed.data
+        self._keep(StudyStart(self._order, secret, fixed.digest, fixed.charge, *used))
 
-    def _fix_app(self, app: SiteApp) -> None:
-        if self.start is None:
+    def _admit(self, charge: PrivacyCharge) -> PrivacyCharge:
+        self._check_protection(charge)
+        if self._privacy:
+            charge = replace(charge, cost=self._privacy.cost)
             with self._stopping(StopCause.DECLINED):
-                app.check_files()
-                for charge in app.charges():
-                    self._check_protection(charge)
-            secret, used = Hash(secrets.token_bytes(32)), (self.attachment or b"", None, app.data)
-            self._keep(StudyStart(self._order, secret, app.data.version, charge, (), *used))
+                self._site.budget.check_payable(charge)
+        return charge
 
     def _keep(self, start: StudyStart) -> None:
         self._journal.write("start", start)
@@ -334,7 +305,8 @@ class SitePart:
         if self._request and site.desk.consider(self._request) is not RequestState.APPROVED:
             return False
         if self._refusal:
-            concerns = [f"the site cannot answer. An approval sends only why: {self._refusal[1]}"]
+            why = self._refusal.fault
+            concerns = [f"the site cannot answer. An approval sends only why: {why}"]
         elif self._privacy:  # Its ε bounds differencing, and a hold would tell of the rows.
             concerns = []
         else:
@@ -361,10 +333,7 @@ class SitePart:
         ):
             consent = replace(consent, submitters=frozenset({self.submitter}))
         site.studies.check(consent, site.key.address, self.submitter, spec)
-        if self._app:
-            self._app.check_consent()
-        else:
-            site.origin_of(spec.table)
+        self._input.check_consent()
         self._check_not_withdrawn()
 
     def _check_not_withdrawn(self) -> None:
@@ -376,7 +345,7 @@ class SitePart:
         self._check_protection(start.charge)
         rules = self._site.studies.rules
         agreed = rules if join is None else read_settings(DisclosureRules, join.rules)
-        hides_more = not (self._app or set(self._origin.use.left_out) <= set(start.left_out))
+        hides_more = self._input.hides_more(start.left_out)
         if hides_more or strictest([agreed, rules]) != strictest([agreed]):
             raise Invalid("study_rejected", "its owner has set stricter rules since it began")
 
@@ -389,10 +358,6 @@ class SitePart:
         elif self._site.budget.statement_after(charge).limit is not None:
             why = "its data has a privacy budget, which allows no exact study"
             self._end(StopCause.DECLINED, Invalid("privacy_budget_spent", why))
-
-    @property
-    def _origin(self) -> DataOrigin:
-        return self._site.origin_of(self.agreement.spec.table)
 
     @property
     def _partners(self) -> list[str]:
@@ -412,21 +377,14 @@ class SitePart:
         return privacy_of(self.agreement.spec)
 
     @cached_property
-    def _app(self) -> SiteApp | None:
-        if (spec := self.agreement.spec).kind.name != "flower":
-            return None
-        return SiteApp(self._site, self._journal, spec, self._check_not_withdrawn)
+    def _input(self) -> StudyInput:
+        if (spec := self.agreement.spec).kind.name == "flower":
+            return SiteApp(self._site, self._journal, spec, self._check_not_withdrawn)
+        return TableInput(self._site, self._journal, spec)
 
     @property
-    def _used(self) -> SiteApp | RowSnapshot:
-        return self._app or self._snapshot
-
-    @cached_property
-    def _snapshot(self) -> RowSnapshot:
-        snapshot = open_snapshot(self._journal.place / "rows")
-        if snapshot.digest != self._started.snapshot:
-            raise state_lost("the site no longer has the rows with which it began")
-        return snapshot
+    def _used(self) -> OpenInput:
+        return self._input.open(self._started.snapshot)
 
     @cached_property
     def _member(self) -> StudyMember:
