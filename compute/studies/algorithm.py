@@ -34,8 +34,12 @@ from compute.studies.rules import DisclosureRules
 from p2p_aios.codec import schema
 from p2p_aios.errors import Invalid
 from p2p_aios.tables.names import listed, quoted
-from p2p_aios.types.studies import StudyKind
+from p2p_aios.types.studies import LARGE_MESSAGE_BYTES_MAX, MESSAGE_BYTES_MAX, StudyKind
 
+TAG_BYTES: Final = 16
+"""What encryption adds to a vector."""
+VECTOR_BYTES_MAX: Final = MESSAGE_BYTES_MAX - TAG_BYTES
+LARGE_VECTOR_BYTES_MAX: Final = LARGE_MESSAGE_BYTES_MAX - TAG_BYTES
 COUNT_BITS: Final = 40
 
 T = TypeVar("T")
@@ -107,8 +111,8 @@ class Algorithm(Generic[Settings]):
     """The most questions that `conduct` asks."""
     discloses: Callable[[Settings, DisclosureRules], str] | None = None
     """For the owner of a site: the most that a training discloses under these rules."""
-    vector_bytes_max: int = (4 << 20) - 16
-    """Of one site in one step."""
+    vector_bytes_max: int = VECTOR_BYTES_MAX
+    """Of one site in one step, and at most `LARGE_VECTOR_BYTES_MAX`."""
 
 
 def together(*parts: Asking[Any]) -> Asking[list[Any]]:

@@ -17,14 +17,8 @@ from compute.studies.rows import SiteRows
 from compute.studies.rules import DisclosureRules
 from p2p_aios.crypto.hashing import sha256
 from p2p_aios.errors import Invalid, require
-from p2p_aios.types.studies import LARGE_MESSAGE_BYTES_MAX, MESSAGE_BYTES_MAX
 from p2p_aios.units import Hash
 
-TAG_BYTES: Final = 16
-"""What encryption adds to a vector."""
-VECTOR_BYTES_MAX: Final = MESSAGE_BYTES_MAX - TAG_BYTES
-LARGE_VECTOR_BYTES_MAX: Final = LARGE_MESSAGE_BYTES_MAX - TAG_BYTES
-"""The most for `Algorithm.vector_bytes_max`."""
 DECIMALS: Final = decimal.Context(
     prec=60,
     rounding=decimal.ROUND_HALF_EVEN,

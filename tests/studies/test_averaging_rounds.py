@@ -6,9 +6,9 @@ import numpy as np
 import pandas as pd
 import pytest
 
-from compute.studies.algorithm import Algorithm
+from compute.studies.algorithm import LARGE_VECTOR_BYTES_MAX, VECTOR_BYTES_MAX, Algorithm
 from compute.studies.averaging.rounds import BLOCK_VALUES, JointWeights, LocalUpdate
-from compute.studies.course import LARGE_VECTOR_BYTES_MAX, VECTOR_BYTES_MAX, StudyCourse
+from compute.studies.course import StudyCourse
 from compute.studies.result import StudyResult
 from compute.studies.ring import layout_bytes
 from compute.studies.rows import RowNeeds

@@ -7,7 +7,13 @@ from typing import Final
 
 from compute.export.model import TrainedModel
 from compute.features.document import NumberLabel
-from compute.studies.algorithm import Algorithm, Asking, StudyFacts, together
+from compute.studies.algorithm import (
+    LARGE_VECTOR_BYTES_MAX,
+    Algorithm,
+    Asking,
+    StudyFacts,
+    together,
+)
 from compute.studies.averaging.inputs import prepare_inputs
 from compute.studies.averaging.network import (
     JointNetwork,
@@ -18,7 +24,6 @@ from compute.studies.averaging.network import (
 from compute.studies.averaging.planned import agree_on_network
 from compute.studies.averaging.settings import NetworkSettings, make_settings, needs
 from compute.studies.census import CENSUS_STEPS_MAX
-from compute.studies.course import LARGE_VECTOR_BYTES_MAX
 from compute.studies.result import Figure, ResultTable, StudyResult
 from compute.studies.rules import DisclosureRules
 from compute.studies.training.outcome import pack_model

@@ -19,9 +19,8 @@ from compute.exact.quantize import Float64s
 from compute.flower.child import HostReply, InstalledApp
 from compute.flower.host import STRATEGIES, NamedArrays, pack_arrays, unpack_arrays
 from compute.flower.metrics import METRIC_LAYOUT, MetricMeans, average_metrics, measure_metrics
-from compute.studies.algorithm import Algorithm, Asking, StudyFacts
+from compute.studies.algorithm import LARGE_VECTOR_BYTES_MAX, Algorithm, Asking, StudyFacts
 from compute.studies.averaging.rounds import ROUND_STEPS, JointWeights, LocalUpdate
-from compute.studies.course import LARGE_VECTOR_BYTES_MAX
 from compute.studies.result import Figure, ResultTable, StudyResult
 from compute.studies.ring import SumLayout
 from compute.studies.rows import RowNeeds, SiteRows
