@@ -13,6 +13,7 @@ from compute.contributor.studies.consent import StudyConsent
 from compute.contributor.studies.journal import StudyJournal
 from compute.contributor.studies.part import KeptAnswer
 from compute.sdk.studies import choose_training, order_study
+from compute.studies.algorithms import MODULES
 from compute.studies.rules import PERMISSIONS, DisclosureRules
 from p2p_aios.codec.cid import cid_of
 from p2p_aios.types.privacy import Guarantee
@@ -20,6 +21,7 @@ from p2p_aios.types.studies import MESSAGE_BYTES_MAX, AnswerStep
 from p2p_aios.units import FIXED_ONE, ZERO_HASH
 from tests.ledger.studies.sites import request
 from tests.rpc.world import ALICE, BOB
+from tests.sources import ROOT
 
 USUAL, WILLING = DisclosureRules(), DisclosureRules(**dict.fromkeys(PERMISSIONS, True))
 
@@ -66,6 +68,15 @@ def test_a_request_with_an_epsilon_states_it_in_place_of_exact_sums():
 def test_a_rule_for_learning_tasks_approves_no_study():
     assert not StandingRule(kinds=("train",)).covers(request_of(USUAL))
     assert StandingRule(kinds=("study-train",)).covers(request_of(USUAL))
+
+
+@pytest.mark.parametrize(
+    ("page", "option"), [("approvals.md", "--kind NAME"), ("study-site.md", "--allow-study KIND")]
+)
+def test_the_manual_names_every_kind_that_an_owner_can_allow(page, option):
+    lines = (ROOT / "docs/how-to" / page).read_text().splitlines()
+    (row,) = (line for line in lines if line.startswith(f"| `{option}` |"))
+    assert [kind.name for kind in MODULES if f"`{kind.name}`" not in row] == []
 
 
 def test_an_owner_can_add_permissions_at_the_next_start(tmp_path):

@@ -23,6 +23,7 @@ from p2p_aios.types.studies import CancelStudy, StudyStatus
 from p2p_aios.units import AIOS, ZERO_HASH, Hash
 from tests.ledger.studies.sites import BUDGET, KIND, OFFER, answer, join, request, sign, stop
 from tests.ledger.world import ALICE, BOB, PARAMS, WORKERS, World, cid
+from tests.sources import ROOT
 
 A, B, C = WORKERS
 
@@ -283,6 +284,13 @@ def test_a_study_pays_for_the_large_result_that_validators_keep() -> None:
         RULEBOOK.fee_min(PARAMS, 0, request(message_bytes_max=mib << 20)) for mib in (4, 64)
     )
     assert large - usual >= 15 * 1024 * PARAMS.fee_per_byte
+
+
+def test_the_page_of_attacks_has_the_price_of_the_largest_result() -> None:
+    most = studies.LARGE_MESSAGE_BYTES_MAX
+    fee = RULEBOOK.fee_min(PARAMS, 0, request(WORKERS[:2], steps_max=1, message_bytes_max=most))
+    told = f"about {fee / AIOS:.2f} AIOS, all validators keep a result of up to {most >> 20} MiB"
+    assert told in (ROOT / "docs/concepts/attacks.md").read_text()
 
 
 def test_any_actions_end_a_study_once_and_pay_only_for_all_signatures() -> None:
