@@ -74,7 +74,7 @@ def read_project(folder: Path) -> AppProject:
     folder, files, room = Path(os.path.abspath(folder)), {}, FILES_BYTES_MAX
     try:
         text = read_file(folder / PROJECT_FILE, CONFIG_BYTES_MAX)
-        app = parse_toml(decode_text(text))["tool"]["flwr"]["app"]
+        app = _parse_project(text)["tool"]["flwr"]["app"]
         components = {name: str(app["components"][name]) for name in ("serverapp", "clientapp")}
         defaults = dict(app.get("config", {}))
         names = list(_list_files(folder, Path(), set()))
@@ -115,17 +115,26 @@ def parse_config(texts: Iterable[str]) -> AppConfig:
     """As Flower reads --run-config and --node-config. Raises Invalid(`flower_config_malformed`)."""
     config: AppConfig = {}
     for text in texts:
+        is_file = text.lower().endswith(".toml")
         try:
-            if text.endswith(".toml"):
+            if is_file:
                 config |= _flatten(read_toml(Path(text).expanduser(), CONFIG_BYTES_MAX))
             elif _PAIR.sub("", text).strip():
                 raise FileMalformed
             else:
                 config |= _flatten(parse_toml("\n".join(map("=".join, _PAIR.findall(text)))))
-        except _UNREADABLE:
-            why = """is neither a TOML file nor such as 'epochs=2 shuffle=true path="a.csv"'"""
+        except _UNREADABLE as fault:
+            spelled = """is neither a TOML file nor such as 'epochs=2 shuffle=true path="a.csv"'"""
+            why = f"cannot be used: {fault}" if is_file else spelled
             raise Invalid("flower_config_malformed", f"{quoted(text)} {why}") from None
     return config
+
+
+def _parse_project(data: bytes) -> dict[str, Any]:
+    try:
+        return parse_toml(decode_text(data))
+    except FileMalformed as fault:
+        raise FileMalformed(f"{PROJECT_FILE}: {fault}") from None
 
 
 def _flatten(table: Mapping[str, Any], prefix: str = "") -> AppConfig:

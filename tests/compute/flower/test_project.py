@@ -54,8 +54,16 @@ def test_the_copy_has_the_code_as_it_was_read_and_links_the_data(tmp_path):
 def test_what_is_no_app_is_refused(tmp_path, text):
     if text is not None:
         put(tmp_path / "pyproject.toml", text)
-    with pytest.raises(Invalid, match="flower_app_malformed"):
+    with pytest.raises(Invalid, match=r"flower_app_malformed: .*pyproject\.toml"):
         read_project(tmp_path)
+
+
+def test_the_fault_of_a_file_of_settings_is_named(tmp_path):
+    put(file := tmp_path / "SITE.TOML", "n = 1")
+    assert parse_config([str(file)]) == {"n": 1}
+    put(file, "n = 1\npath = a.csv")
+    with pytest.raises(Invalid, match=r"flower_config_malformed: .*not TOML at line 2"):
+        parse_config([str(file)])
 
 
 def test_settings_are_spelled_as_in_flower(tmp_path):
