@@ -87,6 +87,7 @@ def test_from_tables_to_predictions(run, node, monkeypatch):
     assert run("model", "show", task, "--features", "features.json").code == 0
     assert "model_folder_taken" in error_of(run("model", "export", task, "-o", folder))
     assert run("model", "export", task, "-o", folder, "--force", "--with-rounds").code == 0
+    assert "a model folder already" in error_of(run("model", "export", folder, "-o", "again"))
 
     with monkeypatch.context() as offline:
         offline.setattr("p2p_aios.sdk.Client.__init__", None)

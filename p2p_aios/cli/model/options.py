@@ -12,7 +12,7 @@ from p2p_aios.cli.model.owners import own_keys
 from p2p_aios.cli.shell.bases import fetch_base_of
 from p2p_aios.cli.shell.display import warn
 from p2p_aios.cli.shell.session import ask
-from p2p_aios.errors import Unavailable
+from p2p_aios.errors import Invalid, Unavailable
 
 if TYPE_CHECKING:
     from compute.export.model import TrainedModel
@@ -79,6 +79,7 @@ class ModelFlags:
 
     def ask_about(self, model: str, act: Callable[..., Awaitable[T]]) -> T:
         """Call `act` like `fetch_model`, for the model of the chain that MODEL means."""
+        from compute.export.manifest import is_model_folder
         from compute.features.encoding import read_features
         from compute.sdk.naming import find_source
 
@@ -87,8 +88,12 @@ class ModelFlags:
         async def run(client: "Client") -> T:
             try:
                 source = await find_source(client, model, own_keys(), warn)
-            except Unavailable as fault:
-                fault.message = f"MODEL is no model folder here, and {fault.message}"
+            except (Invalid, Unavailable) as fault:
+                if is_model_folder(model):  # Only `export` takes a folder's name for the chain's.
+                    why = "MODEL is a model folder already, which only --merged can export"
+                    fault.message = f"{why}; on the chain: {fault.message}"
+                elif isinstance(fault, Unavailable):
+                    fault.message = f"MODEL is no model folder here, and {fault.message}"
                 raise
             return await act(client, source, features=features, allow_modules=self.allowed)
 
