@@ -11,6 +11,7 @@ from rich.panel import Panel
 from rich.table import Table
 from rich.text import Text
 
+from compute.export.descriptions import REASONS
 from p2p_aios.types.learning import Reason
 from p2p_aios.units import AIOS, Address
 from testnet.demo.progress import Progress, SeatPay, SettledRound
@@ -82,6 +83,8 @@ class Screen:
                 rewards_table(self._progress, self._names), title="rewards", border_style="yellow"
             )
             parts.append(Columns([chain, learning, rewards]))
+            for last in self._progress.rounds[-1:]:
+                parts += (Text(line, style="dim") for line in explain_unpaid(last))
         return Group(*parts)
 
     def _learning(self) -> RenderableType:
@@ -104,6 +107,7 @@ class Lines:
         self._last = ""
         self._told = 0
         """Number of rounds that were printed."""
+        self._explained: set[str] = set()
 
     def note(self, text: str) -> None:
         if text != self._last:
@@ -137,6 +141,10 @@ class Lines:
         ]
         if earned:
             self.note(f"  paid in AIOS: {', '.join(earned)}")
+            for line in explain_unpaid(settled):
+                if line not in self._explained:
+                    self._explained.add(line)
+                    self.note(f"    {line}")
 
 
 @contextmanager
@@ -204,6 +212,12 @@ def pay_text(outcome: SeatPay) -> str:
     """What a contributor earned in a round, or why it was nothing."""
     has_reason = not outcome.paid and outcome.code != Reason.EARNED.code
     return outcome.code if has_reason else f"{outcome.paid / AIOS:,.2f}"
+
+
+def explain_unpaid(settled: SettledRound) -> list[str]:
+    """A line for each reason that `pay_text` gives in this round."""
+    shown = dict.fromkeys(map(pay_text, settled.outcomes.values()))
+    return [f"{code}: {REASONS[code]}" for code in shown if code in REASONS]
 
 
 def mean_loss(settled: SettledRound) -> float:

@@ -159,6 +159,12 @@ def test_the_last_round_says_who_earned_what_and_why() -> None:
     shown = console.file.getvalue()  # type: ignore[attr-defined]
     assert shown.count("5.00") == 3
     assert "paid in AIOS: ann 5.00, ben harmful, eve update_malformed" in shown
+    progress.height = Height(1)
+    console.print(Screen(progress, names, rounds=1).render())
+    both = console.file.getvalue()  # type: ignore[attr-defined]
+    assert both.count("harmful: Without the update, the model would be better.") == 2
+    assert both.count("update_malformed: The file is not an update.") == 2
+    assert "earned:" not in both
 
 
 def test_it_counts_the_blocks_of_each_phase() -> None:
