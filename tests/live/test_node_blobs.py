@@ -115,11 +115,11 @@ async def test_a_model_that_was_settled_without_us_is_fetched(tmp_path: Path) ->
         assert list(scene.store) == [model]
 
 
-async def test_what_nobody_holds_is_absent(tmp_path: Path) -> None:
+async def test_what_nobody_holds_is_absent(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     async with open_scene(tmp_path) as scene:
-        begun = trio.current_time()
-        assert await scene.blobs.lend(cid_of(b"nowhere")) is None
-        assert trio.current_time() - begun < 1.0, "clients are not kept waiting"
+        with monkeypatch.context() as patch, trio.fail_after(60):
+            patch.setattr(pulling, "PAUSE_S", 1000)  # Clients do not wait for a second round.
+            assert await scene.blobs.lend(cid_of(b"nowhere")) is None
         with pytest.raises(Unavailable, match="blob_absent"):
             await scene.blobs.fetch(cid_of(b"nowhere"))
 

@@ -16,6 +16,8 @@ from p2p_aios.store import lmdb as store_lmdb
 from p2p_aios.store.lmdb import LmdbEnvironment, open_environment
 from p2p_aios.store.writer import SerialWriter
 
+MOMENT_S = store_lmdb.GROW_WAIT_S_MAX / 2
+"""Who waits until the writer gives up needs twice as long."""
 PAGE = 4096
 
 
@@ -178,13 +180,13 @@ def test_growth_is_not_starved_by_a_stream_of_readers(tmp_path: Path) -> None:
         try:
             begun_s = time.monotonic()
             put(environment, "left", b=bytes(200 * PAGE))
-            assert time.monotonic() - begun_s < 5
+            assert time.monotonic() - begun_s < MOMENT_S
         finally:
             stop.set()
             for thread in threads:
                 thread.join()
         assert len(waits_s) > 2
-        assert max(waits_s) < 1
+        assert max(waits_s) < MOMENT_S
 
 
 def test_a_reader_inside_a_reader_waits_for_growth_a_moment_only(tmp_path: Path) -> None:
@@ -198,7 +200,7 @@ def test_a_reader_inside_a_reader_waits_for_growth_a_moment_only(tmp_path: Path)
             begun_s = time.monotonic()
             with environment.read() as inner:
                 assert inner.get("left", b"a") == b"1"
-            assert time.monotonic() - begun_s < 1
+            assert time.monotonic() - begun_s < MOMENT_S
         thread.join(10)
         assert not thread.is_alive()
 
