@@ -47,6 +47,8 @@ class UntypedTable:
     records: LineFile[CsvFormat] | None = None
     is_written: bool = False
     """As in `TableCells`. Such a file may lack its header."""
+    notes: tuple[str, ...] = ()
+    """For the user: what the source has left out."""
 
     def locate(self, _row: int, column: str) -> str:
         return f"{self.path}, column {quoted(column)}"
@@ -114,7 +116,7 @@ class ScannedTable:
         text = find_columns(list(types), table.options.text, table.path)
         self.options = replace(table.options, text=tuple(text))
         settled = {column_key(name) for name in types if not must_be_clear(name)}
-        self.notes: list[str] = []
+        self.notes = list(table.notes)
         self.readings = guess_types(self._samples, self.options, self._find, self.notes, settled)
         """For each column that the file has as text: its notation, and a sample of its values."""
         for name, reading in self.readings.items():

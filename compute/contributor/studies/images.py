@@ -8,7 +8,7 @@ import pyarrow as pa
 
 from compute.contributor.data.origin import has_images
 from compute.features.cells import CellUnfit, read_texts
-from compute.images.folders import find_file, list_images, readable
+from compute.images.folders import ImageListing, find_file, list_images, readable
 from compute.studies.fixed_files import FixedFile, spell_path, unspell_path
 from compute.studies.rows import FILE_COLUMN, LABEL_COLUMN
 from p2p_aios.errors import Invalid
@@ -33,13 +33,13 @@ def open_folder(folder: Path, options: TableOptions) -> UntypedTable:
     def read() -> Iterator[pa.Table]:
         yield table
 
+    notes = tuple(f"{folder}: {note}" for note in _name_left_out(listing))
     reading = TableOptions(text=(FILE_COLUMN, LABEL_COLUMN), missing=options.missing)
-    return UntypedTable(folder, read, reading)
+    return UntypedTable(folder, read, reading, notes=notes)
 
 
-def name_left_out(folder: Path) -> Iterator[str]:
-    """For the owner: the files that are no rows with a label. Raises as `list_images`."""
-    listing = list_images(folder)
+def _name_left_out(listing: ImageListing) -> Iterator[str]:
+    """The files that are no rows with a label."""
     loose = [name for name, label in zip(listing.files, listing.labels, strict=True) if not label]
     for why, names in (("no images", listing.strays), ("in no folder of a class", loose)):
         if names:

@@ -25,7 +25,7 @@ from compute.contributor.studies.chunks import (
     rows_lost,
     sort_descending,
 )
-from compute.contributor.studies.images import fix_files, name_left_out, open_folder
+from compute.contributor.studies.images import fix_files, open_folder
 from compute.contributor.studies.source import list_offered, open_source
 from compute.contributor.studies.used_rows import RowSketcher, RowUse, UsedRows
 from compute.contributor.studies.written import judge_cells, read_written_cells
@@ -198,8 +198,6 @@ class _RowSelection:
         self._origin, self._needs, self._cohort = origin, needs, cohort
         self._table = ScannedTable(source, must_be_clear)
         self.notes = self._table.notes
-        if has_images(origin.place):
-            self.notes += (f"{origin.place}: {note}" for note in name_left_out(origin.place))
         self._offered = list_offered(origin, self._table)
         self.cells = StudyCells(self._table, self._offered)
         self._names = _match_columns(needs, self._offered)
