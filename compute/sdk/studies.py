@@ -109,10 +109,13 @@ def order_study(
     """
     versions = (kind.version for kind in algorithms.MODULES if kind.name == name)
     algorithm = algorithms.find_algorithm(studies.StudyKind(name, max(versions, default=1)))
-    if unknown := sorted(options.keys() - inspect.signature(algorithm.make).parameters.keys()):
+    known = inspect.signature(algorithm.make).parameters
+    if unknown := sorted(options.keys() - known.keys()):
         raise Invalid("wish_malformed", f"{name} has no option {listed(unknown)}")
-    if name in TABLE_TRAININGS and "label" not in options:
-        raise Invalid("wish_malformed", "give --label, or for folders of images --base")
+    for option in known.values():
+        if option.default is option.empty and option.name not in options:
+            other = ", or for folders of images --base" * (option.name == "label")
+            raise Invalid("wish_malformed", f"give {_flag(option.name)}{other}")
     made = algorithm.make(**options)
     settings, attachment = made if isinstance(made, tuple) else (made, b"")
     texts = write_settings(settings), write_settings(parse_where(where)) if where else ""

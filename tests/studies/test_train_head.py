@@ -21,7 +21,7 @@ from compute.images.decoding import read_image
 from compute.sdk.adapting import adapt_model
 from compute.sdk.studies import choose_training, order_study
 from compute.studies.algorithm import read_settings
-from compute.studies.algorithms import score
+from compute.studies.algorithms import MODULES, score
 from compute.studies.algorithms.train_head import ALGORITHM
 from compute.studies.cohort import parse_where
 from compute.studies.frozen import embedding
@@ -338,3 +338,9 @@ def test_wrong_options_are_refused_by_name(base, bert, options, said):
     with pytest.raises(Invalid, match=said):  # noqa: PT012
         kind, asked = choose_training(options)
         order_study(kind, **asked)
+
+
+@pytest.mark.parametrize("kind", sorted({kind.name for kind in MODULES} - {"describe"}))
+def test_a_missing_option_is_asked_for_in_every_kind_of_study(kind):
+    with pytest.raises(Invalid, match="wish_malformed: give --"):
+        order_study(kind)
