@@ -44,7 +44,7 @@ from compute.privacy.consent import Consent
 from compute.training.trainer import RowSource
 from p2p_aios.codec.cid import format_cid, matches
 from p2p_aios.crypto.keys import KeyPair, format_address
-from p2p_aios.errors import Invalid
+from p2p_aios.errors import Invalid, Unavailable
 from p2p_aios.types.action import Action
 from p2p_aios.types.compute import JobKind, JobKinds, RegisterWorker, Submitters
 from p2p_aios.types.gateway import Answered, Signed, Terms, WorkRequest
@@ -231,10 +231,17 @@ class Agent:
             raise Invalid("order_unproven", "this contributor does not check the chain")
         return self.orders
 
-    def check_submitter(self, submitter: Address, *, is_task: bool) -> None:
-        """Whether the data may serve this account. Raises Invalid(`submitter_not_allowed`)."""
-        if not is_task or self.submitters is not None:
-            self.consent.check_submitter(self.address, submitter, is_task=is_task)
+    def check_submitter(self, submitter: Address | None, *, is_task: bool) -> None:
+        """Check that the data may serve the account that has signed an order. None: it is unknown.
+
+        Raises Invalid(`submitter_not_allowed`) and Unavailable(`unknown_order`).
+        """
+        if is_task and self.submitters is None:
+            return
+        if submitter is None:
+            why = "the node lacks the signed order; use one that has the block of its submission"
+            raise Unavailable("unknown_order", why)
+        self.consent.check_submitter(self.address, submitter, is_task=is_task)
 
     def may_release(self, work: Hash) -> bool:
         """A decision also holds after the approvals were switched off."""

@@ -70,7 +70,8 @@ class AssignedJobs:
         if agent.orders is None:
             return 0, number
         job = await agent.orders.assigned_job(asked)
-        agent.log.note_submitter(asked.job, job.submitter)
+        submitter = await agent.orders.confirm_submitter(asked.job, job.submitter, job.order)
+        agent.log.note_submitter(asked.job, submitter)
         return job.deadline - job.order.window_blocks, number
 
     async def _train(self, asked: RunJob, blobs: Sequence[bytes]) -> JobOutput:

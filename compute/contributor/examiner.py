@@ -36,7 +36,6 @@ class Examiner:
         blob, path = await trio.to_thread.run_sync(find)
         action = RevealRows(asked.task, asked.round, cid_of(blob), path)
         # `aios worker offer-rows` has noted under their root where the rows are from.
-        if due.submitter is not None:
-            self._agent.log.note_submitter(due.root, due.submitter)
+        self._agent.log.note_submitter(due.root, due.submitter)
         self._agent.log.record_action(action, blob, noted_as=due.root)
         return self._agent.sign(asked.terms, action, blob)

@@ -5,6 +5,8 @@ node may be dishonest. So the contributor compares each request with the record 
 checks the proof of this record. The proof starts from a committee that the contributor knows: that
 of the genesis, that of a checkpoint from the owner, or the last one that it has checked. It stores
 the last one in its folder.
+
+A committee can certify a false record. So the submitter is known only by its signature.
 """
 
 import logging
@@ -17,13 +19,19 @@ from urllib.parse import urlsplit
 
 import trio
 
-from compute.contributor.signatures import check_keys_signed, check_task_signed
+from compute.contributor.signatures import (
+    SignedOrder,
+    check_keys_signed,
+    check_task_signed,
+    fetch_order,
+)
 from p2p_aios.codec.url import is_loopback
 from p2p_aios.errors import AiosError, Invalid, Trait, Unavailable, require
 from p2p_aios.ledger.compute.records import JOBS, ComputeJob, JobStatus
 from p2p_aios.ledger.learning.approvals import TASK_TABLES
 from p2p_aios.ledger.learning.budgets import BUDGETS
 from p2p_aios.ledger.learning.mask_groups import SHARES, members_of, shares_key
+from p2p_aios.ledger.learning.private import check_private
 from p2p_aios.ledger.learning.records import (
     ROUNDS,
     ROW_OFFERS,
@@ -42,6 +50,7 @@ from p2p_aios.sdk.credentials import Signer
 from p2p_aios.sdk.proofs import Trusted
 from p2p_aios.system.files import replace_file
 from p2p_aios.system.refusal import reason
+from p2p_aios.types.action import Action
 from p2p_aios.types.activation import Version
 from p2p_aios.types.block import Header
 from p2p_aios.types.genesis import TESTNET_PREFIX, Genesis, chain_id
@@ -78,7 +87,8 @@ class DueSlice:
 class OrderedRound:
     """What the chain says about a round, and its request does not."""
 
-    submitter: Address
+    submitter: Address | None
+    """None if the node lacks the signed task."""
     version: Version
     """Of the chapter `learning`, whose rules the task follows."""
     task: SubmitTask | None = field(default=None, compare=False)
@@ -112,8 +122,9 @@ class OrderedStep:
 class Orders(Protocol):
     """Finds the account that has ordered a training, and the test rows that are due.
 
-    Raises Invalid(`order_differs`) if the request differs from the chain, and
-    Unavailable(`unknown_order`) if the order is not on the chain yet.
+    Raises Invalid(`order_differs`) if the request differs from the chain, Invalid(`order_unsigned`)
+    if the chain differs from the signed order, and Unavailable(`unknown_order`) if the order is not
+    on the chain yet.
     """
 
     async def order_of_round(self, asked: TrainRound) -> OrderedRound: ...
@@ -130,7 +141,11 @@ class Orders(Protocol):
     async def is_own_testnet(self) -> bool:
         """Whether the chain is a testnet, and all nodes that get updates are on this machine."""
 
-    async def submitter_of_job(self, asked: RunJob) -> Address: ...
+    async def submitter_of_job(self, asked: RunJob) -> Address | None: ...
+
+    async def confirm_submitter(self, id: Hash, submitter: Address, spec: Action) -> Address | None:
+        """The submitter of a record, if it has signed this order. None if the node lacks the
+        transaction, as one does that has begun with a later snapshot."""
 
     async def assigned_job(self, asked: RunJob) -> ComputeJob: ...
 
@@ -183,6 +198,7 @@ class ProvenOrders:
         self._kept: Trusted | None = None
         self._read: OrderedDict[tuple[bytes, bytes], Any] = OrderedDict()
         """Records that were read once, by table and key."""
+        self._signed: OrderedDict[Hash, SignedOrder[Action]] = OrderedDict()
 
     @property
     def trusted(self) -> Trusted | None:
@@ -229,7 +245,9 @@ class ProvenOrders:
             raise _differs()
         if spec.masking is not None:
             await check_task_signed(await self.connect(), self._source.chain_id, asked.task, task)
-        return OrderedRound(task.submitter, task.version, spec)
+        check_private(spec)  # False validators would not have refused the task.
+        submitter = await self.confirm_submitter(asked.task, task.submitter, spec)
+        return OrderedRound(submitter, task.version, spec)
 
     async def order_of_step(self, asked: MaskRound) -> OrderedStep:
         """A round waits for nobody whose group is below its threshold."""
@@ -269,8 +287,23 @@ class ProvenOrders:
         found, genesis = await (await self.connect()).chain()
         return found == source.chain_id and genesis.network.startswith(TESTNET_PREFIX)
 
-    async def submitter_of_job(self, asked: RunJob) -> Address:
-        return (await self.assigned_job(asked)).submitter
+    async def submitter_of_job(self, asked: RunJob) -> Address | None:
+        job = await self.assigned_job(asked)
+        return await self.confirm_submitter(asked.job, job.submitter, job.order)
+
+    async def confirm_submitter(self, id: Hash, submitter: Address, spec: Action) -> Address | None:
+        if (order := self._signed.get(id)) is None:
+            try:
+                order = await fetch_order(await self.connect(), self._source.chain_id, id, Action)
+            except Invalid as fault:
+                if fault.has(Trait.ELSEWHERE):
+                    return None
+                raise
+            self._signed[id] = order
+            if len(self._signed) > READ_ONCE_MAX:
+                self._signed.popitem(last=False)
+        order.check_recorded(submitter, spec)
+        return order.submitter
 
     async def assigned_job(self, asked: RunJob) -> ComputeJob:
         job = await self._record(JOBS, asked.job)
@@ -295,7 +328,10 @@ class ProvenOrders:
         if offer is None:
             raise _differs()
         task = await self.read_once(TASKS, asked.task)
-        return DueSlice(offer.terms.root, seat.slice, task.submitter if task else None)
+        if task is None:
+            raise _differs()
+        submitter = await self.confirm_submitter(asked.task, task.submitter, task.spec)
+        return DueSlice(offer.terms.root, seat.slice, submitter)
 
     async def is_over(self, asked: TrainRound | RunJob) -> bool:
         if isinstance(asked, TrainRound):

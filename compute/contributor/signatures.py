@@ -1,4 +1,4 @@
-"""Checks that accounts have signed what the state says of a masked round.
+"""What accounts have signed: the order of a task, study or job, and the keys of a masked round.
 
 Validators can certify a false state, but they cannot sign for a submitter or a partner. So the
 transactions are fetched without proofs: each is believed only for its own signature.
@@ -6,8 +6,8 @@ transactions are fetched without proofs: each is believed only for its own signa
 
 from collections.abc import Iterable, Mapping
 from contextlib import suppress
-from dataclasses import replace
-from typing import Final
+from dataclasses import dataclass, replace
+from typing import Final, Generic, TypeVar
 
 from p2p_aios.crypto.keys import address_of, format_address, is_signed
 from p2p_aios.errors import Invalid, Unavailable
@@ -25,27 +25,52 @@ ENTRIES_MAX: Final = 8
 """Of the history of each member."""
 BLOCKS_AT_ONCE: Final = 16
 
+Ordered = TypeVar("Ordered", bound=Action, covariant=True)
+
+
+@dataclass(frozen=True, slots=True)
+class SignedOrder(Generic[Ordered]):
+    """A task, study or job as its submitter has signed it.
+
+    What an owner is shown, what a rule decides on, and what is calculated must all follow from
+    this. The state only says that there is work, and how far it has come.
+    """
+
+    id: Hash
+    """The hash of its transaction. So all who sign something for this id mean the same order."""
+    submitter: Address
+    spec: Ordered
+
+    def check_recorded(self, submitter: Address, spec: Action) -> None:
+        """Compare it with what the state shows. Raises Invalid(`order_unsigned`)."""
+        signed: Action = self.spec
+        if isinstance(signed, SubmitTask):
+            signed = replace(signed, purpose="")  # The state does not have it.
+        if (submitter, spec) != (self.submitter, signed):
+            raise unsigned_order()
+
+
+async def fetch_order(
+    client: Client, chain: Hash, id: Hash, kind: type[Ordered]
+) -> SignedOrder[Ordered]:
+    """Get the order that has this id. Raises Invalid(`order_unsigned`), and as the RPC `tx.get`."""
+    signed = (await client.request("tx.get", TransactionStatus, id=id.hex())).transaction
+    spec, submitter = signed.body.action, _signer_of(signed, chain)
+    if transaction_id(signed.body) != id or submitter is None or not isinstance(spec, kind):
+        raise unsigned_order()
+    return SignedOrder(id, submitter, spec)
+
+
+def unsigned_order() -> Invalid:
+    return Invalid("order_unsigned", "the submitter has not signed what the state shows")
+
 
 async def check_task_signed(client: Client, chain: Hash, id: TaskId, task: LearningTask) -> str:
-    """The id of a task is the hash of its transaction. So all who sign keys for this id agree on
-    the threshold and the noise. Returns its purpose, which the state does not have.
-
-    Raises Invalid(`order_unsigned`), and as `Client.transaction`."""
-    return await check_order_signed(client, chain, id, task.spec, task.submitter)
-
-
-async def check_order_signed(
-    client: Client, chain: Hash, id: Hash, spec: Action, submitter: Address
-) -> str:
-    """Of a task or a study. Raises as `check_task_signed`."""
-    signed = (await client.request("tx.get", TransactionStatus, id=id.hex())).transaction
-    action, purpose = signed.body.action, ""
-    if isinstance(action, SubmitTask):
-        action, purpose = replace(action, purpose=""), action.purpose
-    found = (transaction_id(signed.body), action, _signer_of(signed, chain))
-    if found != (id, spec, submitter):
-        raise Invalid("order_unsigned", "the submitter has not signed what the state shows")
-    return purpose
+    """Compare a task's record with its signed order, and return its purpose, which the state does
+    not have. Raises as `fetch_order`."""
+    order = await fetch_order(client, chain, id, SubmitTask)
+    order.check_recorded(task.submitter, task.spec)
+    return order.spec.purpose
 
 
 async def check_keys_signed(

@@ -7,6 +7,7 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import Final
 
+from compute.contributor.signatures import fetch_order
 from compute.export.drafts import FILE_MODE, list_place, open_draft
 from compute.export.manifest import BASE_FILE
 from compute.studies import folder as files
@@ -22,7 +23,7 @@ from p2p_aios.crypto.keys import KeyPair, format_address
 from p2p_aios.errors import Invalid, Unavailable, require
 from p2p_aios.sdk import Client
 from p2p_aios.system.files import write_new
-from p2p_aios.types.studies import StudyId
+from p2p_aios.types.studies import StudyId, SubmitStudy
 from p2p_aios.units import Hash
 
 STEPS_BYTES_MAX: Final = 256 << 20
@@ -64,12 +65,18 @@ async def save_study(
     model gets passed around, and with the study's key its steps show rows.
 
     Raises Invalid: `study_unproven`, `study_unreadable`; Unavailable(`blob_unavailable`); and as
-    `check_study_place`.
+    `check_study_place` and `fetch_order`.
     """
     proofs = await prove_study(client, study)
     proven = check_study(proofs, study)
     record = proven.record
-    salted = key if isinstance(key, bytes) else await _open_result(client, proven, key)
+    if isinstance(key, bytes):
+        # Anybody can sign a result's commitment. Only the submitter's key is tied to the order.
+        order = await fetch_order(client, proven.chain_id, study, SubmitStudy)
+        order.check_recorded(record.submitter, proven.agreement.spec)
+        salted = key
+    else:
+        salted = await _open_result(client, proven, key)
     proven.check_result(salted)
     shown = files.present_study(proven, salted[SALT_BYTES:])
     manifest = files.StudyManifest(files.VERSION, proven.chain_id, study, Hash(salted[:SALT_BYTES]))

@@ -93,7 +93,7 @@ class RequestDesk:
             if filed and (filed.state is RequestState.REJECTED or not filed.is_open):
                 return RequestState.REJECTED
             if filed is None or filed.request != request:
-                earlier = self._read(request.work.hex(), WorkRequests).filed
+                earlier = self.filed_for(request.work)
                 decided = (replace(old, is_open=False) for old in earlier if old.decisions)
                 filed = FiledRequest(request, _now_ms(), is_shown=not earlier)
                 self._write(request.work.hex(), WorkRequests((*decided, filed)))
@@ -104,12 +104,16 @@ class RequestDesk:
                 filed = self._decide(filed, RequestState.APPROVED, f"rule {rule.id} ({rule})")
             return filed.state
 
+    def filed_for(self, work: Hash) -> tuple[FiledRequest, ...]:
+        """The requests of a task or study, the oldest first."""
+        return self._read(work.hex(), WorkRequests).filed
+
     def latest(self, work: Hash) -> FiledRequest | None:
-        return next(reversed(self._read(work.hex(), WorkRequests).filed), None)
+        return next(reversed(self.filed_for(work)), None)
 
     def may_release(self, work: Hash) -> bool:
         """Whether a request of this work was approved, and none was rejected or withdrawn."""
-        states = {filed.state for filed in self._read(work.hex(), WorkRequests).filed}
+        states = {filed.state for filed in self.filed_for(work)}
         return states - {RequestState.WAITING} == {RequestState.APPROVED}
 
     def check_not_rejected(self, task: Hash) -> None:

@@ -70,13 +70,15 @@ class KnownParties:
 async def prove_circle(
     chain: RecordProver, submitter: Address, sites: Sequence[Address]
 ) -> RequestCircle:
-    """Raises as `chain.prove`."""
+    """Add the chain's names to the accounts of a signed order. Raises as `chain.prove`."""
 
     async def prove_party(address: Address) -> RequestParty:
         member = (await chain.prove(MEMBER_RECORDS, address)).record
         return RequestParty(address, member.name if member else "")
 
-    asker, named = await prove_party(submitter), [await prove_party(site) for site in sites]
+    named = [await prove_party(site) for site in sites]
+    # Asked twice, a node could give one account two names, and so hide that a site is asking.
+    asker = named[sites.index(submitter)] if submitter in sites else await prove_party(submitter)
     is_site = _fold(asker) in map(_fold, named)
     standing = f"The submitter is {'also' if is_site else 'not'} one of the sites."
     index = (await chain.prove(VALIDATOR_INDEX)).record

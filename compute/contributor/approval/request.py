@@ -1,5 +1,6 @@
-"""What a task or a study asks of a site. The site writes it, from proofs and from its own data."""
+"""What a task or a study asks of a site. It follows from the signed order and the site's data."""
 
+from collections.abc import Sequence
 from dataclasses import dataclass
 from typing import Annotated, Final
 
@@ -74,3 +75,8 @@ class SiteRequest:
     def digest(self) -> Hash:
         """What an approval binds."""
         return sha256(schema.encode(self))
+
+    def has_parties(self, submitter: Address, sites: Sequence[Address]) -> bool:
+        """Whether these are the accounts that it shows to the owner."""
+        shown = [site.address for site in self.sites]
+        return self.submitter.address == submitter and shown == list(sites)

@@ -26,6 +26,7 @@ from compute.contributor.log.kinds import (
 )
 from compute.contributor.log.listing import format_time, read_beginning
 from compute.contributor.log.store import SiteLog
+from compute.contributor.log.studies import AnsweredStudies, check_studies
 from p2p_aios.crypto.keys import address_of, parse_address
 from p2p_aios.errors import Invalid, Trait, Unavailable
 from p2p_aios.ledger.money.queries import GetAccount, get_account
@@ -58,14 +59,17 @@ class LogCheck:
     entries_in_no_block: list[int] = field(default_factory=list)
     entries_unchecked: list[int] = field(default_factory=list)
     mismatches: list[str] = field(default_factory=list)
+    studies: AnsweredStudies = field(default_factory=AnsweredStudies)
 
     @property
     def is_complete(self) -> bool:
+        if self.studies.unchecked or self.studies.mismatches:
+            return False
         return not (self.mismatches or self.unproven or self.before_the_log)
 
 
 async def check_log(log: SiteLog, client: Client) -> LogCheck:
-    """Raises Unavailable(`answer_stale`), and as `SiteLog` and `Client.prove`."""
+    """Raises Unavailable(`answer_stale`), and as `check_studies` and `Client.prove`."""
     owner, _, first_nonce = read_beginning(log)
     address, earlier = parse_address(owner), _read_included(log)
     account, header = await client.prove(get_account, GetAccount(address))
@@ -106,6 +110,7 @@ async def check_log(log: SiteLog, client: Client) -> LogCheck:
         if digest not in shown:
             is_open = check.unproven and kind not in UNSIGNED
             (check.entries_unchecked if is_open else check.entries_in_no_block).append(number)
+    check.studies = await check_studies(log, address, client)
     return check
 
 

@@ -71,8 +71,13 @@ class SiteLog:
                 text = json.dumps(known | facts)
                 self.run("INSERT INTO notes VALUES (NULL, ?, ?, ?)", work.hex(), step, text)
 
-    def note_submitter(self, work: Hash, submitter: Address) -> None:
-        """Also raises as `RequestDesk`, which learns the name of a new member first."""
+    def note_submitter(self, work: Hash, submitter: Address | None) -> None:
+        """Note who has signed a request, unless that is unknown.
+
+        Also raises as `RequestDesk`, which learns the name of a new member first.
+        """
+        if submitter is None:
+            return
         address, filed = format_address(submitter), self._desk.latest(work)
         name = filed.request.submitter.name if filed else with_names(address).replace(address, "")
         purpose = filed.request.purpose if filed else ""

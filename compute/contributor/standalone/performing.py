@@ -54,7 +54,7 @@ from p2p_aios.types.action import Action
 from p2p_aios.types.compute import JobKind
 from p2p_aios.types.gateway import Terms, WorkRequest
 from p2p_aios.types.learning_work import RevealRound, RevealSlice
-from p2p_aios.units import Amount, Cid, Height
+from p2p_aios.units import Address, Amount, Cid, Height
 
 SIGNINGS_MAX: Final = 4
 """Nonces that are tried for one transaction, if other programs use the same key."""
@@ -189,7 +189,7 @@ class DutyPerformer:
                 order = partial(RevealSlice, duty.worker, task=duty.task, round=duty.round)
             case JobDuty():
                 job = self._job_of(duty)
-                self.log.note_submitter(duty.job, job.submitter)
+                self.log.note_submitter(duty.job, await self._find_submitter(duty, job))
                 order = partial(order_job, duty, job.order)
                 for cid in job.order.inputs:
                     room = INPUT_BYTES_MAX - sum(map(len, self._progress[duty].inputs.values()))
@@ -213,6 +213,12 @@ class DutyPerformer:
         if (job := self._watch.jobs.get(duty.job)) is None:
             raise Unavailable("unknown_job", "the job is over")
         return job
+
+    async def _find_submitter(self, duty: JobDuty, job: ComputeJob) -> Address | None:
+        if job.is_standing:  # The chain gives out this work, and nobody signs it.
+            return duty.worker
+        with self._contact.patiently():
+            return await self._orders.confirm_submitter(duty.job, job.submitter, job.order)
 
     async def _fetch(self, client: Client, duty: OwnDuty, cid: Cid, bytes_max: int) -> bytes:
         held = self._progress[duty].inputs

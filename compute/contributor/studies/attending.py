@@ -8,7 +8,7 @@ from typing import Any, Final, TypeVar
 import trio
 
 from compute.contributor.approval.parties import prove_circle
-from compute.contributor.signatures import check_order_signed
+from compute.contributor.signatures import fetch_order, unsigned_order
 from compute.contributor.standalone.errands import Errand, NodeVisit, open_tasks
 from compute.contributor.standalone.performing import FINDING_S
 from compute.contributor.studies.holdings import SiteHoldings
@@ -22,6 +22,7 @@ from p2p_aios.ledger.studies.records import (
     AGREEMENTS,
     STUDIES,
     STUDY_STEPS,
+    StudyAgreement,
     StudyRecord,
     step_key,
 )
@@ -29,7 +30,7 @@ from p2p_aios.ledger.table import Record, Table
 from p2p_aios.sdk.storage.node_store import NodeStore, find_key
 from p2p_aios.storage.objects.transfer import fetch_map
 from p2p_aios.types.action import Action
-from p2p_aios.types.studies import StudyId
+from p2p_aios.types.studies import StudyId, SubmitStudy
 from p2p_aios.units import Cid
 
 FETCHES_MAX: Final = 4
@@ -53,6 +54,7 @@ class AttendedStudy:
         self._uploaded: Action | None = None
         self._serves_at_s = self._woken_s = self._proven_s = 0.0
         self._record: StudyRecord | None = None
+        self._agreement: StudyAgreement | None = None
         self._sent: dict[int, Cid] = {}
         """By step. A long step would otherwise read all earlier messages again and again."""
 
@@ -66,23 +68,24 @@ class AttendedStudy:
         await self.errand.run(visit)
 
     async def _find_due(self, visit: NodeVisit) -> Action | None:
-        part, record = await self._look(visit)
+        record, agreement = await self._look(visit)
         if not record.status.is_open:
             return None
-        visit.performer.log.note_submitter(self._id, record.submitter)
+        part = self._part = self._part or await self._open_part(visit)
+        visit.performer.log.note_submitter(self._id, part.submitter)
         if part.needs_circle and part.circle is None:
-            part.circle = await prove_circle(visit.watch, record.submitter, record.sites)
+            part.circle = await prove_circle(visit.watch, part.submitter, part.spec.named_sites())
         try:
-            await self._call(part, partial(part.review, record))
+            await self._call(part, partial(part.review, record, agreement))
             if part.attachment is None:
                 await self._begin(visit, part)
             if not await self._call(part, partial(part.agree, record.step)):
                 return None
-            if part.agreement.joins[part.place] is None:
+            if part.joins[part.place] is None:
                 self._woken_s = trio.current_time()
                 self._note(visit, part)
                 return await self._call(part, part.join)
-            if None in part.agreement.joins:
+            if None in part.joins:
                 return None
             return await self._answer(visit, part, record)
         except StudyStopped:
@@ -90,24 +93,24 @@ class AttendedStudy:
                 visit.performer.log.note_data(self._id, None, filed.request.data)
             return part.stop
 
-    async def _look(self, visit: NodeVisit) -> tuple[SitePart, StudyRecord]:
-        part, now_s = self._part, trio.current_time()
+    async def _look(self, visit: NodeVisit) -> tuple[StudyRecord, StudyAgreement]:
+        agreement, now_s = self._agreement, trio.current_time()
         is_idle = now_s - self._proven_s < min(IDLE_S_MAX, (now_s - self._woken_s) / 10)
-        if is_idle and part and self._record and None in part.agreement.joins:
-            return part, self._record
+        if is_idle and self._record and agreement and None in agreement.joins:
+            return self._record, agreement
         record = await _prove(visit, STUDIES, self._id)
-        if part is None or None in part.agreement.joins:
+        if agreement is None or None in agreement.joins:
             agreement = await _prove(visit, AGREEMENTS, self._id)
-            part = self._part = part or SitePart(self._holdings, record, agreement)
-            part.agreement = agreement
-        self._record, self._proven_s = record, now_s
-        return part, record
+        self._record, self._agreement, self._proven_s = record, agreement, now_s
+        return record, agreement
+
+    async def _open_part(self, visit: NodeVisit) -> SitePart:
+        with visit.contact.patiently():
+            order = await fetch_order(visit.client, self._holdings.chain_id, self._id, SubmitStudy)
+        return SitePart(self._holdings, order)
 
     async def _begin(self, visit: NodeVisit, part: SitePart) -> None:
-        spec, chain_id = part.agreement.spec, self._holdings.chain_id
-        with visit.contact.patiently():
-            await check_order_signed(visit.client, chain_id, self._id, spec, part.submitter)
-        cids = [] if spec.attachment is None else [spec.attachment]
+        cids = [] if part.spec.attachment is None else [part.spec.attachment]
         sealed = await _fetch(visit, cids, ATTACHMENT_BYTES_MAX)
         await self._call(part, partial(part.begin, *sealed))
 
@@ -117,6 +120,8 @@ class AttendedStudy:
             await self._serve(visit, part, record.step + has_answered)
         for step in range(part.step, record.step):
             cids = (await _prove(visit, STUDY_STEPS, step_key(self._id, step))).messages
+            if len(cids) != len(part.spec.sites):
+                raise unsigned_order()
             own = await self._call(part, partial(part.recall, step, cids[part.place]))
             others = cids[: part.place] + cids[part.place + 1 :]
             messages = await _fetch(visit, others, part.message_bytes_max)
@@ -138,7 +143,7 @@ class AttendedStudy:
         return answer.action
 
     def _note(self, visit: NodeVisit, part: SitePart) -> None:
-        spec = part.agreement.spec
+        spec = part.spec
         facts: dict[str, Any] = {"discloses": describe_training(spec, self._holdings.studies.rules)}
         if privacy := privacy_of(spec):  # Step 0 reads no rows.
             facts |= {"cost": privacy.cost if part.step else 0, "is_paid_once": True}

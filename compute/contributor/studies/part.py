@@ -22,6 +22,12 @@ from compute.contributor.studies.consent import check_runnable
 from compute.contributor.studies.holdings import SiteHoldings
 from compute.contributor.studies.inputs import InputRefusal, OpenInput, StudyInput
 from compute.contributor.studies.journal import StudyJournal, state_lost
+from compute.contributor.studies.order import (
+    SignedStudy,
+    check_records,
+    check_requests,
+    check_sites,
+)
 from compute.contributor.studies.table import TableInput
 from compute.privacy.budget import PrivacyCharge
 from compute.privacy.study_noise import StudyPrivacy
@@ -97,12 +103,17 @@ class StudyStopped(Exception):
 
 
 class SitePart:
-    """Call its methods with `attempt`, and `review` first."""
+    """Call its methods with `attempt`, and `review` first.
 
-    def __init__(self, site: SiteHoldings, record: StudyRecord, agreement: StudyAgreement) -> None:
-        self._site, self._id, self.submitter = site, record.id, record.submitter
-        self._journal = StudyJournal(site.folder, record.id)
-        self.agreement, self.place = agreement, record.sites.index(site.key.address)
+    It takes who asks what of whom from the signed order alone, and from the chain only the joins.
+    """
+
+    def __init__(self, site: SiteHoldings, order: SignedStudy) -> None:
+        self._site, self._signed = site, order
+        self._id, self.submitter, self.spec = order.id, order.submitter, order.spec
+        self._journal = StudyJournal(site.folder, order.id)
+        self.joins: tuple[JoinStudy | None, ...] = ()
+        """As of the last `review`."""
         self.start: StudyStart | None = None
         self.stop: StopStudy | None = None
         self.step, self.message_bytes_max = 0, ENVELOPE_BYTES_MAX
@@ -134,8 +145,14 @@ class SitePart:
             why = f"the site's calculation has failed ({type(fault).__name__})"
             self._end(StopCause.FAILED, Invalid("study_failed", why))
 
-    def review(self, record: StudyRecord) -> None:
-        """Compare the chain with the owner's consent, and with the journal."""
+    def review(self, record: StudyRecord, agreement: StudyAgreement) -> None:
+        """Compare the order with the chain, the owner's consent and the journal."""
+        site = self._site
+        with self._stopping(StopCause.DECLINED):
+            check_sites(self._signed, site.key.address)
+            check_records(self._signed, record, agreement)
+            check_requests(self._signed, (it.request for it in site.desk.filed_for(self._id)))
+        self.joins = agreement.joins
         start = self.start = self.start or self._journal.read("start", StudyStart)
         join = self._journal.read("join", JoinStudy)
         with self._stopping(StopCause.DECLINED):
@@ -144,15 +161,15 @@ class SitePart:
                 self._check_still_allowed(start, join)
                 self.attachment = start.attachment
         if start is not None and start.order != self._order:
-            raise Invalid("order_differs", "the chain shows another request than at first")
-        if self.agreement.joins[self.place] not in (None, join) or (join and not start):
+            raise Invalid("order_differs", "the site has begun with another order than this one")
+        if self.joins[self.place] not in (None, join) or (join and not start):
             raise state_lost("the site has lost the secret with which it has joined")
         if (message := record.messages[self.place]) is not None:
             self.recall(record.step, message)
 
     def begin(self, sealed: bytes | None = None) -> None:
         """Check all that needs no rows. sealed: the attachment."""
-        spec = self.agreement.spec
+        spec = self.spec
         self._journal.create()
         with self._stopping(StopCause.REFUSED):
             algorithm, _ = find_algorithm(spec.kind), read_cohort(spec.cohort)
@@ -190,6 +207,11 @@ class SitePart:
         return True
 
     @property
+    def place(self) -> int:
+        """Of this site among all."""
+        return self.spec.named_sites().index(self._site.key.address)
+
+    @property
     def data(self) -> UsedData:
         return self._refusal.data if self._refusal else self._started.data
 
@@ -199,7 +221,7 @@ class SitePart:
             secret = self._started.secret
             join = join_study(site.chain_id, self._id, site.key, secret, site.studies.rules)
             self._journal.write("join", join)
-            kind = self.agreement.spec.kind.name
+            kind = self.spec.kind.name
             submitter = self.circle.submitter if self.circle else format_address(self.submitter)
             log.info("study %s: joining (%s, for %s)", self._id.hex(), kind, submitter)
         return join
@@ -261,7 +283,7 @@ class SitePart:
     def _open_attachment(self, sealed: bytes) -> bytes:
         """It begins with its owner's address, because anybody can name its CID."""
         secret = offer_secret(self._site.key, self._site.chain_id)
-        opened = open_box(sealed, secret, self.place, len(self.agreement.joins))
+        opened = open_box(sealed, secret, self.place, len(self.spec.sites))
         if not opened.startswith(self.submitter):
             raise Invalid("study_malformed", "the attachment belongs to another submitter")
         return opened.removeprefix(self.submitter)
@@ -299,7 +321,7 @@ class SitePart:
 
     def _is_approved(self) -> bool:
         """After a decision it asks the memory again: another study may have joined meanwhile."""
-        site, spec = self._site, self.agreement.spec
+        site, spec = self._site, self.spec
         if site.studies.approves_all and not site.needs_approval:
             return True
         if self._request and site.desk.consider(self._request) is not RequestState.APPROVED:
@@ -321,7 +343,7 @@ class SitePart:
         return site.desk.consider(self._request) is RequestState.APPROVED
 
     def _check_consent(self) -> None:
-        site, consent, spec = self._site, self._site.consent, self.agreement.spec
+        site, consent, spec = self._site, self._site.consent, self.spec
         # An approval stands in for what the owner has not named.
         if site.needs_approval and not consent.partners:
             consent = replace(consent, partners=frozenset(other.address for other in spec.sites))
@@ -361,12 +383,12 @@ class SitePart:
 
     @property
     def _partners(self) -> list[str]:
-        others = {site.address for site in self.agreement.spec.sites} - {self._site.key.address}
+        others = {site.address for site in self.spec.sites} - {self._site.key.address}
         return sorted(map(format_address, others))
 
     @property
     def _order(self) -> Hash:
-        return sha256(self.submitter + schema.encode(self.agreement.spec))
+        return sha256(self.submitter + schema.encode(self.spec))
 
     @property
     def _started(self) -> StudyStart:
@@ -374,11 +396,11 @@ class SitePart:
 
     @cached_property
     def _privacy(self) -> StudyPrivacy | None:
-        return privacy_of(self.agreement.spec)
+        return privacy_of(self.spec)
 
     @cached_property
     def _input(self) -> StudyInput:
-        if (spec := self.agreement.spec).kind.name == "flower":
+        if (spec := self.spec).kind.name == "flower":
             return SiteApp(self._site, self._journal, spec, self._check_not_withdrawn)
         return TableInput(self._site, self._journal, spec)
 
@@ -388,8 +410,8 @@ class SitePart:
 
     @cached_property
     def _member(self) -> StudyMember:
-        site = self._site
-        return StudyMember(site.chain_id, self._id, self.agreement, site.key, self._started.secret)
+        site, agreement = self._site, StudyAgreement(self.spec, self.joins)
+        return StudyMember(site.chain_id, self._id, agreement, site.key, self._started.secret)
 
     @contextmanager
     def _stopping(self, cause: StopCause, *, is_shared: bool = False) -> Iterator[None]:
@@ -403,6 +425,6 @@ class SitePart:
     def _end(self, cause: StopCause, fault: Invalid) -> NoReturn:
         """It needs no disk: after a restart, the site finds the same cause again."""
         log.warning("study %s: %s, because of %s", self._id.hex(), cause.name.lower(), fault)
-        reason = seal_reason(fault, self.agreement.spec.result_key, secrets.token_bytes(32))
+        reason = seal_reason(fault, self.spec.result_key, secrets.token_bytes(32))
         self.stop = StopStudy(self._id, cause, reason)
         raise StudyStopped from None

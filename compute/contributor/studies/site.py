@@ -107,7 +107,7 @@ class OfferedSite:
             if record is not None and not record.status.is_open:
                 with trio.move_on_after(CLOSING_S_MAX):
                     await self.holdings.in_turn(partial(self.holdings.close, journal, record))
-                    log.info("study %s: %s", record.id.hex()[:16], record.status.name.lower())
+                    log.info("study %s: %s", journal.study.hex()[:16], record.status.name.lower())
 
     async def _listen(self, visit: NodeVisit) -> None:
         while True:

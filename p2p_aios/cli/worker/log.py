@@ -64,7 +64,8 @@ def log(
 ) -> None:
     """Show what has left this contributor: by request, or the entries of one request.
 
-    Only --check needs a node. It fails if the log and the chain differ.
+    Only --check needs a node. It fails if the log and the chain differ, or if a study has had
+    other sites than its request has shown.
 
     \b
     aios worker log
@@ -102,6 +103,9 @@ def log(
             say()
             print_table(listing.ENTRY_TITLES, [entry.cells() for entry in entries])
         say("", *(_explain(check) if check else ["--check compares it with the chain."]))
+    if check and check.studies.mismatches:
+        why = "the validators have certified a false study; assume that your sums in it were read"
+        raise Invalid("order_unsigned", why)
     if check and check.mismatches:
         why = "the log differs from the chain; was it edited, or restored from a backup?"
         raise Invalid("site_log_differs", why)
@@ -142,6 +146,8 @@ def _choose_trust(folder: Path) -> "Trusted":
 
 
 def _explain(check: "LogCheck") -> list[str]:
+    from compute.contributor.approval.desk import ID_DIGITS
+
     counts = {
         "proven now": check.proven_now,
         "proven earlier, by the site's own record": check.proven_earlier,
@@ -153,12 +159,16 @@ def _explain(check: "LogCheck") -> list[str]:
         ),
         "entries in no block, whose content may have left anyway": len(check.entries_in_no_block),
         "entries that can no longer be checked": len(check.entries_unchecked),
+        "studies that agree with their signed orders": check.studies.confirmed,
     }
     verdict = "? No difference was found, but it is not proven that the log is complete."
+    if unchecked := ", ".join(id[:ID_DIGITS] for id in check.studies.unchecked):
+        verdict = f"? The node shows no signed order of these studies; ask another one: {unchecked}"
     if check.is_complete:
         verdict = "✓ The log has every message of this contributor that the chain has."
-    shown = check.mismatches[:MISMATCHES_SHOWN]
-    if more := len(check.mismatches) - len(shown):
+    mismatches = [*check.studies.mismatches, *check.mismatches]
+    shown = mismatches[:MISMATCHES_SHOWN]
+    if more := len(mismatches) - len(shown):
         shown.append(f"and {more:,} more, which --json lists")
     return [
         f"Transactions of this key up to block {check.block} of {check.block_time}: "

@@ -231,7 +231,12 @@ async def test_test_rows_are_due_after_the_commitments(world: World) -> None:
     with pytest.raises(Unavailable, match="unknown_order"):
         await orders.due_slice(asked)
     await do(world.chain, BOB, CommitUpdate(task, 0, ZERO_HASH))
-    assert await orders.due_slice(asked) == DueSlice(merkle_root(rows), 1)
+    due = await orders.due_slice(asked)
+    assert (due, due.submitter) == (DueSlice(merkle_root(rows), 1), ALICE.address)
+    record = replace(await orders.read_once(TASKS, task), submitter=BOB.address)
+    false_state = mock.patch.dict(orders._read, {(TASKS.prefix, task): record})
+    with false_state, pytest.raises(Invalid, match="order_unsigned"):
+        await orders.due_slice(asked)
     with pytest.raises(Invalid, match="order_differs"):
         await orders.due_slice(replace(asked, worker=BOB.address))
     with pytest.raises(Unavailable, match="unknown_order"):

@@ -15,6 +15,7 @@ from compute.contributor.data.origin import DataOrigin
 from compute.contributor.data.tables import TableUse
 from compute.contributor.log.listing import read_entries
 from compute.contributor.log.store import SiteLog
+from compute.contributor.signatures import SignedOrder
 from compute.contributor.studies.holdings import SiteHoldings
 from compute.contributor.studies.part import SitePart
 from compute.sdk.contributing import contribute
@@ -146,8 +147,9 @@ async def test_no_backup_and_no_old_state_puts_other_rows_under_the_same_masks(s
         chain = sites.desk.latest(id).request.chain_id
         policy = Policy(chain, 0, (), CONSENT, replace(ALL, approves_all=True))
         site = SiteHoldings(KEYS[0], policy, [DataOrigin(sites.files[0], TableUse(), "")], folder)
-        part = SitePart(site, record := sites.read(STUDIES, id), sites.read(AGREEMENTS, id))
-        part.review(record)
+        agreement = sites.read(AGREEMENTS, id)
+        part = SitePart(site, SignedOrder(id, ALICE.address, agreement.spec))
+        part.review(sites.read(STUDIES, id), agreement)
         assert part.agree(0)
         return part, part.answer(is_trial=True).message
 

@@ -1,13 +1,13 @@
 """Studies with an ε at sites that have a privacy budget."""
 
 from dataclasses import replace
-from types import SimpleNamespace
 
 import pytest
 
 from compute.contributor.agent import Policy
 from compute.contributor.data.origin import DataOrigin
 from compute.contributor.data.tables import TableUse
+from compute.contributor.signatures import SignedOrder
 from compute.contributor.studies.holdings import SiteHoldings
 from compute.contributor.studies.journal import StudyJournal
 from compute.contributor.studies.part import KeptAnswer, SitePart, StudyStopped
@@ -49,8 +49,9 @@ async def test_a_budget_is_charged_once_and_a_lost_answer_keeps_its_noise(sites)
     policy = Policy((await sites.client.status()).chain_id, 0, (), consent, ALL)
     origin, record = DataOrigin(sites.files[0], TableUse(), ""), sites.read(STUDIES, id)
     site = SiteHoldings(KEYS[0], policy, [origin], sites.folders[0])
-    part = SitePart(site, record, sites.read(AGREEMENTS, id))
-    part.review(record)
+    agreement = sites.read(AGREEMENTS, id)
+    part = SitePart(site, SignedOrder(id, ALICE.address, agreement.spec))
+    part.review(record, agreement)
     for messages in sent[:2]:
         part.absorb(messages)
     assert part.answer(is_trial=False).message == sent[2][0]
@@ -74,10 +75,8 @@ def test_a_site_declines_noise_for_fewer_colluders_than_it_demands(tmp_path):
     spec = replace(request(), sites=named, kind=order.kind, settings=order.settings, cohort="")
     policy = Policy(ZERO_HASH, 0, (), replace(CONSENT, colluders=2), ALL)
     site = SiteHoldings(KEYS[0], policy, [DataOrigin(path, TableUse(), "")], tmp_path)
-    record = SimpleNamespace(id=ZERO_HASH, submitter=ALICE.address, sites=spec.named_sites())
-    part = SitePart(
-        site, record, SimpleNamespace(spec=replace(spec, result_key=box_key(ZERO_HASH)))
-    )
+    spec = replace(spec, result_key=box_key(ZERO_HASH))
+    part = SitePart(site, SignedOrder(ZERO_HASH, ALICE.address, spec))
     with pytest.raises(StudyStopped):
         part.agree(0)
     assert open_reason(part.stop.reason, ZERO_HASH)[0] == "colluders_too_few"

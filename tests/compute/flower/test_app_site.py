@@ -27,8 +27,10 @@ from compute.sdk.studies import cancel_study, order_study, submit_study
 from compute.sdk.study_folder import save_study
 from compute.verify.study import verify_study
 from p2p_aios.crypto.keys import format_address
+from p2p_aios.ledger.studies.records import AGREEMENTS
 from p2p_aios.types.privacy import UNBOUNDED
 from p2p_aios.types.studies import StopCause, StudyStatus
+from tests.compute.contributor.false_node import FalseNode
 from tests.compute.contributor.test_study_site import (  # noqa: F401
     KEYS,
     RULES,
@@ -134,6 +136,20 @@ async def test_a_site_declines_what_its_owner_has_not_approved(sites):
     file.write_text(f"open('ran', 'w')\n{code}")
     assert (await sites.ending(id))[1] == "flower_app_changed"
     assert not (sites.app / "ran").exists()
+
+
+async def test_a_false_record_does_not_pass_off_the_approved_app_for_another(sites):
+    order, node = await sites.order(), FalseNode(sites.rig)
+    other = replace(order, settings=order.settings.replace(install(sites.app).hash, "0" * 64))
+    for site in range(2):
+        await sites.stop(site)
+    id = await submit(sites, other)
+    node.change(
+        AGREEMENTS, id, spec=replace(sites.read(AGREEMENTS, id).spec, settings=order.settings)
+    )
+    await sites.start_app(0, needs_approval=True)
+    assert (await sites.ending(id))[:2] == (StopCause.DECLINED, "order_unsigned")
+    assert RequestDesk(sites.folders[0]).latest(id) is None
 
 
 async def test_data_with_a_budget_declines_an_app(sites):

@@ -1,0 +1,128 @@
+"""Tasks, jobs and batches serve the account that has signed them, whatever the state says."""
+
+from contextlib import asynccontextmanager
+from dataclasses import replace
+from functools import partial
+
+import pytest
+import trio
+
+from compute.contributor.log.listing import read_entries
+from compute.contributor.log.store import SiteLog
+from compute.sdk.contributing import AllowedBases, BatchConsent, Consent, contribute
+from p2p_aios.codec import schema
+from p2p_aios.codec.cid import cid_of
+from p2p_aios.crypto.keys import format_address
+from p2p_aios.ledger.compute.records import JOBS
+from p2p_aios.ledger.learning.records import TASKS
+from p2p_aios.ledger.lookup import read_job, read_worker
+from p2p_aios.types.compute import JobKind, SubmitJob, TrainArguments
+from p2p_aios.types.privacy import Guarantee
+from p2p_aios.units import AIOS, FIXED_ONE
+from tests.compute.contributor.false_node import FalseNode
+from tests.compute.contributor.test_batch_worker import PART, make_part, order_part
+from tests.compute.contributor.test_standalone import (  # noqa: F401
+    BASE,
+    CAROL,
+    LONG,
+    hurry,
+    open_rig,
+)
+from tests.ledger.world import key
+from tests.rpc.world import ALICE, TASK
+
+UNIVERSITY = key("University")
+"""It has signed nothing."""
+NAMED = Consent(frozenset({ALICE.address, UNIVERSITY.address}))
+ONE_ROUND = replace(TASK, base=cid_of(BASE), rounds=1, **LONG)
+TRAIN_JOB = SubmitJob(
+    JobKind.TRAIN, (cid_of(BASE),), schema.encode(TrainArguments(TASK.model, TASK.plan)), AIOS, 1000
+)
+
+
+@asynccontextmanager
+async def contributing(folder, data="mine.npz", **options):
+    """Carol, who asks only the false node."""
+    async with open_rig(folder) as rig, trio.open_nursery() as nursery:
+        node = FalseNode(rig)
+        own = CAROL, data and folder / data, folder / "worker"
+        nursery.start_soon(partial(contribute, node.url, *own, **options))
+        await rig.until(lambda: rig.read(read_worker, CAROL.address))
+        yield rig, node
+        nursery.cancel_scope.cancel()
+
+
+def sent(rig, id):
+    return read_entries(SiteLog(rig.folder / "worker"), id.hex())
+
+
+@pytest.mark.parametrize(
+    "lie",
+    [{"submitter": UNIVERSITY.address}, {"spec": replace(ONE_ROUND, update_limit=2**31 - 1)}],
+    ids=["submitter", "terms"],
+)
+async def test_a_task_without_masks_or_approval_must_be_signed_too(tmp_path, caplog, lie):
+    async with contributing(tmp_path, consent=NAMED) as (rig, node):
+        task = await rig.solo.transactions.submit_own(ALICE, ONE_ROUND)
+        node.change(TASKS, task, **lie)
+        await rig.until(lambda: "order_unsigned" in caplog.text or sent(rig, task))
+        assert sent(rig, task) == []
+
+
+async def test_named_submitters_are_served_only_once_the_node_shows_the_signature(tmp_path, caplog):
+    async with contributing(tmp_path, consent=NAMED) as (rig, node):
+        node.withhold(task := await rig.solo.transactions.submit_own(ALICE, ONE_ROUND))
+        await rig.until(lambda: "lacks the signed order" in caplog.text or sent(rig, task))
+        assert sent(rig, task) == []
+        node.stop_lying()
+        await rig.until_seat(task, "commitment")
+        assert sent(rig, task)[0].submitter == format_address(ALICE.address)
+
+
+async def test_who_takes_any_task_needs_no_signature_and_logs_no_unsigned_submitter(tmp_path):
+    async with contributing(tmp_path, consent=Consent(is_any_task=True)) as (rig, node):
+        node.withhold(task := await rig.solo.transactions.submit_own(ALICE, ONE_ROUND))
+        node.change(TASKS, task, submitter=UNIVERSITY.address)
+        await rig.until_seat(task, "commitment")
+        assert {entry.submitter for entry in sent(rig, task)} == {""}
+
+
+async def test_a_guarantee_that_the_ledger_would_refuse_gets_no_update(tmp_path, caplog):
+    """A guarantee takes the place of the check that the base singles out no rows."""
+    boastful = replace(ONE_ROUND, protection=NAMED.protection, guarantee=Guarantee(FIXED_ONE))
+    async with contributing(tmp_path, consent=Consent(is_any_task=True)) as (rig, node):
+        node.withhold(task := await rig.solo.transactions.submit_own(ALICE, ONE_ROUND))
+        node.change(TASKS, task, spec=boastful)
+        await rig.until(lambda: "guarantee_false" in caplog.text or sent(rig, task))
+        assert sent(rig, task) == []
+
+
+async def test_a_training_job_needs_the_signature_of_an_allowed_submitter(tmp_path, caplog):
+    async with contributing(tmp_path, consent=NAMED) as (rig, node):
+        job = await rig.solo.transactions.submit_own(ALICE, TRAIN_JOB)
+        node.change(JOBS, job, submitter=UNIVERSITY.address)
+        node.withhold(job)
+        await rig.until(lambda: "lacks the signed order" in caplog.text or sent(rig, job))
+        node.stop_lying()
+        node.change(JOBS, job, submitter=UNIVERSITY.address)
+        await rig.until(lambda: "order_unsigned" in caplog.text or sent(rig, job))
+        assert sent(rig, job) == []
+        node.stop_lying()
+        await rig.until(lambda: rig.read(read_job, job).receipt)
+        assert sent(rig, job)[0].submitter == format_address(ALICE.address)
+
+
+async def test_the_log_names_no_false_submitter_of_a_batch(tmp_path, caplog):
+    arguments, _ = make_part(tmp_path / "bert")
+    batches = BatchConsent(AllowedBases((str(tmp_path / "bert"),)))
+    async with contributing(tmp_path, None, batches=batches) as (rig, node):
+        rig.solo.blobs.put(PART)
+        node.withhold(first := await rig.solo.transactions.submit_own(ALICE, order_part(arguments)))
+        node.change(JOBS, first, submitter=UNIVERSITY.address)
+        await rig.until(lambda: sent(rig, first))
+        assert [entry.submitter for entry in sent(rig, first)] == [""]
+
+        second = await rig.solo.transactions.submit_own(ALICE, order_part(arguments))
+        node.change(JOBS, second, submitter=UNIVERSITY.address)
+        await rig.until(lambda: "order_unsigned" in caplog.text or sent(rig, second))
+        assert sent(rig, second) == []
