@@ -23,6 +23,7 @@ from compute.contributor.signatures import (
     SignedOrder,
     check_keys_signed,
     check_task_signed,
+    check_task_terms,
     fetch_order,
 )
 from p2p_aios.codec.url import is_loopback
@@ -31,7 +32,6 @@ from p2p_aios.ledger.compute.records import JOBS, ComputeJob, JobStatus
 from p2p_aios.ledger.learning.approvals import TASK_TABLES
 from p2p_aios.ledger.learning.budgets import BUDGETS
 from p2p_aios.ledger.learning.mask_groups import SHARES, members_of, shares_key
-from p2p_aios.ledger.learning.private import check_private
 from p2p_aios.ledger.learning.records import (
     ROUNDS,
     ROW_OFFERS,
@@ -243,9 +243,11 @@ class ProvenOrders:
             raise _differs()
         if asked.worker not in [seat.worker for seat in round_.seats]:
             raise _differs()
+        if asked.round >= spec.rounds or (asked.round == 0 and asked.base != spec.base):
+            raise _differs()
         if spec.masking is not None:
             await check_task_signed(await self.connect(), self._source.chain_id, asked.task, task)
-        check_private(spec)  # False validators would not have refused the task.
+        check_task_terms(spec)
         submitter = await self.confirm_submitter(asked.task, task.submitter, spec)
         return OrderedRound(submitter, task.version, spec)
 
@@ -328,7 +330,7 @@ class ProvenOrders:
         if offer is None:
             raise _differs()
         task = await self.read_once(TASKS, asked.task)
-        if task is None:
+        if task is None or seat.offer not in task.spec.examiners or asked.round >= task.spec.rounds:
             raise _differs()
         submitter = await self.confirm_submitter(asked.task, task.submitter, task.spec)
         return DueSlice(offer.terms.root, seat.slice, submitter)

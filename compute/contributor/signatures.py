@@ -11,12 +11,15 @@ from typing import Final, Generic, TypeVar
 
 from p2p_aios.crypto.keys import address_of, format_address, is_signed
 from p2p_aios.errors import Invalid, Unavailable
+from p2p_aios.ledger.learning.private import check_private
 from p2p_aios.ledger.learning.records import LearningTask
+from p2p_aios.ledger.learning.seating import check_contributors
 from p2p_aios.sdk.client import Client
 from p2p_aios.types.action import Action
 from p2p_aios.types.history import AccountHistory, HistoryEntry
 from p2p_aios.types.learning import Round, SubmitTask, TaskId
 from p2p_aios.types.masking import AdvertiseKeys, RoundKeys
+from p2p_aios.types.protection import check_protection
 from p2p_aios.types.transaction import Transaction, transaction_id
 from p2p_aios.types.views import BlockView, TransactionStatus
 from p2p_aios.units import Address, Hash, Height
@@ -71,6 +74,16 @@ async def check_task_signed(client: Client, chain: Hash, id: TaskId, task: Learn
     order = await fetch_order(client, chain, id, SubmitTask)
     order.check_recorded(task.submitter, task.spec)
     return order.spec.purpose
+
+
+def check_task_terms(spec: SubmitTask) -> None:
+    """Repeat the ledger's checks on which privacy rests, because false validators can skip them.
+
+    Raises as `check_protection`, `check_contributors` and `check_private`.
+    """
+    check_protection(spec.protection)
+    check_contributors(spec)
+    check_private(spec)
 
 
 async def check_keys_signed(

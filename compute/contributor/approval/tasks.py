@@ -13,14 +13,13 @@ from compute.contributor.approval.parties import RequestCircle, prove_circle
 from compute.contributor.approval.request import SiteRequest, UsedData
 from compute.contributor.approval.task_gate import TaskGate
 from compute.contributor.refusals import NEUTRAL, refusal_for
-from compute.contributor.signatures import check_task_signed
+from compute.contributor.signatures import check_task_signed, check_task_terms
 from compute.contributor.standalone.errands import Errand, NodeVisit
 from compute.contributor.standalone.performing import FINDING_S
 from compute.privacy.budget import is_meaningful
 from p2p_aios.errors import Invalid
 from p2p_aios.ledger.compute.records import WORKERS
 from p2p_aios.ledger.learning.approvals import TASK_APPROVALS, TASK_DECISIONS
-from p2p_aios.ledger.learning.private import check_private
 from p2p_aios.ledger.learning.records import TASK_INDEX, TASKS, LearningTask, TaskStatus
 from p2p_aios.ledger.learning.seating import obstacle_of
 from p2p_aios.ledger.membership.records import PRIVATE
@@ -146,7 +145,7 @@ class RequestedTask:
             if trio.current_time() < self._reads_at_s:
                 return NEUTRAL
             agent.check_submitter(task.submitter, is_task=True)
-            check_private(task.spec)
+            check_task_terms(task.spec)
             if shares_noise(task.spec):
                 agent.consent.check_sharing(agent.address, task.spec)
             request = self._describe(circle, await agent.used_data(task.spec.table, self._features))

@@ -72,11 +72,12 @@ class SiteLog:
                 self.run("INSERT INTO notes VALUES (NULL, ?, ?, ?)", work.hex(), step, text)
 
     def note_submitter(self, work: Hash, submitter: Address | None) -> None:
-        """Note who has signed a request, unless that is unknown.
+        """Note who has signed a request. None: that is unknown.
 
         Also raises as `RequestDesk`, which learns the name of a new member first.
         """
         if submitter is None:
+            self.note(work, submitter="", submitter_name="", purpose="")
             return
         address, filed = format_address(submitter), self._desk.latest(work)
         name = filed.request.submitter.name if filed else with_names(address).replace(address, "")

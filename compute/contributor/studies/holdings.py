@@ -126,7 +126,7 @@ class SiteHoldings:
     def close(self, journal: StudyJournal, record: StudyRecord) -> None:
         """Erase an ended study. If it has ended in step 0, it has used no rows."""
         # The journal counts too: a false record must not make the site forget what it has sent.
-        if record.step == 0 and not journal.has("answer-1"):
+        if record.step == 0 and not journal.has_key:
             self.memory.forget(journal.study.hex())
         self.desk.close(journal.study)
         self.unlisted.discard(journal.study)

@@ -49,7 +49,7 @@ class StudyJournal:
         """The latest file and its entry. An answer is read often, and may have megabytes."""
 
     def create(self) -> None:
-        if self._key_file.exists():  # A node may show an old state.
+        if self.has_key:  # A node may show an old state.
             raise state_lost("the site has begun this study before")
         for folder in (self.place.parents[1], self._key_file.parent, self.place.parent, self.place):
             folder.mkdir(mode=0o700, exist_ok=True)
@@ -64,8 +64,13 @@ class StudyJournal:
     def write(self, name: str, entry: object) -> None:
         self._written = _write(self.place / name, entry), entry
 
+    @property
+    def has_key(self) -> bool:
+        """Whether sums may have left. Unlike the answers, the key stays when a study is erased."""
+        return self._key_file.exists()
+
     def keep_key(self, key: bytes) -> None:
-        if not self._key_file.exists():
+        if not self.has_key:
             _write(self._key_file, KeptStudyKey(Hash(key)))
 
     def keep_result(self, message: bytes, salted: bytes) -> None:

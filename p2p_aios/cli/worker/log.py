@@ -159,11 +159,11 @@ def _explain(check: "LogCheck") -> list[str]:
         ),
         "entries in no block, whose content may have left anyway": len(check.entries_in_no_block),
         "entries that can no longer be checked": len(check.entries_unchecked),
-        "studies that agree with their signed orders": check.studies.confirmed,
+        "studies with sums, which agree with their signed orders": check.studies.confirmed,
     }
     verdict = "? No difference was found, but it is not proven that the log is complete."
     if unchecked := ", ".join(id[:ID_DIGITS] for id in check.studies.unchecked):
-        verdict = f"? The node shows no signed order of these studies; ask another one: {unchecked}"
+        verdict = f"? The node lacks the signed order, or the log the first step, of: {unchecked}"
     if check.is_complete:
         verdict = "✓ The log has every message of this contributor that the chain has."
     mismatches = [*check.studies.mismatches, *check.mismatches]

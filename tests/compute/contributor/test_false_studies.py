@@ -5,6 +5,7 @@ the researcher. The founder runs two further sites.
 """
 
 import json
+import shutil
 from contextlib import asynccontextmanager
 from dataclasses import replace
 from functools import partial
@@ -18,13 +19,15 @@ from compute.contributor.approval.limits import USED
 from compute.contributor.approval.parties import fingerprint_of, prove_circle
 from compute.contributor.approval.request import RequestParty
 from compute.contributor.approval.standing import StandingRule
+from compute.contributor.log.kinds import read_message
 from compute.contributor.log.listing import read_entries
 from compute.contributor.log.store import SiteLog
-from compute.contributor.studies.journal import PLAIN_RESULT, StudyJournal, list_journals
+from compute.contributor.studies.journal import OPEN, PLAIN_RESULT, StudyJournal, list_journals
 from compute.sdk.contributing import Consent, StudyConsent, contribute
 from compute.sdk.studies import _draft, order_study
 from compute.sdk.study_folder import save_study
 from compute.studies.sealing import box_key, open_reason, result_secret
+from p2p_aios.codec.cid import parse_cid
 from p2p_aios.crypto.keys import format_address
 from p2p_aios.errors import Invalid
 from p2p_aios.ledger.membership.records import MEMBER_RECORDS
@@ -42,7 +45,7 @@ from p2p_aios.ledger.studies.records import (
 )
 from p2p_aios.sdk import Client
 from p2p_aios.types.money import Transfer
-from p2p_aios.types.studies import StudySite, StudyStatus, result_digest
+from p2p_aios.types.studies import AnswerStep, StudySite, StudyStatus, result_digest
 from p2p_aios.units import AIOS, ZERO_HASH
 from tests.compute.contributor.false_node import FalseNode
 from tests.compute.contributor.test_desk import REQUEST
@@ -287,7 +290,9 @@ async def test_the_log_check_finds_an_earlier_study_with_false_partners(clinics)
     clinics.node.withhold(id)
     status, said = await clinics.check_log()
     assert (status, "✓" in said) == (0, False)
-    assert f"no signed order of these studies; ask another one: {id.hex()[:12]}" in said
+    assert (
+        f"? The node lacks the signed order, or the log the first step, of: {id.hex()[:12]}" in said
+    )
 
     clinics.node.stop_lying()
     (clinics.folder / "requests" / id.hex()).unlink()
@@ -298,6 +303,42 @@ async def test_the_log_check_finds_an_earlier_study_with_false_partners(clinics)
     status, said = await clinics.check_log("--json")
     studies = json.loads(said.splitlines()[0])["check"]["studies"]
     assert (status, studies["confirmed"], len(studies["mismatches"])) == (1, 0, 1)
+
+
+async def test_the_log_check_finds_sums_that_were_masked_for_another_order(clinics):
+    """0.13.0 could file and log an order with the founder's sites under the id of a true one."""
+    id = await clinics.submit(TRUE)
+    assert await clinics.ending(id) is StudyStatus.DONE
+    await clinics.stop(EAST)
+    log, first = SiteLog(clinics.folder), "WHERE kind = 'AnswerStep' AND step = 0"
+    ((cid,),) = log.run(f"SELECT cid FROM entries {first}")
+    used = replace(clinics.read(AGREEMENTS, id), spec=draft([EAST, *FAKES]))
+    answer = read_message(AnswerStep(id, 0, first_transcript(used), parse_cid(cid)))
+    log.run(f"UPDATE entries SET digest = ? {first}", answer.digest)
+    clinics.node.certify(AGREEMENTS, id, lambda _: used)
+    status, said = await clinics.check_log()
+    assert (status, "masked its sums for another order" in said) == (1, True)
+
+    log.run(f"DELETE FROM entries {first}")
+    _, said = await clinics.check_log("--json")
+    studies = json.loads(said.splitlines()[0])["check"]["studies"]
+    assert studies == {"confirmed": 0, "unchecked": [id.hex()], "mismatches": []}
+
+
+async def test_deleting_the_open_studies_drops_rows_that_0_13_0_has_chosen(clinics):
+    """As the changelog advises: a waiting study gets new rows, and one that was joined ends."""
+    await clinics.rig.solo.act((ALICE, Transfer(STRANGER.address, 50 * AIOS)))
+    await clinics.stop(WEST)
+    waiting = await clinics.submit(TRUE, submitter=STRANGER)
+    filed = await clinics.rig.until(lambda: clinics.desk.latest(waiting))
+    joined = await clinics.submit(TRUE)
+    await clinics.rig.until(lambda: (it := clinics.read(AGREEMENTS, joined)) and it.joins[0])
+    await clinics.stop(EAST)
+    shutil.rmtree(clinics.folder / OPEN)
+    await clinics.start(EAST)
+    assert (await clinics.ending(joined))[0] == "study_state_lost"
+    await clinics.rig.until(lambda: StudyJournal(clinics.folder, waiting).has("start"))
+    assert clinics.desk.latest(waiting).request.data == filed.request.data
 
 
 async def test_a_site_saves_its_result_only_with_the_signed_question(clinics, tmp_path):

@@ -1,6 +1,6 @@
 """Tasks, jobs and batches serve the account that has signed them, whatever the state says."""
 
-from contextlib import asynccontextmanager
+from contextlib import aclosing, asynccontextmanager
 from dataclasses import replace
 from functools import partial
 
@@ -9,17 +9,26 @@ import trio
 
 from compute.contributor.log.listing import read_entries
 from compute.contributor.log.store import SiteLog
+from compute.contributor.orders import ChainSource, ProvenOrders
+from compute.exact.parameters import write_parameters
+from compute.models.initial import initial_parameters
 from compute.sdk.contributing import AllowedBases, BatchConsent, Consent, contribute
 from p2p_aios.codec import schema
 from p2p_aios.codec.cid import cid_of
 from p2p_aios.crypto.keys import format_address
+from p2p_aios.errors import Invalid
 from p2p_aios.ledger.compute.records import JOBS
-from p2p_aios.ledger.learning.records import TASKS
+from p2p_aios.ledger.learning.records import ROUNDS, TASKS, round_key
 from p2p_aios.ledger.lookup import read_job, read_worker
+from p2p_aios.node.work.worker_duties import TrainDuty, order_training
+from p2p_aios.solo.rounds import find_round
 from p2p_aios.types.compute import JobKind, SubmitJob, TrainArguments
+from p2p_aios.types.learning import NamedContributor
 from p2p_aios.types.privacy import Guarantee
+from p2p_aios.types.protection import Protection
 from p2p_aios.units import AIOS, FIXED_ONE
 from tests.compute.contributor.false_node import FalseNode
+from tests.compute.contributor.test_agent import TERMS
 from tests.compute.contributor.test_batch_worker import PART, make_part, order_part
 from tests.compute.contributor.test_standalone import (  # noqa: F401
     BASE,
@@ -29,7 +38,7 @@ from tests.compute.contributor.test_standalone import (  # noqa: F401
     open_rig,
 )
 from tests.ledger.world import key
-from tests.rpc.world import ALICE, TASK
+from tests.rpc.world import ALICE, TASK, WORKER, register_worker
 
 UNIVERSITY = key("University")
 """It has signed nothing."""
@@ -87,14 +96,52 @@ async def test_who_takes_any_task_needs_no_signature_and_logs_no_unsigned_submit
         assert {entry.submitter for entry in sent(rig, task)} == {""}
 
 
-async def test_a_guarantee_that_the_ledger_would_refuse_gets_no_update(tmp_path, caplog):
-    """A guarantee takes the place of the check that the base singles out no rows."""
-    boastful = replace(ONE_ROUND, protection=NAMED.protection, guarantee=Guarantee(FIXED_ONE))
+@pytest.mark.parametrize(
+    ("terms", "code"),
+    [
+        ({"protection": NAMED.protection, "guarantee": Guarantee(FIXED_ONE)}, "guarantee_false"),
+        ({"protection": Protection(0, 50 * FIXED_ONE)}, "protection_malformed"),
+        ({"contributors": (NamedContributor(CAROL.address),) * 3}, "contributors_malformed"),
+    ],
+    ids=["too little noise", "noise without a clip", "a site twice"],
+)
+async def test_terms_that_the_ledger_would_refuse_get_no_update(tmp_path, caplog, terms, code):
     async with contributing(tmp_path, consent=Consent(is_any_task=True)) as (rig, node):
         node.withhold(task := await rig.solo.transactions.submit_own(ALICE, ONE_ROUND))
-        node.change(TASKS, task, spec=boastful)
-        await rig.until(lambda: "guarantee_false" in caplog.text or sent(rig, task))
+        node.change(TASKS, task, spec=replace(ONE_ROUND, **terms))
+        await rig.until(lambda: code in caplog.text or sent(rig, task))
         assert sent(rig, task) == []
+
+
+async def test_the_first_round_starts_from_the_signed_base(tmp_path, caplog):
+    async with contributing(tmp_path, consent=NAMED) as (rig, node):
+        other = rig.solo.blobs.put(write_parameters(initial_parameters(TASK.model, b"trap")))
+        task = await rig.solo.transactions.submit_own(ALICE, ONE_ROUND)
+        node.change(ROUNDS, round_key(task, 0), base=other)
+        await rig.until(lambda: "order_differs" in caplog.text or sent(rig, task))
+        assert sent(rig, task) == []
+
+
+async def test_a_task_has_only_its_signed_rounds(tmp_path):
+    async with open_rig(tmp_path) as rig:
+        await register_worker(rig.solo)
+        node, task = FalseNode(rig), await rig.submit()
+        first = await rig.until(lambda: find_round(rig.solo, task, 0))
+        node.certify(ROUNDS, round_key(task, 1), lambda _: replace(first, number=1))
+        source = ChainSource(node.url, None, rig.solo.chain.chain_id, tmp_path)
+        duty = TrainDuty(task, 1, WORKER.address)
+        async with aclosing(ProvenOrders(source)) as orders:
+            with pytest.raises(Invalid, match="order_differs"):
+                await orders.order_of_round(
+                    order_training(duty, ONE_ROUND, first.base, None, TERMS)
+                )
+
+
+def test_test_rows_for_an_unknown_submitter_are_not_logged_for_the_one_before(tmp_path):
+    log, root = SiteLog(tmp_path, CAROL.address), bytes(32)
+    log.note_submitter(root, UNIVERSITY.address)
+    log.note_submitter(root, None)
+    assert log.facts(root)["submitter"] == ""
 
 
 async def test_a_training_job_needs_the_signature_of_an_allowed_submitter(tmp_path, caplog):

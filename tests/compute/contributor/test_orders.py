@@ -233,10 +233,14 @@ async def test_test_rows_are_due_after_the_commitments(world: World) -> None:
     await do(world.chain, BOB, CommitUpdate(task, 0, ZERO_HASH))
     due = await orders.due_slice(asked)
     assert (due, due.submitter) == (DueSlice(merkle_root(rows), 1), ALICE.address)
-    record = replace(await orders.read_once(TASKS, task), submitter=BOB.address)
-    false_state = mock.patch.dict(orders._read, {(TASKS.prefix, task): record})
-    with false_state, pytest.raises(Invalid, match="order_unsigned"):
-        await orders.due_slice(asked)
+    true = await orders.read_once(TASKS, task)
+    for false, code in (
+        (replace(true, submitter=BOB.address), "order_unsigned"),
+        (replace(true, spec=replace(examined, examiners=tuple(offers[1:]))), "order_differs"),
+    ):
+        false_state = mock.patch.dict(orders._read, {(TASKS.prefix, task): false})
+        with false_state, pytest.raises(Invalid, match=code):
+            await orders.due_slice(asked)
     with pytest.raises(Invalid, match="order_differs"):
         await orders.due_slice(replace(asked, worker=BOB.address))
     with pytest.raises(Unavailable, match="unknown_order"):
