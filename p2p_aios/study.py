@@ -8,6 +8,9 @@
 `tables` is a list of data frames or paths, or a dict that names them. In its place, `sites` runs
 the study on a real network: that of your profile, or of `node` and `key`. All functions take the
 fields of `StudyWishes`, and raise AiosError. They also work under a running event loop.
+
+No table is copied. But without an ε, the sites and a researcher who chooses the cohort can learn
+single values: see docs/concepts/threat-model.md.
 """
 
 import os

@@ -38,7 +38,7 @@ HEADINGS: Final = {
     "Training": {
         "testnet": "Run a whole AIOS network on this machine.",
         "learn": "Train a model together with others.",
-        "study": "Calculate statistics and models of several sites, without moving their rows.",
+        "study": "Calculate statistics and models of several sites, without copying their tables.",
         "model": "Save and download models, predict and chat with them.",
         "agent": "Serve models as agents, and get a receipt with each answer.",
         "fairness": "Hold models to a standard of fairness.",

@@ -34,7 +34,7 @@ from p2p_aios.ledger.studies.queries import ListStudies, NumberedStudies, list_s
 from p2p_aios.ledger.studies.records import NAME
 from p2p_aios.types.studies import CancelStudy, StudyId
 
-app = new_group("Calculate statistics and models of several sites, without moving their rows.")
+app = new_group("Calculate statistics and models of several sites, without copying their tables.")
 
 ResultOption = Annotated[Path | None, option("FOLDER", "Save the result here.", "--out", "-o")]
 ByOption = Annotated[str | None, option("COLUMN", "Compare the groups of this column.")]
@@ -107,6 +107,8 @@ def survival(
 ) -> None:
     """Calculate Kaplan-Meier curves, the log-rank test, and a Cox model stratified by site.
 
+    The sites see the exact time and the group of every event.
+
     \b
     aios study survival site-*.csv --time time --event status --by sex --adjust age -o survival
     """
@@ -130,6 +132,8 @@ def score(
     ] = None,
 ) -> None:
     """Validate a model on the sites' rows: AUC, calibration, errors and fairness.
+
+    The sites see fine histograms of a classifier's scores, which can show single labels.
 
     \b
     aios study score site-*.csv --model model --group sex -o validation

@@ -109,7 +109,7 @@ def train(
     """Train a joint model: gradient-boosted trees, a linear model, or a neural network.
 
     The exact histograms of trees show single rows, labels included, to the other sites.
-    So can the averaged updates of a network.
+    So can the averaged updates of a network, and without --epsilon the scores of any classifier.
 
     \b
     aios study train site-*.csv --label disease -o model

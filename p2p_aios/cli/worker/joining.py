@@ -260,10 +260,10 @@ def join(
 ) -> None:
     """Contribute data and computing power, until you press Ctrl-C.
 
-    It needs only a connection to a node, and checks all orders with proofs. The key and the data
-    stay in this process. It accepts only the kinds of job and the accounts that you allow. Unless
-    invited, the account needs some AIOS, for fees and bonds. Updates are public, or in a masked
-    task their sum. Both can reveal something about your data: see docs/concepts/privacy.md.
+    It needs only a connection to a node, which gets neither your key nor your table. It checks all
+    orders with proofs, and accepts only the kinds of job and the accounts that you allow. Unless
+    invited, the account needs some AIOS, for fees and bonds. Updates are public, or their masked
+    sum. They and the sums of a study can reveal rows: see docs/concepts/threat-model.md.
 
     \b
     aios worker join --invite east.invite --data patients.csv

@@ -70,7 +70,8 @@ function Studies() {
           empty=${isFirst ? "Nobody has submitted a study yet." : "There is nothing older."} />
         ${turns(studies)}
       `}<//>
-      <p class="note">In a study, named sites calculate one result from masked sums. No row leaves its site.</p>
+      <p class="note">In a study, named sites calculate one result from masked sums. No table is copied.
+        But without an ε, the sites and a researcher who chooses the cohort can learn single values.</p>
     <//>
   `;
 }

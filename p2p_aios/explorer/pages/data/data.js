@@ -22,7 +22,7 @@ export function DataPage() {
         `}<//>
       <//>
       <${Card} title="Register a dataset" mark=${null}>
-        <p>Only its description becomes public. The data stays with you.</p>
+        <p>Its description and its data card become public. The table is not copied.</p>
         <${Command} text="aios pump in patients.db patients/" />
         <${Command} text="aios data register patients/ --label diagnosis --use health-research" />
       <//>

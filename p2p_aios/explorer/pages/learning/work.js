@@ -24,7 +24,7 @@ export function WorkPage() {
           <${Command} text="aios job run predict new.csv --model model -o predictions.csv" />
         <//>
         <${Card} title="Become a worker" mark=${null}>
-          <p>Train for others with your own data, which stays with you.</p>
+          <p>Train for others with your own data. You send updates, which can reveal rows unless they have an ε.</p>
           <${Command} text="aios worker join --address HOST:6379 --token-file ray.token --data mine.npz" />
         <//>
       </div>
