@@ -59,11 +59,11 @@ freeze-release commit="HEAD":
     name=$(git rev-parse --short=7 --verify {{ quote(commit + "^{commit}") }})
     data=tests/releases/data/$name
     [ -z "$(git ls-files "$data")" ] || { echo "$data is frozen already" >&2; exit 1; }
-    for maker in freezing trained; do
+    for maker in freezing trained studied; do
         {{ bin }}/python -m tests.releases.old_program "$name" "tests.releases.$maker" "$data"
     done
     echo "wrote $data"
 
-# What CI runs: the README's tests and then the rest, in a clean copy of the last commit
-ci:
-    .ci/run
+# What CI runs, in a clean copy of the last commit: the gate and the changed subjects, or `--all`
+ci *arguments:
+    .ci/run {{ arguments }}

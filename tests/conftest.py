@@ -20,7 +20,8 @@ from testnet.folder import ports
 from tests import waiting
 from tests.examples import FAST, FULL
 from tests.journal import PromptFailures, Stopwatch
-from tests.schedule import WAITING_WORKERS, Schedule
+from tests.schedule import LIVE_GROUPS, PARTS, Schedule
+from tests.subjects import ALL
 
 if TYPE_CHECKING:
     from p2p_aios.solo.chain import Solo
@@ -54,8 +55,9 @@ hypothesis.settings.register_profile("fast", UNTIMED, max_examples=FAST)
 
 
 def pytest_addoption(parser: pytest.Parser) -> None:
+    parser.addoption("--part", choices=PARTS, help="run one of the three parts of the tests")
     parser.addoption(
-        "--part", choices=("quick", "rest"), help="run one of the two parts of the tests"
+        "--subjects", default=ALL, help="run only these of .ci/subjects.toml, such as gate,pump"
     )
 
 
@@ -82,7 +84,8 @@ def pytest_configure(config: pytest.Config) -> None:
 @pytest.hookimpl(wrapper=True)
 def pytest_xdist_auto_num_workers(config: pytest.Config):
     processors = yield
-    return processors if config.getoption("part") == "quick" else processors + WAITING_WORKERS
+    workers = {"quick": processors, "alone": 1}
+    return workers.get(config.getoption("part"), processors + len(LIVE_GROUPS))
 
 
 @pytest.hookimpl(wrapper=True)

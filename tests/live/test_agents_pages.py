@@ -23,7 +23,7 @@ from testnet.folder.layout import layout_at, read_plan, variables
 from tests.live.manual import Step, follow, run, steps_of, text_of
 from tests.sdk.test_learning import run_example
 
-pytestmark = pytest.mark.slow
+pytestmark = [pytest.mark.slow, pytest.mark.large]
 FREE, REGISTERED = "how-to/agents.md", "how-to/agent-registry.md"
 
 

@@ -8,6 +8,8 @@ from p2p_aios.system.children import python_command
 from testnet.lab.bench.environments import run_program
 from testnet.lab.bench.learning.rounds import write_lesson
 
+pytestmark = pytest.mark.large
+
 
 @pytest.mark.slow
 @pytest.mark.parametrize("mode", ["batched", "single"])

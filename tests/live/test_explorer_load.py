@@ -20,7 +20,7 @@ from tests.node.founders import Founders
 from tests.rpc.serving import serving
 from tests.rpc.world import make_blocks, open_world
 
-pytestmark = [pytest.mark.slow, needs_chromium]
+pytestmark = [pytest.mark.slow, pytest.mark.alone, needs_chromium]
 
 SECONDS: Final = 12
 RECORD: Final = """

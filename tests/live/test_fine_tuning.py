@@ -12,7 +12,7 @@ from p2p_aios.system.children import python_command
 from tests.compute.pretrained.tiny import BERT, write_pretrained
 from tests.compute.pretrained.tuning import texts
 
-pytestmark = pytest.mark.slow
+pytestmark = [pytest.mark.slow, pytest.mark.large]
 
 
 @pytest.fixture

@@ -6,7 +6,7 @@ import safetensors.numpy
 from tests.compute.flower.apps import MESSAGES, PYTHON, needs_flower, write_app
 from tests.live.aios_here import AiosHere
 
-pytestmark = [pytest.mark.slow, needs_flower]
+pytestmark = [pytest.mark.slow, pytest.mark.large, needs_flower]
 
 
 def test_an_app_runs_from_its_own_environment_and_its_result_can_be_repeated(tmp_path):

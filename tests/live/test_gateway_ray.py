@@ -63,7 +63,7 @@ from p2p_aios.units import ZERO_HASH, Amount, Cid, Hash, Height
 from tests.node import toy_gateway
 from tests.node.toy_gateway import Reverse, Reversed
 
-pytestmark = pytest.mark.slow
+pytestmark = [pytest.mark.slow, pytest.mark.large]
 
 CHAIN = Hash(b"\xab" * 32)
 TASK = Hash(b"t" * 32)

@@ -36,7 +36,7 @@ from tests.releases.old_program import TODAY, Program, find_release, refusals
 from tests.releases.packing import missing
 from tests.sources import PACKAGES
 
-pytestmark = pytest.mark.slow
+pytestmark = [pytest.mark.slow, pytest.mark.large]
 
 OLD_NODES, NEW_NODES = (0, 2), (1, 3)
 NEW_SERVICES = ("node-1", "node-3", "worker-0")

@@ -22,6 +22,8 @@ from p2p_aios.types.request import (
     encode_response,
 )
 
+pytestmark = pytest.mark.alone
+
 
 async def expect(node: Network, event: CommitteeEvent, within_s: float) -> float:
     """Wait for an event, past others; how long it took, in seconds."""

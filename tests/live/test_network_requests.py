@@ -10,6 +10,8 @@ from p2p_aios.errors import Invalid, Unavailable
 from p2p_aios.network.requests import ANSWERING_PER_PEER_MAX, ASKING_PER_PEER_MAX
 from p2p_aios.network.wire import FRAME_BYTES_MAX, Stream
 
+pytestmark = pytest.mark.alone
+
 MIB = 1 << 20
 
 

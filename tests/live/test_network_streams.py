@@ -21,6 +21,8 @@ from p2p_aios.network.streams import (
     PeerLeft,
 )
 
+pytestmark = pytest.mark.alone
+
 VOTES, PROPOSALS = 40, 8
 VOTE_BYTES, PROPOSAL_BYTES = 300, 600 * 1024
 OVERTAKEN_AT_LEAST = 2

@@ -15,6 +15,8 @@ from p2p_aios.units import Amount
 from tests.live.node_cluster import QUICK, Cluster, Member, open_cluster
 from tests.node.founders import key
 
+pytestmark = pytest.mark.alone
+
 SLOW_MS = 1.5
 """What a transaction takes while the machine is slow."""
 SENDERS = tuple(key(f"sender {number}") for number in range(8))

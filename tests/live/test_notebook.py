@@ -6,7 +6,7 @@ from nbclient import NotebookClient
 
 from tests.sources import ROOT
 
-pytestmark = pytest.mark.slow
+pytestmark = [pytest.mark.slow, pytest.mark.large]
 
 
 def test_the_notebook_trains_a_model_and_leaves_nothing_behind(tmp_path):

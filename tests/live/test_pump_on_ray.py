@@ -31,7 +31,7 @@ from tests.pump.datasets import PASSWORD, rows_of
 from tests.studies.pictures import embed, write_farms
 from tests.studies.snapshots import snap
 
-pytestmark = pytest.mark.slow
+pytestmark = [pytest.mark.slow, pytest.mark.large]
 ROWS = 4000
 
 

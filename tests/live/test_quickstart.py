@@ -8,7 +8,7 @@ import pytest
 
 from tests.live.manual import follow, last_json, run, steps_of
 
-pytestmark = pytest.mark.slow
+pytestmark = [pytest.mark.slow, pytest.mark.large]
 
 
 def test_a_reader_starts_a_network_sends_coins_and_trains_a_model(tmp_path: Path) -> None:

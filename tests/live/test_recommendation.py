@@ -11,6 +11,8 @@ from compute.export.recommending import Recommender
 from tests.compute.features.shopping import purchases
 from tests.live.manual import follow, steps_of
 
+pytestmark = pytest.mark.large
+
 
 @pytest.mark.slow
 def test_a_reader_trains_a_recommendation_and_asks_it(tmp_path: Path) -> None:

@@ -61,6 +61,7 @@ def test_the_rpc_can_have_the_priority_of_its_node(node: NodeProcess) -> None:
     assert os.getpriority(os.PRIO_PROCESS, Running(node).child) == os.nice(0)
 
 
+@pytest.mark.alone
 async def test_a_killed_rpc_costs_the_node_nothing_and_its_clients_a_moment(
     node: NodeProcess,
 ) -> None:

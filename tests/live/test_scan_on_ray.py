@@ -13,7 +13,7 @@ from p2p_aios.bitcoin.blockfiles import FRAME_BYTES, BlockFile
 from p2p_aios.system.children import child_environment
 from tests.live.raylets import TwoMachines, two_machines
 
-pytestmark = pytest.mark.slow
+pytestmark = [pytest.mark.slow, pytest.mark.large]
 FILES = 8
 
 

@@ -35,7 +35,7 @@ from tests.live.raylets import two_machines
 from tests.live.standing_testnet import QUICK_BLOCKS, standing_testnet
 from tests.rpc.test_rpc_tls import secured
 
-pytestmark = pytest.mark.slow
+pytestmark = [pytest.mark.slow, pytest.mark.large]
 
 KEYS = {name: generate_key() for name in ("alone", "with-ray", *EXAMINERS)}
 TOKEN = "a token that only the operator has"

@@ -45,6 +45,8 @@ from tests.releases.trained.stored import unpacked
 from tests.releases.trained.tables import people, write_csv
 from tests.studies.pictures import write_farms
 
+pytestmark = pytest.mark.large
+
 PAGE = "how-to/studies.md"
 RARE_TEXT, RARE_NUMBER = "Zzyzx Springs", 9876.54321987
 

@@ -42,7 +42,7 @@ from tests.live.aios_here import AiosHere
 from tests.live.standing_testnet import QUICK_BLOCKS, Standing
 from tests.system.traps import SPRUNG, set_traps, sprung_in
 
-pytestmark = pytest.mark.slow
+pytestmark = [pytest.mark.slow, pytest.mark.large]
 
 WAIT_S_MAX = 120.0
 WORKER = ("-m", "p2p_aios.cli.worker.commands")

@@ -14,7 +14,7 @@ import pytest
 from testnet.ensemble.processes import find_processes
 from testnet.folder.layout import layout_at, read_plan
 
-pytestmark = pytest.mark.slow
+pytestmark = [pytest.mark.slow, pytest.mark.large]
 
 AIOS = (sys.executable, "-m", "p2p_aios.cli.main")
 PROMISED = {

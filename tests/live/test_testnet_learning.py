@@ -26,7 +26,7 @@ from testnet.folder.layout import EXAMINING, RAY_HEAD, Layout, Plan, layout_at, 
 from testnet.health.inspection import compare_nodes
 from tests.live.standing_testnet import remove_section
 
-pytestmark = pytest.mark.slow
+pytestmark = [pytest.mark.slow, pytest.mark.large, pytest.mark.alone]
 
 WITHOUT_RAY = ("node-2", "node-3")
 VICTIMS = ("worker-0", "gateway-1", "node-3", EXAMINING, RAY_HEAD)

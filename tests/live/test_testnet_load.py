@@ -10,7 +10,7 @@ import pytest
 from testnet.lab.bench.ledger.idle import measure_idle_store
 from tests.live.aios_here import AiosHere
 
-pytestmark = pytest.mark.slow
+pytestmark = [pytest.mark.slow, pytest.mark.alone]
 
 Bench = Callable[[str], dict[str, Any]]
 

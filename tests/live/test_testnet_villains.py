@@ -50,7 +50,7 @@ from tests.ledger.world import WORKER_BOND
 from tests.live.changed_testnet import supervisor_with
 from tests.live.standing_testnet import Standing, Watch, add_digits, standing_testnet
 
-pytestmark = pytest.mark.slow
+pytestmark = [pytest.mark.slow, pytest.mark.alone]
 
 FUNDS = Amount(20 * AIOS)
 """For the bond of a worker, that of an update, and fees."""

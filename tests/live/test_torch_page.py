@@ -11,6 +11,7 @@ NETWORK = ".torchnet"
 
 pytestmark = [
     pytest.mark.slow,
+    pytest.mark.large,
     pytest.mark.skipif(find_spec("torch") is None, reason="PyTorch is not installed"),
 ]
 

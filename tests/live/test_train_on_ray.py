@@ -9,7 +9,7 @@ import pytest
 from tests.live.manual import steps_of
 from tests.live.test_first_training import follow_counting_raylets, write_tables
 
-pytestmark = pytest.mark.slow
+pytestmark = [pytest.mark.slow, pytest.mark.large]
 
 
 def test_each_contributor_is_a_machine_of_the_cluster(tmp_path: Path) -> None:

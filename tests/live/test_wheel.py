@@ -39,6 +39,7 @@ print(json.dumps(missing))
 
 pytestmark = [
     pytest.mark.slow,
+    pytest.mark.large,
     pytest.mark.skipif(
         not INSTALLED,
         reason="AIOS_WHEEL names no folder from `.ci/install wheel`, which needs gcc and libgmp",

@@ -25,7 +25,7 @@ from p2p_aios.types.transaction import (
 from p2p_aios.units import AIOS, Amount, Hash, Height, PublicKey, Signature
 from tests.live.standing_testnet import Standing, Watch
 
-pytestmark = pytest.mark.slow
+pytestmark = [pytest.mark.slow, pytest.mark.alone]
 
 STRANGER = KeyPair.from_secret(b"\x07" * 32)
 """Of whom the chain has never heard."""

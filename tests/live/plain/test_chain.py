@@ -21,7 +21,7 @@ from testnet.health.inspection import (
 )
 from tests.live.standing_testnet import GAP_MS_MAX, Standing, longest_gap_ms
 
-pytestmark = pytest.mark.slow
+pytestmark = [pytest.mark.slow, pytest.mark.alone]
 
 FAULT_S_MAX = 40.0
 

@@ -33,7 +33,7 @@ from tests.live.network_peer import discard_events
 from tests.live.plain.conftest import SharedTestnet
 from tests.live.standing_testnet import Standing, Watch
 
-pytestmark = pytest.mark.slow
+pytestmark = [pytest.mark.slow, pytest.mark.alone]
 
 MESHSUB = "/meshsub/1.1.0"
 BAN_S_MAX = 15.0
