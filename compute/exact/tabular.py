@@ -34,6 +34,8 @@ class TableGoal(IntEnum):
 class InputColumn:
     """Consecutive inputs of a features document that make one code. A date gives several."""
 
+    TAG = "InputColumn"
+
     categories: int
     """The number of one-hot inputs, with those for unknown and missing values. 0 for a number."""
     has_gaps: bool = False

@@ -44,6 +44,8 @@ WindowEnd = Annotated[int, Range(-(1 << 32), 1 << 32)]
 class AmountNotation:
     """Cells may also be written as $1,234.00, 1.234,50 €, (12.00) for -12, or <0.6 for 0.6."""
 
+    TAG = "AmountNotation"
+
     decimal: Annotated[Annotated[str, Size(1, 1)] | None, Since(3)] = None
     """`.` or `,`. None: a cell such as 1,234 is refused."""
     currency: Annotated[Annotated[str, Size(1, 8)] | None, Since(3)] = None
@@ -56,6 +58,8 @@ class AmountNotation:
 class DateNotation:
     """Cells may also be written as 20210125, 25 Jan 2021 or 01/25/2021 03:04 PM."""
 
+    TAG = "DateNotation"
+
     day_first: Annotated[bool | None, Since(3)] = None
     """Whether 01/02/2021 is in February. None: such a cell is refused."""
     is_required: Annotated[bool | None, Since(3)] = None
@@ -64,6 +68,8 @@ class DateNotation:
 @dataclass(frozen=True, slots=True)
 class NumberFeature:
     """One input: (value - center) / scale, or 0 if the value is missing."""
+
+    TAG = "NumberFeature"
 
     name: FeatureText
     center: DecimalText
@@ -76,6 +82,8 @@ class NumberFeature:
 @dataclass(frozen=True, slots=True)
 class CategoryFeature:
     """One-hot: an input for each category, and then one for all unknown values."""
+
+    TAG = "CategoryFeature"
 
     name: FeatureText
     categories: Annotated[tuple[FeatureText, ...], Size(0, CATEGORIES_MAX)]
@@ -104,6 +112,8 @@ month to within two days."""
 class DateFeature:
     """The seconds since 1970 (UTC) as for a number, and then each cycle one-hot."""
 
+    TAG = "DateFeature"
+
     name: FeatureText
     center: DecimalText
     scale: DecimalText
@@ -116,6 +126,8 @@ class DateFeature:
 class TextFeature:
     """The hashing trick: input number crc32(word) mod buckets is 1 for each word of the text."""
 
+    TAG = "TextFeature"
+
     name: FeatureText
     buckets: Annotated[int, Range(2, 1 << 16)]
 
@@ -124,6 +136,8 @@ class TextFeature:
 class VectorFeature:
     """Columns without names, which are inputs as they are. None may be missing, or beyond ±128."""
 
+    TAG = "VectorFeature"
+
     name: FeatureText
     size: Annotated[int, Range(1, WIDTH_MAX)]
 
@@ -131,6 +145,8 @@ class VectorFeature:
 @dataclass(frozen=True, slots=True)
 class ChatLayout:
     """Chats may have any form of `compute.features.chats`, and turns have weights."""
+
+    TAG = "ChatLayout"
 
     prompt: Annotated[FeatureText | None, Since(3)] = None
     """The column of the questions, if the label's column has only the answers."""
@@ -141,6 +157,8 @@ class ChatLayout:
 @dataclass(frozen=True, slots=True)
 class TokenFeature:
     """The tokens of a text for a pretrained model. A document with it has no other feature."""
+
+    TAG = "TokenFeature"
 
     name: FeatureText
     base: PretrainedBase
@@ -155,6 +173,8 @@ class BasketFeature:
     """For a recommendation, whose classes are the items: an input for each, which is 1 if the user
     has it (`baskets`). A document with it has no other feature."""
 
+    TAG = "BasketFeature"
+
     name: FeatureText
     """The column of the users. Its values are never inputs."""
     size: Annotated[int, Range(2, CLASSES_MAX)]
@@ -163,6 +183,8 @@ class BasketFeature:
 @dataclass(frozen=True, slots=True)
 class ImageFeature:
     """The pixels of an image for a pretrained model. A document with it has no other feature."""
+
+    TAG = "ImageFeature"
 
     name: FeatureText
     base: PretrainedBase
@@ -176,12 +198,16 @@ class ImageFeature:
 class AnswerLabel:
     """The model learns the answers in the chats of its feature, which has the same name."""
 
+    TAG = "AnswerLabel"
+
     name: FeatureText
 
 
 @dataclass(frozen=True, slots=True)
 class ClassLabel:
     """Classification. A class has the number of its place, from 0."""
+
+    TAG = "ClassLabel"
 
     name: FeatureText
     classes: Annotated[tuple[FeatureText, ...], Size(2, CLASSES_MAX)]
@@ -190,6 +216,8 @@ class ClassLabel:
 @dataclass(frozen=True, slots=True)
 class NumberLabel:
     """Regression. The model learns (value - center) / scale."""
+
+    TAG = "NumberLabel"
 
     name: FeatureText
     center: DecimalText
@@ -230,6 +258,8 @@ FeatureLabel = Annotated[
 class DecisionRule:
     """The class that a classification looks for."""
 
+    TAG = "DecisionRule"
+
     positive: FeatureText
     threshold: Annotated[DecimalText | None, Since(3)] = None
     """The class is predicted from this probability on, which is above 0 and below 1. None: the
@@ -238,6 +268,8 @@ class DecisionRule:
 
 @dataclass(frozen=True, slots=True)
 class FeaturesDocument:
+    TAG = "FeaturesDocument"
+
     version: Annotated[int, Range(FIRST_VERSION, VERSION)]
     label: FeatureLabel
     features: Annotated[tuple[Feature, ...], Size(1, COLUMNS_MAX)]

@@ -154,6 +154,8 @@ def relay(inner: Generator[Any, Any, T], answer: Callable[[Any], Asking[Any]]) -
 
 @dataclass(frozen=True, slots=True)
 class JointQuestion:
+    TAG = "JointQuestion"
+
     parts: tuple[SumQuestion, ...]
 
     @property

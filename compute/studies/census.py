@@ -55,6 +55,8 @@ def take_census(
 
 @dataclass(frozen=True, slots=True)
 class CountRows:
+    TAG = "CountRows"
+
     columns: tuple[str, ...]
     sites: int
 
@@ -79,6 +81,8 @@ def _find_columns(sites: int) -> Asking[tuple[str, ...]]:
 
 @dataclass(frozen=True, slots=True)
 class MarkColumns:
+    TAG = "MarkColumns"
+
     sites: int
 
     @property
@@ -92,6 +96,8 @@ class MarkColumns:
 
 @dataclass(frozen=True, slots=True)
 class SpellColumns:
+    TAG = "SpellColumns"
+
     sizes: Sequence[int]
 
     @property

@@ -120,4 +120,10 @@ def _plain(value: Any) -> object:
         return value.hex()
     if isinstance(value, np.ndarray):
         return [value.shape, sha256(value.astype(value.dtype.newbyteorder("<")).tobytes())]
-    return {type(value).__name__: [getattr(value, f.name) for f in fields(value) if f.compare]}
+    return {tag_of(type(value)): [getattr(value, f.name) for f in fields(value) if f.compare]}
+
+
+def tag_of(kind: type) -> str:
+    """What stands for a class in the hash of a question: its own `TAG`, or else its name."""
+    tag: str = vars(kind).get("TAG", kind.__name__)
+    return tag

@@ -17,6 +17,8 @@ TRAININGS: Final = (*TABLE_TRAININGS, "train-head", "fedavg")
 class DisclosureRules:
     """The rules of one site. The defaults are those of DataSHIELD, or stricter."""
 
+    TAG = "DisclosureRules"
+
     cell_min: Annotated[int, Range(1, 10**6)] = 3
     """Least rows behind a figure. A count of zero is shown."""
     cohort_min: Annotated[int, Range(1, 10**9)] = 10

@@ -43,6 +43,8 @@ RowWeight = Annotated[int, Range(FIXED_ONE // WEIGHT_MAX, FIXED_ONE * WEIGHT_MAX
 class SensitiveColumn:
     """A column that divides the rows into groups."""
 
+    TAG = "SensitiveColumn"
+
     name: GroupText
     values: Annotated[tuple[GroupText, ...], Size(1, REPORTED_GROUPS_MAX)]
     """One for each group. For bands: the ascending numbers at which the next band begins."""
@@ -63,6 +65,8 @@ SensitiveColumns = Annotated[tuple[SensitiveColumn, ...], Size(0, SENSITIVE_MAX)
 @dataclass(frozen=True, slots=True)
 class FairnessTerms:
     """Which groups are compared, and by which decision."""
+
+    TAG = "FairnessTerms"
 
     columns: SensitiveColumns
     positive: GroupText

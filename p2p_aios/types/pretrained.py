@@ -25,6 +25,8 @@ ParameterCount = Annotated[int, Range(0, 2**48)]
 
 @dataclass(frozen=True, slots=True)
 class PretrainedBase:
+    TAG = "PretrainedBase"
+
     name: Annotated[str, Size(0, 240)]
     """Where Hugging Face has it: OWNER/NAME@COMMIT. Empty if it comes from a folder."""
     id: Hash

@@ -3,7 +3,7 @@
 import json
 import os
 import zlib
-from dataclasses import dataclass, replace
+from dataclasses import dataclass, fields, is_dataclass, replace
 from pathlib import Path
 
 import pandas as pd
@@ -62,7 +62,21 @@ def trace(algorithm, settings, frames, attachment=b"", chunk_rows=CHUNK_ROWS, **
     """The ended course, and each question with its total."""
     course, needs = begin(algorithm, settings, len(frames), **terms), algorithm.needs(settings)
     sites = [replace(rows_of(frame, needs, chunk_rows), attachment=attachment) for frame in frames]
-    return course, list(course.run_locally(sites))
+    steps = list(course.run_locally(sites))
+    check_tagged([question for question, _ in steps])
+    return course, steps
+
+
+def check_tagged(value):
+    """Each class of the source that is hashed with a question must have a tag of its own."""
+    if is_dataclass(value):
+        kind = type(value)
+        assert "TAG" in vars(kind) or kind.__module__.startswith("tests."), kind
+        value = [getattr(value, field.name) for field in fields(value) if field.compare]
+    if isinstance(value, list | tuple):
+        for part in value:
+            if not isinstance(part, int | float | str):
+                check_tagged(part)
 
 
 def run(algorithm, settings, frames, **options):

@@ -163,6 +163,8 @@ def _find_groups(by: str, levels: Levels, study: StudyFacts) -> Asking[CohortGro
 class CountSites:
     """The sites with rows in each group."""
 
+    TAG = "CountSites"
+
     grouping: Grouping
 
     @property
@@ -209,6 +211,8 @@ def _sort_column(
 class SurveyColumn:
     """Sites with values, sites where they are no serial numbers, and the repeats that chance would
     give among those. Whole numbers that lie close together but never repeat are ids."""
+
+    TAG = "SurveyColumn"
 
     column: str
     layout: SumLayout = ((3, COUNT_BITS),)

@@ -40,6 +40,8 @@ PHASES: Final = ("evaluate", "train")
 
 @dataclass(frozen=True, slots=True)
 class FlowerSettings:
+    TAG = "FlowerSettings"
+
     app: Annotated[str, Size(64, 64)]
     """The hash of its files."""
     rounds: Annotated[int, Range(1, ROUNDS_MAX)]
@@ -95,6 +97,8 @@ def needs(settings: FlowerSettings) -> RowNeeds:
 class SpellStart:
     """The first site sends the attachment as one integer, so that no bit of it is rounded."""
 
+    TAG = "SpellStart"
+
     size: int
 
     @property
@@ -110,6 +114,8 @@ class SpellStart:
 @dataclass(frozen=True, slots=True)
 class CallApp:
     """As a question, it gives the metrics of `PHASES`. As a local step, also the new weights."""
+
+    TAG = "CallApp"
 
     settings: FlowerSettings
     number: int

@@ -49,6 +49,8 @@ _BLOCK_ROWS: Final = 2048
 
 @dataclass(frozen=True, slots=True)
 class RegressSettings:
+    TAG = "RegressSettings"
+
     family: Annotated[str, Size(1, 16)]
     formula: ModelFormula
     positive: Annotated[str, Size(1, 256)] | None
@@ -168,6 +170,8 @@ def _find_positive(settings: RegressSettings, study: StudyFacts) -> Asking[str]:
 class MarkFilledSites:
     """Which sites have rows, and how many have too few."""
 
+    TAG = "MarkFilledSites"
+
     sites: int
     cell_min: int
 
@@ -182,6 +186,8 @@ class MarkFilledSites:
 @dataclass(frozen=True, slots=True)
 class SumOutcome:
     """The outcome's scale, and how many of its values are no counts."""
+
+    TAG = "SumOutcome"
 
     settings: RegressSettings
 
@@ -212,6 +218,8 @@ class SumIrls:
     """The derivatives of -deviance / 2, and two further sums. For Poisson, these are Pearson's χ²
     (at first the saturated log-likelihood) and the rows beyond `eta_max`. A linear model needs only
     the first step, and sends yᵀy."""
+
+    TAG = "SumIrls"
 
     settings: RegressSettings
     design: Design

@@ -163,6 +163,8 @@ def _score(settings: ScoreSettings, study: StudyFacts) -> Asking[StudyResult]:
 class AssessSites:
     """Each of these sites validates the model alone, so that its histograms stay at home."""
 
+    TAG = "AssessSites"
+
     settings: ScoreSettings
     sites: tuple[int, ...]
     rules: DisclosureRules

@@ -78,6 +78,8 @@ def conduct(settings: PrivateSettings, study: StudyFacts) -> Asking[StudyResult]
 class CompareAtHome:
     """A question without an answer: the site keeps its comparison."""
 
+    TAG = "CompareAtHome"
+
     reader: PrivateReader = field(compare=False)
     model: LinearModel = field(compare=False)
     layout: SumLayout = ()

@@ -114,6 +114,8 @@ def find_trivial_loss(network: JointNetwork) -> Asking[Decimal | None]:
 class TrainNetwork:
     """A `LocalStep`. A site counts by the rows that it learns from."""
 
+    TAG = "TrainNetwork"
+
     network: JointNetwork = field(compare=False)
 
     @property
@@ -135,6 +137,8 @@ class TrainNetwork:
 class StartNetwork:
     """A `LocalStep` that gives all sites the weights with which the first one would begin."""
 
+    TAG = "StartNetwork"
+
     network: JointNetwork = field(compare=False)
 
     @property
@@ -150,6 +154,8 @@ class StartNetwork:
 
 @dataclass(frozen=True, slots=True)
 class SumLosses:
+    TAG = "SumLosses"
+
     network: JointNetwork = field(compare=False)
     weights: Float64s = field(compare=False, repr=False)
 
@@ -163,6 +169,8 @@ class SumLosses:
 
 @dataclass(frozen=True, slots=True)
 class CountHeldClasses:
+    TAG = "CountHeldClasses"
+
     network: JointNetwork = field(compare=False)
     classes: int
 

@@ -79,6 +79,8 @@ def agree_on_network(
 
 @dataclass(frozen=True, slots=True)
 class MarkNetwork:
+    TAG = "MarkNetwork"
+
     settings: NetworkSettings = field(compare=False)
     features: FeaturesDocument = field(compare=False)
     rows: int
@@ -102,6 +104,8 @@ class MarkNetwork:
 
 @dataclass(frozen=True, slots=True)
 class SpellNetwork:
+    TAG = "SpellNetwork"
+
     marking: MarkNetwork
     size: int
 

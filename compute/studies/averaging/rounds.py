@@ -100,6 +100,8 @@ class JointWeights:
 
 @dataclass(frozen=True, slots=True)
 class TrainLocally:
+    TAG = "TrainLocally"
+
     step: LocalStep
     number: int
     weights: Float64s = field(compare=False, repr=False)
@@ -141,6 +143,8 @@ class TrainLocally:
 
 @dataclass(frozen=True, slots=True)
 class AddChanges:
+    TAG = "AddChanges"
+
     training: TrainLocally
     shift: int
     """A site sends change × share × 2^shift."""

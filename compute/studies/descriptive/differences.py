@@ -84,6 +84,8 @@ class PollSites:
     For each of `MISSING_CODES` also its rows, and the rows of the sites that do not have it.
     """
 
+    TAG = "PollSites"
+
     column: str
     levels: tuple[str, ...]
     cell_min: int
@@ -123,6 +125,8 @@ class PollSites:
 
 @dataclass(frozen=True, slots=True)
 class FlagDifference:
+    TAG = "FlagDifference"
+
     poll: PollSites
     sites: int
     usual_sizes: tuple[int, ...]

@@ -112,6 +112,8 @@ def hash_levels(counts: Mapping[bytes, int], salt: bytes) -> dict[int, tuple[byt
 
 @dataclass(frozen=True, slots=True)
 class HashedColumn:
+    TAG = "HashedColumn"
+
     column: str
     values_max: int
     salt: bytes = field(repr=False)
@@ -138,6 +140,8 @@ class HashedColumn:
 
 @dataclass(frozen=True, slots=True)
 class CountBuckets:
+    TAG = "CountBuckets"
+
     source: LevelSource
     layout: SumLayout = ((1 + (1 << _FIRST_BITS), COUNT_BITS),)
 
@@ -151,6 +155,8 @@ class CountBuckets:
 @dataclass(frozen=True, slots=True)
 class CheckBuckets:
     """For each bucket Σh, Σh², the bytes of its values, and the rows in each of its parts."""
+
+    TAG = "CheckBuckets"
 
     source: LevelSource
     buckets: tuple[int, ...]
@@ -175,6 +181,8 @@ class CheckBuckets:
 @dataclass(frozen=True, slots=True)
 class SpellLevels:
     """Every row adds its value, so the total does not show how many sites have it."""
+
+    TAG = "SpellLevels"
 
     source: LevelSource
     levels: tuple[tuple[int, int, int], ...]

@@ -29,6 +29,8 @@ _LIMB_BITS: Final = 18
 class Grouping:
     """A group for each level, and a last one for all other rows."""
 
+    TAG = "Grouping"
+
     column: str = ""
     levels: tuple[str, ...] = ()
 
@@ -77,6 +79,8 @@ def find_moments(column: str, grouping: Grouping = EVERYBODY) -> Asking[list[Mom
 
 @dataclass(frozen=True, slots=True)
 class AddPowers:
+    TAG = "AddPowers"
+
     column: str
     grouping: Grouping
 

@@ -73,6 +73,8 @@ def search_ranks(
 class CountBelow:
     """For each interval the rows below its cuts, and check sums of the bits of its values."""
 
+    TAG = "CountBelow"
+
     column: str
     grouping: Grouping
     intervals: tuple[tuple[GroupSet, float, float], ...]

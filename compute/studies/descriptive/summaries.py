@@ -37,6 +37,8 @@ class CountCells:
     """For each group: the sites with values, then the rows in each bin, or of each level and of
     all other values."""
 
+    TAG = "CountCells"
+
     column: str
     grouping: Grouping
     levels: tuple[str, ...] = ()

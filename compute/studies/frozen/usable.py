@@ -40,6 +40,8 @@ def on_embedded(embedder: RowEmbedder, asking: Asking[T]) -> Asking[T]:
 
 @dataclass(frozen=True, slots=True)
 class OnEmbedded:
+    TAG = "OnEmbedded"
+
     question: SumQuestion
     embedder: RowEmbedder = field(compare=False)
 
@@ -92,6 +94,8 @@ def count_embedded(study: StudyFacts) -> Asking[tuple[StudyFacts, dict[str, int]
 @dataclass(frozen=True, slots=True)
 class CountEmbedded:
     """The usable rows, those with values outside the window, and the others by `LEFT_OUT`."""
+
+    TAG = "CountEmbedded"
 
     @property
     def layout(self) -> SumLayout:

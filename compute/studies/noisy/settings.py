@@ -39,6 +39,8 @@ class StartOutline:
     """Names the attachment. As a question, it puts it among the totals, where `conduct` and
     whoever repeats the study can read it. It reads no row."""
 
+    TAG = "StartOutline"
+
     cid: Cid
     size: Annotated[int, Range(1, START_BYTES_MAX)]
     public_rows: Annotated[int, Range(0, 2**32)] = 0

@@ -28,6 +28,8 @@ must follow from that row, the settings and earlier totals alone."""
 
 @dataclass(frozen=True, slots=True)
 class NoisySum:
+    TAG = "NoisySum"
+
     size: int
     levels: int
     is_signed: bool

@@ -45,6 +45,8 @@ Split = tuple[Factor, tuple[str, ...] | int]
 
 @dataclass(frozen=True, slots=True)
 class Design:
+    TAG = "Design"
+
     intercepts: tuple[str, ...]
     """Names of the first columns. Each row has a 1 in one of them."""
     columns: tuple[DesignColumn, ...]
@@ -155,6 +157,8 @@ class CountHashBits:
     """If a column has two values, each bit of their hashes divides the rows alike, or not at all.
     If all but a few rows have one value, no bit divides off more than these."""
 
+    TAG = "CountHashBits"
+
     factor: Factor
 
     @property
@@ -199,6 +203,8 @@ def _check_cells(
 class CountCrossing:
     """For each cell its rows, and a mark whose total is 1 only if the cell is one whole site."""
 
+    TAG = "CountCrossing"
+
     splits: tuple[Split, ...]
     slopes: tuple[Factor, ...]
     """A row where one of these is 0 adds nothing to its cell, so it hides no other row."""
@@ -228,6 +234,8 @@ class CountCrossing:
 
 @dataclass(frozen=True, slots=True)
 class SumColumns:
+    TAG = "SumColumns"
+
     columns: tuple[DesignColumn, ...]
 
     @property

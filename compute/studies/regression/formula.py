@@ -36,6 +36,8 @@ _PATTERNS: Final = {
 
 @dataclass(frozen=True, slots=True)
 class ModelFormula:
+    TAG = "ModelFormula"
+
     outcome: Factor
     terms: ModelTerms
     has_intercept: bool

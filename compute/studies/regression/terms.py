@@ -36,6 +36,8 @@ NUMERAL: Final = re.compile(r"-?[0-9]+(\.[0-9]*)?")
 
 @dataclass(frozen=True, slots=True)
 class Factor:
+    TAG = "Factor"
+
     column: Annotated[str, Size(1, 256)]
     form: Annotated[str, Size(1, 32)] = PLAIN
     """`CATEGORY`, or one of `WITH_REFERENCE` or `TRANSFORMS`. Plain text is a category, too."""
@@ -57,6 +59,8 @@ ModelTerms = Annotated[tuple[ModelTerm, ...], Size(0, TERMS_MAX)]
 
 @dataclass(frozen=True, slots=True)
 class DesignColumn:
+    TAG = "DesignColumn"
+
     name: str
     parts: tuple[tuple[Factor, str | None], ...]
     """The column is their product. Each is a factor's numbers, or the indicator of its level."""

@@ -47,6 +47,8 @@ class AttachedModel:
 class ModelOutline:
     """Enough to repeat the steps without the attachment. Each site checks it against that."""
 
+    TAG = "ModelOutline"
+
     attachment: Cid
     """The CID of the attachment before it is encrypted."""
     weights: Cid

@@ -48,6 +48,8 @@ ScoreSource = Callable[["CountScores | SumErrors", SiteRows], list[int]]
 class GroupWish:
     """As a `SensitiveColumn`. Without values, the study finds them."""
 
+    TAG = "GroupWish"
+
     name: FeatureText
     values: Annotated[tuple[FeatureText, ...], Size(0, LEVELS_MAX)]
     has_bands: bool
@@ -55,6 +57,8 @@ class GroupWish:
 
 @dataclass(frozen=True, slots=True)
 class ScoreSettings:
+    TAG = "ScoreSettings"
+
     model: ModelOutline
     label: FeatureText
     positive: FeatureText | None
@@ -92,6 +96,8 @@ class CountLabelled:
     """Rows with a label, sites with such rows, those of them that allow no figures of their own,
     and the sum of a regression's labels in its scale."""
 
+    TAG = "CountLabelled"
+
     settings: ScoreSettings
     consenting: tuple[int, ...] = ()
 
@@ -111,6 +117,8 @@ class CountLabelled:
 @dataclass(frozen=True, slots=True)
 class CountScores:
     """For each class and each of its bins: the rows of other classes, and its own."""
+
+    TAG = "CountScores"
 
     settings: ScoreSettings
     curves: tuple[tuple[int, tuple[int, ...]], ...]
@@ -133,6 +141,8 @@ class CountScores:
 @dataclass(frozen=True, slots=True)
 class SumErrors:
     """The confusion matrix, and then a part for each bin and for each group."""
+
+    TAG = "SumErrors"
 
     settings: ScoreSettings
     edges: tuple[int, ...]
@@ -188,6 +198,8 @@ class SumErrors:
 @dataclass(frozen=True, slots=True)
 class CountHolders:
     """For each group, the sites with rows in it. One that allows its figures counts twice."""
+
+    TAG = "CountHolders"
 
     settings: ScoreSettings
     columns: SensitiveColumns

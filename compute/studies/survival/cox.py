@@ -31,6 +31,8 @@ Piece = tuple[Any, ...]
 
 @dataclass(frozen=True, slots=True)
 class SumCox:
+    TAG = "SumCox"
+
     follow_up: FollowUp
     design: Design
     coefficients: tuple[float, ...]

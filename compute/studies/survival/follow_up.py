@@ -17,6 +17,8 @@ _WORDS: Final = {"false": "0", "no": "0", "true": "1", "yes": "1"}
 
 @dataclass(frozen=True, slots=True)
 class FollowUp:
+    TAG = "FollowUp"
+
     time: str
     event: str
     event_value: str
@@ -68,6 +70,8 @@ def read_follow_up(
 @dataclass(frozen=True, slots=True)
 class CheckFollowUp:
     """A site's events, and flags that spell none of its values."""
+
+    TAG = "CheckFollowUp"
 
     follow_up: FollowUp
     sites: int

@@ -60,6 +60,8 @@ def find_event_times(follow_up: FollowUp, times_max: int) -> Asking[KeyRanges]:
 
 @dataclass(frozen=True, slots=True)
 class SumEventKeys:
+    TAG = "SumEventKeys"
+
     follow_up: FollowUp
     ranges: tuple[tuple[int, int], ...]
 
@@ -84,6 +86,8 @@ class SumEventKeys:
 @dataclass(frozen=True, slots=True)
 class CountExits:
     """For each group, from each key up to the next: censored rows, then events."""
+
+    TAG = "CountExits"
 
     follow_up: FollowUp
     keys: tuple[int, ...]

@@ -82,6 +82,8 @@ def _balance(model: Forest, labels: int, predictions: int) -> Forest:
 class SumPredictions:
     """For each Poisson fit: the labels and the predictions of the rows that it has learned from."""
 
+    TAG = "SumPredictions"
+
     fits: tuple[int, ...]
     models: list[Forest] = field(compare=False)
 

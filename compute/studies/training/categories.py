@@ -25,6 +25,8 @@ SEARCHED_MAX: Final = 2 * CATEGORIES_MAX
 class SpelledColumn:
     """A `LevelSource`. It counts persons, if they are known."""
 
+    TAG = "SpelledColumn"
+
     name: str
     scope: RowScope
     values_max: int

@@ -57,6 +57,8 @@ def compare_at_sites(
 class CompareModels:
     """A slot for each site, and the number of sites without held-back rows."""
 
+    TAG = "CompareModels"
+
     shows_sums: bool
     study: StudyFacts = field(compare=False)
     prepared: CodedTable = field(compare=False)

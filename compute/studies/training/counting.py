@@ -73,6 +73,8 @@ class SiteTable:
 class RowScope:
     """The rows that are counted: all, or those with a label and a person."""
 
+    TAG = "RowScope"
+
     rows_max: int
     person: str | None
     label: ClassLabel | NumberLabel | None = None
@@ -105,6 +107,8 @@ class RowScope:
 
 @dataclass(frozen=True, slots=True)
 class CountInScope:
+    TAG = "CountInScope"
+
     scope: RowScope
     runs: SumLayout
     arguments: tuple[Any, ...]

@@ -29,6 +29,8 @@ REPEATS_MAX: Final = 4
 
 @dataclass(frozen=True, slots=True)
 class FoldRule:
+    TAG = "FoldRule"
+
     features: FeaturesDocument
     seed: int
     person: str | None

@@ -46,6 +46,8 @@ SCALES: Final = {
 class TreeLevel:
     """The histograms that one fit asks for. Tree t adds to the margin t modulo the outputs."""
 
+    TAG = "TreeLevel"
+
     first: int
     """The number of the oldest tree that is still growing."""
     nodes: Int64s
@@ -79,6 +81,8 @@ class LevelSplits:
 
 @dataclass(frozen=True, slots=True, eq=False)
 class FitStep:
+    TAG = "FitStep"
+
     fold: int
     slots: int
     """The most trees that grow at once."""
@@ -91,6 +95,8 @@ class FitStep:
 @dataclass(frozen=True, slots=True, eq=False)
 class SumHistograms:
     """For each fit: its loss and weight on the rows held back, all gradients, and all hessians."""
+
+    TAG = "SumHistograms"
 
     fits: tuple[FitStep, ...]
     table: PooledTable = field(compare=False)

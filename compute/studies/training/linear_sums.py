@@ -30,6 +30,8 @@ _FACTOR_MAX: Final = 1 << 20
 class CountTerms:
     """The rows behind each term."""
 
+    TAG = "CountTerms"
+
     columns: tuple[InputColumn, ...]
 
     @property
@@ -46,6 +48,8 @@ class CountTerms:
 
 @dataclass(frozen=True, slots=True, eq=False)
 class LinearTerms:
+    TAG = "LinearTerms"
+
     goal: TableGoal
     columns: tuple[InputColumn, ...]
     shapes: Int64s
@@ -73,6 +77,8 @@ class LinearTerms:
 @dataclass(frozen=True, slots=True, eq=False)
 class SumSlopes:
     """For each fit: held-back loss and weight, and the other rows' loss, gradient and curvature."""
+
+    TAG = "SumSlopes"
 
     terms: LinearTerms
     fits: tuple[int, ...]

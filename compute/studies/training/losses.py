@@ -89,6 +89,8 @@ def find_intercepts(table: PooledTable) -> Summing[Int32s]:
 
 @dataclass(frozen=True, slots=True)
 class SumLabels:
+    TAG = "SumLabels"
+
     goal: TableGoal
     outputs: int
     fits: tuple[int, ...]

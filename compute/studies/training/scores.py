@@ -90,6 +90,8 @@ def score_settings(features: FeaturesDocument) -> q.ScoreSettings:
 class CountHeldBack:
     """Held-back rows, sites that have some, the sum of their labels, and as `CountHolders`."""
 
+    TAG = "CountHeldBack"
+
     allows_figures: tuple[bool, ...]
     prepared: CodedTable = field(compare=False)
 

@@ -63,6 +63,8 @@ def across_sites(learner: Summing[T], coder: RowCoder) -> Asking[T]:
 class PackedQuestion:
     """Each run of an array is one long integer, so that Python never handles its single values."""
 
+    TAG = "PackedQuestion"
+
     question: ArrayQuestion
     coder: RowCoder = field(compare=False)
 
