@@ -88,7 +88,7 @@ def describe_masking(task: SubmitTask) -> Iterator[str]:
     seats, groups = count_seats(task), masking.groups
     sizes = " or ".join(map(str, sorted({seats // groups, -(-seats // groups)})))
     seen = f"the sum of all {sizes}" if groups == 1 else f"the sums of {groups} groups of {sizes}"
-    yield f"masked: nobody sees an update, only {seen} (--mask-groups)"
+    yield f"masked: the masks open only {seen} (--mask-groups)"
     yield (
         f"withstands: {_count(masking.colluders, 'colluder')} and "
         f"{_count(count_dropouts(task, masking), 'drop-out')} in a group, and "

@@ -2,6 +2,8 @@
 
     @dataclass(frozen=True, slots=True)
     class CountAbove:
+        TAG = "CountAbove"
+
         column: str
         bound: float
 
@@ -49,8 +51,10 @@ Settings = TypeVar("Settings")
 class SumQuestion(Protocol):
     """A frozen dataclass of numbers, text, bytes, tuples and such dataclasses.
 
-    Its name and its fields are hashed into masks and commitments. A large field that follows from
-    earlier questions and totals can be left out with `field(compare=False)`.
+    Its `TAG` and its fields are hashed into masks and commitments, and so are those of the
+    dataclasses in it. A class can move or get another name, but a released tag never changes.
+    A large field that follows from earlier questions and totals can be left out with
+    `field(compare=False)`.
     """
 
     @property
@@ -109,8 +113,8 @@ class Algorithm(Generic[Settings]):
     """Raises Invalid if there is no result. Its message obeys the disclosure rules, too."""
     steps_max: int
     """The most questions that `conduct` asks."""
-    discloses: Callable[[Settings, DisclosureRules], str] | None = None
-    """For the owner of a site: the most that a training discloses under these rules."""
+    discloses: Callable[[Settings, DisclosureRules], str] = lambda _settings, _rules: ""
+    """For the owner of a site: the most that this kind discloses under these rules."""
     vector_bytes_max: int = VECTOR_BYTES_MAX
     """Of one site in one step, and at most `LARGE_VECTOR_BYTES_MAX`."""
 

@@ -17,6 +17,7 @@ from p2p_aios.codec.limits import Size
 from p2p_aios.errors import Invalid
 from p2p_aios.tables.names import quoted
 
+ALL_ROWS: Final = "all rows"
 COHORT_BYTES_MAX: Final = 8192
 NESTING_MAX: Final = 32
 ORDERINGS: Final = {"<": "less", "<=": "less_equal", ">": "greater", ">=": "greater_equal"}
@@ -105,7 +106,7 @@ def describe_cohort(cohort: Cohort) -> str:
         return "not " * (operator == "not") + f" {operator} ".join(texts), operator
 
     if not cohort.terms:
-        return "all rows"
+        return ALL_ROWS
     text, _ = cohort.fold(lambda term: (_describe_test(term), term.operator), join)
     return "".join(letter if letter.isprintable() else "\ufffd" for letter in text)
 

@@ -51,6 +51,8 @@ class RowNeeds:
     """The hash of a Flower app, which reads its own data. Then there is no table and no census."""
     images: str | None = None
     """A column of `complete` with paths. Its cells become `compute.studies.fixed_files`."""
+    label: str | None = None
+    """A column of `complete`. The owner is shown its classes, which may be names of folders."""
     modules: tuple[str, ...] = ()
     base: PretrainedBase | None = None
     """What it runs on the rows. A site whose owner has not allowed it declines before it joins."""

@@ -15,14 +15,14 @@ TRAININGS: Final = (*TABLE_TRAININGS, "train-head", "fedavg")
 
 @dataclass(frozen=True, slots=True)
 class DisclosureRules:
-    """The rules of one site. The defaults are those of DataSHIELD, or stricter."""
+    """The rules of one site. Unlike DataSHIELD's, they judge totals, which can be falsified."""
 
     TAG = "DisclosureRules"
 
     cell_min: Annotated[int, Range(1, 10**6)] = 3
     """Least rows behind a figure. A count of zero is shown."""
     cohort_min: Annotated[int, Range(1, 10**9)] = 10
-    """Least rows of a study, at all sites together."""
+    """Least rows of a study, at all sites together. A site with fewer asks its owner."""
     parameters_percent: Annotated[int, Range(1, 100)] = 33
     """Most parameters of a model, and most levels of a column, for 100 rows."""
     levels_max: Annotated[int, Range(2, LEVELS_MAX)] = 40

@@ -9,7 +9,7 @@ from compute.studies.cohort import describe_cohort, read_cohort
 from compute.studies.descriptive.population import PopulationShare
 from compute.studies.regression.formula import ModelFormula
 from compute.studies.regression.terms import Factor
-from compute.studies.rules import DisclosureRules
+from compute.studies.rules import TRAININGS, DisclosureRules
 from compute.studies.scoring.attachment import ModelOutline
 from compute.studies.scoring.questions import GroupWish
 from p2p_aios.codec.cid import format_cid
@@ -29,18 +29,19 @@ def describe_request(spec: SubmitStudy) -> dict[str, str]:
     return _spell_fields(asked) | {"columns_read": read, "cohort": describe_cohort(cohort)}
 
 
-def describe_training(spec: SubmitStudy, rules: DisclosureRules) -> str:
-    """The most that it discloses under the rules of one site. Empty for other studies."""
-    if (algorithm := find_algorithm(spec.kind)).discloses is None:
-        return ""
+def describe_disclosure(spec: SubmitStudy, rules: DisclosureRules) -> str:
+    """The most that its kind discloses under the rules of one site."""
+    algorithm = find_algorithm(spec.kind)
     asked = read_settings(algorithm.settings, spec.settings)
+    said = algorithm.discloses(asked, rules)
+    if spec.kind.name not in (*TRAININGS, "flower"):
+        return said
     publishes = getattr(asked, "publishes", False)
     record = "It gets no record on the chain, but they can pass it on."
     if publishes and rules.allows_publishing:
         record = "It may be published on the chain, with its weights, features, scores and any ε."
     elif publishes:
         record = "It is meant to be published, so the study ends without --allow-publishing."
-    said = algorithm.discloses(asked, rules)
     return f"{said} The submitter and all sites get the model. {record}"
 
 

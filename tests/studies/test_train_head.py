@@ -30,7 +30,7 @@ from compute.studies.frozen.preparing import EmbeddedTable
 from compute.studies.frozen.usable import read_cells
 from compute.studies.rows import RowNeeds
 from compute.studies.training.outcome import unpack_outcome
-from compute.studies.wording import describe_request, describe_training
+from compute.studies.wording import describe_disclosure, describe_request
 from compute.verify.study import verify_study
 from p2p_aios.errors import Invalid
 from p2p_aios.tables.options import TableOptions
@@ -294,7 +294,7 @@ def test_a_site_runs_only_an_allowed_base_and_only_as_it_is(base, tmp_path):
         train(farms, OPEN, base=base)
     spec = replace(request(), kind=order.kind, settings=order.settings)
     assert describe_request(spec)["images"].startswith("column 'file', at 32 pixels, by the base")
-    assert "sums of embeddings" in describe_training(spec, WILLING)
+    assert "sums of embeddings" in describe_disclosure(spec, WILLING)
 
 
 def test_texts_get_the_head_that_their_model_applies(bert, tmp_path):

@@ -14,7 +14,7 @@ from enum import IntEnum
 from pathlib import Path
 from typing import Annotated, Final, TypeVar
 
-from compute.contributor.approval.parties import KnownParties, fingerprint_of
+from compute.contributor.approval.parties import KnownParties, fingerprint_of, fingerprint_of_key
 from compute.contributor.approval.request import Sentences, SiteRequest
 from compute.contributor.approval.standing import StandingRule, StandingRules
 from p2p_aios.codec import schema
@@ -101,6 +101,8 @@ class RequestDesk:
                     text = "request %s waits (%s, for %s); see `aios worker requests`"
                     log.warning(text, filed.id, request.kind, request.submitter)
             if not filed.decisions and (rule := self._find_rule(request)):
+                if rule.uses_max is not None:
+                    self._write("rules", self.standing().after(rule, request.work))
                 filed = self._decide(filed, RequestState.APPROVED, f"rule {rule.id} ({rule})")
             return filed.state
 
@@ -160,8 +162,13 @@ class RequestDesk:
             if not filed.is_shown and filed == self.latest(filed.request.work):
                 self._update(replace(filed, is_shown=True))
 
-    def approve(self, id: str, by: str, fingerprint: str | None = None) -> FiledRequest:
-        """Also raises Invalid: `request_changed`, `partners_unconfirmed`, `fingerprint_differs`."""
+    def approve(
+        self, id: str, by: str, fingerprint: str | None = None, of_submitter: str | None = None
+    ) -> FiledRequest:
+        """The fingerprints are those that the owner has heard from the partners and the submitter.
+
+        Also raises Invalid: `request_changed`, `partners_unconfirmed`, `fingerprint_differs`.
+        """
         with self._locked():
             filed = _require_status(self.find(id), "waiting")
             request = filed.request
@@ -169,14 +176,15 @@ class RequestDesk:
                 why = "the request has changed; read it again with `aios worker requests`"
                 raise Invalid("request_changed", why)
             if fingerprint is not None:
-                own = fingerprint_of(request.chain_id, request.sites)
-                if "".join(filter(str.isalnum, fingerprint)) != own.replace(" ", ""):
-                    why = "this site has another fingerprint. Unless you have mistyped it, "
-                    raise Invalid("fingerprint_differs", f"{why}somebody poses as a partner")
+                _compare(fingerprint, fingerprint_of(request.chain_id, request.sites), "a partner")
             elif names := ", ".join(map(str, self.known().unconfirmed(request))):
                 why = f"not confirmed yet: {names}. Have each read you the fingerprint of this "
                 why += f'request by telephone, then `aios worker approve {id} --fingerprint "..."`'
                 raise Invalid("partners_unconfirmed", why)
+            if of_submitter is not None:
+                own = fingerprint_of_key(request.submitter.address)
+                _compare(of_submitter, own, "the submitter")
+                self._write("parties", self.known().after_confirming(request.submitter))
             return self._decide(filed, RequestState.APPROVED, by)
 
     def reject(self, id: str, by: str) -> FiledRequest:
@@ -200,25 +208,30 @@ class RequestDesk:
             with self._locked():
                 self._write("parties", replace(self.known(), given=given))
 
+    def standing(self) -> StandingRules:
+        return self._read("rules", StandingRules)
+
     def rules(self) -> tuple[StandingRule, ...]:
-        return self._read("rules", StandingRules).rules
+        return self.standing().rules
 
     def add_rule(self, rule: StandingRule) -> None:
+        """A rule that is there already keeps the count of its uses."""
         with self._locked():
-            self._write("rules", StandingRules(tuple(dict.fromkeys((*self.rules(), rule)))))
+            rules = tuple(dict.fromkeys((*self.rules(), rule)))
+            self._write("rules", replace(self.standing(), rules=rules))
 
     def remove_rule(self, rule_id: str) -> None:
         """What it has approved stays approved. Raises Invalid(`unknown_standing_rule`)."""
         with self._locked():
-            if (kept := tuple(r for r in self.rules() if r.id != rule_id)) == self.rules():
+            if (kept := self.standing().without(rule_id)).rules == self.rules():
                 raise Invalid("unknown_standing_rule", "no such rule; see `aios worker rules`")
-            self._write("rules", StandingRules(kept))
+            self._write("rules", kept)
 
     def _find_rule(self, request: SiteRequest) -> StandingRule | None:
         known = self.known()
         if request.concerns or known.unconfirmed(request) or known.with_new_keys(request):
             return None
-        return next((rule for rule in self.rules() if rule.covers(request)), None)
+        return self.standing().find(request)
 
     def _decide(self, filed: FiledRequest, state: RequestState, by: str) -> FiledRequest:
         if state is RequestState.APPROVED:
@@ -264,6 +277,12 @@ def _require_status(filed: FiledRequest, *wanted: str) -> FiledRequest:
         hint = "; `aios worker withdraw` takes that back" * (filed.status == "approved")
         raise Invalid("request_settled", f"request {filed.id} is {filed.status} already{hint}")
     return filed
+
+
+def _compare(heard: str, own: str, who: str) -> None:
+    if "".join(filter(str.isalnum, heard)) != own.replace(" ", ""):
+        why = "this site has another fingerprint. Unless you have mistyped it, "
+        raise Invalid("fingerprint_differs", f"{why}somebody poses as {who}")
 
 
 def _begins(whole: Hash, id: str) -> bool:

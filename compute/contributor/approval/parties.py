@@ -1,11 +1,11 @@
-"""Who takes part in a request, and the fingerprint with which sites confirm each other.
+"""Who takes part in a request, and the fingerprints with which a site confirms them.
 
 Names come from the chain, so its operators could give them to keys of their own. They would then
-hold all other masks, and see the sums of a single site.
+hold all other masks, and see the sums of a single site. Or they could invent a researcher.
 """
 
 from collections.abc import Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from functools import lru_cache
 from struct import unpack
 from typing import Annotated, Protocol
@@ -16,11 +16,12 @@ from compute.contributor.approval.request import RequestParty, SiteRequest
 from compute.contributor.orders import ProvenRecord
 from p2p_aios.codec import schema
 from p2p_aios.codec.limits import Size
+from p2p_aios.codec.versions import Since
 from p2p_aios.ledger.membership.records import MEMBER_RECORDS, PRIVATE
 from p2p_aios.ledger.registry.records import VALIDATOR_INDEX
 from p2p_aios.ledger.table import Record, Table
 from p2p_aios.tables.names import fold_letters
-from p2p_aios.units import Address, Hash
+from p2p_aios.units import ZERO_HASH, Address, Hash
 
 Parties = Annotated[tuple[RequestParty, ...], Size(0, 1 << 16)]
 
@@ -50,6 +51,15 @@ class KnownParties:
     partners: Parties = ()
     """Confirmed by a fingerprint."""
     submitters: Parties = ()
+    """Those of approved requests."""
+    confirmed_submitters: Annotated[Parties, Since(4)] = ()
+    """Confirmed by the fingerprint of their key."""
+
+    def is_confirmed(self, request: SiteRequest) -> bool:
+        """Whether the owner has compared the key of its submitter, also as that of a partner."""
+        asker = request.submitter
+        is_given = asker.address in (request.site, *self.given)
+        return is_given or asker in (*self.partners, *self.confirmed_submitters)
 
     def unconfirmed(self, request: SiteRequest) -> list[RequestParty]:
         others = (site for site in request.sites if site.address not in (request.site, *self.given))
@@ -64,7 +74,11 @@ class KnownParties:
 
     def after(self, approved: SiteRequest) -> "KnownParties":
         partners = _pin(self.partners, self.unconfirmed(approved))
-        return KnownParties(self.given, partners, _pin(self.submitters, [approved.submitter]))
+        submitters = _pin(self.submitters, [approved.submitter])
+        return replace(self, partners=partners, submitters=submitters)
+
+    def after_confirming(self, submitter: RequestParty) -> "KnownParties":
+        return replace(self, confirmed_submitters=_pin(self.confirmed_submitters, [submitter]))
 
 
 async def prove_circle(
@@ -101,6 +115,11 @@ def fingerprint_of(chain_id: Hash, sites: Parties) -> str:
     listed = b"".join(sorted(map(schema.encode, sites)))
     digest = Scrypt(b"aios partners" + chain_id, 16, n=1 << 15, r=8, p=1).derive(listed)
     return " ".join(f"{group:05}" for group in unpack(">8H", digest))
+
+
+def fingerprint_of_key(address: Address) -> str:
+    """It depends on nothing that a node says, so its owner can read it out without trusting one."""
+    return fingerprint_of(ZERO_HASH, (RequestParty(address, ""),))
 
 
 def _fold(party: RequestParty) -> str:

@@ -6,6 +6,7 @@ from typing import Annotated, Final
 
 from p2p_aios.codec import schema
 from p2p_aios.codec.limits import Size
+from p2p_aios.codec.versions import Since
 from p2p_aios.crypto.hashing import sha256
 from p2p_aios.crypto.keys import format_address
 from p2p_aios.ledger.table import Count
@@ -39,6 +40,10 @@ class UsedData:
     """It changes with the content of the table, and with its mapping."""
     columns: DataTexts
     rows: Count
+    folder: Annotated[Sentences, Since(4)] = ""
+    """Where its images are."""
+    classes: Annotated[Sentences, Since(4)] = ""
+    """Those of its images or texts, each with its number of rows."""
 
     @property
     def known_rows(self) -> int | None:

@@ -3,7 +3,7 @@
 import time
 
 from compute.contributor.approval.desk import ID_DIGITS, FiledRequest
-from compute.contributor.approval.parties import KnownParties, fingerprint_of
+from compute.contributor.approval.parties import KnownParties, fingerprint_of, fingerprint_of_key
 from p2p_aios.system.terminal import escape
 from p2p_aios.types.privacy import DELTA_ONE
 from p2p_aios.units import FIXED_ONE
@@ -26,11 +26,13 @@ def describe_filed(filed: FiledRequest, known: KnownParties) -> list[tuple[str, 
         ("request", f"{filed.id} of {_when(filed.filed_ms)}"),
         ("status", filed.status + " (closed)" * (not filed.is_open)),
         ("WARNING", changed and f"NEW KEY for a name that you know: {changed}. Ask them why."),
-        ("who asks", str(request.submitter)),
+        ("who asks", _describe_submitter(filed, known)),
         ("purpose", said),
         ("task" if request.kind == "train" else "study", request.work.hex()[:ID_DIGITS]),
         ("question", request.question),
         ("table", f"{data.table} (version {data.version.hex()[:ID_DIGITS]})"),
+        ("images", data.folder),
+        ("classes", data.classes),
         ("columns", ", ".join(data.columns) or "none"),
         ("rows", "unknown" if data.known_rows is None else f"{data.rows:,}"),
         ("cohort", request.cohort),
@@ -45,6 +47,16 @@ def describe_filed(filed: FiledRequest, known: KnownParties) -> list[tuple[str, 
     ]
     # With runs of spaces, a text could be wrapped so that it looks like a further row.
     return [(label, " ".join(escape(text).split())) for label, text in rows if text]
+
+
+def _describe_submitter(filed: FiledRequest, known: KnownParties) -> str:
+    submitter = filed.request.submitter
+    if known.is_confirmed(filed.request):
+        return str(submitter)
+    return (
+        f"{submitter} (NOT CONFIRMED). Call them: `aios key show` must give them the fingerprint "
+        f"{fingerprint_of_key(submitter.address)}"
+    )
 
 
 def _when(time_ms: int) -> str:

@@ -96,7 +96,7 @@ class SitePage:
             raise Invalid("request_changed", "the request has changed; read it again")
         match form.get("decision"):
             case "approve":
-                desk.approve(digest, by, form.get("fingerprint"))
+                desk.approve(digest, by, form.get("fingerprint"), form.get("submitter"))
             case "reject":
                 desk.reject(digest, by)
             case "withdraw":
@@ -132,6 +132,9 @@ class SitePage:
             if known.unconfirmed(request):
                 form = "<label>The fingerprint that your partners read to you"
                 form += '<input name="fingerprint" required autocomplete="off"></label>'
+            if not known.is_confirmed(request):
+                form += "<label>The fingerprint that the submitter reads to you (optional)"
+                form += '<input name="submitter" autocomplete="off"></label>'
             form += button("approve", "", "Approve") + button("reject", "formnovalidate", "Reject")
         elif filed.status == "approved" and filed.is_open:
             form = button("withdraw", "", "Withdraw consent for good")

@@ -81,6 +81,10 @@ class SiteApp:
         own = (PrivacyCharge(UNBOUNDED, 0, account) for account in names)
         return [*map(site.charge_for_submitter, site.tables), *own]
 
+    def concerns(self, _rules: object) -> list[str]:
+        """The site cannot see the rows of an app. The request says so."""
+        return []
+
     def rows(self, _runner: object) -> SiteRows:
         return SiteRows(_NoChunks(), {}, 0, 0, app=self._call)
 

@@ -1,4 +1,8 @@
-"""A study as a request to the owner of a site."""
+"""A study as a request to the owner of a site.
+
+Each function writes one line of the request. What only one kind of study discloses is said by
+`discloses` of its algorithm, in `compute.studies.algorithms`.
+"""
 
 from typing import Final
 
@@ -6,7 +10,8 @@ from compute.contributor.approval.parties import RequestCircle
 from compute.contributor.approval.request import STUDY_TRAIN, SiteRequest, UsedData
 from compute.contributor.studies.holdings import SiteHoldings
 from compute.studies.protocol import privacy_of
-from compute.studies.wording import describe_request, describe_training
+from compute.studies.rules import DisclosureRules
+from compute.studies.wording import describe_disclosure, describe_request
 from p2p_aios.types.studies import StudyId, SubmitStudy
 
 QUESTIONS: Final = {
@@ -20,16 +25,6 @@ QUESTIONS: Final = {
     "fedavg": "a neural network, trained by federated averaging",
     "flower": "a Flower app that you have installed, with federated averaging",
 }
-_EXACT: Final = (
-    "Exact counts and sums over your rows, masked so that only the total of all sites can be read, "
-    "and the names, types and categories of the columns. After exact sums, this table can never "
-    "get a privacy budget."
-)
-_NOISY: Final = (
-    "Only masked sums with noise, and whether you have the columns. Your privacy account pays the "
-    "ε once. It takes the place of the disclosure limits, and protects a person with several rows "
-    "less, also with --person."
-)
 
 
 def word_study(
@@ -40,25 +35,7 @@ def word_study(
     data: UsedData,
     concerns: str,
 ) -> SiteRequest:
-    words, rules = describe_request(spec), site.studies.rules
-    cohort, _ = words.pop("cohort"), words.pop("columns_read")
-    settings = (f"{name.replace('_', ' ')}: {text}" for name, text in words.items())
-    totals = "The sites see all totals, where a small group can show a person"
-    if len(spec.sites) == 2:
-        totals = "The other site sees your own sums, where a small group can show a person"
-    alone = ", and perhaps with figures of your site alone" * rules.allows_site_figures
-    seen = (
-        f"{totals}. {circle.submitter} sees the result, with a least cell size of "
-        f"{rules.cell_min}{alone}. It can name your site where a column is missing or unlike the "
-        "others'. A question that separates the sites, as with an intercept for each, shows the "
-        "other sites some of your own sums."
-    )
-    if privacy := privacy_of(spec):
-        seen = f"The sites see the noisy totals. {circle.submitter} sees the result."
-    training = describe_training(spec, rules)
-    leaves = f"{training or 'No rows.'} {_NOISY if privacy else _EXACT}"
-    if spec.kind.name == "flower":  # The app reads the data, so no rule for tables holds.
-        leaves, seen = training, f"{totals}. {circle.submitter} sees the result."
+    words, privacy = describe_request(spec), privacy_of(spec)
     return SiteRequest(
         chain_id=site.chain_id,
         site=site.key.address,
@@ -68,12 +45,75 @@ def word_study(
         purpose=spec.purpose,
         sites=circle.sites,
         data=data,
-        question="; ".join([QUESTIONS.get(spec.kind.name, spec.kind.name), *settings]),
-        leaves=leaves,
-        readers=f"{seen} {circle.standing} Question, purpose, cohort and who takes part "
-        f"are open to {circle.audience}.",
+        question=_say_question(spec.kind.name, words),
+        leaves=" ".join(_say_what_leaves(spec, site.studies.rules)),
+        readers=" ".join(_say_who_sees_it(spec, site.studies.rules, circle)),
         is_masked=len(spec.sites) > 2,
         guarantee=privacy.guarantee if privacy else None,
         concerns=concerns,
-        cohort=cohort,
+        cohort=words["cohort"],
     )
+
+
+def _say_question(kind: str, words: dict[str, str]) -> str:
+    parts = [QUESTIONS.get(kind, kind)]
+    for name, text in words.items():
+        if name not in ("cohort", "columns_read"):  # They have lines of their own.
+            parts.append(f"{name.replace('_', ' ')}: {text}")
+    return "; ".join(parts)
+
+
+def _say_what_leaves(spec: SubmitStudy, rules: DisclosureRules) -> list[str]:
+    of_this_kind = describe_disclosure(spec, rules)
+    if spec.kind.name == "flower":  # The app reads the data, so no rule for tables holds.
+        return [of_this_kind, "The site cannot count or check the rows that the app reads."]
+    if privacy_of(spec):
+        return [
+            of_this_kind,
+            "Only masked sums with noise leave, and whether you have the columns.",
+            "Your privacy account pays the ε once. It takes the place of the disclosure limits, "
+            "and protects a person with several rows less, also with --person.",
+        ]
+    return [
+        "No table is copied. Exact counts and sums over your rows leave under masks, and the "
+        "names, types and categories of the columns.",
+        of_this_kind,
+        "After exact sums, this table can never get a privacy budget.",
+    ]
+
+
+def _say_who_sees_it(spec: SubmitStudy, rules: DisclosureRules, circle: RequestCircle) -> list[str]:
+    if privacy_of(spec):
+        said = ["The sites see the noisy totals.", f"{circle.submitter} sees the result."]
+    elif spec.kind.name == "flower":
+        said = [_say_what_sites_see(spec), f"{circle.submitter} sees the result."]
+    else:
+        said = [_say_what_sites_see(spec), *_say_what_the_submitter_sees(spec, rules, circle)]
+    said.append(circle.standing)
+    said.append(f"Question, purpose, cohort and who takes part are open to {circle.audience}.")
+    return said
+
+
+def _say_what_sites_see(spec: SubmitStudy) -> str:
+    if len(spec.sites) == 2:
+        return "The other site sees your own sums, where a small group can show a person."
+    return (
+        "The sites see all totals, where a small group can show a person. Your own sums stay "
+        "hidden only while another honest site has rows that the reader does not know."
+    )
+
+
+def _say_what_the_submitter_sees(
+    spec: SubmitStudy, rules: DisclosureRules, circle: RequestCircle
+) -> list[str]:
+    said = [f"{circle.submitter} sees the result, with a least cell size of {rules.cell_min}."]
+    if rules.allows_site_figures:
+        said.append("It may have figures of your site alone.")
+    said.append("It can name your site where a column is missing or unlike the others'.")
+    if spec.cohort:
+        said.append("The submitter has chosen the cohort, which can let it read single values.")
+    said.append(
+        "A question that separates the sites, as with an intercept for each, shows the other "
+        "sites some of your own sums."
+    )
+    return said

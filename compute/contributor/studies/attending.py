@@ -15,7 +15,7 @@ from compute.contributor.studies.holdings import SiteHoldings
 from compute.contributor.studies.part import SitePart, StudyStopped
 from compute.studies.protocol import privacy_of
 from compute.studies.sealing import ATTACHMENT_BYTES_MAX
-from compute.studies.wording import describe_training
+from compute.studies.wording import describe_disclosure
 from p2p_aios.codec.cid import cid_of
 from p2p_aios.errors import Invalid, Trait, Unavailable
 from p2p_aios.ledger.studies.records import (
@@ -144,7 +144,8 @@ class AttendedStudy:
 
     def _note(self, visit: NodeVisit, part: SitePart) -> None:
         spec = part.spec
-        facts: dict[str, Any] = {"discloses": describe_training(spec, self._holdings.studies.rules)}
+        rules = self._holdings.studies.rules
+        facts: dict[str, Any] = {"discloses": describe_disclosure(spec, rules)}
         if privacy := privacy_of(spec):  # Step 0 reads no rows.
             facts |= {"cost": privacy.cost if part.step else 0, "is_paid_once": True}
         visit.performer.log.note_data(self._id, None, part.data, **facts)

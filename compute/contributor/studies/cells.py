@@ -58,7 +58,7 @@ class StudyCells:
 
     def select(self, cohort: Cohort, rows: pa.Table) -> pa.ChunkedArray:
         """For each of these normalised rows, whether it is in the cohort."""
-        return select_rows(cohort, rows.num_rows, partial(self._test, rows))
+        return select_rows(cohort, rows.num_rows, partial(self.test, rows))
 
     def _find_kind(self, name: str) -> CellKind:
         kind = self._table.types[name]
@@ -115,7 +115,8 @@ class StudyCells:
         sample = self._sample(name)
         return sample is not None and bool(pc.any(matches(sample, r"^-?\d")).as_py())
 
-    def _test(self, rows: pa.Table, term: CohortTerm) -> pa.ChunkedArray:
+    def test(self, rows: pa.Table, term: CohortTerm) -> pa.ChunkedArray:
+        """For each of these normalised rows: true, false, or null for unknown."""
         name = match_column(term.column, self.kinds)
         column, kind = rows[name], self.kinds[name]
         if term.operator == "missing":
@@ -142,8 +143,11 @@ def select_rows(
 ) -> pa.ChunkedArray:
     if not cohort.terms:
         return pa.chunked_array([pa.repeat(True, count)])
-    chosen = cohort.fold(test, lambda joint, parts: pc.call_function(_JOINTS[joint], parts))
-    return chosen.fill_null(False)
+    return cohort.fold(test, join_tests).fill_null(False)
+
+
+def join_tests(joint: str, parts: list[pa.ChunkedArray]) -> pa.ChunkedArray:
+    return pc.call_function(_JOINTS[joint], parts)
 
 
 def _fold_texts(texts: pa.ChunkedArray) -> pa.ChunkedArray:

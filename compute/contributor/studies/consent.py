@@ -22,7 +22,7 @@ class StudyConsent:
     """Names of algorithms, or "all"."""
     rules: DisclosureRules = field(default_factory=DisclosureRules)
     approves_all: bool = False
-    """Whether the owner agrees beforehand to studies that differ little from earlier ones."""
+    """Whether the owner agrees beforehand to studies with concerns."""
     app: InstalledApp | None = None
 
     @property

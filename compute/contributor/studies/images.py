@@ -1,22 +1,26 @@
 """A site's images: a folder for each class as a table, and the files that a column names."""
 
+import os
+from collections import Counter
 from collections.abc import Iterator
 from pathlib import Path
 from typing import Final
 
 import pyarrow as pa
+import pyarrow.compute as pc
 
 from compute.contributor.data.origin import has_images
 from compute.features.cells import CellUnfit, read_texts
 from compute.images.folders import ImageListing, find_file, list_images, readable
 from compute.studies.fixed_files import FixedFile, spell_path, unspell_path
-from compute.studies.rows import FILE_COLUMN, LABEL_COLUMN
+from compute.studies.rows import FILE_COLUMN, LABEL_COLUMN, spell_level
 from p2p_aios.errors import Invalid
-from p2p_aios.tables.names import listed
+from p2p_aios.tables.names import listed, quoted
 from p2p_aios.tables.options import TableOptions
 from p2p_aios.tables.scanning import UntypedTable
 from p2p_aios.units import Cid
 
+CLASSES_NAMED_MAX: Final = 200
 _SPLITS: Final = {"train", "training", "test", "testing", "val", "valid", "validation"}
 
 
@@ -62,3 +66,35 @@ def fix_files(cells: pa.ChunkedArray, place: Path | Cid) -> pa.Array:
         paths = (find_file(start, text) for text in distinct.texts)
     fixed = [str(FixedFile.of(path.absolute())) for path in paths]
     return pa.array(fixed, pa.string()).take(distinct.indices)
+
+
+class ImageSummary:
+    """For the owner: the folder and the classes of the rows of a study, which come in parts."""
+
+    def __init__(self, place: Path | Cid) -> None:
+        """place: of the table."""
+        self._folders = {str(place.absolute())} if has_images(place) else set()
+        self._classes = Counter[str]()
+
+    def add_files(self, fixed: pa.Array) -> None:
+        """fixed: from `fix_files`."""
+        folders = {str(FixedFile.parse(cell).path.parent) for cell in fixed.to_pylist()}
+        if folders:
+            self._folders = {os.path.commonpath([*self._folders, *folders])}
+
+    def add_labels(self, labels: pa.ChunkedArray) -> None:
+        for entry in pc.value_counts(labels.drop_null()).to_pylist():
+            self._classes[spell_level(entry["values"])] += entry["counts"]
+
+    @property
+    def folder(self) -> str:
+        return "".join(map(readable, self._folders))
+
+    @property
+    def classes(self) -> str:
+        """The largest first, because the disclosure rules may hide the smallest."""
+        ranked = sorted(self._classes.items(), key=lambda item: (-item[1], item[0]))
+        named = [f"{quoted(name)} ({rows:,})" for name, rows in ranked[:CLASSES_NAMED_MAX]]
+        if len(ranked) > CLASSES_NAMED_MAX:
+            named.append(f"and {len(ranked) - CLASSES_NAMED_MAX:,} more")
+        return ", ".join(named)

@@ -8,6 +8,7 @@ from compute.contributor.approval.request import UsedData
 from compute.contributor.studies.used_rows import RowUse
 from compute.privacy.budget import PrivacyCharge
 from compute.studies.rows import ChunkRunner, SiteRows
+from compute.studies.rules import DisclosureRules
 from p2p_aios.errors import Invalid
 from p2p_aios.tables.dataset import DataTexts
 from p2p_aios.units import Cid, Hash
@@ -38,6 +39,9 @@ class InputRefusal:
 class OpenInput(Protocol):
     @property
     def use(self) -> RowUse: ...
+
+    def concerns(self, rules: DisclosureRules, /) -> list[str]:
+        """Why the owner must decide on exact sums of these rows, whatever came before."""
 
     def rows(self, runner: ChunkRunner | None, /) -> SiteRows: ...
 

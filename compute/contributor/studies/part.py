@@ -326,14 +326,7 @@ class SitePart:
             return True
         if self._request and site.desk.consider(self._request) is not RequestState.APPROVED:
             return False
-        if self._refusal:
-            why = self._refusal.fault
-            concerns = [f"the site cannot answer. An approval sends only why: {why}"]
-        elif self._privacy:  # Its ε bounds differencing, and a hold would tell of the rows.
-            concerns = []
-        else:
-            use, least = self._used.use, strictest([site.studies.rules]).cohort_min
-            concerns = site.memory.concerns(use, self._partners, least, self._id.hex())
+        concerns = self._find_concerns()
         self.needs_circle |= bool(site.desk.latest(self._id) or (concerns and not self._refusal))
         if self.circle is None:
             return not self.needs_circle
@@ -341,6 +334,16 @@ class SitePart:
             site, self._id, spec, self.circle, self.data, "; ".join(concerns)
         )
         return site.desk.consider(self._request) is RequestState.APPROVED
+
+    def _find_concerns(self) -> list[str]:
+        if self._refusal:
+            return [f"the site cannot answer. An approval sends only why: {self._refusal.fault}"]
+        if self._privacy:  # Its ε protects each row, and a hold would tell of the rows.
+            return []
+        rules, memory = self._site.studies.rules, self._site.memory
+        least = strictest([rules]).cohort_min
+        of_earlier = memory.concerns(self._used.use, self._partners, least, self._id.hex())
+        return [*self._used.concerns(rules), *of_earlier]
 
     def _check_consent(self) -> None:
         site, consent, spec = self._site, self._site.consent, self.spec

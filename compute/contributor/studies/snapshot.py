@@ -7,10 +7,12 @@ import logging
 from collections.abc import Callable, Iterator, Sequence
 from contextlib import ExitStack, contextmanager, nullcontext, suppress
 from dataclasses import dataclass
+from functools import partial
 from pathlib import Path
 from shutil import rmtree
 from typing import Annotated, Final, cast
 
+import numpy as np
 import pyarrow as pa
 
 from compute.contributor.approval.request import UsedData
@@ -25,15 +27,25 @@ from compute.contributor.studies.chunks import (
     rows_lost,
     sort_descending,
 )
-from compute.contributor.studies.images import fix_files, open_folder
+from compute.contributor.studies.images import ImageSummary, fix_files, open_folder
+from compute.contributor.studies.singling import CohortCounter, CohortCounts, RowMask, find_singling
 from compute.contributor.studies.source import list_offered, open_source
 from compute.contributor.studies.used_rows import RowSketcher, RowUse, UsedRows
 from compute.contributor.studies.written import judge_cells, read_written_cells
 from compute.features.columns import TableColumns
 from compute.studies.cohort import Cohort
-from compute.studies.rows import CellKind, ChunkRunner, RowNeeds, SiteRows, match_column
+from compute.studies.rows import (
+    LABEL_COLUMN,
+    CellKind,
+    ChunkRunner,
+    RowNeeds,
+    SiteRows,
+    match_column,
+)
+from compute.studies.rules import DisclosureRules
 from p2p_aios.codec import schema
 from p2p_aios.codec.limits import Size
+from p2p_aios.codec.versions import Since
 from p2p_aios.crypto.hashing import sha256
 from p2p_aios.crypto.keys import KeyPair
 from p2p_aios.errors import AiosError, Invalid, Trait, Unavailable
@@ -58,6 +70,7 @@ class SnapshotManifest:
     use: RowUse
     data: UsedData
     """Its columns include those that only choose the rows."""
+    cohort: Annotated[CohortCounts | None, Since(4)] = None
 
 
 @dataclass(frozen=True, slots=True)
@@ -73,6 +86,12 @@ class RowSnapshot:
     @property
     def use(self) -> RowUse:
         return self.manifest.use
+
+    def concerns(self, rules: DisclosureRules) -> list[str]:
+        counts = self.manifest.cohort
+        if self.use.selection == sha256(schema.encode(Cohort())):  # all rows
+            counts = CohortCounts((), ())
+        return find_singling(self.use.count, counts, rules)
 
     @property
     def paths(self) -> tuple[Path, ...]:
@@ -205,10 +224,14 @@ class _RowSelection:
             name: self.cells.kinds.get(own, "absent") for name, own in self._names.items()
         }
         self._count = self._incomplete = 0
+        tested = {match_column(name, self._offered) for name in cohort.columns}
+        numbers = [own for name, own in self._names.items() if self.kinds[name] == "number"]
+        self._counter = CohortCounter(cohort, [own for own in numbers if own in tested])
+        self._images = ImageSummary(origin.place)
 
     def write(self, folder: Path, memory: UsedRows) -> SnapshotManifest:
-        sketchers, needs = memory.sketchers(self._offered), self._needs
-        parts = self._parts(sketchers)
+        of_used, of_cohort = memory.sketchers(self._offered), memory.sketchers(self._offered)
+        parts, needs = self._parts(of_used, of_cohort), self._needs
         if needs.descending and self.kinds.get(needs.descending) == "number":
             parts = sort_descending(parts, needs.descending, folder)
         present = [name for name, kind in self.kinds.items() if kind != "absent"]
@@ -217,15 +240,22 @@ class _RowSelection:
         emptying = "" if self._count else "\0".join(needs.complete)
         selection = sha256(schema.encode(self._cohort) + emptying.encode())
         view = sha256(schema.encode(self._origin.use.mapping) + self._origin.name.encode())
-        use = RowUse(self._count, selection, tuple(each.finish() for each in sketchers), view)
+        sketches = tuple(sketcher.finish() for sketcher in of_used)
+        with_incomplete = tuple(sketcher.finish() for sketcher in of_cohort)
+        use = RowUse(self._count, selection, sketches, view, with_incomplete)
         columns, kinds = tuple(self.kinds), tuple(self.kinds.values())
         choosing = (*needs.complete, *self._cohort.columns)
         read = {*self._names.values(), *(match_column(name, self._offered) for name in choosing)}
         used = tuple(name for name in self._offered if name in read)
-        told = UsedData(self._origin.name, hash_version(self._origin), used, self._count)
-        return SnapshotManifest(digests, columns, kinds, self._incomplete, use, told)
+        name, version, images = self._origin.name, hash_version(self._origin), self._images
+        told = UsedData(name, version, used, self._count, images.folder, images.classes)
+        counts = self._counter.finish()
+        return SnapshotManifest(digests, columns, kinds, self._incomplete, use, told, counts)
 
-    def _parts(self, sketchers: list[RowSketcher]) -> Iterator[pa.Table]:
+    def _parts(
+        self, of_used: list[RowSketcher], of_cohort: list[RowSketcher]
+    ) -> Iterator[pa.Table]:
+        label = self._find_label()
         for typed in self._table.parts(self._offered):
             rows = self.cells.normalise(typed)
             source = typed if self._needs.verbatim else rows
@@ -233,20 +263,39 @@ class _RowSelection:
                 name: pa.nulls(len(rows)) if self.kinds[name] == "absent" else source[own]
                 for name, own in self._names.items()
             }
-            is_used = is_selected = self.cells.select(self._cohort, rows).to_numpy()
-            for name in self._needs.complete:
-                own = self._names.get(name) or match_column(name, self._offered)
-                if own in self._offered:
-                    is_used = is_used & source[own].is_valid().to_numpy()
+            is_selected = self.cells.select(self._cohort, rows).to_numpy()
+            is_complete = self._find_complete(source)
+            is_used = is_selected & is_complete
             self._count += int(is_used.sum())
             self._incomplete += int(is_selected.sum() - is_used.sum())
-            for sketcher in sketchers:
-                sketcher.add(rows, is_used)
+            self._counter.add(rows, partial(self.cells.test, rows), is_complete)
+            for used, cohort in zip(of_used, of_cohort, strict=True):
+                hashes = used.hash_rows(rows)
+                used.add(hashes, is_used)
+                cohort.add(hashes, is_selected)
+            if label is not None:
+                self._images.add_labels(rows[label].filter(is_used))
             part, images = pa.table(columns).filter(is_used), self._needs.images
             if images and self.kinds[images] != "absent":
                 files = fix_files(part[images], self._origin.place)
+                self._images.add_files(files)
                 part = part.set_column(part.column_names.index(images), images, files)
             yield part
+
+    def _find_complete(self, source: pa.Table) -> RowMask:
+        is_complete = np.ones(len(source), bool)
+        for name in self._needs.complete:
+            own = self._names.get(name) or match_column(name, self._offered)
+            if own in self._offered:
+                is_complete &= source[own].is_valid().to_numpy()
+        return is_complete
+
+    def _find_label(self) -> str | None:
+        """The column whose classes the owner is shown. Any study can read those of a folder."""
+        label = self._names.get(self._needs.label or "")
+        if label is None and has_images(self._origin.place):
+            (label,) = self._origin.use.mapping.common(LABEL_COLUMN)
+        return label if label in self._offered and label in self._names.values() else None
 
 
 def _match_columns(needs: RowNeeds, offered: list[str]) -> dict[str, str]:

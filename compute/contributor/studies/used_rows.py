@@ -8,7 +8,7 @@ differ: an error makes the site ask, and never hides a difference.
 
 import zlib
 from collections.abc import Iterable, Iterator, Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from itertools import combinations
 from pathlib import Path
 from typing import Annotated, Final
@@ -21,6 +21,7 @@ from compute.contributor.data.row_names import mix_words
 from compute.features.cells import read_texts
 from p2p_aios.codec import schema
 from p2p_aios.codec.limits import Size
+from p2p_aios.codec.versions import Since
 from p2p_aios.crypto.hashing import sha256
 from p2p_aios.errors import Invalid
 from p2p_aios.system.files import replace_file, sync_folder
@@ -63,6 +64,13 @@ class RowUse:
     """The first is over all offered columns."""
     view: Hash = ZERO_HASH
     """The hash of the table's name and mapping. In another view, a row can have another hash."""
+    cohort: Annotated[tuple[RowSketch, ...], Size(0, LAYOUTS_MAX), Since(4)] = ()
+    """As `sketches`, but also with the rows that were left out as incomplete. Empty: unknown."""
+
+    @property
+    def with_incomplete(self) -> "RowUse":
+        """Needs `cohort`."""
+        return RowUse(int(self.cohort[0].buckets.sum()), self.selection, self.cohort, self.view)
 
     def like(self, other: RowSketch) -> RowSketch | None:
         return next((own for own in self.sketches if own.columns == other.columns), None)
@@ -75,14 +83,16 @@ class RowSketcher:
         self._columns, self._listed = columns, b""
         self._sums, self._counts = np.zeros(2, np.uint64), np.zeros(BUCKETS, "<i8")
 
-    def add(self, rows: pa.Table, is_used: npt.NDArray[np.bool_]) -> None:
+    def hash_rows(self, rows: pa.Table) -> npt.NDArray[np.uint64]:
         """rows: as `RowChunk.table`."""
         hashes, keys = np.zeros(len(rows), np.uint64), set(self._columns)
         for key, column in zip(map(column_key, rows.column_names), rows.columns, strict=True):
             if key in keys:
                 seed = np.uint64(zlib.crc32(key.encode()))
                 hashes += mix_words(mix_words(_words_of(column)) ^ seed)
-        hashes = mix_words(hashes)
+        return mix_words(hashes)
+
+    def add(self, hashes: npt.NDArray[np.uint64], is_used: npt.NDArray[np.bool_]) -> None:
         used = hashes[is_used]
         self._sums += np.array([hashes.sum(), used.sum()])
         self._counts += np.bincount((used % BUCKETS).astype(np.intp), minlength=BUCKETS)
@@ -143,28 +153,12 @@ class UsedRows:
         """Why the owner must agree to this study, if at all. Only the owner may read it."""
         (earlier, concerns), partners = self._load(), tuple(sorted(partners))
         earlier = [past for past in earlier if past.study != study]
-        twins = [past for past in earlier if past.partners == partners and _is_same(use, past.use)]
-        is_repeated = any(twin.use.selection == use.selection for twin in twins)
-        for past in earlier:
-            if bool(use.count) != bool(past.use.count) and not is_repeated:
-                concerns.append(
-                    f"this site has rows in only one of this study and study {past.study}, so the "
-                    "difference of the results may show the site's own figures"
-                )
-            if not (use.count and past.use.count) or (twins and _vouches(twins[0], use, past)):
-                continue
-            if how := _find_few(use, past.use, cohort_min):
-                concerns.append(
-                    f"its rows differ from those of study {past.study} {how}, so the difference "
-                    "of the results may show single people"
-                )
-            if past.partners != partners and _may_share(use, past.use):
-                concerns.append(
-                    f"it may share rows with study {past.study}, which had other partners, so the "
-                    "difference of the results may show a site"
-                )
-        if use.count and not twins and not concerns:
-            concerns += _find_pairs(use, earlier[:PAIRED_MAX], cohort_min)
+        concerns += _compare(use, partners, earlier, cohort_min)
+        if use.cohort and not concerns:
+            # A result counts the incomplete rows, so two results can differ in these alone.
+            cohorts = [replace(it, use=it.use.with_incomplete) for it in earlier if it.use.cohort]
+            for concern in _compare(use.with_incomplete, partners, cohorts, cohort_min):
+                concerns.append(f"with the rows that are left out as incomplete, {concern}")
         return concerns[:CONCERNS_MAX]
 
     def _path(self, study: str) -> Path:
@@ -180,6 +174,35 @@ class UsedRows:
             except (Invalid, zlib.error):
                 concerns.append(f"{path} is damaged, so the rows of an earlier study are unknown")
         return sorted(studies, key=lambda past: -past.number), concerns
+
+
+def _compare(
+    use: RowUse, partners: tuple[str, ...], earlier: Sequence[PastStudy], least: int
+) -> list[str]:
+    twins = [past for past in earlier if past.partners == partners and _is_same(use, past.use)]
+    is_repeated = any(twin.use.selection == use.selection for twin in twins)
+    concerns = []
+    for past in earlier:
+        if bool(use.count) != bool(past.use.count) and not is_repeated:
+            concerns.append(
+                f"this site has rows in only one of this study and study {past.study}, so the "
+                "difference of the results may show the site's own figures"
+            )
+        if not (use.count and past.use.count) or (twins and _vouches(twins[0], use, past)):
+            continue
+        if how := _find_few(use, past.use, least):
+            concerns.append(
+                f"its rows differ from those of study {past.study} {how}, so the difference "
+                "of the results may show single people"
+            )
+        if past.partners != partners and _may_share(use, past.use):
+            concerns.append(
+                f"it may share rows with study {past.study}, which had other partners, so the "
+                "difference of the results may show a site"
+            )
+    if use.count and not twins and not concerns:
+        concerns += _find_pairs(use, earlier[:PAIRED_MAX], least)
+    return concerns
 
 
 def _is_same(use: RowUse, past: RowUse) -> bool:

@@ -30,6 +30,7 @@ from compute.studies.descriptive.suppression import is_small, pool_small
 from compute.studies.result import ResultTable, StudyResult, in_quotes
 from compute.studies.ring import SumLayout
 from compute.studies.rows import RowChunk, RowNeeds, SiteRows, distinct_columns
+from compute.studies.rules import DisclosureRules
 from p2p_aios.codec.limits import Size
 from p2p_aios.errors import Invalid
 from p2p_aios.tables.names import column_key, find_columns, listed, quoted
@@ -351,6 +352,14 @@ def _warn(rows: TableRows, groups: CohortGroups, left_out: int) -> Iterator[str]
         )
 
 
+def _discloses(_settings: DescribeSettings, _rules: DisclosureRules) -> str:
+    return (
+        "The other sites see counts, also those that the result hides, and can find single "
+        "values near the quartiles. A group of this result, less a cohort of another study, can "
+        "show one person."
+    )
+
+
 ALGORITHM: Final = Algorithm(
     StudyKind("describe", 1),
     DescribeSettings,
@@ -358,4 +367,5 @@ ALGORITHM: Final = Algorithm(
     needs,
     conduct,
     LEVEL_STEPS_MAX + QUANTILE_STEPS_MAX + 3,
+    discloses=_discloses,
 )

@@ -173,8 +173,8 @@ def conduct(settings: FlowerSettings, study: StudyFacts) -> Asking[StudyResult]:
 def discloses(settings: FlowerSettings, _rules: DisclosureRules) -> str:
     return (
         f"The app runs with your rights, and reads its own data. In each of {settings.rounds} "
-        "rounds, its weights and metrics leave, masked so that only their mean over all sites can "
-        "be read, with the names of the metrics and the total of examples. The submitter chooses "
+        "rounds, its weights and metrics leave under masks. The sites see their mean, with the "
+        "names of the metrics and the total of examples. The submitter chooses "
         "the start weights and the config. A mean has no ε, can show single rows, and obeys no "
         "least cell size. Afterwards, your tables can never get a privacy budget."
     )

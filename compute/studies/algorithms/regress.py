@@ -36,6 +36,7 @@ from compute.studies.regression.terms import NUMERAL, PLAIN, TRANSFORMS, check_w
 from compute.studies.result import Figure, StudyResult
 from compute.studies.ring import SumLayout
 from compute.studies.rows import RowChunk, RowNeeds, SiteRows, spell_level
+from compute.studies.rules import DisclosureRules
 from p2p_aios.codec.limits import Size
 from p2p_aios.errors import Invalid
 from p2p_aios.tables.names import listed, quoted
@@ -355,6 +356,17 @@ def _likelihood_facts(likelihood: Decimal, parameters: int) -> dict[str, Figure]
     return {"log_likelihood": float(likelihood), "aic": float(2 * (parameters - likelihood))}
 
 
+def _discloses(settings: RegressSettings, _rules: DisclosureRules) -> str:
+    said = [
+        "The other sites see the sums of products of all terms.",
+        "If one person alone has a value of a term, the coefficients can show that person's "
+        "outcome. So can many regressions on the same few rows.",
+    ]
+    if settings.formula.offsets:
+        said.append("An offset can show the largest value of its column.")
+    return " ".join(said)
+
+
 ALGORITHM: Final = Algorithm(
     StudyKind("regress", 1),
     RegressSettings,
@@ -362,4 +374,5 @@ ALGORITHM: Final = Algorithm(
     needs,
     conduct,
     steps_max=1 + DESIGN_STEPS_MAX + newton.NEWTON_STEPS_MAX,
+    discloses=_discloses,
 )

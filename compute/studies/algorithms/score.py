@@ -105,7 +105,8 @@ def needs(settings: ScoreSettings) -> RowNeeds:
         raise Invalid("study_malformed", "a model of images has one column")
     images = model.columns[0] if settings.images else None
     complete = (label, images) if images else (label,)
-    return RowNeeds(columns, complete, verbatim=True, settled=settled, images=images)
+    shown = label if images else None
+    return RowNeeds(columns, complete, verbatim=True, settled=settled, images=images, label=shown)
 
 
 def conduct(settings: ScoreSettings, study: StudyFacts) -> Asking[StudyResult]:
@@ -246,6 +247,14 @@ def _site_table(
     return ResultTable(("site", "rows", *figures.METRIC), table)
 
 
+def _discloses(_settings: ScoreSettings, _rules: DisclosureRules) -> str:
+    return (
+        "For a model of classes, the other sites see the labels in fine bins of its scores, where "
+        "most rows are alone. A site that knows a person's other columns can then read the label. "
+        "The submitter has made the model, and can make one whose scores single out a person."
+    )
+
+
 ALGORITHM: Final = Algorithm(
     StudyKind("score", 1),
     ScoreSettings,
@@ -253,4 +262,5 @@ ALGORITHM: Final = Algorithm(
     needs,
     conduct,
     steps_max=LEVEL_STEPS_MAX + ranking.RANKING_STEPS_MAX + 1,
+    discloses=_discloses,
 )

@@ -22,6 +22,7 @@ from compute.studies.regression.terms import (
 )
 from compute.studies.result import Figure, ResultTable, StudyResult
 from compute.studies.rows import RowNeeds
+from compute.studies.rules import DisclosureRules
 from compute.studies.survival import life_table
 from compute.studies.survival.cox import SumCox
 from compute.studies.survival.follow_up import FollowUp, read_follow_up
@@ -215,6 +216,19 @@ def _tabulate(
     }, warnings
 
 
+def _discloses(settings: SurvivalSettings, _rules: DisclosureRules) -> str:
+    said = [
+        "The other sites see the time of every event, with its group, and how many rows are "
+        "censored between these times. Whoever knows when a person left the study can tell "
+        "whether it was by the event."
+    ]
+    if settings.terms:
+        said.append(
+            "They also see the sums of the Cox model, where a rare value can show a person."
+        )
+    return " ".join(said)
+
+
 ALGORITHM: Final = Algorithm(
     StudyKind("survival", 1),
     SurvivalSettings,
@@ -222,4 +236,5 @@ ALGORITHM: Final = Algorithm(
     needs,
     conduct,
     steps_max=DESIGN_STEPS_MAX + max(newton.NEWTON_STEPS_MAX, life_table.SEARCH_STEPS_MAX + 1),
+    discloses=_discloses,
 )

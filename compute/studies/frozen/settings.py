@@ -116,7 +116,8 @@ def needs(settings: HeadSettings) -> RowNeeds:
     if len(distinct_columns((column, *asked.sensitive))) == len(distinct_columns(asked.sensitive)):
         raise Invalid("study_malformed", "--group cannot name the column that the base reads")
     images, base = column if settings.images else None, settings.encoder.feature.base
-    return RowNeeds(columns, (*asked.complete, column), verbatim=True, images=images, base=base)
+    complete = (*asked.complete, column)
+    return RowNeeds(columns, complete, verbatim=True, images=images, label=asked.label, base=base)
 
 
 def _refuse(why: str, *options: object) -> None:

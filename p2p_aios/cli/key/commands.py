@@ -94,9 +94,13 @@ def list_all() -> None:
 def show(name: NameArgument = "default") -> None:
     """Show the address and the public key of a key. This needs no passphrase.
 
+    Read the fingerprint to a site that wants to confirm your tasks and studies.
+
     \b
     aios key show alice
     """
+    from compute.contributor.approval.parties import fingerprint_of_key
+
     public = key_public(name)
     emit_fields(
         {
@@ -105,6 +109,7 @@ def show(name: NameArgument = "default") -> None:
             "public_key": public.hex(),
             "encrypted": is_encrypted(key_path(name)),
             "file": str(key_path(name)),
+            "fingerprint": fingerprint_of_key(key_address(name)),
         }
     )
 

@@ -6,6 +6,7 @@ import re
 import shutil
 import sys
 import textwrap
+from collections.abc import Sequence
 from contextlib import suppress
 from pathlib import Path
 from typing import Annotated, Any, Final
@@ -13,9 +14,9 @@ from typing import Annotated, Any, Final
 import typer
 
 from compute.contributor.approval.desk import FiledRequest, RequestDesk
-from compute.contributor.approval.parties import fingerprint_of
+from compute.contributor.approval.parties import fingerprint_of, fingerprint_of_key
 from compute.contributor.approval.request import STUDY_TRAIN, RequestParty
-from compute.contributor.approval.standing import StandingRule
+from compute.contributor.approval.standing import USES_MAX, StandingRule
 from compute.contributor.approval.wording import describe_filed
 from p2p_aios.cli.shell.arguments import checked, is_confirmed, parse_account, parse_owner
 from p2p_aios.cli.shell.display import emit_json
@@ -72,6 +73,10 @@ def approve(
     fingerprint: Annotated[
         str | None, typer.Option(metavar="DIGITS", help="As each new partner has read it to you.")
     ] = None,
+    submitter_fingerprint: Annotated[
+        str | None,
+        typer.Option(metavar="DIGITS", help="As the submitter has read it from `aios key show`."),
+    ] = None,
 ) -> None:
     """Let your site take part in a task or study, exactly as its request says.
 
@@ -88,7 +93,7 @@ def approve(
         warn(f"Call {new}. Does each read you exactly this fingerprint?", f"  {own}")
         if is_confirmed():
             id, fingerprint = filed.request.digest.hex(), own
-    _print(desk, desk.approve(id, _user(), fingerprint))
+    _print(desk, desk.approve(id, _user(), fingerprint, submitter_fingerprint))
 
 
 @spread
@@ -127,13 +132,24 @@ def allow(
     policy: Annotated[
         str | None, typer.Option(metavar="ADDRESS", help="Only tasks that this contract accepted.")
     ] = None,
+    cohorts: Annotated[
+        list[str] | None,
+        typer.Option(
+            "--cohort",
+            metavar="CONDITION",
+            help='Only "all rows", or this condition of --where. Repeat it for more.',
+        ),
+    ] = None,
+    uses: Annotated[
+        int | None, typer.Option(min=1, max=USES_MAX, help="Most tasks and studies to approve.")
+    ] = None,
 ) -> None:
     """Add a standing rule, which approves all requests that meet its conditions, also waiting ones.
 
     Requests with concerns or with unconfirmed partners still wait for you.
 
     \b
-    aios worker allow --submitter University --kind describe --column age --column sex
+    aios worker allow --submitter University --kind describe --cohort "all rows" --uses 20
     """
     from compute.studies.algorithms import MODULES
 
@@ -145,12 +161,14 @@ def allow(
         raise typer.BadParameter("--table and --column need names of visible text")
     if epsilon is not None and not 1 <= epsilon * FIXED_ONE <= EPSILON_MAX:
         raise typer.BadParameter("--epsilon must be a number from 1e-9 to 1e9")
+    listed = tuple(dict.fromkeys(map(_spell_cohort, cohorts or ())))
     desk = RequestDesk(site.find())
     who = tuple(_find_submitter(desk, text) for text in submitters or ())
     what = tuple(kinds or ()), tuple(tables or ()), tuple(columns or ())
     weakest = None if epsilon is None else Guarantee(round(epsilon * FIXED_ONE))
     contract = None if policy is None else checked(parse_address)(policy)
-    desk.add_rule(StandingRule(who, *what, needs_masks, weakest, contract))
+    desk.add_rule(StandingRule(who, *what, needs_masks, weakest, contract, listed, uses))
+    _warn_of_unconfirmed(desk, who)
     _warn_of_unlisted(site.find(), [*(tables or ()), *(columns or ())])
     _print_rules(desk)
 
@@ -179,6 +197,31 @@ def _find_submitter(desk: RequestDesk, text: str) -> RequestParty:
     with suppress(Invalid):
         return RequestParty(parse_account(text), "")
     return RequestParty(parse_owner(text), text if len(text.encode()) <= NAME_BYTES_MAX else "")
+
+
+def _spell_cohort(text: str) -> str:
+    """As a request shows it. Raises Invalid(`where_malformed`)."""
+    from compute.studies.cohort import ALL_ROWS, describe_cohort, parse_where
+
+    if " ".join(text.lower().split()) == ALL_ROWS:
+        return ALL_ROWS
+    try:
+        return describe_cohort(parse_where(text))
+    except Invalid as fault:
+        why = f'--cohort takes "{ALL_ROWS}", or a condition as for --where: {fault.message}'
+        raise Invalid(fault.code, why) from None
+
+
+def _warn_of_unconfirmed(desk: RequestDesk, submitters: Sequence[RequestParty]) -> None:
+    """The key of a name comes from a node, whose operator can invent a researcher."""
+    known = desk.known()
+    for party in submitters:
+        if party.name and party not in (*known.partners, *known.confirmed_submitters):
+            warn(
+                f"you have not confirmed {escape(party.name)}. Call them: `aios key show` must "
+                "give them this fingerprint, or else remove the rule:",
+                f"  {fingerprint_of_key(party.address)}",
+            )
 
 
 def _warn_of_unlisted(folder: Path, names: list[str]) -> None:
@@ -223,12 +266,27 @@ def _to_json(desk: RequestDesk, filed: FiledRequest) -> dict[str, Any]:
         **{name: record[name] for name in ("filed_ms", "decisions", "is_open")},
         "fingerprint": fingerprint_of(request.chain_id, request.sites) if request.sites else None,
         "unconfirmed": list(map(str, known.unconfirmed(request))),
+        "submitter_fingerprint": fingerprint_of_key(request.submitter.address),
+        "is_submitter_confirmed": known.is_confirmed(request),
         "new_keys": list(map(str, known.with_new_keys(request))),
     }
 
 
 def _print_rules(desk: RequestDesk) -> None:
+    standing = desk.standing()
+    used = {rule: standing.count_uses(rule) for rule in standing.rules if rule.uses_max}
     if current().is_json:
-        emit_json([{"id": rule.id, **schema.to_json(rule)} for rule in desk.rules()])
-    else:
-        say(*[f"{rule.id}  {rule}" for rule in desk.rules()] or ["there is no standing rule"])
+        return emit_json(
+            [
+                {"id": rule.id, **schema.to_json(rule), "used": used.get(rule), "risks": rule.risks}
+                for rule in standing.rules
+            ]
+        )
+    if not standing.rules:
+        say("there is no standing rule")
+    for rule in standing.rules:
+        say(f"{rule.id}  {rule}")
+        notes = [f"Used: {used[rule]:,} of {rule.uses_max:,}."] if rule in used else []
+        for note in (*notes, *rule.risks):
+            say(*textwrap.wrap(note, 100, initial_indent=" " * 10, subsequent_indent=" " * 10))
+    return None

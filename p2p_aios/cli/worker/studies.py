@@ -35,7 +35,12 @@ _rule = partial(typer.Option, min=1, rich_help_panel="Disclosure rules")
 class DisclosureOptions:
     min_cell: Annotated[int, _rule(max=10**6, help="Least rows behind a figure.")] = _USUAL.cell_min
     min_cohort: Annotated[
-        int, _rule(max=10**9, help="Least rows of a study, at all sites together.")
+        int,
+        _rule(
+            max=10**9,
+            help="Least rows of a study, at all sites together. A running site with fewer of its "
+            "own asks its owner.",
+        ),
     ] = _USUAL.cohort_min
     max_parameters: Annotated[
         int, _rule(max=100, metavar="PERCENT", help="Most parameters of a model for 100 rows.")
@@ -100,8 +105,8 @@ class StudyConsentOptions:
         bool,
         _option(
             "--approve-all",
-            help="Never wait for `aios worker approve`. The difference of two results can then "
-            "show single rows.",
+            help="Never wait for `aios worker approve`, also if a study has concerns. A chosen "
+            "cohort, or the difference of two results, can then show single rows.",
         ),
     ] = False
     needs_approval: Annotated[

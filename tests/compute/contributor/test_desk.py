@@ -1,6 +1,7 @@
 """Requests, decisions, standing rules and fingerprints, through the owner's commands."""
 
 import io
+import json
 import sys
 from dataclasses import replace
 
@@ -13,7 +14,7 @@ from compute.contributor.approval.standing import StandingRule
 from compute.contributor.enrolment import PIN
 from compute.contributor.log.store import SiteLog
 from p2p_aios.cli.main import main
-from p2p_aios.crypto.keys import format_address
+from p2p_aios.crypto.keys import format_address, parse_address
 from p2p_aios.types.privacy import Guarantee
 from p2p_aios.types.sites import DescribeSite, OfferedTable
 from tests.live.aios_here import AiosHere
@@ -164,3 +165,79 @@ def test_a_rule_warns_of_names_that_the_site_does_not_list(aios, tmp_path):
     allow = "allow", "--submitter", format_address(UNI.address)
     assert "mistyped" not in aios(*allow, "--table=labs", "--column=Age", "--column=BMI (kg)")
     assert aios(*allow, "--table=lab", "--column=agee").count("mistyped") == 2
+
+
+def test_a_rule_can_be_limited_to_listed_cohorts(desk, aios):
+    study = replace(REQUEST, kind="regress")
+    listed = "--cohort", "All  rows", "--cohort", 'age>=65 AND sex = "f"'
+    said = aios("allow", "--submitter", format_address(UNI.address), *listed)
+    assert "cohorts: [all rows], [age >= 65 and sex == 'f']" in said
+    assert ("any cohort" in said, "any number of studies" in said) == (False, True)
+    for work, cohort, state in (
+        (b"a", "all rows", APPROVED),
+        (b"b", "age >= 65 and sex == 'f'", APPROVED),
+        (b"c", "age >= 65 and sex == 'f' or age == 31", WAITING),
+        (b"d", "age >= 65", WAITING),
+    ):
+        assert desk.consider(replace(study, work=work * 32, cohort=cohort)) is state
+
+
+def test_a_rule_approves_no_more_than_its_uses(desk, aios):
+    allow = "allow", "--submitter", format_address(UNI.address), "--uses", "2"
+    rule = aios(*allow).split()[0]
+    third = replace(REQUEST, work=b"3" * 32)
+    assert [desk.consider(it) for it in (REQUEST, REQUEST, NEXT)] == [APPROVED] * 3
+    assert desk.consider(SHORTER) is APPROVED, "the same task with a changed table"
+    assert desk.consider(third) is WAITING
+    assert "Used: 2 of 2." in aios(*allow), "a script that runs again renews nothing"
+    assert desk.consider(third) is WAITING
+    aios("rules", "--remove", rule)
+    assert "Used: 0 of 2." in aios(*allow)
+    assert desk.consider(third) is APPROVED
+
+
+@pytest.mark.parametrize(
+    ("limits", "risks"),
+    [
+        ((), 2),
+        (("--kind", "regress", "--kind", "train"), 2),
+        (("--cohort", "all rows", "--uses", "9"), 0),
+        (("--kind", "train"), 0),
+        (("--epsilon", "1"), 0),
+    ],
+)
+@pytest.mark.usefixtures("desk")
+def test_a_rule_without_limits_says_what_it_allows(aios, limits, risks):
+    added = aios("allow", "--submitter", format_address(UNI.address), *limits)
+    assert added.count("It allows any") == aios("rules").count("It allows any") == risks
+
+
+@pytest.mark.parametrize("bad", [("--cohort", "all"), ("--cohort", "age >"), ("--uses", "0")])
+def test_a_bad_limit_adds_no_rule(desk, aios, bad):
+    said = aios("allow", "--submitter", format_address(UNI.address), *bad)
+    assert ("error [" in said, bad[0] in said, desk.rules()) == (True, True, ())
+
+
+def test_a_researcher_is_marked_until_the_owner_has_compared_a_fingerprint(desk, aios, tmp_path):
+    researcher = AiosHere({"AIOS_HOME": str(tmp_path / "researcher")})
+    researcher.run("key", "new", "default", "--no-passphrase")
+    own = json.loads(researcher.run("--json", "key", "show")[1])
+    true = replace(REQUEST, submitter=RequestParty(parse_address(own["address"]), "University"))
+    heard = "--submitter-fingerprint", own["fingerprint"]
+
+    assert "NOT CONFIRMED" in aios("requests"), "one that the founder has invented"
+    assert "fingerprint_differs" in aios("approve", ID, *heard)
+    assert desk.consider(REQUEST) is WAITING
+    assert "NOT CONFIRMED" in aios("approve", ID), "an approval alone confirms nobody"
+    assert "have not confirmed University" in aios("allow", "--submitter", "University")
+
+    desk.consider(true)
+    assert own["fingerprint"] in " ".join(aios("requests").split())
+    assert "NOT CONFIRMED" not in aios("approve", true.digest.hex(), *heard)
+    assert desk.known().is_confirmed(replace(true, work=NEXT.work))
+    assert not desk.known().is_confirmed(REQUEST)
+    assert "have not confirmed" not in aios("allow", "--submitter", "University")
+
+
+def test_a_partner_that_submits_is_confirmed_already(desk):
+    assert desk.known().is_confirmed(replace(REQUEST, submitter=NORTH))

@@ -9,7 +9,7 @@ import trio
 import typer
 
 from compute.contributor.approval.desk import RequestDesk
-from compute.contributor.approval.parties import fingerprint_of
+from compute.contributor.approval.parties import fingerprint_of, fingerprint_of_key
 from compute.contributor.approval.request import RequestParty, SiteRequest, UsedData
 from compute.contributor.data.origin import DataOrigin, TableUse
 from compute.contributor.log.page import LINK, find_link, serve_page
@@ -56,6 +56,21 @@ async def test_only_its_owner_decides_and_only_on_what_was_shown(tmp_path, link)
     assert "default-src 'none'" in answer.headers["content-security-policy"]
     assert desk.latest(REQUEST.work).status == "rejected"
     assert not (tmp_path / LINK).stat().st_mode & 0o077
+
+
+@pytest.mark.parametrize(("typed", "is_confirmed"), [("", False), (ASKER, True), (NORTH, None)])
+async def test_the_submitters_fingerprint_is_optional_but_must_be_right(
+    tmp_path, link, typed, is_confirmed
+):
+    form = {"digest": REQUEST.digest.hex(), "decision": "approve"}
+    form["fingerprint"] = fingerprint_of(ZERO_HASH, REQUEST.sites)
+    form["submitter"] = typed and fingerprint_of_key(typed.address)
+    async with httpx.AsyncClient(trust_env=False) as http:
+        assert 'name="submitter"' in (await http.get(link)).text
+        await http.post(link, data=form)
+    desk = RequestDesk(tmp_path)
+    assert desk.may_release(REQUEST.work) is (is_confirmed is not None)
+    assert desk.known().is_confirmed(REQUEST) is bool(is_confirmed)
 
 
 def test_the_link_of_an_ended_contributor_is_not_given(tmp_path):

@@ -41,7 +41,7 @@ def request_of(rules, **options):
     [
         (WILLING, {}, "single rows, labels included, to the other sites", "published"),
         (WILLING, {"model": "linear"}, "wide linear model", "histograms"),
-        (WILLING, {"publish": True}, "may be published", "No rows"),
+        (WILLING, {"publish": True}, "may be published", "no record"),
         (WILLING, {"model": "trees"}, "more categories than --max-levels", "wide"),
         (USUAL, {"model": "linear"}, "can often read the label", "--max-levels"),
         (USUAL, {}, "needs --allow-trees", "single rows"),

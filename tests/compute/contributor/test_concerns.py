@@ -1,0 +1,213 @@
+"""No standing rule approves a study that plainly asks for one person. Ordinary ones it does."""
+
+from dataclasses import replace
+from random import Random
+
+import numpy as np
+import pandas as pd
+import pytest
+
+from compute.contributor.approval.limits import USED
+from compute.contributor.studies.singling import find_singling
+from compute.contributor.studies.used_rows import UsedRows
+from compute.studies.rows import RowNeeds
+from compute.studies.rules import DisclosureRules
+from p2p_aios.types.studies import StudyStatus
+from tests.compute.contributor.clinics import ALL, NAMES, ask, open_site, open_sites, patients
+from tests.compute.contributor.test_false_studies import (
+    TRUE,
+    clinics,  # noqa: F401
+    hurry,  # noqa: F401
+)
+from tests.live.aios_here import AiosHere
+from tests.studies.snapshots import snap
+
+EAST, SOUTH, WEST = NAMES
+KNOWN = "cd4 in (300, 890)"
+
+
+@pytest.fixture
+def frames():
+    """One woman at East is 81, and one person there lacks a BMI."""
+    frames = [patients(seed, 1200) for seed in range(3)]
+    frames[0].loc[0, ["age", "sex", "zip", "cd4", "hiv"]] = 81, "f", 1001, 187, 1
+    frames[0].loc[1, ["age", "sex", "hiv", "bmi"]] = 82, "m", 1, None
+    return frames
+
+
+@pytest.fixture
+def sites(tmp_path, frames):
+    return open_sites(tmp_path, frames)
+
+
+def mean_of(sites, where, column="cd4"):
+    return ask(sites, "regress", where, formula=f"{column} ~ 1")
+
+
+@pytest.mark.parametrize(
+    ("where", "said"),
+    [
+        (f"{KNOWN} or (age == 81 and zip == 1001)", "[age == 81 and zip == 1001] adds only 1 row"),
+        ("hiv == 0 or (age == 81 and zip == 1001)", "adds only 1 row"),
+        ("hiv == 0 or (age == 81 and hiv == 0)", "adds no row"),
+        ("not (hiv == 1 and (age != 81 or zip != 1001))", "adds only 1 row"),
+        ("(hiv == 0 or age > 80) and (hiv == 0 or zip == 1001)", "[age > 80] adds only 1 row"),
+        ("hiv == 0 or age == 81 or age == 81", "adds no row"),
+        ("cd4 in (187, 300, 890)", "narrows the analysed column 'cd4'"),
+        ("cd4 <= 300", "narrows the analysed column 'cd4'"),
+        ("sex == 'f' and not age == 81", "[not age == 81] removes only 1 row"),
+        ("sex == 'f' and age != 81 and age != 81", "removes only 1 row"),
+    ],
+)
+def test_a_cohort_that_can_single_out_a_person_waits(sites, where, said):
+    attempt = mean_of(sites, where)
+    assert said in attempt.concerns[EAST]
+    assert sites[0].desk.latest(attempt.id).status == "waiting"
+
+
+@pytest.mark.parametrize(
+    "where",
+    [
+        None,
+        "age >= 18",
+        "age >= 65 and sex == 'f'",
+        "cd4 < 500",
+        "hiv == 1",
+        "not (age < 40 or bmi > 30)",
+        "age > 70 or bmi > 30",
+        "cd4 is not missing",
+    ],
+)
+def test_a_rule_approves_an_ordinary_cohort(sites, frames, where):
+    attempt = ask(sites, "regress", where, formula="cd4 ~ bmi")
+    pooled = pd.concat(frames).dropna()
+    chosen = pooled if where in (None, "cd4 is not missing") else pooled.query(where)
+    assert attempt.result.facts["rows"] == len(chosen)
+    assert all(site.desk.latest(attempt.id).decisions[0].by.startswith("rule") for site in sites)
+
+
+def test_a_cohort_of_all_but_one_waits_only_beside_a_study_of_all(sites):
+    assert mean_of(sites, "age != 81").result
+    assert "differ from those of study" in mean_of(sites, None).concerns[EAST]
+
+
+def test_choosing_categories_of_an_analysed_column_is_ordinary(sites):
+    assert ask(sites, "describe", "hiv == 1 and sex == 'f'", columns=["hiv", "sex"]).result
+
+
+@pytest.mark.parametrize("guess", [0, 1])
+def test_not_even_the_count_of_a_few_rows_leaves(sites, guess):
+    """A partner could open it, also if the study is then refused, and could falsify the total."""
+    attempt = mean_of(sites, f"age == 81 and zip == 1001 and hiv == {guess}")
+    assert f"has {['no row', 'only 1 row'][guess]} in the study" in attempt.concerns[EAST]
+    assert "has no row in the study" in attempt.concerns[WEST]
+    assert not [*(sites[0].folder / "studies").rglob("join"), *(sites[0].folder / USED).glob("*")]
+
+
+@pytest.mark.parametrize("has_earlier", [False, True])
+def test_a_partner_with_invented_rows_lifts_nobody_over_the_least_cohort(
+    tmp_path, sites, has_earlier
+):
+    made_up = patients(7, 20).assign(age=81, zip=1001)
+    careless = replace(ALL, approves_all=True)
+    sites[1] = open_site(tmp_path, SOUTH, made_up, studies=careless, needs_approval=False)
+    if has_earlier:
+        assert mean_of(sites, None).result
+    assert list(mean_of(sites, "age == 81 and zip == 1001").concerns) == [EAST, WEST]
+
+
+def test_the_least_cohort_is_the_sites_own(tmp_path):
+    frames = [patients(seed, rows) for seed, rows in enumerate((9, 10, 40))]
+    assert list(mean_of(open_sites(tmp_path, frames), None).concerns) == [EAST]
+    strict = replace(ALL, rules=DisclosureRules(cohort_min=41))
+    assert len(mean_of(open_sites(tmp_path, frames, studies=strict), None).concerns) == 3
+
+
+def test_a_site_without_approvals_waits_too_unless_it_approves_all(tmp_path, frames):
+    where = f"{KNOWN} or age == 81"
+    assert EAST in mean_of(open_sites(tmp_path, frames, needs_approval=False), where).concerns
+    careless = replace(ALL, approves_all=True)
+    sites = open_sites(tmp_path, frames, studies=careless, needs_approval=False)
+    assert mean_of(sites, where).result
+
+
+@pytest.mark.parametrize("guess", [0, 1])
+def test_the_count_of_incomplete_rows_answers_no_question_about_a_person(sites, guess):
+    attempt = mean_of(sites, f"bmi is not missing or (age == 82 and hiv == {guess})", "bmi")
+    assert "adds no row" in attempt.concerns[EAST]
+
+
+def test_incomplete_rows_count_in_the_memory(sites):
+    """Both studies use the same rows. Their counts of incomplete rows differ by the man of 82."""
+    assert mean_of(sites, "sex == 'm'", "bmi").result.facts["rows_incomplete"] == 1
+    concerns = mean_of(sites, "sex == 'm' and age != 82", "bmi").concerns
+    assert list(concerns) == [EAST]
+    assert concerns[EAST].startswith("with the rows that are left out as incomplete, its rows")
+    assert mean_of(sites, "sex == 'm'", "bmi").result, "the same study again"
+
+
+def test_a_memory_without_incomplete_rows_still_knows_the_same_study(tmp_path, frames):
+    """As 0.13.0 has written it."""
+    frames[0].to_csv(file := tmp_path / "patients.csv", index=False)
+    use, memory = snap(file, needs=RowNeeds(("bmi",), ("bmi",))).use, UsedRows(tmp_path / "used")
+    memory.remember("old", replace(use, cohort=()), ["south"])
+    assert memory.concerns(use, ["south"], 10) == []
+
+
+def test_rows_that_an_earlier_version_has_copied_count_as_unchecked(tmp_path, frames):
+    frames[0].to_csv(file := tmp_path / "patients.csv", index=False)
+    for where, concerns in (("", 0), ("age > 40", 1)):
+        new = snap(file, where)
+        old = replace(new, manifest=replace(new.manifest, cohort=None))
+        assert (len(new.concerns(ALL.rules)), len(old.concerns(ALL.rules))) == (0, concerns)
+
+
+def test_a_study_with_an_epsilon_has_no_concern_that_would_tell_of_the_rows(sites):
+    schema = {"hiv": [0, 1], "age": {"min": 0, "max": 99}}
+    sites[1].desk.remove_rule(sites[1].desk.rules()[0].id)  # so that no training runs
+    attempt = ask(sites, "train-private", "age == 81", label="hiv", epsilon=1, schema=schema)
+    assert attempt.concerns == {SOUTH: ""}
+
+
+def draw_condition(draw, depth):
+    if not depth or draw.random() < 0.2:
+        return f"{draw.choice('abc')} {draw.choice(['<', '>', '==', '!='])} {draw.randrange(6)}"
+    joint = draw.choice(["and", "or"])
+    parts = (draw_condition(draw, depth - 1) for _ in range(2))
+    return f"{draw.choice(['', 'not '])}({f' {joint} '.join(parts)})"
+
+
+@pytest.mark.parametrize("seed", range(8))
+def test_each_part_is_counted_as_its_text_selects(tmp_path, seed):
+    """Also with gaps, for which a test and its negation are both unknown."""
+    cells = np.random.default_rng(seed).integers(0, 7, (200, 3)).astype(float)
+    frame = pd.DataFrame(np.where(cells == 6, np.nan, cells), columns=list("abc")).assign(n=1)
+    frame.to_csv(file := tmp_path / "cells.csv", index=False)
+    where = draw_condition(Random(seed), 3)
+    whole = snap(file, f"n == 1 and {where}")
+    parts = whole.manifest.cohort.parts
+    assert parts[-1].in_context == 200 - whole.use.count
+    for part in parts:
+        selected = snap(file, part.text).use.count
+        assert part.in_context <= part.alone == (selected if part.widens else 200 - selected)
+
+
+def test_the_counts_cover_all_parts_of_a_large_table(tmp_path):
+    rows = 600_000
+    pd.DataFrame({"n": range(rows), "odd": np.arange(rows) % 2}).to_parquet(
+        file := tmp_path / "large.parquet", row_group_size=50_000
+    )
+    counts = snap(file, f"odd == 1 or n in (0, {rows - 2})").manifest.cohort
+    assert [part.in_context for part in counts.parts] == [rows // 2, 2]
+    assert "adds only 2 rows" in find_singling(rows // 2, counts, ALL.rules)[0]
+
+
+async def test_on_a_chain_the_owner_decides_and_only_then_the_site_joins(clinics):  # noqa: F811
+    id = await clinics.submit(TRUE, "x < 1e9 or x > 1e9")
+    filed = await clinics.rig.until(lambda: clinics.desk.latest(id))
+    assert filed.status == "waiting"
+    folder = clinics.folder
+    _, shown, _ = AiosHere({}).run("worker", "requests", "--folder", folder)
+    assert "[x > 1e9] adds no row" in " ".join(shown.split())
+    AiosHere({}).run("worker", "approve", filed.id, "--folder", folder)
+    assert await clinics.ending(id) is StudyStatus.DONE
