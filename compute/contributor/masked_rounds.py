@@ -67,12 +67,14 @@ class MaskWork:
         self._turn = trio.Lock()
 
     async def take_step(self, asked: MaskRound, _: Sequence[bytes]) -> Answered[Signed]:
-        """Raises Invalid: `not_committed`, `order_unproven`, `group_unsafe`, and as `Agent.admit`,
-        `Orders` and `ResultOutbox.release`."""
+        """Raises Invalid: `not_committed`, `order_unproven`, `group_unsafe`, `unknown_partner`,
+        and as `Agent.admit`, `Orders` and `ResultOutbox.release`."""
         agent = self._agent
         agent.admit(asked.worker, asked.terms, JobKind.TRAIN)
         order = await agent.proven_orders().order_of_step(asked)
         agent.check_release(asked.task)
+        # The seats that it saw before its training do not bind the validators. These keys do.
+        agent.consent.check_partners(asked.worker, order.task, order.keys)
         found = await self._answer_once(asked, order)
         if asked.step is MaskStep.INPUT:
             reveal = RevealUpdate(asked.task, asked.round, found.update, ZERO_HASH, found.budget)

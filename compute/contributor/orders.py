@@ -92,6 +92,8 @@ class OrderedRound:
     version: Version
     """Of the chapter `learning`, whose rules the task follows."""
     task: SubmitTask | None = field(default=None, compare=False)
+    group: tuple[Address, ...] = field(default=(), compare=False)
+    """In a masked round: all who have a seat in the contributor's group."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -249,7 +251,9 @@ class ProvenOrders:
             await check_task_signed(await self.connect(), self._source.chain_id, asked.task, task)
         check_task_terms(spec)
         submitter = await self.confirm_submitter(asked.task, task.submitter, spec)
-        return OrderedRound(submitter, task.version, spec)
+        groups = {seat.worker: seat.mask.group for seat in round_.seats if seat.mask}
+        group = tuple(worker for worker in groups if groups[worker] == groups.get(asked.worker))
+        return OrderedRound(submitter, task.version, spec, group)
 
     async def order_of_step(self, asked: MaskRound) -> OrderedStep:
         """A round waits for nobody whose group is below its threshold."""

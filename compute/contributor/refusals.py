@@ -20,7 +20,7 @@ PUBLIC: Final = {
     "task_not_approved": "its owner has rejected the task, or has withdrawn from it",
     "protection_too_weak": "it needs more protection; see `aios worker list`",
     "privacy_budget_spent": "its privacy budget does not allow another update with this noise",
-    "unknown_partner": "it shares its noise only with contributors that its owner has named",
+    "unknown_partner": "it shares masks and noise only with contributors that its owner has named",
     "colluders_too_few": "it needs noise that withstands more colluders",
     "too_many_passes": "it allows fewer epochs",
     "module_not_allowed": "its owner has not allowed the module or the training function",

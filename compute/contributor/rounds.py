@@ -84,6 +84,8 @@ class RoundWork:
                 agent.gate.check_order(asked, order)
             if order is not None:
                 agent.check_submitter(order.submitter, is_task=True)
+                if order.task is not None:
+                    agent.consent.check_partners(asked.worker, order.task, order.group)
             await agent.open_table(_table_of(asked))
             prepare = partial(self._prepare, asked, blobs[0], demands, version)
             committed = await agent.in_turn(asked, prepare)

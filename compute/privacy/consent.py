@@ -1,5 +1,6 @@
 """What the owner of the data allows: for whom to train, and how."""
 
+from collections.abc import Iterable
 from dataclasses import dataclass, field
 from typing import Final
 
@@ -44,7 +45,8 @@ class Consent:
     bases: AllowedBases = NONE_ALLOWED
     """The pretrained models that it fine-tunes."""
     partners: frozenset[Address] | None = frozenset()
-    """With whom it shares its noise in masked rounds. None: with all whom a task names."""
+    """With whom it shares masks and noise in masked rounds. None: with all whom a task names.
+    Empty: its noise with nobody, and the masks of a task without shared noise with anybody."""
     colluders: int = 1
     """Shared noise must withstand at least so many of them."""
     delta: float = DELTA
@@ -78,6 +80,25 @@ class Consent:
             "submitter_not_allowed",
             f"this contributor does not train for {format_address(submitter)}",
         )
+
+    def check_partners(
+        self, owner: Address, task: SubmitTask, group: Iterable[Address] = ()
+    ) -> None:
+        """If the owner has named partners, nobody else may hold masks of an update.
+
+        One partner in a group is not enough: it may drop out, and the others then take its masks
+        off. group: the members of a round, which is all that a task without names tells.
+
+        Raises Invalid(`unknown_partner`).
+        """
+        if task.masking is None or not self.partners:
+            return
+        others = {*group, *(named.address for named in task.contributors)} - {owner}
+        if strangers := others - self.partners:
+            raise Invalid(
+                "unknown_partner",
+                f"it would share masks with {format_address(min(strangers))}, who is no --partner",
+            )
 
     def check_sharing(self, owner: Address, task: SubmitTask) -> None:
         """A share of the noise hides nothing from a submitter who has all other seats of a group.

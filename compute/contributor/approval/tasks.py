@@ -35,6 +35,11 @@ UNREADABLE_S: Final = 30.0
 """Time until a table that could not be used is read again."""
 UNSERVED: Final = SeatRefusal(NEUTRAL.code, "its table cannot serve this task", is_final=True)
 """It tells something about the rows, so it needs an approval."""
+ANY_MASKS: Final = "It names no sites, so the submitter could hold all other masks."
+ONLY_PARTNERS: Final = (
+    "The task names no sites. An update leaves only if each other site of its group is a "
+    "--partner. If a round puts anybody else there, this site declines the rest of the task."
+)
 _guarantee_of: Final = lru_cache(guarantee_of)
 
 log = logging.getLogger(__name__)
@@ -146,6 +151,7 @@ class RequestedTask:
                 return NEUTRAL
             agent.check_submitter(task.submitter, is_task=True)
             check_task_terms(task.spec)
+            agent.consent.check_partners(agent.address, task.spec)
             if shares_noise(task.spec):
                 agent.consent.check_sharing(agent.address, task.spec)
             request = self._describe(circle, await agent.used_data(task.spec.table, self._features))
@@ -178,7 +184,8 @@ class RequestedTask:
             update = "masked update"
             seen = f"sums over at least {masks.threshold} sites"
             seen += f" (masks and noise withstand {masks.colluders} colluding among them)"
-        is_anybody = masks is not None and not spec.contributors
+        names_nobody = masks is not None and not spec.contributors
+        has_partners = bool(agent.consent.partners)
         return SiteRequest(
             agent.chain_id,
             agent.address,
@@ -195,11 +202,12 @@ class RequestedTask:
             + " Without noise, this table can never get a privacy budget afterwards."
             * (not protection.noise)
             + " Also how much of its privacy budget the table has spent." * is_strict
-            + " The updates may reveal single rows." * (not is_meaningful(guarantee)),
+            + " The updates may reveal single rows." * (not is_meaningful(guarantee))
+            + (f" {ONLY_PARTNERS}" if names_nobody and has_partners else ""),
             readers=f"{circle.audience.capitalize()} can read {seen}, the model, and the task's "
             f"test rows. {circle.standing if circle.sites else 'The submitter may be a site.'}",
             is_masked=masks is not None,
             guarantee=guarantee,
             policies=spec.policies.contracts if spec.policies else (),
-            concerns="It names no sites, so the submitter could hold all other masks." * is_anybody,
+            concerns=ANY_MASKS if names_nobody and not has_partners else "",
         )

@@ -198,8 +198,8 @@ class ConsentOptions:
         _consent_option(
             "--partner",
             metavar="ADDRESS",
-            help="Share the noise of masked rounds, and the totals of studies, with this "
-            "contributor. You trust that it is not the submitter. Repeat it for more.",
+            help="Share the masks and noise of masked tasks, and the totals of studies, only with "
+            "such a contributor. You trust that it is not the submitter. Repeat it for more.",
         ),
     ] = None
     is_any_partner: Annotated[

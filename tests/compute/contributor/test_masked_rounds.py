@@ -255,3 +255,47 @@ async def test_a_follower_hears_that_a_round_waits(tmp_path, monkeypatch, capsys
         with trio.CancelScope() as scope:
             await follow_task(client, task, on_wait=lambda view: (_tell_wait(view), scope.cancel()))
     assert "round 0 waits for contributors" in capsys.readouterr().err
+
+
+def without_partner(stranger):
+    return replace(CONSENT, partners=CONSENT.partners - {stranger})
+
+
+def refusals_of(world):
+    return {seat.worker: seat.refusal.code for seat in world.record.seats if seat.refusal}
+
+
+@pytest.mark.parametrize("changes", [{}, {"contributors": ()}], ids=["named", "open"])
+async def test_partners_bind_a_masked_task_without_an_epsilon(tmp_path, changes):
+    async with hospitals(tmp_path) as world:
+        world.consents[FIRST] = without_partner(LAST)
+        world.consents[LAST] = replace(CONSENT, partners=frozenset())
+        await world.submit(**changes)
+        await world.step()
+        assert refusals_of(world) == {FIRST: "unknown_partner"}
+        assert world.secret(FIRST) is None, "it has not trained"
+        await world.step()
+        await world.step()
+        assert len((await world.finish()).impacts) == 3
+
+
+@pytest.mark.parametrize("has_guarantee", [False, True])
+async def test_no_later_step_goes_to_a_group_with_a_stranger(tmp_path, has_guarantee):
+    async with hospitals(tmp_path) as world:
+        await world.submit(has_guarantee=has_guarantee)
+        for step in (MaskStep.SHARES, MaskStep.INPUT, MaskStep.UNMASK):
+            await world.step()
+            if step is MaskStep.UNMASK:
+                await world.inspect()
+            world.consents[FIRST] = without_partner(LAST)
+            with pytest.raises(Invalid, match="unknown_partner"):
+                await world.ask(world.request(MaskDuty(world.task, 0, FIRST, step)))
+            world.consents[FIRST] = CONSENT
+
+
+async def test_partners_do_not_bind_a_task_without_masks(tmp_path):
+    async with hospitals(tmp_path) as world:
+        world.consents[FIRST] = without_partner(LAST)
+        await world.submit(masking=None)
+        await world.step()
+        assert all(seat.commitment for seat in world.record.seats)

@@ -304,3 +304,30 @@ async def test_the_start_says_that_the_budget_is_used_up(tmp_path, caplog, needs
         await rig.until(lambda: "of 3, so every training will be declined" in caplog.text)
         nursery.cancel_scope.cancel()
     assert "features document" not in caplog.text
+
+
+async def test_partners_limit_masked_tasks_without_an_epsilon_and_the_request_says_so(tmp_path):
+    consent = Consent(partners=frozenset({EAST.address, SOUTH.address}))
+    async with clinics(tmp_path, *SITES, consent=consent) as rig:
+        await rig.ask(SITES, masked=True)
+        refusal = await rig.until(lambda: rig.refusal(EAST) or rig.refusal(SOUTH))
+        assert refusal.code == "unknown_partner"
+        assert not rig.desk(EAST).list_requests() + rig.desk(SOUTH).list_requests()
+        (rig.task,) = await rig.solo.act((ALICE, replace(rig.spec, contributors=())))
+        request = await rig.waiting(EAST)
+        assert "only if each other site of its group is a --partner" in request.leaves
+        assert "all other masks" not in request.concerns
+        for site in SITES:
+            await rig.approve(site)
+        await rig.until(lambda: rig.round() and rig.round().phase is RoundPhase.VOIDED)
+        refusals = {seat.worker: seat.refusal.code for seat in rig.round().seats if seat.refusal}
+        assert refusals == dict.fromkeys(consent.partners, "unknown_partner")
+
+
+async def test_without_partners_a_masked_task_that_names_nobody_is_a_concern(tmp_path):
+    async with clinics(tmp_path, *SITES) as rig:
+        await rig.ask(SITES, masked=True)
+        (rig.task,) = await rig.solo.act((ALICE, replace(rig.spec, contributors=())))
+        request = await rig.waiting(EAST)
+        assert "could hold all other masks" in request.concerns
+        assert "--partner" not in request.leaves
