@@ -22,6 +22,7 @@ from compute.hub.hub import Hub
 from compute.hub.protocols import a2a, completions, mcp, native, responses
 from compute.hub.protocols.http import BODY_BYTES_MAX, refuse_route
 from compute.hub.replicas import open_replica
+from compute.hub.strangers import warn_of_strangers
 from p2p_aios.codec.url import format_url, is_loopback
 from p2p_aios.errors import AiosError, Invalid
 from p2p_aios.rpc.config import RpcConfig, RpcLimits
@@ -81,7 +82,8 @@ async def serve_hub(
 ) -> None:
     """Serve until cancelled, or until the standard input ends. The start value is the URL.
 
-    Agents of the chain need `client`, and paid ones `home` for their vouchers.
+    Agents of the chain need `client`, and paid ones `home` for their vouchers. If the network of
+    `client` is private and callers need no key, it logs a warning.
 
     Raises Invalid(`agent_ambiguous`), Unavailable(`port_unavailable`), and as `HubSettings.check`,
     `Engine` and `keeping_vouchers`.
@@ -113,6 +115,8 @@ async def serve_hub(
             await mcp.serve_stdio(hub)
             nursery.cancel_scope.cancel()
             return
+        if client is not None and not hub.access.needs_key:
+            nursery.start_soon(warn_of_strangers, client, settings.is_public, settings.origins)
         routes = [
             route for own in (native, completions, responses, a2a) for route in own.routes(hub)
         ]

@@ -2,7 +2,7 @@
 
 import logging
 from contextlib import suppress
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from functools import cached_property, partial
 from pathlib import Path
 from typing import TYPE_CHECKING, Annotated
@@ -90,8 +90,6 @@ class Exposure:
 
     def settings(self) -> "HubSettings":
         """With --ray, it joins the cluster."""
-        from dataclasses import replace
-
         from compute.hub.access import read_api_keys, read_certificate
         from compute.hub.replicas import count_machines
         from compute.hub.server import HubSettings
@@ -264,6 +262,9 @@ async def _run(agents: list["HubAgent"], settings: "HubSettings") -> None:
     from compute.hub.server import serve_hub
 
     session = current()
+    if not any(agent.entry or agent.channel for agent in agents):
+        # It only asks whether the network is private, which is not worth a passphrase.
+        session = replace(session, signers=[], unlock=None)
     checked = session.read_trusted()
     async with (
         session.client(checked) as client,

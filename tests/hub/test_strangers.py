@@ -1,0 +1,87 @@
+"""A hub on a private network says when callers need no key, and serves them all the same."""
+
+import time
+from contextlib import asynccontextmanager
+from dataclasses import replace
+
+import httpx
+import pytest
+import trio
+
+from compute.hub import server, strangers
+from compute.hub.access import ApiKey
+from p2p_aios.ledger.chapters import closed_editions
+from p2p_aios.sdk import Client
+from p2p_aios.solo.chain import open_solo
+from p2p_aios.types.membership import MembershipParameters
+from tests.hub.serving import agents_of, open_hub
+from tests.rpc.serving import serving
+from tests.rpc.world import GENESIS, VALIDATOR
+
+KEYS = {"shop": ApiKey("sixteen-characters")}
+
+
+@asynccontextmanager
+async def open_client(*, is_private=True, signer=VALIDATOR):
+    chapters = closed_editions(MembershipParameters(is_private=is_private))
+    genesis = replace(GENESIS, timestamp_ms=time.time_ns() // 10**6, chapters=chapters)
+    async with (
+        open_solo(genesis, VALIDATOR) as solo,
+        serving(backend=solo) as served,
+        Client(served.url, signer=signer) as client,
+    ):
+        await solo.finalize()
+        yield client
+
+
+@pytest.fixture
+def warnings_of(models, caplog, monkeypatch):
+    async def serve(client, **settings):
+        running = []
+
+        async def warn(*arguments):
+            running.append(done := trio.Event())
+            await strangers.warn_of_strangers(*arguments)
+            done.set()
+
+        monkeypatch.setattr(server, "warn_of_strangers", warn)
+        async with (
+            open_hub(agents_of(models, "plans"), client, **settings) as url,
+            httpx.AsyncClient(trust_env=False) as http,
+        ):
+            status = (await http.get(f"{url}/v1/models")).status_code
+            for done in running:
+                await done.wait()
+        return status, [it.getMessage() for it in caplog.records if it.name == strangers.__name__]
+
+    return serve
+
+
+@pytest.mark.parametrize(
+    ("settings", "words"),
+    [
+        ({"is_public": True}, "--public lets strangers in"),
+        ({"is_public": True, "keys": KEYS}, "--public lets strangers in"),
+        ({}, "every user of this machine and of a proxy"),
+        ({"origins": ("https://shop.example",)}, "pages of https://shop.example"),
+    ],
+)
+async def test_each_way_in_without_a_key_is_named(warnings_of, settings, words):
+    async with open_client() as client:
+        status, (warning,) = await warnings_of(client, **settings)
+    assert status == 200
+    assert warning.startswith("the network is private")
+    assert words in warning
+
+
+async def test_the_hub_needs_no_key_of_a_member_to_notice(warnings_of):
+    async with open_client(signer=None) as client:
+        _, (warning,) = await warnings_of(client, is_public=True)
+    assert "--public lets strangers in" in warning
+
+
+async def test_keys_or_an_open_network_need_no_warning(warnings_of):
+    async with open_client() as client:
+        assert await warnings_of(client, keys=KEYS) == (401, [])
+    async with open_client(is_private=False) as client:
+        assert await warnings_of(client, is_public=True) == (200, [])
