@@ -6,7 +6,7 @@ recognized.
 """
 
 from collections import Counter
-from collections.abc import Callable, Mapping, Sequence
+from collections.abc import Callable, Iterable, Mapping, Sequence
 from dataclasses import dataclass
 from pathlib import Path
 from typing import TYPE_CHECKING, Annotated, BinaryIO, Final
@@ -70,6 +70,13 @@ def make_card(table: DataTable, fetch: FetchFile, labels: Sequence[str] = ()) ->
     """
     import pyarrow.parquet as pq
 
+    return count_card(table, lambda chunk: pq.ParquetFile(fetch(chunk)).iter_batches(), labels)
+
+
+def count_card(
+    table: DataTable, read: Callable[[Cid], Iterable["pa.RecordBatch"]], labels: Sequence[str]
+) -> DataCard:
+    """As `make_card`, for a caller that parses the chunks elsewhere. read: gives their rows."""
     names = [column.name for column in table.columns]
     for label in labels:
         if label not in names:
@@ -77,7 +84,7 @@ def make_card(table: DataTable, fetch: FetchFile, labels: Sequence[str] = ()) ->
     rows, present = 0, Counter[str]()
     counts: dict[str, Counter[str]] = {label: Counter() for label in sorted(set(labels))}
     for chunk in table.chunks:
-        for batch in pq.ParquetFile(fetch(chunk.cid)).iter_batches():
+        for batch in read(chunk.cid):
             rows += len(batch)  # The manifest may say something else.
             _count(batch, present, counts)
     return DataCard(

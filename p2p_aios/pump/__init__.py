@@ -4,6 +4,6 @@ Read in this order: `intake` (how a dataset is made), `order`, `addresses`, `sou
 `ranges`, `copying` with `parts` and `journal`, `chunk_store` and `network_store`. On the way in are
 also `redaction`, and `growth` with `late_rows`. The way out is `outlet` with `writing`, and
 `transit` goes both ways. SQL is made safe by `sql_quoting` and `expressions`. `inspection` and
-`packed` look at datasets, and `arrow_threads` prepares a sandbox for that. `tables.dataset` has the
-manifest.
+`packed` look at datasets. `chunk_reader` has `chunk_parser` read the chunks of others in a sandbox,
+which `arrow_threads` prepares. `tables.dataset` has the manifest.
 """

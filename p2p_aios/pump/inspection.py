@@ -1,15 +1,16 @@
 """Looks without copying: how far a pump is, whether the chunks of a dataset are what its manifest
 says, and how large a dataset would be."""
 
-import hashlib
 import time
 from collections.abc import Callable, Iterator
 from dataclasses import dataclass
 from pathlib import Path
 from typing import Final
 
+from p2p_aios.codec.cid import matches
 from p2p_aios.errors import Corrupt, Invalid, Unavailable
 from p2p_aios.pump.addresses import DataAddress
+from p2p_aios.pump.chunk_reader import ChunkReader, open_chunk_reader
 from p2p_aios.pump.chunk_store import ChunkStore, FolderStore
 from p2p_aios.pump.copying import STOP, describe, rows_per_part
 from p2p_aios.pump.intake import is_busy
@@ -70,29 +71,26 @@ def verify_dataset(
     report: gets the rows that were checked, and the rows of the dataset. chunk_store: where the
     chunks are, if not in the folder.
 
-    Raises Invalid: `dataset_missing`, `chunk_missing`; Corrupt: `dataset_damaged`, `chunk_damaged`.
+    Raises Invalid: `dataset_missing`, `chunk_missing`; Corrupt: `dataset_damaged`, `chunk_damaged`;
+    Unavailable(`sandbox_ended`).
     """
     dataset = read_manifest(folder)
     chunk_store = chunk_store or FolderStore(folder / CHUNKS)
     done = 0
-    for table in dataset.tables:
-        for chunk in table.chunks:
-            _check(chunk_store, chunk, [column.name for column in table.columns])
-            done += chunk.rows
-            report(done, dataset.rows)
+    with open_chunk_reader(chunk_store) as reader:
+        for table in dataset.tables:
+            for chunk in table.chunks:
+                _check(reader, chunk, [column.name for column in table.columns])
+                done += chunk.rows
+                report(done, dataset.rows)
     return dataset
 
 
-def _check(chunk_store: ChunkStore, chunk: DataChunk, names: list[str]) -> None:
-    import pyarrow.parquet as pq
-
-    path = chunk_store.fetch(chunk.cid)
-    with path.open("rb") as file:
-        digest = hashlib.file_digest(file, "sha256").digest()
-    if digest != chunk.cid[4:]:
+def _check(reader: ChunkReader, chunk: DataChunk, names: list[str]) -> None:
+    path = reader.chunk_store.fetch(chunk.cid)
+    if not matches(chunk.cid, data := path.read_bytes()):
         raise Corrupt("chunk_damaged", f"{path} is damaged: copy the dataset again")
-    found = pq.read_metadata(path)
-    if found.num_rows != chunk.rows or found.schema.to_arrow_schema().names != names:
+    if reader.outline(data) != [chunk.rows, names]:
         raise Corrupt("chunk_damaged", f"{path} does not hold the rows that the manifest says")
 
 

@@ -21,6 +21,7 @@ from typing import TYPE_CHECKING, Final
 
 from p2p_aios.errors import Invalid
 from p2p_aios.pump.addresses import DataAddress
+from p2p_aios.pump.chunk_reader import ChunkReader, damaged_chunk, open_chunk_reader
 from p2p_aios.pump.chunk_store import ChunkStore, FolderStore
 from p2p_aios.pump.source import FILES, choose_tables, require_libraries
 from p2p_aios.pump.writing.constraints import kind_of, list_constraints, title_of
@@ -82,19 +83,32 @@ def write_out(
     order: OutletOrder,
     report: Callable[[int, int], None],
     chunk_store: ChunkStore | None = None,
+    *,
+    is_own: bool = False,
 ) -> Dataset:
     """Write tables of a dataset into a database. Returns what is there now, and what is not.
 
     report: gets the rows that are written, and how many there are. chunk_store: where the chunks
-    are, if not in the folder.
+    are, if not in the folder. is_own: whether the caller has made them, so they need no sandbox.
 
     Raises Invalid: `pump_not_installed`, `dataset_missing`, `chunk_missing`, `unknown_table`,
     `unknown_column`, `name_unfit`, `table_exists`, `table_in_use`, `value_unfit`,
-    `rows_miscounted`, `database_refused`; Unavailable: `database_silent`, `database_busy`;
-    Corrupt(`dataset_damaged`).
+    `rows_miscounted`, `database_refused`; Unavailable: `database_silent`, `database_busy`,
+    `sandbox_ended`; Corrupt: `dataset_damaged`, `chunk_damaged`.
     """
     require_libraries()
-    dataset, chunk_store = read_manifest(folder), chunk_store or FolderStore(folder / CHUNKS)
+    dataset = read_manifest(folder)
+    with open_chunk_reader(chunk_store or FolderStore(folder / CHUNKS), is_own=is_own) as reader:
+        return _write(dataset, reader, place, order, report)
+
+
+def _write(
+    dataset: Dataset,
+    reader: ChunkReader,
+    place: DataAddress,
+    order: OutletOrder,
+    report: Callable[[int, int], None],
+) -> Dataset:
     chosen = choose_tables(dataset.tables, order.include, order.exclude)
     order.names.check(chosen)
     tables = tuple(map(order.names.apply, chosen))
@@ -106,13 +120,13 @@ def write_out(
     if place.dialect in FILES:
         if order.text or order.is_nan_null:
             raise Invalid("pump_option_unfit", "--as-text and --nan-as-null are for databases")
-        table, outdated = _write_file(chunk_store, tables, place, order, report)
+        table, outdated = _write_file(reader, tables, place, order, report)
         return replace(dataset, tables=(table,), left_out=(*dataset.left_out, *outdated))
     with closing(open_target(place, dataset, order)) as target:
         with _unchanged(), target.atomic():
             marks = ChunkMarks(target, dataset)
             jobs = _plan(target, marks, name_jobs(target, chosen, order.names, order.text), order)
-            tables = _fill(target, jobs, dataset.dialect, order, chunk_store, report)
+            tables = _fill(target, jobs, dataset.dialect, order, reader, report)
             marks.remove()
             constraints = target.finish(jobs)
         marks.drop_table()
@@ -171,7 +185,7 @@ def _fill(
     jobs: Sequence[TableJob],
     dialect: str,
     order: OutletOrder,
-    chunk_store: ChunkStore,
+    reader: ChunkReader,
     report: Callable[[int, int], None],
 ) -> tuple[DataTable, ...]:
     """Make the tables and load their rows. Returns them, without rows that newer ones outdate."""
@@ -187,7 +201,7 @@ def _fill(
     loader = TableLoader(
         target,
         dialect,
-        lambda table, chunk: read_chunk(chunk_store, table, chunk),
+        lambda table, chunk: read_chunk(reader, table, chunk),
         order.is_nan_null,
     )
     places = target.create(jobs, dialect)
@@ -235,7 +249,7 @@ def _only_for_postgres(
 
 
 def _write_file(
-    chunk_store: ChunkStore,
+    reader: ChunkReader,
     tables: Sequence[DataTable],
     place: DataAddress,
     order: OutletOrder,
@@ -255,7 +269,7 @@ def _write_file(
     if s3.exists(name) and not may_replace:
         raise Invalid("table_exists", f"{name} exists already: use --if-exists replace")
     table = tables[0]
-    newest = NewestRows(table, partial(read_chunk, chunk_store))
+    newest = NewestRows(table, partial(read_chunk, reader))
 
     def parts() -> "Iterator[pa.Table]":
         done = 0
@@ -264,7 +278,7 @@ def _write_file(
             done += chunk.rows
             report(done, table.rows)
 
-    first = read_chunk(chunk_store, table, table.chunks[0]).schema if table.chunks else None
+    first = read_chunk(reader, table, table.chunks[0]).schema if table.chunks else None
     with s3.uploading(name, overwrite=may_replace) as path:
         write_table_file(
             path,
@@ -277,13 +291,11 @@ def _write_file(
     return newest.table, newest.left_out
 
 
-def read_chunk(chunk_store: ChunkStore, table: DataTable, chunk: DataChunk) -> "pa.Table":
+def read_chunk(reader: ChunkReader, table: DataTable, chunk: DataChunk) -> "pa.Table":
     """The rows of a chunk, with the names that the table has now."""
-    import pyarrow.parquet as pq
-
-    # `pq.read_table` adds columns such as `__filename`, and fails if the table has them.
-    with pq.ParquetFile(chunk_store.fetch(chunk.cid)) as file:
-        rows = file.read()
+    rows = reader.read(chunk.cid)
+    if rows.num_columns != len(table.columns):
+        raise damaged_chunk(chunk.cid)
     return rows.rename_columns([column.name for column in table.columns])
 
 

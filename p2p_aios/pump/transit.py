@@ -54,7 +54,7 @@ def copy_data(
                 start_intake(source, order, folder, readers, report, hash_key)
     try:
         with progress("Writing") as report:
-            written = write_out(folder, target, outlet, report)
+            written = write_out(folder, target, outlet, report, is_own=True)
     except Invalid:
         # The next call may come weeks later, and must not copy the rows of today.
         shutil.rmtree(folder)

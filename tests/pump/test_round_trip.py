@@ -140,7 +140,7 @@ def through_pump(source, target):
         # Without the option, a cell of TSV that looks like whole rows is taken for them.
         options = TableOptions(quotes=True) if source.suffix == ".tsv" else TableOptions()
         pump(source, folder, reading=options)
-    write_out(folder, parse_place(str(target)), OutletOrder(), silent)
+    write_out(folder, parse_place(str(target)), OutletOrder(), silent, is_own=True)
     return target
 
 

@@ -90,13 +90,13 @@ async def test_it_stops_nobody(monkeypatch: pytest.MonkeyPatch, name: str, told:
 )
 def test_a_false_answer_is_an_error_like_others(answer: bytes) -> None:
     with pytest.raises(Unavailable, match="sandbox_ended"):
-        outside._read_answer(answer)
+        outside.read_answer(answer)
 
 
 def test_a_refusal_cannot_write_lines_into_the_log() -> None:
     told = {"refusal": ["invalid", "data_malformed", "b\n\x1b[2J" + "c" * 10_000]}
     with pytest.raises(Invalid) as refused:
-        outside._read_answer(json.dumps(told).encode())
+        outside.read_answer(json.dumps(told).encode())
     assert refused.value.message.isprintable()
     assert len(refused.value.message) < 2000
 

@@ -11,13 +11,13 @@ two chunks.
 
 import logging
 import math
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Iterator, Sequence
 from contextlib import AbstractContextManager, closing, nullcontext
 from dataclasses import dataclass, replace
 from datetime import UTC, datetime
 from functools import partial
 from pathlib import Path
-from typing import Final, TypeVar
+from typing import TYPE_CHECKING, Final, TypeVar
 
 import trio
 
@@ -41,12 +41,13 @@ from p2p_aios.ledger.datasets.queries import (
     list_datasets,
 )
 from p2p_aios.ledger.datasets.records import DatasetRecord
-from p2p_aios.provenance.card import DataCard, make_card
+from p2p_aios.provenance.card import DataCard, count_card
 from p2p_aios.provenance.commitment import commit_dataset, content_digest
 from p2p_aios.provenance.croissant import Description, write_croissant
 from p2p_aios.provenance.licences import find_contradiction
 from p2p_aios.provenance.recount import compare_cards
 from p2p_aios.pump.addresses import parse_place, parse_source
+from p2p_aios.pump.chunk_reader import open_chunk_reader
 from p2p_aios.pump.chunk_store import ChunkStore, FolderStore
 from p2p_aios.pump.intake import resume_intake, start_intake
 from p2p_aios.pump.journal import JOURNAL, open_journal
@@ -70,6 +71,9 @@ from p2p_aios.types.grants import Grant, GrantFile
 from p2p_aios.types.storage import DealId
 from p2p_aios.types.views import PAGE_MAX, TransactionStatus
 from p2p_aios.units import Amount, Cid
+
+if TYPE_CHECKING:
+    import pyarrow as pa
 
 DEFAULT_TERMS: Final = UseTerms((Use.RESEARCH,))
 POLL_S: Final = 1.0
@@ -173,7 +177,7 @@ class DatasetClient:
     async def cards(self, folder: Path | str, labels: Sequence[str] = ()) -> tuple[DataCard, ...]:
         """A data card for each table. Nothing is published.
 
-        Raises Invalid: `unknown_column`, `too_many_values`, `chunk_missing`.
+        Raises Invalid: `unknown_column`, `too_many_values`; and as `ChunkReader.read`.
         """
         return await self._make_cards(Path(folder), read_manifest(Path(folder)), labels)
 
@@ -188,16 +192,16 @@ class DatasetClient:
             )
 
         def count(chunk_store: ChunkStore) -> tuple[DataCard, ...]:
-            def fetch(chunk: Cid) -> Path:
-                trio.from_thread.check_cancelled()
-                return chunk_store.fetch(chunk)
+            with open_chunk_reader(chunk_store) as reader:
 
-            return tuple(
-                make_card(
-                    table, fetch, [column.name for column in table.columns if column.name in labels]
+                def read(chunk: Cid) -> Iterator["pa.RecordBatch"]:
+                    trio.from_thread.check_cancelled()
+                    yield from reader.read(chunk).to_batches()
+
+                return tuple(
+                    count_card(table, read, [c.name for c in table.columns if c.name in labels])
+                    for table in dataset.tables
                 )
-                for table in dataset.tables
-            )
 
         return await self._with_rows(folder, count)
 

@@ -58,6 +58,21 @@ def serve(work: Callable[[ReadPiece], Any], limits: ProcessLimits) -> None:
     print(json.dumps(answer), flush=True)
 
 
+def serve_replies(reply: Callable[[bytes], bytes | memoryview], limits: ProcessLimits) -> None:
+    """Fence this process, and reply to each question of a `SandboxDialogue`, until one fails."""
+    # The standard input is a socket. It stays open until the process ends, and so has told why.
+    line = open(sys.stdin.fileno(), "wb", closefd=False)  # noqa: SIM115
+
+    def work(read: ReadPiece) -> None:
+        while True:
+            data = reply(read())
+            line.write(len(data).to_bytes(SIZE_BYTES, "big"))
+            line.write(data)
+            line.flush()
+
+    serve(work, limits)
+
+
 def enter_sandbox(limits: ProcessLimits) -> None:
     """From now on, this process can only calculate, and use what is open.
 

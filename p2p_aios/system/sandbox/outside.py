@@ -60,8 +60,12 @@ async def ask_sandboxed(
             await feed(partial(_send, process.stdin))
         await process.stdin.aclose()
         with trio.move_on_after(STEP_S_MAX):
-            return _read_answer(await _receive(process.stdout))
-        raise _ended("it gave no answer in time")
+            return read_answer(await _receive(process.stdout))
+        raise sandbox_ended("it gave no answer in time")
+
+
+def sandbox_environment() -> dict[str, str]:
+    return {**bare_environment(), **ONE_THREAD, **ARROW_SETTINGS}
 
 
 @asynccontextmanager
@@ -73,7 +77,7 @@ async def _started(command: Sequence[str], files: Sequence[int]) -> AsyncIterato
         # Strangers could otherwise write into our log.
         stderr=subprocess.DEVNULL,
         pass_fds=files,
-        env={**bare_environment(), **ONE_THREAD, **ARROW_SETTINGS},
+        env=sandbox_environment(),
     )
     try:
         yield process
@@ -91,7 +95,7 @@ async def _send(stream: SendStream, piece: bytes) -> None:
         except trio.BrokenResourceError:
             raise _EndedEarly from None
         return
-    raise _ended("it took no data for too long")
+    raise sandbox_ended("it took no data for too long")
 
 
 async def _receive(stream: ReceiveStream) -> bytes:
@@ -99,11 +103,11 @@ async def _receive(stream: ReceiveStream) -> bytes:
     async for part in stream:
         data += part
         if len(data) > ANSWER_BYTES_MAX:
-            raise _ended("its answer is too long")
+            raise sandbox_ended("its answer is too long")
     return data
 
 
-def _read_answer(data: bytes) -> Any:
+def read_answer(data: bytes) -> Any:
     """Raises as `ask_sandboxed`."""
     match _parse(data):
         case {"answer": answer}:
@@ -112,7 +116,7 @@ def _read_answer(data: bytes) -> Any:
             if _CODE.fullmatch(code):
                 shown = "".join(filter(str.isprintable, message[:MESSAGE_CHARS_MAX]))
                 raise read_refusal((kind, code, shown))
-    raise _ended("it crashed, or needed too much memory or time")
+    raise sandbox_ended("it crashed, or needed too much memory or time")
 
 
 def _parse(data: bytes) -> Any:
@@ -122,5 +126,5 @@ def _parse(data: bytes) -> Any:
         return None
 
 
-def _ended(why: str) -> Unavailable:
+def sandbox_ended(why: str) -> Unavailable:
     return Unavailable("sandbox_ended", f"the program that reads this data was ended: {why}")
