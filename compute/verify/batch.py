@@ -29,7 +29,7 @@ from compute.batch.record import (
     read_record,
 )
 from compute.batch.writing import write_output
-from p2p_aios.codec.cid import matches
+from p2p_aios.codec.cid import format_cid, matches
 from p2p_aios.crypto.keys import format_address
 from p2p_aios.errors import Invalid, Unavailable, require
 from p2p_aios.ledger.compute.parts import part_of
@@ -55,6 +55,10 @@ class JobVerification:
     parts: int
     assumed: tuple[str, ...]
     """Options that only the record states."""
+    model: str
+    """Its name, as the record or the folder has it. Only the hash identifies it."""
+    model_hash: str
+    """The CID of trained weights, as `aios model show` has it, or the id of a pretrained model."""
     rows: int = 0
     sent: int = 0
     """Rows for the model. The others had an error before."""
@@ -113,8 +117,9 @@ async def verify_job(
         with local_copy(given) as rows, local_copy(output) as written:
             if not written.is_file():
                 raise Invalid("data_file_missing", f"there is no file {output}")
-            outcome = JobVerification(is_local, len(record.parts), _list_assumed(record.options))
             chosen = _open_model(record, model or record.model_name)
+            assumed, named = _list_assumed(record.options), _name_model(chosen)
+            outcome = JobVerification(is_local, len(record.parts), assumed, *named)
             check = _OutputCheck(client, record, chosen, rows, written, outcome, on_progress)
             try:
                 check.run((None if is_local else SAMPLE_ROWS) if sample == "auto" else sample)
@@ -134,6 +139,13 @@ def _open_model(record: BatchRecord, name: str | Path) -> ChosenModel:
         wanted = (base and base.name) or "FOLDER"
         raise Invalid("job_record_unfit", f"{name} is not the recorded model; use --model {wanted}")
     return replace(chosen, model=own)
+
+
+def _name_model(chosen: ChosenModel) -> tuple[str, str]:
+    if (trained := chosen.model.trained) is not None:
+        return chosen.title, format_cid(trained.weights)
+    base = require(chosen.model.pretrained, "a model is trained or pretrained")
+    return base.name or base.title, base.id.hex()
 
 
 def _list_assumed(options: ReadingOptions) -> tuple[str, ...]:

@@ -16,8 +16,9 @@ from compute.batch.record import (
     identify_batch,
     write_record,
 )
+from compute.export.manifest import read_manifest
 from p2p_aios.codec import schema
-from p2p_aios.codec.cid import cid_of
+from p2p_aios.codec.cid import cid_of, format_cid
 from p2p_aios.crypto.hashing import sha256
 from p2p_aios.crypto.keys import format_address
 from p2p_aios.ledger.compute.audits import AUDITS
@@ -161,6 +162,18 @@ def test_predictions_come_from_the_node_or_are_calculated_again(run, node):
     assert "2 of 4 results" in told
     assert "threshold='0.2'" in told
     assert differences(run, "o.csv", "--all").startswith("row 3 (part 2")
+
+
+@pytest.mark.parametrize("task", [BatchTask.EMBED, BatchTask.PREDICT])
+def test_the_model_is_named_with_its_hash(run, node, task):
+    model = make_batch("o.csv", node, task).model
+    if model.trained is None:
+        named = model.pretrained.title, model.pretrained.id.hex()
+    else:
+        named = "model", format_cid(read_manifest(Path("model")).best.cid)
+    found = run("--json", "verify", "job", "o.csv").json
+    assert (found["model"], found["model_hash"]) == named
+    assert "model: {}, with the hash {}\n✓".format(*named) in run("verify", "job", "o.csv").out
 
 
 def test_a_local_run_needs_no_node(run):

@@ -219,6 +219,8 @@ def verify_job(
             check = partial(check, sample=sample)
         found = trio.run(check, None) if chain is None else ask(check, checked=trusted)
     result = {"verified": not found.differences, **asdict(found)}
+    if not current().is_json:
+        say(f"model: {found.model}, with the hash {found.model_hash}")
     tell_verdict(result, found.confirmed, found.differences)
     if chain is not None and not current().is_json:
         tell_trust("client", chain)
