@@ -12,7 +12,9 @@ from compute.contributor.signatures import fetch_order, unsigned_order
 from compute.contributor.standalone.errands import Errand, NodeVisit, open_tasks
 from compute.contributor.standalone.performing import FINDING_S
 from compute.contributor.studies.holdings import SiteHoldings
+from compute.contributor.studies.journal import StudyJournal
 from compute.contributor.studies.part import SitePart, StudyStopped
+from compute.contributor.studies.restoring import RestoreGuard, find_repeatability
 from compute.studies.protocol import privacy_of
 from compute.studies.sealing import ATTACHMENT_BYTES_MAX
 from compute.studies.wording import describe_disclosure
@@ -51,6 +53,7 @@ class AttendedStudy:
         self._holdings, self._id = holdings, id
         self.errand = Errand(f"study {id.hex()[:16]}", self._find_due, is_free=True)
         self._part: SitePart | None = None
+        self._guard: RestoreGuard | None = None
         self._uploaded: Action | None = None
         self._serves_at_s = self._woken_s = self._proven_s = 0.0
         self._record: StudyRecord | None = None
@@ -79,6 +82,7 @@ class AttendedStudy:
             await self._call(part, partial(part.review, record, agreement))
             if part.attachment is None:
                 await self._begin(visit, part)
+            await self._call(part, lambda: self._guard_of(part).check())
             if not await self._call(part, partial(part.agree, record.step)):
                 return None
             if part.joins[part.place] is None:
@@ -114,6 +118,12 @@ class AttendedStudy:
         sealed = await _fetch(visit, cids, ATTACHMENT_BYTES_MAX)
         await self._call(part, partial(part.begin, *sealed))
 
+    def _guard_of(self, part: SitePart) -> RestoreGuard:
+        if self._guard is None:
+            repeatability = find_repeatability(part.spec, part.attachment or b"")
+            self._guard = RestoreGuard(StudyJournal(self._holdings.folder, self._id), repeatability)
+        return self._guard
+
     async def _answer(self, visit: NodeVisit, part: SitePart, record: StudyRecord) -> Action | None:
         has_answered = record.messages[part.place] is not None
         if trio.current_time() >= self._serves_at_s:
@@ -136,6 +146,7 @@ class AttendedStudy:
             is_trial = await visit.orders.is_own_testnet()
         answer = await self._call(part, partial(part.answer, is_trial=is_trial))
         if self._uploaded != answer.action:
+            await self._call(part, self._guard_of(part).note_leaving)
             self._note(visit, part)
             visit.performer.log.record_action(answer.action, answer.message)
             await visit.performer.upload(visit.client, answer.message, answer.cid)

@@ -4,6 +4,7 @@
 |---|---|
 | `open/ID/rows`, `open/ID/start` | before the site joins, or asks its owner |
 | `open/ID/join`, `open/ID/answer-N` | before any byte of them leaves |
+| `open/ID/witness`, `open/ID/witness-*` | if its answers may vary: anew before each one leaves |
 | `keys/ID` | from step 1 on, and after the end |
 | `keys/ID.result`, `keys/ID.plain` | before the site signs it, and after the end |
 | `keys/ID.NAME` | when the algorithm has something for the owner alone, and after the end |

@@ -19,6 +19,7 @@ from compute.contributor.approval.standing import StandingRule
 from compute.contributor.log.listing import read_entries
 from compute.contributor.log.store import SiteLog
 from compute.contributor.studies.app import SiteApp
+from compute.contributor.studies.restoring import RestoreGuard
 from compute.contributor.studies.used_rows import UsedRows
 from compute.privacy.accounts import find_accounts, name_place, read_account
 from compute.privacy.budget import PrivacyBudget
@@ -31,6 +32,7 @@ from p2p_aios.ledger.studies.records import AGREEMENTS
 from p2p_aios.types.privacy import UNBOUNDED
 from p2p_aios.types.studies import StopCause, StudyStatus
 from tests.compute.contributor.false_node import FalseNode
+from tests.compute.contributor.restores import restore_after_upload
 from tests.compute.contributor.test_study_site import (  # noqa: F401
     KEYS,
     RULES,
@@ -117,6 +119,16 @@ async def test_an_approved_app_keeps_its_state_over_a_restart_and_is_on_record(s
     assert not memory.concerns(use, [partner], 10)
     assert "other partners" in memory.concerns(use, [partner, "another"], 10)[0]
     assert read_account(find_accounts(folder), name_place(sites.rows[0])).cost == UNBOUNDED
+
+
+async def test_a_restored_site_sends_no_second_update(sites, monkeypatch):
+    with monkeypatch.context() as patch:  # As release 0.13.0, which the upgrade must not end.
+        patch.setattr(RestoreGuard, "_is_needed", False)
+        await sites.halt(id := await submit(sites, await sites.order()), 3)
+    await sites.start_app(0)
+    sent = await restore_after_upload(sites, id, 5, partial(sites.start_app, 0), monkeypatch)
+    assert (await sites.ending(id))[:2] == (StopCause.FAILED, "study_state_lost")
+    assert len(sent[5]) == 1
 
 
 async def test_a_site_declines_what_its_owner_has_not_approved(sites):

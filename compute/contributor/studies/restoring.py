@@ -1,0 +1,193 @@
+"""Notices that a site's folder is a copy, and ends the studies that it could answer differently.
+
+A backup may lack an answer that has left the site but has not reached the chain. The site would
+calculate it again, and two different vectors under the same masks show their difference.
+
+So before each answer leaves, the site makes a new empty folder, the *witness*, notes its inode and
+time of birth, and removes the one before. Tools that copy can set neither, and no folder can be a
+hard link. An older note thus names a witness that is gone, or one that was made again.
+
+It cannot notice what sets the file system itself back: a snapshot or an image of the disk.
+"""
+
+import ctypes
+import os
+import platform
+import secrets
+import shutil
+import struct
+from dataclasses import dataclass
+from enum import Enum, auto
+from itertools import count, pairwise, takewhile
+from pathlib import Path
+from typing import Annotated, Final
+
+import numpy as np
+from threadpoolctl import threadpool_info
+
+from compute.contributor.studies.journal import PLAIN_RESULT, StudyJournal, state_lost
+from compute.studies.algorithm import read_settings
+from compute.studies.algorithms import find_algorithm
+from compute.studies.scoring.attachment import AttachedModel
+from compute.studies.sealing import ATTACHMENT_BYTES_MAX
+from p2p_aios.codec import schema
+from p2p_aios.codec.limits import Size
+from p2p_aios.crypto.hashing import sha256
+from p2p_aios.errors import Invalid
+from p2p_aios.system.files import sync_folder
+from p2p_aios.types.model import is_exact
+from p2p_aios.types.studies import SubmitStudy
+from p2p_aios.units import Hash
+
+NOTE: Final = "witness"
+"""The journal's file with the `WitnessNote`."""
+STEP_NS_MIN: Final = 10**7
+"""A block lies between two answers of a site. A copy writes them sooner, or in another order."""
+
+_AT_WORKING_FOLDER: Final = -100
+_STATX_BIRTH: Final = 0x800
+_STATX_BYTES: Final = 256
+_STATX: Final = struct.Struct("=I76xqI")
+"""The mask, and the seconds and nanoseconds of the birth (Linux, `stat.h`)."""
+
+
+class Repeatability(Enum):
+    """Whether the same rows and the same question give the same vector again."""
+
+    ALWAYS = auto()
+    """Sums over fixed rows, with noise that follows from the stored secret. Another machine can
+    change only the rounding of a floating-point sum."""
+    ON_THIS_MACHINE = auto()
+    """A seeded training in floating point. Other rounding can switch a unit on for one row."""
+    NEVER = auto()
+    """PyTorch, or the owner's own code."""
+
+
+@dataclass(frozen=True, slots=True)
+class WitnessNote:
+    name: Annotated[str, Size(1, 64)]
+    identity: Hash
+    arithmetic: Hash
+    """Of the machine that has made it."""
+
+
+class RestoreGuard:
+    """For one study. Its methods raise OSError and Invalid(`study_state_lost`)."""
+
+    def __init__(self, journal: StudyJournal, repeatability: Repeatability) -> None:
+        self._journal, self._repeatability = journal, repeatability
+
+    def check(self) -> None:
+        """Call it before anything else changes the journal's folder. It changes nothing if it
+        raises, so a restart finds the same cause."""
+        if self._is_needed and not self._is_witnessed():
+            self._replace_witness()
+
+    def note_leaving(self) -> None:
+        """An answer is in the journal, and is about to leave. All earlier backups become stale."""
+        if self._is_needed:
+            self._is_witnessed()
+            self._replace_witness()
+
+    @property
+    def _is_needed(self) -> bool:
+        """No vector follows the result."""
+        has_result = self._journal.kept_file(PLAIN_RESULT).exists()
+        return self._repeatability is not Repeatability.ALWAYS and not has_result
+
+    def _is_witnessed(self) -> bool:
+        """False if the study may go on, but needs a new witness."""
+        journal = self._journal
+        if (note := journal.read(NOTE, WitnessNote)) is None:
+            if journal.has("start") and not _looks_original(journal):
+                raise _restored()
+            return False
+        if _identify(journal.place / note.name) == note.identity:
+            return True
+        if self._repeatability is Repeatability.NEVER or note.arithmetic != _name_arithmetic():
+            raise _restored()
+        return False
+
+    def _replace_witness(self) -> None:
+        """After a crash at any point, the note names a witness that is there."""
+        place = self._journal.place
+        (witness := place / f"{NOTE}-{secrets.token_hex(8)}").mkdir(0o700)
+        sync_folder(place)
+        if (identity := _identify(witness)) is None:
+            raise _restored()
+        self._journal.write(NOTE, WitnessNote(witness.name, identity, _name_arithmetic()))
+        for earlier in set(place.glob(f"{NOTE}-*")) - {witness}:
+            shutil.rmtree(earlier)
+        sync_folder(place)
+
+
+def find_repeatability(spec: SubmitStudy, attachment: bytes) -> Repeatability:
+    """Of a study that the site has begun. A kind that is not named here counts as random."""
+    match spec.kind.name:
+        case "describe" | "regress" | "survival" | "train" | "train-private" | "train-head":
+            return Repeatability.ALWAYS
+        case "score" if not _is_module(attachment):
+            return Repeatability.ALWAYS
+        case "fedavg":
+            algorithm = find_algorithm(spec.kind)
+            needs = algorithm.needs(read_settings(algorithm.settings, spec.settings))
+            if not needs.modules and needs.base is None:
+                return Repeatability.ON_THIS_MACHINE
+    return Repeatability.NEVER
+
+
+def _is_module(attachment: bytes) -> bool:
+    try:
+        return not is_exact(schema.decode(AttachedModel, attachment, ATTACHMENT_BYTES_MAX).spec)
+    except Invalid:
+        return False  # The algorithm refuses it, and says why.
+
+
+def _looks_original(journal: StudyJournal) -> bool:
+    """For a study that release 0.13.0 has begun, which made no witness.
+
+    A folder's two times differ once a tool has set one of them, as `cp -a`, `tar` and `rsync -a`
+    do. A copy that keeps no times shows in those of the answers, if there are several.
+    """
+    folder = journal.place.stat()
+    answers = takewhile(Path.exists, (journal.place / f"answer-{step}" for step in count()))
+    written_ns = [answer.stat().st_mtime_ns for answer in answers]
+    are_apart = all(later - earlier >= STEP_NS_MIN for earlier, later in pairwise(written_ns))
+    return are_apart and folder.st_ctime_ns == folder.st_mtime_ns
+
+
+def _identify(witness: Path) -> Hash | None:
+    """None if it is gone. Without a time of birth, a new owner or mode looks like a copy, too."""
+    try:
+        found = witness.stat()
+    except FileNotFoundError:
+        return None
+    return sha256(f"{found.st_ino} {_read_birth_ns(witness) or found.st_ctime_ns}".encode())
+
+
+def _read_birth_ns(path: Path) -> int | None:
+    """None unless Linux tells it for this file system. Python has no call for it."""
+    statx = getattr(ctypes.CDLL(None), "statx", None)
+    told = ctypes.create_string_buffer(_STATX_BYTES)
+    if statx is None or statx(_AT_WORKING_FOLDER, os.fsencode(path), 0, _STATX_BIRTH, told):
+        return None
+    mask, seconds, nanoseconds = _STATX.unpack_from(told)
+    return seconds * 10**9 + nanoseconds if mask & _STATX_BIRTH else None
+
+
+def _name_arithmetic() -> Hash:
+    """All on which the rounding of numpy depends."""
+    libraries = {
+        repr((library["version"], library.get("architecture"), library["num_threads"]))
+        for library in threadpool_info()
+        if library["user_api"] == "blas"
+    }
+    instructions = np.show_config("dicts").get("SIMD Extensions")
+    machine = platform.machine(), os.cpu_count(), np.__version__, instructions, sorted(libraries)
+    return sha256(repr(machine).encode())
+
+
+def _restored() -> Invalid:
+    return state_lost(
+        "the site's folder was restored or copied, and a second answer could differ from a lost one"
+    )
