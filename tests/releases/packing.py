@@ -7,6 +7,9 @@ from functools import cache
 from io import BytesIO
 from pathlib import Path
 
+CHARGED = ("*.committed", "studies/open/*/start")
+"""These name a privacy account, also by the temporary path of its data. Its content finds it."""
+
 
 def pack(folder: Path, archive: Path) -> None:
     """Without anything that tells on which machine, and by whom, the files were made."""
@@ -15,8 +18,9 @@ def pack(folder: Path, archive: Path) -> None:
         member.uid, member.gid, member.uname, member.gname = 0, 0, "", ""
         return member
 
-    for path in folder.rglob("*"):
-        assert not path.is_file() or os.fsencode(folder) not in path.read_bytes(), path
+    files = (it for it in folder.rglob("*") if it.is_file() and not any(map(it.match, CHARGED)))
+    naming = [file for file in files if os.fsencode(folder) in file.read_bytes()]
+    assert not naming, naming
     # The largest window of xz finds the files of a node again in its backup.
     with tarfile.open(archive, "w:xz", preset=9) as packed:
         for path in sorted(folder.iterdir()):

@@ -23,8 +23,9 @@ from tests.releases.freezing.frozen import RELEASES, REPORT, Frozen, thaw
 from tests.releases.freezing.jobs import deliver
 from tests.releases.freezing.stage import Stage, open_live
 
-EVENTS_ABSENT = {"UpdateMissed"}
-"""It needs blocks that are too full for a revealed update."""
+EVENTS_ABSENT = {"UpdateMissed", "AllowancePaid"}
+"""The first needs blocks that are too full for a revealed update. The second needs a private
+network, whose chain `test_stored_network` replays."""
 
 
 @pytest.fixture(params=RELEASES)
@@ -49,7 +50,7 @@ async def test_the_chain_has_every_action_of_its_release(frozen: Frozen) -> None
                 else:
                     failed.add(receipt.code)
     assert done == set(frozen.facts["actions"])
-    assert set(frozen.facts["events"]) - set(events) == EVENTS_ABSENT
+    assert set(events) == set(frozen.facts["events"]) - EVENTS_ABSENT
     assert len(failed) >= 5
     assert events["EpochClosed"] >= 2
 

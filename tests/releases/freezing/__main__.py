@@ -158,6 +158,7 @@ async def make_all() -> dict:
     async with open_live(CONFIG) as stage, trio.open_nursery() as nursery:
         nursery.start_soon(provide, stage, STORING[:2], lambda: False)
         facts = await use_commands(stage)
+        stage.blobs.pin_all(list(stage.blobs), 10**9)  # the task waits longer than its pins last
         facts |= await operators.make_archives(stage)
         facts |= await clinics.leave_masked_task(stage)
         facts |= await leave_work_open(stage, bytes.fromhex(facts["task"]))

@@ -28,8 +28,8 @@ ANSWERS_MAX = 30
 """Of one query."""
 QUERIES = {query.name: query for query in RULEBOOK.queries}
 SOURCES = {
-    "id": ("task", "job", "dataset", "offer", "deal", "dispute"),
-    "address": ("contract", "provider", "validator", "worker"),
+    "id": ("task", "job", "dataset", "offer", "deal", "dispute", "study"),
+    "address": ("contract", "provider", "validator", "worker", "site"),
     "number": ("number", "proposal"),
     "name": ("name", "channel"),
     "file": ("map",),
@@ -52,6 +52,7 @@ READING = (
     ),
     *("contract show {escrow}", "contract view {escrow} show", "contract events {escrow}"),
     *("agent list", "agent show 1", "provider list", "pash leaderboard", "account show"),
+    *("network invitations", "study list"),
     *("verify round --task {masked_task} --round 0", "verify fairness dao/loans --standard 1"),
 )
 

@@ -66,7 +66,11 @@ async def govern(stage: Stage, first: int, second: int) -> None:
     gift = SpendTreasury(BOB.address, AIOS)
     await stage.do((ALICE, CancelProposal(await _propose(stage, gift))))
     await _propose(stage, gift)  # nobody votes
-    await _accept(stage, await _propose(stage, gift))
+    await accept_gift(stage)
+
+
+async def accept_gift(stage: Stage) -> None:
+    await _accept(stage, await _propose(stage, SpendTreasury(BOB.address, AIOS)))
 
 
 async def _propose(stage: Stage, *changes) -> int:

@@ -17,11 +17,14 @@ from tests.releases.freezing import (
     contracts,
     dao,
     endings,
+    guests,
     jobs,
     learning,
     masks,
     models,
+    parts,
     storage,
+    studies,
     validators,
 )
 from tests.releases.freezing.rounds import play_to_the_end
@@ -80,6 +83,8 @@ async def tell_story(stage: ScriptedStage) -> None:
     await _use_models(stage, dataset)
     await validators.come_and_go(stage)
     await validators.close_network(stage)
+    await guests.invite_guests(stage)
+    await dao.accept_gift(stage)  # version 2 of `membership` has cancelled the earlier one
     await validators.leave_one(stage)
     stage.blobs.pin_all(list(stage.blobs), 10**9)  # no node has seen the blocks that need them
     await stage.until(lambda: stage.chain.tip.height % PARAMS.epoch_blocks == 0)
@@ -106,4 +111,7 @@ async def _use_models(stage: ScriptedStage, dataset: bytes) -> None:
     await contracts.use_contracts(stage, private, first, dataset)
     await dao.govern(stage, first, second)
     await agents.serve(stage, first)
+    await studies.approve_task(stage)
+    await studies.run_studies(stage, first)
+    await parts.audit_parts(stage, first)
     await models.retire_members(stage)

@@ -136,11 +136,13 @@ async def visit(stage: Stage, name: str) -> None:
 
 
 async def come_and_go(stage: Stage) -> None:
-    """A backer with influence validates for a moment, and then ends its backing."""
+    """A backer with influence validates for a moment, which ends its backing."""
     name = max((name for name in KEYS if name.startswith("member")), key=partial(_influence, stage))
     assert _influence(stage, name)
     await stage.do((KEYS[name], BackValidator(KEEPER.address)))
     await visit(stage, name)
+    await stage.do((KEYS[name], BackValidator(None)), code="backing_unchanged")
+    await stage.do((KEYS[name], BackValidator(KEEPER.address)))
     await stage.do((KEYS[name], BackValidator(None)))
 
 
