@@ -8,14 +8,12 @@ from tests.sources import DOCUMENTS, PACKAGES, ROOT, python_files, shown
 
 UPGRADES = ROOT / "docs/concepts/upgrades.md"
 COMMITS = dict(re.findall(r"^\| (\d\S+) \| ([0-9a-f]{7}) \|", UPGRADES.read_text(), re.M))
-UNLOCKED = {"4e71361"}
-"""Released, but not frozen yet."""
 SECTIONS = ["What to do", "Added", "Changed", "Fixed", "Security"]
 
 
 def test_the_table_has_each_locked_release() -> None:
     locked = {lock.stem.rpartition("-")[2] for lock in ROOT.glob("tests/releases/*-*.txt")}
-    assert sorted(COMMITS.values()) == sorted([*locked, *UNLOCKED])
+    assert sorted(COMMITS.values()) == sorted(locked)
 
 
 def test_only_the_table_names_their_commits() -> None:

@@ -16,6 +16,29 @@ LOCKS = {
 }
 RETIRED: dict[str, str] = {}
 """Error codes that nothing raises any more, each with the reason: what it refused now works."""
+APPROVAL, STUDIES = "compute/contributor/approval", "compute/contributor/studies"
+ALGORITHMS, PROTOCOLS = "compute/studies/algorithms", "compute/hub/protocols"
+LOSSES = (
+    ("p2p_aios/study.py", '    "verify",\n', "", "python p2p_aios.study:verify"),
+    ("p2p_aios/study.py", "  deadline:", "  until:", "python fields of the options of studies"),
+    (f"{PROTOCOLS}/native.py", '"/v1/receipts"', '"/v1/proofs"', "http routes of a hub"),
+    (f"{PROTOCOLS}/a2a.py", '"SendMessage"', '"Send"', "http words of a hub"),
+    (f"{ALGORITHMS}/__init__.py", '"score", 1', '"score", 2', "stored algorithms of studies"),
+    (f"{ALGORITHMS}/regress.py", "site_intercepts", "own", "record RegressSettings"),
+    (f"{ALGORITHMS}/survival.py", "adjust", "terms_of", "python options of the study survival"),
+    ("compute/studies/protocol.py", 'b"result salt"', 'b"salt"', "rules with purposes of keys"),
+    (f"{APPROVAL}/request.py", "    is_masked: bool\n", "", "record SiteRequest"),
+    (f"{APPROVAL}/standing.py", "    tables: DataTexts = ()\n", "", "record StandingRule"),
+    (f"{APPROVAL}/parties.py", "    partners: Parties = ()\n", "", "record KnownParties"),
+    (f"{STUDIES}/part.py", "    snapshot: Hash\n", "", "record StudyStart"),
+    (f"{STUDIES}/part.py", "    action: Action\n", "", "record KeptAnswer"),
+    (f"{STUDIES}/used_rows.py", "    selection: Hash\n", "", "record RowUse"),
+    ("p2p_aios/sdk/invitation.py", "    roles: MemberRoles\n", "", "record Invitation"),
+    ("compute/sdk/batch_journal.py", "    work_ms: Natural\n", "", "record PartEntry"),
+    ("compute/batch/record.py", "    input: OptionText\n", "", "record BatchRecord"),
+    ("compute/batch/parts.py", "    is_cut: bool = False\n", "", "record RowResult"),
+)
+"""A file of a release, a text in it, what replaces that, and the section that must notice it."""
 
 
 @pytest.fixture(scope="module")
@@ -41,6 +64,17 @@ def test_no_retired_code_is_in_use(today):
 def test_a_lock_is_what_the_code_of_its_release_describes(commit, tmp_path):
     described = find_release(commit, tmp_path).run("-m", "tests.releases.surface.describe")
     assert parse_lock(described) == LOCKS[commit], f"write it again: just lock-release {commit}"
+
+
+def test_the_loss_of_anything_that_studies_need_is_noticed(tmp_path):
+    program = find_release("4e71361", tmp_path)
+    for file, old, new, _ in LOSSES:
+        text = (program.source / file).read_text()
+        assert old in text, (file, old)
+        (program.source / file).write_text(text.replace(old, new))
+    described = parse_lock(program.run("-m", "tests.releases.surface.describe"))
+    noticed = {breach.heading for breach in find_breaches(LOCKS["4e71361"], described)}
+    assert {heading for *_, heading in LOSSES} - noticed == set()
 
 
 def test_the_lock_of_the_next_release_is_complete_and_can_be_read(today):

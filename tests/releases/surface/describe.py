@@ -10,6 +10,7 @@ from tests.releases.surface.interfaces import describe_interfaces
 from tests.releases.surface.lock import Surface, format_lock
 from tests.releases.surface.names import describe_python
 from tests.releases.surface.rules import describe_rules
+from tests.releases.surface.studies import describe_studies
 from tests.releases.surface.task_files import describe_task_files
 
 HEAD = "# The public surface of a release. `just lock-release` wrote it: never edit it by hand.\n"
@@ -24,7 +25,7 @@ def describe_surface(locks: Iterable[Surface] = ()) -> Surface:
     shapes = Shapes()
     sections = describe_encodings(shapes, locked) | describe_rules(shapes)
     sections |= describe_interfaces(shapes, locked) | describe_task_files()
-    sections |= describe_python(locked)
+    sections |= describe_python(locked) | describe_studies(shapes)
     return Surface(versions.SCHEMA, sections | shapes.sections)
 
 

@@ -18,7 +18,10 @@ from p2p_aios.network.gossip import Topic
 from tests.releases.surface import source, versions
 from tests.releases.surface.lock import Entry, Section, listing
 
-CODERS = ("schema.decode", "schema.decode_as", "schema.encode_as", "schema.from_json")
+CODERS = (
+    *("schema.decode", "schema.decode_as", "schema.encode_as", "schema.from_json"),
+    "read_settings",
+)
 PIPED = {
     *("NodeFrame", "QuestionFrame", "CardReading", "CheckingOrder", "CountingOrder"),
     *("ParsingOrder", "ReadingOrder", "RowsForm", "ModelTrace", "AppliedCounts"),
@@ -26,7 +29,11 @@ PIPED = {
 """What only a program and its own child process exchange. Both are always of one release."""
 WRITTEN = {"ApiKey"}
 """What only users write. It is locked as settings, which may come to accept more."""
-INDIRECT = {"Opaque", "Roots", "Sealed", "StoredTip"}
+INDIRECT = {
+    *("Opaque", "Roots", "RowResult", "Sealed", "StoredTip"),
+    *("KnownParties", "StandingRules", "WorkRequests"),  # the requests of a site
+    *("HostReply", "KeptAnswer", "KeptStudyKey", "StudyStart"),  # its journal of a study
+}
 """Encoded types that no call of the codec names. `Sealed` is the `Opaque` of release 0.1.0."""
 NAMED_TYPES = ("record", "enum", "union", "scalar")
 

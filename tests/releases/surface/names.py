@@ -26,17 +26,21 @@ INNER = tuple(
     f"p2p_aios.sdk.{name}." for name in ("storage", "datasets", "contracts", "governance")
 )
 """Except in these modules. Their packages say in `__all__` what they offer."""
-SELECTIVE = ("compute.sdk", "testnet.train")
+SELECTIVE = ("compute.sdk", "p2p_aios.study", "testnet.train")
 """The modules of these offer only what is in their `__all__`."""
 HANDED = ("ContractChain",)
 """What programs get from a fixture of `aios contract test`."""
-FIELDS = {"LocalPlan": "the plan of a training function", "TrainingRequest": "the options of train"}
+FIELDS = {
+    "LocalPlan": "the plan of a training function",
+    "TrainingRequest": "the options of train",
+    "StudyWishes": "the options of studies",
+}
 """Classes of which programs know only the fields. The first cannot be imported without PyTorch."""
 INTERNAL = {
     *("AllowedFamily", "Converter", "FeaturesDocument", "ModelProofs", "ProvenModel", "Query"),
     *("Range", "ReadableFile", "Since", "Size", "Table", "Variants", "Vocabulary"),
     *("ChainModel.family", "ChainModel.proven", "ContractChain.run", "TrainedModel.family"),
-    *("TrainedModel.check_predicts", "TrainingRequest.wishes"),
+    *("JointModel.check_predicts", "TrainedModel.check_predicts", "TrainingRequest.wishes"),
 }
 """Classes and members that public ones lead to, but that only AIOS itself uses."""
 SPECIAL = ("__aenter__", "__aiter__", "__call__", "__enter__", "__iter__", "__len__")

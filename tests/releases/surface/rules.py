@@ -36,7 +36,10 @@ RENAMED = {"DEFAULT_WORK": "USUAL_WORK"}
 """For a number with a new name: the one that it has in the locks."""
 SEPARATORS = {"signatures and seals": ("signing_digest",), "draws": ("draw_seed", "draw_target")}
 """The functions that take the purpose of a hash as text."""
-DERIVING = ("compute.privacy", "objects.keys", "pump.redaction", "crypto.hashing", "ledger.draw")
+DERIVING = (
+    *("compute.privacy", "objects.keys", "pump.redaction", "crypto.hashing", "ledger.draw"),
+    *("compute.studies", "contributor.approval"),
+)
 """In these modules, all words in bytes go into keys or hashes."""
 
 
