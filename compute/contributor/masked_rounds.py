@@ -16,6 +16,7 @@ import logging
 import secrets
 from collections.abc import Sequence
 from dataclasses import replace
+from functools import partial
 from typing import Final
 
 import numpy as np
@@ -73,8 +74,6 @@ class MaskWork:
         agent.admit(asked.worker, asked.terms, JobKind.TRAIN)
         order = await agent.proven_orders().order_of_step(asked)
         agent.check_release(asked.task)
-        # The seats that it saw before its training do not bind the validators. These keys do.
-        agent.consent.check_partners(asked.worker, order.task, order.keys)
         found = await self._answer_once(asked, order)
         if asked.step is MaskStep.INPUT:
             reveal = RevealUpdate(asked.task, asked.round, found.update, ZERO_HASH, found.budget)
@@ -88,12 +87,17 @@ class MaskWork:
     async def _answer_once(self, asked: MaskRound, order: OrderedStep) -> CommittedUpdate:
         place = (asked.task, asked.round, order.base)
         found = await trio.to_thread.run_sync(self._stores[asked.step].find, *place)
-        if found is None:
+        # By the keys, which their owners have signed. The seats alone could be false.
+        check_partners = partial(self._agent.consent.check_partners, asked.worker, order.task)
+        if found is not None:
+            check_partners(order.keys)
+        else:
             trained = await trio.to_thread.run_sync(self._secret.find, *place)
             own = order.keys.get(asked.worker)
             if trained is None or member_of(self._agent, trained).keys != own:
                 raise Invalid("not_committed", f"the secrets of round {asked.round} are not here")
             _check_group(order, asked.step, asked.worker)
+            check_partners(order.keys)
             # Later steps must have the same keys. So no bond depends on a node's old blocks.
             if self._secret.find_note(trained, MaskStep.SHARES.name) is None:
                 await self._agent.proven_orders().check_signed(asked, order)
