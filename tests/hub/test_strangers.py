@@ -1,8 +1,11 @@
 """A hub on a private network says when callers need no key, and serves them all the same."""
 
+import os
+import subprocess
 import time
 from contextlib import asynccontextmanager
 from dataclasses import replace
+from functools import partial
 
 import httpx
 import pytest
@@ -13,6 +16,7 @@ from compute.hub.access import ApiKey
 from p2p_aios.ledger.chapters import closed_editions
 from p2p_aios.sdk import Client
 from p2p_aios.solo.chain import open_solo
+from p2p_aios.system.children import python_command
 from p2p_aios.types.membership import MembershipParameters
 from tests.hub.serving import agents_of, open_hub
 from tests.rpc.serving import serving
@@ -22,15 +26,17 @@ KEYS = {"shop": ApiKey("sixteen-characters")}
 
 
 @asynccontextmanager
-async def open_client(*, is_private=True, signer=VALIDATOR):
+async def open_node(*, is_private=True):
     chapters = closed_editions(MembershipParameters(is_private=is_private))
     genesis = replace(GENESIS, timestamp_ms=time.time_ns() // 10**6, chapters=chapters)
-    async with (
-        open_solo(genesis, VALIDATOR) as solo,
-        serving(backend=solo) as served,
-        Client(served.url, signer=signer) as client,
-    ):
+    async with open_solo(genesis, VALIDATOR) as solo, serving(backend=solo) as served:
         await solo.finalize()
+        yield served.url
+
+
+@asynccontextmanager
+async def open_client(*, is_private=True):
+    async with open_node(is_private=is_private) as url, Client(url, signer=VALIDATOR) as client:
         yield client
 
 
@@ -74,10 +80,20 @@ async def test_each_way_in_without_a_key_is_named(warnings_of, settings, words):
     assert words in warning
 
 
-async def test_the_hub_needs_no_key_of_a_member_to_notice(warnings_of):
-    async with open_client(signer=None) as client:
-        _, (warning,) = await warnings_of(client, is_public=True)
-    assert "--public lets strangers in" in warning
+@pytest.mark.slow
+async def test_the_command_warns_of_a_folder_too_and_needs_no_key_for_that(folder, tmp_path):
+    async with open_node() as url, trio.open_nursery() as nursery:
+        words = ("agent", "serve", str(folder), "--public", "--listen", "127.0.0.1:0", "--rpc", url)
+        run = partial(trio.run_process, python_command("p2p_aios.cli.main", *words), check=False)
+        home = {**os.environ, "AIOS_HOME": str(tmp_path)}
+        hub, told = await nursery.start(partial(run, env=home, stderr=subprocess.PIPE)), b""
+        with trio.fail_after(100):
+            async for piece in hub.stderr:
+                if b"--public lets strangers in" in (told := told + piece):
+                    break
+        assert b"--public lets strangers in" in told
+        assert hub.poll() is None
+        nursery.cancel_scope.cancel()
 
 
 async def test_keys_or_an_open_network_need_no_warning(warnings_of):
