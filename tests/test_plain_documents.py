@@ -45,6 +45,8 @@ def test_sentences_are_short(path: Path) -> None:
 @pytest.mark.parametrize("path", DOCUMENTS, ids=shown)
 def test_pages_are_short(path: Path) -> None:
     text = path.read_text()
+    if path.name == "CHANGELOG.md":  # It gains an entry with each release.
+        text = max(text.split("\n## "), key=len)
     most = LIST_LINES_MAX if text.startswith("<!-- From here on") else PAGE_LINES_MAX
     assert len(text.splitlines()) <= most, "give each topic a page"
 

@@ -14,7 +14,8 @@ from enum import IntEnum
 from pathlib import Path
 from typing import Annotated, Final, TypeVar
 
-from compute.contributor.approval.parties import KnownParties, fingerprint_of, fingerprint_of_key
+from compute.contributor.approval.fingerprints import fingerprint_of_key
+from compute.contributor.approval.parties import KnownParties, fingerprint_of
 from compute.contributor.approval.request import Sentences, SiteRequest
 from compute.contributor.approval.standing import StandingRule, StandingRules
 from p2p_aios.codec import schema

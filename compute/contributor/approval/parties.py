@@ -6,12 +6,9 @@ hold all other masks, and see the sums of a single site. Or they could invent a 
 
 from collections.abc import Sequence
 from dataclasses import dataclass, replace
-from functools import lru_cache
-from struct import unpack
 from typing import Annotated, Protocol
 
-from cryptography.hazmat.primitives.kdf.scrypt import Scrypt
-
+from compute.contributor.approval.fingerprints import derive_fingerprint
 from compute.contributor.approval.request import RequestParty, SiteRequest
 from compute.contributor.orders import ProvenRecord
 from p2p_aios.codec import schema
@@ -21,7 +18,7 @@ from p2p_aios.ledger.membership.records import MEMBER_RECORDS, PRIVATE
 from p2p_aios.ledger.registry.records import VALIDATOR_INDEX
 from p2p_aios.ledger.table import Record, Table
 from p2p_aios.tables.names import fold_letters
-from p2p_aios.units import ZERO_HASH, Address, Hash
+from p2p_aios.units import Address, Hash
 
 Parties = Annotated[tuple[RequestParty, ...], Size(0, 1 << 16)]
 
@@ -57,9 +54,10 @@ class KnownParties:
 
     def is_confirmed(self, request: SiteRequest) -> bool:
         """Whether the owner has compared the key of its submitter, also as that of a partner."""
-        asker = request.submitter
-        is_given = asker.address in (request.site, *self.given)
-        return is_given or asker in (*self.partners, *self.confirmed_submitters)
+        return request.submitter.address == request.site or self.has_confirmed(request.submitter)
+
+    def has_confirmed(self, party: RequestParty) -> bool:
+        return party.address in self.given or party in (*self.partners, *self.confirmed_submitters)
 
     def unconfirmed(self, request: SiteRequest) -> list[RequestParty]:
         others = (site for site in request.sites if site.address not in (request.site, *self.given))
@@ -105,21 +103,10 @@ async def prove_circle(
     return RequestCircle(asker, tuple(named), is_private, standing)
 
 
-@lru_cache(maxsize=256)
 def fingerprint_of(chain_id: Hash, sites: Parties) -> str:
-    """128 bits as 8 groups of 5 digits, the same at each of these sites.
-
-    An operator could choose false keys for both ends of a call, and would find a collision in
-    2^64 attempts. scrypt makes each of them cost 32 MiB.
-    """
+    """It is the same at each of these sites."""
     listed = b"".join(sorted(map(schema.encode, sites)))
-    digest = Scrypt(b"aios partners" + chain_id, 16, n=1 << 15, r=8, p=1).derive(listed)
-    return " ".join(f"{group:05}" for group in unpack(">8H", digest))
-
-
-def fingerprint_of_key(address: Address) -> str:
-    """It depends on nothing that a node says, so its owner can read it out without trusting one."""
-    return fingerprint_of(ZERO_HASH, (RequestParty(address, ""),))
+    return derive_fingerprint(b"aios partners" + chain_id, listed)
 
 
 def _fold(party: RequestParty) -> str:

@@ -3,7 +3,8 @@
 import time
 
 from compute.contributor.approval.desk import ID_DIGITS, FiledRequest
-from compute.contributor.approval.parties import KnownParties, fingerprint_of, fingerprint_of_key
+from compute.contributor.approval.fingerprints import fingerprint_of_key
+from compute.contributor.approval.parties import KnownParties, fingerprint_of
 from p2p_aios.system.terminal import escape
 from p2p_aios.types.privacy import DELTA_ONE
 from p2p_aios.units import FIXED_ONE

@@ -13,14 +13,17 @@ from compute.contributor.data.origin import has_images
 from compute.features.cells import CellUnfit, read_texts
 from compute.images.folders import ImageListing, find_file, list_images, readable
 from compute.studies.fixed_files import FixedFile, spell_path, unspell_path
-from compute.studies.rows import FILE_COLUMN, LABEL_COLUMN, spell_level
+from compute.studies.rows import FILE_COLUMN, LABEL_COLUMN
 from p2p_aios.errors import Invalid
-from p2p_aios.tables.names import listed, quoted
+from p2p_aios.tables.names import listed
 from p2p_aios.tables.options import TableOptions
 from p2p_aios.tables.scanning import UntypedTable
+from p2p_aios.tables.texts import cell_texts
 from p2p_aios.units import Cid
 
 CLASSES_NAMED_MAX: Final = 200
+NAME_CHARS_MAX: Final = 400
+"""Longer than the name of any folder."""
 _SPLITS: Final = {"train", "training", "test", "testing", "val", "valid", "validation"}
 
 
@@ -83,8 +86,8 @@ class ImageSummary:
             self._folders = {os.path.commonpath([*self._folders, *folders])}
 
     def add_labels(self, labels: pa.ChunkedArray) -> None:
-        for entry in pc.value_counts(labels.drop_null()).to_pylist():
-            self._classes[spell_level(entry["values"])] += entry["counts"]
+        for entry in pc.value_counts(cell_texts(labels).drop_null()).to_pylist():
+            self._classes[entry["values"]] += entry["counts"]
 
     @property
     def folder(self) -> str:
@@ -94,7 +97,9 @@ class ImageSummary:
     def classes(self) -> str:
         """The largest first, because the disclosure rules may hide the smallest."""
         ranked = sorted(self._classes.items(), key=lambda item: (-item[1], item[0]))
-        named = [f"{quoted(name)} ({rows:,})" for name, rows in ranked[:CLASSES_NAMED_MAX]]
+        named = [
+            f"{name[:NAME_CHARS_MAX]!r} ({rows:,})" for name, rows in ranked[:CLASSES_NAMED_MAX]
+        ]
         if len(ranked) > CLASSES_NAMED_MAX:
             named.append(f"and {len(ranked) - CLASSES_NAMED_MAX:,} more")
         return ", ".join(named)

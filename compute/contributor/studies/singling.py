@@ -1,21 +1,24 @@
-"""Finds out, from a site's own rows, whether the cohort of a study could single out a person.
+"""Finds out, from a site's own rows, whether a study could single out a person.
 
 A researcher can fill a cohort with rows whose values are known, as in `cd4 in (300, 890) or
 age == 81`. It then passes every least size, and its result is an equation for the one other row.
 No such check is complete. What it finds is only for the owner.
 """
 
-from collections.abc import Callable, Iterable, Iterator
-from dataclasses import dataclass, replace
+from collections import Counter
+from collections.abc import Collection
+from dataclasses import dataclass
+from functools import partial
 from typing import Annotated, Final
 
 import numpy as np
-import numpy.typing as npt
 import pyarrow as pa
 import pyarrow.compute as pc
 
-from compute.contributor.studies.cells import join_tests
-from compute.studies.cohort import COHORT_BYTES_MAX, Cohort, CohortTerm, describe_cohort
+from compute.contributor.studies.cells import StudyCells
+from compute.contributor.studies.conditions import JudgedCondition, RowFlags, judge_condition
+from compute.studies.cohort import Cohort
+from compute.studies.rows import match_column
 from compute.studies.rules import DisclosureRules, strictest
 from p2p_aios.codec.limits import Size
 from p2p_aios.tables.dataset import DataText, DataTexts
@@ -24,29 +27,32 @@ from p2p_aios.tables.names import quoted
 FEW_VALUES: Final = 5
 CODES_MAX: Final = 10
 """A column with at most so many values has categories. Choosing some of them is ordinary."""
-PARTS_NAMED_MAX: Final = 3
-
-RowMask = npt.NDArray[np.bool_]
+FINDINGS_NAMED_MAX: Final = 3
 
 
 @dataclass(frozen=True, slots=True)
-class PartEffect:
-    """What one part of a condition does to the site's complete rows."""
+class CountedRows:
+    """Rows of the site that a study sets apart."""
 
-    text: DataText
-    widens: bool
-    """Whether it adds rows, as a part of `or` does. Otherwise it removes rows."""
-    in_context: int
-    """The rows that it adds or removes, given the rest of the condition."""
-    alone: int
-    """The rows that it would add or remove without the rest."""
+    what: DataText
+    """The beginning of a sentence, which their number ends."""
+    count: int
+    are_added: bool = False
+    """Whether a part of `or` adds them to the cohort."""
+
+    def are_few(self, rules: DisclosureRules) -> bool:
+        if self.are_added:  # None counts, too: an approval would tell that nobody matches.
+            return self.count < rules.cohort_min
+        return 0 < self.count < rules.cell_min
 
 
 @dataclass(frozen=True, slots=True)
 class CohortCounts:
-    parts: Annotated[tuple[PartEffect, ...], Size(0, COHORT_BYTES_MAX)]
-    narrowed: DataTexts
-    """The analysed columns that have many values in the table, but few in the cohort."""
+    """They hold under any rules, which may change while a study waits."""
+
+    rows: Annotated[tuple[CountedRows, ...], Size(0, 1 << 20)] = ()
+    narrowed: DataTexts = ()
+    """The analysed columns of which the cohort leaves few values."""
 
 
 def find_singling(rows: int, counts: CohortCounts | None, rules: DisclosureRules) -> list[str]:
@@ -54,132 +60,115 @@ def find_singling(rows: int, counts: CohortCounts | None, rules: DisclosureRules
 
     counts: None if an earlier version of the program has copied the rows.
     """
-    least = strictest([rules]).cohort_min
-    if rows < least:
+    rules = strictest([rules])
+    if rows < rules.cohort_min:
         return [
             f"this site has {_spell_rows(rows)} in the study, fewer than its least cohort of "
-            f"{least}, so the totals may show its single people, or the figures of another site"
+            f"{rules.cohort_min}, so the totals may show its single people, or the figures of "
+            "another site"
         ]
     if counts is None:
         return ["its rows were copied before an upgrade, so its cohort has not been checked"]
-    concerns = [text for part in counts.parts if (text := _judge(part, least, rules.cell_min))]
-    concerns = list(dict.fromkeys(concerns))[:PARTS_NAMED_MAX]
-    for column in counts.narrowed:
-        concerns.append(
-            f"the cohort narrows the analysed column {quoted(column)} to {FEW_VALUES} values or "
-            "fewer, so the result may show the value of a single person"
-        )
-    return concerns
-
-
-def _judge(part: PartEffect, cohort_min: int, cell_min: int) -> str:
-    """A part that adds no row counts, too. Otherwise an approval would tell that nobody matches."""
-    if part.widens and part.in_context < cohort_min:
-        effect = f"adds {_spell_rows(part.in_context)}"
-    elif not part.widens and 0 < part.in_context < cell_min:
-        effect = f"removes {_spell_rows(part.in_context)}"
-    elif not part.widens and 0 < part.alone < cell_min:
-        effect = f"removes {_spell_rows(part.alone)}"
-    else:
-        return ""
-    return f"the condition [{part.text}] {effect} here, so the result may show single people"
+    findings = [
+        f"the cohort narrows the analysed column {quoted(column)} to {FEW_VALUES} values or fewer"
+        for column in counts.narrowed
+    ]
+    for counted in counts.rows:
+        if counted.are_few(rules):
+            findings.append(f"{counted.what} {_spell_rows(counted.count)}")
+    named = list(dict.fromkeys(findings))[:FINDINGS_NAMED_MAX]
+    return [f"at this site, {finding}, so the study may show single people" for finding in named]
 
 
 def _spell_rows(count: int) -> str:
     return {0: "no row", 1: "only 1 row"}.get(count, f"only {count:,} rows")
 
 
-@dataclass(frozen=True, slots=True)
-class _Condition:
-    """A cohort's condition, or a part of it, with its value for each row."""
-
-    terms: tuple[CohortTerm, ...]
-    values: pa.ChunkedArray
-    """True, false, or null for unknown."""
-    parts: tuple["_Condition", ...] = ()
-
-    def holds(self, is_negated: bool) -> RowMask:
-        values = pc.invert(self.values) if is_negated else self.values
-        return np.asarray(values.fill_null(False).to_numpy(), bool)
-
-    def describe(self, is_negated: bool) -> str:
-        return describe_cohort(
-            Cohort((*self.terms, CohortTerm("not")) if is_negated else self.terms)
-        )
-
-
 class CohortCounter:
-    """Makes the `CohortCounts` of a table that comes in parts."""
+    """Applies a cohort to a table that comes in parts, and makes its `CohortCounts`.
 
-    def __init__(self, cohort: Cohort, numbers: Iterable[str]) -> None:
-        """numbers: the columns of numbers that the cohort tests and that the study analyses."""
-        self._cohort = cohort
-        self._effects: list[PartEffect] = []
-        self._in_table: dict[str, set[float]] = {name: set() for name in numbers}
-        self._in_cohort: dict[str, set[float]] = {name: set() for name in self._in_table}
-
-    def add(
-        self, rows: pa.Table, test: Callable[[CohortTerm], pa.ChunkedArray], is_complete: RowMask
-    ) -> None:
-        """rows: normalised. test: the value of one test for each of them."""
-        if not self._cohort.terms:
-            return
-        whole = self._cohort.fold(lambda term: _Condition((term,), test(term)), _join)
-        effects = _find_effects(whole, is_complete)
-        for place, earlier in enumerate(self._effects):
-            in_context = effects[place].in_context + earlier.in_context
-            alone = effects[place].alone + earlier.alone
-            effects[place] = replace(earlier, in_context=in_context, alone=alone)
-        self._effects = effects
-        is_used = whole.holds(is_negated=False) & is_complete
-        for name in self._in_table:
-            self._in_table[name] |= _some_values(rows[name])
-            self._in_cohort[name] |= _some_values(rows[name].filter(is_used))
-
-    def finish(self) -> CohortCounts:
-        narrowed = tuple(
-            name
-            for name, values in self._in_table.items()
-            if len(values) > CODES_MAX and 0 < len(self._in_cohort[name]) <= FEW_VALUES
-        )
-        return CohortCounts(tuple(self._effects), narrowed)
-
-
-def _join(joint: str, parts: list[_Condition]) -> _Condition:
-    terms = (*(term for part in parts for term in part.terms), CohortTerm(joint))
-    return _Condition(terms, join_tests(joint, [part.values for part in parts]), tuple(parts))
-
-
-def _find_effects(whole: _Condition, is_complete: RowMask) -> list[PartEffect]:
-    """Of all parts of a condition, always in the same order.
-
-    What the whole of it removes shows only beside a study of all rows, which the memory of used
-    rows notices.
+    It counts only complete rows. The memory of used rows looks after the others.
     """
 
-    def visit(
-        condition: _Condition, is_negated: bool, widens: bool, decided: RowMask
-    ) -> Iterator[PartEffect]:
-        """decided: the rows whose place in the cohort depends on this condition."""
-        joint = condition.terms[-1].operator
-        if joint == "not":
-            yield from visit(condition.parts[0], not is_negated, widens, decided)
-            return
-        if condition.parts:
-            are_widening = joint == ("and" if is_negated else "or")  # by De Morgan's laws
-            for part, other in zip(condition.parts, reversed(condition.parts), strict=True):
-                other_holds = other.holds(is_negated)
-                is_open = ~other_holds if are_widening else other_holds
-                yield from visit(part, is_negated, are_widening, decided & is_open)
-        holds = condition.holds(is_negated)
-        affected = is_complete & (holds if widens else ~holds)
-        in_context, alone = int((affected & decided).sum()), int(affected.sum())
-        yield PartEffect(condition.describe(is_negated), widens, in_context, alone)
+    def __init__(
+        self, cohort: Cohort, cells: StudyCells, analysed: Collection[str], *, counts_gaps: bool
+    ) -> None:
+        """analysed: as the table spells them. counts_gaps: each has its own rows with a value."""
+        self._cohort, self._cells = cohort, cells
+        self._filled = dict.fromkeys(analysed if counts_gaps else (), 0)
+        tested = [name for name in map(self._own_name, cohort.columns) if name in analysed]
+        self._in_table = {name: Counter[object]() for name in tested}
+        self._in_cohort = {name: Counter[object]() for name in tested}
+        self._in_unions: set[str] = set()
+        """The columns that a part of `or` tests."""
+        self._effects = Counter[tuple[int, str, bool]]()
+        """Rows by the place of a part, the words for its effect, and whether it adds them."""
+        self._listed: dict[tuple[int, str], Counter[object]] = {}
+        """For each test with `in`, by its place and text: the rows of each of its values."""
 
-    *of_parts, _ = visit(whole, is_negated=False, widens=False, decided=is_complete)
-    return of_parts
+    def select(self, rows: pa.Table, is_complete: RowFlags) -> RowFlags:
+        """For each of these normalised rows, whether it is in the cohort."""
+        is_selected = np.ones(len(rows), bool)
+        if self._cohort.terms:
+            whole = judge_condition(self._cohort, partial(self._cells.test, rows))
+            is_selected = whole.holds()
+            self._count_parts(whole, rows, is_complete)
+        is_used = is_selected & is_complete
+        for name in self._filled:
+            self._filled[name] += int((rows[name].is_valid().to_numpy() & is_used).sum())
+        for name in self._in_table:
+            _count_first_values(self._in_table[name], rows[name])
+            _count_first_values(self._in_cohort[name], rows[name].filter(is_used))
+        return is_selected
+
+    def finish(self) -> CohortCounts:
+        counted = [CountedRows(what, rows, adds) for (_, what, adds), rows in self._effects.items()]
+        for (_, text), values in self._listed.items():
+            counted.append(CountedRows(f"a value of [{text}] has", min(values.values(), default=0)))
+        for name, rows in self._filled.items():
+            counted.append(CountedRows(f"column {quoted(name)} is filled in", rows))
+        narrowed = []
+        for name, values in self._in_cohort.items():
+            if not 0 < len(values) <= FEW_VALUES:
+                continue
+            is_number = self._cells.kinds[name] == "number"
+            is_measured = is_number and len(self._in_table[name]) > CODES_MAX
+            if is_measured or (name in self._in_unions and len(values) == 1):
+                narrowed.append(name)
+            elif name in self._in_unions:
+                what = f"a value of the analysed column {quoted(name)} is left with"
+                counted.append(CountedRows(what, min(values.values())))
+        return CohortCounts(tuple(counted), tuple(narrowed))
+
+    def _count_parts(self, whole: JudgedCondition, rows: pa.Table, is_complete: RowFlags) -> None:
+        for place, part in enumerate(whole.walk()):
+            holds, is_counted = part.condition.holds(part.is_negated), part.decided & is_complete
+            if part.widens:
+                what = f"the condition [{part.text}] adds"
+                self._effects[place, what, True] += int((holds & is_counted).sum())
+                self._in_unions.update(map(self._own_name, Cohort(part.condition.terms).columns))
+            else:
+                what = f"the condition [{part.text}] removes"
+                self._effects[place, what, False] += int((~holds & is_counted).sum())
+                # A part that is written twice removes nothing beside its copy.
+                what = f"the condition [{part.text}] alone removes"
+                self._effects[place, what, False] += int((~holds & is_complete).sum())
+            if len((test := part.condition.terms[-1]).values) > 1:
+                matches = part.condition.holds() & is_complete
+                values = self._listed.setdefault((place, part.text), Counter())
+                _count_values(values, rows[self._own_name(test.column)].filter(matches))
+
+    def _own_name(self, column: str) -> str:
+        return match_column(column, self._cells.kinds)
 
 
-def _some_values(column: pa.ChunkedArray) -> set[float]:
-    """Enough of its distinct values to tell whether they are many."""
-    return set(pc.unique(column.drop_null())[: CODES_MAX + 1].to_pylist())
+def _count_values(counts: Counter[object], column: pa.ChunkedArray) -> None:
+    for entry in pc.value_counts(column.drop_null()).to_pylist():
+        counts[entry["values"]] += entry["counts"]
+
+
+def _count_first_values(counts: Counter[object], column: pa.ChunkedArray) -> None:
+    """It stops once the values are known to be many."""
+    if len(counts) <= CODES_MAX:
+        first = pc.unique(column.drop_null())[: CODES_MAX + 1]
+        _count_values(counts, column.filter(pc.is_in(column, first)))

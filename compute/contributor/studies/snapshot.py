@@ -7,7 +7,6 @@ import logging
 from collections.abc import Callable, Iterator, Sequence
 from contextlib import ExitStack, contextmanager, nullcontext, suppress
 from dataclasses import dataclass
-from functools import partial
 from pathlib import Path
 from shutil import rmtree
 from typing import Annotated, Final, cast
@@ -27,8 +26,9 @@ from compute.contributor.studies.chunks import (
     rows_lost,
     sort_descending,
 )
+from compute.contributor.studies.conditions import RowFlags
 from compute.contributor.studies.images import ImageSummary, fix_files, open_folder
-from compute.contributor.studies.singling import CohortCounter, CohortCounts, RowMask, find_singling
+from compute.contributor.studies.singling import CohortCounter, CohortCounts, find_singling
 from compute.contributor.studies.source import list_offered, open_source
 from compute.contributor.studies.used_rows import RowSketcher, RowUse, UsedRows
 from compute.contributor.studies.written import judge_cells, read_written_cells
@@ -89,8 +89,8 @@ class RowSnapshot:
 
     def concerns(self, rules: DisclosureRules) -> list[str]:
         counts = self.manifest.cohort
-        if self.use.selection == sha256(schema.encode(Cohort())):  # all rows
-            counts = CohortCounts((), ())
+        if counts is None and self.use.selection == sha256(schema.encode(Cohort())):
+            counts = CohortCounts()  # An earlier version has copied all rows.
         return find_singling(self.use.count, counts, rules)
 
     @property
@@ -224,9 +224,8 @@ class _RowSelection:
             name: self.cells.kinds.get(own, "absent") for name, own in self._names.items()
         }
         self._count = self._incomplete = 0
-        tested = {match_column(name, self._offered) for name in cohort.columns}
-        numbers = [own for name, own in self._names.items() if self.kinds[name] == "number"]
-        self._counter = CohortCounter(cohort, [own for own in numbers if own in tested])
+        analysed = [own for name, own in self._names.items() if self.kinds[name] != "absent"]
+        self._counter = CohortCounter(cohort, self.cells, analysed, counts_gaps=not needs.complete)
         self._images = ImageSummary(origin.place)
 
     def write(self, folder: Path, memory: UsedRows) -> SnapshotManifest:
@@ -263,18 +262,17 @@ class _RowSelection:
                 name: pa.nulls(len(rows)) if self.kinds[name] == "absent" else source[own]
                 for name, own in self._names.items()
             }
-            is_selected = self.cells.select(self._cohort, rows).to_numpy()
             is_complete = self._find_complete(source)
+            is_selected = self._counter.select(rows, is_complete)
             is_used = is_selected & is_complete
             self._count += int(is_used.sum())
             self._incomplete += int(is_selected.sum() - is_used.sum())
-            self._counter.add(rows, partial(self.cells.test, rows), is_complete)
             for used, cohort in zip(of_used, of_cohort, strict=True):
                 hashes = used.hash_rows(rows)
                 used.add(hashes, is_used)
                 cohort.add(hashes, is_selected)
             if label is not None:
-                self._images.add_labels(rows[label].filter(is_used))
+                self._images.add_labels(source[label].filter(is_used))
             part, images = pa.table(columns).filter(is_used), self._needs.images
             if images and self.kinds[images] != "absent":
                 files = fix_files(part[images], self._origin.place)
@@ -282,7 +280,7 @@ class _RowSelection:
                 part = part.set_column(part.column_names.index(images), images, files)
             yield part
 
-    def _find_complete(self, source: pa.Table) -> RowMask:
+    def _find_complete(self, source: pa.Table) -> RowFlags:
         is_complete = np.ones(len(source), bool)
         for name in self._needs.complete:
             own = self._names.get(name) or match_column(name, self._offered)

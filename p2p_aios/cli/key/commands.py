@@ -99,7 +99,7 @@ def show(name: NameArgument = "default") -> None:
     \b
     aios key show alice
     """
-    from compute.contributor.approval.parties import fingerprint_of_key
+    from compute.contributor.approval.fingerprints import fingerprint_of_key
 
     public = key_public(name)
     emit_fields(

@@ -14,7 +14,8 @@ from typing import Annotated, Any, Final
 import typer
 
 from compute.contributor.approval.desk import FiledRequest, RequestDesk
-from compute.contributor.approval.parties import fingerprint_of, fingerprint_of_key
+from compute.contributor.approval.fingerprints import fingerprint_of_key
+from compute.contributor.approval.parties import fingerprint_of
 from compute.contributor.approval.request import STUDY_TRAIN, RequestParty
 from compute.contributor.approval.standing import USES_MAX, StandingRule
 from compute.contributor.approval.wording import describe_filed
@@ -216,7 +217,7 @@ def _warn_of_unconfirmed(desk: RequestDesk, submitters: Sequence[RequestParty]) 
     """The key of a name comes from a node, whose operator can invent a researcher."""
     known = desk.known()
     for party in submitters:
-        if party.name and party not in (*known.partners, *known.confirmed_submitters):
+        if party.name and not known.has_confirmed(party):
             warn(
                 f"you have not confirmed {escape(party.name)}. Call them: `aios key show` must "
                 "give them this fingerprint, or else remove the rule:",

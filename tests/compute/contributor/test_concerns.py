@@ -1,5 +1,6 @@
 """No standing rule approves a study that plainly asks for one person. Ordinary ones it does."""
 
+import re
 from dataclasses import replace
 from random import Random
 
@@ -56,7 +57,10 @@ def mean_of(sites, where, column="cd4"):
         ("cd4 in (187, 300, 890)", "narrows the analysed column 'cd4'"),
         ("cd4 <= 300", "narrows the analysed column 'cd4'"),
         ("sex == 'f' and not age == 81", "[not age == 81] removes only 1 row"),
-        ("sex == 'f' and age != 81 and age != 81", "removes only 1 row"),
+        ("sex == 'f' and age != 81 and age != 81", "alone removes only 1 row"),
+        ("age != 81", "[not age == 81] removes only 1 row"),
+        ("age in (30, 81)", "a value of [age in (30, 81)] has only 1 row"),
+        ("age not in (30, 81)", "a value of [not age in (30, 81)] has only 1 row"),
     ],
 )
 def test_a_cohort_that_can_single_out_a_person_waits(sites, where, said):
@@ -73,6 +77,7 @@ def test_a_cohort_that_can_single_out_a_person_waits(sites, where, said):
         "age >= 65 and sex == 'f'",
         "cd4 < 500",
         "hiv == 1",
+        "age in (30, 31, 99)",
         "not (age < 40 or bmi > 30)",
         "age > 70 or bmi > 30",
         "cd4 is not missing",
@@ -86,13 +91,34 @@ def test_a_rule_approves_an_ordinary_cohort(sites, frames, where):
     assert all(site.desk.latest(attempt.id).decisions[0].by.startswith("rule") for site in sites)
 
 
-def test_a_cohort_of_all_but_one_waits_only_beside_a_study_of_all(sites):
-    assert mean_of(sites, "age != 81").result
-    assert "differ from those of study" in mean_of(sites, None).concerns[EAST]
+@pytest.mark.parametrize(
+    ("hiv", "said"),
+    [(0, "narrows the analysed column 'hiv'"), (1, "'hiv' is left with only 1 row")],
+)
+def test_known_categories_hide_no_person_although_each_part_adds_many_rows(
+    tmp_path, frames, hiv, said
+):
+    frames[0].loc[frames[0].zip == 1001, "age"] = 30
+    frames[0].loc[0, ["age", "hiv"]] = 55, hiv
+    where = (
+        "(age == 55 or (hiv == 0 and sex == 'm')) and (zip == 1001 or (hiv == 0 and sex == 'f'))"
+    )
+    frames[0].loc[2:200, "zip"] = 1001
+    frames[0].loc[2:200, "age"] = 30
+    assert said in mean_of(open_sites(tmp_path, frames), where, "hiv").concerns[EAST]
+
+
+def test_a_described_column_with_a_single_value_at_a_site_waits(tmp_path, frames):
+    frames[0]["psa"], frames[1]["psa"], frames[2]["psa"] = None, None, 1.5
+    frames[0].loc[0, "psa"] = 7.25
+    concerns = ask(open_sites(tmp_path, frames), "describe", columns=["psa", "age"]).concerns
+    assert list(concerns) == [EAST]
+    assert "column 'psa' is filled in only 1 row" in concerns[EAST]
 
 
 def test_choosing_categories_of_an_analysed_column_is_ordinary(sites):
     assert ask(sites, "describe", "hiv == 1 and sex == 'f'", columns=["hiv", "sex"]).result
+    assert ask(sites, "describe", "hiv == 1 or sex == 'f'", columns=["hiv", "sex"]).result
 
 
 @pytest.mark.parametrize("guess", [0, 1])
@@ -184,12 +210,13 @@ def test_each_part_is_counted_as_its_text_selects(tmp_path, seed):
     frame = pd.DataFrame(np.where(cells == 6, np.nan, cells), columns=list("abc")).assign(n=1)
     frame.to_csv(file := tmp_path / "cells.csv", index=False)
     where = draw_condition(Random(seed), 3)
-    whole = snap(file, f"n == 1 and {where}")
-    parts = whole.manifest.cohort.parts
-    assert parts[-1].in_context == 200 - whole.use.count
-    for part in parts:
-        selected = snap(file, part.text).use.count
-        assert part.in_context <= part.alone == (selected if part.widens else 200 - selected)
+    counts = snap(file, where, RowNeeds(("n",), ("n",))).manifest.cohort.rows
+    assert counts[-2].count == 200 - snap(file, where).use.count, "the whole condition"
+    for counted in counts:
+        text, effect = re.fullmatch(r"the condition \[(.*)\] (.*)", counted.what).groups()
+        selected = snap(file, text).use.count
+        assert counted.count <= (selected if effect == "adds" else 200 - selected)
+        assert effect != "alone removes" or counted.count == 200 - selected
 
 
 def test_the_counts_cover_all_parts_of_a_large_table(tmp_path):
@@ -198,8 +225,8 @@ def test_the_counts_cover_all_parts_of_a_large_table(tmp_path):
         file := tmp_path / "large.parquet", row_group_size=50_000
     )
     counts = snap(file, f"odd == 1 or n in (0, {rows - 2})").manifest.cohort
-    assert [part.in_context for part in counts.parts] == [rows // 2, 2]
-    assert "adds only 2 rows" in find_singling(rows // 2, counts, ALL.rules)[0]
+    assert [it.count for it in counts.rows if it.are_added] == [rows // 2, 2]
+    assert "adds only 2 rows" in " ".join(find_singling(rows // 2, counts, ALL.rules))
 
 
 async def test_on_a_chain_the_owner_decides_and_only_then_the_site_joins(clinics):  # noqa: F811

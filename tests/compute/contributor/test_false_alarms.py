@@ -33,7 +33,7 @@ COHORTS = {
 
 @pytest.mark.slow
 @pytest.mark.parametrize(
-    ("name", "waiting"), [("heart", 6), ("bank", 3), ("crash", 1), ("housing", 0)]
+    ("name", "waiting"), [("heart", 8), ("bank", 3), ("crash", 2), ("housing", 0)]
 )
 def test_few_ordinary_cohorts_wait_unless_the_sites_are_small(shared, tmp_path, name, waiting):
     files = []

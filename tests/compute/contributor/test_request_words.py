@@ -55,7 +55,7 @@ def test_a_site_that_allows_figures_of_its_own_is_told_so(tmp_path):
 
 def test_a_request_names_the_folder_and_its_classes(tmp_path):
     (farm,) = write_farms(tmp_path, 12, lambda *_: "farm")
-    (farm / "red").rename(farm / "Patient\x1b[2J 17")
+    (farm / "red").rename(farm / f"{'Scan ' * 20}of patient\x1b[2J 17")
     (farm / "green" / "0.png").unlink()
     site = open_site(tmp_path, NAMES[0], farm, rule=None)
     lines = lines_of(site, ask([site], "describe", "label != 'blue'"))
@@ -68,10 +68,10 @@ def test_a_request_names_the_folder_and_its_classes(tmp_path):
 def test_a_table_of_paths_names_the_folder_that_has_them_all(tmp_path):
     write_farms(tmp_path / "scans", 2, lambda *_: "2026")
     paths = sorted(str(path.relative_to(tmp_path)) for path in tmp_path.rglob("*.png"))
-    frame = pd.DataFrame({"path": paths, "ill": [1, 1, 0, 0, 0, None]})
+    frame = pd.DataFrame({"path": paths, "ill": ["yes", "yes", "no", "no", "no", None]})
     frame.to_csv(tmp_path / "scans.csv", index=False)
     data = snap(tmp_path / "scans.csv", needs=IMAGES).manifest.data
-    assert (data.folder, data.classes) == (str(tmp_path / "scans" / "2026"), "'0' (3), '1' (2)")
+    assert (data.folder, data.classes) == (str(tmp_path / "scans" / "2026"), "'no' (3), 'yes' (2)")
 
 
 def test_a_folder_for_each_patient_gives_a_list_that_ends(tmp_path):

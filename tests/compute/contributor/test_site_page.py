@@ -9,7 +9,8 @@ import trio
 import typer
 
 from compute.contributor.approval.desk import RequestDesk
-from compute.contributor.approval.parties import fingerprint_of, fingerprint_of_key
+from compute.contributor.approval.fingerprints import fingerprint_of_key
+from compute.contributor.approval.parties import fingerprint_of
 from compute.contributor.approval.request import RequestParty, SiteRequest, UsedData
 from compute.contributor.data.origin import DataOrigin, TableUse
 from compute.contributor.log.page import LINK, find_link, serve_page
