@@ -1,0 +1,130 @@
+"""A private network that a release has left in the middle of its work goes on with today's program.
+
+Its node and its three sites are real processes. The tests share them, and pass in any order.
+"""
+
+from contextlib import ExitStack
+from pathlib import Path
+
+import pytest
+
+from tests.releases.packing import missing
+from tests.releases.studied import network
+from tests.releases.studied.network import (
+    BATCH,
+    EAST,
+    FOUNDER,
+    OPEN_STEP,
+    QUESTIONS,
+    RESEARCHER,
+    SITES,
+    aios,
+    collect,
+    find_request,
+    has_ended,
+    submit,
+    succeeds,
+    wait_for,
+)
+
+pytestmark = [pytest.mark.slow, pytest.mark.xdist_group("stored network")]
+
+
+@pytest.fixture(scope="module", params=network.RELEASES)
+def said(request, tmp_path_factory):
+    """With `thawed`: what today's commands print before a site runs."""
+    with ExitStack() as stack:
+        said = stack.enter_context(network.unpacked(request.param, tmp_path_factory.mktemp("net")))
+        stack.enter_context(network.running_node())
+        thawed = network.read_sites()
+        thawed["open"] = aios(RESEARCHER, f"study show {said['studies']['open']}")
+        thawed["jobs"] = aios(RESEARCHER, "job list")
+        stack.enter_context(network.running_sites(*SITES))
+        yield said | {"thawed": thawed}
+
+
+def test_the_archives_are_there():
+    assert "4e71361" in network.RELEASES
+
+
+def test_rules_requests_and_logs_are_listed_as_they_were(said):
+    """With their ids. A request that waits may be filed anew once its site runs."""
+    assert missing(said["printed"], said["thawed"]) == []
+    filed = {it["work"]: it for it in said["thawed"][EAST]["requests --all"]}
+    deciders = {
+        name: (filed[study]["status"], *(it["by"].split()[0] for it in filed[study]["decisions"]))
+        for name, study in said["studies"].items()
+    }
+    assert deciders == {
+        "by a person": ("approved", "user"),
+        "by a rule": ("approved", "rule"),
+        "rejected": ("rejected", "user"),
+        "waiting": ("waiting",),
+        "open": ("approved", "user"),
+    }
+
+
+@pytest.mark.usefixtures("said")
+def test_the_invitation_works_once():
+    aios("ministry", f"init --invite {network.INVITATION}")
+    members = {it["name"]: it["roles"] for it in aios("ministry", "network members")["named"]}
+    assert members["ministry"] == ["auditor"]
+    assert not succeeds("latecomer", f"init --invite {network.INVITATION}")
+
+
+def test_the_open_study_ends_with_the_right_result_and_needs_no_further_approval(said):
+    before = said["thawed"]["open"]
+    assert (before["record"]["step"], len(before["awaited"])) == (OPEN_STEP, 1)
+    assert collect(said["studies"]["open"], "repeated") == said["results"]["odds"]
+    for folder in ("repeated", "odds", "cohort"):
+        assert aios(RESEARCHER, f"verify study {folder}")["verified"]
+
+
+def test_the_open_batch_ends_and_pays_no_part_twice(said):
+    assert len(said["thawed"]["jobs"]) == 2
+    summary = aios(RESEARCHER, f"{BATCH} -o open.csv")
+    assert (summary["parts"], summary["audited_parts"], summary["repeated_parts"]) == (5, 5, 0)
+    assert Path("open.csv").read_text() == Path("done.csv").read_text()
+    for output in ("open.csv", "done.csv"):
+        assert aios(RESEARCHER, f"verify job {output} --all")["verified"]
+
+
+def test_the_rule_approves_an_ordinary_request(said):
+    study = submit(QUESTIONS["by a rule"])
+    assert collect(study, "again") == said["results"]["cohort"]
+    for site in SITES:
+        (decision,) = find_request(site, study)["decisions"]
+        assert decision["by"].startswith(f"rule {said['printed'][site]['rules'][0]['id']}")
+
+
+def test_the_memory_of_used_rows_raises_its_concern(said):
+    """The rule covers this study, but its cohort has a few rows less than an earlier one."""
+    study = submit(QUESTIONS["by a rule"].replace("30", "32"))
+    for site in SITES:
+        request = find_request(site, study)
+        assert request["status"] == "waiting"
+        assert said["studies"]["by a rule"][:8] in request["concerns"]
+    aios(RESEARCHER, f"study cancel {study}")
+
+
+def test_the_waiting_study_ends_after_its_approval(said):
+    study = said["studies"]["waiting"]
+
+    def is_approved_and_over() -> bool:
+        for site in SITES:
+            if (request := find_request(site, study))["status"] == "waiting":
+                succeeds(site, f"worker approve {request['id']}")  # it may just be filed anew
+        return has_ended(study)
+
+    assert not has_ended(study)
+    wait_for(is_approved_and_over)
+    assert collect(study, "grades")["facts"]["rows"] == 360
+
+
+def test_the_logs_agree_with_the_chain_which_replays(said):
+    wait_for(lambda: has_ended(said["studies"]["open"]))
+    for site in SITES:
+        check = aios(site, "worker log --check")["check"]
+        assert check["is_complete"], check
+        assert check["studies"]["confirmed"] >= 3
+    assert aios(FOUNDER, "db replay --config node/node.toml")["verdict"] == "same"

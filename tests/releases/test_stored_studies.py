@@ -1,0 +1,66 @@
+"""The folders of each release's studies, its batches and their receipts are still true."""
+
+import json
+from pathlib import Path
+
+import pytest
+
+from p2p_aios import study
+from tests.releases.packing import missing
+from tests.releases.studied.results import RELEASES, unpacked
+from tests.releases.surface.lock import parse_lock
+from tests.releases.trained.user import aios
+from tests.releases.trained.uses import run_command
+
+pytestmark = pytest.mark.xdist_group("stored studies")
+
+STUDIES = {
+    **{kind: kind for kind in ("describe", "regress", "survival", "score", "flower")},
+    **dict.fromkeys(("trees", "linear"), "train"),
+    "private": "train-private",
+    "head": "train-head",
+    "network": "fedavg",
+}
+"""The kind of each folder."""
+SENTENCES = ("unchecked", "figures", "warnings")
+"""Fields for people, whose words may change."""
+
+
+@pytest.fixture(scope="module", params=RELEASES)
+def said(request, tmp_path_factory):
+    with unpacked(request.param, tmp_path_factory.mktemp("studies")) as said:
+        yield said
+
+
+def test_there_is_a_folder_of_each_kind(said):
+    lock = parse_lock(Path(__file__).with_name("surface-4e71361.txt").read_text())
+    kinds = {version.split()[0] for version in lock.sections["stored algorithms of studies"]}
+    assert set(STUDIES.values()) == kinds
+    assert said["commands"].keys() == {*STUDIES, "adapted", "batches"}
+
+
+def test_the_archives_are_there():
+    assert "4e71361" in RELEASES
+
+
+@pytest.mark.parametrize("name", [*STUDIES, "adapted", "batches"])
+def test_the_commands_verify_and_predict_as_they_did(said, name):
+    """With its key, each step of a study is repeated, and must give the sites' commitments."""
+    for line, then in said["commands"][name].items():
+        lasting = {field: then["said"][field] for field in then["said"] if field not in SENTENCES}
+        now = run_command(line)
+        assert missing(then | {"said": lasting}, now) == [], (f"aios {line}", now["said"])
+        assert "--key-file" not in line or now["said"]["steps"] > 0
+
+
+@pytest.mark.usefixtures("said")
+def test_a_program_verifies_a_folder():
+    assert study.verify("models/regress", key_file="keys/regress").steps > 0
+
+
+def test_each_answer_is_calculated_again(said):
+    assert said["answers"]
+    for kind, answer in said["answers"].items():
+        Path("answer.json").write_text(json.dumps(answer["body"]))
+        verdict = aios(f"verify answer answer.json --recompute --model {answer['model']}")
+        assert (verdict["verified"], verdict["recomputed"]) == (True, True), kind
