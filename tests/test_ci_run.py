@@ -60,11 +60,12 @@ def commit(checkout: Path, readme: str) -> None:
 
 
 def ci(
-    checkout: Path, *options: str, shared: str | None = None, installs: bool = False
+    checkout: Path, *options: str, shared: str | None = None, installs: bool = False, **variables
 ) -> subprocess.CompletedProcess[str]:
     ours = ("AIOS_", "PYTEST_")
     environment = {name: value for name, value in os.environ.items() if not name.startswith(ours)}
     environment |= {"TMPDIR": str(checkout.parent), "CI": "true" if installs else "false"}
+    environment |= variables
     if shared is not None:
         environment["AIOS_SHARED"] = shared
     return subprocess.run(
@@ -328,6 +329,7 @@ def test_only_a_whole_run_that_passes_offers_its_commit(checkout: Path) -> None:
     assert git(checkout, "status", "--porcelain") == ""
     assert offer not in ci(checkout, "--all").stderr
     assert offer not in ci(checkout, installs=True).stderr
+    assert offer not in ci(checkout, "--all", installs=True, PYTEST_ADDOPTS="-k few").stderr
     commit(checkout, README.format("false # pytest"))
     assert "> .ci/passed" not in ci(checkout, "--all", installs=True).stderr
 
