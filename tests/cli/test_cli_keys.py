@@ -378,3 +378,14 @@ def test_a_founder_whose_key_is_in_the_node_folder_lacks_none(tmp_path):
     for mode, state in ((0o600, "ok"), (0o644, "fault")):
         key.chmod(mode)
         assert states(check_keys(tmp_path / "keys", str(key))) == [state]
+
+
+def test_an_invited_researcher_reads_the_fingerprint_of_the_key_that_signs(run, home):
+    run("key", "new", "university", "--no-passphrase")
+    own = run("key", "show", "university", "--json").json
+    write_profile(home, "invited", Profile("http://127.0.0.1:9", "university"), is_default=True)
+    assert run("key", "show", "--json").json == own
+    run("key", "new", "default", "--no-passphrase")
+    shown = run("key", "show")
+    assert own["fingerprint"] not in shown.out
+    assert "aios key show university" in shown.err

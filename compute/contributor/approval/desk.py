@@ -16,7 +16,7 @@ from typing import Annotated, Final, TypeVar
 
 from compute.contributor.approval.fingerprints import fingerprint_of_key
 from compute.contributor.approval.parties import KnownParties, fingerprint_of
-from compute.contributor.approval.request import Sentences, SiteRequest
+from compute.contributor.approval.request import RequestParty, Sentences, SiteRequest
 from compute.contributor.approval.standing import StandingRule, StandingRules
 from p2p_aios.codec import schema
 from p2p_aios.codec.limits import Size
@@ -167,12 +167,17 @@ class RequestDesk:
         self, id: str, by: str, fingerprint: str | None = None, of_submitter: str | None = None
     ) -> FiledRequest:
         """The fingerprints are those that the owner has heard from the partners and the submitter.
+        That of the submitter can also come after the approval.
 
         Also raises Invalid: `request_changed`, `partners_unconfirmed`, `fingerprint_differs`.
         """
         with self._locked():
-            filed = _require_status(self.find(id), "waiting")
+            filed = self.find(id)
             request = filed.request
+            if filed.status == "approved" and of_submitter is not None:
+                self._confirm(request.submitter, of_submitter)
+                return filed
+            _require_status(filed, "waiting")
             if not filed.is_shown and not _begins(request.digest, id):
                 why = "the request has changed; read it again with `aios worker requests`"
                 raise Invalid("request_changed", why)
@@ -183,9 +188,7 @@ class RequestDesk:
                 why += f'request by telephone, then `aios worker approve {id} --fingerprint "..."`'
                 raise Invalid("partners_unconfirmed", why)
             if of_submitter is not None:
-                own = fingerprint_of_key(request.submitter.address)
-                _compare(of_submitter, own, "the submitter")
-                self._write("parties", self.known().after_confirming(request.submitter))
+                self._confirm(request.submitter, of_submitter)
             return self._decide(filed, RequestState.APPROVED, by)
 
     def reject(self, id: str, by: str) -> FiledRequest:
@@ -227,6 +230,10 @@ class RequestDesk:
             if (kept := self.standing().without(rule_id)).rules == self.rules():
                 raise Invalid("unknown_standing_rule", "no such rule; see `aios worker rules`")
             self._write("rules", kept)
+
+    def _confirm(self, submitter: RequestParty, heard: str) -> None:
+        _compare(heard, fingerprint_of_key(submitter.address), "the submitter")
+        self._write("parties", self.known().after_confirming(submitter))
 
     def _find_rule(self, request: SiteRequest) -> StandingRule | None:
         known = self.known()
@@ -281,7 +288,11 @@ def _require_status(filed: FiledRequest, *wanted: str) -> FiledRequest:
 
 
 def _compare(heard: str, own: str, who: str) -> None:
-    if "".join(filter(str.isalnum, heard)) != own.replace(" ", ""):
+    heard, own = "".join(filter(str.isalnum, heard)), own.replace(" ", "")
+    if len(heard) != len(own):
+        why = f"a fingerprint has {len(own)} digits, and you have given {len(heard)}"
+        raise Invalid("fingerprint_differs", why)
+    if heard != own:
         why = "this site has another fingerprint. Unless you have mistyped it, "
         raise Invalid("fingerprint_differs", f"{why}somebody poses as {who}")
 

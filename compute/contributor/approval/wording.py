@@ -1,5 +1,6 @@
 """A request in plain words, for the terminal and for the site's page."""
 
+import re
 import time
 
 from compute.contributor.approval.desk import ID_DIGITS, FiledRequest
@@ -27,6 +28,7 @@ def describe_filed(filed: FiledRequest, known: KnownParties) -> list[tuple[str, 
         ("request", f"{filed.id} of {_when(filed.filed_ms)}"),
         ("status", filed.status + " (closed)" * (not filed.is_open)),
         ("WARNING", changed and f"NEW KEY for a name that you know: {changed}. Ask them why."),
+        *(("CONCERN", concern) for concern in _list_concerns(request.concerns)),
         ("who asks", _describe_submitter(filed, known)),
         ("purpose", said),
         ("task" if request.kind == "train" else "study", request.work.hex()[:ID_DIGITS]),
@@ -41,13 +43,17 @@ def describe_filed(filed: FiledRequest, known: KnownParties) -> list[tuple[str, 
         ("what leaves", request.leaves),
         ("who sees it", request.readers),
         ("privacy", privacy),
-        ("concerns", request.concerns),
         ("fingerprint", fingerprint_of(request.chain_id, request.sites) if request.sites else ""),
         ("unconfirmed", unconfirmed and f"{unconfirmed}: compare the fingerprint with each"),
         *decisions,
     ]
     # With runs of spaces, a text could be wrapped so that it looks like a further row.
     return [(label, " ".join(escape(text).split())) for label, text in rows if text]
+
+
+def _list_concerns(concerns: str) -> list[str]:
+    """One for each row, with the short ids of studies."""
+    return re.sub(r"\b[0-9a-f]{64}\b", lambda id: id[0][:ID_DIGITS], concerns).split("; ")
 
 
 def _describe_submitter(filed: FiledRequest, known: KnownParties) -> str:

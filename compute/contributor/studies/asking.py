@@ -46,7 +46,7 @@ def word_study(
         sites=circle.sites,
         data=data,
         question=_say_question(spec.kind.name, words),
-        leaves=" ".join(_say_what_leaves(spec, site.studies.rules)),
+        leaves=" ".join(_say_what_leaves(spec, site.studies.rules, data)),
         readers=" ".join(_say_who_sees_it(spec, site.studies.rules, circle)),
         is_masked=len(spec.sites) > 2,
         guarantee=privacy.guarantee if privacy else None,
@@ -63,7 +63,7 @@ def _say_question(kind: str, words: dict[str, str]) -> str:
     return "; ".join(parts)
 
 
-def _say_what_leaves(spec: SubmitStudy, rules: DisclosureRules) -> list[str]:
+def _say_what_leaves(spec: SubmitStudy, rules: DisclosureRules, data: UsedData) -> list[str]:
     of_this_kind = describe_disclosure(spec, rules)
     if spec.kind.name == "flower":  # The app reads the data, so no rule for tables holds.
         return [of_this_kind, "The site cannot count or check the rows that the app reads."]
@@ -74,12 +74,15 @@ def _say_what_leaves(spec: SubmitStudy, rules: DisclosureRules) -> list[str]:
             "Your privacy account pays the ε once. It takes the place of the disclosure limits, "
             "and protects a person with several rows less, also with --person.",
         ]
-    return [
+    said = [
         "No table is copied. Exact counts and sums over your rows leave under masks, and the "
         "names, types and categories of the columns.",
         of_this_kind,
-        "After exact sums, this table can never get a privacy budget.",
     ]
+    if data.folder and spec.kind.name not in ("train-head", "score"):  # These read the images.
+        said.append("If it uses the names of files, one that several sites share can leave, too.")
+    said.append("After exact sums, this table can never get a privacy budget.")
+    return said
 
 
 def _say_who_sees_it(spec: SubmitStudy, rules: DisclosureRules, circle: RequestCircle) -> list[str]:
@@ -99,7 +102,7 @@ def _say_what_sites_see(spec: SubmitStudy) -> str:
         return "The other site sees your own sums, where a small group can show a person."
     return (
         "The sites see all totals, where a small group can show a person. Your own sums stay "
-        "hidden only while another honest site has rows that the reader does not know."
+        "hidden from a site only while another honest site has rows that it does not know."
     )
 
 

@@ -343,7 +343,9 @@ class SitePart:
         rules, memory = self._site.studies.rules, self._site.memory
         least = strictest([rules]).cohort_min
         of_earlier = memory.concerns(self._used.use, self._partners, least, self._id.hex())
-        return [*self._used.concerns(rules), *of_earlier]
+        own = self._used.concerns(rules)
+        # Few rows come close to many earlier studies. The latest one says enough.
+        return [*own, *of_earlier[:1]] if own else of_earlier
 
     def _check_consent(self) -> None:
         site, consent, spec = self._site, self._site.consent, self.spec

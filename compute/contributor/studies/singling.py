@@ -70,7 +70,7 @@ def find_singling(rows: int, counts: CohortCounts | None, rules: DisclosureRules
     if counts is None:
         return ["its rows were copied before an upgrade, so its cohort has not been checked"]
     findings = [
-        f"the cohort narrows the analysed column {quoted(column)} to {FEW_VALUES} values or fewer"
+        f"the cohort narrows the analysed column {quoted(column)} to one value or a few"
         for column in counts.narrowed
     ]
     for counted in counts.rows:
@@ -103,6 +103,8 @@ class CohortCounter:
         """The columns that a part of `or` tests."""
         self._effects = Counter[tuple[int, str, bool]]()
         """Rows by the place of a part, the words for its effect, and whether it adds them."""
+        self._alone = Counter[tuple[int, str]]()
+        """The rows that a part would remove without the rest of the condition."""
         self._listed: dict[tuple[int, str], Counter[object]] = {}
         """For each test with `in`, by its place and text: the rows of each of its values."""
 
@@ -123,10 +125,11 @@ class CohortCounter:
 
     def finish(self) -> CohortCounts:
         counted = [CountedRows(what, rows, adds) for (_, what, adds), rows in self._effects.items()]
+        counted += [CountedRows(what, rows) for (_, what), rows in self._alone.items()]
         for (_, text), values in self._listed.items():
             counted.append(CountedRows(f"a value of [{text}] has", min(values.values(), default=0)))
         for name, rows in self._filled.items():
-            counted.append(CountedRows(f"column {quoted(name)} is filled in", rows))
+            counted.append(CountedRows(f"column {quoted(name)} has a value in", rows))
         narrowed = []
         for name, values in self._in_cohort.items():
             if not 0 < len(values) <= FEW_VALUES:
@@ -150,9 +153,8 @@ class CohortCounter:
             else:
                 what = f"the condition [{part.text}] removes"
                 self._effects[place, what, False] += int((~holds & is_counted).sum())
-                # A part that is written twice removes nothing beside its copy.
-                what = f"the condition [{part.text}] alone removes"
-                self._effects[place, what, False] += int((~holds & is_complete).sum())
+                # Also by itself, because a part that is written twice leaves its copy no row.
+                self._alone[place, what] += int((~holds & is_complete).sum())
             if len((test := part.condition.terms[-1]).values) > 1:
                 matches = part.condition.holds() & is_complete
                 values = self._listed.setdefault((place, part.text), Counter())

@@ -200,7 +200,7 @@ def _compare(
                 f"it may share rows with study {past.study}, which had other partners, so the "
                 "difference of the results may show a site"
             )
-    if use.count and not twins and not concerns:
+    if use.count >= least and not twins and not concerns:  # Fewer are a concern by themselves.
         concerns += _find_pairs(use, earlier[:PAIRED_MAX], least)
     return concerns
 
@@ -229,7 +229,7 @@ def _find_few(use: RowUse, past: RowUse, least: int) -> str:
         return ""
     if (now := _if_unchanged(use, past)) is None:
         # New numbers or a new date in every row would hide that the people are the same.
-        return f"perhaps by fewer than {least} (the data has changed)" * (least > 1)
+        return f"perhaps by fewer than {least} (the table is another, or has changed)" * (least > 1)
     distance = np.abs(now.buckets - past.sketches[0].buckets).sum()
     return f"by fewer than {least}" if distance < least else ""
 

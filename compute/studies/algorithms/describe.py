@@ -355,8 +355,8 @@ def _warn(rows: TableRows, groups: CohortGroups, left_out: int) -> Iterator[str]
 def _discloses(_settings: DescribeSettings, _rules: DisclosureRules) -> str:
     return (
         "The other sites see counts, also those that the result hides, and can find single "
-        "values near the quartiles. A group of this result, less a cohort of another study, can "
-        "show one person."
+        "values near the quartiles. If another study has nearly the same rows as a group of this "
+        "one, the difference of the results can show one person."
     )
 
 

@@ -10,6 +10,7 @@ from p2p_aios.cli.shell.arguments import (
     PassphraseOption,
     new_passphrase,
     read_passphrase,
+    signing_name,
     unlock,
 )
 from p2p_aios.cli.shell.display import emit_fields, emit_json, plain_text, print_table
@@ -20,7 +21,7 @@ from p2p_aios.crypto.keys import KeyPair, format_address
 from p2p_aios.crypto.keystore import generate_key, is_encrypted, read_keystore
 from p2p_aios.crypto.publichalf import encode_public_pem, write_public_half
 from p2p_aios.errors import Invalid
-from p2p_aios.system.terminal import say
+from p2p_aios.system.terminal import say, warn
 
 app = new_group(
     "Create, import, list and show keys. They are files in $AIOS_HOME/keys (~/.aios/keys)."
@@ -94,13 +95,19 @@ def list_all() -> None:
 def show(name: NameArgument = "default") -> None:
     """Show the address and the public key of a key. This needs no passphrase.
 
-    Read the fingerprint to a site that wants to confirm your tasks and studies.
+    Read the fingerprint to a site that wants to confirm your tasks and studies. Without a key
+    `default`, it shows the key of your profile.
 
     \b
     aios key show alice
     """
     from compute.contributor.approval.fingerprints import fingerprint_of_key
 
+    if (signing := signing_name(name)) != name:
+        if key_path(name).exists():
+            warn(f"your profile signs with another key; see `aios key show {signing}`")
+        else:
+            name = signing
     public = key_public(name)
     emit_fields(
         {

@@ -9,7 +9,7 @@ import textwrap
 from collections.abc import Sequence
 from contextlib import suppress
 from pathlib import Path
-from typing import Annotated, Any, Final
+from typing import TYPE_CHECKING, Annotated, Any, Final
 
 import typer
 
@@ -31,6 +31,9 @@ from p2p_aios.system.terminal import escape, say, warn
 from p2p_aios.types.membership import NAME_BYTES_MAX
 from p2p_aios.types.privacy import EPSILON_MAX, Guarantee
 from p2p_aios.units import FIXED_ONE
+
+if TYPE_CHECKING:
+    from compute.studies.cohort import Cohort
 
 LABEL_CHARS: Final = 13
 RequestArgument = Annotated[str, typer.Argument(metavar="ID", help="From `aios worker requests`.")]
@@ -153,6 +156,7 @@ def allow(
     aios worker allow --submitter University --kind describe --cohort "all rows" --uses 20
     """
     from compute.studies.algorithms import MODULES
+    from compute.studies.cohort import describe_cohort
 
     if not submitters and not policy:
         raise typer.BadParameter("say whose requests you allow, with --submitter or --policy")
@@ -162,7 +166,8 @@ def allow(
         raise typer.BadParameter("--table and --column need names of visible text")
     if epsilon is not None and not 1 <= epsilon * FIXED_ONE <= EPSILON_MAX:
         raise typer.BadParameter("--epsilon must be a number from 1e-9 to 1e9")
-    listed = tuple(dict.fromkeys(map(_spell_cohort, cohorts or ())))
+    conditions = [_parse_cohort(text) for text in cohorts or ()]
+    listed = tuple(dict.fromkeys(map(describe_cohort, conditions)))
     desk = RequestDesk(site.find())
     who = tuple(_find_submitter(desk, text) for text in submitters or ())
     what = tuple(kinds or ()), tuple(tables or ()), tuple(columns or ())
@@ -170,7 +175,8 @@ def allow(
     contract = None if policy is None else checked(parse_address)(policy)
     desk.add_rule(StandingRule(who, *what, needs_masks, weakest, contract, listed, uses))
     _warn_of_unconfirmed(desk, who)
-    _warn_of_unlisted(site.find(), [*(tables or ()), *(columns or ())])
+    tested = [name for condition in conditions for name in condition.columns]
+    _warn_of_unlisted(site.find(), [*(tables or ()), *(columns or ()), *tested])
     _print_rules(desk)
 
 
@@ -200,17 +206,19 @@ def _find_submitter(desk: RequestDesk, text: str) -> RequestParty:
     return RequestParty(parse_owner(text), text if len(text.encode()) <= NAME_BYTES_MAX else "")
 
 
-def _spell_cohort(text: str) -> str:
-    """As a request shows it. Raises Invalid(`where_malformed`)."""
-    from compute.studies.cohort import ALL_ROWS, describe_cohort, parse_where
+def _parse_cohort(text: str) -> "Cohort":
+    """Raises Invalid(`where_malformed`)."""
+    from compute.studies.cohort import ALL_ROWS, Cohort, parse_where
 
     if " ".join(text.lower().split()) == ALL_ROWS:
-        return ALL_ROWS
+        return Cohort()
+    advice = f'--cohort takes "{ALL_ROWS}", or a condition such as "age >= 65"'
+    if not text.strip():
+        raise Invalid("where_malformed", advice)
     try:
-        return describe_cohort(parse_where(text))
+        return parse_where(text)
     except Invalid as fault:
-        why = f'--cohort takes "{ALL_ROWS}", or a condition as for --where: {fault.message}'
-        raise Invalid(fault.code, why) from None
+        raise Invalid(fault.code, f"{advice}. {fault.message.replace('--where', 'It')}") from None
 
 
 def _warn_of_unconfirmed(desk: RequestDesk, submitters: Sequence[RequestParty]) -> None:
@@ -288,6 +296,8 @@ def _print_rules(desk: RequestDesk) -> None:
     for rule in standing.rules:
         say(f"{rule.id}  {rule}")
         notes = [f"Used: {used[rule]:,} of {rule.uses_max:,}."] if rule in used else []
+        if rule in used and used[rule] == rule.uses_max:
+            notes.append("To renew it, remove it and add it again.")
         for note in (*notes, *rule.risks):
             say(*textwrap.wrap(note, 100, initial_indent=" " * 10, subsequent_indent=" " * 10))
     return None

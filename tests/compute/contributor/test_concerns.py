@@ -9,6 +9,7 @@ import pandas as pd
 import pytest
 
 from compute.contributor.approval.limits import USED
+from compute.contributor.approval.wording import describe_filed
 from compute.contributor.studies.singling import find_singling
 from compute.contributor.studies.used_rows import UsedRows
 from compute.studies.rows import RowNeeds
@@ -57,7 +58,7 @@ def mean_of(sites, where, column="cd4"):
         ("cd4 in (187, 300, 890)", "narrows the analysed column 'cd4'"),
         ("cd4 <= 300", "narrows the analysed column 'cd4'"),
         ("sex == 'f' and not age == 81", "[not age == 81] removes only 1 row"),
-        ("sex == 'f' and age != 81 and age != 81", "alone removes only 1 row"),
+        ("sex == 'f' and age != 81 and age != 81", "[not age == 81] removes only 1 row"),
         ("age != 81", "[not age == 81] removes only 1 row"),
         ("age in (30, 81)", "a value of [age in (30, 81)] has only 1 row"),
         ("age not in (30, 81)", "a value of [not age in (30, 81)] has only 1 row"),
@@ -113,7 +114,7 @@ def test_a_described_column_with_a_single_value_at_a_site_waits(tmp_path, frames
     frames[0].loc[0, "psa"] = 7.25
     concerns = ask(open_sites(tmp_path, frames), "describe", columns=["psa", "age"]).concerns
     assert list(concerns) == [EAST]
-    assert "column 'psa' is filled in only 1 row" in concerns[EAST]
+    assert "column 'psa' has a value in only 1 row" in concerns[EAST]
 
 
 def test_choosing_categories_of_an_analysed_column_is_ordinary(sites):
@@ -140,6 +141,17 @@ def test_a_partner_with_invented_rows_lifts_nobody_over_the_least_cohort(
     if has_earlier:
         assert mean_of(sites, None).result
     assert list(mean_of(sites, "age == 81 and zip == 1001").concerns) == [EAST, WEST]
+
+
+def test_a_tiny_cohort_gets_few_concerns_with_short_ids(sites):
+    for column in ("cd4", "age", "zip"):
+        assert mean_of(sites, None, column).result
+    attempt = mean_of(sites, "age == 81")
+    for site, count in zip(sites, (1, 2, 2), strict=True):
+        rows = describe_filed(site.desk.latest(attempt.id), site.desk.known())
+        concerns = [text for label, text in rows if label == "CONCERN"]
+        assert len(concerns) == count
+        assert max(map(len, " ".join(concerns).split())) < 16
 
 
 def test_the_least_cohort_is_the_sites_own(tmp_path):
@@ -211,12 +223,13 @@ def test_each_part_is_counted_as_its_text_selects(tmp_path, seed):
     frame.to_csv(file := tmp_path / "cells.csv", index=False)
     where = draw_condition(Random(seed), 3)
     counts = snap(file, where, RowNeeds(("n",), ("n",))).manifest.cohort.rows
-    assert counts[-2].count == 200 - snap(file, where).use.count, "the whole condition"
+    assert counts[-1].count == 200 - snap(file, where).use.count, "the whole condition"
     for counted in counts:
         text, effect = re.fullmatch(r"the condition \[(.*)\] (.*)", counted.what).groups()
         selected = snap(file, text).use.count
         assert counted.count <= (selected if effect == "adds" else 200 - selected)
-        assert effect != "alone removes" or counted.count == 200 - selected
+        is_alone = replace(counted, count=200 - selected) in counts
+        assert effect == "adds" or is_alone
 
 
 def test_the_counts_cover_all_parts_of_a_large_table(tmp_path):

@@ -8,6 +8,7 @@ from dataclasses import replace
 import pytest
 
 from compute.contributor.approval.desk import RequestDesk, RequestState
+from compute.contributor.approval.fingerprints import fingerprint_of_key
 from compute.contributor.approval.parties import fingerprint_of
 from compute.contributor.approval.request import RequestParty, SiteRequest, UsedData
 from compute.contributor.approval.standing import StandingRule
@@ -212,7 +213,9 @@ def test_a_rule_without_limits_says_what_it_allows(aios, limits, risks):
     assert added.count("It allows any") == aios("rules").count("It allows any") == risks
 
 
-@pytest.mark.parametrize("bad", [("--cohort", "all"), ("--cohort", "age >"), ("--uses", "0")])
+@pytest.mark.parametrize(
+    "bad", [("--cohort", "all"), ("--cohort", "age >"), ("--cohort", ""), ("--uses", "0")]
+)
 def test_a_bad_limit_adds_no_rule(desk, aios, bad):
     said = aios("allow", "--submitter", format_address(UNI.address), *bad)
     assert ("error [" in said, bad[0] in said, desk.rules()) == (True, True, ())
@@ -237,6 +240,15 @@ def test_a_researcher_is_marked_until_the_owner_has_compared_a_fingerprint(desk,
     assert desk.known().is_confirmed(replace(true, work=NEXT.work))
     assert not desk.known().is_confirmed(REQUEST)
     assert "have not confirmed" not in aios("allow", "--submitter", "University")
+
+
+def test_a_researcher_can_be_confirmed_after_the_study(desk, aios):
+    aios("approve", ID)
+    desk.close(REQUEST.work)
+    assert "has 40 digits" in aios("approve", ID, "--submitter-fingerprint", "12345")
+    said = aios("approve", ID, "--submitter-fingerprint", fingerprint_of_key(UNI.address))
+    assert ("NOT CONFIRMED" in said, desk.known().is_confirmed(NEXT)) == (False, True)
+    assert len(desk.latest(REQUEST.work).decisions) == 1
 
 
 def test_a_partner_that_submits_is_confirmed_already(desk):

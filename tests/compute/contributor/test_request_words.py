@@ -41,7 +41,7 @@ def test_a_request_says_what_its_kind_discloses(tmp_path, kind, options, said):
     assert said in lines["what leaves"]
     assert "get the model" not in lines["what leaves"]
     assert "only while another honest site has rows" in lines["who sees it"]
-    assert not {"images", "classes", "concerns"} & set(lines)
+    assert not {"images", "classes", "CONCERN"} & set(lines)
     assert "has chosen the cohort" not in lines["who sees it"]
     chosen = lines_of(sites[0], ask(sites, kind, "age > 50", **options))
     assert "has chosen the cohort" in chosen["who sees it"]
@@ -60,6 +60,7 @@ def test_a_request_names_the_folder_and_its_classes(tmp_path):
     site = open_site(tmp_path, NAMES[0], farm, rule=None)
     lines = lines_of(site, ask([site], "describe", "label != 'blue'"))
     assert lines["images"] == str(farm)
+    assert "names of files" in lines["what leaves"]
     assert lines["classes"].endswith(" 17' (12), 'green' (11)")
     assert "\x1b" not in lines["classes"]
     assert "classes" not in lines_of(site, ask([site], "describe", columns=[FILE_COLUMN]))
