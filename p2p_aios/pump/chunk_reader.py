@@ -16,11 +16,12 @@ from p2p_aios.errors import Corrupt
 from p2p_aios.pump import chunk_parser
 from p2p_aios.pump.chunk_store import ChunkStore
 from p2p_aios.system.sandbox.callfilter import is_available
-from p2p_aios.system.sandbox.dialogue import SandboxDialogue
 from p2p_aios.units import Cid
 
 if TYPE_CHECKING:
     import pyarrow as pa
+
+    from p2p_aios.system.sandbox.dialogue import SandboxDialogue
 
 ROWS_BYTES_MAX: Final = 4 << 30
 """Of one chunk, when it is unpacked."""
@@ -34,7 +35,7 @@ class ChunkReader:
     """Its methods raise Unavailable(`sandbox_ended`). Call them one at a time."""
 
     chunk_store: ChunkStore
-    sandbox: SandboxDialogue | None
+    sandbox: "SandboxDialogue | None"
     """None: this process parses."""
 
     def read(self, cid: Cid) -> "pa.Table":
@@ -65,6 +66,9 @@ def open_chunk_reader(chunk_store: ChunkStore, *, is_own: bool = False) -> Itera
     No folder tells who has made it. So a machine without a sandbox reads it, with a warning.
     """
     if not is_own and is_available():
+        # It loads Trio, which a pump into a folder does not need.
+        from p2p_aios.system.sandbox.dialogue import SandboxDialogue
+
         with closing(SandboxDialogue(chunk_parser.__name__)) as sandbox:
             yield ChunkReader(chunk_store, sandbox)
         return

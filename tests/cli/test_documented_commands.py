@@ -28,7 +28,15 @@ WITH_COMMANDS = ("README.md", "docs/start/", "docs/reference/commands/")
 VARIABLE = re.compile(r"(?<![A-Z_])AIOS_[A-Z_]*[A-Z]\b")
 INTERNAL = {"AIOS_TESTNET", "AIOS_TESTNET_SERVICE", "AIOS_AGENT_SOCKET", "AIOS_RAY_FOLDER"}
 """Variables by which our processes know their own children."""
-OF_TESTS = {"AIOS_RELEASES", "AIOS_TEST_TIMES", "--all", "--part", "--since", "--subjects"}
+OF_TESTS = {
+    "AIOS_RELEASES",
+    "AIOS_TEST_TIMES",
+    "AIOS_WHEEL",
+    "--all",
+    "--part",
+    "--since",
+    "--subjects",
+}
 """Variables and options that only the tests read."""
 FORMER_PACKAGES = {("compute", "cli")}
 """Names that look like keys of the configuration."""

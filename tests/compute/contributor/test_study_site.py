@@ -249,7 +249,7 @@ async def test_a_budget_from_elsewhere_declines_until_the_owner_lifts_it(sites):
     await sites.start(0, consent=replace(CONSENT, epsilon_max=math.inf))
     # No site remembers the rows of the first study, so none asks its owner.
     await sites.rig.until(lambda: not list_journals(sites.folders[1]))
-    assert await sites.ending(await sites.submit(where="x > 0")) is StudyStatus.DONE
+    assert await sites.ending(await sites.submit(where="x > 2")) is StudyStatus.DONE
 
 
 async def test_refusals_name_no_cell_and_no_path(sites, monkeypatch, caplog):
