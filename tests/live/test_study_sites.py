@@ -156,7 +156,7 @@ def train_through_a_restart(sites, url, folder):
     save_keystore(folder / "keys" / "default.pem", ANALYST, None)
     aios, owner = AiosHere({"AIOS_HOME": str(folder), "AIOS_RPC": url}), sites[0].aios
     named = [f"--site={site.name}={format_address(site.address)}" for site in SITES]
-    asked = "--label=y", "--where=x > 0", "--model=trees", "--depth=2", "--rounds=3"
+    asked = "--label=y", "--where=x >= 0", "--model=trees", "--depth=2", "--rounds=3"
     id = aios("study", "train", *named, *asked, "--detach")["study"]
     trio.run(until, lambda: aios("study", "show", id)["record"]["step"] >= TREES_STEP)
     sites[0].kill()
