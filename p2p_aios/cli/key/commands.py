@@ -92,22 +92,27 @@ def list_all() -> None:
 
 
 @app.command()
-def show(name: NameArgument = "default") -> None:
+def show(
+    name: Annotated[
+        str | None,
+        typer.Argument(
+            metavar="[NAME]",
+            help="Name of the key, or path of its file. Default: the key `default`, or if there is "
+            "none, that of the profile.",
+        ),
+    ] = None,
+) -> None:
     """Show the address and the public key of a key. This needs no passphrase.
 
-    Read the fingerprint to a site that wants to confirm your tasks and studies. Without a key
-    `default`, it shows the key of your profile.
+    Read the fingerprint to a site that wants to confirm your tasks and studies.
 
     \b
     aios key show alice
     """
     from compute.contributor.approval.fingerprints import fingerprint_of_key
 
-    if (signing := signing_name(name)) != name:
-        if key_path(name).exists():
-            warn(f"your profile signs with another key; see `aios key show {signing}`")
-        else:
-            name = signing
+    if name is None:
+        name = _choose_shown_key()
     public = key_public(name)
     emit_fields(
         {
@@ -119,6 +124,15 @@ def show(name: NameArgument = "default") -> None:
             "fingerprint": fingerprint_of_key(key_address(name)),
         }
     )
+
+
+def _choose_shown_key() -> str:
+    signing = signing_name("default")
+    if not key_path("default").exists():
+        return signing
+    if signing != "default":
+        warn(f"your profile signs with another key; see `aios key show {signing}`")
+    return "default"
 
 
 @app.command("export-public")
