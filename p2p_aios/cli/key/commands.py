@@ -96,7 +96,7 @@ def show(
     name: Annotated[
         str | None,
         typer.Argument(
-            metavar="[NAME]",
+            metavar="NAME",
             help="Name of the key, or path of its file. Default: the key `default`, or if there is "
             "none, that of the profile.",
         ),
