@@ -88,8 +88,17 @@ class Browser:
     async def until(self, condition: str) -> None:
         """Wait until an expression is true."""
         with trio.fail_after(WAIT_S_MAX):
-            while not await self.run(f"Boolean({condition})"):
+            while not await self._holds(condition):
                 await trio.sleep(POLL_S)
+
+    async def _holds(self, condition: str) -> bool:
+        """False while one page replaces another, as after a form was sent."""
+        try:
+            return bool(await self.run(f"Boolean({condition})"))
+        except AssertionError as fault:
+            if "Inspected target navigated" not in str(fault):
+                raise
+            return False
 
     async def press(self, key: str) -> None:
         """A key, as by a person."""
