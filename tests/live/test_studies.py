@@ -12,6 +12,7 @@ from contextlib import chdir, suppress
 from pathlib import Path
 from types import SimpleNamespace
 
+import lmdb
 import pandas as pd
 import psutil
 import pytest
@@ -147,30 +148,53 @@ def forms_of_totals(folder: Path, key: bytes) -> tuple[set[bytes], bytes]:
     return forms, sums
 
 
-def check_nothing_has_left_the_sites(kept, result: Path):
-    def content(folder):
-        parts = []
-        for file in filter(Path.is_file, folder.rglob("*")):
-            with suppress(FileNotFoundError):  # a draft of the running node
-                parts.append(file.read_bytes())
-        return b"".join(parts)
+def read_files(folder: Path) -> dict[Path, bytes]:
+    files = {}
+    for file in filter(Path.is_file, folder.rglob("*")):
+        with suppress(FileNotFoundError):  # a draft of the running node
+            files[file] = file.read_bytes()
+    return files
 
+
+def find_forms(forms: set[bytes], folder: Path) -> list[tuple[Path, bytes]]:
+    """A database has small binary numbers of its own, so vectors of such prove nothing there."""
+    distinctive = {form for form in forms if 0 not in form or len(set(form)) >= 7}
+    found = []
+    for file, content in read_files(folder).items():
+        sought = distinctive if file.suffix.startswith((".mdb", ".sqlite")) else forms
+        found += [(file, form) for form in sought if form in content]
+    return found
+
+
+def check_nothing_has_left_the_sites(kept, result: Path):
     id = read_study(result).record.id
     site = next(kept.layout.root.rglob(f"studies/keys/{id.hex()}")).parents[2]
     totals, sums = forms_of_totals(result, read_study_key(site, id))
     written = [RARE_TEXT.encode(), str(RARE_NUMBER)[:10].encode()]
     rare = {*written, written[0].lower(), *(struct.pack(f"{o}d", RARE_NUMBER) for o in "<>")}
-    node, logs, own = map(content, (kept.layout.node("node-0"), kept.layout.logs, kept.own))
+    folders = kept.layout.node("node-0"), kept.layout.logs, kept.own
+    node, logs, own = (b"".join(read_files(folder).values()) for folder in folders)
     # The same search finds what is there.
     assert all(form in (kept.folder / "b.csv").read_bytes() for form in written)
     assert sum(form in sums for form in totals) > 2
     assert all(file.read_bytes() in node for file in (result / "steps").iterdir())
     assert id.hex().encode() in logs
     assert "São Paulo".encode() in own
-    for place in (node, logs, own, content(result)):
-        assert [form for form in totals | rare if form in place] == []
+    for folder in (*folders, result):
+        assert find_forms(totals | rare, folder) == []
     # A site logs the refusal that it sends to the submitter, which may name the common levels.
     assert "São Paulo".encode() not in node + re.sub(rb": refused, because of .*", b"", logs)
+
+
+def test_the_search_finds_totals_but_not_the_header_of_a_database(tmp_path):
+    small, large = pack_vector(((3, 16),), [3, 3, 0]), pack_vector(((1, 88),), [20378032122471273])
+    database, message = tmp_path / "data.mdb", tmp_path / "message"
+    with lmdb.open(str(tmp_path), map_size=1 << 30) as store, store.begin(write=True) as writing:
+        while (tree := writing.stat(store.open_db()))["depth"] < 3:  # with 3 branch pages
+            writing.put(b"%400d" % tree["entries"], large)
+    assert small in database.read_bytes()
+    message.write_bytes(small)
+    assert set(find_forms({small, large}, tmp_path)) == {(database, large), (message, small)}
 
 
 def test_neither_a_rare_value_nor_a_total_leaves_the_sites(kept):

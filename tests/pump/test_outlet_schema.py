@@ -171,7 +171,7 @@ INSERT INTO computed DEFAULT VALUES"""
 def test_the_manifest_tells_nothing_of_what_is_hidden_or_not_chosen(pg):
     pg.run(SCHEMA)
     hidden = pg.read(drop=("m", "moods", "p"))
-    assert "sad" not in (hidden / "manifest.json").read_text()
+    assert not re.search(r"\bsad\b", (hidden / "manifest.json").read_text())
     assert {("default", "public.t.m"), ("view", "public.v")} < left_out(read_manifest(hidden))
     chosen = read_manifest(pg.read(include=("child",)))
     assert {part.table for part in chosen.definitions} == {"child"}

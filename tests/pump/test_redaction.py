@@ -17,7 +17,7 @@ from p2p_aios.tables.dataset import read_manifest
 from tests.pump.datasets import pump, rows_of, silent
 
 KEY = "a-long-key-for-hashes"
-SECRETS = ("anna@example.org", "Anna", "4711")
+SECRETS = ("anna@example.org", "Anna", "471108154711")
 
 
 @pytest.fixture
@@ -27,7 +27,7 @@ def people(tmp_path: Path) -> Path:
         database.execute(
             "CREATE TABLE people (id INTEGER PRIMARY KEY, mail TEXT, name TEXT, pin INT)"
         )
-        rows = [(1, "anna@example.org", "Anna Ö-7", 4711), (2, None, None, None)]
+        rows = [(1, "anna@example.org", "Anna Ö-7", 471108154711), (2, None, None, None)]
         database.executemany("INSERT INTO people VALUES (?, ?, ?, ?)", rows)
         database.execute("CREATE TABLE orders AS SELECT 9 AS id, 'anna@example.org' AS buyer")
     return file

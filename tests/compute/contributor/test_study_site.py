@@ -254,7 +254,7 @@ async def test_a_budget_from_elsewhere_declines_until_the_owner_lifts_it(sites):
 
 async def test_refusals_name_no_cell_and_no_path(sites, monkeypatch, caplog):
     def fail(*_):
-        raise ValueError(str(987_654))
+        raise ValueError(str(987_654_321_987))
 
     await sites.start(0, left_out=["z"])
     for asked in ({"formula": "y ~ z"}, {"where": "z > 0"}):
@@ -263,10 +263,10 @@ async def test_refusals_name_no_cell_and_no_path(sites, monkeypatch, caplog):
         assert ending[2].startswith(SHARED_REASON) == ("formula" in asked)
     monkeypatch.setattr(StudyCourse, "measure", fail)
     failed = await sites.ending(await sites.submit())
-    sites.files[0].write_text("x,y,z\n1,2,3\n1,2,3\n4,5,6,987654,8\n")
+    sites.files[0].write_text("x,y,z\n1,2,3\n1,2,3\n4,5,6,987654321987,8\n")
     unread = await sites.ending(await sites.submit())
     assert (failed[1], unread[1]) == ("study_failed", "data_unreadable")
-    assert "987654" not in caplog.text + failed[2] + unread[2]
+    assert "987654321987" not in caplog.text + failed[2] + unread[2]
     assert "site-0" not in unread[2]
 
 
