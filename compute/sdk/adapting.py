@@ -31,6 +31,8 @@ from p2p_aios.errors import Invalid
 from p2p_aios.tables.options import DEFAULT_OPTIONS, TableOptions
 from p2p_aios.tables.scanning import ScannedTable, UntypedTable
 
+__all__ = ["adapt_model"]
+
 _PARTS: Final = {
     "joint": "the joint model with an intercept for this site",
     "linear": "the site's own linear model",

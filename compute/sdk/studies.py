@@ -47,6 +47,17 @@ from p2p_aios.types.membership import MemberRole
 from p2p_aios.types.studies import SITES_MAX, StopCause, StudyId, StudySite, StudyStatus
 from p2p_aios.units import AIOS, Address, Amount, Hash, format_amount
 
+__all__ = [
+    "cancel_study",
+    "fetch_study",
+    "find_sites",
+    "find_study",
+    "follow_study",
+    "order_study",
+    "parse_sites",
+    "submit_study",
+]
+
 NAME_BYTES_MAX: Final = 64
 DEADLINE_S: Final = 7 * 86_400
 """It begins when all sites have joined. One that is off for a weekend must not end the study."""

@@ -26,6 +26,8 @@ from p2p_aios.system.files import write_new
 from p2p_aios.types.studies import StudyId, SubmitStudy
 from p2p_aios.units import Hash
 
+__all__ = ["save_study"]
+
 STEPS_BYTES_MAX: Final = 256 << 20
 """Larger steps are saved only on request."""
 

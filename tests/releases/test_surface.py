@@ -18,9 +18,12 @@ RETIRED: dict[str, str] = {}
 """Error codes that nothing raises any more, each with the reason: what it refused now works."""
 APPROVAL, STUDIES = "compute/contributor/approval", "compute/contributor/studies"
 ALGORITHMS, PROTOCOLS = "compute/studies/algorithms", "compute/hub/protocols"
+SDK = "compute/sdk"
 LOSSES = (
     ("p2p_aios/study.py", '    "verify",\n', "", "python p2p_aios.study:verify"),
     ("p2p_aios/study.py", "  deadline:", "  until:", "python fields of the options of studies"),
+    (f"{SDK}/studies.py", "def cancel_study", "def end", "python compute.sdk.studies:cancel_study"),
+    (f"{SDK}/adapting.py", "may_replace", "force", "python compute.sdk.adapting:adapt_model"),
     (f"{PROTOCOLS}/native.py", '"/v1/receipts"', '"/v1/proofs"', "http routes of a hub"),
     (f"{PROTOCOLS}/a2a.py", '"SendMessage"', '"Send"', "http words of a hub"),
     (f"{ALGORITHMS}/__init__.py", '"score", 1', '"score", 2', "stored algorithms of studies"),

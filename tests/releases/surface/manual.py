@@ -23,6 +23,16 @@ def words() -> set[str]:
     return set(re.findall(r"[.`](\w+)", text()))
 
 
+def dotted_names() -> set[str]:
+    """What the pages for users name by its whole path. The other pages explain internals."""
+    names = set()
+    for folder in ("start", "how-to", "reference"):
+        for page in (ROOT / "docs" / folder).rglob("*.md"):
+            if page.name != "extending.md" and page.parent.name != "reports":
+                names.update(re.findall(r"`((?:p2p_aios|compute)\.[\w.]+)[`(]", page.read_text()))
+    return names
+
+
 def code_words(*pages: str) -> set[str]:
     """The words between backticks on these pages, but not those of routes and commands."""
     texts = (file.read_text() for page in pages for file in ROOT.glob(f"docs/{page}"))

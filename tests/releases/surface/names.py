@@ -28,6 +28,18 @@ INNER = tuple(
 """Except in these modules. Their packages say in `__all__` what they offer."""
 SELECTIVE = ("compute.sdk", "p2p_aios.study", "testnet.train")
 """The modules of these offer only what is in their `__all__`."""
+STUDY_STEPS = (
+    "compute.sdk.studies:cancel_study",
+    "compute.sdk.studies:fetch_study",
+    "compute.sdk.studies:find_sites",
+    "compute.sdk.studies:find_study",
+    "compute.sdk.studies:follow_study",
+    "compute.sdk.studies:order_study",
+    "compute.sdk.studies:parse_sites",
+    "compute.sdk.studies:submit_study",
+    "compute.sdk.study_folder:save_study",
+)
+"""The manual of 0.13.0 offers "the single steps" of a study, whose modules have no `__all__`."""
 HANDED = ("ContractChain",)
 """What programs get from a fixture of `aios contract test`."""
 FIELDS = {
@@ -38,7 +50,7 @@ FIELDS = {
 """Classes of which programs know only the fields. The first cannot be imported without PyTorch."""
 INTERNAL = {
     *("AllowedFamily", "Converter", "FeaturesDocument", "ModelProofs", "ProvenModel", "Query"),
-    *("Range", "ReadableFile", "Since", "Size", "Table", "Variants", "Vocabulary"),
+    *("Range", "ReadableFile", "Since", "Size", "StudyReport", "Table", "Variants", "Vocabulary"),
     *("ChainModel.family", "ChainModel.proven", "ContractChain.run", "TrainedModel.family"),
     *("JointModel.check_predicts", "TrainedModel.check_predicts", "TrainingRequest.wishes"),
 }
@@ -50,7 +62,7 @@ _IMPORT = re.compile(r"^ *from ((?:p2p_aios|compute|testnet)\S*) import (\([^)]*
 
 def describe_python(locked: Mapping[str, set[str]]) -> dict[str, Section]:
     """Among the names are those of `locked` headings, which may be aliases by now."""
-    shown = {*_documented(), *_selected(), *(f"*:{name}" for name in HANDED)}
+    shown = {*_documented(), *_selected(), *STUDY_STEPS, *(f"*:{name}" for name in HANDED)}
     names = {*_offered(), *_needed_by_clients(), *shown}
     names |= set(_reached(shown, {name.partition(":")[2] for name, _ in _imported(names)}))
     names |= {heading.split()[1] for heading in locked if re.match("python .*:", heading)}
@@ -159,6 +171,10 @@ def _documented() -> Iterator[str]:
                 yield f"{module}:{name}"
             elif not inner.startswith(SELECTIVE):
                 yield from _defined(inner)
+    for dotted in manual.dotted_names():
+        module, _, name = dotted.rpartition(".")
+        if module in source.modules() and dotted not in source.modules():
+            yield f"{module}:{name}"
 
 
 def _reached(names: Iterable[str], public: set[str]) -> Iterator[str]:
