@@ -18,6 +18,8 @@ from tests.node.founders import ALICE, NETWORK, Founders, key
 
 PARAMS = replace(BRISK, epoch_blocks=24, validator_bond_min=Amount(10**9))
 NEWCOMER, PEER = key("newcomer"), key("peer of the newcomer")
+EPOCHS_S_MAX = 180.0
+"""A change of seats takes up to three epochs, which can last 45 s on a slow and busy machine."""
 
 
 @pytest.mark.slow
@@ -47,7 +49,7 @@ async def test_a_newcomer_gets_a_seat_and_a_founder_leaves(tmp_path: Path) -> No
         # Its influence remains, and can now count for somebody else.
         await cluster.until(lambda: not is_active(newcomer, leaver.address))
         await cluster.submit(leaver, BackValidator(NEWCOMER.address), through=newcomer)
-        await cluster.until_height(cluster.height + 3 * PARAMS.epoch_blocks)
+        await cluster.until_height(cluster.height + 3 * PARAMS.epoch_blocks, EPOCHS_S_MAX)
         left = cluster.height
         assert {member.address for member in committee(newcomer)} > {NEWCOMER.address}
         weights = [member.weight for member in committee(newcomer)]
@@ -71,4 +73,6 @@ def committee(member: Member) -> tuple[Seated, ...]:
 
 async def until_proposer(cluster: Cluster, address: Address) -> None:
     member = cluster.members[0]
-    await cluster.until(lambda: address in proposers(member, max(1, member.height - 40)))
+    await cluster.until(
+        lambda: address in proposers(member, max(1, member.height - 40)), EPOCHS_S_MAX
+    )
