@@ -17,9 +17,10 @@ from p2p_aios.cli.shell.signing import Signing, submit
 from p2p_aios.cli.worker.app import show_app
 from p2p_aios.cli.worker.approvals import allow, approve, reject, requests, rules, withdraw
 from p2p_aios.cli.worker.budget import budget
-from p2p_aios.cli.worker.joining import RayFolder, check_host, join, say_event
+from p2p_aios.cli.worker.joining import join, say_event
 from p2p_aios.cli.worker.listing import list_all
 from p2p_aios.cli.worker.log import OptionalPort, log, page
+from p2p_aios.cli.worker.ray_options import RayFolder, check_host
 from p2p_aios.cli.worker.rows import examine, offer_rows, withdraw_rows
 from p2p_aios.cli.worker.service import service
 from p2p_aios.crypto.keys import format_address

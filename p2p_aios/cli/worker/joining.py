@@ -9,7 +9,6 @@ from typing import TYPE_CHECKING, Annotated, Any, Final
 import trio
 import typer
 
-from compute.cluster.environment import check_token, parse_host_port, short_folder
 from compute.contributor.offering import (
     BATCH_CAPACITY,
     CAPACITY,
@@ -26,7 +25,6 @@ from p2p_aios.cli.shell.arguments import (
     unlock,
 )
 from p2p_aios.cli.shell.bases import fetch_allowed
-from p2p_aios.cli.shell.clusters import RayTokenOption, require_token
 from p2p_aios.cli.shell.display import emit_json
 from p2p_aios.cli.shell.optiongroup import spread
 from p2p_aios.cli.shell.session import current
@@ -39,6 +37,7 @@ from p2p_aios.cli.worker.options import (
     ConsentOptions,
     DataOptions,
 )
+from p2p_aios.cli.worker.ray_options import RayOptions
 from p2p_aios.cli.worker.studies import DisclosureOptions, StudyConsentOptions
 from p2p_aios.cli.worker.tables import SiteTableOptions
 from p2p_aios.crypto.keys import format_address, parse_address
@@ -56,7 +55,6 @@ if TYPE_CHECKING:
     from compute.contributor.agent import Policy
     from compute.contributor.batches.process import BatchConsent
     from compute.contributor.registration import WorkerOffer
-    from compute.contributor.standalone.own_cluster import OwnCluster
     from compute.contributor.standalone.running import StandaloneConfig
     from compute.contributor.worker import WorkerConfig
     from compute.privacy.consent import Consent
@@ -69,15 +67,6 @@ JobKindsOption = Annotated[
     typer.Option(
         help=f"Kinds of job to accept, separated by commas. Default: {KINDS}; none with "
         "--allow-study; standing without --data. --allow-batch adds batch."
-    ),
-]
-_ray_option = partial(typer.Option, rich_help_panel="If you use Ray")
-RayFolder = Annotated[
-    Path | None,
-    typer.Option(
-        "--ray-folder",
-        help="Private folder with a short path for Ray's sockets and logs. It is deleted at the "
-        "end. Default: one in /tmp.",
     ),
 ]
 RegisterOption = Annotated[
@@ -119,100 +108,6 @@ CapacityOption = Annotated[
         help=f"Jobs at the same time. Default: {CAPACITY}; {BATCH_CAPACITY} with --allow-batch.",
     ),
 ]
-
-
-@dataclass(frozen=True, slots=True)
-class RayOptions:
-    """The values of these options."""
-
-    context: typer.Context
-    ray: Annotated[
-        str | None,
-        _ray_option(
-            metavar="HOST:PORT",
-            help="Calculate on this Ray cluster of your own. Its machines get your rows.",
-        ),
-    ] = None
-    ray_token_file: RayTokenOption = None
-    address: Annotated[
-        str | None,
-        _ray_option(
-            "--address",
-            metavar="HOST:PORT",
-            envvar="AIOS_RAY_ADDRESS",
-            help="Join the cluster of a node's operator, with this head. The operator can then "
-            "run code on this machine.",
-        ),
-    ] = None
-    token_file: Annotated[
-        Path | None,
-        _ray_option(
-            "--token-file",
-            envvar="AIOS_RAY_TOKEN_FILE",
-            help="Token of the operator's cluster. `aios worker head` creates it.",
-        ),
-    ] = None
-    is_standalone: Annotated[
-        bool,
-        _ray_option(
-            "--standalone", help="Join no operator's cluster, even with $AIOS_RAY_ADDRESS."
-        ),
-    ] = False
-    node_ip: Annotated[
-        str | None,
-        _ray_option(
-            metavar="IP",
-            help="Address of this machine in the operator's cluster. Default: found by itself.",
-        ),
-    ] = None
-    ray_folder: RayFolder = None
-    log_file: Annotated[
-        Path | None, _ray_option(help="File for the output of Ray. Default: FOLDER/ray.log.")
-    ] = None
-
-    def operators(
-        self, nodes: int, consent: ConsentOptions, studies: StudyConsentOptions
-    ) -> "tuple[str, Path] | None":
-        """Head and token of the operator's cluster, or None. Raises typer.BadParameter."""
-        named_by = self.context.get_parameter_source("address")
-        is_ignored = studies.allow_study and named_by and named_by.name == "ENVIRONMENT"
-        if self.address is None or is_ignored or self.is_standalone or self.ray is not None:
-            if consent.is_cluster_trusted or self.node_ip or self.ray_folder or self.log_file:
-                raise typer.BadParameter(
-                    "--trust-cluster, --node-ip, --ray-folder and --log-file are only for the "
-                    "cluster of an operator: --address"
-                )
-            return None
-        checked(parse_host_port)(self.address)
-        if self.token_file is None:
-            raise typer.BadParameter("--address needs the token of the cluster: --token-file")
-        if nodes > 1:
-            raise typer.BadParameter("in the cluster of an operator, name only its node with --rpc")
-        return self.address, self.token_file
-
-    def member(
-        self, head: str, token: Path, keys: "KeyPair", folder: Path
-    ) -> "partial[WorkerConfig]":
-        """This machine's place in the operator's cluster. Raises as `address_towards`."""
-        from compute.contributor.enrolment import address_towards
-        from compute.contributor.worker import WorkerConfig
-
-        place = self.node_ip or address_towards(head, keys.address)
-        checked(check_host)(place)
-        files = self.ray_folder or short_folder(folder), self.log_file or folder / "ray.log"
-        return partial(WorkerConfig, head, place, token, folder, *files)
-
-    def own(self) -> "OwnCluster | None":
-        """Raises typer.BadParameter, and as `check_token`."""
-        from compute.contributor.standalone.own_cluster import OwnCluster
-
-        if self.ray is None:
-            return None
-        rays = os.environ.get("RAY_AUTH_TOKEN_PATH") or os.path.expanduser("~/.ray/auth_token")
-        usual = Path(rays) if os.path.isfile(rays) else None
-        token_file = require_token(self.ray, self.ray_token_file or usual)
-        check_token(token_file)
-        return OwnCluster(self.ray, token_file)
 
 
 @dataclass(frozen=True, slots=True)
@@ -449,16 +344,6 @@ def say_event(text: str, **fields: Any) -> None:
         emit_json(fields)
     else:
         say(text)
-
-
-def check_host(host: str) -> None:
-    if host in ("127.0.0.1", "localhost", "0.0.0.0"):
-        raise Invalid(
-            "address_unjoinable",
-            f"Ray replaces {host} by another address; use the address of the machine, or 127.0.0.2 "
-            "to 127.0.0.254 if all members are on this machine (Ray still listens on all network "
-            "interfaces, so use a firewall)",
-        )
 
 
 def _choose_kinds(
