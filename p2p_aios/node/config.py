@@ -134,6 +134,9 @@ class RpcSection:
     niceness: Annotated[int, Range(0, 19)] = 10
     """Lower priority than the node, because votes are more important. With 10, and all cores busy,
     the node gets ten times as much processor time as its RPC."""
+    trusts_loopback: bool = False
+    """Whether programs on this machine need the token only to spend the node's wallet. Not for a
+    node behind a proxy. A private network ignores it."""
 
     @property
     def address(self) -> tuple[str, int]:

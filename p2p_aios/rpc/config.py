@@ -67,3 +67,5 @@ class RpcConfig:
     """Name or IP address under which other nodes reach this machine."""
     is_private: bool = False
     """Whether the network is private, even if the state of this node is older than that."""
+    trusts_loopback: bool = False
+    """Whether programs on this machine need the token only to spend the node's wallet."""

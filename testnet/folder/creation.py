@@ -166,6 +166,8 @@ def _write_testnet(layout: Layout, wish: Wish, params: Params) -> Plan:
         save_keystore(folder / "key.pem", key, None)
     for node in plan.nodes:
         _write_node(layout, plan, node, validators)
+    if wish.batches is not None:
+        _offer_jobs(layout, plan)
     if plan.ray is not None:
         write_text(layout.ray_token, secrets.token_hex(32), mode=0o600)
     if plan.has_digits:
@@ -269,6 +271,14 @@ def _write_node(
     config = _config(plan, node, peers)
     config["provider"] = {"room_gib": ROOM_GIB, "owner": format_address(keys.owner.address)}
     write_text(folder / "config.toml", tomlkit.dumps(config))
+
+
+def _offer_jobs(layout: Layout, plan: Plan) -> None:
+    """Give the first node a token. Programs on this machine need it only for `job.run`."""
+    file = layout.node(plan.nodes[0].name) / "config.toml"
+    config = tomlkit.parse(file.read_text(encoding="utf-8")).unwrap()
+    config["rpc"] |= {"token": secrets.token_hex(16), "trusts_loopback": True}
+    write_text(file, tomlkit.dumps(config), mode=0o600)
 
 
 def _config(plan: Plan, node: NodePlan, peers: list[str]) -> dict[str, Any]:

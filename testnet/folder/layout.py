@@ -27,7 +27,7 @@ from dataclasses import asdict, dataclass
 from pathlib import Path
 from typing import Any, Final
 
-from p2p_aios.documents import FileMalformed, FileMissing, FileUnreadable, read_json
+from p2p_aios.documents import FileMalformed, FileMissing, FileUnreadable, read_json, read_toml
 from p2p_aios.errors import Corrupt, Invalid
 from p2p_aios.store.formats import is_old_genesis
 
@@ -226,13 +226,27 @@ def page_of(plan: Plan) -> str:
 
 
 def variables(layout: Layout, plan: Plan) -> dict[str, str]:
-    """Environment variables for `aios`: this testnet's first node, alice's wallet, and the options
-    that `aios worker join` needs."""
+    """Environment variables for `aios`: this testnet's first node with its token, alice's wallet,
+    and the options that `aios worker join` needs."""
     found = {"AIOS_RPC": plan.nodes[0].url, "AIOS_KEY": str(layout.wallet("alice"))}
+    if (token := read_token(layout, plan)) is not None:
+        found["AIOS_TOKEN"] = token
     if plan.ray is not None:
         found["AIOS_RAY_ADDRESS"] = f"{plan.ray.ip}:{plan.ray.port}"
         found["AIOS_RAY_TOKEN_FILE"] = str(layout.ray_token)
     return found
+
+
+def read_token(layout: Layout, plan: Plan) -> str | None:
+    """`rpc.token` of the first node. None if it has none, or if this user cannot read it."""
+    try:
+        config = read_toml(layout.node(plan.nodes[0].name) / "config.toml", PLAN_BYTES_MAX)
+    except (FileMissing, FileUnreadable, FileMalformed):
+        return None
+    match config:
+        case {"rpc": {"token": str(token)}}:
+            return token
+    return None
 
 
 def write_plan(layout: Layout, plan: Plan) -> None:

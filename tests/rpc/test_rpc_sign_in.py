@@ -4,6 +4,7 @@ from dataclasses import replace
 
 import pytest
 import trio
+from starlette.datastructures import Headers
 
 from p2p_aios.codec import schema
 from p2p_aios.codec.cid import cid_of, format_cid
@@ -14,6 +15,7 @@ from p2p_aios.ledger.chapters import RULEBOOK
 from p2p_aios.rpc.config import RpcConfig, RpcLimits
 from p2p_aios.rpc.guests import sign_in
 from p2p_aios.rpc.guests.standing import Standings
+from p2p_aios.rpc.http.access import AccessControl
 from p2p_aios.rpc.methods import METHODS
 from p2p_aios.sdk import Client, sign_action
 from p2p_aios.solo.rounds import find_round
@@ -260,3 +262,19 @@ async def test_a_guest_that_has_spent_its_coins_still_reads():
         await client.send(BOB, Transfer(ALICE.address, Amount(1)), fee=Amount(GIFT.amount - 1))
         await served.backend.finalize()
         assert (await client.account(BOB.address)).balance == 0
+
+
+async def test_trust_in_loopback_is_for_programs_of_this_machine_alone():
+    config = RpcConfig(port=0, token=TOKEN, trusts_loopback=True)
+    async with serving(config) as served, Client(served.url) as client:
+        await client.send(ALICE, GIFT)
+        assert await client.put_blob(b"a") == cid_of(b"a")
+        assert (await served.http.get("/sign-in")).json()["challenge"] is None
+    for host, headers in (
+        ("192.0.2.7", {"host": "127.0.0.1"}),
+        ("127.0.0.1", {"host": "rebound.example"}),
+        ("127.0.0.1", {"host": "127.0.0.1", "origin": "https://other.example"}),
+    ):
+        assert not (await AccessControl(config).identify(host, Headers(headers))).is_operator
+    async with serving(replace(config, is_private=True)) as served:
+        assert code_of(await served.http.put("/blob", content=b"a")) == "members_only"

@@ -62,6 +62,7 @@ def rpc_config_of(config: NodeConfig) -> RpcConfig:
         section.urls,
         announced=next(filter(None, announced), None),
         is_private=config.network.private,
+        trusts_loopback=section.trusts_loopback,
     )
 
 

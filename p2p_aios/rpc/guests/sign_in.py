@@ -104,7 +104,8 @@ class SignIn:
         """Raises Unavailable: `sign_in_off`, `sign_in_stale`, `sign_in_url_wrong`; Invalid:
         `account_empty`, `signature_invalid`; and as `read_body`, `parse_json` and `from_json`."""
         is_private = self.readers.is_private
-        is_needed = is_private or self._config.token is not None
+        caller = request.scope["caller"]
+        is_needed = is_private or caller.has_token or not caller.is_operator
         if is_needed and not self._config.limits.sign_in:
             raise Unavailable(
                 "sign_in_off",

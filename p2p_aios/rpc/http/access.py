@@ -33,6 +33,7 @@ class AccessControl:
 
     def __init__(self, config: RpcConfig, sign_in: SignIn | None = None) -> None:
         self._token = config.token
+        self._trusts_loopback = config.trusts_loopback
         self._sign_in = sign_in
         self.limits = config.limits
         self._rates = Rates(config.limits.calls_per_s, config.limits.calls_burst)
@@ -49,6 +50,8 @@ class AccessControl:
         # Headers are bytes. Starlette always decodes them as Latin-1.
         if self._token and hmac.compare_digest(token.encode("latin-1"), self._token.encode()):
             return Caller(host, is_operator=True, is_exempt=True, has_token=True)
+        if self._trusts_loopback and not is_private and _is_local_program(host, headers):
+            return Caller(host, is_operator=True, is_exempt=is_own)
         if self._sign_in is None or not (self.limits.sign_in and token.startswith(TOKEN_PREFIX)):
             return Caller(host, is_operator=False, is_exempt=is_own, is_stranger=is_private)
         guest = await self._sign_in.find_guest(token)
@@ -76,6 +79,12 @@ class AccessControl:
     def is_own(self, host: str) -> bool:
         """Whether the client is a program on this machine. Such programs have no limits."""
         return is_loopback(host) and not self.limits.limits_loopback
+
+
+def _is_local_program(host: str, headers: Headers) -> bool:
+    """A page whose name was pointed at 127.0.0.1 (DNS rebinding) still sends that name."""
+    name = host_name(headers.get("host", "").lower())
+    return is_loopback(host) and is_loopback(name) and not is_cross_site(headers)
 
 
 def caller_of(request: HTTPConnection) -> Caller:

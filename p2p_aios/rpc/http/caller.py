@@ -10,7 +10,7 @@ class Caller:
     host: str = ""
     """Its IP address."""
     is_operator: bool = True
-    """Whether it has the node's token, or the node has none."""
+    """Whether it has the node's token, or the node asks it for none."""
     is_exempt: bool = True
     """Whether it has no limits for calls: a program on this machine, or one with the token."""
     guest: GuestAccount | None = None
