@@ -8,6 +8,8 @@ from p2p_aios.types.compute import JobKind
 from p2p_aios.types.pretrained import AllowedBases
 
 USUAL_KINDS: Final = (JobKind.TRAIN, JobKind.EVALUATE, JobKind.AGGREGATE, JobKind.STANDING)
+BATCH_OWNERS: Final = ("sentence-transformers/*", "HuggingFaceTB/*")
+"""The models whose batches invited workers and testnets take, unless others are named."""
 CAPACITY: Final = 2
 BATCH_CAPACITY: Final = 3
 """One part is calculated, the next is fetched, and the last holds its place during its audit."""

@@ -110,7 +110,9 @@ def render_unit(config_file: Path, user: str | None, passphrase_file: Path | Non
     )
 
 
-def render_worker_unit(words: list[str], folders: list[Path], passphrase_file: Path | None) -> str:
+def render_worker_unit(
+    words: list[str], folders: list[Path], passphrase_file: Path | None, *, has_models: bool = False
+) -> str:
     """words: after `aios`. folders: where it may write. Raises as `render_unit`."""
     command = _command_line(python_command("p2p_aios.cli.main", *words))
     given = [(name, os.environ[name]) for name in WORKER_VARIABLES if os.environ.get(name)]
@@ -121,6 +123,7 @@ def render_worker_unit(words: list[str], folders: list[Path], passphrase_file: P
         "# For secrets, such as HTTPS_PROXY with its password.",
         f"EnvironmentFile=-{ENVIRONMENT_FILE}",
         f"ReadWritePaths={places} /tmp",
+        *(_model_cache(Path(os.path.expanduser("~"))) if has_models else ()),
         "CapabilityBoundingSet=",
     ]
     if passphrase_file is not None:
@@ -182,11 +185,17 @@ def _pretrained(config: NodeConfig, home: Path) -> Iterator[str]:
         yield f"Environment={_quoted(f'{name}={value}')}"
     if private := sorted(name for name in given if name.upper() in PRIVATE_VARIABLES):
         yield f"# These may hold secrets. Set them in {ENVIRONMENT_FILE}: {', '.join(private)}"
-    cache = next(iter(folders.values()), f"{home}/.cache")
+    yield from _model_cache(home)
+
+
+def _model_cache(home: Path) -> Iterator[str]:
+    """Lets a service write where pretrained models are kept."""
+    named = (_absolute(os.environ[name]) for name in CACHE_VARIABLES if os.environ.get(name))
+    cache = next(named, f"{home}/.cache")
     if os.path.isdir(cache):
         yield f"ReadWritePaths={_quoted(f'-{cache}')}"
     else:
-        yield f"# There is no folder {_quoted(cache)}, and the node could not create it."
+        yield f"# There is no folder {_quoted(cache)}, and the service could not create it."
         yield "CacheDirectory=aios"
         yield "Environment=HF_HUB_CACHE=%C/aios"
 

@@ -9,6 +9,7 @@ import json
 import re
 import ssl
 from dataclasses import dataclass, field
+from enum import IntEnum
 from pathlib import Path
 from typing import Annotated, Final
 
@@ -18,14 +19,20 @@ from p2p_aios.codec.url import parse_url
 from p2p_aios.crypto.hashing import sha256
 from p2p_aios.crypto.keys import KeyPair
 from p2p_aios.documents import FileMalformed, FileMissing, FileUnreadable, parse_json, read_file
-from p2p_aios.errors import Invalid
+from p2p_aios.errors import Invalid, Unavailable
 from p2p_aios.sdk.authorities import read_authorities, read_certificates
 from p2p_aios.sdk.failover import NODES_MAX
 from p2p_aios.sdk.proofs import Trusted
+from p2p_aios.system.files import make_parents, write_new
+from p2p_aios.system.refusal import reason
 from p2p_aios.types.founding import NETWORK_BYTES_MAX, NodePlace, PemCertificates
 from p2p_aios.types.membership import MemberName, MemberRoles
 
 FORMAT: Final = 1
+WORKER_FORMAT: Final = 2
+"""It adds the field `worker`. Other invitations keep FORMAT, which earlier releases read."""
+WORKER_ROLE: Final = "worker"
+"""Only invitations and profiles know it. The chain records a worker that is a member as a site."""
 FILE_BYTES_MAX: Final = 1 << 20
 CHECKSUM_BYTES: Final = 8
 _ARMOUR: Final = re.compile(rb"BEGINAIOSINVITATION-+([^-]*)-+ENDAIOSINVITATION")
@@ -52,6 +59,14 @@ class KnownNode:
         return self
 
 
+class WorkerTicket(IntEnum):
+    """What the ticket of a worker gives."""
+
+    MEMBERSHIP = 1
+    COINS = 2
+    """On an open network, the ticket is an account. The guest takes its balance."""
+
+
 @dataclass(frozen=True, slots=True)
 class Invitation:
     network: Annotated[str, Size(1, NETWORK_BYTES_MAX)]
@@ -60,6 +75,12 @@ class Invitation:
     name: MemberName
     roles: MemberRoles
     secret: Annotated[bytes, Size.exactly(32)] = field(repr=False)
+    worker: WorkerTicket | None = None
+    """Set if the guest brings processors, and no data."""
+
+    @property
+    def role_names(self) -> list[str]:
+        return [WORKER_ROLE] if self.worker else [role.name.lower() for role in self.roles]
 
     @property
     def ticket(self) -> KeyPair:
@@ -76,13 +97,28 @@ def read_public_pem(file: Path | None) -> str:
 
 
 def encode_invitation(invitation: Invitation) -> bytes:
-    content = json.dumps({"format": FORMAT, **schema.to_json(invitation)}).encode()
+    document = {"format": WORKER_FORMAT, **schema.to_json(invitation)}
+    if invitation.worker is None:
+        document["format"] = FORMAT
+        del document["worker"]
+    content = json.dumps(document).encode()
     body = base64.encodebytes(sha256(content)[:CHECKSUM_BYTES] + content).decode()
     return (
         f"This invites {invitation.name} to the AIOS network {invitation.network}.\n"
         "Keep it secret: whoever uses it first joins under this name.\n"
         f"-----BEGIN AIOS INVITATION-----\n{body}-----END AIOS INVITATION-----\n"
     ).encode()
+
+
+def write_invitation(path: Path, invitation: Invitation) -> None:
+    """Only its owner can read it. Raises Invalid(`file_exists`), Unavailable(`file_unwritable`)."""
+    try:
+        make_parents(path)
+        write_new(path, encode_invitation(invitation))
+    except FileExistsError:
+        raise Invalid("file_exists", f"{path} exists already; choose another file") from None
+    except OSError as error:
+        raise Unavailable("file_unwritable", f"cannot write {path}: {reason(error)}") from None
 
 
 def read_invitation(path: Path) -> Invitation:
@@ -107,9 +143,9 @@ def _decode(data: bytes) -> Invitation:
     if sha256(content)[:CHECKSUM_BYTES] != checksum:
         raise ValueError("the checksum differs")
     document = parse_json(content.decode())
-    if document.pop("format") != FORMAT:
+    if document.pop("format") not in (FORMAT, WORKER_FORMAT):
         raise FileMalformed("it is from a newer version of AIOS; upgrade yours")
-    invitation = schema.from_json(Invitation, document)
+    invitation = schema.from_json(Invitation, {"worker": None, **document})
     for node in invitation.nodes:
         node.check()
     return invitation

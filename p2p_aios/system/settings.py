@@ -86,6 +86,8 @@ class Settings:
         Raises Invalid(`profile_ambiguous`), and as `find`.
         """
         fitting = self.fitting(role)
+        if role == "site" and (not fitting or self.default in self.fitting("worker")):
+            role, fitting = "worker", self.fitting("worker")  # both use `aios worker`
         if self.default in fitting or not fitting:
             return self.default
         if len(fitting) > 1:

@@ -14,6 +14,7 @@ from typing import Any, Final
 
 import tomlkit
 
+from compute.contributor.offering import BATCH_OWNERS
 from p2p_aios.codec import schema
 from p2p_aios.codec.versions import version_of
 from p2p_aios.crypto.keys import format_address
@@ -68,7 +69,6 @@ OWN_ENTRIES: Final = (
 )  # fmt: skip
 """What a testnet stores in its folder, in the order of removal. AIOS removes nothing else there."""
 NETWORK_PREFIX: Final = "testnet-"
-BATCH_OWNERS: Final = ("sentence-transformers/*", "HuggingFaceTB/*")
 GENESIS_BYTES_MAX: Final = 16 << 20
 
 

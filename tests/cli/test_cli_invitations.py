@@ -1,5 +1,7 @@
 """From the founding of a private network to its guests, with a chain in this process."""
 
+import base64
+import json
 import shlex
 import textwrap
 from dataclasses import replace
@@ -218,3 +220,60 @@ def test_a_guest_waits_for_votes_also_while_its_node_is_off(aios, monkeypatch):
 def test_a_profile_finds_its_key_file_from_any_folder(aios, url, home, tmp_path):
     aios(f"init --key own.pem --no-passphrase --rpc {url}")
     assert str(tmp_path / "own.pem") in (home / "config.toml").read_text()
+
+
+@pytest.mark.usefixtures("url")
+def test_a_worker_takes_batches_and_brings_no_data(aios, monkeypatch):
+    started = []
+    monkeypatch.setattr(joining, "_work_alone", lambda *given: started.append(given))
+    monkeypatch.setattr(joining, "log_to_stderr", lambda: None)
+    aios("network invite Box --role worker --role researcher -o box", "usage")
+    aios("network invite Box --role worker -o box")
+    assert "worker join --invite FILE`" in aios("init --invite box", "role_missing").err
+    aios("worker join --invite box --data t.csv", "role_missing")
+    with monkeypatch.context() as shell:
+        shell.setenv("AIOS_KEY", "north")
+        aios("worker join --invite box")
+    aios("worker join")
+    aios("worker join --allow-batch tables")
+    aios("worker join --data t.csv")
+    first, again, narrow, with_rows = (config for config, _ in started)
+    (address,) = {key.address for _, key in started}
+    assert address != world.VALIDATOR.address
+    assert first.policy == again.policy
+    assert first.policy.kinds == (JobKind.STANDING, JobKind.BATCH)
+    assert not first.policy.studies.kinds
+    assert set(first.policy.batches.bases.names) == {"sentence-transformers/*", "HuggingFaceTB/*"}
+    assert narrow.policy.batches.bases.names == ()
+    assert with_rows.cluster is None
+
+
+def test_only_the_file_of_a_worker_needs_a_new_program():
+    def content(text):
+        return json.loads(base64.b64decode(text.split("-----")[2])[8:])
+
+    assert content(TEXT)["format"] == 1
+    assert "worker" not in content(TEXT)
+    worker = replace(SAMPLE, worker=invitation.WorkerTicket.COINS)
+    assert content(encode_invitation(worker).decode())["format"] == 2
+
+
+@pytest.mark.usefixtures("url")
+def test_a_removed_member_who_repeats_its_invitation_is_told_so(aios):
+    aios("network invite Uni --role auditor -o uni")
+    aios("init --invite uni")
+    aios("network remove Uni")
+    aios("init --invite uni", "member_removed")
+
+
+def test_a_founder_names_the_models_that_it_audits(aios):
+    aios(FOUND.format("a") + " --allow-base 'sentence-transformers/*'")
+    assert load_config(Path("a/node.toml")).allowed_bases.names == ("sentence-transformers/*",)
+
+
+def test_only_the_service_of_a_worker_with_models_may_write_their_cache(aios, monkeypatch):
+    Path("models").mkdir()
+    monkeypatch.setenv("HF_HUB_CACHE", "models")
+    for options, may_write in (("--invite box", True), ("--invite east --data t.csv", False)):
+        unit = aios(f"worker service -- {options}").out
+        assert (f"-{Path('models').absolute()}" in unit) == may_write

@@ -6,15 +6,22 @@ from typing import Annotated
 
 import typer
 
-from p2p_aios.cli.shell.arguments import NoPassphraseOption, PassphraseOption, new_passphrase
+from p2p_aios.cli.shell.arguments import (
+    KEY_DEFAULT,
+    NoPassphraseOption,
+    PassphraseOption,
+    new_passphrase,
+    unlock,
+)
 from p2p_aios.cli.shell.display import emit_fields
 from p2p_aios.cli.shell.keyring import add_key, key_address, key_path
-from p2p_aios.cli.shell.session import Session, current
+from p2p_aios.cli.shell.session import Session, ask, change_session, current
 from p2p_aios.crypto.keys import format_address
 from p2p_aios.crypto.keystore import generate_key
 from p2p_aios.errors import AiosError, Unavailable
 from p2p_aios.system.refusal import reason
 from p2p_aios.system.settings import Profile, write_profile
+from p2p_aios.system.terminal import warn
 
 app = typer.Typer(add_completion=False)
 CaFileOption = Annotated[
@@ -106,6 +113,12 @@ def _join(file: Path, key: str, passphrase_file: Path | None, no_passphrase: boo
     invitation = read_invitation(file)
     require_role(invitation, MemberRole.RESEARCHER, MemberRole.AUDITOR)
     accept_invitation(invitation, key, passphrase_file, no_passphrase)
+    # A repeated invitation is not sent again. Only a node knows whether its member was removed.
+    change_session(signers=[lambda: unlock(KEY_DEFAULT, passphrase_file)])
+    try:
+        ask(lambda client: client.status())
+    except Unavailable as fault:
+        warn(f"no node has confirmed that you are still a member: {fault.message}")
     told = {"network": invitation.network, "member": invitation.name}
     emit_fields({**told, "roles": current().saved.roles, "profile": current().saved_name})
 

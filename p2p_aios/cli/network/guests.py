@@ -16,26 +16,27 @@ from p2p_aios.cli.shell.session import current, open_session
 from p2p_aios.crypto.keys import KeyPair
 from p2p_aios.crypto.keystore import generate_key, read_keystore
 from p2p_aios.errors import AiosError, Invalid, Trait, Unavailable
-from p2p_aios.sdk.invitation import Invitation
-from p2p_aios.sdk.joining import redeem
+from p2p_aios.sdk.invitation import WORKER_ROLE, Invitation, WorkerTicket
+from p2p_aios.sdk.joining import redeem, take_coins
 from p2p_aios.system.settings import Profile, read_settings
 from p2p_aios.system.terminal import warn
 from p2p_aios.types.membership import MemberRole
 
 VOTES_PAUSE_S: Final = 5.0
 _COMMANDS: Final = {
-    MemberRole.VALIDATOR: "aios node init FOLDER --invite FILE",
-    MemberRole.SITE: "aios worker join --invite FILE --data TABLE",
+    "validator": "aios node init FOLDER --invite FILE",
+    "site": "aios worker join --invite FILE --data TABLE",
+    WORKER_ROLE: "aios worker join --invite FILE",
 }
 
 
 def require_role(invitation: Invitation, *fitting: MemberRole) -> None:
     """A validator's key must be made in the folder of its node. Raises Invalid(`role_missing`)."""
-    first = invitation.roles[0]
-    is_early = first is MemberRole.VALIDATOR and _find_joined(invitation) is None
+    first = invitation.role_names[0]
+    is_early = first == "validator" and _find_joined(invitation) is None
     if is_early or not set(fitting) & set(invitation.roles):
         command = _COMMANDS.get(first, "aios init --invite FILE")
-        why = f"this invitation is for the role {first.name.lower()}: use `{command}`"
+        why = f"this invitation is for the role {first}: use `{command}`"
         raise Invalid("role_missing", why)
 
 
@@ -48,20 +49,22 @@ def accept_invitation(
     """
     before, name = current(), _find_joined(invitation)
     if name is None:
+        is_member = invitation.worker is not WorkerTicket.COINS
         key = _choose_key(invitation) if key == KEY_DEFAULT else key
         if not (path := key_path(key)).exists():
-            _make_key(key, passphrase_file, no_passphrase)
+            _make_key(key, passphrase_file, no_passphrase, may_ask=is_member)
         trio.run(_redeem_anywhere, invitation, unlock(key, passphrase_file))
         plain = "" if read_keystore(path).is_encrypted else "it is not encrypted; "
         warn(f"your key is {path}; {plain}keep a safe copy")
         profile = Profile(
             key=str(key_path(key).absolute()) if "/" in key or "." in key else key,
             chain=invitation.checkpoint.chain_id.hex(),
-            member=invitation.name,
-            roles=" ".join(role.name.lower() for role in invitation.roles),
+            member=invitation.name if is_member else None,
+            roles=" ".join(invitation.role_names),
             ticket=invitation.ticket.public_key.hex(),
         )
-        name = save_member(profile, invitation.nodes, invitation.checkpoint)
+        # Testnets come and go, and the checkpoint of a profile would refuse the next one.
+        name = save_member(profile, invitation.nodes, invitation.checkpoint if is_member else None)
     rpc = before.rpc if before.is_rpc_named else None
     is_saved = before.checkpoint == Path(before.saved.checkpoint or "")
     checkpoint = None if is_saved else before.checkpoint
@@ -81,7 +84,7 @@ def _find_joined(invitation: Invitation) -> str | None:
 def _choose_key(invitation: Invitation) -> str:
     """The member's key if it gets further roles. A new key has a name that is found again."""
     member = invitation.checkpoint.chain_id.hex(), invitation.name
-    roles = ["validator", *(role.name.lower() for role in invitation.roles)]
+    roles = ["validator", *invitation.role_names]
     own = [saved for saved in _profiles().values() if (saved.chain, saved.member) == member]
     # A key that had one of these roles was removed, perhaps because it has leaked.
     unfit = {saved.key for saved in own if any(map(saved.has_role, roles))}
@@ -92,11 +95,11 @@ def _choose_key(invitation: Invitation) -> str:
     return f"{plain_name(invitation.name)[:48]}-{invitation.ticket.address.hex()[:8]}"
 
 
-def _make_key(name: str, file: Path | None, no_passphrase: bool) -> None:
+def _make_key(name: str, file: Path | None, no_passphrase: bool, *, may_ask: bool) -> None:
     passphrase = None
     if no_passphrase or file is not None or os.environ.get("AIOS_PASSPHRASE"):
         passphrase = new_passphrase(name, file, no_passphrase)
-    elif sys.stdin.isatty():
+    elif may_ask and sys.stdin.isatty():
         question = "Passphrase for your new key, or Enter for none"
         passphrase = typer.prompt(
             question, "", hide_input=True, confirmation_prompt=True, show_default=False, err=True
@@ -111,13 +114,14 @@ async def _redeem_anywhere(invitation: Invitation, guest: KeyPair) -> None:
     """No single node can refuse the guest: it may be behind, or of another chain."""
     named = [current().rpc] if current().is_rpc_named else []
     chain, told = invitation.checkpoint.chain_id, False
+    use = take_coins if invitation.worker is WorkerTicket.COINS else redeem
     with TemporaryDirectory(prefix="aios-") as folder:
         ca_file = write_certificates(Path(folder), invitation.nodes)
         while True:
             faults: list[AiosError] = []
             for url in named or [node.url for node in invitation.nodes]:
                 try:
-                    return await redeem(url, chain, invitation.ticket, guest, ca_file)
+                    return await use(url, chain, invitation.ticket, guest, ca_file)
                 except (Invalid, Unavailable) as fault:
                     faults.append(fault)
             refusals = [fault for fault in faults if isinstance(fault, Invalid)]

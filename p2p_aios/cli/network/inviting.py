@@ -18,8 +18,6 @@ from p2p_aios.crypto.keys import KeyPair
 from p2p_aios.errors import Invalid, Unavailable
 from p2p_aios.ledger.membership.queries import list_invitations
 from p2p_aios.ledger.query import NoParameters
-from p2p_aios.system.files import make_parents, write_new
-from p2p_aios.system.refusal import reason
 from p2p_aios.types.membership import NAME_BYTES_MAX, InviteMember, MemberRole
 from p2p_aios.units import Millis
 
@@ -34,7 +32,11 @@ def invite(
     ],
     roles: Annotated[
         list[str],
-        typer.Option("--role", help="site, researcher, auditor or validator. Repeat it for more."),
+        typer.Option(
+            "--role",
+            help="site, researcher, auditor or validator; repeat it for more. Or worker: a machine "
+            "without data, which runs batch jobs.",
+        ),
     ],
     out: OutOption,
     expires: Annotated[str, typer.Option(metavar="TIME", help="For how long it works.")] = "7d",
@@ -47,19 +49,25 @@ def invite(
 
     \b
     aios network invite "East Clinic" --role site -o east.invite
+    aios network invite "Server room" --role worker -o box.invite
     """
     from p2p_aios.crypto.keystore import generate_key
     from p2p_aios.ledger.membership.invitations import INVITATION_DAYS_MAX
+    from p2p_aios.sdk.invitation import WORKER_ROLE
 
+    if is_worker := {role.lower() for role in roles} == {WORKER_ROLE}:
+        roles = ["site"]
     if not {role.upper() for role in roles} <= MemberRole.__members__.keys():
-        raise typer.BadParameter("--role must be site, researcher, auditor or validator")
+        raise typer.BadParameter(
+            "--role must be site, researcher, auditor or validator; or worker alone"
+        )
     chosen = tuple(sorted({MemberRole[role.upper()] for role in roles}))
     if not 0 < (span_ms := checked(parse_duration)(expires)) <= INVITATION_DAYS_MAX * 86_400_000:
         raise typer.BadParameter(f"--expires must be above 0, and at most {INVITATION_DAYS_MAX}d")
     ticket, signer = generate_key(), unlock(key, passphrase_file)
     end_ms = Millis(ask(lambda client: client.status()).timestamp_ms + span_ms)
     terms = InviteMember(ticket.public_key, name, chosen, end_ms)
-    is_granted = ask(lambda client: _issue(client, signer, terms, ticket, out))
+    is_granted = ask(lambda client: _issue(client, signer, terms, ticket, out, is_worker))
     end = {"expires_ms": end_ms} if current().is_json else {"expires": text_of(end_ms, Millis)}
     emit_fields({"name": name, "file": str(out), **end, "is_granted": is_granted})
     if not is_granted:
@@ -70,11 +78,11 @@ def invite(
 
 
 async def _issue(
-    client: "Client", key: KeyPair, terms: InviteMember, ticket: KeyPair, out: Path
+    client: "Client", key: KeyPair, terms: InviteMember, ticket: KeyPair, out: Path, is_worker: bool
 ) -> bool:
     """The file comes first, so that no ticket is lost. Returns whether it has enough votes."""
     from p2p_aios.cli.network.profiles import read_nodes
-    from p2p_aios.sdk.invitation import Invitation, encode_invitation
+    from p2p_aios.sdk.invitation import Invitation, WorkerTicket, write_invitation
 
     if not (known := tuple(read_nodes())):
         why = "your profile lists no node for guests; use `aios network nodes --add URL`"
@@ -82,13 +90,8 @@ async def _issue(
     _, genesis = await client.chain()
     trusted = replace(await client.checkpoint(), is_lasting=True)
     invitation = Invitation(genesis.network, trusted, known, terms.name, terms.roles, ticket.secret)
-    try:
-        make_parents(out)
-        write_new(out, encode_invitation(invitation))
-    except FileExistsError:
-        raise Invalid("file_exists", f"{out} exists already; choose another file") from None
-    except OSError as error:
-        raise Unavailable("file_unwritable", f"cannot write {out}: {reason(error)}") from None
+    worker = WorkerTicket.MEMBERSHIP if is_worker else None
+    write_invitation(out, replace(invitation, worker=worker))
     try:
         await client.send_and_wait(key, terms)
     except Invalid:

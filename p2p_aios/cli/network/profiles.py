@@ -12,10 +12,10 @@ from p2p_aios.codec import schema
 from p2p_aios.documents import FileMalformed, FileMissing, FileUnreadable, read_json
 from p2p_aios.errors import Invalid
 from p2p_aios.sdk.checkpoint import encode_checkpoint
-from p2p_aios.sdk.invitation import FILE_BYTES_MAX, KnownNode
+from p2p_aios.sdk.invitation import FILE_BYTES_MAX, WORKER_ROLE, KnownNode
 from p2p_aios.sdk.proofs import Trusted
 from p2p_aios.system.files import replace_file
-from p2p_aios.system.settings import Profile, read_settings, write_profile
+from p2p_aios.system.settings import Profile, choose_profile, read_settings, write_profile
 from p2p_aios.system.terminal import warn
 
 NODES_FILE: Final = "nodes.json"
@@ -24,16 +24,17 @@ NODES_FILE: Final = "nodes.json"
 def save_member(
     profile: Profile, nodes: Sequence[KnownNode], trusted: Trusted | None = None
 ) -> str:
-    """Returns the profile's name. It becomes the default only if there is none.
+    """Returns the profile's name. It becomes the default if there is none, or that of a testnet.
 
     It replaces that of the same member and roles, as after a lost key or a repeated founding.
     """
-    settings, stem = read_settings(current().home), plain_name(f"{profile.member} {profile.roles}")
+    settings = read_settings(current().home)
+    stem = plain_name(f"{profile.member or 'testnet'} {profile.roles}")
     taken = {
         name
         for name, other in settings.profiles.items()
         if other.key != profile.key
-        and (other.chain, other.member) != (profile.chain, profile.member)
+        and (not profile.member or (other.chain, other.member) != (profile.chain, profile.member))
     }
     names = (stem, *(f"{stem}-{number + 2}" for number in range(len(taken))))
     name = next(name for name in names if name not in taken)
@@ -42,7 +43,10 @@ def save_member(
             profile, checkpoint=_keep(name, "checkpoint.json", encode_checkpoint(trusted))
         )
     save_nodes(name, profile, nodes)
-    if settings.default not in (None, name):
+    default = settings.profiles.get(settings.default or "", Profile())
+    if default.has_role(WORKER_ROLE) and not default.member:
+        choose_profile(current().home, name)
+    elif settings.default not in (None, name):
         warn(
             f"your default profile is still {settings.default}; choose the new one with "
             f"`--profile {name}`, or for good with `aios profile use {name}`"

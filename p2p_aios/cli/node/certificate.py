@@ -43,7 +43,7 @@ def certificate(
     """
     from p2p_aios.crypto.certificate import make_certificate
 
-    hosts = list(dict.fromkeys(map(_parse_name, names)))
+    hosts = list(dict.fromkeys(map(parse_name, names)))
     public, secret = out / "rpc.crt", out / "rpc.key"
     if not may_replace and (taken := next(filter(os.path.lexists, (public, secret)), None)):
         raise Invalid("file_exists", f"{taken} exists already; --force replaces it")
@@ -66,7 +66,7 @@ def certificate(
     )
 
 
-def _parse_name(name: str) -> str:
+def parse_name(name: str) -> str:
     with suppress(Invalid, UnicodeError):
         host = name.strip("[]").rstrip(".").encode("idna").decode().lower()
         if urlsplit(parse_url(format_url(host, 443))).hostname == host:

@@ -76,6 +76,15 @@ class NodeOptions:
             help="Encrypt the keys with its first line. The node reads it at each start.",
         ),
     ] = None
+    bases: Annotated[
+        list[str] | None,
+        typer.Option(
+            "--allow-base",
+            metavar="MODEL",
+            help="As a validator, audit batches and score rounds of this pretrained model: a "
+            "folder, OWNER/NAME or 'OWNER/*'. Repeat it for more.",
+        ),
+    ] = None
 
     def plan(
         self, folder: Path, genesis: Path, announce: str | None, *, is_private: bool = False
@@ -85,6 +94,7 @@ class NodeOptions:
         Raises as `expand_address` and `new_passphrase`.
         """
         from p2p_aios.cli.node.folder import NodeFolder
+        from p2p_aios.cli.shell.bases import allowed_bases
         from p2p_aios.network.scopes import split_address
         from p2p_aios.node.addresses import expand_address
 
@@ -120,6 +130,7 @@ class NodeOptions:
             rpc_url=parse_url(self.rpc_url) if self.rpc_url else "",
             is_proxied=bool(self.rpc_url),
             rpc_certificate=self.rpc_certificate or self.tls_certificate,
+            bases=allowed_bases(self.bases or ()).names,
         )
         public = split_address(reached) if reached and is_private and not self.rpc_url else None
         return wanted if public is None else self._serve_members(wanted, public.host)

@@ -44,6 +44,7 @@ _EXAMPLES: Final = {
     "keep_history_days": 7,
     "private": False,
     "urls": [],
+    "bases": [],
 }
 """What the comments show for the settings that a node does without."""
 _CONFIG: Final = """\
@@ -90,12 +91,12 @@ listen = {rpc_listen}
 # account_fetched_bytes_per_s = 8388608     # fetched from peers for all such accounts
 # worker_fetched_bytes_per_s = 33554432     # the same for all workers and examiners
 
-# [compute]                         # a validator also judges rounds without this section
+{compute:<36}# a validator also judges rounds without this section
 # ray_address = "127.0.0.2:6379"    # these three: its own Ray cluster, for contributors
 # ray_token_file = "ray.token"
 # node_ip = "127.0.0.2"
 # modules = []                      # PyTorch modules that may run here, e.g. "nets.small:Net"
-# bases = []                        # pretrained models: "OWNER/NAME", "OWNER/*", or a folder
+{bases:<32}    # pretrained models: "OWNER/NAME", "OWNER/*", or a folder
 # base_parameters_max = 200000000   # largest model of a whole owner
 
 # [bitcoin]                         # for a validator that reports dormant bitcoin
@@ -152,6 +153,8 @@ class NodeFolder:
     """Whether the node cannot tell `rpc_url` by itself."""
     rpc_certificate: Path | None = None
     """What clients trust at `rpc_url`."""
+    bases: tuple[str, ...] = ()
+    """Pretrained models with which it audits batches and scores rounds."""
 
 
 def write_node_folder(wanted: NodeFolder) -> dict[str, str | None]:
@@ -250,6 +253,7 @@ def render_config(wanted: NodeFolder, token: str | None = None) -> str:
         "tls_certificate": wanted.tls_certificate,
         "tls_key": wanted.tls_key,
         "keep_history_days": wanted.keep_history_days,
+        "bases": wanted.bases or None,
         "private": wanted.is_private or None,
         "urls": [wanted.rpc_url, local_url(wanted.rpc_listen)] if wanted.is_proxied else None,
     }
@@ -263,6 +267,7 @@ def render_config(wanted: NodeFolder, token: str | None = None) -> str:
     }
     return _CONFIG.format(
         **lines,
+        compute="[compute]" if wanted.bases else "# [compute]",
         store="# [store]" if wanted.keep_history_days is None else "[store]",
         listen=_toml(wanted.listen),
         peers=_toml(wanted.peers),

@@ -18,7 +18,7 @@ from p2p_aios.node.founding import encode_document
 from p2p_aios.node.voting.restoring import begin_new
 from p2p_aios.sdk.checkpoint import encode_checkpoint, read_checkpoint
 from p2p_aios.sdk.failover import NODES_MAX
-from p2p_aios.sdk.invitation import Invitation, KnownNode
+from p2p_aios.sdk.invitation import Invitation, KnownNode, WorkerTicket
 from p2p_aios.system.files import replace_file
 from p2p_aios.types.founding import ROLES
 from p2p_aios.types.membership import ClaimNode, MemberRole
@@ -33,6 +33,8 @@ def write_invited_folder(wanted: files.NodeFolder, invitation: Invitation) -> di
     folder, is_validator = wanted.folder.absolute(), MemberRole.VALIDATOR in invitation.roles
     if wanted.is_validator and not is_validator:
         raise Invalid("role_missing", "this invitation is not for a validator")
+    if invitation.worker is WorkerTicket.COINS:
+        raise Invalid("role_missing", "this invitation is for `aios worker join --invite FILE`")
     _write_keys(replace(wanted, is_validator=is_validator), invitation)
     key, peer = KEY_DEFAULT, load_keystore(folder / "peer.pem", wanted.passphrase)
     if is_validator:

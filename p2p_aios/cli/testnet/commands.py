@@ -17,6 +17,7 @@ from p2p_aios.cli.shell.bases import allowed_bases, allowed_batches, fetch_allow
 from p2p_aios.cli.shell.display import emit_json
 from p2p_aios.cli.shell.plugins import new_group
 from p2p_aios.cli.shell.session import current
+from p2p_aios.cli.testnet import guests
 from p2p_aios.cli.testnet.demo import demo
 from p2p_aios.cli.testnet.processes import Folder, kill, logs
 from p2p_aios.cli.testnet.qa import qa
@@ -86,6 +87,7 @@ def up(
     modules: ModulesOption = None,
     bases: BasesOption = None,
     batches: BatchesOption = None,
+    host: guests.HostOption = None,
     fresh: Annotated[
         bool, typer.Option("--fresh", help="Replace the old chain and its keys with new ones.")
     ] = False,
@@ -99,6 +101,7 @@ def up(
     aios testnet up
     aios testnet up --nodes 7 --workers 2 --preset mainnet
     aios testnet up --detach && aios testnet status
+    aios testnet up --host 192.0.2.2 --detach
     aios testnet up --bitcoin ~/.bitcoin/regtest
     aios testnet up --allow-module nets.small:Net
     """
@@ -107,10 +110,13 @@ def up(
     from testnet.ensemble.control import take_down
     from testnet.ensemble.state import is_supervised, running_refusal
     from testnet.folder.creation import Asked, prepare
+    from testnet.folder.opening import check_host
 
     layout = layout_at(root)
     if is_supervised(layout):
         raise running_refusal(layout)
+    if host is not None:
+        check_host(host)
     accepted = allowed_bases(bases or ())
     fetch_allowed(accepted)
     fetch_allowed(batched := allowed_batches(batches or ()))
@@ -121,7 +127,7 @@ def up(
     has_ray = False if no_ray else None
     models = accepted.names or None, batched.names if batches else None
     asked = Asked(nodes, workers, preset, has_ray, None, chain, allowed, *models)
-    prepare(layout, asked, is_fresh=fresh)
+    guests.open_to_others(layout, prepare(layout, asked, is_fresh=fresh), host)
     is_json = as_json or current().is_json
     if detach:
         _up_detached(layout, is_json)
@@ -248,6 +254,23 @@ def upgrade(
         say("the chain already follows the newest rules")
 
 
+@app.command()
+def samples(as_json: JsonOption = False) -> None:
+    """Write the invented texts and tables of the first examples into the current folder.
+
+    \b
+    aios testnet samples
+    """
+    from testnet.data.samples import write_samples
+
+    rows = {str(path): count for path, count in write_samples(Path()).items()}
+    if as_json or current().is_json:
+        emit_json({"rows": rows})
+    else:
+        say(*(f"{name}: {count} invented rows" for name, count in rows.items()))
+
+
+app.command()(guests.invite)
 app.command()(logs)
 app.command()(kill)
 app.command()(qa)

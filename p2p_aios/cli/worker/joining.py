@@ -21,7 +21,6 @@ from p2p_aios.cli.shell.arguments import (
     KeyOption,
     PassphraseOption,
     checked,
-    signing_name,
     unlock,
 )
 from p2p_aios.cli.shell.bases import fetch_allowed
@@ -31,6 +30,7 @@ from p2p_aios.cli.shell.session import current
 from p2p_aios.cli.shell.table_options import TableReading
 from p2p_aios.cli.worker.app import AppOptions
 from p2p_aios.cli.worker.batches import BatchConsentOptions
+from p2p_aios.cli.worker.invited import find_role, has_role
 from p2p_aios.cli.worker.log import PageOption
 from p2p_aios.cli.worker.options import (
     ChainOptions,
@@ -43,10 +43,8 @@ from p2p_aios.cli.worker.tables import SiteTableOptions
 from p2p_aios.crypto.keys import format_address, parse_address
 from p2p_aios.errors import Invalid
 from p2p_aios.system.process import ONE_THREAD
-from p2p_aios.system.settings import read_settings
 from p2p_aios.system.terminal import join_lines, log_to_stderr, say
 from p2p_aios.types.compute import JobKind
-from p2p_aios.types.membership import MemberRole
 from p2p_aios.types.pretrained import TABLES_ONLY
 from p2p_aios.types.protection import Protection
 from p2p_aios.units import FIXED_ONE, Amount, Hash, format_amount, parse_amount
@@ -97,7 +95,8 @@ InviteOption = Annotated[
     Path | None,
     typer.Option(
         metavar="FILE",
-        help="Join a private network as a site. Each study and task then waits for your approval.",
+        help="An invitation. That of a worker starts Ray, and takes batches. With that of a site, "
+        "each study and task waits for your approval.",
     ),
 ]
 CapacityOption = Annotated[
@@ -161,6 +160,7 @@ def join(
     sum. They and the sums of a study can reveal rows: see docs/concepts/threat-model.md.
 
     \b
+    aios worker join --invite box.invite
     aios worker join --invite east.invite --data patients.csv
     aios worker join --rpc https://a.example.org --data mine.csv --allow-submitter aios1...
     aios worker join --rpc https://a.example.org --allow-batch 'sentence-transformers/*'
@@ -170,7 +170,8 @@ def join(
     from compute.contributor.agent import Policy
     from compute.contributor.standalone.running import StandaloneConfig
 
-    studies, kinds = _widen(studies, work.kinds, bool(invite) or _is_invited(key))
+    role = find_role(cluster.context, invite, key, has_data=bool(tables.data or app.app))
+    (studies, kinds), batching = role.studies(studies, work.kinds), role.batches(batching)
     allowed = checked(_choose_kinds)(kinds, studies, tables, batching, app)
     urls, named = chain.open_nodes(as_json), chain.named()
     operators, own = cluster.operators(len(urls), consent, studies), cluster.own()
@@ -182,13 +183,13 @@ def join(
     check_tunable(allowed, early.bases, early.device)
     if invite is not None:
         tables.origins(use, reading)  # before the invitation is spent
-        urls = _accept(invite, chain, key, passphrase_file)
-    given, keys = checked(consent.consent)(), unlock(key, passphrase_file)
+        urls = role.accept(chain, passphrase_file)
+    given, keys = checked(consent.consent)(), unlock(role.key, passphrase_file)
     origins = tables.origins(use, reading, is_standalone=operators is None)
     origin, kept = next(iter(origins), None), work.folder or _default_folder(keys)
     log_to_stderr()
     if operators is None:
-        source = chain.source(urls, kept)
+        source = chain.source(urls, kept, role.invitation.checkpoint if role.invitation else None)
         policy = Policy(
             source.chain_id, limit, allowed, given, site, studies.needs_approval, batches
         )
@@ -206,35 +207,6 @@ def join(
         ca_file=current().ca_file,
     )
     return _work_in_cluster(replace(config, page=page), keys)
-
-
-def _is_invited(key: str = "default") -> bool:
-    name, home = signing_name(key), current().folder
-    profiles = read_settings(home).profiles.values() if home else ()
-    return any(saved.key == name and saved.has_role("site") for saved in profiles)
-
-
-def _widen(
-    studies: StudyConsentOptions, kinds: str | None, is_invited: bool
-) -> tuple[StudyConsentOptions, str | None]:
-    """An invited site considers all studies and training, unless its owner names fewer."""
-    if not is_invited:
-        return studies, kinds
-    wide = replace(studies, needs_approval=True, allow_study=studies.allow_study or ["all"])
-    return wide, "train" if kinds is None and not studies.allow_study else kinds
-
-
-def _accept(file: Path, chain: ChainOptions, key: str, passphrase_file: Path | None) -> list[str]:
-    """Become a site. Returns the URLs of its nodes."""
-    from p2p_aios.cli.network.guests import accept_invitation, require_role
-    from p2p_aios.sdk.invitation import read_invitation
-
-    invitation = read_invitation(file)
-    require_role(invitation, MemberRole.SITE)
-    if chain.named() not in (None, invitation.checkpoint.chain_id):
-        raise Invalid("chain_differs", f"{file} is an invitation to another chain")
-    accept_invitation(invitation, key, passphrase_file)
-    return chain.open_nodes(False)
 
 
 def _default_folder(keys: "KeyPair") -> Path:
@@ -257,11 +229,11 @@ def _work_alone(config: "StandaloneConfig", keys: "KeyPair") -> None:
     from compute.contributor.approval.limits import inherit_folder
     from compute.contributor.standalone.running import run_standalone
 
-    if _is_invited() and config.source.folder == (folder := _default_folder(keys)):
+    if has_role("site") and config.source.folder == (folder := _default_folder(keys)):
         inherit_folder(folder, f"{config.policy.chain_id.hex()} {current().saved.member}")
     _introduce(keys, config.policy, config.source.folder, is_checking=True)
     tell = _tell_registered if config.policy.kinds else _tell_offered
-    tell = _tell_ready if _is_invited() else tell
+    tell = _tell_ready if has_role("site") else tell
     work = partial(run_standalone, config, keys, partial(tell, keys))
     trio.run(run_until_signalled, work)
 
@@ -290,7 +262,7 @@ def _introduce(keys: "KeyPair", policy: "Policy", folder: Path, *, is_checking: 
         f"fees up to {format_amount(policy.fee_max)} AIOS",
         f"trains for {_served(policy, is_checking)}",
     ]
-    if _is_invited():
+    if has_role("site"):
         heading = [f"site {current().saved.member}", f"profile {current().saved_name}"]
     text = join_lines(
         *heading,

@@ -26,6 +26,7 @@ if TYPE_CHECKING:
     from compute.contributor.orders import ChainSource
     from compute.privacy.consent import Consent
     from compute.privacy.dp_sgd import DpSgd
+    from p2p_aios.sdk import Trusted
 
 _consent_option = partial(typer.Option, rich_help_panel="What your data may be used for")
 _DEVICE: Final = re.compile(r"[a-z]+(:[0-9]{1,3})?")
@@ -83,12 +84,17 @@ class ChainOptions:
             return chain_id(read_founding([self.genesis]).genesis)
         return chain_id(load_genesis(self.genesis))
 
-    def source(self, urls: list[str], folder: Path) -> "ChainSource":
-        """For a standalone contributor. Raises as `settle_source`."""
+    def source(
+        self, urls: list[str], folder: Path, invited: "Trusted | None" = None
+    ) -> "ChainSource":
+        """For a standalone contributor. invited: an invitation's checkpoint.
+
+        Raises as `settle_source`.
+        """
         from compute.contributor.enrolment import settle_source
 
         session = current()
-        known = (self.named(), session.read_trusted())
+        known = (self.named(), session.read_trusted() or invited)
         return trio.run(
             settle_source, folder, urls, session.token, *known, session.ca_file, session.find_signer
         )

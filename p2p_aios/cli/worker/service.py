@@ -34,6 +34,6 @@ def service(
     folders = [Path(each) for each in (current().home, given["folder"]) if each]
     root = context.find_root().params
     first = [f"--{name}={root[name]}" for name in ("rpc", "profile", "checkpoint") if root[name]]
-    emit_unit(
-        render_worker_unit([*first, "worker", "join", *options], folders, passphrase_file), out
-    )
+    words = [*first, "worker", "join", *options]
+    has_models = bool(given["allow_batch"] or given["bases"] or not (given["data"] or given["app"]))
+    emit_unit(render_worker_unit(words, folders, passphrase_file, has_models=has_models), out)

@@ -4,6 +4,7 @@ process."""
 import errno
 import logging
 from collections.abc import Sequence
+from dataclasses import replace
 from pathlib import Path
 from typing import Final
 
@@ -15,6 +16,7 @@ from p2p_aios.rpc.config import RpcConfig
 from p2p_aios.rpc.http.tls import ServerCertificate
 from p2p_aios.system.refusal import reason
 
+LOOPBACK: Final = "127.0.0.1"
 TAKEN_S_MAX: Final = 3.0
 TAKEN_POLL_S: Final = 0.05
 
@@ -22,7 +24,7 @@ log = logging.getLogger(__name__)
 
 
 async def open_listeners(config: RpcConfig) -> list[trio.SocketListener]:
-    """Open the sockets.
+    """Open the sockets. A node that trusts loopback also listens there.
 
     Raises Invalid: `token_required`, `certificate_unusable`; Unavailable(`port_unavailable`).
     """
@@ -34,7 +36,11 @@ async def open_listeners(config: RpcConfig) -> list[trio.SocketListener]:
     if (certificate := certificate_of(config)) is not None and certificate.is_expired:
         # No reason to stop a validator: it reads the files again when they change.
         log.warning("the certificate of the RPC expired at %s; renew it", certificate.expires)
-    return await listen(config)
+    listeners = await listen(config)
+    places = [each.socket.getsockname() for each in listeners]
+    if config.trusts_loopback and not any(place[0] in (LOOPBACK, "0.0.0.0") for place in places):
+        listeners += await listen(replace(config, host=LOOPBACK, port=places[0][1]))
+    return listeners
 
 
 def certificate_of(config: RpcConfig) -> ServerCertificate | None:

@@ -1,0 +1,66 @@
+"""A testnet and other machines: `aios testnet invite`, and `--host` of `aios testnet up`."""
+
+import shlex
+from typing import Annotated
+from urllib.parse import urlsplit
+
+import typer
+
+from p2p_aios.cli.node.certificate import parse_name
+from p2p_aios.cli.shell.arguments import JsonOption, OutOption
+from p2p_aios.cli.shell.display import emit_json
+from p2p_aios.cli.shell.session import current
+from p2p_aios.cli.testnet.processes import Folder
+from p2p_aios.codec.url import is_loopback
+from p2p_aios.system.terminal import say, warn
+from testnet.folder.layout import DEFAULT_ROOT, Layout, Plan, layout_at, read_plan
+
+HostOption = Annotated[
+    str | None,
+    typer.Option(
+        metavar="ADDRESS",
+        parser=parse_name,
+        help="Open the RPC to other machines, with TLS, at this address or name of this machine. "
+        "It stays open at later starts; 127.0.0.1 closes it.",
+    ),
+]
+
+
+def open_to_others(layout: Layout, plan: Plan, host: str | None) -> None:
+    """Apply --host, and say what others can reach. Raises as `set_host` and `check_host`."""
+    from testnet.folder.opening import check_host, find_open_rpc, set_host
+
+    if host is not None:
+        set_host(layout, plan, host)
+    if opened := find_open_rpc(layout, plan):
+        check_host(opened.host)  # The machine may have another address by now.
+        warn(f"other machines can reach {opened.url}: the RPC and the explorer, but not Ray")
+        warn("they can read the chain and all jobs; to send, they need an invitation or the token")
+        warn(f"its certificate is {opened.certificate}")
+
+
+def invite(out: OutOption, root: Folder = DEFAULT_ROOT, as_json: JsonOption = False) -> None:
+    """Write a file with which one worker joins the running testnet, once.
+
+    It has the node's address and certificate, and coins for the bond and fees. For a worker on
+    another machine, start the testnet with --host.
+
+    \b
+    aios testnet invite -o box.invite
+    """
+    import trio
+
+    from compute.contributor.offering import BATCH_OWNERS
+    from testnet.ensemble.roster import batch_options
+    from testnet.inviting import invite_worker
+
+    layout = layout_at(root)
+    url, plan = trio.run(invite_worker, layout, out).nodes[0].url, read_plan(layout)
+    models = () if plan.batches == BATCH_OWNERS else batch_options(plan)
+    command = shlex.join(["aios", "worker", "join", "--invite", out.name, *models])
+    if as_json or current().is_json:
+        emit_json({"file": str(out), "rpc": url, "command": command})
+    else:
+        say(f"{out} lets one worker join {url}. Beside that file, run:", f"  {command}")
+    if is_loopback(urlsplit(url).hostname or ""):
+        warn("it works only on this machine; for others, start the testnet with --host ADDRESS")
