@@ -27,9 +27,10 @@ class InstalledOnly(JobConfig):  # type: ignore[misc]
         return True
 
 
-def open_driver(address: str, node_ip: str, *, is_own_source: bool = False) -> None:
+def open_driver(address: str, node_ip: str | None, *, is_own_source: bool = False) -> None:
     """Connect this process to the cluster at host:port. Raises many kinds of errors of ray.
 
+    node_ip: of the raylet to use. None: any on this machine, and the head's first.
     is_own_source: its workers, which must be on this machine, import AIOS from where this process
     does. Otherwise they have the version of their raylet, which can be another one in an upgrade.
     """

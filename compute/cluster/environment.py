@@ -28,6 +28,10 @@ TEMPORARY_FOLDER: Final = "AIOS_RAY_FOLDER"
 can be found after a crash."""
 CONTRIBUTOR_LABEL: Final = "aios.io/contributor"
 """Ray label of a raylet, with the address of its contributor."""
+ROLE_LABEL: Final = "aios.io/role"
+"""Ray label of the machines of the cluster's owner: `head`, or `owner` if it was attached."""
+LEAN_START: Final = "AIOS_RAY_LEAN"
+"""Environment variable with which a testnet leaves out all of Ray that AIOS does not need."""
 ACTOR_PREFIX: Final = "contributor:"
 RAY_SETTINGS: Final = {
     "RAY_AUTH_MODE": "token",
@@ -38,7 +42,7 @@ RAY_SETTINGS: Final = {
     "RAY_USAGE_STATS_ENABLED": "0",
     "RAY_gcs_rpc_server_reconnect_timeout_s": "5",
     "RAY_enable_metrics_collection": "0",
-    # Only our own actors run here, so idle workers that Ray starts in advance are of no use.
+    # Otherwise each driver makes Ray start an idle worker for each core.
     "RAY_prestart_worker_first_driver": "0",
     "RAY_enable_worker_prestart": "0",
 }
@@ -63,15 +67,22 @@ def resource_of(contributor: str) -> str:
     return f"aios:{contributor}"
 
 
-def set_environment(variables: MutableMapping[str, str], token_file: Path) -> None:
+def is_lean_start() -> bool:
+    return os.environ.get(LEAN_START) == "1"
+
+
+def set_environment(variables: MutableMapping[str, str], token_file: Path | None) -> None:
     """Set the variables for a process that will import ray or numpy, and for its children.
 
     Secrets are removed, because every member of a cluster can read the environment of its workers.
+    Without `token_file`, Ray looks for the token in its own places.
     """
     variables.update(RAY_SETTINGS | ONE_THREAD)
-    variables["RAY_AUTH_TOKEN_PATH"] = str(token_file.absolute())
+    if token_file is not None:
+        variables["RAY_AUTH_TOKEN_PATH"] = str(token_file.absolute())
+        variables.pop("RAY_AUTH_TOKEN", None)
     loading = [name for name in variables if _LOADS_CODE.fullmatch(name)]
-    for name in ("RAY_ADDRESS", "RAY_AUTH_TOKEN", *SECRET_VARIABLES, *loading):
+    for name in ("RAY_ADDRESS", *SECRET_VARIABLES, *loading):
         variables.pop(name, None)
 
 
@@ -83,8 +94,7 @@ def check_token(path: Path) -> None:
     if not path.is_file() or not path.stat().st_size:
         raise Unavailable(
             "ray_token_missing",
-            f"there is no cluster token in {shown(path)}; copy it from the head "
-            "(`aios worker head`)",
+            f"there is no cluster token in {shown(path)}; copy it from the head",
         )
     if path.stat().st_mode & 0o077:
         raise Invalid(
@@ -92,12 +102,22 @@ def check_token(path: Path) -> None:
             f"other users of this machine can read {path}, and could run code on the whole cluster;"
             f" run: chmod 600 {path}",
         )
+    read_token(path)
+
+
+def read_token(path: Path) -> bytes:
+    """Raises Invalid(`ray_token_malformed`), and OSError."""
     with path.open("rb") as file:
-        token = file.read(TOKEN_BYTES_MAX + 1).strip()
-    if not _TOKEN.fullmatch(token):
+        return parse_token(file.read(TOKEN_BYTES_MAX + 1), path)
+
+
+def parse_token(text: bytes, place: Path | str) -> bytes:
+    """Raises Invalid(`ray_token_malformed`)."""
+    if not _TOKEN.fullmatch(text.strip()):
         raise Invalid(
-            "ray_token_malformed", f"{path} is not a cluster token; copy the file from the head"
+            "ray_token_malformed", f"{place} is not a cluster token; copy the file from the head"
         )
+    return text.strip()
 
 
 def ensure_token(path: Path) -> None:

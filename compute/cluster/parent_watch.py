@@ -116,7 +116,8 @@ def _hold(
         # Looking at all processes is slow, so do it only if there may be news.
         if len(seen) < len(watched) or any(_name_of(pid) != name for name, pid in seen.items()):
             found = {name: pid for pid, name in descendants_of(os.getpid()).items()}
-            if seen.keys() - found.keys():
+            if gone := seen.keys() - found.keys():
+                print(f"{min(gone)} has ended", file=sys.stderr)
                 return 1
             seen = {name: found[name] for name in watched if name in found}
 

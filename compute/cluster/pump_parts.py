@@ -23,7 +23,7 @@ SHARED: Final = ("postgresql", *FILES)
 and SQLite should not be read from a shared folder while others write to it."""
 
 
-def open_part_reader(address: str, token_file: Path, dialect: str) -> PartReader:
+def open_part_reader(address: str, token_file: Path | None, dialect: str) -> PartReader:
     """Connect this process to the cluster at host:port, to read a source of this dialect.
 
     Raises Invalid(`pump_option_unfit`), and as `join_cluster`.

@@ -1,4 +1,4 @@
-"""Runs `ray start`, for the head of a cluster or for a contributor, and starts it again if it ends.
+"""Runs `ray start`, for the head of a cluster or another machine, and starts it again if it ends.
 
 It runs under `compute.cluster.parent_watch`, so that all its processes end together with this one.
 Processes that an earlier run has left are ended first.
@@ -16,22 +16,36 @@ from typing import Final
 
 import trio
 
+from compute.cluster.admission import check_admission
 from compute.cluster.environment import (
     CONTRIBUTOR_LABEL,
+    LEAN_START,
     RAY_SUBFOLDER,
+    ROLE_LABEL,
     TEMPORARY_FOLDER,
-    is_listening,
+    is_lean_start,
     resource_of,
     set_environment,
 )
 from compute.cluster.leftovers import end_leftovers
-from compute.cluster.raylog import find_mismatch, last_words, read_since, size_of
+from compute.cluster.ports import port_arguments
+from compute.cluster.raylog import find_cause, find_mismatch, last_words, read_since, size_of
 from p2p_aios.errors import Invalid, Unavailable
 from p2p_aios.system.children import child_environment, python_command
 from p2p_aios.system.process import ending_signals
 
-OBJECT_STORE_BYTES: Final = 80_000_000
-"""Near the minimum of Ray, which is about 75 MiB. Ray writes larger objects to disk."""
+LEAN_STORE_BYTES: Final = 80_000_000
+"""Near the least object store of Ray, which is about 75 MiB. Ray writes larger objects to disk."""
+START_SETTINGS: Final = {
+    # Ray's own limits of 30 to 60 s are too short for a busy machine.
+    "RAY_agent_register_timeout_ms": "300000",
+    "RAY_worker_register_timeout_seconds": "300",
+    "RAY_DASHBOARD_STARTUP_TIMEOUT_S": "300",
+    "RAY_DASHBOARD_SUBPROCESS_MODULE_WAIT_READY_TIMEOUT": "300",
+    # `parent_watch` has lowered the priority already. With 15 more, workers would starve.
+    "RAY_worker_niceness": "0",
+}
+"""For all but the lean start. The user's environment can change them."""
 PAUSE_S: Final = 0.5
 PAUSE_S_MAX: Final = 8.0
 HEALTHY_S: Final = 30.0
@@ -57,18 +71,26 @@ class RayletConfig:
     cpus: int = 1
     variables: Mapping[str, str] = field(default_factory=dict)
     """Additional environment variables for its processes."""
+    is_lean: bool = field(default_factory=is_lean_start)
+    """Only what AIOS itself needs of Ray: see `compute.cluster.ray_start`."""
 
 
-def head_arguments(config: RayletConfig, port: int) -> list[str]:
+def head_arguments(config: RayletConfig, port: int, dashboard_port: int | None = None) -> list[str]:
     """Arguments of `ray start` for a head."""
-    return [
-        "--head",
-        f"--port={port}",
-        "--include-dashboard=false",
-        "--no-monitor",
-        "--labels=aios.io/role=head",
-        *_common_arguments(config),
-    ]
+    arguments = ["--head", f"--port={port}", f"--labels={ROLE_LABEL}=head"]
+    if dashboard_port is None:
+        arguments += ["--include-dashboard=false"]
+    else:
+        arguments += ["--include-dashboard=true", "--dashboard-host=127.0.0.1"]
+        arguments += [f"--dashboard-port={dashboard_port}"]
+    if config.is_lean:
+        arguments += ["--no-monitor"]
+    return [*arguments, *_common_arguments(config)]
+
+
+def owner_arguments(config: RayletConfig, address: str) -> list[str]:
+    """Arguments of `ray start` for a further machine of the cluster's owner."""
+    return [f"--address={address}", f"--labels={ROLE_LABEL}=owner", *_common_arguments(config)]
 
 
 def worker_arguments(config: RayletConfig, address: str, contributor: str) -> list[str]:
@@ -90,6 +112,8 @@ class Raylet:
         self._watched = watched
         self._process: subprocess.Popen[bytes] | None = None
         self._log_start = 0
+        self._started = config.folder / RAY_SUBFOLDER / "ray_current_cluster"
+        """Ray writes this file when the head has registered the raylet."""
 
     def start(self) -> None:
         """End processes of an earlier run, and start. Blocks for seconds: use a worker thread."""
@@ -97,7 +121,9 @@ class Raylet:
         if ended:
             log.warning("ended %d processes of an earlier run", ended)
         _drop_old_sessions(self._config.folder)
-        ray = python_command("compute.cluster.ray_start", "--block", *self._arguments)
+        self._started.unlink(missing_ok=True)
+        arguments = ("--block", *self._arguments, *port_arguments())
+        ray = python_command("compute.cluster.ray_start", *arguments)
         self._log_start = size_of(self._config.log_file)
         with self._config.log_file.open("ab") as output:
             self._process = subprocess.Popen(
@@ -109,13 +135,22 @@ class Raylet:
                 start_new_session=True,
             )
 
+    async def wait_started(self) -> None:
+        """Return when this machine is in the cluster."""
+        while not self._started.exists():
+            await trio.sleep(POLL_S)
+
     def exit_code(self) -> int | None:
         """The exit code, or None while it runs."""
         return self._process.poll() if self._process else 0
 
     def why_ended(self) -> str:
-        """A message with the exit code, the path of the log, and the last lines of the log."""
+        """One sentence with the cause. If that is not known, the last lines of the log."""
         log = self._config.log_file.absolute()
+        if self._started.exists():
+            head = None if "--head" in self._arguments else self._started.read_text().strip()
+            logs = self._config.folder / RAY_SUBFOLDER / "session_latest" / "logs"
+            return find_cause(logs, read_since(log, self._log_start), head, self._config.node_ip)
         words = last_words(log, self._log_start)
         return f"ray ended with code {self.exit_code()}; {log} ends: {words}"
 
@@ -179,10 +214,45 @@ async def supervise_raylet(
         await trio.sleep(pause_s)
 
 
-async def wait_for_port(address: str) -> None:
-    """Return when a program accepts connections at host:port."""
-    while not await trio.to_thread.run_sync(is_listening, address):
-        await trio.sleep(PAUSE_S)
+class HeadContact:
+    """What a machine checks before each attempt to join the head at host:port."""
+
+    def __init__(self, address: str, token_file: Path) -> None:
+        self._address = address
+        self._token_file = token_file
+        self._was_admitted = False
+
+    async def wait(self) -> None:
+        """Return when the head accepts the token. Until then, say once what is in the way.
+
+        Only if it has never done so, raises Invalid: `ray_unprotected`, and as `check_admission`.
+        """
+        told = ""
+        while True:
+            try:
+                await trio.to_thread.run_sync(
+                    self._check,
+                    abandon_on_cancel=True,  # type: ignore[call-arg]  # trio-typing's stubs lag behind
+                )
+            except (Invalid, Unavailable) as fault:
+                is_refused = isinstance(fault, Invalid)
+                if is_refused and not self._was_admitted:
+                    raise
+                if fault.message != told:
+                    log.warning("waiting: %s", fault.message)
+                told = fault.message
+                await trio.sleep(PAUSE_S_MAX if is_refused else PAUSE_S)
+            else:
+                self._was_admitted = True
+                return
+
+    def _check(self) -> None:
+        if not check_admission(self._address, self._token_file):
+            raise Invalid(
+                "ray_unprotected",
+                f"the Ray cluster at {self._address} has no authentication, so anybody could run "
+                "code on this machine; start its head with RAY_AUTH_MODE=token",
+            )
 
 
 async def run_until_signalled(work: Callable[[], Awaitable[None]]) -> None:
@@ -200,7 +270,8 @@ def raylet_environment(config: RayletConfig) -> dict[str, str]:
     environment[TEMPORARY_FOLDER] = str(config.folder)
     # Otherwise Ray waits 30 s after SIGTERM before it ends.
     environment["RAY_GRACEFUL_SHUTDOWN_DRAIN_TIMEOUT_S"] = "0"
-    return environment
+    environment[LEAN_START] = "1" if config.is_lean else "0"
+    return environment if config.is_lean else START_SETTINGS | environment
 
 
 async def _cancel_on_signal(scope: trio.CancelScope) -> None:
@@ -211,14 +282,15 @@ async def _cancel_on_signal(scope: trio.CancelScope) -> None:
 
 
 def _common_arguments(config: RayletConfig) -> list[str]:
-    return [
+    arguments = [
         f"--node-ip-address={config.node_ip}",
         f"--num-cpus={config.cpus}",
-        f"--object-store-memory={OBJECT_STORE_BYTES}",
         f"--temp-dir={config.folder / RAY_SUBFOLDER}",
-        "--include-log-monitor=false",
         "--disable-usage-stats",
     ]
+    if config.is_lean:
+        arguments += [f"--object-store-memory={LEAN_STORE_BYTES}", "--include-log-monitor=false"]
+    return arguments
 
 
 def _drop_old_sessions(folder: Path) -> None:

@@ -5,6 +5,8 @@ import re
 from pathlib import Path
 from typing import Final
 
+from compute.cluster.environment import is_listening
+from compute.cluster.ports import OPEN_PORTS
 from p2p_aios.errors import Invalid
 from p2p_aios.system.refusal import reason
 
@@ -16,6 +18,11 @@ _EMPTY: Final = re.compile(r"[\W_]*")
 _VERSIONS: Final = r"started with:\s+Ray: ([\w.+]+)\s+Python: ([\w.+]+)\s"
 _MISMATCH: Final = re.compile(rf"Version mismatch: The cluster was {_VERSIONS}.*{_VERSIONS}")
 """From `ray._private.utils.check_version_info`."""
+_HEAD_LOST: Final = re.compile(r"Failed to connect to GCS|GCS returned an authentication error")
+_MARKED_DEAD: Final = re.compile(r"marked as dead|GCS consider this node to be dead")
+_AGENT_LOST: Final = "one Ray agent failed"
+_ENDED: Final = re.compile(r"^(\w+) has ended$|(\w+) \[exit code=", re.MULTILINE)
+"""From `parent_watch`, or from `ray start`."""
 
 
 def size_of(log: Path) -> int:
@@ -39,6 +46,31 @@ def last_words(log: Path, since: int) -> str:
     lines = [line.strip()[:LINE_CHARS_MAX] for line in read_since(log, since).splitlines()]
     told = [line for line in lines if not _EMPTY.fullmatch(line)][-LINES:]
     return " / ".join(told) or "nothing"
+
+
+def find_cause(logs: Path, output: str, head: str | None, node_ip: str) -> str:
+    """Why a Ray that was up has ended, in one sentence.
+
+    logs: Ray's folder of them. output: of `ray start`. head: host:port, or None on the head itself.
+    """
+    words = read_since(logs / "raylet.out", 0)
+    if head is not None:
+        if not is_listening(head) or _HEAD_LOST.search(words):
+            return f"the head at {head} has stopped, or the network to it has failed"
+        if _MARKED_DEAD.search(words):
+            return (
+                f"the head at {head} cannot reach this machine at {node_ip}: open {OPEN_PORTS} "
+                "for it, or name another address with --node-ip"
+            )
+    elif _MARKED_DEAD.search(words):
+        return (
+            "Ray has given up this machine, which did not answer in time: it slept or is too busy"
+        )
+    if _AGENT_LOST in words:
+        return f"an agent of Ray has failed or was killed; its log is in {logs.resolve()}"
+    ended = _ENDED.search(output)
+    name = f"Ray's {ended[1] or ended[2]}" if ended else "Ray"
+    return f"{name} on this machine was killed or has crashed; its log is in {logs.resolve()}"
 
 
 def find_mismatch(words: str) -> Invalid | None:

@@ -23,7 +23,7 @@ SEEN_S_MAX: Final = 90.0
 POLL_S: Final = 0.05
 
 
-def open_ray_pool(address: str, token_file: Path) -> StepPool:
+def open_ray_pool(address: str, token_file: Path | None) -> StepPool:
     """Connect this process to the cluster at host:port. Raises as `join_cluster`."""
     join_cluster(address, token_file)
     return run_on_ray

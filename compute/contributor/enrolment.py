@@ -1,5 +1,6 @@
 """Finds the settings of a contributor when it joins: its folder, its chain and its address."""
 
+import json
 import logging
 import os
 from collections.abc import Iterator, Sequence
@@ -22,7 +23,7 @@ from p2p_aios.errors import AiosError, Invalid, Unavailable
 from p2p_aios.sdk.client import Client
 from p2p_aios.sdk.credentials import Signer
 from p2p_aios.sdk.proofs import Trusted
-from p2p_aios.system.files import try_lock
+from p2p_aios.system.files import replace_file, try_lock
 from p2p_aios.system.refusal import reason
 from p2p_aios.units import Address, Hash
 
@@ -30,6 +31,8 @@ PIN: Final = "chain-id"
 """File in a worker's folder with the id of its chain. The agent signs only for this chain."""
 PIN_BYTES_MAX: Final = 1024
 LOCK: Final = "lock"
+CLUSTER_FILE: Final = "cluster.json"
+"""File in a worker's folder that names its Ray cluster, while it runs with one."""
 LOOPBACK_FIRST: Final = 160
 """Workers choose loopback addresses whose last number is from here to 254."""
 
@@ -56,9 +59,21 @@ def holding_folder(folder: Path) -> Iterator[None]:
                 f"another contributor uses {folder}; stop it first, and give one contributor all "
                 "tables: --data NAME=FILE",
             )
+        (folder / CLUSTER_FILE).unlink(missing_ok=True)  # a killed contributor leaves it
         yield
     finally:
         os.close(lock)
+
+
+@contextmanager
+def naming_cluster(folder: Path, address: str, token_file: Path | None) -> Iterator[None]:
+    """Tell `aios worker status` of the cluster. token_file: as for `check_admission`."""
+    named = {"address": address, "token_file": str(token_file.absolute()) if token_file else None}
+    replace_file(folder / CLUSTER_FILE, json.dumps(named).encode())
+    try:
+        yield
+    finally:
+        (folder / CLUSTER_FILE).unlink(missing_ok=True)
 
 
 def parse_chain_id(text: str) -> Hash:

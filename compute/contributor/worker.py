@@ -16,23 +16,30 @@ from typing import Final
 
 import trio
 
-from compute.cluster.environment import AGENT_SOCKET, check_token, claim_folder, is_raylet_up
+from compute.cluster.environment import (
+    AGENT_SOCKET,
+    check_token,
+    claim_folder,
+    is_lean_start,
+    is_raylet_up,
+)
+from compute.cluster.ports import check_own_address
 from compute.cluster.raylet import (
     PAUSE_S,
     PAUSE_S_MAX,
     POLL_S,
+    HeadContact,
     Raylet,
     RayletConfig,
     raylet_environment,
     run_until_signalled,
     supervise_raylet,
-    wait_for_port,
     worker_arguments,
 )
 from compute.contributor.agent import Agent, Policy
 from compute.contributor.agent_socket import open_agent_socket
 from compute.contributor.data.origin import DataOrigin
-from compute.contributor.enrolment import holding_folder
+from compute.contributor.enrolment import holding_folder, naming_cluster
 from compute.contributor.loading import await_data, load_granted
 from compute.contributor.log.checking import keep_blocks
 from compute.contributor.orders import ChainSource, ProvenOrders
@@ -48,6 +55,7 @@ from p2p_aios.crypto.keys import KeyPair, format_address
 from p2p_aios.errors import Invalid
 from p2p_aios.sdk.client import Client
 from p2p_aios.system.children import python_command
+from p2p_aios.system.cores import count_cores
 from p2p_aios.system.support import require_linux
 from p2p_aios.units import Amount
 
@@ -81,6 +89,8 @@ class WorkerConfig:
     """As for `Client`."""
     page: int | None = None
     """The port of its page on loopback; 0 takes a free one."""
+    cpus: int | None = None
+    """Cores for Ray. None: all if it allows batches and is no worker of a testnet, else one."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -103,12 +113,16 @@ async def run_worker(config: WorkerConfig, key: KeyPair, notices: WorkerCallback
         why = "only a standalone contributor asks for approvals; join with --rpc, without --address"
         raise Invalid("task_not_approved", why)
     require_linux("a Ray cluster", "join with --rpc, and without --address")
-    with holding_folder(config.folder):
+    with (
+        holding_folder(config.folder),
+        naming_cluster(config.folder, config.ray_address, config.token_file),
+    ):
         await _run(config, key, notices)
 
 
 async def _run(config: WorkerConfig, key: KeyPair, notices: WorkerCallbacks) -> None:
     check_token(config.token_file)
+    check_own_address(config.node_ip)
     claim_folder(config.ray_folder)
     origins = [config.data] if config.data else []
     data = await load_granted(config.data, config.policy, key) if config.data else None
@@ -120,15 +134,14 @@ async def _run(config: WorkerConfig, key: KeyPair, notices: WorkerCallbacks) -> 
         config.node_ip,
         config.token_file,
         config.log_file,
+        _count_offered(config),
         variables={AGENT_SOCKET: str(socket_path)},
     )
     name = format_address(key.address)
     arguments = worker_arguments(raylet_config, config.ray_address, name)
     raylet = Raylet(raylet_config, arguments, watched="raylet")
     has_joined = trio.Event()
-
-    async def wait_for_head() -> None:
-        await wait_for_port(config.ray_address)
+    head = HeadContact(config.ray_address, config.token_file)
 
     async def join() -> None:
         begun_s = time.monotonic()
@@ -151,7 +164,7 @@ async def _run(config: WorkerConfig, key: KeyPair, notices: WorkerCallbacks) -> 
                 from compute.contributor.log.page import serve_page
 
                 nursery.start_soon(serve_page, agent.folder, origins, config.page)
-            await supervise_raylet(raylet, wait_for_head, join)
+            await supervise_raylet(raylet, head.wait, join)
 
     try:
         await run_until_signalled(work)
@@ -160,6 +173,12 @@ async def _run(config: WorkerConfig, key: KeyPair, notices: WorkerCallbacks) -> 
         if orders is not None:
             await orders.aclose()
         shutil.rmtree(config.ray_folder, ignore_errors=True)
+
+
+def _count_offered(config: WorkerConfig) -> int:
+    if config.cpus is not None:
+        return config.cpus
+    return count_cores() if config.policy.batches and not is_lean_start() else 1
 
 
 async def _join(config: WorkerConfig, raylet_config: RayletConfig, name: str) -> None:

@@ -18,7 +18,7 @@ STEP_S_MAX: Final = 120
 log = logging.getLogger(__name__)
 
 
-def count_machines(address: str, token_file: Path) -> int:
+def count_machines(address: str, token_file: Path | None) -> int:
     """Connect this process to the cluster at host:port. Raises as `join_cluster`."""
     join_cluster(address, token_file)
     import ray

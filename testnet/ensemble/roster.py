@@ -7,6 +7,7 @@ import os
 from collections.abc import Mapping
 from typing import Final
 
+from compute.cluster.environment import LEAN_START
 from compute.contributor.offering import CAPACITY
 from compute.studies import algorithms
 from compute.studies.rules import TABLE_TRAININGS, TRAININGS
@@ -59,7 +60,11 @@ ALL_MODELS: Final = (
 )
 ATTACK: Final = "sign-flip"
 """What the hostile workers of a testnet do."""
-RAY_SETTINGS: Final = {"RAY_ENABLE_UV_RUN_RUNTIME_ENV": "0", "RAY_USAGE_STATS_ENABLED": "0"}
+RAY_SETTINGS: Final = {
+    "RAY_ENABLE_UV_RUN_RUNTIME_ENV": "0",
+    "RAY_USAGE_STATS_ENABLED": "0",
+    LEAN_START: "1",
+}
 """Otherwise Ray starts its workers through uv, each with a copy of the working folder."""
 FORGOTTEN: Final = (
     "RAY_ADDRESS",

@@ -34,7 +34,9 @@ def two_machines() -> Iterator[TwoMachines]:
         ensure_token(home / "token")
         (port,) = choose_ports(1)
         configs = [
-            RayletConfig(short_folder(home / ip), ip, home / "token", home / f"{ip}.log", 1)
+            RayletConfig(
+                short_folder(home / ip), ip, home / "token", home / f"{ip}.log", is_lean=True
+            )
             for ip in ("127.0.88.1", "127.0.88.2")
         ]
         address = f"{configs[0].node_ip}:{port}"

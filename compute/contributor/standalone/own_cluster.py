@@ -21,6 +21,7 @@ from typing import Any, Final, TypeVar
 import cloudpickle
 import trio
 
+from compute.cluster.environment import is_listening
 from compute.cluster.joining import join_cluster
 from compute.contributor.piped_child import POLL_S, PipedChild
 from p2p_aios.errors import AiosError, Invalid, Unavailable
@@ -39,14 +40,20 @@ class OwnCluster:
 
     address: str
     """host:port of its head."""
-    token_file: Path
+    token_file: Path | None = None
+    """None: the token that Ray itself would take, if the cluster needs one."""
 
 
 class ClusterRunner:
     """A `WorkRunner`, at which threads take turns. After a failure it starts another driver."""
 
     def __init__(self, cluster: OwnCluster, device: str) -> None:
-        self._arguments = (cluster.address, cluster.token_file, int(device.startswith("cuda")))
+        self._address = cluster.address
+        self._arguments = (
+            cluster.address,
+            cluster.token_file or "",
+            int(device.startswith("cuda")),
+        )
         self._driver: PipedChild | None = None
         self._turn = Lock()
 
@@ -77,7 +84,11 @@ class ClusterRunner:
         except (OSError, EOFError, Unavailable) as error:
             # Ray ends the work of a driver that is gone.
             self.close()
-            raise error if isinstance(error, Unavailable) else _failed(error) from None
+            if isinstance(error, Unavailable):
+                raise
+            if not is_listening(self._address):
+                raise _failed(f"its head at {self._address} has stopped") from None
+            raise _failed("its driver has ended, as it does when Ray restarts") from None
 
     def connect(self) -> PipedChild:
         if self._driver is None:
@@ -129,8 +140,8 @@ def unpack_answer(answer: bytes) -> Any:
     return result
 
 
-def _failed(error: Exception) -> Unavailable:
-    return Unavailable("ray_failed", f"your Ray cluster has failed: {error or 'its driver ended'}")
+def _failed(cause: Exception | str) -> Unavailable:
+    return Unavailable("ray_failed", f"your Ray cluster has failed: {cause}")
 
 
 def _warm_up() -> None:
@@ -156,8 +167,9 @@ def calculate_packed(order: bytes, arguments: bytes) -> bytes:
 def main(address: str, token_file: str, gpus: str, socket: str) -> None:
     """Pass work to the cluster, until the contributor has ended."""
     pipe = Connection(int(socket))
+    token = Path(token_file) if token_file else None
     with suppress(EOFError, OSError):
-        pipe.send([_answer(lambda: join_cluster(address, Path(token_file)))])
+        pipe.send([_answer(lambda: join_cluster(address, token))])
         order = pipe.recv_bytes()
         import ray
 

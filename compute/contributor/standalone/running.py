@@ -1,4 +1,4 @@
-"""Runs a standalone contributor or examiner. It listens on no port, and imports no Ray."""
+"""Runs a standalone contributor or examiner. This process imports no Ray."""
 
 from collections.abc import Awaitable, Callable
 from contextlib import AsyncExitStack
@@ -19,6 +19,7 @@ from compute.contributor.registration import WorkerOffer, measure_speed
 from compute.contributor.standalone.contact import PATIENCE_S_MAX, NodeContact
 from compute.contributor.standalone.errands import NodeVisit, open_tasks
 from compute.contributor.standalone.own_cluster import ClusterRunner, OwnCluster, open_runner
+from compute.contributor.standalone.own_head import ComingCluster, OwnHead, open_cluster
 from compute.contributor.standalone.performing import DutyPerformer
 from compute.contributor.standalone.place import PlaceKeeper
 from compute.contributor.standalone.presence import PresenceKeeper
@@ -44,7 +45,7 @@ class StandaloneConfig:
     policy: Policy
     offer: WorkerOffer | None
     """None: it does not register."""
-    cluster: OwnCluster | None = None
+    cluster: OwnCluster | OwnHead | None = None
     """None: it calculates in this process."""
     further: tuple[DataOrigin, ...] = ()
     """Its tables after `data`."""
@@ -60,22 +61,26 @@ async def run_standalone(
     Without kinds of job it is only a site: no worker, with a bond of 0, and no table in memory.
 
     Raises as `holding_folder`, `load_granted`, `Agent.receive`, `open_runner`, `follow_chain`,
-    `StudyConsent.validate`, `check_limits` and `SiteOpening.open`.
+    `StudyConsent.validate`, `check_limits`, `open_cluster` and `SiteOpening.open`.
     """
     policy = config.policy
     policy.studies.validate(policy.consent, needs_approval=policy.needs_approval)
     with holding_folder(config.source.folder):
         RequestDesk(config.source.folder).give_partners(policy.consent.partners or ())
-        await _run(config, key, registered)
+        async with open_cluster(config.cluster, config.source.folder, config.source.url) as coming:
+            await _run(config, coming, key, registered)
 
 
 async def _run(
-    config: StandaloneConfig, key: KeyPair, registered: Callable[[Amount], None]
+    config: StandaloneConfig,
+    coming: ComingCluster,
+    key: KeyPair,
+    registered: Callable[[Amount], None],
 ) -> None:
     orders, contact = ProvenOrders(config.source), NodeContact(config.source, key)
     origins = (config.data, *config.further) if config.data else ()
     agent = Agent(key, config.policy, None, config.source.folder, orders, origins)
-    agent.batches.cluster = config.cluster
+    agent.batches.cluster = coming.cluster
     limits = agent.gate and check_limits(agent.folder, origins, config.policy.studies.rules)
     place = PlaceKeeper(agent, contact, registered)
     is_worker = bool(config.policy.kinds)
@@ -85,7 +90,7 @@ async def _run(
         if not is_worker:
             registered(Amount(0))
 
-    site = SiteOpening(key, config.policy, origins, agent.folder, config.cluster, offered)
+    site = SiteOpening(key, config.policy, origins, agent.folder, coming.cluster, offered)
     tasks = TaskRequests(agent, agent.gate) if agent.gate and JobKind.TRAIN in agent.kinds else None
     presence = PresenceKeeper(key, origins, agent.folder, config.policy.needs_approval)
 
@@ -111,23 +116,18 @@ async def _run(
             from compute.contributor.log.page import serve_page
 
             nursery.start_soon(serve_page, agent.folder, origins, config.page)
+        await coming.wait()
         await stack.enter_async_context(site.open())
         if limits:  # Only now, so that a mistyped column is not kept.
             limits.keep(agent.folder)
         if not is_worker:
             await trio.sleep_forever()
-        if config.cluster is not None:
-            opening = open_runner(config.cluster, config.policy.consent.device)
+        if coming.cluster is not None:
+            opening = open_runner(coming.cluster, config.policy.consent.device)
             _use_runner(agent, await stack.enter_async_context(opening))
         is_for_studies = config.policy.studies.kinds and any(has_images(o.place) for o in origins)
         if config.data is None or config.further or config.policy.needs_approval or is_for_studies:
-            # A table may be meant only for studies, and be too small or too large for training.
-            for origin in origins:
-                agent.table(origin.name).unread = origin
-                if JobKind.TRAIN in agent.kinds and not config.policy.studies.kinds:
-                    # It says now if the budget is used up. A site of studies has done so.
-                    budget = agent.table(origin.name).budget
-                    budget.belong_to(name_place(origin.place), agent.folder / BUDGET)
+            _leave_unread(agent, origins, config.policy)
         elif (data := await load_granted(config.data, config.policy, key)) is None:
             nursery.start_soon(await_data, config.data, config.policy, agent, key)
         else:
@@ -138,6 +138,16 @@ async def _run(
         if config.offer is not None:
             place.begin(replace(config.offer, speed=await trio.to_thread.run_sync(measure_speed)))
         await trio.sleep_forever()
+
+
+def _leave_unread(agent: Agent, origins: tuple[DataOrigin, ...], policy: Policy) -> None:
+    """A table may be meant only for studies, and be too small or too large for training."""
+    for origin in origins:
+        table = agent.table(origin.name)
+        table.unread = origin
+        if JobKind.TRAIN in agent.kinds and not policy.studies.kinds:
+            # It says now if the budget is used up. A site of studies has done so.
+            table.budget.belong_to(name_place(origin.place), agent.folder / BUDGET)
 
 
 def _use_runner(agent: Agent, runner: ClusterRunner) -> None:

@@ -18,7 +18,7 @@ from p2p_aios.cli.agent.options import (
 from p2p_aios.cli.model.owners import own_keys
 from p2p_aios.cli.shell.arguments import KeyOption, PassphraseOption, checked, signing_name, unlock
 from p2p_aios.cli.shell.bases import fetch_base_of
-from p2p_aios.cli.shell.clusters import RayTokenOption, require_token
+from p2p_aios.cli.shell.clusters import RayTokenOption, check_cluster
 from p2p_aios.cli.shell.display import emit_json, warn
 from p2p_aios.cli.shell.progress import open_steps
 from p2p_aios.cli.shell.session import ask, current
@@ -108,7 +108,8 @@ class Exposure:
         settings.check()
         if self.ray is None:
             return settings
-        machines = count_machines(self.ray, require_token(self.ray, self.ray_token_file))
+        check_cluster(self.ray, self.ray_token_file)
+        machines = count_machines(self.ray, self.ray_token_file)
         return replace(settings, replicas=self.replicas or machines)
 
 

@@ -9,7 +9,7 @@ from typing import TYPE_CHECKING, Annotated, Final
 import typer
 
 from p2p_aios.bitcoin.order import Activity
-from p2p_aios.cli.shell.clusters import RayTokenOption, require_token
+from p2p_aios.cli.shell.clusters import RayTokenOption, check_cluster
 from p2p_aios.cli.shell.display import emit_fields, emit_json, print_table
 from p2p_aios.cli.shell.files import picture_format, write_file
 from p2p_aios.cli.shell.plugins import new_group
@@ -215,7 +215,8 @@ def scan(
 def _open_ray(address: str, token_file: Path | None) -> "StepPool":
     from compute.cluster.scan_steps import open_ray_pool
 
-    return open_ray_pool(address, require_token(address, token_file))
+    check_cluster(address, token_file)
+    return open_ray_pool(address, token_file)
 
 
 def _show(found: "DormantBitcoin") -> None:

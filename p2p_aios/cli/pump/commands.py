@@ -19,7 +19,7 @@ from p2p_aios.cli.pump.options import (
     hash_key,
     open_place,
 )
-from p2p_aios.cli.shell.clusters import Clustered, require_token
+from p2p_aios.cli.shell.clusters import Clustered, check_cluster
 from p2p_aios.cli.shell.display import emit_fields, emit_json, print_table
 from p2p_aios.cli.shell.optiongroup import spread
 from p2p_aios.cli.shell.plugins import new_group
@@ -342,8 +342,8 @@ def _open_reader(clustered: Clustered, dialect: str) -> PartReader:
         return read_part
     from compute.cluster.pump_parts import open_part_reader
 
-    token_file = require_token(clustered.ray, clustered.ray_token_file)
-    return open_part_reader(clustered.ray, token_file, dialect)
+    check_cluster(clustered.ray, clustered.ray_token_file)
+    return open_part_reader(clustered.ray, clustered.ray_token_file, dialect)
 
 
 def _show(dataset: "Dataset", progress: str) -> None:

@@ -11,7 +11,10 @@ from p2p_aios.cli.shell.arguments import checked
 
 RayTokenOption = Annotated[
     Path | None,
-    typer.Option(envvar="AIOS_RAY_TOKEN_FILE", help="Token of this cluster, for --ray."),
+    typer.Option(
+        envvar="AIOS_RAY_TOKEN_FILE",
+        help="Token of this cluster, for --ray. Default: $RAY_AUTH_TOKEN, or Ray's own file.",
+    ),
 ]
 
 
@@ -29,9 +32,9 @@ class Clustered:
     ray_token_file: RayTokenOption = None
 
 
-def require_token(address: str, token_file: Path | None) -> Path:
-    """Check the options of a cluster. Raises typer.BadParameter."""
-    if token_file is None:
-        raise typer.BadParameter("--ray needs the token of the cluster: --ray-token-file")
+def check_cluster(address: str, token_file: Path | None) -> None:
+    """Check the options of a cluster. Raises typer.BadParameter, and as `check_admission`."""
+    from compute.cluster.admission import warn_if_unprotected
+
     checked(parse_host_port)(address)
-    return token_file
+    warn_if_unprotected(address, token_file)

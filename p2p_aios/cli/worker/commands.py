@@ -1,13 +1,15 @@
-"""`aios worker`: lists and retires workers, and runs a contributor or the head of a Ray cluster."""
+"""`aios worker`: lists and retires workers, and runs a contributor or machine of a Ray cluster."""
 
+import os
 import sys
+from functools import partial
 from pathlib import Path
 from typing import TYPE_CHECKING, Annotated
 
 import trio
 import typer
 
-from compute.cluster.environment import parse_host_port, short_folder
+from compute.cluster.environment import address_here, parse_host_port, short_folder
 from p2p_aios.cli.shell.arguments import JsonOption, checked
 from p2p_aios.cli.shell.display import emit_fields, text_of
 from p2p_aios.cli.shell.optiongroup import spread
@@ -17,19 +19,32 @@ from p2p_aios.cli.shell.signing import Signing, submit
 from p2p_aios.cli.worker.app import show_app
 from p2p_aios.cli.worker.approvals import allow, approve, reject, requests, rules, withdraw
 from p2p_aios.cli.worker.budget import budget
-from p2p_aios.cli.worker.joining import join, say_event
+from p2p_aios.cli.worker.events import cores_text, say_event, tell_head
+from p2p_aios.cli.worker.joining import join
 from p2p_aios.cli.worker.listing import list_all
 from p2p_aios.cli.worker.log import OptionalPort, log, page
-from p2p_aios.cli.worker.ray_options import RayFolder, check_host
+from p2p_aios.cli.worker.ray_options import (
+    CPUS_MAX,
+    DashboardOption,
+    NodeIpOption,
+    RayFolder,
+    check_host,
+)
 from p2p_aios.cli.worker.rows import examine, offer_rows, withdraw_rows
 from p2p_aios.cli.worker.service import service
 from p2p_aios.crypto.keys import format_address
+from p2p_aios.system.cores import count_cores
+from p2p_aios.system.support import require_linux
 from p2p_aios.system.terminal import log_to_stderr, warn
 from p2p_aios.types.compute import RetireWorker, WorkerLeft
 from p2p_aios.units import Amount
 
 if TYPE_CHECKING:
     from p2p_aios.sdk.client import Client
+
+TokenFileOption = Annotated[
+    Path, typer.Option("--token-file", envvar="AIOS_RAY_TOKEN_FILE", help="Token of the cluster.")
+]
 
 app = new_group("Contribute data and computing power.", PluginGroup)
 
@@ -98,15 +113,13 @@ app.command()(withdraw_rows)
 @app.command()
 def head(
     address: Annotated[str, typer.Option(help="host:port for the other machines; not 127.0.0.1.")],
-    token_file: Annotated[
-        Path,
-        typer.Option("--token-file", envvar="AIOS_RAY_TOKEN_FILE", help="Token of the cluster."),
-    ],
+    token_file: TokenFileOption,
     log_file: Annotated[Path, typer.Option(help="File for the output of Ray.")] = Path(
         "ray-head.log"
     ),
     ray_folder: RayFolder = None,
     cpus: Annotated[int, typer.Option(min=1, help="Number of processor cores for Ray.")] = 1,
+    has_dashboard: DashboardOption = False,
     as_json: JsonOption = False,
 ) -> None:
     """Run the head of a Ray cluster, until you press Ctrl-C.
@@ -117,20 +130,58 @@ def head(
     \b
     aios worker head --address 192.168.1.5:6379 --token-file ray.token
     """
-    from compute.cluster.head import HeadConfig, run_head
+    from compute.cluster.head import HeadConfig, choose_dashboard_port, run_head
 
     reopen_session(None, as_json)
     host, _ = checked(parse_host_port)(address)
     checked(check_host)(host)
+    dashboard_port = choose_dashboard_port() if has_dashboard else None
     folder = ray_folder or short_folder(token_file.absolute().parent / f"head-{address}")
-    config = HeadConfig(address, token_file, folder, log_file, cpus)
+    config = HeadConfig(address, token_file, folder, log_file, cpus, dashboard_port)
+    log_to_stderr()
+    trio.run(run_head, config, partial(tell_head, config, event="ready", host_option="--address"))
 
-    def ready(seconds: float) -> None:
-        text = f"Ray head is up at {address} after {seconds:.1f} s"
-        say_event(text, event="ready", address=address, seconds=round(seconds, 3))
+
+@app.command()
+def attach(
+    address: Annotated[str, typer.Argument(metavar="HOST:PORT", help="The head of your cluster.")],
+    token_file: TokenFileOption,
+    cpus: Annotated[
+        int | None, typer.Option(min=1, max=CPUS_MAX, help="Cores to offer. Default: all.")
+    ] = None,
+    node_ip: NodeIpOption = None,
+    log_file: Annotated[Path, typer.Option(help="File for the output of Ray.")] = Path("ray.log"),
+    ray_folder: RayFolder = None,
+    as_json: JsonOption = False,
+) -> None:
+    """Add this machine to your own Ray cluster, until you press Ctrl-C.
+
+    `aios worker join` and `aios worker head` print this command. It needs no key, works while jobs
+    run, and joins again after a restart of the head. The head can run code on this machine, and
+    trusts its results.
+
+    \b
+    aios worker attach 192.168.1.5:6379 --token-file ray.token
+    """
+    from compute.cluster.attaching import run_attached
+    from compute.cluster.raylet import RayletConfig
+
+    reopen_session(None, as_json)
+    require_linux("a Ray cluster")
+    host, _ = checked(parse_host_port)(address)
+    checked(check_host)(host)
+    place, cores = node_ip or address_here(address), cpus or count_cores()
+    checked(check_host)(place)
+    # With a shared folder, a second command would end the Ray of the first.
+    folder = ray_folder or short_folder(Path(f"attached-{os.getpid()}"))
+
+    def joined(seconds: float) -> None:
+        text = f"joined {address} as {place} after {seconds:.1f} s, with {cores_text(cores)}"
+        say_event(text, event="joined", address=address, cpus=cores, seconds=round(seconds, 3))
 
     log_to_stderr()
-    trio.run(run_head, config, ready)
+    config = RayletConfig(folder, place, token_file, log_file, cores)
+    trio.run(run_attached, config, address, joined)
 
 
 if __name__ == "__main__":

@@ -4,7 +4,7 @@ import os
 from dataclasses import dataclass, replace
 from functools import partial
 from pathlib import Path
-from typing import TYPE_CHECKING, Annotated, Any, Final
+from typing import TYPE_CHECKING, Annotated, Final
 
 import trio
 import typer
@@ -24,12 +24,12 @@ from p2p_aios.cli.shell.arguments import (
     unlock,
 )
 from p2p_aios.cli.shell.bases import fetch_allowed
-from p2p_aios.cli.shell.display import emit_json
 from p2p_aios.cli.shell.optiongroup import spread
 from p2p_aios.cli.shell.session import current
 from p2p_aios.cli.shell.table_options import TableReading
 from p2p_aios.cli.worker.app import AppOptions
 from p2p_aios.cli.worker.batches import BatchConsentOptions
+from p2p_aios.cli.worker.events import say_event
 from p2p_aios.cli.worker.invited import find_role, has_role
 from p2p_aios.cli.worker.log import PageOption
 from p2p_aios.cli.worker.options import (
@@ -43,7 +43,7 @@ from p2p_aios.cli.worker.tables import SiteTableOptions
 from p2p_aios.crypto.keys import format_address, parse_address
 from p2p_aios.errors import Invalid
 from p2p_aios.system.process import ONE_THREAD
-from p2p_aios.system.terminal import join_lines, log_to_stderr, say
+from p2p_aios.system.terminal import join_lines, log_to_stderr
 from p2p_aios.types.compute import JobKind
 from p2p_aios.types.pretrained import TABLES_ONLY
 from p2p_aios.types.protection import Protection
@@ -174,7 +174,7 @@ def join(
     (studies, kinds), batching = role.studies(studies, work.kinds), role.batches(batching)
     allowed = checked(_choose_kinds)(kinds, studies, tables, batching, app)
     urls, named = chain.open_nodes(as_json), chain.named()
-    operators, own = cluster.operators(len(urls), consent, studies), cluster.own()
+    operators, own = cluster.operators(len(urls), consent, studies), cluster.own(studies)
     batches, limit = batching.consent(consent.base_parameters_max), work.fee_limit()
     early = checked(replace(consent, submitters=None).consent)()  # only members look up names
     site = studies.consent(early, rules.rules(), is_standalone=operators is None)
@@ -216,8 +216,10 @@ def _default_folder(keys: "KeyPair") -> Path:
 
 
 def _settle_chain(folder: Path, named: Hash | None, url: str | None) -> Hash:
-    from compute.contributor.enrolment import settle_chain
+    from compute.contributor.enrolment import PIN, settle_chain
 
+    if named is None and not (folder / PIN).exists():
+        url = current().rpc  # also with --no-register
     folder.mkdir(parents=True, exist_ok=True, mode=0o700)
     return trio.run(
         settle_chain, folder, named, url, current().token, current().ca_file, current().find_signer
@@ -309,13 +311,6 @@ def _served(policy: "Policy", is_checking: bool) -> str:
         return "all learning tasks: any stranger can choose the model that your data trains"
     named = ", ".join(sorted(map(format_address, consent.submitters)))
     return f"this account and {named}" if named else "this account only; see --allow-submitter"
-
-
-def say_event(text: str, **fields: Any) -> None:
-    if current().is_json:
-        emit_json(fields)
-    else:
-        say(text)
 
 
 def _choose_kinds(

@@ -37,12 +37,13 @@ def test_a_raylet_starts_idle_commands_in_place_of_its_agents(
 
     source = inspect.getsource(services.start_raylet)
     assert "= start_ray_process(" in source
-    assert all(f'"{option}={{}}"' in source for option in ray_start.AGENTS)
+    options = (ray_start.DASHBOARD_AGENT, ray_start.ENVIRONMENT_AGENT)
+    assert all(f'"{option}={{}}"' in source for option in options)
     started = []
     monkeypatch.setattr(ray_start, "start_ray_process", lambda command, _: started.append(command))
-    agents = [f"{option}=python agent.py --a=1" for option in ray_start.AGENTS]
-    ray_start._start_without_agents(["raylet", *agents, "--head"], "raylet")
-    idle = [f"{option}={ray_start.IDLE}" for option in ray_start.AGENTS]
+    agents = [f"{option}=python agent.py --a=1" for option in options]
+    ray_start._start_process(["raylet", *agents, "--head"], "raylet", idle=options)
+    idle = [f"{option}={ray_start.IDLE}" for option in options]
     assert started == [["raylet", *idle, "--head"]]
 
 
@@ -59,20 +60,23 @@ def test_an_idle_command_ends_with_its_raylet() -> None:
         idle.wait(20)
 
 
-def test_a_raylet_need_not_wait_for_the_ports_of_servers_that_do_not_run(
+def test_a_raylet_need_not_wait_for_the_ports_of_its_agents(
     monkeypatch: pytest.MonkeyPatch, tmp_path: Path
 ) -> None:
     from compute.cluster import ray_start
 
     started = []
     monkeypatch.setattr(ray_start, "start_raylet", lambda _node, size: started.append(size))
+    monkeypatch.setattr(ray_start, "_serves_dashboard", lambda _node: False)
+    monkeypatch.setattr(services, "start_ray_process", services.start_ray_process)
     made = SimpleNamespace(get_session_dir_path=lambda: str(tmp_path), _node_id="ab" * 28)
+    made._ray_params = ray._private.parameter.RayParams(runtime_env_agent_port=19000)
     ray_start._start_at_once(made, 7)  # type: ignore[arg-type]
     assert started == [7]
     # Ray's own agent writes the same names, if it has no metrics.
     agent = (Path(ray.__file__).parent / "dashboard/agent.py").read_text()
     assert "METRICS_AGENT_PORT_NAME,\n                -1" in agent
-    assert {path.read_text() for path in tmp_path.iterdir()} == {"-1"}
+    assert {path.read_text() for path in tmp_path.iterdir()} == {"-1", "19000"}
     assert len(list(tmp_path.iterdir())) == 4
 
 
@@ -99,8 +103,9 @@ def test_workers_start_through_the_lean_script(monkeypatch, folder) -> None:
 
     assert "default_worker.py" in inspect.getsource(node.Node.__init__)
     monkeypatch.setattr(ray_start, "start_ray_process", lambda command: command)
+    monkeypatch.setenv("AIOS_RAY_LEAN", "1")
     words = ["/my files/python", f"{folder}/setup_worker.py", f"{folder}/default_worker.py", "-a"]
-    (option,) = ray_start._start_without_agents([f"--command={subprocess.list2cmdline(words)}"])
+    (option,) = ray_start._start_process([f"--command={subprocess.list2cmdline(words)}"])
     script = str(Path(lean_ray.__file__).resolve())
     assert shlex.split(option.partition("=")[2]) == [*words[:2], script, *words[2:]]
 

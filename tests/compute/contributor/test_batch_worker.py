@@ -138,7 +138,7 @@ def test_only_its_option_allows_batches(options, monkeypatch, tmp_path):  # noqa
     del options["--ray-folder"]
     (token := tmp_path / "ray.token").write_text("ab" * 32)
     token.chmod(0o600)
-    monkeypatch.setenv("RAY_AUTH_TOKEN_PATH", str(token))
+    monkeypatch.setenv("AIOS_RAY_TOKEN_FILE", str(token))
     lean = start("--ray 127.0.0.2:1 --allow-batch b/* --allow-batch a/* --base-parameters-max 9")
     assert (lean.data, lean.policy.kinds) == (None, (JobKind.STANDING, JobKind.BATCH))
     assert (lean.offer.capacity, lean.offer.batches) == (3, AcceptedBases((), ("a", "b"), 9))

@@ -141,7 +141,7 @@ def test_join_needs_a_node_to_learn_the_chain(
     assert join(options) == 3
     assert "[node_unreachable]" in capsys.readouterr().err
     assert join(options, "--no-register") == 3
-    assert "[unknown_chain]" in capsys.readouterr().err
+    assert "[node_unreachable]: no answer from http://127.0.0.1:9" in capsys.readouterr().err
 
 
 def test_head_refuses_an_address_that_cannot_be_joined(
@@ -152,7 +152,7 @@ def test_head_refuses_an_address_that_cannot_be_joined(
     assert "[address_unjoinable]" in capsys.readouterr().err
 
 
-@pytest.mark.parametrize("command", ["head", "join"])
+@pytest.mark.parametrize("command", ["head", "join", "attach"])
 def test_help_teaches(command: str, capsys: pytest.CaptureFixture[str]) -> None:
     assert main(["worker", command, "--help"]) == 0
     assert capsys.readouterr().out.count(f"aios worker {command}") > 1

@@ -59,7 +59,7 @@ def open_head(cpus: int) -> Iterator[str]:
     with tempfile.TemporaryDirectory() as name:
         home = Path(name)
         folder = short_folder(home)
-        config = RayletConfig(folder, NODE_IP, home / "token", home / "ray.log", cpus)
+        config = RayletConfig(folder, NODE_IP, home / "token", home / "ray.log", cpus, is_lean=True)
         ensure_token(config.token_file)
         (port,) = choose_ports(1)
         address = f"{NODE_IP}:{port}"

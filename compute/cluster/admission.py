@@ -1,0 +1,65 @@
+"""Finds the token for a Ray cluster, and checks with its head that it fits. Imports no Ray."""
+
+import os
+import subprocess
+from pathlib import Path
+
+from compute.cluster.environment import check_token, is_listening, parse_token, read_token
+from p2p_aios.errors import Invalid, Trait, Unavailable
+from p2p_aios.system.children import public_environment, python_command
+from p2p_aios.system.terminal import warn
+
+
+def check_admission(address: str, token_file: Path | None) -> bool:
+    """Returns False if the cluster has no authentication. Blocks, at worst for 30 s.
+
+    token_file: None takes the token that Ray would, if there is one. Raises as `check_token`,
+    Unavailable(`head_unreachable`) and Invalid(`ray_token_refused`).
+    """
+    token, place = _find_token(token_file)
+    if not is_listening(address):
+        raise Unavailable("head_unreachable", f"no Ray cluster answers at {address}", Trait.AGAIN)
+    command = python_command("compute.cluster.knocking", address)
+    answer = subprocess.run(
+        command, input=token, capture_output=True, check=False, env=public_environment()
+    ).stdout.strip()
+    if answer == b"refused" and token:
+        raise Invalid(
+            "ray_token_refused",
+            f"the head at {address} has another token than {place}; copy it from the head again",
+        )
+    if answer == b"refused":
+        raise Unavailable(
+            "ray_token_missing",
+            f"the Ray cluster at {address} needs its token: --ray-token-file, or $RAY_AUTH_TOKEN",
+        )
+    if answer == b"unknown" and not os.environ.get("RAY_USE_TLS"):
+        why = f"the program at {address} does not answer as the head of a Ray cluster"
+        raise Unavailable("head_unreachable", why, Trait.AGAIN)
+    # A head with TLS gives no answer here. Ray then finds out by itself.
+    return bool(token) and answer != b"open"
+
+
+def warn_if_unprotected(address: str, token_file: Path | None) -> None:
+    """Tell the user if others can use the cluster, too. Raises as `check_admission`."""
+    _, place = _find_token(token_file)
+    if not check_admission(address, token_file):
+        warn(
+            f"warning: the Ray cluster at {address} has no authentication, so whoever reaches it "
+            "can run code beside your data; start it with RAY_AUTH_MODE=token"
+        )
+    elif isinstance(place, Path) and place.stat().st_mode & 0o077:
+        warn(f"warning: other users may read the token of the cluster; run: chmod 600 {place}")
+
+
+def _find_token(token_file: Path | None) -> tuple[bytes, Path | str]:
+    """The token, which is empty if there is none, and where it is from. The order is Ray's."""
+    if token_file is not None:
+        check_token(token_file)
+    elif token := os.environ.get("RAY_AUTH_TOKEN"):
+        return parse_token(os.fsencode(token), "$RAY_AUTH_TOKEN"), "$RAY_AUTH_TOKEN"
+    usual = os.environ.get("RAY_AUTH_TOKEN_PATH") or os.path.expanduser("~/.ray/auth_token")
+    path = token_file or Path(usual)
+    if not os.path.isfile(path):
+        return b"", path
+    return read_token(path), path

@@ -1,0 +1,59 @@
+"""Adds a machine to the Ray cluster of its owner, for `aios worker attach`."""
+
+import logging
+import shutil
+import time
+from collections.abc import Callable
+from contextlib import suppress
+from functools import partial
+from pathlib import Path
+
+from compute.cluster.environment import check_token, claim_folder, read_token
+from compute.cluster.ports import check_own_address
+from compute.cluster.raylet import (
+    HeadContact,
+    Raylet,
+    RayletConfig,
+    owner_arguments,
+    run_until_signalled,
+    supervise_raylet,
+)
+from p2p_aios.system.support import require_linux
+
+log = logging.getLogger(__name__)
+
+
+async def run_attached(
+    config: RayletConfig, address: str, on_joined: Callable[[float], None]
+) -> None:
+    """Keep this machine in the cluster with the head at host:port, until SIGTERM or SIGINT.
+
+    on_joined: called after each start, with its duration in seconds. Raises as `check_token`,
+    `check_own_address`, `claim_folder`, `HeadContact.wait` and `supervise_raylet`.
+    """
+    require_linux("a Ray cluster")
+    claim_folder(config.folder)
+    raylet = Raylet(config, owner_arguments(config, address), watched="raylet")
+    head = HeadContact(address, config.token_file)
+
+    async def announce() -> None:
+        begun_s = time.monotonic()
+        await raylet.wait_started()
+        on_joined(time.monotonic() - begun_s)
+
+    try:
+        _protect_copy(config.token_file)
+        check_token(config.token_file)
+        check_own_address(config.node_ip)
+        await run_until_signalled(partial(supervise_raylet, raylet, head.wait, announce))
+    finally:
+        shutil.rmtree(config.folder, ignore_errors=True)
+
+
+def _protect_copy(token_file: Path) -> None:
+    """A copy often gets the usual permissions. If this fails, `check_token` says what is wrong."""
+    with suppress(OSError):
+        if token_file.is_file() and token_file.stat().st_mode & 0o077:
+            read_token(token_file)  # any other file keeps its permissions
+            token_file.chmod(0o600)
+            log.warning("other users could read %s; now only you can", token_file)

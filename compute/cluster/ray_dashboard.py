@@ -1,0 +1,19 @@
+"""Runs Ray's dashboard so that it calls nobody, and listens only on loopback.
+
+    python ray_dashboard.py SCRIPT OPTIONS...
+
+Even with usage statistics off, Ray asks the metadata services of three clouds where it runs. It
+also serves its own metrics on all interfaces, without a token.
+"""
+
+import runpy
+import sys
+
+import prometheus_client
+from ray._common.usage import usage_lib
+
+if __name__ == "__main__":
+    usage_lib.get_cloud_from_metadata_requests = lambda: "unknown"
+    prometheus_client.start_http_server = lambda **_options: None  # type: ignore[assignment]
+    del sys.argv[0]
+    runpy.run_path(sys.argv[0], run_name="__main__")
