@@ -10,6 +10,7 @@ from pathlib import Path
 import pytest
 import trio
 
+from compute.contributor.standalone.own_head import OwnHead
 from p2p_aios.cli.network import guests
 from p2p_aios.cli.shell.keyring import add_key
 from p2p_aios.cli.shell.session import current, open_session
@@ -233,6 +234,7 @@ def test_a_worker_takes_batches_and_brings_no_data(aios, monkeypatch):
     aios("worker join --invite box --data t.csv", "role_missing")
     with monkeypatch.context() as shell:
         shell.setenv("AIOS_KEY", "north")
+        shell.setenv("AIOS_RAY_ADDRESS", "127.0.0.2:1")
         aios("worker join --invite box")
     aios("worker join")
     aios("worker join --allow-batch tables")
@@ -245,6 +247,7 @@ def test_a_worker_takes_batches_and_brings_no_data(aios, monkeypatch):
     assert not first.policy.studies.kinds
     assert set(first.policy.batches.bases.names) == {"sentence-transformers/*", "HuggingFaceTB/*"}
     assert narrow.policy.batches.bases.names == ()
+    assert type(first.cluster) is type(again.cluster) is OwnHead
     assert with_rows.cluster is None
 
 

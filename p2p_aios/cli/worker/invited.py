@@ -11,6 +11,7 @@ from p2p_aios.cli.shell.arguments import KEY_DEFAULT, signing_name
 from p2p_aios.cli.shell.session import current
 from p2p_aios.cli.worker.batches import BatchConsentOptions
 from p2p_aios.cli.worker.options import ChainOptions
+from p2p_aios.cli.worker.ray_options import RayOptions
 from p2p_aios.cli.worker.studies import StudyConsentOptions
 from p2p_aios.errors import Invalid
 from p2p_aios.system.settings import read_settings
@@ -42,6 +43,11 @@ class InvitedAs:
             return replace(given, allow_batch=[*BATCH_OWNERS])
         return given
 
+    def ray(self, given: RayOptions) -> RayOptions:
+        if self.is_worker and _is_from_environment(given.context, "address"):
+            return replace(given, is_standalone=True)
+        return given
+
     def accept(self, chain: ChainOptions, passphrase_file: Path | None) -> list[str]:
         """Use the invitation. Returns the URLs of its nodes. Raises as `accept_invitation`."""
         from p2p_aios.cli.network.guests import accept_invitation
@@ -68,9 +74,7 @@ def find_role(context: typer.Context, file: Path | None, key: str, *, has_data: 
     if has_data:  # Its owner may count on the approvals that an invited site gets.
         why = "this invitation is for a worker without data: leave out --data and --app"
         raise Invalid("role_missing", f"{why}, or ask for an invitation as a site")
-    # After `aios testnet env`, the variable names the key that orders the jobs.
-    source = context.get_parameter_source("key")
-    own = KEY_DEFAULT if source and source.name == "ENVIRONMENT" else key
+    own = KEY_DEFAULT if _is_from_environment(context, "key") else key
     return InvitedAs(own, is_site=False, is_worker=True, invitation=invitation)
 
 
@@ -79,3 +83,9 @@ def has_role(role: str, key: str = KEY_DEFAULT) -> bool:
     name, home = signing_name(key), current().folder
     profiles = read_settings(home).profiles.values() if home else ()
     return any(saved.key == name and saved.has_role(role) for saved in profiles)
+
+
+def _is_from_environment(context: typer.Context, option: str) -> bool:
+    """`aios testnet env` names a key and a Ray cluster, but an invited worker has its own."""
+    source = context.get_parameter_source(option)
+    return source is not None and source.name == "ENVIRONMENT"

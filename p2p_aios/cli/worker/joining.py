@@ -174,7 +174,9 @@ def join(
     (studies, kinds), batching = role.studies(studies, work.kinds), role.batches(batching)
     allowed = checked(_choose_kinds)(kinds, studies, tables, batching, app)
     urls, named = chain.open_nodes(as_json), chain.named()
-    operators, own = cluster.operators(len(urls), consent, studies), cluster.own(studies)
+    cluster = role.ray(cluster)
+    operators = cluster.operators(len(urls), consent, studies)
+    own = cluster.own(studies, starts_ray=role.is_worker)
     batches, limit = batching.consent(consent.base_parameters_max), work.fee_limit()
     early = checked(replace(consent, submitters=None).consent)()  # only members look up names
     site = studies.consent(early, rules.rules(), is_standalone=operators is None)
