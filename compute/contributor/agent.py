@@ -29,6 +29,7 @@ import trio
 from compute.contributor.approval.desk import RequestDesk
 from compute.contributor.approval.request import UsedData
 from compute.contributor.approval.task_gate import TaskGate
+from compute.contributor.batches.outcomes import PartOutcomes
 from compute.contributor.batches.process import BatchConsent, BatchProcess
 from compute.contributor.data.origin import DataOrigin, find_table
 from compute.contributor.log.store import SiteLog
@@ -102,7 +103,8 @@ class Agent:
         self._policy = policy
         self.orders = orders
         self.folder = folder
-        self.batches = BatchProcess(policy.batches or BatchConsent())
+        self.batches = BatchProcess(policy.batches or BatchConsent(), folder)
+        self.outcomes = PartOutcomes(key.address)
         self.log = SiteLog(folder, key.address)
         self.desk, consent = RequestDesk(folder), policy.consent
         if policy.kinds or policy.studies.kinds:

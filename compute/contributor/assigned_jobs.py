@@ -1,5 +1,6 @@
 """A contributor's part in compute jobs: it runs those that the chain has assigned to it."""
 
+import logging
 from collections import OrderedDict
 from collections.abc import Sequence
 from dataclasses import replace
@@ -30,6 +31,8 @@ TRAINED: Final = "jobs"
 """Folder in a worker's folder, for the outputs of TRAIN jobs. Each begins with its units."""
 _UNITS_BYTES: Final = 8
 
+log = logging.getLogger(__name__)
+
 
 class AssignedJobs:
     """Runs each job once, as long as it remembers the output. That of a training is on disk."""
@@ -59,6 +62,8 @@ class AssignedJobs:
                 rank = await self._rank_part(asked)
                 with self._agent.until_over(asked):
                     output = await self._parts.run(rank, run)
+                if self._agent.orders is None:  # It cannot learn the outcome from the chain.
+                    log.info("job %s: handed to the node", asked.job.hex()[:16])
             else:
                 output = await self._agent.in_turn(asked, run)
         receipt = make_receipt(asked, cid_of(output.blob), output.units)
@@ -70,6 +75,7 @@ class AssignedJobs:
         if agent.orders is None:
             return 0, number
         job = await agent.orders.assigned_job(asked)
+        agent.outcomes.expect(job)
         submitter = await agent.orders.confirm_submitter(asked.job, job.submitter, job.order)
         agent.log.note_submitter(asked.job, submitter)
         return job.deadline - job.order.window_blocks, number

@@ -2,7 +2,7 @@
 
 import time
 from collections.abc import Awaitable, Callable, Iterator
-from contextlib import contextmanager, suppress
+from contextlib import AbstractContextManager, contextmanager, suppress
 from contextvars import ContextVar
 from typing import Final
 
@@ -24,16 +24,15 @@ class _Watch:
         self._token = trio.lowlevel.current_trio_token()
         self._looked_s = time.monotonic()
 
-    def check(self) -> None:
+    def __call__(self) -> bool:
         if time.monotonic() < self._looked_s + LOOK_EVERY_S:
-            return
+            return False
         import trio
 
         if trio.from_thread.run(self._look, trio_token=self._token):
-            raise Unavailable(
-                "training_too_slow", "the round or job ended before its work; this was stopped"
-            )
+            return True
         self._looked_s = time.monotonic()
+        return False
 
     async def _look(self) -> bool:
         import trio
@@ -43,13 +42,18 @@ class _Watch:
         return False
 
 
-_WATCH: Final[ContextVar[_Watch | None]] = ContextVar("overtime", default=None)
+_WATCH: Final[ContextVar[Callable[[], bool] | None]] = ContextVar("overtime", default=None)
+
+
+def stopping_when(is_over: Callable[[], Awaitable[bool]]) -> AbstractContextManager[None]:
+    """Threads that Trio starts in this block stop their training as soon as `is_over` says so."""
+    return dropping_when(_Watch(is_over))
 
 
 @contextmanager
-def stopping_when(is_over: Callable[[], Awaitable[bool]]) -> Iterator[None]:
-    """Threads that Trio starts in this block stop their training as soon as `is_over` says so."""
-    reset = _WATCH.set(_Watch(is_over))
+def dropping_when(is_over: Callable[[], bool]) -> Iterator[None]:
+    """As `stopping_when`, for work in this thread of a process without Trio."""
+    reset = _WATCH.set(is_over)
     try:
         yield
     finally:
@@ -58,5 +62,7 @@ def stopping_when(is_over: Callable[[], Awaitable[bool]]) -> Iterator[None]:
 
 def check_overtime() -> None:
     """Call it between the steps of a training. Raises Unavailable(`training_too_slow`)."""
-    if (watch := _WATCH.get()) is not None:
-        watch.check()
+    if (is_over := _WATCH.get()) is not None and is_over():
+        raise Unavailable(
+            "training_too_slow", "the round or job ended before its work; this was stopped"
+        )

@@ -1,95 +1,201 @@
-"""Shares the rows of a part among long-lived actors on the owner's Ray cluster.
+"""Shares the rows of a part among long-lived actors: one on each core of a Ray cluster.
 
-Actors reserve no CPU: while idle, they would keep trainings and studies off the cluster.
+An actor gets rows only after it has loaded the model, and has one call at a time. So a machine that
+is slow, full or switched off keeps its own actors waiting, and no part.
 """
 
-import os
+import logging
 import pickle
-from collections.abc import Callable, Sequence
-from functools import cached_property
-from typing import Any, Final, TypeVar
+import time
+from collections import Counter
+from collections.abc import Sequence
+from dataclasses import dataclass
+from typing import Any, Final
 
-from threadpoolctl import threadpool_limits
+import ray
+from ray.util.scheduling_strategies import NodeAffinitySchedulingStrategy
 
-from compute.cluster.joining import join_cluster
-from compute.contributor.batches.process import THREAD_VARIABLES
-from compute.contributor.standalone.own_cluster import OwnCluster, calculate_packed, unpack_answer
-from p2p_aios.errors import Unavailable
+from compute.batch.parts import RowResult
+from compute.cluster.environment import CONTRIBUTOR_LABEL
+from compute.contributor.batches.activity import ActivityWriter, MachineName
+from compute.contributor.batches.pieces import PartPieces, RowPiece
+from compute.contributor.batches.row_actor import RowActor, RowWork, reserve_core
+from compute.models.overtime import check_overtime
+from p2p_aios.errors import AiosError, Unavailable
+from p2p_aios.types.gateway import Failure, error_of
 
-PIECES_PER_ACTOR: Final = 2
-"""So that a faster machine can take more of a part."""
-TRIES_MAX: Final = 3
-"""Of one piece. Its rows may be what ends the actors."""
+DEATHS_MAX: Final = 3
+"""Of the actors of one core in one part. Its rows may be what ends them."""
+SURVEY_S: Final = 1.0
+"""Time between two looks at the machines of the cluster."""
+WAIT_S: Final = 0.2
+STUCK_S: Final = 600.0
+"""An actor that still has the rows of an earlier part after this time is replaced."""
 
-T = TypeVar("T")
-_Core = tuple[int, str]
-"""The number of a CPU, and the id of its machine."""
+_ACTOR: Final[Any] = ray.remote(num_cpus=0, max_concurrency=2)(RowActor)
+_TASK: Final[Any] = ray.remote(num_cpus=1, max_retries=0)(reserve_core)
+
+log = logging.getLogger(__name__)
 
 
-class RowActor:
-    """Has one thread. The model stays loaded in its process."""
+@dataclass(slots=True)
+class _ActorCore:
+    node: str
+    machine: MachineName
+    actor: Any = None
+    work: RowWork | None = None
+    """What its actor has loaded, or loads now."""
+    call: Any = None
+    piece: RowPiece | None = None
+    """Of the call. None while it loads."""
+    called_s: float = 0.0
+    useful_s: float = 0.0
+    """When it last gave results for which a part waited."""
+    deaths: int = 0
+    fault: AiosError | None = None
+    """Why it gets no more of this part."""
 
-    def __init__(self) -> None:
-        os.environ.update(dict.fromkeys(THREAD_VARIABLES, "1"))
-        threadpool_limits(1)
+    def ask(self, method: str, *arguments: object) -> None:
+        place = NodeAffinitySchedulingStrategy(self.node, soft=False)
+        if self.actor is None:
+            self.actor = _ACTOR.options(scheduling_strategy=place).remote()
+        self.call = _TASK.options(scheduling_strategy=place).remote(self.actor, method, arguments)
+        self.called_s = time.monotonic()
 
-    def answer(self, work: bytes, arguments: bytes) -> bytes:
-        return calculate_packed(work, arguments)
+    def end_call(self) -> None:
+        if self.piece is not None:
+            del self.piece.given_s[self.node]
+        self.call = self.piece = None
+
+    def end_actor(self) -> None:
+        if self.actor is not None:
+            ray.kill(self.actor)
+        self.actor = self.work = None
+        self.end_call()
 
 
 class RowActors:
-    """One actor for each CPU that the cluster has now. A dead one is replaced."""
+    """Follows the machines that come and go, and replaces dead actors. For a Ray driver."""
 
-    def __init__(self, cluster: OwnCluster, actors_max: int | None) -> None:
-        self._cluster, self._actors_max = cluster, actors_max
-        self._actors: dict[_Core, Any] = {}
+    def __init__(
+        self, activity: ActivityWriter, actors_max: int | None, contributor: str | None
+    ) -> None:
+        """contributor: use only the machine with this label."""
+        self._activity, self._actors_max, self._contributor = activity, actors_max, contributor
+        self._cores: dict[tuple[int, str], _ActorCore] = {}
+        self._surveys_at_s = 0.0
+        self._turn = 0
+        self._work: RowWork | None = None
+        self._stored_work: Any = None
+        self._told: dict[MachineName, str] = {}
 
-    def share(self, work: Callable[[Sequence[bytes]], list[T]], rows: Sequence[bytes]) -> list[T]:
-        """As `work(rows)`. Also raises as `join_cluster`, and Unavailable(`ray_failed`)."""
-        ray, idle = self._ray, self._find_cores()
-        order, size = ray.put(pickle.dumps(work)), -(-len(rows) // (PIECES_PER_ACTOR * len(idle)))
-        waiting = [(start, 1) for start in range(0, len(rows), size)]
-        running: dict[Any, tuple[_Core, int, int]] = {}
-        answered: dict[int, list[T]] = {}
-        while waiting or running:
-            while waiting and idle:
-                core, (start, tries) = idle.pop(0), waiting.pop()
-                piece = pickle.dumps((rows[start : start + size],))
-                running[self._actor_on(core).answer.remote(order, piece)] = core, start, tries
-            (done,), _ = ray.wait(list(running))
-            core, start, tries = running.pop(done)
-            idle.append(core)
-            try:
-                answered[start] = unpack_answer(ray.get(done))
-            except ray.exceptions.RayError as error:
-                ray.kill(self._actors.pop(core))
-                if tries == TRIES_MAX:
-                    raise Unavailable("ray_failed", f"your actors keep failing: {error}") from None
-                waiting.append((start, tries + 1))
-        return [result for start in sorted(answered) for result in answered[start]]
+    def share(self, work: RowWork, rows: Sequence[bytes]) -> list[RowResult]:
+        """As `work(rows)`, whose error counts only if no machine succeeds.
 
-    @cached_property
-    def _ray(self) -> Any:
-        join_cluster(self._cluster.address, self._cluster.token_file)
-        import ray
+        Also raises Unavailable(`ray_failed`), and as `check_overtime` and `survey`.
+        """
+        self._begin(work)
+        pieces = PartPieces(rows, max(1, len(self._cores)))
+        try:
+            self._collect(pieces, 0)
+            while not pieces.is_done:
+                check_overtime()
+                self._hand_out(pieces)
+                self._collect(pieces, WAIT_S)
+                self.survey()
+        finally:
+            for core in self._cores.values():
+                if core.piece is not None:
+                    core.actor.drop.remote(self._turn)
+        return pieces.results()
 
-        return ray
+    def survey(self) -> None:
+        """Raises ConnectionError if this driver no longer belongs to a cluster."""
+        if time.monotonic() >= self._surveys_at_s:
+            offered = self._find_cores()
+            for gone in self._cores.keys() - offered.keys():
+                self._cores.pop(gone).end_actor()
+            self._cores = offered | self._cores
+            self._surveys_at_s = time.monotonic() + SURVEY_S
+        machines = (core.machine for core in self._cores.values() if core.actor is not None)
+        self._activity.show_actors(Counter(machines))
 
-    def _find_cores(self) -> list[_Core]:
-        alive = (node for node in self._ray.nodes() if node["Alive"])
-        cpus = {node["NodeID"]: int(node["Resources"].get("CPU", 0)) for node in alive}
-        cores = sorted((cpu, id) for id in cpus for cpu in range(cpus[id]))[: self._actors_max]
+    def _find_cores(self) -> dict[tuple[int, str], _ActorCore]:
+        """The first core of each machine, then the second, and so on."""
+        try:
+            nodes = {node["NodeID"]: node for node in ray.nodes() if node["Alive"]}
+        except (ray.exceptions.RayError, RuntimeError):
+            nodes = {}
+        if ray.get_runtime_context().get_node_id() not in nodes:
+            raise ConnectionError("the cluster is lost")
+        cores = {}
+        for id, node in nodes.items():
+            if self._contributor in (None, node["Labels"].get(CONTRIBUTOR_LABEL)):
+                machine = node["NodeManagerHostname"], node["NodeManagerAddress"]
+                for number in range(int(node["Resources"].get("CPU", 0))):
+                    cores[number, id] = _ActorCore(id, machine)
+        return {key: cores[key] for key in sorted(cores)[: self._actors_max]}
+
+    def _begin(self, work: RowWork) -> None:
+        self._turn += 1
+        self.survey()
+        if work != self._work:
+            self._work, self._stored_work = work, ray.put(pickle.dumps(work))
+        for core in self._cores.values():
+            core.deaths, core.fault = 0, None
+            is_overdue = core.piece is not None and time.monotonic() > core.called_s + STUCK_S
+            if is_overdue and not ray.wait([core.call], timeout=0, fetch_local=False)[0]:
+                core.end_actor()
+
+    def _hand_out(self, pieces: PartPieces) -> None:
+        # The machine that has answered last is the most likely to be on.
+        cores = sorted(self._cores.values(), key=lambda core: -core.useful_s)
         if not cores:
-            raise Unavailable("ray_failed", f"no machine of {self._cluster.address} offers a CPU")
-        for gone in self._actors.keys() - cores:
-            self._ray.kill(self._actors.pop(gone))
-        return cores
+            raise Unavailable("ray_failed", "no machine of the Ray cluster offers a CPU")
+        faults = [core.fault for core in cores if core.fault is not None]
+        if len(faults) == len(cores):
+            # The agent never tries again after an Invalid.
+            raise next((fault for fault in faults if isinstance(fault, Unavailable)), faults[0])
+        for core in cores:
+            if core.call is not None or core.fault is not None:
+                continue
+            if core.work is not self._work:
+                core.work = self._work
+                core.ask("load", self._stored_work)
+            elif (piece := pieces.take(core.node, time.monotonic())) is not None:
+                core.piece = piece
+                core.ask("answer", self._turn, piece.rows)
 
-    def _actor_on(self, core: _Core) -> Any:
-        from ray.util.scheduling_strategies import NodeAffinitySchedulingStrategy
+    def _collect(self, pieces: PartPieces, timeout_s: float) -> None:
+        busy = {core.call: core for core in self._cores.values() if core.call is not None}
+        if busy and ray.wait(list(busy), timeout=timeout_s)[0]:
+            for call in ray.wait(list(busy), num_returns=len(busy), timeout=0)[0]:
+                self._take_answer(busy[call], pieces)
 
-        if core not in self._actors:
-            place = NodeAffinitySchedulingStrategy(core[1], soft=True)
-            remote = self._ray.remote(num_cpus=0, scheduling_strategy=place)
-            self._actors[core] = remote(RowActor).remote()
-        return self._actors[core]
+    def _take_answer(self, core: _ActorCore, pieces: PartPieces) -> None:
+        try:
+            answer = pickle.loads(ray.get(core.call))
+        except ray.exceptions.RayError as error:
+            core.end_actor()
+            core.deaths += 1
+            if core.deaths == DEATHS_MAX:
+                why = str(error).strip().rpartition("\n")[2]
+                self._set_aside(core, Unavailable("ray_failed", f"the actors keep failing: {why}"))
+            return
+        piece, now_s = core.piece, time.monotonic()
+        core.end_call()
+        if piece is not None and not pieces.awaits(piece):
+            return
+        if isinstance(answer, Failure):
+            if core.work is self._work:
+                self._set_aside(core, error_of(answer))
+        elif piece is not None:
+            pieces.finish(piece, answer, now_s - core.called_s)
+            core.useful_s = now_s
+            self._activity.count_rows(core.machine, len(piece.rows))
+
+    def _set_aside(self, core: _ActorCore, fault: AiosError) -> None:
+        core.work, core.fault = None, fault
+        if self._told.get(core.machine) != str(fault):
+            log.warning("machine %s (%s) cannot calculate this batch: %s", *core.machine, fault)
+        self._told[core.machine] = str(fault)

@@ -1,35 +1,84 @@
-"""The child of a `BatchProcess`. For each part it sends a failure and an output; one is empty."""
+"""The child of a `BatchProcess`. For each part it sends a failure and an output; one is empty.
+
+In place of a part it may get None, which drops the last one.
+"""
 
 import os
+import socket
 import sys
-from functools import partial
+import time
+from collections.abc import Sequence
+from contextlib import suppress
 from multiprocessing.connection import Connection
-from queue import Queue
-from threading import Thread
-from typing import Any
+from pathlib import Path
+from queue import Empty, Queue
+from threading import Event, Thread
+from typing import TYPE_CHECKING, Any, Final
 
-from compute.batch.calculating import answer_rows
-from compute.batch.parts import decode_rows, encode_results
+from compute.batch.parts import RowResult, decode_rows, encode_results
+from compute.cluster.joining import join_cluster
+from compute.contributor.batches.activity import ActivityWriter, RunningPart
+from compute.contributor.batches.process import BatchCluster, BatchConsent
+from compute.contributor.batches.row_actor import ModelWork
+from compute.models.overtime import dropping_when
 from p2p_aios.codec import schema
 from p2p_aios.errors import AiosError
+from p2p_aios.system.terminal import log_to_stderr
+from p2p_aios.types.batches import BatchArguments
 from p2p_aios.types.gateway import failure_of
+from p2p_aios.units import Millis
+
+if TYPE_CHECKING:
+    from compute.contributor.batches.actors import RowActors
+
+IDLE_S: Final = 5.0
+"""Without parts, it looks at the cluster this often."""
 
 
-def main(socket: str) -> None:
-    pipe, parts = Connection(int(socket)), Queue[Any](1)
-    consent, cluster = pipe.recv()
-    Thread(target=_listen, args=(pipe, parts), daemon=True).start()
-    pool = None
-    if cluster is not None:
-        from compute.contributor.batches.actors import RowActors
+class _PartCalculator:
+    def __init__(self, consent: BatchConsent, cluster: BatchCluster | None, folder: Path) -> None:
+        self._consent, self._cluster = consent, cluster
+        self._activity = ActivityWriter(folder)
+        self.actors: RowActors | None = None
 
-        pool = RowActors(cluster, consent.threads)
-    while True:
-        arguments, (part, *blobs) = parts.get()
-        work = partial(answer_rows, arguments.model, blobs, allowed=consent.bases)
+    def answer(self, part: BatchArguments, inputs: Sequence[bytes]) -> bytes:
+        rows = decode_rows(inputs[0], part.rows)
+        work = ModelWork(part.model, tuple(inputs[1:]), self._consent.bases)
+        title = part.model.base.title if part.model.base else ""
+        now_ms = Millis(time.time_ns() // 10**6)
+        self._activity.show_part(RunningPart(part.batch, part.part, part.rows, title, now_ms))
         try:
-            rows = decode_rows(part, arguments.rows)
-            failure, output = b"", encode_results(pool.share(work, rows) if pool else work(rows))
+            return encode_results(self._calculate(work, rows))
+        finally:
+            self._activity.show_part(None)
+
+    def _calculate(self, work: ModelWork, rows: Sequence[bytes]) -> list[RowResult]:
+        if (cluster := self._cluster) is None:
+            results = work(rows)
+            self._activity.count_rows((socket.gethostname(), ""), len(rows))
+            return results
+        if self.actors is None:
+            join_cluster(cluster.address, cluster.token_file, node_ip=cluster.node_ip)
+            from compute.contributor.batches.actors import RowActors
+
+            self.actors = RowActors(self._activity, self._consent.threads, cluster.contributor)
+        return self.actors.share(work, rows)
+
+
+def main(descriptor: str) -> None:
+    log_to_stderr()
+    pipe, parts = Connection(int(descriptor)), Queue[Any](1)
+    calculator = _PartCalculator(*pipe.recv())
+    Thread(target=_listen, args=(pipe, parts), daemon=True).start()
+    while True:
+        try:
+            part, dropped = parts.get(timeout=IDLE_S)
+            with dropping_when(dropped.is_set):
+                failure, output = b"", calculator.answer(*part)
+        except Empty:
+            if calculator.actors is not None:
+                calculator.actors.survey()
+            continue
         except AiosError as error:
             failure, output = schema.encode(failure_of(0, error)), b""
         pipe.send_bytes(failure)
@@ -38,12 +87,19 @@ def main(socket: str) -> None:
 
 def _listen(pipe: Connection, parts: Queue[Any]) -> None:
     """If the worker is killed, this process ends too, also in the middle of a part."""
+    dropped = Event()
     try:
         while True:
-            parts.put(pipe.recv())
+            if (part := pipe.recv()) is None:
+                dropped.set()
+            else:
+                dropped = Event()
+                parts.put((part, dropped))
     finally:
         os._exit(0)
 
 
 if __name__ == "__main__":
-    main(*sys.argv[1:])
+    with suppress(ConnectionError):
+        main(*sys.argv[1:])
+    os._exit(1)  # At a normal exit, Ray would wait for the lost cluster.

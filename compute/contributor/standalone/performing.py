@@ -110,6 +110,8 @@ class DutyPerformer:
         under_way: dict[OwnDuty, trio.CancelScope] = {}
         self._watch.hurry()
         async with trio.open_nursery() as nursery:
+            if JobKind.BATCH in self._agent.kinds:
+                nursery.start_soon(self._agent.outcomes.follow, self._orders)
             while True:
                 await self._watch.look(params.block_interval_ms / 1000)
                 due = self._watch.due()
@@ -189,6 +191,8 @@ class DutyPerformer:
                 order = partial(RevealSlice, duty.worker, task=duty.task, round=duty.round)
             case JobDuty():
                 job = self._job_of(duty)
+                if job.is_part:
+                    self._agent.outcomes.expect(job)
                 self.log.note_submitter(duty.job, await self._find_submitter(duty, job))
                 order = partial(order_job, duty, job.order)
                 for cid in job.order.inputs:
@@ -201,7 +205,8 @@ class DutyPerformer:
             case _:
                 assert_never(duty)
         await self._submit(client, params, order, inputs)
-        log.info("%s: sent", _describe(duty))
+        if not (isinstance(duty, JobDuty) and job.is_part):
+            log.info("%s: sent", _describe(duty))
         return await self._await_proof(duty)
 
     def _round_of(self, duty: RoundDuty) -> WatchedRound:

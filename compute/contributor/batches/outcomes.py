@@ -1,0 +1,82 @@
+"""Prints one line for each part that a worker was given: delivered or missed, as the chain proves.
+
+A worker in an operator's cluster cannot tell that from its own work. The node submits its receipts,
+and may never ask it for a part.
+"""
+
+import logging
+from contextlib import suppress
+from typing import Final
+
+import trio
+
+from compute.contributor.orders import ProvenOrders, ProvenRecord
+from p2p_aios.errors import Invalid, Unavailable
+from p2p_aios.ledger.compute.parts import part_of
+from p2p_aios.ledger.compute.records import JOBS, WORKERS, ComputeJob, JobStatus
+from p2p_aios.types.compute import JobId
+from p2p_aios.units import Address
+
+LOOK_S: Final = 1.0
+"""Time between two looks at the parts that it has."""
+SEARCH_S: Final = 10.0
+"""Time between two searches for parts for which nobody has asked."""
+LOOK_S_MAX: Final = 10.0
+TOLD_MAX: Final = 256
+
+log = logging.getLogger(__name__)
+
+
+class PartOutcomes:
+    def __init__(self, worker: Address) -> None:
+        self._worker = worker
+        self._awaited: dict[JobId, ComputeJob] = {}
+        self._told: dict[tuple[JobId, int], None] = {}
+
+    def expect(self, job: ComputeJob) -> None:
+        """job: a part, as it was when the worker had it."""
+        if (job.id, job.nonce) not in self._told:
+            self._awaited.setdefault(job.id, job)
+
+    async def follow(self, orders: ProvenOrders) -> None:
+        """Until cancelled. A node that fails only delays the lines."""
+        searched_s = trio.current_time()
+        while True:
+            await trio.sleep(LOOK_S)
+            with trio.move_on_after(LOOK_S_MAX), suppress(Invalid, Unavailable):
+                for given in list(self._awaited.values()):
+                    self._tell(given, await orders.prove(JOBS, given.id))
+                if trio.current_time() >= searched_s + SEARCH_S:
+                    searched_s = trio.current_time()
+                    await self._search(orders)
+
+    async def _search(self, orders: ProvenOrders) -> None:
+        await orders.connect()
+        worker = (await orders.prove(WORKERS, self._worker)).record
+        for id in set(worker.parts if worker else ()) - self._awaited.keys():
+            job = (await orders.prove(JOBS, id)).record
+            if job is not None and (job.status, job.worker) == (JobStatus.ASSIGNED, self._worker):
+                self.expect(job)
+
+    def _tell(self, given: ComputeJob, proven: ProvenRecord[ComputeJob]) -> None:
+        job, height = proven.record, proven.header.height
+        if job is None and height > given.deadline:
+            del self._awaited[given.id]  # The chain has forgotten it.
+        if job is None or height < given.deadline - given.order.window_blocks:
+            return
+        if job.nonce == given.nonce and job.status is JobStatus.ASSIGNED:
+            return
+        part = part_of(given.order)
+        name = f"part {part.part + 1} of batch {part.batch.hex()[:16]} (job {job.id.hex()[:16]})"
+        if job.nonce == given.nonce and job.receipt is not None:
+            log.info("%s: delivered, %d %s", name, part.rows, "row" if part.rows == 1 else "rows")
+        elif self._worker in job.struck:
+            log.warning("%s: taken back, because this worker has lost its bond", name)
+        elif self._worker in job.missed or height >= given.deadline:
+            log.warning("%s: missed its window of %d blocks", name, job.order.window_blocks)
+        else:
+            log.info("%s: taken back before the end of its window", name)
+        del self._awaited[job.id]
+        self._told[job.id, given.nonce] = None
+        if len(self._told) > TOLD_MAX:
+            del self._told[next(iter(self._told))]
