@@ -7,18 +7,11 @@ from typing import Any, Final
 
 import ray
 from ray.util import list_named_actors
-from ray.util.scheduling_strategies import NodeAffinitySchedulingStrategy
 
-from compute.cluster.computing import (
-    COMPUTED_AT_ONCE,
-    Compute,
-    ComputingActor,
-    no_result,
-    open_result,
-    pack_order,
-)
+from compute.cluster.computing import Compute, no_result, pack_order
 from compute.cluster.environment import ACTOR_PREFIX, NAMESPACE, actor_name
 from compute.cluster.held_blobs import HeldBlobs
+from compute.cluster.judges import JudgePool
 from compute.cluster.requests import ClusterHandler
 from p2p_aios.codec import schema
 from p2p_aios.codec.cbor import MESSAGE_BYTES_MAX
@@ -39,6 +32,7 @@ from p2p_aios.types.gateway import (
     error_of,
     open_answer,
 )
+from p2p_aios.types.learning_work import OpenBases
 from p2p_aios.units import Cid
 
 CARRIED_BYTES_MAX: Final = 64 << 10
@@ -59,20 +53,11 @@ class Cluster:
         self._node_id: str = ray.get_runtime_context().get_node_id()
         self._blobs = HeldBlobs(carry)
         self._actors: dict[str, Any] = {}
-        here = NodeAffinitySchedulingStrategy(self._node_id, soft=False)
-        self._computing = (
-            ray.remote(ComputingActor)
-            .options(
-                num_cpus=0,
-                max_restarts=-1,
-                max_task_retries=0,
-                max_concurrency=COMPUTED_AT_ONCE,
-                scheduling_strategy=here,
-            )
-            .remote()
-        )
-        for warm_up in warm_ups:
-            self._computing.warm_up.remote(warm_up)
+        self._judges = JudgePool(self._node_id, warm_ups)
+
+    @property
+    def further_places(self) -> int:
+        return self._judges.further_places
 
     async def handle(self, call: Call | StoreBlobs) -> Answered[Any]:
         """Answer one call within about its time-out.
@@ -95,25 +80,24 @@ class Cluster:
             nodes = await asyncio.wait_for(asyncio.to_thread(ray.nodes), NODES_SECONDS_MAX)
         except (TimeoutError, ray.exceptions.RayError, RuntimeError):
             return False
+        self._judges.follow(nodes)
         return any(node["NodeID"] == self._node_id and node["Alive"] for node in nodes)
 
     async def compute(
         self, work: Compute, request: WorkRequest, inputs: Sequence[Any], timeout_s: float
     ) -> Answered[Any]:
-        """Have `work` done in the process for computations.
+        """Have `work` done on a machine that the operator trusts.
 
         Raises what it raises, and Unavailable: `compute_timeout`, `panel_gone`.
         """
+        order = pack_order(work, request)
         try:
-            call = self._computing.compute.remote(pack_order(work, request), *inputs)
-            result = await asyncio.wait_for(_result(call), timeout_s)
+            async with asyncio.timeout(timeout_s):
+                if isinstance(request, OpenBases):  # It must be able to judge without the others.
+                    return await self._judges.compute_here(order, inputs)
+                return await self._judges.compute(order, inputs, timeout_s)
         except TimeoutError:
             raise no_result(timeout_s) from None
-        except ray.exceptions.RayError as error:
-            raise Unavailable(
-                "panel_gone", f"the computing process died: {type(error).__name__}"
-            ) from None
-        return open_result(result)
 
     async def list_contributors(self) -> ContributorList:
         """Those whose agents answer."""

@@ -1,4 +1,4 @@
-"""The gateway's own process for computations: one actor per gateway, a few computations at once.
+"""A process for a validator's computations: an actor that does a few of them at once.
 
 Orders and answers are pickled here, not by Ray: it would look up each function and class by its
 name, and a short call would take 0.6 ms longer. Only members of the cluster can send them.
@@ -10,6 +10,7 @@ from dataclasses import dataclass
 from pkgutil import resolve_name
 from typing import Any, Final
 
+from p2p_aios import __version__
 from p2p_aios.errors import AiosError, Unavailable
 from p2p_aios.types.gateway import Answered, Failure, WorkRequest, error_of, failure_of
 
@@ -56,6 +57,9 @@ class ComputingActor:
         except AiosError as error:
             found = failure_of(0, error)
         return pickle.dumps(found)
+
+    def version(self) -> str:
+        return __version__
 
     def warm_up(self, work: Callable[[], None]) -> None:
         work()

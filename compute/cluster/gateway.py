@@ -35,6 +35,7 @@ from p2p_aios.types.gateway import (
     Answer,
     Answered,
     Call,
+    FurtherPlaces,
     GatewayCall,
     GatewayFrame,
     Handlers,
@@ -135,7 +136,7 @@ def _connect(
 
 async def _serve(backend: "GatewayBackend", incoming: ByteQueue, outgoing: ByteQueue) -> None:
     calls: set[asyncio.Task[None]] = set()
-    calls.add(asyncio.create_task(_watch(backend)))
+    calls.add(asyncio.create_task(_watch(backend, outgoing)))
     while True:
         frame = await asyncio.to_thread(incoming.get)
         try:
@@ -191,9 +192,13 @@ def _encode_failure(call: Call | StoreBlobs, error: AiosError) -> bytes:
     return schema.encode_as(GatewayFrame, failure_of(call.id, error))
 
 
-async def _watch(backend: "GatewayBackend") -> None:
+async def _watch(backend: "GatewayBackend", outgoing: ByteQueue) -> None:
+    told = FurtherPlaces(0)
     try:
         while await backend.is_connected():
+            if backend.further_places != told.count:
+                told = FurtherPlaces(backend.further_places)
+                _send(outgoing, schema.encode_as(GatewayFrame, told))
             await asyncio.sleep(WATCH_S)
     finally:
         log.error("the cluster is lost")

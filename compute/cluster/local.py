@@ -22,6 +22,8 @@ from p2p_aios.types.gateway import (
 class LocalBackend:
     """Answers as `calls.Cluster` does, with the same handlers. Lives in one asyncio loop."""
 
+    further_places = 0
+
     def __init__(
         self, handlers: Handlers[ClusterHandler], warm_ups: Iterable[Callable[[], None]] = ()
     ) -> None:

@@ -23,6 +23,9 @@ from p2p_aios.types.standards import CountGroups
 class GatewayBackend(Protocol):
     """What does the work of a gateway: `calls.Cluster` with Ray, `local.LocalBackend` without."""
 
+    @property
+    def further_places(self) -> int: ...
+
     async def handle(self, call: Call | StoreBlobs) -> Answered[Any]: ...
 
     async def is_connected(self) -> bool: ...

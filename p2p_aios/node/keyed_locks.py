@@ -12,8 +12,9 @@ K = TypeVar("K", bound=Hashable)
 class KeyedLocks(Generic[K]):
     """A lock for each key that somebody holds or waits for."""
 
-    def __init__(self) -> None:
-        self._locks: dict[K, trio.Lock] = {}
+    def __init__(self, holders_max: int = 1) -> None:
+        self._holders_max = holders_max
+        self._locks: dict[K, trio.CapacityLimiter] = {}
 
     def __len__(self) -> int:
         return len(self._locks)
@@ -21,10 +22,10 @@ class KeyedLocks(Generic[K]):
     @asynccontextmanager
     async def take(self, key: K) -> AsyncIterator[None]:
         """Hold the lock of `key` until the context ends. Waiting tasks get it in order."""
-        lock = self._locks.setdefault(key, trio.Lock())
+        lock = self._locks.setdefault(key, trio.CapacityLimiter(self._holders_max))
         try:
             async with lock:
                 yield
         finally:
-            if not lock.locked() and self._locks.get(key) is lock:
+            if not lock.borrowed_tokens and self._locks.get(key) is lock:
                 del self._locks[key]

@@ -6,8 +6,8 @@ carry them as tag and bytes. Whoever receives a request finds its handler in a t
 and refuses what is not there. Whoever asks names the type of the answer that it expects.
 
 A frame is a big-endian u32 length and that many bytes. On the gateway's pipes each frame holds a
-canonical CBOR value: the node writes `Call` and `StoreBlobs`, the gateway writes `Up`, `Answer` and
-`Failure`. On an agent's Unix socket a CBOR frame (`AgentCall`, `AgentReply`) is followed by as many
+canonical CBOR value: the node writes `Call` and `StoreBlobs`, the gateway writes a `GatewayFrame`.
+On an agent's Unix socket a CBOR frame (`AgentCall`, `AgentReply`) is followed by as many
 raw blob frames as it announces. Everything is data: no frame ever holds code.
 """
 
@@ -32,6 +32,8 @@ FRAME_BYTES_MAX: Final = BLOB_BYTES_MAX + (128 << 10)
 MESSAGE_CHARACTERS_MAX: Final = 512
 BLOBS_PER_CALL_MAX: Final = 300
 BLOBS_PER_ANSWER_MAX: Final = 16
+FURTHER_PLACES_MAX: Final = 24
+"""Most of a node's calls in progress must be left for its contributors."""
 
 Blob = Annotated[bytes, Size(0, BLOB_BYTES_MAX)]
 CallId = Annotated[int, Range(0, 2**64 - 1)]
@@ -168,7 +170,17 @@ class Answer:
     blobs: Annotated[tuple[Blob, ...], Size(0, BLOBS_PER_ANSWER_MAX)] = ()
 
 
-GatewayFrame = Annotated[Up | Answer | Failure, Variants({1: Up, 2: Answer, 3: Failure})]
+@dataclass(frozen=True, slots=True)
+class FurtherPlaces:
+    """How many computations other machines can now do at once for the validator. At first, none."""
+
+    count: Annotated[int, Range(0, FURTHER_PLACES_MAX)]
+
+
+GatewayFrame = Annotated[
+    Up | Answer | Failure | FurtherPlaces,
+    Variants({1: Up, 2: Answer, 3: Failure, 4: FurtherPlaces}),
+]
 """Frames that a gateway sends."""
 
 

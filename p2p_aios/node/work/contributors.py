@@ -25,6 +25,8 @@ use its key, keep taking its nonce."""
 
 SIGNING_S: Final = 10.0
 """Time for an answer that takes no work."""
+PARTS_AT_ONCE: Final = 2
+"""So that a contributor has its next part when it finishes one."""
 
 Order = Callable[[Terms], WorkRequest]
 """Makes the request to do something, and to sign for it on these terms."""
@@ -41,7 +43,7 @@ class Contributors:
         self._transactions = transactions
         self._blobs = blobs
         self._working: KeyedLocks[Address] = KeyedLocks()
-        self.batching: KeyedLocks[Address] = KeyedLocks()
+        self.batching: KeyedLocks[Address] = KeyedLocks(PARTS_AT_ONCE)
         """Held while it is asked for a part. More calls would leave its actor none for a reveal."""
         self._signing: KeyedLocks[Address] = KeyedLocks()
 

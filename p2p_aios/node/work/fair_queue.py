@@ -3,7 +3,7 @@
 Anybody may submit tasks, and judging a round may take from milliseconds to half a minute. In the
 order of arrival, a few heavy computations would make all others miss their deadlines. So submitters
 share the machine fairly, and heavy computations never take all slots. All kinds of duty that
-compute on the node's own machine share these slots.
+the validator computes itself share these slots.
 
 Start-time fair queueing (Goyal, Vin and Cheng, 1996): each computation has a start tag, the later
 of the queue's virtual time and the end of its submitter's last computation, and ends after its
@@ -11,7 +11,7 @@ work. The least end goes first. So a submitter who orders a hundred heavy comput
 account or from a hundred, waits behind those who ask for little.
 """
 
-from collections.abc import AsyncIterator
+from collections.abc import AsyncIterator, Callable
 from contextlib import asynccontextmanager
 from dataclasses import dataclass
 from typing import Final
@@ -37,8 +37,9 @@ class _Ticket:
 class FairSlots:
     """The computations that wait, and those that run."""
 
-    def __init__(self, at_once: int = COMPUTED_AT_ONCE) -> None:
-        self._at_once = at_once
+    def __init__(self, at_once: int = COMPUTED_AT_ONCE, further: Callable[[], int] = lambda: 0) -> None:
+        """further: how many more slots other machines give now."""
+        self._at_once, self._further = at_once, further
         self._waiting: list[_Ticket] = []
         self._running: list[_Ticket] = []
         self._now = 0
@@ -66,12 +67,13 @@ class FairSlots:
 
     def _begin(self) -> None:
         """Give free slots to those whose turn it is."""
+        at_once = self._at_once + self._further()
         for ticket in sorted(self._waiting, key=lambda ticket: ticket.end):
             is_heavy = ticket.work >= HEAVY_WORK
             heavy = sum(other.work >= HEAVY_WORK for other in self._running)
-            if len(self._running) == self._at_once:
+            if len(self._running) >= at_once:
                 break
-            if is_heavy and heavy == self._at_once - 1:
+            if is_heavy and heavy >= at_once - 1:
                 continue
             self._waiting.remove(ticket)
             self._running.append(ticket)

@@ -131,6 +131,10 @@ class Gateway:
             self._call_s,
         )
 
+    def further_places(self) -> int:
+        """How many computations the operator's other machines can do at once."""
+        return 0 if self._child is None else self._child.further_places
+
     async def wait_up(self) -> None:
         """Return once the child is ready; perhaps never."""
         await self._up.wait()

@@ -18,6 +18,7 @@ from p2p_aios.types.gateway import (
     Answer,
     Call,
     Failure,
+    FurtherPlaces,
     GatewayCall,
     GatewayFrame,
     StoreBlobs,
@@ -31,6 +32,8 @@ STORED_MAX: Final = 4096
 
 INLINE_BYTES_MAX: Final = 1 << 17
 """Larger frames are encoded and decoded in a worker thread."""
+
+_Said = Up | Answer | Failure | FurtherPlaces
 
 log = logging.getLogger(__name__)
 
@@ -50,6 +53,7 @@ class Child:
     def __init__(self, frames: "trio.MemorySendChannel[bytes]") -> None:
         self.frames = frames
         self.stored: dict[Cid, None] = {}
+        self.further_places = 0
         self.storing = trio.Lock()
         self._pending: dict[int, Pending] = {}
 
@@ -111,6 +115,8 @@ async def _read_frames(process: trio.Process, child: Child, on_up: Callable[[Chi
             case Up(init_ms):
                 log.info("gateway ready after %d ms", init_ms)
                 on_up(child)
+            case FurtherPlaces(count):
+                child.further_places = count
             case Answer() | Failure() as reply:
                 child.answer(reply)
 
@@ -128,11 +134,11 @@ async def encode_call(call: Call | StoreBlobs) -> bytes:
     return await trio.to_thread.run_sync(encode) if is_large else encode()
 
 
-async def decode_frame(frame: bytes) -> Up | Answer | Failure:
+async def decode_frame(frame: bytes) -> _Said:
     """What the child says; raises Invalid for anything else."""
 
-    def decode() -> Up | Answer | Failure:
-        found: Up | Answer | Failure = schema.decode_as(GatewayFrame, frame, FRAME_BYTES_MAX)
+    def decode() -> _Said:
+        found: _Said = schema.decode_as(GatewayFrame, frame, FRAME_BYTES_MAX)
         return found
 
     return decode() if len(frame) <= INLINE_BYTES_MAX else await trio.to_thread.run_sync(decode)

@@ -146,7 +146,7 @@ def make_tools(
         transactions,
         blobs,
         contributors,
-        FairSlots(),
+        FairSlots(further=gateway.further_places),
         gateway,
         calculator or Calculator(gateway, Gateway(None)),
         SealedResults(),
