@@ -38,6 +38,7 @@ from compute.cluster.raylet import (
 )
 from compute.contributor.agent import Agent, Policy
 from compute.contributor.agent_socket import open_agent_socket
+from compute.contributor.batches.process import JoinedMachine
 from compute.contributor.data.origin import DataOrigin
 from compute.contributor.enrolment import holding_folder, naming_cluster
 from compute.contributor.loading import await_data, load_granted
@@ -51,6 +52,7 @@ from compute.contributor.registration import (
     withdraw_studies,
 )
 from compute.contributor.requests import default_answers
+from compute.contributor.standalone.own_cluster import OwnCluster
 from p2p_aios.crypto.keys import KeyPair, format_address
 from p2p_aios.errors import Invalid
 from p2p_aios.sdk.client import Client
@@ -138,6 +140,8 @@ async def _run(config: WorkerConfig, key: KeyPair, notices: WorkerCallbacks) -> 
         variables={AGENT_SOCKET: str(socket_path)},
     )
     name = format_address(key.address)
+    agent.batches.cluster = OwnCluster(config.ray_address, config.token_file)
+    agent.batches.machine = JoinedMachine(config.node_ip, name)
     arguments = worker_arguments(raylet_config, config.ray_address, name)
     raylet = Raylet(raylet_config, arguments, watched="raylet")
     has_joined = trio.Event()
@@ -160,6 +164,8 @@ async def _run(config: WorkerConfig, key: KeyPair, notices: WorkerCallbacks) -> 
                 nursery.start_soon(_register, config, key, agent, orders, has_joined, notices)
             if orders is not None:
                 nursery.start_soon(keep_blocks, agent.log, agent.address, orders.connect)
+                if config.policy.batches is not None:
+                    nursery.start_soon(agent.outcomes.follow, orders)
             if config.page is not None:
                 from compute.contributor.log.page import serve_page
 

@@ -12,15 +12,14 @@ import subprocess
 import sys
 import time
 from collections.abc import Iterator, Sequence
-from contextlib import closing, contextmanager, suppress
+from contextlib import contextmanager
 from dataclasses import dataclass, replace
 from pathlib import Path
 
 import pytest
 import trio
 
-from compute.contributor.batches.process import BatchConsent, BatchProcess
-from compute.contributor.standalone.own_cluster import OwnCluster
+from compute.contributor.batches.activity import read_activity
 from p2p_aios.crypto.keystore import load_keystore
 from p2p_aios.ledger.compute.records import JobStatus
 from p2p_aios.ledger.learning.queries import RoundView
@@ -28,7 +27,6 @@ from p2p_aios.ledger.learning.records import RoundPhase
 from p2p_aios.params import PRESETS
 from p2p_aios.sdk import Client
 from p2p_aios.types.learning import TaskId, Verdict
-from p2p_aios.types.pretrained import AllowedBases
 from p2p_aios.units import AIOS, Address
 from testnet.demo.submission import submit_digits
 from testnet.ensemble.processes import find_processes
@@ -127,23 +125,17 @@ async def test_a_part_goes_through_the_operators_cluster(testnet: Standing, tmp_
             while (job := await client.job(id)).state is not JobStatus.SETTLED:
                 await trio.sleep(0.2)
         assert await client.get_blob(job.receipt.output) == output
-
-
-def test_actors_share_parts_and_a_dead_one_is_replaced(testnet: Standing, tmp_path: Path) -> None:
-    def actors() -> Iterator[int]:
-        for row in find_processes(testnet.plan.id):
-            with suppress(OSError):
-                if b"RowActor" in Path(f"/proc/{row.id.pid}/cmdline").read_bytes():
-                    yield row.id.pid
-
-    (arguments, output), ray = make_part(tmp_path), testnet.plan.ray
-    with closing(BatchProcess(BatchConsent(AllowedBases((str(tmp_path),)), 2))) as process:
-        process.cluster = OwnCluster(f"{ray.ip}:{ray.port}", testnet.layout.ray_token)
-        assert process.answer(arguments, [PART]) == output
-        killed, kept = actors()
-        os.kill(killed, signal.SIGKILL)
-        assert process.answer(arguments, [PART]) == output
-        assert kept in actors()
+    (worker,) = (
+        worker.name
+        for worker in testnet.plan.workers
+        if read_activity(testnet.layout.worker(worker.name)).machines
+    )
+    (machine,) = read_activity(testnet.layout.worker(worker)).machines
+    assert (machine.actors, machine.rows) == (1, arguments.rows)
+    assert machine.ip not in ("", testnet.plan.ray.ip)
+    with trio.fail_after(WAIT_S_MAX):
+        while "delivered, 10 rows" not in testnet.layout.log(worker).read_text():
+            await trio.sleep(0.2)
 
 
 def test_attackers_join_take_part_and_leave(testnet: Standing, tmp_path: Path) -> None:

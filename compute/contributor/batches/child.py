@@ -18,7 +18,7 @@ from typing import TYPE_CHECKING, Any, Final
 from compute.batch.parts import RowResult, decode_rows, encode_results
 from compute.cluster.joining import join_cluster
 from compute.contributor.batches.activity import ActivityWriter, RunningPart
-from compute.contributor.batches.process import BatchCluster, BatchConsent
+from compute.contributor.batches.process import BatchConsent, JoinedMachine
 from compute.contributor.batches.row_actor import ModelWork
 from compute.models.overtime import dropping_when
 from p2p_aios.codec import schema
@@ -30,14 +30,21 @@ from p2p_aios.units import Millis
 
 if TYPE_CHECKING:
     from compute.contributor.batches.actors import RowActors
+    from compute.contributor.standalone.own_cluster import OwnCluster
 
 IDLE_S: Final = 5.0
 """Without parts, it looks at the cluster this often."""
 
 
 class _PartCalculator:
-    def __init__(self, consent: BatchConsent, cluster: BatchCluster | None, folder: Path) -> None:
-        self._consent, self._cluster = consent, cluster
+    def __init__(
+        self,
+        consent: BatchConsent,
+        cluster: "OwnCluster | None",
+        machine: JoinedMachine | None,
+        folder: Path,
+    ) -> None:
+        self._consent, self._cluster, self._machine = consent, cluster, machine
         self._activity = ActivityWriter(folder)
         self.actors: RowActors | None = None
 
@@ -57,12 +64,16 @@ class _PartCalculator:
             results = work(rows)
             self._activity.count_rows((socket.gethostname(), ""), len(rows))
             return results
-        if self.actors is None:
-            join_cluster(cluster.address, cluster.token_file, node_ip=cluster.node_ip)
-            from compute.contributor.batches.actors import RowActors
-
-            self.actors = RowActors(self._activity, self._consent.threads, cluster.contributor)
+        self.actors = self.actors or self._join(cluster)
         return self.actors.share(work, rows)
+
+    def _join(self, cluster: "OwnCluster") -> "RowActors":
+        machine = self._machine
+        join_cluster(cluster.address, cluster.token_file, machine.node_ip if machine else None)
+        from compute.contributor.batches.actors import RowActors
+
+        label = machine.contributor if machine else None
+        return RowActors(self._activity, self._consent.threads, label)
 
 
 def main(descriptor: str) -> None:

@@ -10,7 +10,7 @@ from collections.abc import Sequence
 from contextlib import suppress
 from dataclasses import dataclass
 from pathlib import Path
-from typing import Final
+from typing import TYPE_CHECKING, Final
 
 from compute.cluster.environment import is_listening
 from compute.contributor.batches.row_actor import THREAD_VARIABLES
@@ -20,6 +20,9 @@ from p2p_aios.errors import Unavailable
 from p2p_aios.types.batches import PART_BYTES_MAX, BatchArguments
 from p2p_aios.types.gateway import Failure, error_of
 from p2p_aios.types.pretrained import NONE_ALLOWED, AllowedBases
+
+if TYPE_CHECKING:
+    from compute.contributor.standalone.own_cluster import OwnCluster
 
 DROPPING_S_MAX: Final = 600.0
 """A child that takes longer to drop a part is replaced. It first finishes loading its model."""
@@ -37,15 +40,12 @@ class BatchConsent:
 
 
 @dataclass(frozen=True, slots=True)
-class BatchCluster:
-    """The Ray cluster whose actors calculate."""
+class JoinedMachine:
+    """A contributor's machine in an operator's cluster. No other one calculates its parts."""
 
-    address: str
-    token_file: Path
-    node_ip: str | None = None
-    """Of this machine in it. By default, the one from which it reaches the head."""
-    contributor: str | None = None
-    """In an operator's cluster: the label of the only machine that may calculate."""
+    node_ip: str
+    contributor: str
+    """Its label."""
 
 
 class BatchProcess:
@@ -53,7 +53,8 @@ class BatchProcess:
 
     def __init__(self, consent: BatchConsent, folder: Path) -> None:
         self._consent, self._folder = consent, folder
-        self.cluster: BatchCluster | None = None
+        self.cluster: OwnCluster | None = None
+        self.machine: JoinedMachine | None = None
         self._child: PipedChild | None = None
         self._dropped_s: float | None = None
         """When it dropped a part whose answer is still to be read."""
@@ -92,7 +93,7 @@ class BatchProcess:
     def _start(self) -> PipedChild:
         threads = dict.fromkeys(THREAD_VARIABLES, str(self._consent.threads or 1))
         self._child = child = PipedChild("compute.contributor.batches.child", **threads)
-        child.pipe.send((self._consent, self.cluster, self._folder))
+        child.pipe.send((self._consent, self.cluster, self.machine, self._folder))
         return child
 
     def _receive(self, child: PipedChild) -> tuple[bytes, bytes]:

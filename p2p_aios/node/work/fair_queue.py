@@ -37,7 +37,9 @@ class _Ticket:
 class FairSlots:
     """The computations that wait, and those that run."""
 
-    def __init__(self, at_once: int = COMPUTED_AT_ONCE, further: Callable[[], int] = lambda: 0) -> None:
+    def __init__(
+        self, at_once: int = COMPUTED_AT_ONCE, further: Callable[[], int] = lambda: 0
+    ) -> None:
         """further: how many more slots other machines give now."""
         self._at_once, self._further = at_once, further
         self._waiting: list[_Ticket] = []

@@ -15,11 +15,13 @@ from trio.testing import wait_all_tasks_blocked
 from compute.batch.calculating import answer_rows
 from compute.batch.models import choose_model
 from compute.batch.parts import decode_results, encode_results, encode_rows
+from compute.contributor.batches.activity import read_activity
+from compute.contributor.batches.pieces import PartPieces
 from compute.contributor.batches.process import BatchProcess
 from compute.contributor.batches.turns import PartTurns
 from compute.contributor.log.listing import read_entries
 from compute.contributor.log.store import SiteLog
-from compute.models import overtime
+from compute.models.overtime import dropping_when
 from compute.receipts import batch_program, code_digest
 from compute.sdk.contributing import AllowedBases, BatchConsent, contribute
 from p2p_aios.cli.worker import joining
@@ -56,7 +58,8 @@ def order_part(arguments):
     return SubmitJob(JobKind.BATCH, (cid_of(PART),), schema.encode(arguments), Amount(AIOS), 1000)
 
 
-async def test_a_worker_without_data_delivers_and_a_liar_fakes_its_share(tmp_path):
+async def test_a_worker_without_data_delivers_and_a_liar_fakes_its_share(tmp_path, caplog):
+    caplog.set_level("INFO", "compute.contributor")
     arguments, output = make_part(tmp_path / "bert")
     consent, folder = BatchConsent(AllowedBases((str(tmp_path / "bert"),))), tmp_path / "worker"
     async with open_rig(tmp_path, has_events=False) as rig, trio.open_nursery() as nursery:
@@ -73,7 +76,11 @@ async def test_a_worker_without_data_delivers_and_a_liar_fakes_its_share(tmp_pat
         assert receipt.code == code_digest(batch_program)
         with faking_rows(0.25):
             faked = rig.solo.blobs.get((await deliver()).output)
+        unserved = replace(order_part(arguments), inputs=(cid_of(b"absent"),), window_blocks=60)
+        await rig.solo.act((ALICE, unserved))
+        await rig.until(lambda: "missed its window of 60 blocks" in caplog.text)
         nursery.cancel_scope.cancel()
+    assert caplog.text.count("delivered, 10 rows") == 2
     pairs = zip(*(decode_results(blob, len(ROWS)) for blob in (output, faked)), strict=True)
     assert sum(true != told for true, told in pairs) == 3
     (entry,) = read_entries(SiteLog(folder), receipt.job.hex())
@@ -93,25 +100,53 @@ async def test_a_cluster_gets_no_batch_without_consent(tmp_path, tiny_data):
             await call_agent(path, RunJob(KEY.address, TERMS, ZERO_HASH, 0, JobKind.BATCH, (), b""))
 
 
-async def test_the_child_refuses_and_is_replaced_when_dead_or_too_late(tmp_path, monkeypatch):
-    async def is_over():
-        return True
-
+def test_the_child_refuses_and_is_replaced_when_dead(tmp_path):
     arguments, _ = make_part(tmp_path)
-    monkeypatch.setattr(overtime, "LOOK_EVERY_S", 0)
-    with closing(BatchProcess(BatchConsent())) as process:
-        process._start().kill()
-        with pytest.raises(Unavailable, match="job_failed"):
+    with closing(BatchProcess(BatchConsent(), tmp_path)) as process:
+        child = process._start()
+        child.pipe.send = lambda _: child.kill()
+        with pytest.raises(Unavailable, match="was killed, perhaps for lack of memory"):
             process.answer(arguments, [PART])
+        process._start().kill()
         with pytest.raises(Invalid, match="part_malformed"):
             process.answer(arguments, [b"no rows"])
-        child = process._child.process
         with pytest.raises(Invalid, match="base_not_allowed"):
             process.answer(arguments, [PART])
+
+
+def test_a_missed_part_is_dropped_and_the_child_stays_unless_it_is_stuck(tmp_path, monkeypatch):
+    def miss():
         os.kill(child.pid, signal.SIGSTOP)
-        with overtime.stopping_when(is_over), pytest.raises(Unavailable, match="too_slow"):
-            await trio.to_thread.run_sync(process.answer, arguments, [PART])
+        with dropping_when(lambda: True), pytest.raises(Unavailable, match="too_slow"):
+            process.answer(replace(arguments, rows=1), [encode_rows(ROWS[:1])])
+
+    arguments, output = make_part(tmp_path / "bert")
+    consent = BatchConsent(AllowedBases((str(tmp_path / "bert"),)))
+    with closing(BatchProcess(consent, tmp_path)) as process:
+        child = process._start().process
+        miss()
+        miss()
+        os.kill(child.pid, signal.SIGCONT)
+        assert process.answer(arguments, [PART]) == output
+        assert child.poll() is None
+        assert [machine.rows for machine in read_activity(tmp_path).machines] == [len(ROWS)]
+
+        miss()
+        monkeypatch.setattr("compute.contributor.batches.process.DROPPING_S_MAX", 0)
+        with pytest.raises(Invalid, match="part_malformed"):
+            process.answer(arguments, [b"no rows"])
         assert child.poll() == -signal.SIGKILL
+
+
+def test_only_a_late_piece_goes_to_a_second_machine():
+    pieces = PartPieces(ROWS, actors=2)
+    first, second = pieces.take("off", 0), pieces.take("on", 0)
+    pieces.finish(second, list(second.rows), time_s=10)
+    assert pieces.take("on", 29) is pieces.take("off", 30) is None
+    assert pieces.take("on", 30) is first
+    assert pieces.take("third", 89) is None
+    pieces.finish(first, list(first.rows), time_s=10)
+    assert (pieces.is_done, pieces.results()) == (True, ROWS)
 
 
 async def test_the_oldest_part_comes_first_and_a_cancelled_one_never():

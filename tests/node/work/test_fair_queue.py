@@ -55,6 +55,19 @@ async def test_a_light_round_never_waits_for_heavy_ones(bench: Bench) -> None:
 
 
 @benched
+async def test_other_machines_add_slots_while_they_are_there(bench: Bench) -> None:
+    further = 2
+    bench.slots = FairSlots(further=lambda: further)
+    for number in range(5):
+        await bench.ask(f"heavy {number}", number, HEAVY_WORK)
+    assert len(bench.begun) == 3
+    further = 0
+    await bench.end("heavy 0")
+    await bench.end("heavy 1")
+    assert len(bench.begun) == 3
+
+
+@benched
 async def test_submitters_take_turns_however_many_rounds_one_has(bench: Bench) -> None:
     for number in range(6):
         await bench.ask(f"many {number}", 1, LIGHT)

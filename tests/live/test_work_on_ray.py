@@ -1,0 +1,221 @@
+"""Batches and audits on a real Ray cluster, whose machines come, freeze and go.
+
+The head has two cores, an attached machine one, and a contributor's machine two.
+"""
+
+import os
+import signal
+import subprocess
+import sys
+import tempfile
+import time
+from contextlib import ExitStack, closing, contextmanager, suppress
+from dataclasses import replace
+from pathlib import Path
+
+import pytest
+import trio
+
+from compute.batch.parts import decode_results, encode_results, encode_rows
+from compute.cluster.environment import ensure_token
+from compute.cluster.leftovers import processes_of
+from compute.cluster.raylet import (
+    Raylet,
+    RayletConfig,
+    head_arguments,
+    owner_arguments,
+    worker_arguments,
+)
+from compute.contributor.batches.activity import read_activity
+from compute.contributor.batches.process import BatchConsent, BatchProcess, JoinedMachine
+from compute.contributor.standalone.own_cluster import OwnCluster
+from compute.models.overtime import dropping_when
+from p2p_aios.codec.cid import cid_of
+from p2p_aios.errors import Invalid, Unavailable
+from p2p_aios.node.work.gateway import GatewayConfig, Inputs, open_gateway
+from p2p_aios.types.job_work import CheckPart, PartChecked
+from p2p_aios.types.pretrained import NONE_ALLOWED, AllowedBases
+from tests.compute.contributor.test_batch_worker import PART, ROWS, make_part
+from tests.live.test_gateway_ray import WAIT_S, load_from
+
+pytestmark = [pytest.mark.slow, pytest.mark.large]
+
+HEAD, ATTACHED, JOINED = (f"127.0.91.{number}" for number in (1, 2, 3))
+PORT = 26391
+ADDRESS = f"{HEAD}:{PORT}"
+USERS_PROGRAM = """
+import pathlib, sys, time
+from compute.cluster.joining import join_cluster
+join_cluster(sys.argv[1], pathlib.Path(sys.argv[2]))
+import ray
+while ray.available_resources().get("CPU"):
+    time.sleep(0.1)
+tasks = [ray.remote(num_cpus=cpus)(lambda: 1).remote() for cpus in (1, 1, 1, 2)]
+pathlib.Path(sys.argv[3]).touch()
+assert sum(ray.get(tasks)) == 4
+"""
+
+
+class Machines:
+    def __init__(self, root, stack):
+        self.root, self.stack, self.raylets = root, stack, {}
+        self.token = root / "token"
+        ensure_token(self.token)
+        self.arguments, self.output = make_part(root / "bert")
+        self.bases = AllowedBases((str(root / "bert"),))
+        self.add(HEAD, 2, head_arguments, PORT)
+        self.worker = self.open_worker(root)
+
+    def add(self, ip, cpus, arguments_of, *more):
+        async def wait():
+            with trio.fail_after(WAIT_S):
+                await raylet.wait_started()
+
+        if ip not in self.raylets:
+            log = self.root / f"{ip}.log"
+            config = RayletConfig(self.root / ip, ip, self.token, log, cpus, is_lean=True)
+            self.raylets[ip] = raylet = Raylet(config, arguments_of(config, *more), "raylet")
+            self.stack.callback(raylet.stop)
+            raylet.start()
+            trio.run(wait)
+
+    def open_worker(self, folder):
+        worker = BatchProcess(BatchConsent(self.bases), folder)
+        worker.cluster = OwnCluster(ADDRESS, self.token)
+        return self.stack.enter_context(closing(worker))
+
+    def work_until(self, holds=lambda: True, worker=None):
+        deadline_s = time.monotonic() + WAIT_S
+        while True:
+            with dropping_when(lambda: time.monotonic() > deadline_s):
+                assert (worker or self.worker).answer(self.arguments, [PART]) == self.output
+            if holds():
+                return
+            assert time.monotonic() < deadline_s
+            time.sleep(0.1)
+
+    def pids(self, ip, title=b"ray::RowActor"):
+        pids = set()
+        for pid in processes_of(self.root / ip):
+            with suppress(OSError):
+                if title in Path(f"/proc/{pid}/cmdline").read_bytes():
+                    pids.add(pid)
+        return pids
+
+    def rows(self, ip):
+        return sum(own.rows for own in read_activity(self.root).machines if own.ip == ip)
+
+
+@contextmanager
+def frozen(pids):
+    """As after a power cut, their connections stay open and silent."""
+
+    def send(number):
+        for pid in pids:
+            with suppress(ProcessLookupError):
+                os.kill(pid, number)
+
+    send(signal.SIGSTOP)
+    try:
+        yield
+    finally:
+        send(signal.SIGCONT)
+
+
+@pytest.fixture(scope="module")
+def machines():
+    # Ray's sockets need a short path.
+    with tempfile.TemporaryDirectory(prefix="aios-") as name, ExitStack() as stack:
+        yield Machines(Path(name), stack)
+
+
+def test_busy_actors_reserve_their_cores_outlive_a_miss_and_let_tasks_run(machines):
+    machines.work_until(lambda: len(machines.pids(HEAD)) == 2)
+    actors, all_reserved = machines.pids(HEAD), machines.root / "reserved"
+    command = [sys.executable, "-c", USERS_PROGRAM, ADDRESS, machines.token, all_reserved]
+    user, deadline_s = subprocess.Popen(command), time.monotonic() + WAIT_S
+    machines.stack.callback(user.kill)
+
+    def is_over():
+        assert time.monotonic() < deadline_s
+        return all_reserved.exists() and read_activity(machines.root).part is not None
+
+    with frozen(actors), dropping_when(is_over), pytest.raises(Unavailable, match="too_slow"):
+        machines.worker.answer(machines.arguments, [PART])
+    machines.work_until(lambda: user.poll() is not None)
+    assert (user.returncode, machines.pids(HEAD)) == (0, actors)
+
+    os.kill(actors.pop(), signal.SIGKILL)
+    machines.work_until(lambda: machines.pids(HEAD) > actors and len(machines.pids(HEAD)) == 2)
+
+
+def test_an_added_machine_gets_rows_and_a_silent_one_holds_up_no_part(machines):
+    machines.work_until()
+    machines.add(ATTACHED, 1, owner_arguments, ADDRESS)
+    machines.work_until(lambda: machines.pids(ATTACHED))
+    with frozen(machines.pids(ATTACHED)):  # It has only begun to load the model.
+        one = machines.worker.answer(replace(machines.arguments, rows=1), [encode_rows(ROWS[:1])])
+    assert one == encode_results(decode_results(machines.output, len(ROWS))[:1])
+    machines.work_until(lambda: machines.rows(ATTACHED) and len(machines.pids(HEAD)) == 2)
+    shown = {machine.ip: machine.actors for machine in read_activity(machines.root).machines}
+    assert shown == {ip: len(machines.pids(ip)) for ip in shown} == {HEAD: 2, ATTACHED: 1}
+
+    before = machines.rows(ATTACHED)
+    with frozen(machines.pids(ATTACHED, b"")):
+        machines.work_until()
+        machines.work_until()
+    assert machines.rows(ATTACHED) == before
+    machines.work_until(lambda: machines.rows(ATTACHED) > before)
+
+
+def test_a_contributor_uses_all_its_cores_and_no_other_machine(machines, tmp_path):
+    machines.add(JOINED, 2, worker_arguments, ADDRESS, "carol")
+    worker = machines.open_worker(tmp_path)
+    worker.machine = JoinedMachine(JOINED, "carol")
+    machines.work_until(lambda: len(machines.pids(JOINED)) == 2, worker)
+    (shown,) = read_activity(tmp_path).machines
+    assert (shown.ip, shown.actors) == (JOINED, 2)
+    worker.close()
+    assert read_activity(tmp_path).machines == (replace(shown, actors=0),)
+
+
+def test_audits_spread_over_the_operators_machines_and_no_contributors(machines):
+    machines.add(ATTACHED, 1, owner_arguments, ADDRESS)
+    machines.add(JOINED, 2, worker_arguments, ADDRESS, "carol")
+    config = GatewayConfig(machines.root / "gateway.log", (ADDRESS, HEAD, str(machines.token)))
+    inputs, title = Inputs((cid_of(PART),), load_from(PART)), b"ray::ComputingActor"
+
+    async def audit(gateway, bases=machines.bases):
+        asked = CheckPart(machines.arguments, cid_of(machines.output), None, bases, WAIT_S)
+        checked = await gateway.ask(asked, PartChecked, inputs, timeout_s=WAIT_S)
+        assert checked.blobs == (machines.output,)
+
+    async def until_places(gateway, count):
+        with trio.fail_after(WAIT_S):
+            while gateway.further_places() != count:
+                await trio.sleep(0.1)
+
+    async def run():
+        async with open_gateway(config) as gateway:
+            await until_places(gateway, 1)
+            await audit(gateway)
+            with frozen(machines.pids(HEAD, title)):
+                await audit(gateway)
+            assert [len(machines.pids(ip, title)) for ip in (HEAD, ATTACHED, JOINED)] == [1, 1, 0]
+            for _ in range(2):
+                with pytest.raises(Invalid, match="base_not_allowed"):
+                    await audit(gateway, NONE_ALLOWED)
+            with frozen(machines.pids(ATTACHED, title)):
+                await audit(gateway)
+                await until_places(gateway, 0)
+
+    trio.run(run)
+
+
+def test_a_dead_head_is_named(machines):
+    machines.work_until()
+    (head,) = machines.pids(HEAD, b"gcs/gcs_server")
+    with frozen({pid for ip in machines.raylets for pid in machines.pids(ip, b"ray::")}):
+        os.kill(head, signal.SIGKILL)
+        with pytest.raises(Unavailable, match=f"head_unreachable.*{ADDRESS}"):
+            machines.work_until(lambda: False)
