@@ -2,6 +2,7 @@
 
 Each worker, and the local run, has one thread. A tenth of the texts runs first, and in it workers
 and validators load the model. Processor times count the command, the workers and all nodes.
+Then one worker runs on its own Ray, with one core and with two.
 """
 
 import filecmp
@@ -10,9 +11,11 @@ import os
 import signal
 import time
 from collections.abc import Callable, Sequence
+from contextlib import AsyncExitStack
 from dataclasses import dataclass
 from functools import partial
 from pathlib import Path
+from statistics import median
 from typing import Any, Final
 
 import numpy as np
@@ -20,6 +23,7 @@ import trio
 from pyarrow import csv
 
 from compute.cluster.parent_watch import descendants_of
+from compute.sdk.batches import BatchTask, ReadingOptions, open_batch
 from p2p_aios.crypto.keys import KeyPair
 from p2p_aios.crypto.keystore import generate_key, save_keystore
 from p2p_aios.errors import Unavailable, require
@@ -40,6 +44,7 @@ from testnet.standalone import make_batch_worker
 NAME: Final = "batch"
 ENCODER: Final = "sentence-transformers/all-MiniLM-L6-v2"
 FUNDS: Final = Amount(10_000 * AIOS)
+ONE_ROW_JOBS: Final = 5
 _ONE_THREAD: Final = dict.fromkeys(("OMP_NUM_THREADS", "OPENBLAS_NUM_THREADS"), "1")
 
 
@@ -108,7 +113,7 @@ def measure(
     encoder = os.path.abspath(encoder) if os.path.isdir(encoder) else encoder
     table = load_table(data / "banking77" / "train.csv").table.select(["text"])
     table = table.take(np.resize(np.random.default_rng(0).permutation(len(table)), texts))
-    keys = [generate_key() for _ in range(5)]
+    keys = [generate_key() for _ in range(7)]
     funds = tuple((key.address, FUNDS) for key in keys)
     with scratch_testnet(validators, funds, batches=(encoder,)) as (layout, plan):
         for name, rows in (("one.csv", 1), ("tenth.csv", texts // 10), ("all.csv", texts)):
@@ -125,7 +130,8 @@ async def _measure(timer: _BatchTimer, plan: Plan, keys: Sequence[KeyPair]) -> M
     paying = ("--yes", f"--rpc={url}", f"--key={key_file}")
     first, second, victim = (make_batch_worker(layout, plan, n, keys[n]) for n in range(3))
     liar = make_batch_worker(layout, plan, 3, keys[3], faked=1)
-    async with open_testnet(layout) as state, Client(url) as client, joined(client, [first]):
+    async with open_testnet(layout) as state, Client(url) as client, AsyncExitStack() as stack:
+        await stack.enter_async_context(joined(client, [first]))
         async with joined(client, [second]):
             roles = {"worker": [_pid_of(first), _pid_of(second)], "node": node_pids(plan, state)}
             tenth = await run("a tenth, two workers", "tenth.csv", *paying, **roles)
@@ -136,16 +142,31 @@ async def _measure(timer: _BatchTimer, plan: Plan, keys: Sequence[KeyPair]) -> M
             troubled = await run("a tenth, one killed and one lying", "tenth.csv", *paying)
             is_killed = not nursery.child_tasks
             nursery.cancel_scope.cancel()
+        await stack.aclose()
+        on_ray = {}
+        for cpus in (1, 2):
+            guest = make_batch_worker(layout, plan, 4 + cpus, keys[4 + cpus], f"--cpus={cpus}")
+            async with joined(client, [guest]):
+                await run(f"a tenth, Ray with --cpus {cpus}", "tenth.csv", *paying)
+                on_ray[cpus] = await run(f"Ray with --cpus {cpus}", "all.csv", *paying)
+                if cpus == 2:
+                    blocks = await _count_blocks(timer, client, keys[4])
     figures = {
         "one_worker_s": one.wall_s,
         "two_workers_s": two.wall_s,
         "speedup": one.wall_s / two.wall_s,
+        "one_core_s": on_ray[1].wall_s,
+        "two_cores_s": on_ray[2].wall_s,
+        "cores_speedup": on_ray[1].wall_s / on_ray[2].wall_s,
+        "one_row_blocks": median(blocks),
+        "one_row_blocks_max": max(blocks),
         "cpu_s": two.cpu_s,
         "cpu_ratio": two.cpu_s / local.cpu_s,
         "with_loading_cpu_ratio": (tenth.cpu_s + two.cpu_s) / (local_tenth.cpu_s + local.cpu_s),
         "parts": two.summary["parts"],
         "audited_parts": two.summary["audited_parts"],
         "same_bytes": one.equals(local) and two.equals(local) and tenth.equals(local_tenth),
+        "same_bytes_on_ray": all(map(local.equals, on_ray.values())),
         "same_bytes_with_faults": troubled.equals(local_tenth),
         "with_faults_s": troubled.wall_s,
         "killed_workers": is_killed,
@@ -159,6 +180,20 @@ async def _measure(timer: _BatchTimer, plan: Plan, keys: Sequence[KeyPair]) -> M
         "local_command_memory_mb": local.memory_mb["command"],
     }
     return _rounded(figures), _rounded(peers)
+
+
+async def _count_blocks(timer: _BatchTimer, client: Client, key: KeyPair) -> list[int]:
+    """For some jobs of one row: from before the order until the audited output is written."""
+    folder, options, blocks = timer.layout.root, ReadingOptions(text="text"), []
+    for number in range(ONE_ROW_JOBS):
+        (source := folder / "row.csv").write_text(f"text\nWhere is my card {number}?\n")
+        out = folder / f"row-{number}.parquet"
+        with open_batch(BatchTask.EMBED, source, timer.encoder, out, options) as batch:
+            before = (await client.status()).height
+            await batch.run(client, key)
+            blocks.append((await client.status()).height - before)
+    timer.report(f"one row: {', '.join(map(str, blocks))} blocks")
+    return blocks
 
 
 async def _kill_at_work(client: Client, guest: Guest) -> None:
