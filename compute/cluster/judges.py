@@ -16,12 +16,11 @@ import ray
 from ray.util.scheduling_strategies import NodeAffinitySchedulingStrategy
 
 from compute.cluster.computing import COMPUTED_AT_ONCE, ComputingActor, open_result
-from compute.cluster.environment import CONTRIBUTOR_LABEL
+from compute.cluster.environment import CONTRIBUTOR_LABEL, ROLE_LABEL
 from p2p_aios import __version__
 from p2p_aios.errors import AiosError, Unavailable
 from p2p_aios.types.gateway import FURTHER_PLACES_MAX, Answered
 
-ROLE_LABEL: Final = "aios.io/role"
 TRUSTED_ROLES: Final = ("head", "owner")
 MACHINE_ACTORS_MAX: Final = 8
 SILENCE_S: Final = 5.0
