@@ -31,8 +31,8 @@ class BatchConsentOptions:
         _option(
             min=1,
             max=1024,
-            help="Threads for batch jobs. Default: 1. On Ray: the most actors, of one thread "
-            "each. Default: one for each core that your machines offer.",
+            help="Threads for batch jobs. On Ray: the most actors, of one thread "
+            "each. Default: one for each core that your machines offer; 1 without Ray.",
         ),
     ] = None
 
