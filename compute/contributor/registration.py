@@ -16,9 +16,10 @@ from p2p_aios.crypto.keys import format_address
 from p2p_aios.errors import AiosError, Invalid, Trait
 from p2p_aios.ledger.activation.queries import list_chapters
 from p2p_aios.ledger.chapter import Chapter
-from p2p_aios.ledger.compute.chapter import COMPUTE_2
+from p2p_aios.ledger.compute.chapter import COMPUTE_2, COMPUTE_4
+from p2p_aios.ledger.compute.presence import MISS_AVOIDED_BLOCKS
 from p2p_aios.ledger.compute.queries import WorkerView, view_worker
-from p2p_aios.ledger.compute.records import WORKERS
+from p2p_aios.ledger.compute.records import ABSENCES, WORKER_MODELS, WORKERS
 from p2p_aios.ledger.membership.chapter import MEMBERSHIP
 from p2p_aios.ledger.membership.guards import not_admitted
 from p2p_aios.ledger.membership.queries import list_members
@@ -30,17 +31,25 @@ from p2p_aios.ledger.studies.records import SITE_PRESENCES
 from p2p_aios.sdk.chapters import require_chapter
 from p2p_aios.sdk.client import Client, require_success
 from p2p_aios.types.action import Action
-from p2p_aios.types.compute import JobKind, RegisterWorker
+from p2p_aios.types.compute import (
+    JobKind,
+    NamedBases,
+    RegisterWorker,
+    ReportWorker,
+    WorkerCondition,
+)
 from p2p_aios.types.model import Activation, ModelKind, ModelSpec
 from p2p_aios.types.pretrained import AcceptedBases
 from p2p_aios.types.sites import DescribeSite
 from p2p_aios.types.views import GatewayState
 from p2p_aios.types.workload import evaluation_work
-from p2p_aios.units import AIOS, Address, Amount, format_amount
+from p2p_aios.units import AIOS, Address, Amount, Hash, format_amount
 
 RETRY_S: Final = 3.0
 PLACE_S: Final = 20.0
 """Time between two checks whether the worker is still registered."""
+STOPPING_S: Final = 2.0
+"""Longest time for telling a node that the worker stops."""
 PASSING: Final = (Trait.LATER, Trait.OUTRUN, Trait.PAST)
 """Traits of errors after which another attempt can succeed, for example when the account gets its
 first coins."""
@@ -92,7 +101,9 @@ async def register(agent: Agent, client: Client, offer: WorkerOffer) -> Amount:
         await trio.sleep(RETRY_S)
 
 
-async def try_register(agent: Agent, client: Client, offer: WorkerOffer) -> Amount:
+async def try_register(
+    agent: Agent, client: Client, offer: WorkerOffer, *, is_start: bool = True
+) -> Amount:
     """One attempt of `register`. Also raises the errors after which that tries again."""
     home = offer.home or await _home_of(client)
     listed = await find_place(agent, client)
@@ -108,11 +119,59 @@ async def try_register(agent: Agent, client: Client, offer: WorkerOffer) -> Amou
     if JobKind.BATCH in agent.kinds:
         await require_chapter(client, COMPUTE_2.name, 3, "--allow-batch")
         action = replace(action, batches=offer.batches)
+    if (models := _name_models(action)) and await _follows(client, COMPUTE_4):
+        action = replace(action, models=models)
     if listed is None:
         await _require_ready(agent, client, bond)
     if listed is None or not _is_same(listed, action):
         await _submit(agent, client, action)
+    else:
+        await _report_return(agent, client, listed, is_start=is_start)
     return bond
+
+
+def _name_models(offer: RegisterWorker) -> NamedBases:
+    ids = {id for accepted in (offer.bases, offer.batches) if accepted for id in accepted.ids}
+    if not ids:
+        return ()
+    from compute.pretrained.bases import named_bases
+
+    return named_bases(ids)
+
+
+async def _report_return(
+    agent: Agent, client: Client, listed: WorkerView, *, is_start: bool
+) -> None:
+    """Say that it runs, if the chain thinks otherwise. After a miss it first lets others work."""
+    account = await client.account(agent.address)
+    if listed.absent_since is None:
+        # After a quick restart, the report of its stop may still wait for a block.
+        is_waiting = is_start and account.next_nonce > account.nonce
+        is_due = is_waiting and await _follows(client, COMPUTE_4)
+    elif listed.condition is WorkerCondition.MISSED:
+        is_due = is_start or account.height >= listed.absent_since + MISS_AVOIDED_BLOCKS
+    else:
+        is_due = True
+    try:
+        if is_due:
+            await _submit(agent, client, ReportWorker(is_running=True))
+    except Invalid as fault:
+        if fault.has(Trait.OUTRUN):
+            raise
+        log.warning("cannot tell the chain that this worker is back: %s", fault)
+
+
+async def report_stop(agent: Agent, client: Client) -> None:
+    """Tell the chain that the worker is off, so that its parts go to others at once.
+
+    It works in a cancelled task, and waits for no block.
+    """
+    with trio.CancelScope(deadline=trio.current_time() + STOPPING_S, shield=True):
+        try:
+            if await _follows(client, COMPUTE_4):
+                await _send(agent, client, ReportWorker(is_running=False))
+        except (AiosError, OSError) as fault:
+            log.debug("the chain was not told of the stop: %s", fault)
 
 
 async def _require_ready(agent: Agent, client: Client, bond: Amount) -> None:
@@ -146,7 +205,8 @@ async def _is_retiring(agent: Agent, client: Client) -> bool:
 async def watch_place(agent: Agent, client: Client, bases: AcceptedBases | None = None) -> None:
     """Write a warning to the log when the agent is no longer registered.
 
-    Until then, state its least protection as soon as the chain has adopted the rules for this.
+    Until then, state its least protection as soon as the chain has adopted the rules for this,
+    and report that it runs whenever the chain takes it for absent.
     """
     while True:
         await trio.sleep(PLACE_S)
@@ -162,6 +222,8 @@ async def watch_place(agent: Agent, client: Client, bases: AcceptedBases | None 
                     replace(_offer_of(listed), protection=agent.protection, bases=bases),
                 )
                 log.info("registered again, to state the least protection")
+            else:
+                await _report_return(agent, client, listed, is_start=False)
         except AiosError as error:
             log.info("cannot check or renew the registration: %s", error)
 
@@ -207,7 +269,11 @@ async def find_place(agent: Agent, client: Client) -> WorkerView | None:
     if client.trusted is not None:
         # The list of all workers would need a proof for each.
         worker = await client.record(WORKERS, agent.address)
-        return view_worker(worker) if worker is not None and worker.kinds else None
+        if worker is None or not worker.kinds:
+            return None
+        named = await client.record(WORKER_MODELS, agent.address)
+        absences = await client.record(ABSENCES)
+        return view_worker(worker, absences, named)
     return next((w for w in await client.workers() if w.address == agent.address), None)
 
 
@@ -227,15 +293,19 @@ def _offer_of(worker: WorkerView) -> RegisterWorker:
         worker.protection,
         worker.bases,
         worker.batches,
+        worker.models,
     )
 
 
 async def _submit(agent: Agent, client: Client, offer: Action) -> None:
+    require_success(await client.wait(await _send(agent, client, offer)))
+
+
+async def _send(agent: Agent, client: Client, offer: Action) -> Hash:
     chain_id, genesis = await client.chain()
     account = await client.account(agent.address)
     terms = choose_terms(chain_id, genesis.params, account.height, account.next_nonce, action=offer)
-    raw = agent.sign_offer(terms, offer).raw
-    require_success(await client.wait(await client.submit(raw)))
+    return await client.submit(agent.sign_offer(terms, offer).raw)
 
 
 def measure_speed() -> int:

@@ -48,6 +48,7 @@ from compute.contributor.registration import (
     WorkerOffer,
     measure_speed,
     register,
+    report_stop,
     watch_place,
     withdraw_studies,
 )
@@ -234,5 +235,8 @@ async def _register(
     ) as client:
         offer = replace(config.offer, speed=await trio.to_thread.run_sync(measure_speed))
         notices.registered(await register(agent, client, offer))
-        await withdraw_studies(agent, client)
-        await watch_place(agent, client, offer.bases)
+        try:
+            await withdraw_studies(agent, client)
+            await watch_place(agent, client, offer.bases)
+        finally:
+            await report_stop(agent, client)

@@ -39,6 +39,14 @@ def accept_bases(allowed: AllowedBases, on_progress: OnStep = quietly) -> Accept
     return AcceptedBases(tuple(sorted(ids)), owners, allowed.parameters_max if owners else 0)
 
 
+def named_bases(ids: Iterable[bytes]) -> tuple[PretrainedBase, ...]:
+    """Those of these models that this process has opened by a name of Hugging Face."""
+    # Without the lock, which a download may hold for minutes.
+    bases = [one.base for one in _BY_NAME.copy().values()]
+    named: dict[bytes, PretrainedBase] = {base.id: base for base in bases if base.name}
+    return tuple(named[id] for id in sorted(ids) if id in named)
+
+
 def find_base(
     wanted: PretrainedBase, allowed: AllowedBases | None = None, on_progress: OnStep = quietly
 ) -> Pretrained:

@@ -13,11 +13,18 @@ from typing import Annotated, Any, Final
 
 from p2p_aios.codec import schema
 from p2p_aios.codec.limits import Size
-from p2p_aios.errors import Corrupt, Invalid, Unavailable
+from p2p_aios.crypto.hashing import sha256
+from p2p_aios.errors import Corrupt, Invalid, Trait, Unavailable
+from p2p_aios.ledger.chapters import RULEBOOK
 from p2p_aios.system.files import make_parents, try_lock
+from p2p_aios.system.paths import find_home
+from p2p_aios.tables.s3 import is_s3, object_key
+from p2p_aios.types.compute import SubmitJob
+from p2p_aios.types.transaction import Transaction, TransactionBody
 from p2p_aios.types.views import Natural
 from p2p_aios.units import Address, Amount, Hash
 
+JOURNAL_SUFFIX: Final = ".parts"
 _TABLES: Final = ("part", "results", "fact")
 _APPLICATION: Final = int.from_bytes(b"AIOS")
 _NOTHING: Final = Amount(0)
@@ -45,10 +52,30 @@ class PartEntry:
     lost: Amount = _NOTHING
     """What of `paid` went to results that were thrown away."""
 
+    def read_signed(self) -> TransactionBody:
+        return schema.decode(Transaction, self.signed, vocabulary=RULEBOOK.vocabulary).body
+
+    @property
+    def locked(self) -> Amount:
+        """The payment of its order, until its cost is counted."""
+        order = self.read_signed().action if self.signed else None
+        return order.payment if isinstance(order, SubmitJob) else _NOTHING
+
+
+@dataclass(frozen=True, slots=True)
+class BatchCost:
+    """Of all runs of a batch, as far as they have seen. Their sum is the most that is spent."""
+
+    paid: Amount
+    fees: Amount
+    locked: Amount
+    """The payments of open orders."""
+
 
 class PartJournal:
     def __init__(self, path: Path, database: sqlite3.Connection) -> None:
         self.path, self._database = path, database
+        self._other_fees = int(self.read("fact", "fees") or 0)
         stored = database.execute("SELECT value FROM part ORDER BY key")
         try:
             self.parts = [schema.decode(PartEntry, value) for (value,) in stored]
@@ -58,6 +85,17 @@ class PartJournal:
     @property
     def has_orders(self) -> bool:
         return any(part.job or part.fees for part in self.parts)
+
+    def cost(self) -> BatchCost:
+        parts = self.parts
+        fees = sum(part.fees + (part.read_signed().fee if part.signed else 0) for part in parts)
+        paid, locked = sum(part.paid for part in parts), sum(part.locked for part in parts)
+        return BatchCost(Amount(paid), Amount(fees + self._other_fees), Amount(locked))
+
+    def add_fee(self, fee: int) -> None:
+        """Of a transaction that orders no part."""
+        self._other_fees += fee
+        self.note_fact("fees", b"%d" % self._other_fees)
 
     def read(self, table: str, key: int | str) -> bytes:
         stored = self._database.execute(f"SELECT value FROM {table} WHERE key = ?", (key,))
@@ -70,7 +108,7 @@ class PartJournal:
             self._put("fact", "identity", identity)
             for number, part in enumerate(parts):
                 self._put("part", number, schema.encode(part))
-        self.parts = parts
+        self.parts, self._other_fees = parts, 0
 
     def note(self, number: int, results: bytes = b"", **changes: Any) -> None:
         part = replace(self.parts[number], is_fetched=bool(results), **changes)
@@ -98,6 +136,23 @@ class PartJournal:
         self._database.execute(f"REPLACE INTO {table} VALUES (?, ?)", (key, value))
 
 
+def full_name(name: str | Path) -> str:
+    return f"s3://{object_key(name)}" if is_s3(name) else str(Path(name).absolute())
+
+
+def journal_place(out: str | Path) -> Path:
+    name = full_name(out)
+    if not is_s3(name):
+        return Path(name + JOURNAL_SUFFIX)
+    home = find_home("AIOS_HOME", ".aios") or Path()
+    return home / "batches" / (sha256(os.fsencode(name)).hex()[:32] + JOURNAL_SUFFIX)
+
+
+def cancel_request(journal: Path, account: Address) -> Path:
+    """An empty file that asks the run of this account to stop, and so to unlock the journal."""
+    return journal.with_name(f".cancel-{sha256(os.fsencode(journal.name) + account).hex()[:32]}")
+
+
 @contextmanager
 def open_part_journal(path: Path) -> Iterator[PartJournal]:
     """Locked. Raises Unavailable: `account_busy`, `file_unwritable`; Corrupt."""
@@ -105,7 +160,8 @@ def open_part_journal(path: Path) -> Iterator[PartJournal]:
     with os.fdopen(os.open(path, os.O_RDWR | os.O_CREAT, 0o600), "rb") as lock:
         # Without links, another run has removed it just now.
         if not try_lock(lock.fileno(), path) or not os.fstat(lock.fileno()).st_nlink:
-            raise Unavailable("account_busy", f"another program is running this batch; see {path}")
+            why = f"another program is running this batch; see {path}"
+            raise Unavailable("account_busy", why, Trait.LATER)
         # On macOS and NFS, SQLite's own locks would wait for ours.
         place = f"{path.absolute().as_uri()}?nolock=1"
         try:

@@ -8,31 +8,30 @@ import math
 from collections import Counter
 from collections.abc import Callable, Sequence
 from contextlib import suppress
-from dataclasses import dataclass
+from dataclasses import replace
 from typing import Final
 
 import trio
 
 from compute.batch.models import ChosenModel
 from compute.batch.parts import decode_results, encode_rows
-from compute.sdk.batch_journal import PartEntry, PartJournal
+from compute.sdk.batch_journal import PartEntry, PartJournal, cancel_request
+from compute.sdk.batch_ledger import find_job, is_void
+from compute.sdk.batch_prices import BatchTerms, JobTariff, OnOrder
 from compute.sdk.batch_rows import RowSpool
 from p2p_aios.codec import schema
-from p2p_aios.crypto.keys import KeyPair, address_of, format_address
-from p2p_aios.errors import Invalid, Trait, Unavailable, require
-from p2p_aios.ledger.chapters import RULEBOOK
+from p2p_aios.codec.cid import cid_of
+from p2p_aios.crypto.keys import KeyPair, format_address
+from p2p_aios.errors import Invalid, Unavailable
 from p2p_aios.ledger.compute.queries import BatchOffer, GetOffers, JobView, get_offers
-from p2p_aios.params import Params
+from p2p_aios.ledger.compute.records import JobStatus
 from p2p_aios.sdk.client import Client
-from p2p_aios.types.batches import AVOIDED_MAX, PART_ROWS_MAX, BatchArguments
-from p2p_aios.types.compute import JobKind, SubmitJob
+from p2p_aios.types.batches import AVOIDED_MAX, BatchArguments
+from p2p_aios.types.compute import JobKind, SubmitJob, WorkerCondition
 from p2p_aios.types.pretrained import TABLES_ONLY
-from p2p_aios.types.transaction import CheckedTransaction, check_transaction
-from p2p_aios.units import AIOS, Address, Amount, Cid, Hash, Height, format_amount
+from p2p_aios.types.transaction import CheckedTransaction
+from p2p_aios.units import Address, Amount, Cid, Hash, format_amount
 
-PRICE_PER_S: Final = AIOS // 100
-PAYMENT_MIN: Final = AIOS // 100
-"""By default. It pays the fee of the worker's receipt."""
 OPEN_MAX: Final = 60
 """A node accepts 64 waiting transactions of an account."""
 ORDERS_MAX: Final = 3
@@ -40,7 +39,9 @@ ORDERS_MAX: Final = 3
 PATIENCE_S: Final = 60.0
 """With a silent node, and with a paid output that nobody serves."""
 AVOIDING_S: Final = 600.0
-POLL_BLOCKS: Final = 2
+LOOKS_PER_BLOCK: Final = 4
+"""At the last part of a batch. With more parts the looks become rarer, down to one in a block."""
+RESENDING_BLOCKS: Final = 4
 _START_S: Final = 60
 """A worker may have to start a process and to compile its kernels."""
 _SLACK: Final = 9
@@ -48,46 +49,28 @@ _SLACK: Final = 9
 _DOWNLOADED_PARAMETERS_PER_S: Final = 2_000_000
 
 
-@dataclass(frozen=True, slots=True)
-class BatchTerms:
-    """What is None follows from the estimated work."""
-
-    price: Amount | None = None
-    """For 1,000 rows."""
-    part_rows: int | None = None
-    window_blocks: int | None = None
-
-    def check(self, params: Params) -> None:
-        """Raises Invalid(`arguments_malformed`)."""
-        for name, value, least, most in (
-            ("--part-rows", self.part_rows, 1, PART_ROWS_MAX),
-            ("--window", self.window_blocks, params.reveal_blocks_min, params.window_blocks_max),
-        ):
-            if value is not None and not least <= value <= most:
-                raise Invalid("arguments_malformed", f"{name} must be from {least} to {most}")
-
-    def payment(self, part: PartEntry) -> Amount:
-        if self.price is None:
-            return Amount(max(PAYMENT_MIN, PRICE_PER_S * part.work_ms // 1000))
-        return Amount(-(-self.price * part.rows // 1000))
-
-
 class PartOrders:
     def __init__(
         self,
         client: Client,
-        params: Params,
+        tariff: JobTariff,
         chosen: ChosenModel,
         spool: RowSpool,
         journal: PartJournal,
         terms: BatchTerms,
         tell: Callable[[str], None],
     ) -> None:
-        self._client, self._params, self._chosen = client, params, chosen
+        self._client, self.tariff, self._chosen = client, tariff, chosen
         self._spool, self._journal, self._terms = spool, journal, terms
         self._failures: Counter[int] = Counter()
         self._causes: dict[int, str] = {}
         self._missed_s: dict[Address, float] = {}
+        self._late: set[Address] = set()
+        self._sent_s: dict[int, float] = {}
+        self._placed: set[int] = set()
+        """The parts that had a worker at the last look."""
+        self._block_s = tariff.params.block_interval_ms / 1000
+        self._chain_avoids = tariff.version >= 4
         self._unserved_s: dict[Hash, float] = {}
         self._struck = {worker for part in journal.parts for worker in part.struck}
         self._doublings, self._tell = 0, tell
@@ -122,41 +105,78 @@ class PartOrders:
             )
         return [offer for offer in workers if offer.cover >= payment]
 
-    def write_order(self, number: int, rows: Cid, avoided: Sequence[Address] = ()) -> SubmitJob:
-        part, model, params = self._journal.parts[number], self._chosen.model, self._params
-        download_s = model.base.parameters / _DOWNLOADED_PARAMETERS_PER_S if model.base else 0
-        window_ms = (1000 * (_START_S + download_s) + _SLACK * part.work_ms) * 2**self._doublings
-        blocks = max(params.reveal_blocks_min, math.ceil(window_ms / params.block_interval_ms))
-        window = self._terms.window_blocks or min(blocks, params.window_blocks_max)
-        batch = Hash(self._journal.read("fact", "identity"))
-        arguments = schema.encode(
-            BatchArguments(model, part.rows, batch, number + 1, tuple(avoided))
-        )
-        inputs = (rows, *model.blobs)
-        return SubmitJob(JobKind.BATCH, inputs, arguments, self._terms.payment(part), window)
+    def present(self, workers: Sequence[BatchOffer]) -> list[BatchOffer]:
+        """Those that are not off, and have not just missed."""
+        since_s = trio.current_time() - AVOIDING_S
+        return [
+            offer
+            for offer in workers
+            if offer.condition is WorkerCondition.READY
+            and self._missed_s.get(offer.address, since_s) <= since_s
+        ]
 
-    async def run(self, key: KeyPair, on_rows: Callable[[int, int], None]) -> None:
-        """Until the journal has all results."""
+    def write_order(self, number: int, rows: Cid, workers: Sequence[BatchOffer]) -> SubmitJob:
+        """workers: those that fit."""
+        part, model = self._journal.parts[number], self._chosen.model
+        batch = Hash(self._journal.read("fact", "identity"))
+        arguments = BatchArguments(model, part.rows, batch, number + 1)
+        inputs, payment = (rows, *model.blobs), self._terms.payment(part)
+        window = self._window(part, 0)
+        first = SubmitJob(JobKind.BATCH, inputs, schema.encode(arguments), payment, window)
+        # The price follows from a first attempt, so that it stays as it was quoted.
+        if self._terms.price is None:
+            cover = max(offer.cover for offer in self.present(workers) or workers)
+            payment = self.tariff.usual_payment(first, cover)
+        encoded = schema.encode(replace(arguments, avoided=self._avoided(workers)))
+        window = self._window(part, self._doublings)
+        return SubmitJob(JobKind.BATCH, inputs, encoded, payment, window)
+
+    def _window(self, part: PartEntry, doublings: int) -> int:
+        base, params = self._chosen.model.base, self.tariff.params
+        download_s = base.parameters / _DOWNLOADED_PARAMETERS_PER_S if base else 0
+        window_ms = (1000 * (_START_S + download_s) + _SLACK * part.work_ms) * (1 << doublings)
+        blocks = max(params.reveal_blocks_min, math.ceil(window_ms / params.block_interval_ms))
+        return self._terms.window_blocks or min(blocks, params.window_blocks_max)
+
+    def _avoided(self, workers: Sequence[BatchOffer]) -> tuple[Address, ...]:
+        """Where the chain avoids a worker, the order does not: the worker may return meanwhile."""
+        wanted = {offer.address for offer in self.present(workers) or workers}
+        absent = [offer.address for offer in workers if offer.address not in wanted]
+        if self._chain_avoids:
+            absent = [address for address in absent if address in self._missed_s]
+        return (*sorted(self._struck), *absent)[:AVOIDED_MAX]
+
+    async def run(
+        self, key: KeyPair, on_rows: Callable[[int, int], None], approve: OnOrder
+    ) -> None:
+        """Until the journal has all results. Raises Invalid: `job_refunded`, `job_cancelled`."""
         parts, answered_s = self._journal.parts, trio.current_time()
+        request = cancel_request(self._journal.path, key.address)
+        if request.exists():  # It may be left over. Whoever still waits asks again.
+            request.unlink(missing_ok=True)
+            await trio.sleep(self._block_s)
         while not all(part.is_fetched for part in parts):
+            if request.exists():
+                raise Invalid("job_cancelled", "the batch was cancelled")
             try:
-                await self._order_more(key, await self.collect())
+                await self._send_again(await self.collect())
+                await self._order_more(key, approve)
                 answered_s = trio.current_time()
             except Unavailable:
                 if trio.current_time() > answered_s + PATIENCE_S:
                     raise
-            done = sum(part.rows for part in parts if part.is_fetched)
-            on_rows(done, self._spool.count)
-            if done < self._spool.count:
-                await trio.sleep(POLL_BLOCKS * self._params.block_interval_ms / 1000)
+            on_rows(sum(part.rows for part in parts if part.is_fetched), self._spool.count)
+            left = sum(not part.is_fetched for part in parts)
+            await trio.sleep(self._block_s * min(1, left / LOOKS_PER_BLOCK))
 
     async def collect(self) -> list[int]:
         """Look at each open part, and send nothing. Returns those that the chain lacks so far."""
         lacking = []
+        self._placed.clear()
         for number in self.open_parts():
-            if (job := await self._find_job(number)) is not None:
+            if (job := await find_job(self._client, self._journal.parts[number])) is not None:
                 await self._follow(number, job)
-            elif await self._is_void(number):
+            elif await is_void(self._client, self._journal.parts[number]):
                 self._discard(number, "its transaction has failed or expired")
             else:
                 lacking.append(number)
@@ -165,13 +185,18 @@ class PartOrders:
                 self._discard(number, "its worker has cheated")
         return lacking
 
-    async def _order_more(self, key: KeyPair, lacking: Sequence[int]) -> None:
+    async def _send_again(self, lacking: Sequence[int]) -> None:
+        due_s = trio.current_time() - RESENDING_BLOCKS * self._block_s
         for number in lacking:
-            if signed := self._journal.parts[number].signed:
+            signed = self._journal.parts[number].signed
+            if signed and self._sent_s.get(number, due_s) <= due_s:
                 await self._upload(number)
                 with suppress(Invalid):  # A refusal decides nothing: another node may have it.
                     await self._client.submit(signed)
-        count = len(self.open_parts())
+                self._sent_s[number] = trio.current_time()
+
+    async def _order_more(self, key: KeyPair, approve: OnOrder) -> None:
+        """Fill the free places. If other batches take them all, one part waits for its turn."""
         for number, part in enumerate(self._journal.parts):
             if part.job:
                 continue
@@ -182,20 +207,23 @@ class PartOrders:
                     f"({self._causes[number]}); see `aios worker list`, or use a longer --window",
                 )
             workers = await self.find_workers(self._terms.payment(part))
-            since_s = trio.current_time() - AVOIDING_S
-            absent = [worker for worker, time_s in self._missed_s.items() if time_s > since_s]
-            present = [offer for offer in workers if offer.address not in absent]
-            if count >= min(OPEN_MAX, sum(offer.capacity for offer in present or workers)):
+            payment = self.write_order(number, cid_of(b""), workers).payment
+            able = [offer for offer in self.present(workers) or workers if offer.cover >= payment]
+            free = sum(max(0, offer.capacity - offer.held) for offer in able)
+            ordered = set(self.open_parts())
+            if len(ordered) >= OPEN_MAX or (ordered and len(ordered - self._placed) >= free):
                 return
-            await self._order(key, number, [*sorted(self._struck), *(absent if present else ())])
-            count += 1
+            order = self.write_order(number, await self._upload(number), workers)
+            await self._order(key, number, order, approve)
 
-    async def _order(self, key: KeyPair, number: int, avoided: Sequence[Address]) -> None:
+    async def _order(self, key: KeyPair, number: int, order: SubmitJob, approve: OnOrder) -> None:
         def record(signed: CheckedTransaction) -> None:
+            if self._journal.parts[number].job is None:  # Else only its nonce was taken.
+                approve(order.payment, self.tariff.fee(order))
             self._journal.note(number, job=signed.id, signed=signed.raw)
 
-        order = self.write_order(number, await self._upload(number), avoided[:AVOIDED_MAX])
         await self._client.sender(key).send_recorded(order, record)
+        self._sent_s[number] = trio.current_time()
 
     async def _upload(self, number: int) -> Cid:
         for cid, blob in zip(self._chosen.model.blobs, self._chosen.blobs, strict=True):
@@ -204,36 +232,19 @@ class PartOrders:
         rows = self._spool.rows(self._journal.parts[number])
         return await self._client.put_blob(encode_rows(rows))
 
-    async def _find_job(self, number: int, height: Height | None = None) -> JobView | None:
-        try:
-            return await self._client.job(require(self._journal.parts[number].job, "open"), height)
-        except Invalid as fault:
-            if fault.has(Trait.ABSENT):
-                return None
-            raise
-
-    async def _read_signed(self, number: int) -> CheckedTransaction:
-        chain, _ = await self._client.chain()
-        return check_transaction(self._journal.parts[number].signed, chain, RULEBOOK.vocabulary)
-
-    async def _is_void(self, number: int) -> bool:
-        """The state keeps every job. Both reads are of one height, whichever node answers."""
-        if not self._journal.parts[number].signed:
-            return False  # It was settled, so this node is behind.
-        body = (await self._read_signed(number)).body
-        account = await self._client.account(address_of(body.sender))
-        is_over = account.nonce > body.nonce or account.height >= body.expires
-        return is_over and await self._find_job(number, account.height) is None
-
     async def _follow(self, number: int, job: JobView) -> None:
-        for late in set(job.missed) - self._missed_s.keys():
-            self._tell(f"{format_address(late)} has missed the --window of part {number + 1}")
-        self._missed_s |= dict.fromkeys(job.missed, trio.current_time())
+        for late in set(job.missed) - self._late:
+            self._tell(f"{format_address(late)} has not delivered part {number + 1} in time")
+        self._late.update(job.missed)
+        if not self._chain_avoids:
+            self._missed_s |= dict.fromkeys(job.missed, trio.current_time())
         self._distrust(number, *job.struck)
+        if job.state in (JobStatus.ASSIGNED, JobStatus.DELIVERED):
+            self._placed.add(number)
         if job.state.is_open:
             return
         if (part := self._journal.parts[number]).signed:
-            fees = part.fees + (await self._read_signed(number)).body.fee
+            fees = part.fees + part.read_signed().fee
             paid = part.paid + (job.specification.payment if job.receipt else 0)
             worker, is_audited = job.receipt and job.worker, not job.code
             self._journal.note(

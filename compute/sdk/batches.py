@@ -33,8 +33,18 @@ from compute.export.place import own_paths
 from compute.images.folders import endangered, is_image_folder, list_images
 from compute.planning.tables import refuse_overwriting
 from compute.pretrained.bases import OnStep, quietly
-from compute.sdk.batch_journal import PartEntry, PartJournal, open_part_journal
-from compute.sdk.batch_orders import BatchTerms, PartOrders
+from compute.sdk.batch_cancelling import Cancellation, cancel_batch, cancel_job
+from compute.sdk.batch_journal import (
+    JOURNAL_SUFFIX,
+    BatchCost,
+    PartEntry,
+    PartJournal,
+    full_name,
+    journal_place,
+    open_part_journal,
+)
+from compute.sdk.batch_orders import PartOrders
+from compute.sdk.batch_prices import BatchTerms, OnOrder, approve_all, read_tariff
 from compute.sdk.batch_rows import RowSpool
 from p2p_aios.codec import schema
 from p2p_aios.codec.cid import cid_of
@@ -43,19 +53,26 @@ from p2p_aios.crypto.keys import KeyPair
 from p2p_aios.errors import Invalid, require
 from p2p_aios.ledger.membership.queries import list_members
 from p2p_aios.ledger.query import NoParameters
-from p2p_aios.ledger.signing import choose_terms
 from p2p_aios.sdk.chapters import require_chapter
 from p2p_aios.sdk.client import Client
 from p2p_aios.system.files import flush_path, sync_folder
-from p2p_aios.system.paths import find_home, with_folders
+from p2p_aios.system.paths import with_folders
 from p2p_aios.system.steady import changed
-from p2p_aios.tables.s3 import exists, is_s3, local_copy, object_key
+from p2p_aios.tables.s3 import exists, local_copy
 from p2p_aios.types.batches import BatchTask
-from p2p_aios.units import Address, Amount, Height, format_amount
+from p2p_aios.units import Address, Amount, format_amount
 
-__all__ = ["BatchTask", "BatchTerms", "ReadingOptions", "open_batch"]
+__all__ = [
+    "BatchCost",
+    "BatchTask",
+    "BatchTerms",
+    "Cancellation",
+    "ReadingOptions",
+    "cancel_batch",
+    "cancel_job",
+    "open_batch",
+]
 
-JOURNAL_SUFFIX: Final = ".parts"
 _USUAL_TERMS: Final = BatchTerms()
 OnBatchRows = Callable[[int, int], None]
 """Gets the number of rows that are done, and of all that can be calculated."""
@@ -71,6 +88,7 @@ class BatchQuote:
     unpaid_parts: int
     """The following fields are about these."""
     workers: int
+    """Without those that are off, or have just missed."""
     payment: Amount
     fees: Amount
     """An estimate."""
@@ -110,12 +128,14 @@ def open_batch(
     *,
     overwrite: bool = False,
     on_progress: OnStep = quietly,
+    chosen: ChosenModel | None = None,
 ) -> Iterator["FileBatch"]:
     """Get the model, and lock the output. source, out: files, or s3://BUCKET/KEY.
 
+    chosen: that of an earlier batch with this task and model, which is then not read again.
     Raises Invalid: `output_is_input`, `file_exists`; and as `choose_model` and `check_output`.
     """
-    source, out, options = _full_name(source), _full_name(out), options or ReadingOptions()
+    source, out, options = full_name(source), full_name(out), options or ReadingOptions()
     if source == out:
         raise Invalid("output_is_input", f"this command reads {out}; choose another name for --out")
     for suffix in ("", RECORD_SUFFIX, JOURNAL_SUFFIX):
@@ -123,10 +143,7 @@ def open_batch(
         refuse_overwriting(place, endangered(Path(source), place), *own_paths(Path(model)))
     if os.path.isdir(out):
         raise Invalid("file_exists", f"{out} is a folder; name a file with --out")
-    place = Path(out + JOURNAL_SUFFIX)
-    if is_s3(out):
-        home = find_home("AIOS_HOME", ".aios") or Path()
-        place = home / "batches" / (sha256(os.fsencode(out)).hex()[:32] + JOURNAL_SUFFIX)
+    place = journal_place(out)
     with ExitStack() as stack:
         journal = stack.enter_context(open_part_journal(place))
         if exists(out) and not (overwrite or journal.has_orders):
@@ -135,7 +152,7 @@ def open_batch(
         if not (file.is_file() or is_image_folder(file)):
             why = "is no regular file; a batch reads it twice" if file.exists() else "is missing"
             raise Invalid("data_file_missing", f"{source} {why}")
-        chosen = choose_model(task, model, on_progress)
+        chosen = chosen or choose_model(task, model, on_progress)
         if file.is_dir() and not chosen.image:
             raise Invalid("pretrained_misfit", f"{source} has images, and this model takes none")
         check_output(out, chosen, options)
@@ -160,6 +177,10 @@ class FileBatch:
         self.notes: list[str] = []
         """What the user should know about the input, the workers and the output."""
         self._rows, self._digest, self._is_written = 0, b"", False
+        self._warned: set[str] = set()
+
+    def cost(self) -> BatchCost:
+        return self._journal.cost()
 
     def run_here(self, on_rows: OnBatchRows = lambda *_: None) -> BatchSummary:
         """Calculate on this machine. The output has the same bytes as that of `run`."""
@@ -186,11 +207,18 @@ class FileBatch:
         orders, parts = await self._plan(client, terms), self._journal.parts
         left = [] if self._is_written else [n for n, it in enumerate(parts) if not it.is_fetched]
         unpaid = [number for number in left if not parts[number].signed]
-        (chain, _), params = await client.chain(), await client.params()
-        jobs = [orders.write_order(number, cid_of(b"")) for number in unpaid]
-        workers = await orders.find_workers(max(job.payment for job in jobs)) if jobs else []
-        payment = Amount(sum(job.payment for job in jobs))
-        fees = Amount(sum(choose_terms(chain, params, Height(2**32), 2**32, j).fee for j in jobs))
+        workers = []
+        if unpaid:
+            workers = await orders.find_workers(max(terms.payment(parts[n]) for n in unpaid))
+        jobs = [orders.write_order(number, cid_of(b""), workers) for number in unpaid]
+        payments = [job.payment for job in jobs]
+        payment, fees = Amount(sum(payments)), Amount(sum(map(orders.tariff.fee, jobs)))
+        cheapest = min(payments, default=Amount(0))
+        present = sum(offer.cover >= cheapest for offer in orders.present(workers))
+        if jobs and not present:
+            self._warn("all workers for this model are off or have just missed, so parts may wait")
+        if jobs and (loss := orders.tariff.describe_loss(cheapest)):
+            self._warn(f"on the smallest part, {loss}; raise --price or --part-rows")
         if (balance := (await client.account(account)).balance) < payment + fees:
             raise Invalid(
                 "funds_insufficient",
@@ -199,7 +227,7 @@ class FileBatch:
             )
         is_private = (await client.read(list_members, NoParameters())).is_private
         counts = (self._rows, self._rows - self._spool.count, len(parts), len(parts) - len(left))
-        return BatchQuote(*counts, len(unpaid), len(workers), payment, fees, is_private)
+        return BatchQuote(*counts, len(unpaid), present, payment, fees, is_private)
 
     async def run(
         self,
@@ -207,16 +235,20 @@ class FileBatch:
         key: KeyPair,
         terms: BatchTerms = _USUAL_TERMS,
         on_rows: OnBatchRows = lambda *_: None,
+        approve: OnOrder = approve_all,
     ) -> BatchSummary:
         """Send the rows, pay and write the output, without asking. It continues an earlier run.
 
-        Raises Invalid(`job_refunded`), and as `quote`.
+        Batches of one key can run at the same time, with one `client`.
+        Raises Invalid: `job_refunded`, `job_cancelled`; and as `quote` and `approve`.
         """
         journal = self._journal
         await self.quote(client, key.address, terms)
         if not self._is_written:
-            journal.note_fact("written", b"")
-            await (await self._open_orders(client, terms)).run(key, on_rows)
+            for ending in ("written", "cancelled"):
+                if journal.read("fact", ending):
+                    journal.note_fact(ending, b"")
+            await (await self._open_orders(client, terms)).run(key, on_rows, approve)
             parts = tuple(RecordedPart(require(it.job, "settled"), it.rows) for it in journal.parts)
             record = replace(self._record, chain=(await client.chain())[0], parts=parts)
             await trio.to_thread.run_sync(self._finish, record)
@@ -224,9 +256,10 @@ class FileBatch:
         return self._summarize(WrittenOutput(rows, failed, cut), journal.parts)
 
     async def _open_orders(self, client: Client, terms: BatchTerms) -> PartOrders:
-        terms.check(params := await client.params())
+        tariff = await read_tariff(client)
+        terms.check(tariff.params)
         return PartOrders(
-            client, params, self.chosen, self._spool, self._journal, terms, self.notes.append
+            client, tariff, self.chosen, self._spool, self._journal, terms, self.notes.append
         )
 
     async def _plan(self, client: Client, terms: BatchTerms) -> PartOrders:
@@ -242,21 +275,27 @@ class FileBatch:
             journal.read("fact", "identity") == identity,
             journal.read("fact", "written"),
         )
-        if journal.has_orders and not (is_same or written):
+        if journal.has_orders and not (is_same or written or journal.read("fact", "cancelled")):
             raise Invalid(
                 "batch_differs",
                 "the unfinished batch for this output has other rows, another model or another "
-                f"chain; restore them, or delete {journal.path} and pay for all parts anew",
+                f"chain; restore them, end it with `aios job cancel`, or delete {journal.path}",
             )
         if is_same and written and not self._is_written:
             self._is_written = written == await trio.to_thread.run_sync(self._fingerprint)
         if not self._is_written:
             self._require_place()
             if not (is_same and journal.has_orders):
-                workers = len(await orders.find_workers())
+                fitting = await orders.find_workers()
+                workers = len(orders.present(fitting) or fitting)
                 journal.begin(identity, self._spool.divide(workers, terms.part_rows))
             await orders.collect()
         return orders
+
+    def _warn(self, note: str) -> None:
+        if note not in self._warned:
+            self._warned.add(note)
+            self.notes.append(note)
 
     def _require_place(self) -> None:
         if not (self._may_overwrite or self._journal.read("fact", "writing")) and exists(self._out):
@@ -319,7 +358,7 @@ class FileBatch:
             workers=tuple(sorted({part.worker for part in parts if part.worker})),
             struck=tuple(sorted({worker for part in parts for worker in part.struck})),
             paid=Amount(sum(part.paid for part in parts)),
-            fees=Amount(sum(part.fees for part in parts)),
+            fees=self.cost().fees if parts else Amount(0),
             repeated_cost=Amount(sum(part.lost for part in parts)),
         )
 
@@ -327,10 +366,6 @@ class FileBatch:
 async def require_batches(client: Client) -> None:
     """Raises Invalid(`unknown_action`)."""
     await require_chapter(client, "compute", 3, "a batch")
-
-
-def _full_name(name: str | Path) -> str:
-    return f"s3://{object_key(name)}" if is_s3(name) else str(Path(name).absolute())
 
 
 def _hash_file(path: Path) -> bytes:

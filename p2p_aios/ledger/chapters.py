@@ -6,7 +6,7 @@ from typing import Final
 from p2p_aios.codec import schema
 from p2p_aios.ledger.activation.chapter import ACTIVATION
 from p2p_aios.ledger.agents.chapter import AGENT_CHAPTER, AGENT_CHAPTER_2
-from p2p_aios.ledger.compute.chapter import COMPUTE, COMPUTE_2, COMPUTE_3
+from p2p_aios.ledger.compute.chapter import COMPUTE, COMPUTE_2, COMPUTE_3, COMPUTE_4
 from p2p_aios.ledger.contracts.chapter import CONTRACT_CHAPTER
 from p2p_aios.ledger.datasets.chapter import PROVENANCE
 from p2p_aios.ledger.fairness.chapter import FAIRNESS
@@ -34,6 +34,7 @@ CHAPTERS: Final = (
     COMPUTE,
     COMPUTE_2,
     COMPUTE_3,
+    COMPUTE_4,
     PROVENANCE,
     LEARNING,
     LEARNING_2,

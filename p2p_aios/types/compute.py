@@ -14,7 +14,7 @@ from p2p_aios.types.aggregation import Aggregation
 from p2p_aios.types.batches import BatchArguments
 from p2p_aios.types.event import Code, Event, Payment
 from p2p_aios.types.model import ModelSpec, TrainingPlan
-from p2p_aios.types.pretrained import AcceptedBases
+from p2p_aios.types.pretrained import BASES_MAX, AcceptedBases, PretrainedBase
 from p2p_aios.types.protection import Protection
 from p2p_aios.units import Address, Amount, Cid, Hash, Height
 
@@ -50,6 +50,19 @@ its own account.
 
 
 Speed = Annotated[int, Range(0, 2**32)]
+NamedBases = Annotated[tuple[PretrainedBase, ...], Size(0, 2 * BASES_MAX)]
+
+
+class WorkerCondition(IntEnum):
+    """Whether a worker is there, as far as the chain knows."""
+
+    READY = 1
+    MISSED = 2
+    """It has just missed a part of a batch."""
+    SILENT = 3
+    """It has missed its standing job, so it is probably off."""
+    STOPPED = 4
+    """It has said that it is off."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -77,6 +90,15 @@ class RegisterWorker(Action, tag=16):
     """The pretrained models that it fine-tunes."""
     batches: Annotated[AcceptedBases | None, Since(3)] = None
     """The pretrained models of its BATCH jobs. Models without a base need no entry."""
+    models: Annotated[NamedBases, Since(4)] = ()
+    """Names for the ids in `bases` and `batches`. Nobody checks them."""
+
+
+@dataclass(frozen=True, slots=True)
+class ReportWorker(Action, tag=23, since=4):
+    """The sender, a worker, stops or is back. While it is stopped, it gets no ordered jobs."""
+
+    is_running: bool
 
 
 @dataclass(frozen=True, slots=True)
@@ -100,6 +122,13 @@ class SubmitJob(Action, tag=18):
     surcharge: Amount = _NOTHING
     """Goes to the reserve when the job is done. The worker earns Pash for it, and so up to half of
     it as a reward. Only for kinds of job whose worker the chain draws from everybody."""
+
+
+@dataclass(frozen=True, slots=True)
+class CancelJob(Action, tag=22, since=4):
+    """End a job of the sender. It is refunded, unless the worker that has it delivers in time."""
+
+    job: JobId
 
 
 @dataclass(frozen=True, slots=True)

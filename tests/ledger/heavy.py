@@ -9,10 +9,14 @@ from p2p_aios.ledger.agents import records as served
 from p2p_aios.ledger.chapters import FIRST_EDITIONS, RULEBOOK
 from p2p_aios.ledger.compute import audits
 from p2p_aios.ledger.compute.records import (
+    ABSENCES,
     JOBS,
     WORKER_INDEX,
     WORKERS,
     WORKERS_MAX,
+    AbsentWorker,
+    AbsentWorkers,
+    JobStatus,
     Place,
     WorkerIndex,
 )
@@ -58,7 +62,7 @@ from p2p_aios.types.fairness import FairnessTerms, SensitiveColumn
 from p2p_aios.types.genesis import GenesisAccount
 from p2p_aios.types.money import Transfer
 from p2p_aios.types.sites import DescribeSite, OfferedTable, ReportPresence
-from p2p_aios.units import AIOS, ZERO_HASH, Amount, Epoch, Hash, PublicKey
+from p2p_aios.units import AIOS, ZERO_HASH, Amount, Epoch, Hash, Height, PublicKey
 from tests.ledger.agents.entries import LISTING, collection, disputing, entry
 from tests.ledger.datasets.test_datasets import OPEN, record, register
 from tests.ledger.fairness.test_standards import FAIR, MODEL, STANDARD
@@ -141,6 +145,8 @@ class HeavyChain:
             compute.RetireWorker(),
             compute.SubmitJob(compute.JobKind.EVALUATE, (), b"", MUCH, 1),
             compute.SubmitReceipt(receipt),
+            compute.CancelJob(sha256(b"job %d" % (number + len(self.senders)))),
+            compute.ReportWorker(is_running=False),
             audit.SealOutput(job, ZERO_HASH),
             audit.ReportOutput(job, cid("output"), ZERO_HASH, ZERO_HASH),
             record("made of many", sources=sources),
@@ -280,10 +286,19 @@ class HeavyChain:
 
     def _fill_work(self, state: State, number: int) -> None:
         sender, job = self.senders[number].address, sha256(b"job %d" % number)
-        state.put(WORKERS, sender, replace(state.require(WORKERS, crowd(0)), address=sender))
+        state.put(
+            WORKERS, sender, replace(state.require(WORKERS, crowd(0)), address=sender, parts=(job,))
+        )
         places = state.require(WORKER_INDEX).places
         state.put(WORKER_INDEX, b"", WorkerIndex((*places[1:], Place(sender, BOND))))
         state.put(JOBS, job, replace(state.require(JOBS, job), worker=sender))
+        own = state.require(JOBS, sha256(b"job %d" % (number + len(self.senders))))
+        state.put(JOBS, own.id, replace(own, submitter=sender, status=JobStatus.QUEUED))
+        off = compute.WorkerCondition.STOPPED
+        absent = (
+            AbsentWorker(crowd(n), off, Height(0)) for n in range(WORKERS_MAX - len(self.senders))
+        )
+        state.put(ABSENCES, b"", AbsentWorkers(tuple(absent)))
         findings = tuple(audits.AuditFinding(each, ZERO_HASH) for each in USERS)
         state.put(audits.AUDITS, job, audits.JobAudit(job, sender, cid("o"), Epoch(0), findings))
         for seated in sorted(map(crowd, range(WORKERS_MAX)))[:256]:

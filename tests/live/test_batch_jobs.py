@@ -3,10 +3,12 @@
 import json
 import os
 import re
+import signal
 import subprocess
 import time
-from contextlib import chdir, contextmanager
-from dataclasses import replace
+from contextlib import ExitStack, chdir, contextmanager
+from dataclasses import astuple, replace
+from functools import partial
 from pathlib import Path
 
 import pyarrow.csv
@@ -17,22 +19,23 @@ import trio
 from compute.batch.record import read_record
 from compute.sdk import batch_orders
 from compute.sdk.batch_journal import PartJournal
-from compute.sdk.batches import BatchTask, open_batch
+from compute.sdk.batches import BatchTask, BatchTerms, open_batch
 from p2p_aios.crypto.keys import format_address
 from p2p_aios.crypto.keystore import generate_key, load_keystore
-from p2p_aios.errors import Unavailable
+from p2p_aios.errors import Invalid, Unavailable
 from p2p_aios.params import PRESETS
 from p2p_aios.sdk.blobs import Blobs
 from p2p_aios.sdk.transactions import Transactions
 from p2p_aios.system.children import python_command
 from p2p_aios.tables.s3 import local_copy, upload
-from p2p_aios.types.compute import RetireWorker
+from p2p_aios.types.compute import RetireWorker, WorkerCondition
 from p2p_aios.units import AIOS, Amount
 from testnet.ensemble.readiness import REGISTERED
 from testnet.folder.creation import Wish
 from testnet.standalone import make_batch_worker
 from tests.compute.export.training import TEST, export
 from tests.compute.pretrained.tiny import BERT, write_pretrained
+from tests.ledger.compute.test_batch_parts import part_order
 from tests.live.manual import text_of
 from tests.live.standing_testnet import QUICK_BLOCKS, standing_testnet
 from tests.s3_server import bucket as bucket
@@ -60,15 +63,15 @@ def write_inputs():
 
 
 @contextmanager
-def working(net, number, faked=0):
-    """A registered worker, which is killed at the end."""
+def working(net, number, faked=0, ending=signal.SIGKILL):
+    """A registered worker, which gets a signal at the end."""
     spec = make_batch_worker(net.layout, net.plan, number, KEYS[number], faked=faked).service.spec
     with subprocess.Popen(spec.argv, env=spec.environment, stdout=subprocess.PIPE) as process:
         try:
             assert any(REGISTERED.encode() in line for line in process.stdout)
             yield format_address(KEYS[number].address)
         finally:
-            process.kill()
+            process.send_signal(ending)
             (net.layout.worker(spec.name) / "key.pem").unlink()
 
 
@@ -112,9 +115,12 @@ def ask(net, question):
     return trio.run(run)
 
 
+def alice(net):
+    return load_keystore(net.layout.wallet("alice"), None)
+
+
 def account(net):
-    alice = load_keystore(net.layout.wallet("alice"), None).address
-    return ask(net, lambda client: client.account(alice))
+    return ask(net, lambda client: client.account(alice(net).address))
 
 
 def refusal(aios, *words):
@@ -179,6 +185,8 @@ def test_nothing_leaves_before_the_user_agrees(net, aios, monkeypatch):
     told = refusal(aios, *PREDICT, "-o", "b.csv", "--price", "1")
     for words in ("Rows: 120", "about 0.1", "Everybody can read", "weights", "batch_unconfirmed"):
         assert words in told
+    assert "gains nothing" not in told
+    assert "gains nothing" in refusal(aios, *PREDICT, "-o", "b.csv", "--price", "0.01")
     for words, *line in (
         ("output_is_input", *PREDICT, "-o", "./new.csv", "--overwrite"),
         ("file_exists", *PREDICT, "-o", "texts.csv"),
@@ -265,8 +273,86 @@ def test_the_programs_of_the_manual_get_the_same_vectors(aios, monkeypatch):
     assert [*map(list, names["vectors"])] == written[2:4]
 
 
-def test_a_killed_workers_parts_go_to_another(net, aios):
+def test_a_running_batch_is_cancelled_and_its_output_is_free_again(net, aios):
+    before, line = account(net), (*PREDICT, "-o", "i.csv", "--part-rows", "1", "--yes")
+    assert "unknown_job" in refusal(aios, "job", "cancel", "i.csv")
+    command = python_command("p2p_aios.cli.main", *line)
+    with subprocess.Popen(command, env=os.environ | aios.variables, stderr=subprocess.PIPE) as run:
+        try:
+            wait_until(lambda: account(net).nonce > before.nonce)
+            ended = aios("job", "cancel", "i.csv")
+            assert b"job_cancelled" in run.stderr.read()
+        finally:
+            run.kill()
+    assert before.balance - account(net).balance == int(ended["paid"]) + int(ended["fees"])
+    assert (aios("job", "cancel", "i.csv"), ended["locked"]) == (ended, "0")
+    assert "batch_unconfirmed" in refusal(aios, *EMBED, "-o", "i.csv")
+
+
+def test_an_interrupted_batch_is_cancelled_and_can_still_go_on(net, aios):
+    before, line = account(net), (*PREDICT, "-o", "j.csv", "--part-rows", "60", "--yes")
+    with interrupted(lambda part: part.signed):
+        refusal(aios, *line)
+    other = str(net.layout.wallet("bob"))
+    assert "not_submitter" in refusal(aios, "job", "cancel", "j.csv", "--key", other)
+    assert aios("job", "cancel", "j.csv")["locked"] == "0"
+    check_run(net, aios, PREDICT, aios(*line), before)
+
+
+def test_a_job_without_a_worker_is_cancelled_by_its_id(net, aios):
+    order = part_order()
+    id = ask(net, lambda client: client.sender(alice(net)).send(order))
+    ask(net, lambda client: client.wait(id))
+    before, ended = account(net), aios("job", "cancel", id.hex())
+    assert (ended["paid"], int(ended["returned"])) == ("0", order.payment)
+    assert account(net).balance - before.balance == order.payment - int(ended["fees"])
+    assert "job_cancelled" in refusal(aios, "job", "wait", id.hex())
+
+
+@pytest.mark.usefixtures("aios")
+def test_batches_of_one_key_run_at_once_and_each_order_is_approved(net):
+    before, key, batches, approved = account(net), alice(net), [], []
+
+    def refuse(*_):
+        raise Invalid("funds_insufficient", "over the limit")
+
+    def approve(payment, fee):
+        assert sum(sum(astuple(batch.cost())) for batch in batches) >= 0.99 * sum(approved)
+        approved.append(payment + fee)
+
+    async def run(client):
+        with pytest.raises(Invalid, match="over the limit"):
+            await batches[0].run(client, key, approve=refuse)
+        async with trio.open_nursery() as nursery:
+            for batch in batches:
+                terms = BatchTerms(part_rows=60)
+                nursery.start_soon(partial(batch.run, client, key, terms, approve=approve))
+
+    with ExitStack() as stack:
+        for name in "klmn":
+            chosen = batches[0].chosen if batches else None
+            opening = open_batch(
+                BatchTask.PREDICT, "new.csv", "model", f"{name}.csv", chosen=chosen
+            )
+            batches.append(stack.enter_context(opening))
+        ask(net, run)
+        spent = sum(sum(astuple(batch.cost())) for batch in batches)
+    assert before.balance - account(net).balance == spent <= sum(approved)
+    assert account(net).nonce - before.nonce == len(approved) == 8
+    assert len({Path(f"{name}.csv").read_bytes() for name in "klmn"}) == 1
+
+
+def test_a_stopped_worker_is_not_counted_and_a_killed_ones_parts_go_to_another(net, aios):
+    def is_stopped():
+        workers = ask(net, lambda client: client.workers())
+        return WorkerCondition.STOPPED in {worker.condition for worker in workers}
+
+    with working(net, 1, ending=signal.SIGINT):
+        assert not is_stopped()
+    wait_until(is_stopped)
+    wait_until(lambda: "Workers: 1" in refusal(aios, *PREDICT, "-o", "e.csv"))
     with working(net, 1):
+        assert not is_stopped()
         before = account(net)
     try:
         summary = aios(*PREDICT, "-o", "e.csv", "--part-rows", "20", "--window", "24", "--yes")
@@ -290,6 +376,8 @@ def test_a_liars_earlier_parts_are_done_again(net, aios):
         summary = aios(*line)
     assert summary["struck"] == [liar]
     assert liar not in summary["workers"]
-    assert int(summary["repeated_cost"]) == summary["repeated_parts"] * batch_orders.PAYMENT_MIN > 0
+    assert summary["repeated_parts"] > 0
+    each = int(summary["paid"]) // (summary["parts"] + summary["repeated_parts"])
+    assert int(summary["repeated_cost"]) == summary["repeated_parts"] * each
     check_run(net, aios, PREDICT, summary, before)
     aios("verify", "job", "f.csv", "--all")

@@ -7,6 +7,7 @@ from p2p_aios.codec.cid import format_cid
 from p2p_aios.crypto.hashing import sha256
 from p2p_aios.errors import Invalid
 from p2p_aios.types.action import Action
+from p2p_aios.types.compute import ReportWorker
 from p2p_aios.types.learning import DecideTask, DeclineSeat, RevealUpdate
 from p2p_aios.types.sites import DescribeSite
 from p2p_aios.types.studies import StopStudy
@@ -36,6 +37,7 @@ WITHOUT_ROWS: Final = {
     "JoinStudy": "agreement to a study",
     "OfferStudies": "offer of studies",
     "RegisterWorker": "registration",
+    "ReportWorker": "stop or return",
     "DescribeSite": "description of tables",
     "ReportPresence": "sign of life",
 }
@@ -88,6 +90,8 @@ def _detail_of(action: Action) -> str:
             return "masked" if action.salt == ZERO_HASH else "not masked"
         case DeclineSeat() | DecideTask():
             return action.refusal.code if action.refusal else "approved"
+        case ReportWorker():
+            return "is back" if action.is_running else "stops"
         case StopStudy():
             return action.cause.name.lower()
         case DescribeSite():

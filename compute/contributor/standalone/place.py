@@ -18,11 +18,13 @@ from compute.contributor.registration import (
     RETRY_S,
     WorkerOffer,
     find_place,
+    report_stop,
     try_register,
 )
 from compute.contributor.standalone.contact import NodeContact
 from p2p_aios.errors import Invalid, Trait, require
 from p2p_aios.sdk.client import Client
+from p2p_aios.sdk.proofs import Trusted
 from p2p_aios.units import Address, Amount
 
 SETTLED_S: Final = 60.0
@@ -77,11 +79,18 @@ class PlaceKeeper:
             else:
                 await self._register(client)
 
+    async def stop(self, trusted: Trusted | None) -> None:
+        """The contributor ends. trusted: as for `NodeContact.open`."""
+        if trusted and self._offer and self._contact.is_established and not self._is_lost:
+            async with await self._contact.open(trusted) as client:
+                await report_stop(self._agent, client)
+
     async def _register(self, client: Client) -> Amount:
         offer = require(self._offer, "it is ready")
         with self._contact.patiently(REGISTERING_S):
             home = offer.home or await self._choose_home(client)
-            return await try_register(self._agent, client, replace(offer, home=home))
+            offer, is_start = replace(offer, home=home), not self._contact.is_established
+            return await try_register(self._agent, client, offer, is_start=is_start)
 
     async def _choose_home(self, client: Client) -> Address:
         if (validator := (await client.status()).validator) is not None:

@@ -107,6 +107,8 @@ async def _run(
         finally:
             if contact.is_removed:
                 await site.close_all()
+            else:
+                await place.stop(orders.trusted)
 
     async with open_tasks() as nursery, AsyncExitStack() as stack:
         stack.callback(agent.batches.close)

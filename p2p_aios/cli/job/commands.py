@@ -7,6 +7,7 @@ import typer
 
 from p2p_aios.cli.job import order as joborder
 from p2p_aios.cli.job import run as jobrun
+from p2p_aios.cli.job.cancel import cancel
 from p2p_aios.cli.job.result import fetch_output, tell_arguments, tell_result, wait_for_receipt
 from p2p_aios.cli.shell.arguments import AfterOption, IdArgument, checked, parse_id
 from p2p_aios.cli.shell.display import emit, emit_table
@@ -22,6 +23,7 @@ if TYPE_CHECKING:
 app = new_group("Pay workers to run a model on a file, or for a single calculation.")
 app.add_typer(jobrun.app, name="run")
 app.add_typer(joborder.app, name="submit")
+app.command()(cancel)
 
 
 @app.command()

@@ -195,10 +195,19 @@ def _order(
     schema.decode(type(arguments), job.arguments)
     schema.decode(SubmitJob, schema.encode(job))
     uploads = [blob.data for blob in inputs if blob.data is not None]
+    if terms.payment != JobTerms().payment:
+        _warn_of_loss(job)
     if terms.is_waited:
         _see_through(job, uploads, signing)
     else:
         submit(signing, job, uploads)
+
+
+def _warn_of_loss(job: SubmitJob) -> None:
+    from compute.sdk.batch_prices import read_tariff
+
+    if loss := ask(read_tariff).describe_loss(job.payment):
+        warn(f"note: {loss}; raise --payment")
 
 
 def _see_through(job: SubmitJob, uploads: Sequence[bytes], signing: Signing) -> None:

@@ -9,7 +9,7 @@ from p2p_aios.codec.cid import format_cid
 from p2p_aios.crypto.keys import format_address
 from p2p_aios.errors import Invalid, Trait, Unavailable
 from p2p_aios.ledger.compute.queries import JobView
-from p2p_aios.ledger.compute.records import JobStatus
+from p2p_aios.ledger.compute.records import JOB_CANCELLED, JobStatus
 from p2p_aios.system.terminal import say
 from p2p_aios.types.compute import JOB_FORMS, JobKind
 from p2p_aios.types.learning import Score
@@ -26,6 +26,7 @@ async def wait_for_receipt(client: "Client", id: Hash, timeout_s: float) -> JobV
     """Wait until a job is settled, and return it.
 
     Raises Unavailable: `job_refunded` if no worker delivered it, `job_pending` after the time-out.
+    Raises Invalid(`job_cancelled`).
     """
     # Imported here: help and completion of this group need no trio.
     import trio
@@ -35,6 +36,8 @@ async def wait_for_receipt(client: "Client", id: Hash, timeout_s: float) -> JobV
         job = await client.job(id)
         if job.state is JobStatus.SETTLED:
             return job
+        if job.state is JobStatus.REFUNDED and job.code == JOB_CANCELLED:
+            raise Invalid("job_cancelled", "the job was cancelled, and the payment came back")
         if job.state is JobStatus.REFUNDED:
             raise Unavailable(
                 "job_refunded",

@@ -48,7 +48,8 @@ class BatchFlags:
     is_local: Annotated[bool, typer.Option("--local", help="Calculate here, for free.")] = False
     yes: Annotated[bool, typer.Option("--yes", help="Send and pay without asking.")] = False
     price: Annotated[
-        str | None, typer.Option(metavar="AMOUNT", help="AIOS for 1,000 rows. Default: by work.")
+        str | None,
+        typer.Option(metavar="AMOUNT", help="AIOS for 1,000 rows. Default: by work and fees."),
     ] = None
     part_rows: Annotated[
         int | None, typer.Option(metavar="N", help="Rows of a part. Default: about 5 s of work.")
@@ -153,7 +154,7 @@ def _buy(batch: "FileBatch", key: KeyPair, terms: "BatchTerms", yes: bool) -> "B
         with _show_rows(batch) as on_rows:
             return ask(lambda client: batch.run(client, key, terms, on_rows))
     except (AiosError, KeyboardInterrupt):
-        warn("Repeat the command to go on. What is ordered so far is not lost.")
+        warn("Repeat the command to go on: nothing paid is lost. `aios job cancel` ends a batch.")
         raise
 
 
@@ -166,7 +167,7 @@ def _tell_quote(quote: "BatchQuote", has_weights: bool) -> None:
         f"Rows: {quote.rows:,}"
         + f" (bad, and not sent: {quote.bad_rows:,})" * bool(quote.bad_rows),
         f"Parts: {quote.parts:,}" + f" (ordered earlier: {ordered:,})" * bool(ordered),
-        *[f"Workers: {quote.workers}"] * bool(quote.workers),
+        *([f"Workers: {quote.workers}"] if quote.unpaid_parts else []),
         f"Price: about {format_amount(total)} AIOS, of which {format_amount(quote.fees)} are fees"
         if total
         else "Price: nothing more",

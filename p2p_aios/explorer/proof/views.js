@@ -37,7 +37,8 @@ export const VIEWS = {
   "worker.list": async (state, asked) => {
     const { places } = await state.get("WorkerIndex");
     const addresses = places.map((each) => each.address);
-    return (await getPage(state, "Worker", addresses, parseAddress, asked, LISTING_MAX)).map(viewWorker);
+    const [workers, absences] = await Promise.all([getPage(state, "Worker", addresses, parseAddress, asked, LISTING_MAX), state.get("AbsentWorkers")]);
+    return Promise.all(workers.map((worker) => viewWorker(state, worker, absences)));
   },
   "job.get": async (state, { id }) => viewJob(await state.get("ComputeJob", hexToBytes(id))),
   "job.list": async (state, { after, limit = PAGE_MAX }) => {
@@ -160,7 +161,17 @@ function viewValidator(validator, members) {
   };
 }
 
-const viewWorker = (worker) => ({ ...worker, is_retired: worker.kinds.length === 0 });
+async function viewWorker(state, worker, absences) {
+  const absent = absences?.workers.find(({ address }) => address === worker.address);
+  const named = worker.bases || worker.batches ? await state.get("WorkerModels", parseAddress(worker.address)) : null;
+  return {
+    ...worker,
+    is_retired: worker.kinds.length === 0,
+    condition: absent?.condition ?? (absences === null && worker.missed > 0 ? "silent" : "ready"),
+    absent_since: absent?.since ?? null,
+    models: named?.models ?? [],
+  };
+}
 
 const viewJob = (job) => job && {
   ...job,

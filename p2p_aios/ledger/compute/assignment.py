@@ -8,10 +8,12 @@ from collections.abc import Iterable, Sequence
 from dataclasses import replace
 from typing import Final
 
+from p2p_aios.errors import require
 from p2p_aios.ledger.compute.audits import cover_of, value_of
 from p2p_aios.ledger.compute.escrow import queue_again, refund_job
 from p2p_aios.ledger.compute.fitting import FittingWorkers
 from p2p_aios.ledger.compute.parts import take_back_part
+from p2p_aios.ledger.compute.presence import find_absent, note_absence
 from p2p_aios.ledger.compute.records import (
     JOB_INDEX,
     JOBS,
@@ -19,6 +21,7 @@ from p2p_aios.ledger.compute.records import (
     WORKERS,
     ComputeJob,
     JobStatus,
+    Worker,
 )
 from p2p_aios.ledger.compute.workers import (
     change_duties,
@@ -32,7 +35,7 @@ from p2p_aios.ledger.registry.records import CHAIN
 from p2p_aios.ledger.schedule import Due, overdue, with_due
 from p2p_aios.ledger.scores.formula import DEFAULT_WORK
 from p2p_aios.ledger.scores.scoring import judge_work
-from p2p_aios.types.compute import JobAssigned, JobKind
+from p2p_aios.types.compute import JobAssigned, JobKind, WorkerCondition
 from p2p_aios.types.contribution import Kind
 from p2p_aios.units import Address, Amount, Height
 
@@ -56,6 +59,7 @@ def advance_jobs(env: Environment) -> None:
             _miss_deadline(env, state.require(JOBS, due.id))
     for due in overdue(state.require(JOB_INDEX).waiting, height)[:OVERDUE_PER_BLOCK_MAX]:
         if (job := state.require(JOBS, due.id)).status is JobStatus.ASSIGNED:
+            note_absence(env, require(job.worker, "it is assigned"), WorkerCondition.MISSED)
             take_back_part(env, job)
         else:
             refund_job(env, job, "no_worker")
@@ -70,6 +74,7 @@ def _miss_deadline(env: Environment, job: ComputeJob) -> None:
         if job.is_standing:
             judge_work(env, job.worker, Kind.STANDING, DEFAULT_WORK, is_good=False)
             note_presence(env.state, job.worker, is_present=False)
+            note_absence(env, job.worker, WorkerCondition.SILENT)
         # Last, because a retired worker then leaves.
         change_duties(env, job.worker, jobs=-1)
     if job.nonce >= REASSIGNMENTS_MAX or job.is_standing:
@@ -84,9 +89,17 @@ def _assign(env: Environment, waiting: Sequence[Due]) -> bool:
 
     If it returns True, nobody needs to try again until there is a new job or a new free place.
     """
-    free, assigned = _free_places(env) if waiting else {}, 0
+    if not waiting:
+        return True
+    conditions = {address: it.condition for address, it in find_absent(env.state).items()}
+    running = [
+        worker
+        for worker in registered_workers(env.state)
+        if conditions.get(worker.address) is not WorkerCondition.STOPPED
+    ]
+    free, assigned = _free_places(running), 0
     trainers = _trainers(env, free.get(JobKind.TRAIN, ()))
-    fitting = FittingWorkers(registered_workers(env.state) if JobKind.BATCH in free else ())
+    fitting = FittingWorkers(running if JobKind.BATCH in free else (), conditions)
     covered: dict[JobKind, int] = {}
     for due in waiting:
         # Reading many large jobs takes long. So stop when no worker is free.
@@ -108,6 +121,9 @@ def _assign(env: Environment, waiting: Sequence[Due]) -> bool:
             candidates, covered[kind] = _covering(env, free.get(kind, ()), value)
         if not candidates:
             continue
+        # A submitter can make a worker miss a part. That must not steer jobs that earn Pash.
+        heard = [it for it in candidates if conditions.get(it) is not WorkerCondition.SILENT]
+        candidates = heard or candidates
         # After a missed deadline, prefer another worker.
         others = [address for address in candidates if address != job.worker]
         worker = _draw_worker(env, job, others or candidates)
@@ -180,9 +196,9 @@ def hand_over(env: Environment, job: ComputeJob, address: Address) -> None:
     env.events.append(JobAssigned(job.id, job.nonce, address, deadline))
 
 
-def _free_places(env: Environment) -> FreePlaces:
+def _free_places(workers: Iterable[Worker]) -> FreePlaces:
     free: FreePlaces = {}
-    for worker in registered_workers(env.state):
+    for worker in workers:
         if worker.has_room:
             left = worker.capacity - worker.held - worker.audits
             for kind in worker.kinds:

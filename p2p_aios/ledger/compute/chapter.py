@@ -18,20 +18,31 @@ from p2p_aios.ledger.compute.assignment import advance_jobs
 from p2p_aios.ledger.compute.audits import AUDIT_INDEX, AUDITS, AuditIndex, advance_audits
 from p2p_aios.ledger.compute.blobs import PART_KEEPER, list_part_uploaders
 from p2p_aios.ledger.compute.jobs import (
+    cancel_job,
+    check_cancel,
     check_order,
     check_receipt,
     escrow_of,
     submit_job,
     submit_receipt,
 )
+from p2p_aios.ledger.compute.presence import (
+    begin_absences,
+    check_reporter,
+    forget_misses,
+    report_worker,
+)
 from p2p_aios.ledger.compute.queries import QUERIES, get_offers
 from p2p_aios.ledger.compute.records import (
+    ABSENCES,
     JOB_INDEX,
     JOBS,
     MISSED_BEFORE,
     STANDING_TURN,
     WORKER_INDEX,
+    WORKER_MODELS,
     WORKERS,
+    AbsentWorkers,
     ComputeParameters,
     JobIndex,
     JobStatus,
@@ -58,12 +69,15 @@ from p2p_aios.types.audit import (
     WorkerStruck,
 )
 from p2p_aios.types.compute import (
+    CancelJob,
     JobAssigned,
     JobDelivered,
+    JobKind,
     JobRefunded,
     JobSettled,
     JobSubmitted,
     RegisterWorker,
+    ReportWorker,
     RetireWorker,
     SubmitJob,
     SubmitReceipt,
@@ -75,12 +89,19 @@ from p2p_aios.units import Address
 
 HOLD_BYTES: Final = 100
 """Bytes in the fee for each block of a job's window. A job can occupy a worker for this time."""
+PART_HOLD_BYTES: Final = 10
+"""The same for a part of a batch, since version 4. Its window is many times as long as its work."""
 
 
 def _first_records(state: State) -> None:
     state.put(WORKER_INDEX, b"", WorkerIndex(()))
     state.put(JOB_INDEX, b"", JobIndex((), ()))
     state.put(AUDIT_INDEX, b"", AuditIndex((), ()))
+
+
+def _first_records_4(state: State) -> None:
+    _first_records(state)
+    state.put(ABSENCES, b"", AbsentWorkers())
 
 
 def _begin_block(env: Environment) -> None:
@@ -93,6 +114,12 @@ def _stored_bytes(params: Params, job: SubmitJob) -> int:
     """The payment of a job is returned if no worker delivers a result. So the fee pays for the time
     in which the job can occupy a worker."""
     return min(job.window_blocks, params.window_blocks_max) * HOLD_BYTES
+
+
+def _stored_bytes_4(params: Params, job: SubmitJob) -> int:
+    if job.kind is not JobKind.BATCH:
+        return _stored_bytes(params, job)
+    return min(job.window_blocks, params.window_blocks_max) * PART_HOLD_BYTES
 
 
 def _bond_to_add(here: Situation, sender: Address, offer: RegisterWorker) -> int:
@@ -200,3 +227,33 @@ COMPUTE_3: Final = replace(
     uploaders=list_part_uploaders,
 )
 """Batches. The rules are shared, because the schema keeps BATCH out of older versions."""
+COMPUTE_4: Final = replace(
+    COMPUTE_3,
+    version=4,
+    schema=4,
+    rules=(
+        *(
+            replace(rule, stores=_stored_bytes_4) if rule.action is SubmitJob else rule
+            for rule in COMPUTE_3.rules
+        ),
+        Rule(
+            CancelJob,
+            cancel_job,
+            check=on_state(check_cancel),
+            weight=weights.always(2 * weights.INDEX),
+            senders=("researcher",),
+        ),
+        Rule(
+            ReportWorker,
+            report_worker,
+            check=on_state(check_reporter),
+            weight=weights.always(2 * weights.INDEX),
+            senders=("site",),
+        ),
+    ),
+    tables=(*COMPUTE_3.tables, ABSENCES, WORKER_MODELS),
+    first_records=_first_records_4,
+    upgrade=begin_absences,
+    end_epoch=forget_misses,
+)
+"""Cancelling, absent workers, the names of their models, and lower fees for parts."""

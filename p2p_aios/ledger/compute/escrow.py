@@ -3,7 +3,7 @@
 from dataclasses import replace
 from typing import Final
 
-from p2p_aios.ledger.compute.records import JOB_INDEX, JOBS, ComputeJob, JobStatus
+from p2p_aios.ledger.compute.records import JOB_CANCELLED, JOB_INDEX, JOBS, ComputeJob, JobStatus
 from p2p_aios.ledger.compute.workers import hire
 from p2p_aios.ledger.environment import Environment
 from p2p_aios.ledger.money.accounts import credit
@@ -28,7 +28,10 @@ def await_worker(state: State, job: ComputeJob) -> None:
 
 
 def queue_again(env: Environment, job: ComputeJob) -> None:
-    """Let a job wait for its next worker."""
+    """Let a job wait for its next worker, unless it is cancelled."""
+    if job.code == JOB_CANCELLED:
+        refund_job(env, job, JOB_CANCELLED)
+        return
     until = Height(env.context.height + WAIT_BLOCKS_MAX)
     again = replace(job, status=JobStatus.QUEUED, nonce=job.nonce + 1, deadline=until)
     await_worker(env.state, again)

@@ -20,10 +20,11 @@ from p2p_aios.units import Address
 class FittingWorkers:
     """The workers that accept batches, during the assignments of one block."""
 
-    def __init__(self, workers: Iterable[Worker]) -> None:
+    def __init__(self, workers: Iterable[Worker], absent: Iterable[Address] = ()) -> None:
         self._workers = [worker for worker in workers if JobKind.BATCH in worker.kinds]
         self._bits = {worker.address: 1 << at for at, worker in enumerate(self._workers)}
         self._free = self._mask(worker.address for worker in self._workers if worker.has_room)
+        self._absent = self._mask(absent)
         self._held = {worker.address: worker.held for worker in self._workers}
         accepted = [worker.batches or NO_BASES for worker in self._workers]
         self._named: dict[bytes | str, int] = defaultdict(int)
@@ -47,6 +48,7 @@ class FittingWorkers:
         fitting = self._accepting(part.model.base) & self._covering(job.escrow)
         fitting &= ~self._mask((*part.avoided, *job.struck))
         # A worker that is off always has room. So the part rather waits for a busy one.
+        fitting = fitting & ~self._absent or fitting
         preferred = fitting & ~self._mask(job.missed) or fitting
         free = [worker.address for worker in self._members(preferred & self._free)]
         fewest = min((self._held[address] for address in free), default=0)

@@ -14,7 +14,15 @@ from p2p_aios.errors import Invalid
 from p2p_aios.ledger.compute.audits import AUDIT_INDEX, FRESH_MAX, await_audit
 from p2p_aios.ledger.compute.escrow import WAIT_BLOCKS_MAX, await_worker, close_job, refund_job
 from p2p_aios.ledger.compute.parts import check_part, release_worker, take_back_part
-from p2p_aios.ledger.compute.records import JOB_INDEX, JOBS, JOBS_OPEN_MAX, ComputeJob, JobStatus
+from p2p_aios.ledger.compute.presence import note_delivery
+from p2p_aios.ledger.compute.records import (
+    JOB_CANCELLED,
+    JOB_INDEX,
+    JOBS,
+    JOBS_OPEN_MAX,
+    ComputeJob,
+    JobStatus,
+)
 from p2p_aios.ledger.compute.workers import change_duties, note_presence
 from p2p_aios.ledger.environment import Environment
 from p2p_aios.ledger.money.accounts import credit, debit
@@ -25,6 +33,7 @@ from p2p_aios.ledger.scores.scoring import credit_work, judge_work
 from p2p_aios.ledger.state import State
 from p2p_aios.params import Params
 from p2p_aios.types.compute import (
+    CancelJob,
     JobDelivered,
     JobKind,
     JobReceipt,
@@ -116,6 +125,31 @@ def _make_room(env: Environment, payment: Amount) -> None:
     refund_job(env, job, "job_displaced")
 
 
+def check_cancel(state: State, sender: Address, action: CancelJob) -> ComputeJob:
+    """Raises Invalid: `unknown_job`, `not_submitter`, `job_closed`."""
+    job = state.get(JOBS, action.job)
+    if job is None:
+        raise Invalid("unknown_job", "the job does not exist at this height")
+    if job.submitter != sender or job.is_standing:
+        raise Invalid("not_submitter", "only the account that has ordered a job can cancel it")
+    if not job.status.is_open or job.code == JOB_CANCELLED:
+        raise Invalid("job_closed", "the job is already settled, refunded or cancelled")
+    return job
+
+
+def cancel_job(env: Environment, sender: Address, action: CancelJob) -> None:
+    """Refund a waiting job. Raises as `check_cancel`.
+
+    A worker keeps its job and its deadline. Its receipt names the output before it is in a block,
+    so the submitter could otherwise fetch the result, and then cancel.
+    """
+    job = check_cancel(env.state, sender, action)
+    if job.status is JobStatus.QUEUED:
+        refund_job(env, job, JOB_CANCELLED)
+    else:
+        env.state.put(JOBS, job.id, replace(job, code=JOB_CANCELLED))
+
+
 def check_receipt(job: ComputeJob | None, sender: Address, receipt: JobReceipt) -> ComputeJob:
     """Check a receipt, and return its job.
 
@@ -143,6 +177,7 @@ def submit_receipt(env: Environment, sender: Address, action: SubmitReceipt) -> 
     """Pay the worker, or let its part wait for the audit. Raises Invalid as `check_receipt`."""
     state, receipt = env.state, action.receipt
     job = check_receipt(state.get(JOBS, receipt.job), sender, receipt)
+    note_delivery(env, sender, job)
     if job.is_part:
         _deliver(env, job, sender, receipt)
         return
@@ -154,7 +189,7 @@ def submit_receipt(env: Environment, sender: Address, action: SubmitReceipt) -> 
     elif surcharge:
         credit_work(env, sender, Kind.COMPUTE, surcharge)
         _judge_missed(env, job, sender)
-    settled = replace(job, status=JobStatus.SETTLED, receipt=receipt)
+    settled = replace(job, status=JobStatus.SETTLED, receipt=receipt, code=None)
     close_job(state, settled)
     # Before the worker can leave with its bond.
     await_audit(state, settled)

@@ -10,16 +10,20 @@ from p2p_aios.lazy_dataclass import dataclass
 from p2p_aios.ledger.compute.audits import cover_of, undecided_jobs
 from p2p_aios.ledger.compute.fitting import FittingWorkers
 from p2p_aios.ledger.compute.records import (
+    ABSENCES,
     JOB_INDEX,
     JOBS,
     REASSIGNMENTS_MAX,
     STRUCK_MAX,
     WORKER_INDEX,
+    WORKER_MODELS,
     WORKERS,
     WORKERS_MAX,
+    AbsentWorkers,
     ComputeJob,
     JobStatus,
     Worker,
+    WorkerModels,
 )
 from p2p_aios.ledger.compute.workers import registered_workers
 from p2p_aios.ledger.learning.bases import list_bases
@@ -27,7 +31,15 @@ from p2p_aios.ledger.query import NoParameters, page, query
 from p2p_aios.ledger.state import State
 from p2p_aios.params import Params
 from p2p_aios.types.committee import is_quorum
-from p2p_aios.types.compute import JobId, JobKind, JobReceipt, SubmitJob, Submitters
+from p2p_aios.types.compute import (
+    JobId,
+    JobKind,
+    JobReceipt,
+    NamedBases,
+    SubmitJob,
+    Submitters,
+    WorkerCondition,
+)
 from p2p_aios.types.event import Code
 from p2p_aios.types.pretrained import AcceptedBases, PretrainedBase
 from p2p_aios.types.protection import Protection
@@ -61,6 +73,12 @@ class WorkerView:
     """The pretrained models that it fine-tunes."""
     batches: Annotated[AcceptedBases | None, Since(3)] = None
     """The pretrained models with which it runs batches."""
+    condition: Annotated[WorkerCondition, Since(4)] = WorkerCondition.READY
+    """Whether it is there. Parts of batches avoid a worker that is not ready."""
+    absent_since: Annotated[Height | None, Since(4)] = None
+    """The height at which its condition began. Null if it is ready, or the chain does not say."""
+    models: Annotated[NamedBases, Since(4)] = ()
+    """Names for the ids in `bases` and `batches`, as the worker says."""
 
 
 Workers = Annotated[tuple[WorkerView, ...], Size(0, LISTING_MAX)]
@@ -79,8 +97,8 @@ class JobView:
     """Last height at which the receipt can be included."""
     receipt: JobReceipt | None
     code: Code | None
-    """Why it was refunded: `no_worker`, `deadline_missed`, `job_displaced`. `not_audited` for a
-    part of a batch that was paid without a verdict."""
+    """Why it was refunded: `no_worker`, `deadline_missed`, `job_displaced`, or `job_cancelled`,
+    which an open job can have too. `not_audited` for a part that was paid without a verdict."""
     missed: Annotated[tuple[Address, ...], Size(0, REASSIGNMENTS_MAX), Since(3)] = ()
     """Workers that had it before and did not deliver."""
     struck: Annotated[tuple[Address, ...], Size(0, STRUCK_MAX), Since(3)] = ()
@@ -128,6 +146,8 @@ class BatchOffer:
     """The highest payment for a part that its bond covers."""
     missed: Natural
     """How many jobs of the chain in a row it has not delivered."""
+    condition: Annotated[WorkerCondition, Since(4)] = WorkerCondition.READY
+    """Whether it is there. Parts of batches avoid a worker that is not ready."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -145,7 +165,9 @@ def no_job(asked: GetJob) -> Invalid:
 def list_workers(state: State, _: Params, asked: ListWorkers) -> tuple[WorkerView, ...]:
     """Registered contributors, by address."""
     addresses = [place.address for place in state.require(WORKER_INDEX).places]
-    return tuple(view_worker(state.require(WORKERS, each)) for each in page(addresses, asked))
+    workers = [state.require(WORKERS, address) for address in page(addresses, asked)]
+    absences = state.get(ABSENCES)
+    return tuple(view_worker(worker, absences, _read_models(state, worker)) for worker in workers)
 
 
 @query("job.get", GetJob, JobView, absent=no_job)
@@ -168,6 +190,7 @@ def get_offers(state: State, params: Params, asked: GetOffers) -> BatchOffers:
     """The workers that run batches with a model, and whether validators audit them."""
     base, members = asked.base, list_bases.project(state, params, NoParameters()) or ()
     weight = sum(member.weight for member in members if base is None or member.bases.covers(base))
+    absences = state.get(ABSENCES)
     offers = tuple(
         BatchOffer(
             worker.address,
@@ -177,13 +200,33 @@ def get_offers(state: State, params: Params, asked: GetOffers) -> BatchOffers:
             worker.speed,
             Amount(cover_of(worker)),
             worker.missed,
+            _find_condition(worker, absences)[0],
         )
         for worker in FittingWorkers(registered_workers(state)).accepting(base)
     )
     return BatchOffers(offers, is_quorum(weight, sum(member.weight for member in members)))
 
 
-def view_worker(worker: Worker) -> WorkerView:
+def _read_models(state: State, worker: Worker) -> WorkerModels | None:
+    return state.get(WORKER_MODELS, worker.address) if worker.bases or worker.batches else None
+
+
+def _find_condition(
+    worker: Worker, absences: AbsentWorkers | None
+) -> tuple[WorkerCondition, Height | None]:
+    """And since when. Before version 4, only standing work tells."""
+    if absences is None:
+        return WorkerCondition.SILENT if worker.missed else WorkerCondition.READY, None
+    for absent in absences.workers:
+        if absent.address == worker.address:
+            return absent.condition, absent.since
+    return WorkerCondition.READY, None
+
+
+def view_worker(
+    worker: Worker, absences: AbsentWorkers | None = None, named: WorkerModels | None = None
+) -> WorkerView:
+    condition, since = _find_condition(worker, absences)
     return WorkerView(
         address=worker.address,
         home=worker.home,
@@ -198,6 +241,9 @@ def view_worker(worker: Worker) -> WorkerView:
         protection=worker.protection,
         bases=worker.bases,
         batches=worker.batches,
+        condition=condition,
+        absent_since=since,
+        models=() if named is None else named.models,
     )
 
 

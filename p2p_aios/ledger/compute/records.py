@@ -10,7 +10,16 @@ from p2p_aios.ledger.marks import Marks
 from p2p_aios.ledger.rotation import LastTurn
 from p2p_aios.ledger.schedule import Due, without_due
 from p2p_aios.ledger.table import Count, table
-from p2p_aios.types.compute import JobId, JobKind, JobReceipt, Speed, SubmitJob, Submitters
+from p2p_aios.types.compute import (
+    JobId,
+    JobKind,
+    JobReceipt,
+    NamedBases,
+    Speed,
+    SubmitJob,
+    Submitters,
+    WorkerCondition,
+)
 from p2p_aios.types.event import Code
 from p2p_aios.types.pretrained import AcceptedBases
 from p2p_aios.types.protection import Protection
@@ -26,6 +35,8 @@ STRUCK_MAX: Final = 8
 """A part of a batch is refunded when so many of its workers were struck."""
 MISSED_MAX: Final = 16
 """So many missed standing jobs lower the chance of a worker."""
+JOB_CANCELLED: Final = "job_cancelled"
+"""The code of a job that its submitter has cancelled, also while a worker may still deliver it."""
 OfferedKinds = Annotated[tuple[JobKind, ...], Size(0, 8)]
 
 
@@ -93,6 +104,24 @@ class WorkerIndex:
     """All workers that are not retired, ascending by address."""
 
 
+@dataclass(frozen=True, slots=True)
+class AbsentWorker:
+    address: Address
+    condition: WorkerCondition
+    since: Height
+
+
+@dataclass(frozen=True, slots=True)
+class AbsentWorkers:
+    workers: Annotated[tuple[AbsentWorker, ...], Size(0, WORKERS_MAX)] = ()
+    """The active workers that are not READY."""
+
+
+@dataclass(frozen=True, slots=True)
+class WorkerModels:
+    models: NamedBases
+
+
 @members_since(3, DELIVERED="ASSIGNED")
 class JobStatus(IntEnum):
     QUEUED = 1
@@ -128,7 +157,7 @@ class ComputeJob:
     receipt: JobReceipt | None
     """Set when the job is delivered or settled."""
     code: Code | None
-    """Why it was refunded, or `not_audited` for a settled part."""
+    """Why it was refunded, `not_audited` for a settled part, or `JOB_CANCELLED`."""
     missed: Annotated[tuple[Address, ...], Size(0, REASSIGNMENTS_MAX)] = ()
     """Workers that had it before and did not deliver."""
     struck: Annotated[tuple[Address, ...], Size(0, STRUCK_MAX), Since(3)] = ()
@@ -189,3 +218,7 @@ MISSED_BEFORE: Final = table(b"\x35", Marks)
 """`Worker.missed` of those who have left, by address."""
 STANDING_TURN: Final = table(b"\x2d", LastTurn)
 JOB_INDEX: Final = table(b"\x09", JobIndex, remembered=4)
+ABSENCES: Final = table(b"\x38", AbsentWorkers, remembered=4)
+"""Since version 4. It is no part of `Worker`, so that programs of 0.13.0 can still read that."""
+WORKER_MODELS: Final = table(b"\x39", WorkerModels)
+"""By address, for the active workers that have named any."""

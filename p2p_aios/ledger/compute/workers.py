@@ -10,13 +10,17 @@ from dataclasses import replace
 
 from p2p_aios.errors import Invalid, Trait
 from p2p_aios.ledger.compute.records import (
+    ABSENCES,
     MISSED_BEFORE,
     WORKER_INDEX,
+    WORKER_MODELS,
     WORKERS,
     WORKERS_MAX,
+    AbsentWorkers,
     Place,
     Worker,
     WorkerIndex,
+    WorkerModels,
 )
 from p2p_aios.ledger.environment import Environment
 from p2p_aios.ledger.marks import keep_marks, take_marks
@@ -27,6 +31,7 @@ from p2p_aios.ledger.state import State
 from p2p_aios.params import Params
 from p2p_aios.types.compute import (
     JobKind,
+    NamedBases,
     RegisterWorker,
     RetireWorker,
     WorkerLeft,
@@ -110,6 +115,8 @@ def register_worker(env: Environment, sender: Address, action: RegisterWorker) -
         parts=() if known is None else known.parts,
     )
     state.put(WORKERS, sender, worker)
+    _name_models(state, sender, action.models)
+    end_absence(state, sender)
     hire(state)
     _index(env, action, sender)
     env.events.append(WorkerRegistered(sender, action.home, action.bond, Amount(held)))
@@ -155,6 +162,15 @@ def note_presence(state: State, address: Address, *, is_present: bool) -> None:
         state.put(WORKERS, address, replace(worker, missed=missed))
 
 
+def end_absence(state: State, address: Address) -> None:
+    """The worker is back, or has lost its place."""
+    absences = state.get(ABSENCES) or AbsentWorkers()
+    others = [absent for absent in absences.workers if absent.address != address]
+    if len(others) < len(absences.workers):
+        state.put(ABSENCES, b"", AbsentWorkers(tuple(others)))
+        hire(state)
+
+
 def strike_worker(env: Environment, address: Address) -> Amount:
     """Move the worker's bond to the reserve, and take its place. Returns the bond.
 
@@ -169,6 +185,11 @@ def strike_worker(env: Environment, address: Address) -> Amount:
     return worker.bond
 
 
+def _name_models(state: State, address: Address, models: NamedBases) -> None:
+    if models or state.get(WORKER_MODELS, address) is not None:
+        state.put(WORKER_MODELS, address, WorkerModels(models) if models else None)
+
+
 def _keeps_cover(known: Worker, offer: RegisterWorker) -> bool:
     """Whether neither the bond nor its part for each job becomes smaller."""
     part = offer.bond * known.capacity >= known.bond * offer.capacity
@@ -179,6 +200,10 @@ def _withdraw(env: Environment, worker: Worker) -> None:
     index = env.state.require(WORKER_INDEX)
     left = tuple(place for place in index.places if place.address != worker.address)
     env.state.put(WORKER_INDEX, b"", WorkerIndex(left))
+    _name_models(env.state, worker.address, ())
+    end_absence(env.state, worker.address)
+    if env.state.get(ABSENCES) is not None:
+        hire(env.state)  # A part may have waited for this worker.
     env.events.append(WorkerRetired(worker.address))
     _keep(env, replace(worker, kinds=()))
 

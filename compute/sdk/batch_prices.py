@@ -1,0 +1,103 @@
+"""What a part of a batch pays, and which fees it causes."""
+
+from collections.abc import Callable
+from dataclasses import dataclass
+from typing import Final
+
+from compute.sdk.batch_journal import PartEntry
+from p2p_aios.codec import schema
+from p2p_aios.errors import Invalid
+from p2p_aios.ledger.activation.queries import list_chapters
+from p2p_aios.ledger.chapters import RULEBOOK
+from p2p_aios.ledger.query import NoParameters
+from p2p_aios.ledger.signing import UNWRITTEN_BYTES
+from p2p_aios.params import Params
+from p2p_aios.sdk.client import Client
+from p2p_aios.types.action import Action
+from p2p_aios.types.activation import Edition
+from p2p_aios.types.batches import PART_ROWS_MAX
+from p2p_aios.types.compute import SubmitJob
+from p2p_aios.units import AIOS, Amount, format_amount
+
+PRICE_PER_S: Final = AIOS // 100
+PAYMENT_MIN: Final = AIOS // 100
+PAY_PER_FEE: Final = 10
+"""By default a part pays for its work, and so many times the fees of its order and its receipt."""
+_ENVELOPE_BYTES: Final = 200
+"""More than a transaction has beside its action."""
+OnOrder = Callable[[Amount, Amount], None]
+"""Gets the payment and the highest fee of a transaction, before that is stored or sent. It refuses
+by raising Invalid."""
+
+
+@dataclass(frozen=True, slots=True)
+class BatchTerms:
+    """What is None follows from the estimated work."""
+
+    price: Amount | None = None
+    """For 1,000 rows."""
+    part_rows: int | None = None
+    window_blocks: int | None = None
+
+    def check(self, params: Params) -> None:
+        """Raises Invalid(`arguments_malformed`)."""
+        for name, value, least, most in (
+            ("--part-rows", self.part_rows, 1, PART_ROWS_MAX),
+            ("--window", self.window_blocks, params.reveal_blocks_min, params.window_blocks_max),
+        ):
+            if value is not None and not least <= value <= most:
+                raise Invalid("arguments_malformed", f"{name} must be from {least} to {most}")
+
+    def payment(self, part: PartEntry) -> Amount:
+        """Without a `price`, this is only for the work: `JobTariff.usual_payment` adds to it."""
+        if self.price is None:
+            return Amount(max(PAYMENT_MIN, PRICE_PER_S * part.work_ms // 1000))
+        return Amount(-(-self.price * part.rows // 1000))
+
+
+@dataclass(frozen=True, slots=True)
+class JobTariff:
+    """The fees of jobs under the rules that a chain follows."""
+
+    params: Params
+    editions: tuple[Edition, ...]
+
+    @property
+    def version(self) -> int:
+        """Of the chapter `compute`."""
+        return next(edition.version for edition in self.editions if edition.chapter == "compute")
+
+    @property
+    def receipt_fee(self) -> Amount:
+        """What a worker pays to deliver."""
+        return Amount(RULEBOOK.fee_min(self.params, UNWRITTEN_BYTES))
+
+    def fee(self, action: Action) -> Amount:
+        """A close upper bound."""
+        size = len(schema.encode(action)) + _ENVELOPE_BYTES
+        return Amount(RULEBOOK.fee_min(self.params, size, action, self.editions))
+
+    def usual_payment(self, order: SubmitJob, cover: Amount) -> Amount:
+        """For an order that pays only for its work. cover: the most that a worker's bond allows."""
+        wanted = order.payment + PAY_PER_FEE * (self.fee(order) + self.receipt_fee)
+        return Amount(max(order.payment, min(wanted, cover)))
+
+    def describe_loss(self, payment: Amount) -> str:
+        """Empty if the worker gains."""
+        if payment > self.receipt_fee:
+            return ""
+        return (
+            f"a worker gains nothing: it gets {format_amount(payment)} AIOS, and pays a fee of "
+            f"{format_amount(self.receipt_fee)} to deliver"
+        )
+
+
+def approve_all(_payment: Amount, _fee: Amount) -> None:
+    pass
+
+
+async def read_tariff(client: Client) -> JobTariff:
+    _, genesis = await client.chain()
+    chapters = await client.read(list_chapters, NoParameters())
+    editions = tuple(dated.edition for dated in chapters.active)
+    return JobTariff(RULEBOOK.current_params(genesis.params, editions), editions)

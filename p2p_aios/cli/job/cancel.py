@@ -1,0 +1,55 @@
+"""`aios job cancel`: ends a batch or a single job."""
+
+import re
+from dataclasses import asdict, replace
+from typing import TYPE_CHECKING, Annotated
+
+import typer
+
+from p2p_aios.cli.shell.arguments import KeyOption, PassphraseOption, checked, parse_id, unlock
+from p2p_aios.cli.shell.display import emit_fields
+from p2p_aios.cli.shell.session import ask
+from p2p_aios.cli.shell.signing import show_amount
+from p2p_aios.system.terminal import warn
+from p2p_aios.units import Hash, format_amount
+
+if TYPE_CHECKING:
+    from compute.sdk.batch_cancelling import Cancellation
+    from p2p_aios.sdk.client import Client
+
+
+def cancel(
+    job: Annotated[
+        str, typer.Argument(metavar="JOB", help="The --out of `aios job run`, or the id of a job.")
+    ],
+    timeout_s: Annotated[
+        float, typer.Option("--timeout", min=0, help="Seconds to wait for what workers hold.")
+    ] = 600,
+    key: KeyOption = "default",
+    passphrase_file: PassphraseOption = None,
+) -> None:
+    """End a batch or a single job, and get back what is not yet earned.
+
+    A running `aios job run` stops. What a worker already holds is paid if it is delivered in time.
+
+    \b
+    aios job cancel vectors.parquet
+    aios job cancel 3f9c...
+    """
+    from compute.sdk.batch_cancelling import cancel_batch, cancel_job
+
+    signer = unlock(key, passphrase_file)
+
+    async def end(client: "Client", wait_s: float) -> "Cancellation":
+        if re.fullmatch("(0x)?[0-9a-fA-F]{64}", job):
+            return await cancel_job(client, signer, Hash(checked(parse_id)(job)), wait_s)
+        return await cancel_batch(client, signer, job, wait_s)
+
+    ended = ask(lambda client: end(client, 0))
+    if ended.locked and timeout_s:
+        warn(f"Waiting for work of {format_amount(ended.locked)} AIOS that is under way.")
+        later = ask(lambda client: end(client, timeout_s))
+        ended = replace(later, fees=max(ended.fees, later.fees))
+    emit_fields({name: show_amount(amount) for name, amount in asdict(ended).items()})
+    if ended.locked:
+        warn("What is locked is paid if it is delivered in time, and else comes back by itself.")

@@ -1,0 +1,113 @@
+"""What the default orders of a batch cost on the real ledger, and whom they avoid."""
+
+import json
+from contextlib import contextmanager
+from dataclasses import replace
+from functools import partial
+from io import BytesIO
+
+import pytest
+
+from compute.batch.models import ChosenModel
+from compute.contributor.offering import BATCH_CAPACITY
+from compute.sdk.batch_journal import open_part_journal
+from compute.sdk.batch_orders import PartOrders
+from compute.sdk.batch_prices import BatchTerms, JobTariff
+from compute.sdk.batch_rows import RowSpool
+from p2p_aios.cli.job.order import JobTerms
+from p2p_aios.ledger.chapters import FIRST_EDITIONS, RULEBOOK
+from p2p_aios.ledger.compute.audits import AUDITS
+from p2p_aios.ledger.compute.parts import part_of
+from p2p_aios.ledger.compute.queries import GetOffers, get_offers
+from p2p_aios.ledger.signing import choose_terms, sign_action
+from p2p_aios.ledger.state import State
+from p2p_aios.params import MAINNET
+from p2p_aios.types.batches import BatchModel, BatchTask
+from p2p_aios.types.compute import JobKind, SubmitJob, WorkerCondition
+from p2p_aios.types.pretrained import AcceptedBases, EmbeddingRule, Pooling
+from p2p_aios.types.transaction import SALT_MAX
+from p2p_aios.units import ZERO_HASH, parse_amount
+from tests.ledger.compute.test_batch_parts import BASE, RIGHT, ROWS, SECOND, batch_offer
+from tests.ledger.compute.test_jobs import job_of, receipt_for
+from tests.ledger.world import ALICE, PARAMS, WORKERS, World
+
+ENCODER = replace(BASE, parameters=22_700_000)
+MODEL = BatchModel(BatchTask.EMBED, ENCODER, embedding=EmbeddingRule(Pooling.MEAN, 256, True))
+PRICED = ("fee_base", "fee_per_byte", "window_blocks_max", "block_interval_ms", "worker_bond_min")
+REAL = replace(PARAMS, **{name: getattr(MAINNET, name) for name in PRICED})
+
+
+@contextmanager
+def planned(folder, version, rows, terms, capacity=BATCH_CAPACITY):
+    """A chain with one worker of the default bond, the batch's orders, and the offers."""
+    editions = tuple(
+        replace(e, version=version) if e.chapter == "compute" else e for e in FIRST_EDITIONS
+    )
+    world, offer = World(REAL, chapters=editions), batch_offer(capacity, AcceptedBases((BASE.id,)))
+    world.do((WORKERS[0], replace(offer, bond=REAL.worker_bond_min)))
+    chosen = ChosenModel(MODEL, (), ENCODER, "encoder", 384)
+    spool = RowSpool(BytesIO(), chosen)
+    for _ in range(rows):
+        spool.add(json.dumps({"text": "word " * 11}).encode())
+    with open_part_journal(folder / "parts") as journal:
+        journal.begin(ZERO_HASH, spool.divide(1, terms.part_rows))
+        orders = PartOrders(None, JobTariff(REAL, editions), chosen, spool, journal, terms, print)
+        yield world, orders, get_offers.answer(world.state, REAL, GetOffers(ENCODER)).workers
+
+
+def settle(world, tariff, order):
+    """With the fees that client and worker choose. Returns the cost, and the worker's gain."""
+    before = [world.balance(key.address) for key in (ALICE, WORKERS[0])]
+    least = partial(RULEBOOK.fee_min, editions=tariff.editions)
+    signed = sign_action(
+        ALICE, world.chain_id, REAL, order, nonce=0, expires=9, salt=SALT_MAX - 1, tariff=least
+    )
+    assert 0.98 * tariff.fee(order) < signed.body.fee <= tariff.fee(order)
+    world.block(signed)
+    world.block()
+    fee = choose_terms(world.chain_id, REAL, 0, 0).fee
+    world.block(world.transaction(WORKERS[0], receipt_for(job_of(world, signed.id)), fee=fee))
+    world.block()
+    world.say(State(world.state).require(AUDITS, signed.id).report(RIGHT), 0, 1, 2)
+    return before[0] - world.balance(ALICE.address), world.balance(WORKERS[0].address) - before[1]
+
+
+@pytest.mark.parametrize("version", [3, 4])
+@pytest.mark.parametrize(
+    ("rows", "part_rows", "window"),
+    [(1, None, None), (1000, None, None), (1000, 50, 600), (1000, 1, 1200), (1000, None, 1200)],
+)
+async def test_all_fees_are_at_most_a_tenth_of_the_pay(tmp_path, version, rows, part_rows, window):
+    terms = BatchTerms(None, part_rows, window)
+    with planned(tmp_path, version, rows, terms) as (world, orders, offers):
+        order = orders.write_order(0, ROWS, offers)
+    cost, gain = settle(world, orders.tariff, order)
+    assert 0 < cost - gain <= order.payment // 10
+
+
+async def test_the_default_pay_stays_within_a_thin_bond(tmp_path):
+    with planned(tmp_path, 4, 1000, BatchTerms(), capacity=64) as (world, orders, offers):
+        assert settle(world, orders.tariff, orders.write_order(0, ROWS, offers))[1] > 0
+
+
+@pytest.mark.parametrize(("price", "is_loss"), [("5", True), ("5.2", False)])
+async def test_the_warning_comes_where_the_worker_loses(tmp_path, price, is_loss):
+    with planned(tmp_path, 4, 1, BatchTerms(parse_amount(price))) as (world, orders, offers):
+        order = orders.write_order(0, ROWS, offers)
+    assert (settle(world, orders.tariff, order)[1] < 0) is is_loss
+    assert bool(orders.tariff.describe_loss(order.payment)) is is_loss
+
+
+def test_a_single_job_pays_much_more_than_its_fees():
+    terms, tariff = JobTerms(), JobTariff(MAINNET, FIRST_EDITIONS)
+    payment = parse_amount(terms.payment)
+    largest = SubmitJob(JobKind.AGGREGATE, (ROWS,) * 64, bytes(4096), payment, terms.window_blocks)
+    assert tariff.fee(largest) + tariff.receipt_fee < payment // 30
+
+
+@pytest.mark.parametrize(("version", "avoided"), [(3, (SECOND,)), (4, ())])
+async def test_an_order_avoids_the_silent_where_the_chain_does_not(tmp_path, version, avoided):
+    with planned(tmp_path, version, 1, BatchTerms()) as (_, orders, (ready,)):
+        silent = replace(ready, address=SECOND, condition=WorkerCondition.SILENT)
+        assert part_of(orders.write_order(0, ROWS, [ready, silent])).avoided == avoided
+        assert part_of(orders.write_order(0, ROWS, [silent])).avoided == ()
