@@ -11,7 +11,7 @@ from typing import Final
 import ray
 from ray.job_config import JobConfig
 
-from compute.cluster.environment import NAMESPACE
+from compute.cluster.environment import NAMESPACE, is_closed_start
 
 SOURCE: Final = Path(__file__).parents[2]
 """The folder with the packages of AIOS."""
@@ -36,7 +36,7 @@ def open_driver(address: str, node_ip: str | None, *, is_own_source: bool = Fals
     """
     ray.init(
         address=address,
-        _node_ip_address=node_ip,
+        _node_ip_address=None if is_closed_start() else node_ip,  # there, all have 127.0.0.1
         namespace=NAMESPACE,
         job_config=InstalledOnly(_py_driver_sys_path=[str(SOURCE)] if is_own_source else None),
         log_to_driver=False,

@@ -32,6 +32,8 @@ ROLE_LABEL: Final = "aios.io/role"
 """Ray label of the machines of the cluster's owner: `head`, or `owner` if it was attached."""
 LEAN_START: Final = "AIOS_RAY_LEAN"
 """Environment variable with which a testnet leaves out all of Ray that AIOS does not need."""
+CLOSED_START: Final = "AIOS_RAY_CLOSED"
+"""Environment variable with which all Ray processes of a testnet listen only on loopback."""
 ACTOR_PREFIX: Final = "contributor:"
 RAY_SETTINGS: Final = {
     "RAY_AUTH_MODE": "token",
@@ -41,6 +43,8 @@ RAY_SETTINGS: Final = {
     "RAY_DEFAULT_PYTHON_VERSION_MATCH_LEVEL": "minor",
     "RAY_USAGE_STATS_ENABLED": "0",
     "RAY_gcs_rpc_server_reconnect_timeout_s": "5",
+    # If the head is back within these 5 s, a raylet would else notice only after a minute.
+    "RAY_raylet_liveness_self_check_interval_ms": "3000",
     "RAY_enable_metrics_collection": "0",
     # Otherwise each driver makes Ray start an idle worker for each core.
     "RAY_prestart_worker_first_driver": "0",
@@ -69,6 +73,10 @@ def resource_of(contributor: str) -> str:
 
 def is_lean_start() -> bool:
     return os.environ.get(LEAN_START) == "1"
+
+
+def is_closed_start() -> bool:
+    return os.environ.get(CLOSED_START) == "1"
 
 
 def set_environment(variables: MutableMapping[str, str], token_file: Path | None) -> None:

@@ -14,6 +14,9 @@ Ray 2.60 has no options for this:
 The lean start is for a testnet, which has many raylets on one machine. It has `refusing_agent` in
 place of the agent for runtime environments, and starts its workers through `lean_ray`.
 
+Ray listens on all interfaces, unless its address is exactly 127.0.0.1. The closed start gives all
+raylets that address, and the head a `relay`. Drivers of AIOS 0.13 find no raylet there.
+
 This module replaces functions inside Ray. If a new version of Ray does not have them any more,
 `tests/compute/cluster/test_ray_start.py` fails.
 """
@@ -27,7 +30,7 @@ from pathlib import Path
 from typing import Any, Final
 
 from compute.cluster import lean_ray
-from compute.cluster.environment import is_lean_start
+from compute.cluster.environment import is_closed_start, is_lean_start
 
 if __name__ == "__main__":
     lean_ray.import_ray()
@@ -38,6 +41,7 @@ import ray._raylet
 from ray._private.utils import get_dashboard_dependency_error
 
 from compute.cluster.refusing_agent import start_refusing
+from compute.cluster.relay import LOCALHOST, start_relay
 
 NO_PORT: Final = -1
 """Ray's sign that a server does not run."""
@@ -71,6 +75,8 @@ def leave_out() -> None:
     node.Node.start_api_server = _start_wanted_dashboard
     # Ray starts the server if its dependencies are installed.
     scripts.get_ray_client_dependency_error = _miss_ray_client
+    if is_closed_start():
+        services.resolve_ip_for_localhost = lambda _host: LOCALHOST
 
 
 def _start_at_once(self: node.Node, *arguments: object, **options: object) -> None:
@@ -91,6 +97,8 @@ def _start_at_once(self: node.Node, *arguments: object, **options: object) -> No
     if is_lean_start():
         idle.append(ENVIRONMENT_AGENT)
         start_refusing(given.node_ip_address, given.runtime_env_agent_port)
+    if is_closed_start() and self.head:
+        start_relay(given.node_name, given.gcs_server_port)
     for name, port in ports.items():
         _RAYLET.persist_port(self.get_session_dir_path(), self._node_id, name, port)
     services.start_ray_process = partial(_start_process, idle=idle)

@@ -284,6 +284,7 @@ async def _cancel_on_signal(scope: trio.CancelScope) -> None:
 def _common_arguments(config: RayletConfig) -> list[str]:
     arguments = [
         f"--node-ip-address={config.node_ip}",
+        f"--node-name={config.node_ip}",
         f"--num-cpus={config.cpus}",
         f"--temp-dir={config.folder / RAY_SUBFOLDER}",
         "--disable-usage-stats",

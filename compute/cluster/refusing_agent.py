@@ -4,11 +4,11 @@ A raylet ends if that agent does not answer. With a refusal, only the task fails
 """
 
 from http.server import BaseHTTPRequestHandler
-from socketserver import ThreadingTCPServer
-from threading import Thread
 from typing import Final
 
 from ray.core.generated import runtime_env_agent_pb2 as messages
+
+from compute.cluster.relay import BackgroundServer
 
 REFUSAL: Final = (
     "the Ray cluster of a testnet runs no task with a runtime_env; "
@@ -34,12 +34,6 @@ class _RefusingHandler(BaseHTTPRequestHandler):
         self.wfile.write(reply.SerializeToString())
 
 
-class _RefusingServer(ThreadingTCPServer):
-    allow_reuse_address = True
-    daemon_threads = True
-
-
 def start_refusing(host: str, port: int) -> None:
     """Serve until this process ends."""
-    server = _RefusingServer((host, port), _RefusingHandler)
-    Thread(target=server.serve_forever, args=(None,), daemon=True).start()
+    BackgroundServer((host, port), _RefusingHandler).start()
