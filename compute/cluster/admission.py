@@ -16,7 +16,7 @@ def check_admission(address: str, token_file: Path | None) -> bool:
     token_file: None takes the token that Ray would, if there is one. Raises as `check_token`,
     Unavailable(`head_unreachable`) and Invalid(`ray_token_refused`).
     """
-    token, place = _find_token(token_file)
+    token, place = find_token(token_file)
     if not is_listening(address):
         raise Unavailable("head_unreachable", f"no Ray cluster answers at {address}", Trait.AGAIN)
     command = python_command("compute.cluster.knocking", address)
@@ -42,7 +42,7 @@ def check_admission(address: str, token_file: Path | None) -> bool:
 
 def warn_if_unprotected(address: str, token_file: Path | None) -> None:
     """Tell the user if others can use the cluster, too. Raises as `check_admission`."""
-    _, place = _find_token(token_file)
+    _, place = find_token(token_file)
     if not check_admission(address, token_file):
         warn(
             f"warning: the Ray cluster at {address} has no authentication, so whoever reaches it "
@@ -52,7 +52,7 @@ def warn_if_unprotected(address: str, token_file: Path | None) -> None:
         warn(f"warning: other users may read the token of the cluster; run: chmod 600 {place}")
 
 
-def _find_token(token_file: Path | None) -> tuple[bytes, Path | str]:
+def find_token(token_file: Path | None) -> tuple[bytes, Path | str]:
     """The token, which is empty if there is none, and where it is from. The order is Ray's."""
     if token_file is not None:
         check_token(token_file)

@@ -19,7 +19,7 @@ from p2p_aios.ledger.chapter import Chapter
 from p2p_aios.ledger.compute.chapter import COMPUTE_2, COMPUTE_4
 from p2p_aios.ledger.compute.presence import MISS_AVOIDED_BLOCKS
 from p2p_aios.ledger.compute.queries import WorkerView, view_worker
-from p2p_aios.ledger.compute.records import ABSENCES, WORKER_MODELS, WORKERS
+from p2p_aios.ledger.compute.records import ABSENCES, WORKER_CLAIMS, WORKERS
 from p2p_aios.ledger.membership.chapter import MEMBERSHIP
 from p2p_aios.ledger.membership.guards import not_admitted
 from p2p_aios.ledger.membership.queries import list_members
@@ -80,6 +80,8 @@ class WorkerOffer:
     """From `measure_speed`. 0 if it is not measured."""
     bases: AcceptedBases | None = None
     batches: AcceptedBases | None = None
+    machines: int = 0
+    cores: int = 0
 
 
 async def register(agent: Agent, client: Client, offer: WorkerOffer) -> Amount:
@@ -119,8 +121,9 @@ async def try_register(
     if JobKind.BATCH in agent.kinds:
         await require_chapter(client, COMPUTE_2.name, 3, "--allow-batch")
         action = replace(action, batches=offer.batches)
-    if (models := _name_models(action)) and await _follows(client, COMPUTE_4):
-        action = replace(action, models=models)
+    models = _name_models(action)
+    if (models or offer.machines) and await _follows(client, COMPUTE_4):
+        action = replace(action, models=models, machines=offer.machines, cores=offer.cores)
     if listed is None:
         await _require_ready(agent, client, bond)
     if listed is None or not _is_same(listed, action):
@@ -271,7 +274,7 @@ async def find_place(agent: Agent, client: Client) -> WorkerView | None:
         worker = await client.record(WORKERS, agent.address)
         if worker is None or not worker.kinds:
             return None
-        named = await client.record(WORKER_MODELS, agent.address)
+        named = await client.record(WORKER_CLAIMS, agent.address)
         absences = await client.record(ABSENCES)
         return view_worker(worker, absences, named)
     return next((w for w in await client.workers() if w.address == agent.address), None)
@@ -294,6 +297,8 @@ def _offer_of(worker: WorkerView) -> RegisterWorker:
         worker.bases,
         worker.batches,
         worker.models,
+        worker.machines,
+        worker.cores,
     )
 
 

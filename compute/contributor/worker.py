@@ -41,6 +41,7 @@ from compute.contributor.agent_socket import open_agent_socket
 from compute.contributor.batches.process import JoinedMachine
 from compute.contributor.data.origin import DataOrigin
 from compute.contributor.enrolment import holding_folder, naming_cluster
+from compute.contributor.last_start import note_start
 from compute.contributor.loading import await_data, load_granted
 from compute.contributor.log.checking import keep_blocks
 from compute.contributor.orders import ChainSource, ProvenOrders
@@ -120,6 +121,7 @@ async def run_worker(config: WorkerConfig, key: KeyPair, notices: WorkerCallback
         holding_folder(config.folder),
         naming_cluster(config.folder, config.ray_address, config.token_file),
     ):
+        note_start(config.folder, key.address, config.rpc_url, config.ca_file, None)
         await _run(config, key, notices)
 
 
@@ -234,6 +236,8 @@ async def _register(
         config.rpc_url, config.rpc_token, signer=key, ca_file=config.ca_file
     ) as client:
         offer = replace(config.offer, speed=await trio.to_thread.run_sync(measure_speed))
+        if config.policy.batches is not None:
+            offer = replace(offer, machines=1, cores=_count_offered(config))
         notices.registered(await register(agent, client, offer))
         try:
             await withdraw_studies(agent, client)

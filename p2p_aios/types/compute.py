@@ -50,6 +50,7 @@ its own account.
 
 
 Speed = Annotated[int, Range(0, 2**32)]
+ClaimedCount = Annotated[int, Range(0, 2**32)]
 NamedBases = Annotated[tuple[PretrainedBase, ...], Size(0, 2 * BASES_MAX)]
 
 
@@ -92,6 +93,10 @@ class RegisterWorker(Action, tag=16):
     """The pretrained models of its BATCH jobs. Models without a base need no entry."""
     models: Annotated[NamedBases, Since(4)] = ()
     """Names for the ids in `bases` and `batches`. Nobody checks them."""
+    machines: Annotated[ClaimedCount, Since(4)] = 0
+    """How many it has for batches, or 0. Nobody checks it, and no rule depends on it."""
+    cores: Annotated[ClaimedCount, Since(4)] = 0
+    """Of these machines together."""
 
 
 @dataclass(frozen=True, slots=True)

@@ -13,6 +13,8 @@ from typing import Final
 import trio
 
 from compute.contributor.agent import Agent
+from compute.contributor.batches.process import BatchConsent
+from compute.contributor.machines import count_machines, find_machines
 from compute.contributor.registration import (
     DISPLACED,
     RETRY_S,
@@ -22,7 +24,7 @@ from compute.contributor.registration import (
     try_register,
 )
 from compute.contributor.standalone.contact import NodeContact
-from p2p_aios.errors import Invalid, Trait, require
+from p2p_aios.errors import Invalid, Trait, Unavailable, require
 from p2p_aios.sdk.client import Client
 from p2p_aios.sdk.proofs import Trusted
 from p2p_aios.units import Address, Amount
@@ -45,12 +47,14 @@ class PlaceKeeper:
         self._contact = contact
         self._registered = registered
         self._offer: WorkerOffer | None = None
+        self._batches: BatchConsent | None = None
         self._ready = trio.Event()
         self._is_lost = False
 
-    def begin(self, offer: WorkerOffer) -> None:
+    async def begin(self, offer: WorkerOffer, batches: BatchConsent | None) -> None:
         """The contributor is ready for new work."""
-        self._offer = offer
+        self._batches = batches
+        self._offer = await self._count_machines(offer)
         self._ready.set()
 
     async def keep(self, client: Client) -> None:
@@ -72,10 +76,13 @@ class PlaceKeeper:
                 self._registered(bond)
         while not self._is_lost:
             await trio.sleep(SETTLED_S)
+            counted = await self._count_machines(require(self._offer, "it is ready"))
             # It must not come back by itself after its owner has retired it.
             self._is_lost = await find_place(self._agent, client) is None
             if self._is_lost:
                 log.warning(DISPLACED)
+            elif counted != self._offer:
+                await self._state_machines(client, counted)
             else:
                 await self._register(client)
 
@@ -85,8 +92,29 @@ class PlaceKeeper:
             async with await self._contact.open(trusted) as client:
                 await report_stop(self._agent, client)
 
-    async def _register(self, client: Client) -> Amount:
-        offer = require(self._offer, "it is ready")
+    async def _count_machines(self, offer: WorkerOffer) -> WorkerOffer:
+        """Only a worker for batches tells others. While Ray is down, the last numbers stay."""
+        if self._batches is None:
+            return offer
+        try:
+            own = await find_machines(
+                self._agent.folder, self._agent.address, self._batches.threads
+            )
+        except (Invalid, Unavailable, OSError):
+            return offer
+        machines, cores = count_machines(own)
+        return replace(offer, machines=machines, cores=cores)
+
+    async def _state_machines(self, client: Client, counted: WorkerOffer) -> None:
+        """A receipt may take the nonce first. That is no reason to leave the node."""
+        try:
+            await self._register(client, counted)
+            self._offer = counted
+        except (Invalid, Unavailable) as fault:
+            log.info("the chain does not know the new number of machines yet: %s", fault)
+
+    async def _register(self, client: Client, offer: WorkerOffer | None = None) -> Amount:
+        offer = offer or require(self._offer, "it is ready")
         with self._contact.patiently(REGISTERING_S):
             home = offer.home or await self._choose_home(client)
             offer, is_start = replace(offer, home=home), not self._contact.is_established

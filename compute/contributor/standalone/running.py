@@ -12,6 +12,7 @@ from compute.contributor.approval.limits import check_limits
 from compute.contributor.approval.tasks import TaskRequests
 from compute.contributor.data.origin import DataOrigin, has_images
 from compute.contributor.enrolment import holding_folder
+from compute.contributor.last_start import note_start
 from compute.contributor.loading import await_data, load_granted
 from compute.contributor.log.checking import keep_blocks
 from compute.contributor.orders import ChainSource, ProvenOrders
@@ -63,9 +64,11 @@ async def run_standalone(
     Raises as `holding_folder`, `load_granted`, `Agent.receive`, `open_runner`, `follow_chain`,
     `StudyConsent.validate`, `check_limits`, `open_cluster` and `SiteOpening.open`.
     """
-    policy = config.policy
+    policy, source = config.policy, config.source
     policy.studies.validate(policy.consent, needs_approval=policy.needs_approval)
     with holding_folder(config.source.folder):
+        threads = policy.batches.threads if policy.batches else None
+        note_start(source.folder, key.address, source.url, source.ca_file, threads)
         RequestDesk(config.source.folder).give_partners(policy.consent.partners or ())
         async with open_cluster(config.cluster, config.source.folder, config.source.url) as coming:
             await _run(config, coming, key, registered)
@@ -138,7 +141,8 @@ async def _run(
             await tasks.ready.wait()
         await presence.wait_described()
         if config.offer is not None:
-            place.begin(replace(config.offer, speed=await trio.to_thread.run_sync(measure_speed)))
+            speed = await trio.to_thread.run_sync(measure_speed)
+            await place.begin(replace(config.offer, speed=speed), config.policy.batches)
         await trio.sleep_forever()
 
 

@@ -163,13 +163,15 @@ function viewValidator(validator, members) {
 
 async function viewWorker(state, worker, absences) {
   const absent = absences?.workers.find(({ address }) => address === worker.address);
-  const named = worker.bases || worker.batches ? await state.get("WorkerModels", parseAddress(worker.address)) : null;
+  const claims = worker.bases || worker.kinds.includes("batch") ? await state.get("WorkerClaims", parseAddress(worker.address)) : null;
   return {
     ...worker,
     is_retired: worker.kinds.length === 0,
     condition: absent?.condition ?? (absences === null && worker.missed > 0 ? "silent" : "ready"),
     absent_since: absent?.since ?? null,
-    models: named?.models ?? [],
+    models: claims?.models ?? [],
+    machines: claims?.machines ?? 0,
+    cores: claims?.cores ?? 0,
   };
 }
 

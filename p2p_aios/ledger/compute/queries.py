@@ -15,15 +15,15 @@ from p2p_aios.ledger.compute.records import (
     JOBS,
     REASSIGNMENTS_MAX,
     STRUCK_MAX,
+    WORKER_CLAIMS,
     WORKER_INDEX,
-    WORKER_MODELS,
     WORKERS,
     WORKERS_MAX,
     AbsentWorkers,
     ComputeJob,
     JobStatus,
     Worker,
-    WorkerModels,
+    WorkerClaims,
 )
 from p2p_aios.ledger.compute.workers import registered_workers
 from p2p_aios.ledger.learning.bases import list_bases
@@ -79,6 +79,10 @@ class WorkerView:
     """The height at which its condition began. Null if it is ready, or the chain does not say."""
     models: Annotated[NamedBases, Since(4)] = ()
     """Names for the ids in `bases` and `batches`, as the worker says."""
+    machines: Annotated[Natural, Since(4)] = 0
+    """How many it has for batches, as the worker says. 0 if it has not said."""
+    cores: Annotated[Natural, Since(4)] = 0
+    """Of these machines together."""
 
 
 Workers = Annotated[tuple[WorkerView, ...], Size(0, LISTING_MAX)]
@@ -167,7 +171,7 @@ def list_workers(state: State, _: Params, asked: ListWorkers) -> tuple[WorkerVie
     addresses = [place.address for place in state.require(WORKER_INDEX).places]
     workers = [state.require(WORKERS, address) for address in page(addresses, asked)]
     absences = state.get(ABSENCES)
-    return tuple(view_worker(worker, absences, _read_models(state, worker)) for worker in workers)
+    return tuple(view_worker(worker, absences, _read_claims(state, worker)) for worker in workers)
 
 
 @query("job.get", GetJob, JobView, absent=no_job)
@@ -207,8 +211,9 @@ def get_offers(state: State, params: Params, asked: GetOffers) -> BatchOffers:
     return BatchOffers(offers, is_quorum(weight, sum(member.weight for member in members)))
 
 
-def _read_models(state: State, worker: Worker) -> WorkerModels | None:
-    return state.get(WORKER_MODELS, worker.address) if worker.bases or worker.batches else None
+def _read_claims(state: State, worker: Worker) -> WorkerClaims | None:
+    has_claims = worker.bases or JobKind.BATCH in worker.kinds
+    return state.get(WORKER_CLAIMS, worker.address) if has_claims else None
 
 
 def _find_condition(
@@ -224,9 +229,10 @@ def _find_condition(
 
 
 def view_worker(
-    worker: Worker, absences: AbsentWorkers | None = None, named: WorkerModels | None = None
+    worker: Worker, absences: AbsentWorkers | None = None, claims: WorkerClaims | None = None
 ) -> WorkerView:
     condition, since = _find_condition(worker, absences)
+    claims = claims or WorkerClaims()
     return WorkerView(
         address=worker.address,
         home=worker.home,
@@ -243,7 +249,9 @@ def view_worker(
         batches=worker.batches,
         condition=condition,
         absent_since=since,
-        models=() if named is None else named.models,
+        models=claims.models,
+        machines=claims.machines,
+        cores=claims.cores,
     )
 
 

@@ -11,6 +11,7 @@ from p2p_aios.ledger.rotation import LastTurn
 from p2p_aios.ledger.schedule import Due, without_due
 from p2p_aios.ledger.table import Count, table
 from p2p_aios.types.compute import (
+    ClaimedCount,
     JobId,
     JobKind,
     JobReceipt,
@@ -118,8 +119,12 @@ class AbsentWorkers:
 
 
 @dataclass(frozen=True, slots=True)
-class WorkerModels:
-    models: NamedBases
+class WorkerClaims:
+    """From `RegisterWorker`, only to be shown."""
+
+    models: NamedBases = ()
+    machines: ClaimedCount = 0
+    cores: ClaimedCount = 0
 
 
 @members_since(3, DELIVERED="ASSIGNED")
@@ -220,5 +225,5 @@ STANDING_TURN: Final = table(b"\x2d", LastTurn)
 JOB_INDEX: Final = table(b"\x09", JobIndex, remembered=4)
 ABSENCES: Final = table(b"\x38", AbsentWorkers, remembered=4)
 """Since version 4. It is no part of `Worker`, so that programs of 0.13.0 can still read that."""
-WORKER_MODELS: Final = table(b"\x39", WorkerModels)
-"""By address, for the active workers that have named any."""
+WORKER_CLAIMS: Final = table(b"\x39", WorkerClaims)
+"""By address, for the active workers that have made any."""

@@ -12,15 +12,15 @@ from p2p_aios.errors import Invalid, Trait
 from p2p_aios.ledger.compute.records import (
     ABSENCES,
     MISSED_BEFORE,
+    WORKER_CLAIMS,
     WORKER_INDEX,
-    WORKER_MODELS,
     WORKERS,
     WORKERS_MAX,
     AbsentWorkers,
     Place,
     Worker,
+    WorkerClaims,
     WorkerIndex,
-    WorkerModels,
 )
 from p2p_aios.ledger.environment import Environment
 from p2p_aios.ledger.marks import keep_marks, take_marks
@@ -31,7 +31,6 @@ from p2p_aios.ledger.state import State
 from p2p_aios.params import Params
 from p2p_aios.types.compute import (
     JobKind,
-    NamedBases,
     RegisterWorker,
     RetireWorker,
     WorkerLeft,
@@ -115,7 +114,7 @@ def register_worker(env: Environment, sender: Address, action: RegisterWorker) -
         parts=() if known is None else known.parts,
     )
     state.put(WORKERS, sender, worker)
-    _name_models(state, sender, action.models)
+    _keep_claims(state, sender, WorkerClaims(action.models, action.machines, action.cores))
     end_absence(state, sender)
     hire(state)
     _index(env, action, sender)
@@ -185,9 +184,11 @@ def strike_worker(env: Environment, address: Address) -> Amount:
     return worker.bond
 
 
-def _name_models(state: State, address: Address, models: NamedBases) -> None:
-    if models or state.get(WORKER_MODELS, address) is not None:
-        state.put(WORKER_MODELS, address, WorkerModels(models) if models else None)
+def _keep_claims(state: State, address: Address, claims: WorkerClaims) -> None:
+    if claims != WorkerClaims():
+        state.put(WORKER_CLAIMS, address, claims)
+    elif state.get(WORKER_CLAIMS, address) is not None:
+        state.put(WORKER_CLAIMS, address, None)
 
 
 def _keeps_cover(known: Worker, offer: RegisterWorker) -> bool:
@@ -200,7 +201,7 @@ def _withdraw(env: Environment, worker: Worker) -> None:
     index = env.state.require(WORKER_INDEX)
     left = tuple(place for place in index.places if place.address != worker.address)
     env.state.put(WORKER_INDEX, b"", WorkerIndex(left))
-    _name_models(env.state, worker.address, ())
+    _keep_claims(env.state, worker.address, WorkerClaims())
     end_absence(env.state, worker.address)
     if env.state.get(ABSENCES) is not None:
         hire(env.state)  # A part may have waited for this worker.

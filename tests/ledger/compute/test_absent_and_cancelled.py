@@ -9,7 +9,7 @@ from p2p_aios.errors import Invalid
 from p2p_aios.ledger.chapters import FIRST_EDITIONS
 from p2p_aios.ledger.compute import presence
 from p2p_aios.ledger.compute.queries import GetOffers, ListWorkers, get_offers, list_workers
-from p2p_aios.ledger.compute.records import WORKER_MODELS, JobStatus
+from p2p_aios.ledger.compute.records import WORKER_CLAIMS, JobStatus
 from p2p_aios.ledger.lookup import read_worker
 from p2p_aios.ledger.state import State
 from p2p_aios.types.activation import AdoptChapter, Edition
@@ -166,5 +166,5 @@ def test_names_and_absence_lie_beside_the_workers_record_and_go_with_it():
     assert listed(world).models == (BASE,)
     assert version_of(read_worker(world.state, FIRST)) == 3
     world.do((WORKERS[0], RetireWorker()))
-    assert State(world.state).get(WORKER_MODELS, FIRST) is None
+    assert State(world.state).get(WORKER_CLAIMS, FIRST) is None
     assert not presence.find_absent(State(world.state))
