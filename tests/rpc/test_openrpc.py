@@ -38,6 +38,7 @@ from p2p_aios.units import AIOS, ZERO_HASH, Amount, Hash, Height, Millis
 from tests.compute.export import training
 from tests.compute.export.masking import train_masked
 from tests.ledger.agents.entries import disputing, entry
+from tests.ledger.compute.test_batch_parts import part_order
 from tests.ledger.contracts.deploying import COUNTER, deployment
 from tests.ledger.datasets.test_datasets import record
 from tests.ledger.fairness.test_standards import MODEL, STANDARD, UNFAIR
@@ -80,7 +81,7 @@ WITHOUT_PARAMETERS = (
     "rpc.discover",
     "supply.get",
     "supply.history",
-    "worker.list",
+    *("worker.list", "worker.totals", "job.history", "model.list"),
 )
 OWN_TESTS = (
     "learn.budget",
@@ -258,6 +259,7 @@ async def test_answers_satisfy_their_schemas(tmp_path: Path) -> None:
             "tx.get": {"id": gift.id.hex()},
             "tx.wait": {"id": gift.id.hex(), "timeout_ms": 1},
             "job.get": {"id": job_raw.id.hex()},
+            "batch.get": {"id": (await backend.act((ALICE, part_order())))[0].hex()},
             "job.list": {"closed": False},
             "learn.get": {"id": task},
             "learn.round": {"task": task, "round": 0},
@@ -265,7 +267,6 @@ async def test_answers_satisfy_their_schemas(tmp_path: Path) -> None:
             "learn.offer": {"id": rows.hex()},
             "model.get": {"number": 1},
             "model.find": {"owner": format_address(ALICE.address), "name": "digits"},
-            "model.list": {},
             "blob.put": {"data": "AA=="},
             "blob.get": {"cid": cid},
             "blob.has": {"cid": cid},

@@ -7,7 +7,8 @@ The blocks come from our own disk, and the node has checked them before it wrote
 decoded without checks, and only as far as necessary.
 """
 
-from collections.abc import Iterator
+from collections.abc import Container, Iterator
+from functools import cached_property
 from operator import itemgetter
 from typing import Any, TypeVar
 
@@ -15,13 +16,14 @@ from p2p_aios.codec import cbor, trusted
 from p2p_aios.codec.finding import finder
 from p2p_aios.codec.tagged import Opaque, Tagged, Vocabulary
 from p2p_aios.crypto.keys import address_of
+from p2p_aios.store.snapshot import Snapshot
 from p2p_aios.types.action import Action
 from p2p_aios.types.block import Header, block_hash
 from p2p_aios.types.event import Event
 from p2p_aios.types.history import BLOCK_EVENTS_FIRST, HistoryEntry, HistoryPlace
 from p2p_aios.types.receipt import SUCCESS, Receipt
 from p2p_aios.types.transaction import Transaction, TransactionBody
-from p2p_aios.units import Address, Amount, Hash
+from p2p_aios.units import Address, Amount, Hash, Height
 
 T = TypeVar("T")
 
@@ -34,9 +36,27 @@ class StoredBlock:
         self._header, self._transactions = _decode(block)
         self._receipts, self._events = _decode(outcome)
 
+    @cached_property
+    def header(self) -> Header:
+        return _read(Header, self._header)
+
     @property
     def hash(self) -> Hash:
-        return block_hash(_read(Header, self._header))
+        return block_hash(self.header)
+
+    def happenings(
+        self, kinds: Container[object]
+    ) -> Iterator[tuple[Address | None, Amount, list[Event]]]:
+        """(sender, fee, events of these kinds) of the block itself, then of each transaction."""
+
+        def chosen(events: Any) -> list[Event]:
+            find = self._vocabulary.find
+            return [self._open(Event, event) for event in events if find(Event, event.tag) in kinds]
+
+        yield None, Amount(0), chosen(Opaque(*event) for event in self._events)
+        for index in range(len(self._transactions)):
+            receipt = self._receipt(index)
+            yield address_of(self._body(index).sender), receipt.fee, chosen(receipt.events)
 
     def concerned(self) -> Iterator[tuple[Address, int]]:
         """(account, index) of each entry, in the order of the block. See `HistoryPlace.index`."""
@@ -53,7 +73,7 @@ class StoredBlock:
 
     def describe(self, account: Address, place: HistoryPlace) -> HistoryEntry:
         """The entry of an account at one of its places in this block."""
-        time = _read(Header, self._header).timestamp_ms
+        time = self.header.timestamp_ms
         if place.index >= BLOCK_EVENTS_FIRST:
             event = self._open(Event, Opaque(*self._events[place.index - BLOCK_EVENTS_FIRST]))
             received, spent, other = _balance([event], account)
@@ -110,6 +130,13 @@ class StoredBlock:
     def _open(self, family: type[Tagged], opaque: Any) -> Any:
         member = self._vocabulary.find(family, opaque.tag)
         return opaque if member is None else _read(member, _decode(opaque.data))
+
+
+def load_block(snapshot: Snapshot, height: Height, vocabulary: Vocabulary) -> StoredBlock | None:
+    block, outcome = snapshot.read_block(height), snapshot.read_outcome(height)
+    if block is None or outcome is None:
+        return None
+    return StoredBlock(block, outcome, vocabulary)
 
 
 def _balance(events: list[Any], account: Address) -> tuple[Amount, Amount, Address | None]:

@@ -20,7 +20,7 @@ import trio
 
 from p2p_aios.codec.tagged import Vocabulary
 from p2p_aios.errors import Trait, Unavailable, require
-from p2p_aios.rpc.accounts.blocks import StoredBlock
+from p2p_aios.rpc.accounts.blocks import StoredBlock, load_block
 from p2p_aios.rpc.accounts.index import (
     NO_BLOCKS,
     AccountIndex,
@@ -30,6 +30,7 @@ from p2p_aios.rpc.accounts.index import (
     delete_index,
     open_index,
 )
+from p2p_aios.rpc.work.history import WorkHistory
 from p2p_aios.store.snapshot import Snapshot
 from p2p_aios.types.history import AccountHistory, HistoryEntry, HistoryPlace
 from p2p_aios.units import ZERO_HASH, Address, Height
@@ -81,6 +82,14 @@ class AccountHistories:
         """Places that are only in memory, in ascending order."""
         self._reads = trio.CapacityLimiter(READS_MAX)
         self._news = trio.Event()
+        self._work = WorkHistory(folder, snapshot, vocabulary)
+
+    @property
+    def work(self) -> WorkHistory:
+        """The index of work, which shares the folder. Raises Unavailable(`history_unready`)."""
+        if self._index is None:
+            raise _unready()
+        return self._work
 
     def tell_final(self) -> None:
         """There are new final blocks on disk."""
@@ -148,6 +157,8 @@ class AccountHistories:
         """Close the index when nobody reads it any more."""
         index, self._index = self._index, None
         if index is not None:
+            with trio.CancelScope(shield=True):
+                await self._work.close()
             readers = [object() for _ in range(READS_MAX)]
             for reader in readers:
                 await self._reads.acquire_on_behalf_of(reader)
@@ -173,7 +184,7 @@ class AccountHistories:
                 # Readers that have started before this know that these places are now on disk.
                 self._unwritten.clear()
                 count = 0
-            if scan.is_tip:
+            if await self._work.keep_up(self._coverage.last) and scan.is_tip:
                 await self._news.wait()
             else:
                 # If clients keep the process busy, this rests longer, too.
@@ -236,10 +247,7 @@ class AccountHistories:
         return tuple(entries), first
 
     def _load(self, snapshot: Snapshot, height: Height) -> StoredBlock | None:
-        block, outcome = snapshot.read_block(height), snapshot.read_outcome(height)
-        if block is None or outcome is None:
-            return None
-        return StoredBlock(block, outcome, self._vocabulary)
+        return load_block(snapshot, height, self._vocabulary)
 
 
 def _unready() -> Unavailable:

@@ -13,6 +13,7 @@ from typing import BinaryIO, Protocol, TypeVar
 from p2p_aios.ledger.compute.queries import JobView
 from p2p_aios.ledger.query import Query
 from p2p_aios.rpc.chain.running import Submission
+from p2p_aios.rpc.work.history import WorkHistory
 from p2p_aios.types.block import FinalizedBlock
 from p2p_aios.types.compute import JobId
 from p2p_aios.types.genesis import Genesis
@@ -110,6 +111,10 @@ class Backend(Protocol):
 
         Raises Unavailable(`history_off`, `history_unready`).
         """
+        ...
+
+    def work_history(self) -> WorkHistory:
+        """What workers have done, and when jobs ran. Raises as `history`."""
         ...
 
     async def closed_jobs(self, after: JobId | None, limit: int) -> tuple[JobView, ...]:

@@ -27,6 +27,7 @@ from p2p_aios.rpc.chain.projection import decode_transaction
 from p2p_aios.rpc.chain.reading import note_reading
 from p2p_aios.rpc.chain.running import RunningNode, Submission
 from p2p_aios.rpc.chain.submissions import Submissions
+from p2p_aios.rpc.work.history import WorkHistory
 from p2p_aios.store.snapshot import LastingTransaction, Snapshot
 from p2p_aios.store.states import FinalizedState, HistoricalState
 from p2p_aios.types.block import BLOCK_BYTES_MAX, Block, FinalizedBlock
@@ -191,13 +192,19 @@ class StoredBackend:
     async def history(
         self, account: Address, before: HistoryPlace | None, limit: int
     ) -> AccountHistory:
+        return await self._require_histories().read(account, before, limit)
+
+    def work_history(self) -> WorkHistory:
+        return self._require_histories().work
+
+    def _require_histories(self) -> AccountHistories:
         if self.histories is None:
             raise Unavailable(
                 "history_off",
                 "this node keeps no histories of accounts (rpc.history = false)",
                 Trait.ELSEWHERE,
             )
-        return await self.histories.read(account, before, limit)
+        return self.histories
 
     async def closed_jobs(self, after: JobId | None, limit: int) -> tuple[JobView, ...]:
         return await trio.to_thread.run_sync(self._closed_jobs, after, limit)

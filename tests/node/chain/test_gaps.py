@@ -16,6 +16,7 @@ from p2p_aios.rpc.accounts.index import Coverage, open_index
 from p2p_aios.rpc.chain.handovers import prove_handover
 from p2p_aios.rpc.chain.stored import StoredBackend
 from p2p_aios.sdk.proofs import check_succession, trust_genesis
+from p2p_aios.sdk.work import describe_gaps
 from p2p_aios.store.chain import ChainStore
 from p2p_aios.store.check import check_chain
 from p2p_aios.store.dropping import KeptHistory
@@ -177,6 +178,8 @@ async def test_clients_are_told_what_is_gone_and_still_follow_the_committees(tmp
                 [recent],
                 first,
             )
+            counted = (await solo.work_history().totals(None)).blocks
+            assert f"begins with block {first}" in describe_gaps(counted)[0]
             for _ in range(8):
                 await solo.finalize()
             assert (await solo.history(BOB.address, None, 10)).entries == ()

@@ -1,0 +1,64 @@
+"""`worker.totals`, `job.history` and `batch.get`, from the index of work (`rpc.work`)."""
+
+from dataclasses import dataclass
+from typing import Annotated, Final
+
+from p2p_aios.codec.limits import Range
+from p2p_aios.errors import Invalid
+from p2p_aios.rpc.jsonrpc.registry import Service, method
+from p2p_aios.rpc.work.tables import ALL_JOBS
+from p2p_aios.types.compute import JobId
+from p2p_aios.types.views import PAGE_MAX
+from p2p_aios.types.work_history import BatchCourse, JobCourses, WorkTotals
+from p2p_aios.units import Address
+
+
+@dataclass(frozen=True, slots=True)
+class GetWorkTotals:
+    address: Address | None = None
+    """One worker, which may have left. By default, all registered workers."""
+
+
+@dataclass(frozen=True, slots=True)
+class ListJobCourses:
+    worker: Address | None = None
+    """Only jobs that this worker has or had."""
+    batch: JobId | None = None
+    """Only the parts of the batch with this id, as `batch.get` gives it."""
+    before: JobId | None = None
+    """Last id of the previous page."""
+    limit: Annotated[int, Range(1, PAGE_MAX)] = PAGE_MAX
+
+
+@dataclass(frozen=True, slots=True)
+class GetBatchCourse:
+    id: JobId
+    """Any job of the batch."""
+
+
+@method("worker.totals", GetWorkTotals, WorkTotals)
+async def get_totals(service: Service, asked: GetWorkTotals) -> WorkTotals:
+    """What workers have delivered, missed, earned and paid in fees."""
+    return await service.backend.work_history().totals(asked.address)
+
+
+@method("job.history", ListJobCourses, JobCourses)
+async def list_courses(service: Service, asked: ListJobCourses) -> JobCourses:
+    """Ordered jobs with their times, workers and batches, newest first."""
+    if asked.worker and asked.batch:
+        raise Invalid("params_invalid", "name a worker or a batch, but not both")
+    name = asked.worker or asked.batch or ALL_JOBS
+    return await service.backend.work_history().jobs(name, asked.before, asked.limit)
+
+
+@method("batch.get", GetBatchCourse, BatchCourse)
+async def get_batch(service: Service, asked: GetBatchCourse) -> BatchCourse:
+    """The totals of a batch, and the share of each worker."""
+    batch = await service.backend.work_history().batch(asked.id)
+    if batch is None:
+        why = f"no batch has the job {asked.id.hex()} in the blocks that this node has counted"
+        raise Invalid("unknown_job", why)
+    return batch
+
+
+METHODS: Final = (get_totals, list_courses, get_batch)

@@ -1,0 +1,181 @@
+"""The index of work agrees with the chain and with the histories of accounts."""
+
+from dataclasses import replace
+
+import pytest
+
+from p2p_aios.codec import schema
+from p2p_aios.crypto.keys import format_address
+from p2p_aios.errors import Unavailable
+from p2p_aios.ledger.chapters import RULEBOOK
+from p2p_aios.ledger.compute.audits import AUDITS
+from p2p_aios.ledger.compute.parts import part_of
+from p2p_aios.ledger.lookup import read_job
+from p2p_aios.ledger.state import State
+from p2p_aios.rpc.work.history import WorkHistory
+from p2p_aios.rpc.work.tables import ALL_JOBS, FILE
+from p2p_aios.types.audit import PartFinding
+from p2p_aios.types.compute import JobKind
+from p2p_aios.types.money import Transfer
+from p2p_aios.types.pretrained import AcceptedBases
+from p2p_aios.types.work_history import AttemptState, BatchShare, WorkerTotals
+from p2p_aios.units import AIOS
+from tests.ledger.compute.test_batch_parts import PRICE, batch_offer, part_order
+from tests.ledger.compute.test_jobs import receipt_for
+from tests.rpc.serving import serving
+from tests.rpc.world import (
+    ALICE,
+    GENESIS,
+    TASK,
+    VALIDATOR,
+    WORKER,
+    await_histories,
+    keeping_histories,
+    make_blocks,
+    open_tasks,
+    open_world,
+    settle_round,
+)
+
+OFFER = replace(batch_offer(), home=VALIDATOR.address)
+BASE = part_of(part_order()).model.base
+NAMED_OFFER = replace(
+    OFFER, batches=AcceptedBases((BASE.id,)), models=(BASE,), machines=2, cores=12
+)
+
+
+async def order_part(solo, number, submitter=ALICE, **changes):
+    arguments = schema.encode(replace(part_of(part_order()), part=number))
+    (id,) = await solo.act((submitter, part_order(arguments=arguments, **changes)))
+    await solo.finalize()
+    return id
+
+
+async def finish_part(solo, id, finding=PartFinding.RIGHT, worker=WORKER):
+    with solo.chain.state() as state:
+        job = read_job(state, id)
+    await solo.act((worker, receipt_for(job)))
+    await solo.finalize()
+    with solo.chain.state() as state:
+        audit = State(state).require(AUDITS, id)
+    await solo.act((VALIDATOR, audit.report(finding)))
+
+
+async def run_batch(solo, offer=OFFER):
+    """Two parts of 100 rows. WORKER misses the second one once."""
+    await solo.act((WORKER, offer))
+    await finish_part(solo, first := await order_part(solo, 1))
+    second = await order_part(solo, 2)
+    await make_blocks(solo, 4)
+    await finish_part(solo, second)
+    return first, second
+
+
+def work_of(solo, folder):
+    return WorkHistory(folder, solo.chain.snapshot, RULEBOOK.vocabulary)
+
+
+async def totals_of(work):
+    while (counted := await work.totals(WORKER.address)).blocks.last < counted.blocks.latest:
+        pass
+    return counted.workers[0]
+
+
+@pytest.fixture
+async def work(backend, tmp_path):
+    history = work_of(backend, tmp_path)
+    yield history
+    await history.close()
+
+
+async def test_the_sums_are_those_of_the_accounts_history(backend, tmp_path):
+    async with keeping_histories(backend, tmp_path):
+        (task,) = await open_tasks(backend, replace(TASK, rounds=1))
+        await settle_round(backend, task, 0)
+        await run_batch(backend)
+        await backend.act((ALICE, Transfer(WORKER.address, 7 * AIOS)))
+        await make_blocks(backend, 2 * GENESIS.params.epoch_blocks)
+        await await_histories(backend)
+        totals = await totals_of(backend.work_history())
+        entries = (await backend.history(WORKER.address, None, 100)).entries
+    assert (totals.delivered, totals.rows, totals.missed, totals.rounds) == (2, 200, 1, 1)
+    assert totals.pay > 2 * PRICE
+    assert totals.rewards > 0
+    assert totals.fees == sum(entry.fee for entry in entries)
+    change = sum(entry.received - entry.spent - entry.fee for entry in entries)
+    assert totals.earned == change - 7 * AIOS + OFFER.bond
+    receipt = next(entry for entry in entries if entry.what == "SubmitReceipt")
+    assert totals.last_delivered_ms == receipt.timestamp_ms
+
+
+async def test_a_batch_has_its_parts_with_their_times(backend, work):
+    first, second = await run_batch(backend)
+    again, foreign = await order_part(backend, 1), await order_part(backend, 3, WORKER)
+    await totals_of(work)
+    batch = await work.batch(second)
+    totals = batch.totals
+    assert (totals.id, totals.ordered, totals.audited, totals.rows) == (first, 2, 2, 200)
+    orders = [await backend.transaction(id) for id in (first, second)]
+    assert totals.fees == sum(order.receipt.fee for order in orders)
+    assert batch.workers == (BatchShare(WORKER.address, 2, 200, 1, 2 * PRICE),)
+    late, early = (await work.jobs(first, None, 9)).jobs
+    missed, paid = late.attempts
+    assert (missed.state, paid.state) == (AttemptState.MISSED, AttemptState.PAID)
+    assert late.ordered_ms < missed.assigned_ms < missed.ended_ms <= paid.assigned_ms
+    assert paid.assigned_ms < paid.delivered_ms < late.audited_ms == totals.changed_ms
+    newest = (await work.jobs(ALL_JOBS, None, 3)).jobs
+    assert [job.part.batch for job in newest] == [foreign, again, first]
+    assert (await work.jobs(WORKER.address, second, 3)).jobs == (early,)
+
+
+async def test_a_wrong_part_earns_nothing_and_its_other_parts_are_not_missed(backend, work):
+    await backend.act((WORKER, OFFER))
+    await order_part(backend, 1, window_blocks=8)
+    await finish_part(backend, await order_part(backend, 2), PartFinding.WRONG)
+    await make_blocks(backend, 8)
+    totals = await totals_of(work)
+    assert (totals.missed, totals.bond_lost, totals.earned) == (0, OFFER.bond, -totals.fees)
+    jobs = (await work.jobs(ALL_JOBS, None, 9)).jobs
+    assert [job.attempts[-1].state for job in jobs] == [AttemptState.TAKEN_BACK] * 2
+
+
+async def test_standing_work_is_counted_apart(backend, work):
+    await backend.act((WORKER, replace(OFFER, kinds=(JobKind.STANDING,), batches=None)))
+    await make_blocks(backend, 3 * GENESIS.params.epoch_blocks)
+    totals = await totals_of(work)
+    assert totals.standing_missed > totals.missed == 0
+    assert (await work.jobs(ALL_JOBS, None, 9)).jobs == ()
+
+
+async def test_restarts_damage_and_other_chains_leave_no_wrong_sum(
+    backend, work, tmp_path, monkeypatch
+):
+    await run_batch(backend)
+    whole = await totals_of(work)
+    await work.close()
+    (tmp_path / FILE).write_bytes(b"damaged" * 999)
+    with pytest.raises(Unavailable, match="history_unready"):
+        await work.totals(None)
+    monkeypatch.setattr("p2p_aios.rpc.work.history.ANSWER_S_MAX", 0)
+    for height in range(1, await backend.height() + 1):
+        counted = await work.totals(None)
+        assert counted.blocks.last == height
+        await work.close()
+    assert counted.workers == (whole,)
+    async with open_world() as other:
+        work = work_of(other, tmp_path)
+        assert await totals_of(work) == WorkerTotals(WORKER.address)
+        await work.close()
+
+
+async def test_refusals(tmp_path):
+    async def code(method, **params):
+        return (await served.call(method, params))["error"]["data"]["code"]
+
+    async with serving() as served:
+        assert await code("worker.totals") == "history_off"
+        async with keeping_histories(served.backend, tmp_path):
+            await await_histories(served.backend)
+            assert await code("batch.get", id="00" * 32) == "unknown_job"
+            both = {"worker": format_address(WORKER.address), "batch": "00" * 32}
+            assert await code("job.history", **both) == "params_invalid"
