@@ -2,14 +2,18 @@
 
 import pytest
 
+from p2p_aios.crypto.keys import format_address
 from p2p_aios.solo.chain import open_solo
 from p2p_aios.types.audit import PartFinding
+from p2p_aios.types.compute import ReportWorker
+from p2p_aios.units import format_amount
 from tests.explorer.proving import proving, verdicts
 from tests.explorer.test_dao_pages import see
 from tests.explorer.test_fairness_pages import READ
 from tests.explorer.visiting import needs_chromium, visit
 from tests.node.test_part_blobs import assign_part, deliver_part
-from tests.rpc.world import GENESIS, VALIDATOR
+from tests.rpc.test_work_history import NAMED_OFFER, run_batch, totals_of
+from tests.rpc.world import GENESIS, VALIDATOR, WORKER, await_histories, keeping_histories
 
 pytestmark = [pytest.mark.slow, needs_chromium]
 
@@ -24,3 +28,31 @@ async def test_a_part_is_shown_with_its_model_and_its_audit(tmp_path):
             await see(browser, "Chat", "makers/small", "Delivered", "repeat a sample")
             await solo.act((VALIDATOR, audit.report(PartFinding.UNABLE)))
             await see(browser, "paid unchecked")
+            await visit(browser, "work")
+            await see(browser, "keeps no histories", "Closed jobs", audit.job.hex()[:8])
+
+
+async def test_a_batch_and_its_worker_are_shown_with_times_and_coins(backend, tmp_path):
+    async def texts(selector):
+        return await browser.run(
+            f"[...document.querySelectorAll('{selector}')].map((each) => each.textContent)"
+        )
+
+    async with keeping_histories(backend, tmp_path / "index"):
+        first, second = await run_batch(backend, NAMED_OFFER)
+        await backend.act((WORKER, ReportWorker(is_running=False)))
+        await await_histories(backend)
+        earned = format_amount((await totals_of(backend.work_history())).earned)
+        async with proving(tmp_path / "browser", backend) as browser:
+            assert await verdicts(browser, READ, [("worker.list", {})]) == [{"value": "proven"}]
+            await visit(browser, "work")
+            await see(browser, "Off (stopped)", "2 machines, 12 cores", "part 2")
+            listed = await texts("td[data-title=Job]")
+            assert [id[:8] for id in listed] == [second.hex()[:8], first.hex()[:8]]
+            await visit(browser, f"worker/{format_address(WORKER.address)}")
+            await see(browser, earned, "200 rows", "makers/small", "own word")
+            await visit(browser, f"batch/{second.hex()}")
+            await see(browser, first.hex(), "2 audited, 0 open", "Part 2")
+            assert await texts("td[data-title=Audited]") == ["0:02.0", "0:06.5"]
+            assert [text[:14] for text in await texts(".lanes .lost")] == ["Part 2: Missed"]
+            assert browser.complaints == []

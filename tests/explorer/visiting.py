@@ -21,6 +21,7 @@ from tests.explorer.auditing import STANDARD, audit, tallies_of, train_fairly
 from tests.explorer.deploying import deploy_token
 from tests.explorer.governing import GRANT, proposing
 from tests.explorer.memory import register_family, store_file
+from tests.ledger.compute.test_batch_parts import part_order
 from tests.ledger.studies.sites import submit
 from tests.rpc.world import ALICE, BOB, GENESIS, TASK, WORKER, make_blocks
 
@@ -61,6 +62,7 @@ async def make_life(solo: Solo) -> dict[str, str]:
     await solo.act((WORKER, AGENT))
     dispute = await slash(solo, 1)
     study = await submit(solo, (WORKER, ALICE))
+    (part,) = await solo.act((ALICE, part_order()))
     height = await solo.height()
     account = await solo.read(get_account, GetAccount(ALICE.address))
     assert account is not None
@@ -91,6 +93,8 @@ async def make_life(solo: Solo) -> dict[str, str]:
         "proposal/1": "A grant",
         "work": "Jobs and workers",
         f"job/{job.hex()}": "Evaluate",
+        f"batch/{part.hex()}": "Chat",
+        f"worker/{format_address(WORKER.address)}": "Worker",
         f"account/{format_address(ALICE.address)}": f"{format_amount(account.balance)} AIOS",
         "data": "Data",
         f"dataset/{datasets['study 2'].hex()}": "study 2",

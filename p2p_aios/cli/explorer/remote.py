@@ -11,7 +11,7 @@ from collections.abc import Sequence
 from contextlib import aclosing
 from functools import lru_cache
 from pathlib import Path
-from typing import Any
+from typing import Any, Final
 
 import trio
 from starlette.applications import Starlette
@@ -34,6 +34,9 @@ from p2p_aios.sdk.failover import NODES_MAX, Nodes
 from p2p_aios.sdk.socket import NodeSocket, open_socket
 from p2p_aios.sdk.transport import Transport
 from p2p_aios.system.terminal import warn
+
+CLOSE_REMOVED: Final = 4003
+"""Close code for the page of a removed member. A refused WebSocket tells a page no cause."""
 
 
 async def serve_explorer(
@@ -71,6 +74,9 @@ async def serve_explorer(
             # The page sees the end of its connection, and tries again.
             _warn_once(fault.message)
             member.leave()
+            if "is_removed" in fault.details:
+                await page.accept()
+                await page.close(CLOSE_REMOVED)
 
     async def fetch(request: Request) -> Response:
         try:

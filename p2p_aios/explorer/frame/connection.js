@@ -8,6 +8,8 @@ const RETRY_MS_MIN = 300;
 const RETRY_MS_MAX = 8_000;
 /** Calls that wait for an answer, or for a connection. */
 const CALLS_MAX = 256;
+/** With this code, `aios explorer` closes the connection of a removed member. */
+const CLOSE_REMOVED = 4003;
 
 /** A call that was refused. `code` is stable; the message is for people. */
 export class Refusal extends Error {
@@ -27,6 +29,8 @@ class Connection {
   #followers = new Set();
   #watchers = new Set();
   isOpen = false;
+  /** A Refusal, once the network has removed the reader. No further connection is opened. */
+  removal = null;
 
   constructor() {
     this.#open();
@@ -83,10 +87,11 @@ class Connection {
       for (const follower of this.#followers) this.#subscribe(follower);
     };
     socket.onmessage = ({ data }) => this.#receive(JSON.parse(data), data);
-    socket.onclose = () => {
+    socket.onclose = ({ code }) => {
+      if (code === CLOSE_REMOVED) this.removal = new Refusal("member_removed", "The validators have removed your key from this network.");
       this.#setOpen(false);
       for (const follower of this.#followers) follower.id = null;
-      setTimeout(() => this.#open(), this.#retryMs * (1 + Math.random()));
+      if (this.removal === null) setTimeout(() => this.#open(), this.#retryMs * (1 + Math.random()));
       this.#retryMs = Math.min(2 * this.#retryMs, RETRY_MS_MAX);
     };
   }

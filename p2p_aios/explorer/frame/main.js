@@ -3,12 +3,13 @@
 import { useBlocks } from "./chain.js";
 import { useChecking } from "./checking.js";
 import { short } from "./format.js";
-import { useIsOpen, useRead } from "./reading.js";
+import { useIsOpen, useRead, useRemoval } from "./reading.js";
 import { go, to, usePath } from "./router.js";
 import { html, render, useEffect, useRef, useState } from "./view.js";
 
 import { AccountPage } from "../pages/account.js";
 import { AgentPage, AgentsPage, DisputePage } from "../pages/agents/agents.js";
+import { BatchPage } from "../pages/jobs/batch.js";
 import { BlockPage } from "../pages/block.js";
 import { BlocksPage } from "../pages/blocks.js";
 import { ChecksPage } from "../pages/checks.js";
@@ -18,7 +19,7 @@ import { DataPage } from "../pages/data/data.js";
 import { DatasetPage } from "../pages/data/dataset.js";
 import { EpochPage } from "../pages/epoch.js";
 import { FilePage } from "../pages/data/file.js";
-import { JobPage } from "../pages/learning/job.js";
+import { JobPage } from "../pages/jobs/job.js";
 import { LearningPage } from "../pages/learning/learning.js";
 import { ModelPage, ModelsPage } from "../pages/learning/models.js";
 import { NodePage } from "../pages/node.js";
@@ -38,8 +39,9 @@ import { TaskPage } from "../pages/learning/task.js";
 import { TransactionPage } from "../pages/transaction.js";
 import { ValidatorsPage } from "../pages/validators.js";
 import { VerdictPage } from "../pages/fairness/verdicts.js";
-import { WorkPage } from "../pages/learning/work.js";
-import { Page } from "./parts.js";
+import { WorkPage } from "../pages/jobs/work.js";
+import { WorkerPage } from "../pages/jobs/worker.js";
+import { Answer, Page } from "./parts.js";
 
 /** By the first part of the address: [component, the entry of the navigation it belongs to]. */
 const PAGES = {
@@ -68,6 +70,8 @@ const PAGES = {
   proposal: [ProposalPage, "dao"],
   work: [WorkPage, "work"],
   job: [JobPage, "work"],
+  batch: [BatchPage, "work"],
+  worker: [WorkerPage, "work"],
   data: [DataPage, "data"],
   dataset: [DatasetPage, "data"],
   storage: [StoragePage, "storage"],
@@ -95,6 +99,7 @@ function Frame() {
   const [name = "overview", ...rest] = usePath();
   const [Component, entry] = Object.hasOwn(PAGES, name) ? PAGES[name] : [NoPage, ""];
   const address = [name, ...rest].join("/");
+  const removal = useRemoval();
   const isFirst = useRef(true);
   useEffect(() => {
     scrollTo(0, 0);
@@ -111,7 +116,9 @@ function Frame() {
     <${Side} entry=${entry} />
     <div class="column">
       <${Top} />
-      <main id="main" tabindex="-1"><${Component} key=${address} path=${rest} /></main>
+      <main id="main" tabindex="-1">
+        ${removal ? html`<${Removed} fault=${removal} />` : html`<${Component} key=${address} path=${rest} />`}
+      </main>
     </div>
   `;
 }
@@ -131,6 +138,13 @@ function skip(event) {
 
 const NoPage = () => html`
   <${Page} title="There is no such page" hasMarks=${false}><p><a href=${to()}>Go to the overview</a></p><//>
+`;
+
+const Removed = ({ fault }) => html`
+  <${Page} title="You are no longer a member" hasMarks=${false}>
+    <${Answer} of=${{ fault }} />
+    <p>To read again, ask a founder for a new invitation.</p>
+  <//>
 `;
 
 function Side({ entry }) {
@@ -183,10 +197,11 @@ function Top() {
 
 function Live() {
   const isOpen = useIsOpen();
+  const closed = useRemoval() ? "Removed" : "Connecting";
   const height = useBlocks().at(-1)?.header.height;
   return html`
     <span class=${isOpen ? "live on" : "live"} role="status" aria-live="off">
-      ${isOpen ? html`Live${height !== undefined && html`<span class="number"> ${height}</span>`}` : "Connecting"}
+      ${isOpen ? html`Live${height !== undefined && html`<span class="number"> ${height}</span>`}` : closed}
     </span>
   `;
 }

@@ -133,6 +133,11 @@ export function useNow() {
   return Date.now();
 }
 
+export function useRemoval() {
+  useWatch((draw) => connection.watch(draw));
+  return connection.removal;
+}
+
 export function useIsOpen() {
   useWatch((draw) => connection.watch(draw));
   return connection.isOpen;

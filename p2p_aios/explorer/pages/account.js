@@ -81,7 +81,7 @@ function Roles({ address }) {
         <//>
       `}
       ${validator && html`<${Card} title="Validator" mark=${mark}><${Value} value=${withoutShare(validator)} /><//>`}
-      ${worker && html`<${Card} title="Worker" mark=${workersMark}><${Value} value=${worker} /><//>`}
+      ${worker && html`<${Card} title="Worker" note=${html`<a href=${to("worker", address)}>Its work and earnings</a>`} mark=${workersMark}><${Value} value=${worker} /><//>`}
       ${site && html`
         <${Card} title="Site" mark=${siteMark}>
           <${Fields} rows=${[

@@ -13,6 +13,7 @@ const BY_HASH = [
   ["learn.get", "id", "task", "Learning task"],
   ["study.get", "id", "study", "Study"],
   ["job.get", "id", "job", "Job"],
+  ["batch.get", "id", "batch", "Batch"],
   ["storage.deal", "id", "file", "Stored file"],
   ["data.get", "id", "dataset", "Dataset"],
   ["agent.dispute", "id", "dispute", "Dispute"],

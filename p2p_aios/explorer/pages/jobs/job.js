@@ -3,6 +3,7 @@
 import { count, words } from "../../frame/format.js";
 import { Answer, Card, Fields, Page, Plain } from "../../frame/parts.js";
 import { onBlock, useModule, useRead } from "../../frame/reading.js";
+import { to } from "../../frame/router.js";
 import { Value } from "../../frame/values.js";
 import { html } from "../../frame/view.js";
 
@@ -10,7 +11,7 @@ export function JobPage({ path: [id = ""] }) {
   const found = useRead("job.get", { id }, onBlock);
   return html`<${Answer} of=${found}>${({ specification, receipt, id: _, ...rest }) => html`
     <${Page} kind="Job" title=${words(specification.kind)} id=${id}>
-      ${specification.kind === "batch" && html`<${BatchPart} encoded=${specification.arguments} job=${rest} />`}
+      ${specification.kind === "batch" && html`<${BatchPart} encoded=${specification.arguments} id=${id} job=${rest} />`}
       <div class="grid">
         <${Card} title="State"><${Value} value=${rest} /><//>
         <${Card} title="Order"><${Value} value=${specification} /><//>
@@ -22,16 +23,16 @@ export function JobPage({ path: [id = ""] }) {
 
 const AUDITS = { delivered: "Validators repeat a sample of its rows", settled: "Passed on a sample of its rows" };
 
-function BatchPart({ encoded, job }) {
+function BatchPart({ encoded, id, job }) {
   const reader = useModule(loadReader);
   if (reader === null) return null;
-  const { model, rows, batch, part } = reader.decode(encoded);
+  const { model, rows, part } = reader.decode(encoded);
   const base = model.pretrained ?? model.trained.spec.recipe?.pretrained;
   return html`<${Card} title="Part of a batch"><${Fields} rows=${[
     ["Task", words(model.task)],
     ["Pretrained model", base && (base.name ? html`<span class="breaks">${base.name}</span>` : html`<${Plain} id=${base.id} />`)],
     ["Trained weights", model.trained && html`<${Plain} id=${model.trained.weights} />`],
-    ["Batch", html`<${Plain} id=${batch} />`],
+    ["Batch", html`<a href=${to("batch", id)}>All its parts, with times</a>`],
     ["Part", count(part)],
     ["Rows", count(rows)],
     ["Audit", job.code === "not_audited" ? "No verdict: it was paid unchecked" : AUDITS[job.state]],

@@ -1,0 +1,126 @@
+// A whole batch: its totals, its workers, and when each part waited, ran and was audited.
+
+import { useBlocks } from "../../frame/chain.js";
+import { amount, count, duration, plural, short, words } from "../../frame/format.js";
+import { Amount, Answer, Card, Fields, Figure, Figures, Id, Moment, Page, Quote, Table } from "../../frame/parts.js";
+import { onBlock, useRead } from "../../frame/reading.js";
+import { to } from "../../frame/router.js";
+import { html } from "../../frame/view.js";
+import { Counted, Outcome, PAYMENT, WORKER, useCourses } from "./courses.js";
+
+const PARTS_SHOWN = 100;
+/** With more lanes, they are thin and have no numbers. */
+const NUMBERED_MAX = 24;
+const STAGES = { waiting: "Waits for a worker", running: "At its worker", audit: "In audit", lost: "Missed or taken back" };
+
+export function BatchPage({ path: [id = ""] }) {
+  const found = useRead("batch.get", { id }, onBlock);
+  return html`<${Answer} of=${found}>${(batch) => html`<${Batch} ...${batch} />`}<//>`;
+}
+
+function Batch({ totals, workers, blocks }) {
+  const { found, isFirst, turns } = useCourses({ batch: totals.id }, PARTS_SHOWN);
+  const open = totals.ordered - totals.paid - totals.refunded;
+  const now = Math.max(totals.changed_ms, useBlocks().at(-1)?.header.timestamp_ms ?? 0);
+  const ms = (open > 0 ? now : totals.changed_ms) - totals.begun_ms;
+  return html`
+    <${Page} kind="Batch" title=${words(totals.task)} id=${totals.id}>
+      <${Figures}>
+        <${Figure} name="Parts paid" value=${count(totals.paid)} unit=${`of ${count(totals.ordered)} ordered`}
+          note=${`${count(totals.audited)} audited, ${count(open)} open, ${count(totals.refunded)} refunded`} />
+        <${Figure} name="Rows" value=${count(totals.rows)} note=${ms > 0 && `${(1_000 * totals.rows / ms).toFixed(1)} a second`} />
+        <${Figure} name=${open > 0 ? "Time so far" : "Time"} value=${duration(ms)} />
+        <${Figure} name="Pay" value=${amount(totals.pay, 4)} unit="AIOS" note=${`and ${amount(totals.fees, 4)} in fees for orders`} />
+      <//>
+      <${Counted} blocks=${blocks} />
+      <div class="grid">
+        <${Card} title="Order">
+          <${Fields} rows=${[
+            ["Submitted by", html`<${Id} page="account" id=${totals.submitter} />`],
+            ["Model", totals.model ? html`<${Quote} text=${totals.model} />` : "Trained, without a base"],
+            ["Begun", html`<${Moment} ms=${totals.begun_ms} />`],
+          ]} />
+          <p class="note">The chain does not know whether more parts will follow.</p>
+        <//>
+        <${Card} title="Workers">
+          <${Table} isNarrow label="Workers" rows=${workers} columns=${SHARES} keyOf=${({ worker }) => worker} empty="No worker has got a part." />
+        <//>
+      </div>
+      <${Card} title="Parts" note=${isFirst && totals.ordered > PARTS_SHOWN ? `the latest ${PARTS_SHOWN}` : "times since the first order"}>
+        <${Answer} of=${found}>${({ jobs }) => html`
+          <${Timeline} jobs=${jobs.toReversed()} begun=${totals.begun_ms} now=${now} />
+          <${Table} label="Parts" rows=${jobs.toReversed()} columns=${partColumns(totals.begun_ms)} keyOf=${({ id }) => id} />
+          ${turns(jobs)}
+        `}<//>
+      <//>
+    <//>
+  `;
+}
+
+const SHARES = [
+  ["Worker", ({ worker }) => html`<${Id} page="worker" id=${worker} />`],
+  ["Rows", ({ rows }) => count(rows), "number"],
+  ["Missed", ({ missed }) => count(missed), "number"],
+  ["Pay", ({ pay }) => html`<${Amount} units=${pay} decimals=${2} />`, "number"],
+];
+
+/** As on a stopwatch: 2:05.5. */
+function elapsed(ms) {
+  const tenths = Math.round(ms / 100);
+  return `${Math.floor(tenths / 600)}:${((tenths % 600) / 10).toFixed(1).padStart(4, "0")}`;
+}
+
+function partColumns(begun) {
+  const since = (ms) => (ms ? elapsed(ms - begun) : "–");
+  return [
+    ["Part", ({ id, part }) => html`<a class="unbroken" href=${to("job", id)}>Part ${part.number}</a>`],
+    ["Rows", ({ part }) => count(part.rows), "number minor"],
+    WORKER,
+    ["Ordered", (job) => since(job.ordered_ms), "number"],
+    ["Delivered", (job) => since(job.attempts.at(-1)?.delivered_ms), "number"],
+    ["Audited", (job) => since(job.audited_ms), "number"],
+    PAYMENT,
+    ["State", (job) => html`<${Outcome} job=${job} />`],
+  ];
+}
+
+/** Each is [stage, from, until, worker]. Later ones are drawn over the first. */
+function spansOf(job, now) {
+  const spans = [["waiting", job.ordered_ms ?? job.attempts[0].assigned_ms, job.closed_ms ?? now]];
+  for (const { state, worker, assigned_ms: assigned, delivered_ms: delivered, ended_ms: ended } of job.attempts) {
+    if (state === "missed" || state === "taken_back") {
+      spans.push(["lost", assigned, ended, worker]);
+    } else {
+      spans.push(["running", assigned, delivered ?? now, worker]);
+      if (delivered) spans.push(["audit", delivered, ended ?? now, worker]);
+    }
+  }
+  // The answer can be newer than the last block that this page has seen.
+  return spans.filter(([, from, until]) => from <= until);
+}
+
+function Timeline({ jobs, begun, now }) {
+  const lanes = jobs.map((job) => spansOf(job, now));
+  const times = lanes.flat().flatMap(([, from, until]) => [from, until]);
+  if (times.length === 0) return null;
+  const first = Math.min(...times);
+  const width = Math.max(1, Math.max(...times) - first);
+  const share = (ms) => `${(100 * ms) / width}%`;
+  return html`
+    <div class=${jobs.length > NUMBERED_MAX ? "lanes thin" : "lanes"} role="img"
+      aria-label=${`Timeline of ${plural(jobs.length, "part")}. The table below has the times.`}>
+      ${jobs.map(({ part }, index) => html`
+        <span>${part.number}</span>
+        <svg>${lanes[index].map(([stage, from, until, worker]) => html`
+          <rect class=${stage} x=${share(from - first)} width=${share(until - from)} height="100%">
+            <title>Part ${part.number}: ${STAGES[stage]}${worker && `, ${duration(until - from)}, ${short(worker)}`}</title>
+          </rect>
+        `)}</svg>
+      `)}
+      <p>${[0, 0.5, 1].map((at) => html`<span>${elapsed(first - begun + at * width)}</span>`)}</p>
+    </div>
+    <ul class="flat lane-key note">
+      ${Object.entries(STAGES).map(([stage, text]) => html`<li><i class=${stage} /> ${text}</li>`)}
+    </ul>
+  `;
+}

@@ -1,0 +1,59 @@
+// Lists of jobs with their times, from the node's index of work.
+
+import { ago, moment, words } from "../../frame/format.js";
+import { usePages } from "../../frame/paging.js";
+import { Amount, Answer, Card, Height, Id, State, Table } from "../../frame/parts.js";
+import { useNow } from "../../frame/reading.js";
+import { html } from "../../frame/view.js";
+
+export const useCourses = (params, rows = 25) => (
+  usePages("job.history", params, { cursor: "before", placeOf: ({ id }) => id, rows })
+);
+
+export function Ago({ ms }) {
+  const now = useNow();
+  return ms ? html`<time class="unbroken" title=${moment(ms)}>${ago(ms, now)}</time>` : "–";
+}
+
+/** Says so if the node has not counted the whole chain. */
+export const Counted = ({ blocks: { first, last, latest } }) => html`
+  ${first > 1 && html`<p class="note">This node's history begins with block <${Height} height=${first} />. Earlier work is not counted.</p>`}
+  ${last < latest && html`<p class="note">The node has counted up to block ${last} of ${latest}.</p>`}
+`;
+
+const COLOURS = { paid: "good", missed: "bad", taken_back: "bad" };
+
+/** With `worker`: how the job went for this worker. */
+export function Outcome({ job: { attempts, refund, part, audited_ms: audited }, worker }) {
+  const state = attempts.findLast((each) => !worker || each.worker === worker)?.state;
+  if (refund && !worker) return html`<${State} name=${refund === "job_cancelled" ? "cancelled" : "refunded"} />`;
+  if (state === "paid" && part && !audited) return html`<${State} name="paid_unchecked" />`;
+  if (!worker && (!state || COLOURS[state] === "bad")) return html`<${State} name="waiting" />`;
+  return html`<${State} name=${state ?? "taken_back"} kind=${COLOURS[state]} />`;
+}
+
+export const WORKER = ["Worker", ({ attempts }) => html`<${Id} page="worker" id=${attempts.at(-1)?.worker} />`];
+export const PAYMENT = ["Payment", ({ payment }) => html`<${Amount} units=${payment} decimals=${4} />`, "number"];
+
+const columnsFor = (worker) => [
+  ["Job", ({ id }) => html`<${Id} page="job" id=${id} />`],
+  ["Ordered", ({ ordered_ms: ms }) => html`<${Ago} ms=${ms} />`],
+  ["Batch or kind", ({ kind, part }) => (
+    part ? html`<span><${Id} page="batch" id=${part.batch} /> <span class="note unbroken">part ${part.number}</span></span>` : words(kind)
+  )],
+  ["Submitted by", ({ submitter }) => html`<${Id} page="account" id=${submitter} />`, "minor"],
+  ...(worker ? [] : [WORKER]),
+  PAYMENT,
+  ["State", (job) => html`<${Outcome} job=${job} worker=${worker} />`],
+];
+
+/** `pages` comes from `useCourses`. */
+export const Courses = ({ pages: { found, isFirst, turns }, worker }) => html`
+  <${Card} title="Jobs" note="newest first, without the chain's standing work">
+    <${Answer} of=${found}>${({ jobs }) => html`
+      <${Table} label="Jobs" rows=${jobs} columns=${columnsFor(worker)} keyOf=${({ id }) => id}
+        empty=${isFirst ? "There is no job yet." : "There is nothing older."} />
+      ${turns(jobs)}
+    `}<//>
+  <//>
+`;

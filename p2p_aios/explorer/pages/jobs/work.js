@@ -1,0 +1,79 @@
+// Jobs, and the workers that run them.
+
+import { count, words } from "../../frame/format.js";
+import { Amount, Answer, Card, Command, Id, Page, State, Table } from "../../frame/parts.js";
+import { onBlock, useRead } from "../../frame/reading.js";
+import { html } from "../../frame/view.js";
+import { Ago, Counted, Courses, useCourses } from "./courses.js";
+import { Condition, Earned, claimed } from "./worker.js";
+
+export function WorkPage() {
+  const workers = useRead("worker.list", {}, onBlock);
+  const counted = useRead("worker.totals", {}, onBlock);
+  const pages = useCourses({});
+  const totals = new Map(counted.value?.workers.map((each) => [each.address, each]));
+  return html`
+    <${Page} title="Jobs and workers">
+      ${counted.value && html`<${Counted} blocks=${counted.value.blocks} />`}
+      <${Card} title="Workers" note=${workers.value && count(workers.value.length)}>
+        <${Answer} of=${workers}>${(rows) => html`
+          <${Table} label="Workers" rows=${rows} columns=${workerColumns(totals)} keyOf=${(each) => each.address} />
+          ${rows.length > 0 && html`<p class="note">Machines and cores are each worker's own claim. The last four columns are counted by this node, and not proven.</p>`}
+        `}<//>
+      <//>
+      ${pages.found.fault && !pages.found.value ? html`<${JobsOfState} why=${pages.found.fault.message} />` : html`<${Courses} pages=${pages} />`}
+      <div class="grid">
+        <${Card} title="Submit a job" mark=${null}>
+          <p>Pay workers to apply your model to each row of a table.</p>
+          <${Command} text="aios job run predict new.csv --model model -o predictions.csv" />
+        <//>
+        <${Card} title="Become a worker" mark=${null}>
+          <p>Offer the cores of a machine, with an invitation to this network.</p>
+          <${Command} text="aios worker join --invite box.invite" />
+        <//>
+      </div>
+    <//>
+  `;
+}
+
+/** For a node without histories. */
+function JobsOfState({ why }) {
+  const open = useRead("job.list", {}, onBlock);
+  const closed = useRead("job.list", { closed: true }, onBlock);
+  return html`
+    <p class="note">There are no times and sums: ${why}.</p>
+    <${Jobs} title="Open jobs" found=${open} empty="No job waits or runs." />
+    <${Jobs} title="Closed jobs" found=${closed} empty="No job is closed yet." />
+  `;
+}
+
+const Jobs = ({ title, found, empty }) => html`
+  <${Card} title=${title}>
+    <${Answer} of=${found}>${(rows) => html`
+      <${Table} label=${title} rows=${rows} columns=${JOBS} keyOf=${(each) => each.id} empty=${empty} />
+    `}<//>
+  <//>
+`;
+
+function workerColumns(totals) {
+  const counted = (cell) => ({ address }) => (totals.has(address) ? cell(totals.get(address)) : "–");
+  return [
+    ["Worker", ({ address }) => html`<${Id} page="worker" id=${address} />`],
+    ["Condition", (worker) => html`<${Condition} worker=${worker} />`],
+    ["Claims to have", claimed],
+    ["Jobs", ({ held, capacity }) => `${held} of ${capacity}`, "number unbroken"],
+    ["Delivered", counted(({ delivered }) => count(delivered)), "number"],
+    ["Missed", counted(({ missed }) => count(missed)), "number"],
+    ["Last delivered", counted(({ last_delivered_ms: ms }) => html`<${Ago} ms=${ms} />`)],
+    ["Earned less fees", counted((own) => html`<${Earned} totals=${own} decimals=${4} />`), "number"],
+  ];
+}
+
+const JOBS = [
+  ["Job", ({ id }) => html`<${Id} page="job" id=${id} />`],
+  ["Kind", ({ specification }) => words(specification.kind)],
+  ["Submitted by", ({ submitter }) => html`<${Id} page="account" id=${submitter} />`],
+  ["Worker", ({ worker }) => html`<${Id} page="worker" id=${worker} />`],
+  ["Payment", ({ specification }) => html`<${Amount} units=${specification.payment} />`, "number"],
+  ["State", ({ state, code }) => html`<${State} name=${code === "not_audited" ? code : state} />`],
+];
