@@ -61,7 +61,7 @@ def emit(value: Any, annotation: Any = None, *, apart: Collection[str] = ()) -> 
     """Print one value: as JSON, or with one field per line, without those that the caller prints
     apart."""
     if current().is_json:
-        emit_json(schema.to_json(value, annotation, _json_version()))
+        emit_json(schema.to_json(value, annotation, json_version()))
     elif is_dataclass(value):
         hidden = tuple(f"{name}." for name in apart)
         _print_fields([pair for pair in _flatten(value) if not f"{pair[0]}.".startswith(hidden)])
@@ -69,7 +69,7 @@ def emit(value: Any, annotation: Any = None, *, apart: Collection[str] = ()) -> 
         say(text_of(value, annotation or type(value)))
 
 
-def _json_version() -> int | None:
+def json_version() -> int | None:
     """Scripts for release 0.1.0a1 ask for its fields by the environment."""
     return FORMER_SCHEMA if os.environ.get("AIOS_SCHEMA") == str(FORMER_SCHEMA) else None
 
@@ -85,7 +85,7 @@ def emit_fields(values: dict[str, Any]) -> None:
 def emit_table(entries: Sequence[Any], annotation: Any, columns: Sequence[str]) -> None:
     """Print a list: as a JSON array, or as a table of the given fields (`a.b` if nested)."""
     if current().is_json:
-        emit_json(schema.to_json(entries, annotation, _json_version()))
+        emit_json(schema.to_json(entries, annotation, json_version()))
         return
     if entries:
         known = {field.name for field in fields(entries[0])}

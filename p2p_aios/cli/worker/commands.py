@@ -32,6 +32,7 @@ from p2p_aios.cli.worker.ray_options import (
 )
 from p2p_aios.cli.worker.rows import examine, offer_rows, withdraw_rows
 from p2p_aios.cli.worker.service import service
+from p2p_aios.cli.worker.status import status
 from p2p_aios.crypto.keys import format_address
 from p2p_aios.system.cores import count_cores
 from p2p_aios.system.support import require_linux
@@ -94,6 +95,7 @@ def _drain(signing: Signing) -> None:
 
 
 app.command(cls=OptionalPort)(join)
+app.command()(status)
 app.command()(service)
 app.command("app")(show_app)
 app.command()(budget)

@@ -1,0 +1,107 @@
+"""The status of a worker on this machine: from its folder, its Ray cluster and a node.
+
+A source that fails leaves a note, and the others still count.
+"""
+
+from collections.abc import Iterator
+from contextlib import contextmanager, suppress
+from dataclasses import dataclass, field, replace
+from pathlib import Path
+from typing import Final
+
+import trio
+
+from compute.contributor.batches.activity import BatchActivity, RunningPart, read_activity
+from compute.contributor.enrolment import LOCK, settle_chain
+from compute.contributor.last_start import WorkerStart, read_start
+from compute.contributor.log.listing import read_beginning
+from compute.contributor.log.store import SiteLog
+from compute.contributor.machines import WorkerMachine, find_machines, read_cluster
+from p2p_aios.crypto.keys import parse_address
+from p2p_aios.errors import Invalid, Unavailable
+from p2p_aios.ledger.compute.queries import WorkerView
+from p2p_aios.sdk.client import Client
+from p2p_aios.sdk.work import describe_gaps, read_totals
+from p2p_aios.system.files import try_lock
+from p2p_aios.types.work_history import CountedBlocks, WorkerTotals
+from p2p_aios.units import Address, Amount
+
+RAY_S_MAX: Final = 15.0
+
+
+@dataclass(slots=True)
+class WorkerStatus:
+    """What could not be found out is None."""
+
+    address: Address
+    is_running: bool
+    ray: str | None = None
+    """host:port of its head."""
+    machines: list[WorkerMachine] = field(default_factory=list)
+    part: RunningPart | None = None
+    is_registered: bool | None = None
+    registration: WorkerView | None = None
+    balance: Amount | None = None
+    totals: WorkerTotals | None = None
+    blocks: CountedBlocks | None = None
+    notes: list[str] = field(default_factory=list)
+
+
+def find_start(folder: Path) -> WorkerStart:
+    """Of a worker of 0.13.0, only the address is known. Raises Unavailable(`site_log_unusable`)."""
+    return read_start(folder) or WorkerStart(read_beginning(SiteLog(folder))[0])
+
+
+async def read_status(folder: Path, client: Client) -> WorkerStatus:
+    """Raises as `find_start`."""
+    start = find_start(folder)
+    status = WorkerStatus(parse_address(start.address), _is_running(folder))
+    if status.is_running:
+        status.ray, _ = read_cluster(folder) or (None, None)
+        with _asking(status, "Ray cannot be asked"), trio.fail_after(RAY_S_MAX):
+            status.machines = await find_machines(folder, status.address, start.threads)
+    activity = read_activity(folder)
+    status.part, status.machines = activity.part, _add_activity(status, activity)
+    with _asking(status, "Deliveries and coins are unknown"):
+        await _ask_node(status, folder, client)
+    return status
+
+
+def _is_running(folder: Path) -> bool:
+    with suppress(FileNotFoundError), (folder / LOCK).open("rb") as lock:
+        return not try_lock(lock.fileno(), folder, is_shared=True)
+    return False
+
+
+def _add_activity(status: WorkerStatus, activity: BatchActivity) -> list[WorkerMachine]:
+    """Also lists the machines that have calculated rows, and that Ray no longer knows."""
+    machines = {(machine.host, machine.ip): machine for machine in status.machines}
+    is_on = None if status.is_running and not machines else False
+    for active in activity.machines:
+        key = active.host, active.ip
+        machine = machines.get(key) or WorkerMachine(*key, is_on)
+        actors = active.actors if machine.is_on else 0
+        machines[key] = replace(machine, actors=actors, rows=active.rows)
+    return list(machines.values())
+
+
+async def _ask_node(status: WorkerStatus, folder: Path, client: Client) -> None:
+    chain_id, _ = await client.chain()
+    await settle_chain(folder, chain_id, None, None)
+    workers = {worker.address: worker for worker in await client.workers()}
+    status.is_registered = status.address in workers
+    status.registration = workers.get(status.address)
+    status.balance = (await client.account(status.address)).balance
+    counted = await read_totals(client, status.address)
+    status.totals, status.blocks = next(iter(counted.workers), None), counted.blocks
+    status.notes += describe_gaps(counted.blocks)
+
+
+@contextmanager
+def _asking(status: WorkerStatus, failure: str) -> Iterator[None]:
+    try:
+        yield
+    except trio.TooSlowError:
+        status.notes.append(f"{failure}: no answer in time.")
+    except (Invalid, Unavailable) as fault:
+        status.notes.append(f"{failure}: {fault.message} [{fault.code}]")
