@@ -5,7 +5,7 @@
 - It imports jsonschema to check the environments of tasks, and requests to ask about TPUs. Here,
   they are imported when Ray first uses them.
 
-A raylet of AIOS runs this file as a script, with the command line of Ray's worker as arguments. It
+A lean raylet runs this file as a script, with the command line of Ray's worker as arguments. It
 imports nothing of AIOS, because the driver decides from where its workers do that.
 """
 

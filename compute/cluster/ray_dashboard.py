@@ -2,8 +2,8 @@
 
     python ray_dashboard.py SCRIPT OPTIONS...
 
-Even with usage statistics off, Ray asks the metadata services of three clouds where it runs. It
-also serves its own metrics on all interfaces, without a token.
+Even with usage statistics off, Ray asks the metadata services of three clouds where it runs, and
+sends one report to its makers. It also serves its own metrics on all interfaces, without a token.
 """
 
 import runpy
@@ -14,6 +14,7 @@ from ray._common.usage import usage_lib
 
 if __name__ == "__main__":
     usage_lib.get_cloud_from_metadata_requests = lambda: "unknown"
+    usage_lib.UsageReportClient.report_usage_data = lambda *_arguments: None
     prometheus_client.start_http_server = lambda **_options: None  # type: ignore[assignment]
     del sys.argv[0]
     runpy.run_path(sys.argv[0], run_name="__main__")

@@ -4,6 +4,7 @@ import logging
 import os
 import platform
 import signal
+import socket
 from collections.abc import Callable
 from importlib import metadata
 from pathlib import Path
@@ -15,7 +16,7 @@ from trio.testing import MockClock
 from compute.cluster import raylet
 from compute.cluster.environment import parse_host_port
 from compute.cluster.raylet import STARTS_MAX, Raylet, RayletConfig, supervise_raylet
-from compute.cluster.raylog import find_mismatch, last_words
+from compute.cluster.raylog import find_cause, find_mismatch, last_words
 from p2p_aios.errors import Invalid, Unavailable
 from p2p_aios.system.process import ending_signals
 
@@ -142,3 +143,21 @@ def hang_up(then: Callable[[], object]) -> Callable[[], object]:
         await then()  # type: ignore[misc]
 
     return work
+
+
+@pytest.mark.parametrize(
+    ("words", "cause"),
+    [
+        ("has mistakenly been marked as dead by the", "cannot reach this machine at 127.0.0.9"),
+        ("GCS returned an authentication error", "has stopped"),
+        ("one Ray agent failed", "an agent of Ray has failed"),
+        ("", "Ray's raylet on this machine was killed"),
+    ],
+)
+def test_the_end_of_a_raylet_is_told_by_its_cause(tmp_path: Path, words: str, cause: str) -> None:
+    program = metadata.distribution("ray").locate_file("ray/core/src/ray/raylet/raylet")
+    assert words.encode() in program.read_bytes()
+    (tmp_path / "raylet.out").write_text(words)
+    with socket.create_server(("127.0.0.1", 0)) as head:
+        address = f"127.0.0.1:{head.getsockname()[1]}"
+        assert cause in find_cause(tmp_path, "raylet has ended\n", address, "127.0.0.9")

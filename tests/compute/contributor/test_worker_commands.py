@@ -6,11 +6,13 @@ from pathlib import Path
 import numpy as np
 import pytest
 
+from compute.contributor.standalone.own_head import OwnHead, settle_head
 from compute.models.local_data import LocalData, save_local_data
 from compute.privacy.accounts import find_accounts, name_place
 from compute.privacy.budget import PrivacyBudget
 from compute.privacy.consent import Consent
 from p2p_aios.cli.main import main
+from p2p_aios.cli.worker import joining
 from p2p_aios.cli.worker.options import ConsentOptions
 from p2p_aios.crypto.keys import KeyPair, format_address
 from p2p_aios.crypto.keystore import save_keystore
@@ -156,3 +158,31 @@ def test_head_refuses_an_address_that_cannot_be_joined(
 def test_help_teaches(command: str, capsys: pytest.CaptureFixture[str]) -> None:
     assert main(["worker", command, "--help"]) == 0
     assert capsys.readouterr().out.count(f"aios worker {command}") > 1
+
+
+def test_a_head_says_at_once_why_it_cannot_start(tmp_path, capsys, monkeypatch) -> None:
+    monkeypatch.setattr("compute.cluster.head.DASHBOARD_MODULES", ("not_installed",))
+    files = ["--token-file", str(tmp_path / "token"), "--ray-folder", str(tmp_path / "ray")]
+    for line, why in (
+        ("127.0.0.2:16379", "Ray keeps the TCP ports 10002 to 19999 for its workers"),
+        ("203.0.113.77:6379", "is no IPv4 address of this machine"),
+        ("127.0.0.2:6379 --dashboard", "the extra `dashboard`"),
+    ):
+        assert main(["worker", "head", *files, "--address", *line.split()]) == 1
+        assert why in capsys.readouterr().err
+
+
+def test_cpus_start_a_head_only_without_another_cluster(options, monkeypatch) -> None:
+    started = []
+    for name in ("_work_alone", "_work_in_cluster"):
+        monkeypatch.setattr(joining, name, lambda config, _: started.append(config))
+    assert join(options, "--cpus", "3") == join(options, "--cpus", "5", "--standalone") == 0
+    assert (started[0].cpus, started[1].cluster.cpus) == (3, 5)
+    assert join(options, "--cpus", "3", "--ray", "127.0.0.2:1") == join(options, "--dashboard") == 2
+
+
+def test_two_workers_of_one_host_never_take_the_same_port(tmp_path, caplog) -> None:
+    wish, url = OwnHead(print, ray_folder=tmp_path / "ray"), "http://127.0.0.1:9"
+    with settle_head(wish, tmp_path, url) as first, settle_head(wish, tmp_path, url) as second:
+        assert first.address != second.address
+    assert f"Ray moves from {first.address} to {second.address}" in caplog.text
