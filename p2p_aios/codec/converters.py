@@ -3,6 +3,7 @@
 `codec.schema` finds the converter of a type, and has those of records, lists and unions.
 """
 
+import json
 from collections.abc import Callable
 from typing import Any, Final, NamedTuple
 
@@ -95,13 +96,13 @@ def octets(size: Size, alias: str | None) -> Converter:
     return Converter(unchanged, check, *form)
 
 
-def text(size: Size) -> Converter:
+def text(size: Size, alias: str | None = None) -> Converter:
     def check(value: Any) -> str:
         if type(value) is not str or not size.least <= _utf8_length(value) <= size.most:
             raise mismatch(f"text of {size.least}..{size.most} bytes", value)
         return value
 
-    return Converter(unchanged, check, unchanged, unchanged)
+    return Converter(unchanged, check, *JSON_FORMS.get(alias or "", (unchanged, unchanged)))
 
 
 def _utf8_length(text: str) -> int:
@@ -162,9 +163,17 @@ def _text(parse: Callable[[str], bytes]) -> Callable[[Any], bytes]:
     return convert
 
 
+def _spell_json(value: Any) -> str:
+    try:
+        return json.dumps(value)
+    except RecursionError:
+        raise Invalid("schema_mismatch", "the value is nested too deeply") from None
+
+
 JSON_FORMS: Final[dict[str, tuple[Callable[[Any], Any], Callable[[Any], Any]]]] = {
     "Amount": (str, integer_from_text),
     "Address": (format_address, _text(parse_address)),
     "Cid": (format_cid, _text(parse_cid)),
+    "JsonValue": (json.loads, _spell_json),
 }
 """(to_json, from_json) by the name of the NewType."""

@@ -151,7 +151,7 @@ def _compile(annotation: Any, dialect: Dialect) -> Converter:
     if annotation in (bytes, str):
         if size is None:
             raise TypeError(f"{alias or annotation} needs a Size")
-        return octets(size, alias) if annotation is bytes else text(size)
+        return octets(size, alias) if annotation is bytes else text(size, alias)
     if isinstance(annotation, type) and issubclass(annotation, int):
         return enumeration(annotation, dialect.version)
     if is_family(annotation):

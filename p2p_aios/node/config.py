@@ -28,6 +28,10 @@ are in the genesis (`params`).
     bases = ["HuggingFaceTB/*"]         # pretrained models on which it scores: names or folders
     base_parameters_max = 200000000     # largest model of a whole owner
 
+    [jobs]                              # to pay for `job.run`; it needs rpc.token
+    key = "jobs.pem"
+    limit = "100"                       # AIOS, for all jobs together
+
     [bitcoin]                           # for a validator that reports dormant bitcoin
     blocks = "~/.bitcoin/blocks"        # or: core = "http://127.0.0.1:8332"
     snapshots = "/data/utxo"            # here, the node looks for utxo-HEIGHT.dat
@@ -179,6 +183,18 @@ class ComputeSection:
 
 
 @dataclass(frozen=True, slots=True)
+class JobsSection:
+    """The wallet with which the node pays for `job.run`."""
+
+    key: Path
+    """Keystore of the wallet. Only the job service opens it."""
+    limit: str
+    """AIOS that all jobs together may ever cost, with their fees."""
+    models: tuple[str, ...] | None = None
+    """What callers may name besides the models of the chain. By default `compute.bases`."""
+
+
+@dataclass(frozen=True, slots=True)
 class BitcoinSection:
     """Where a validator finds bitcoin, to report how much of it is dormant."""
 
@@ -246,6 +262,7 @@ class NodeConfig:
     provider: ProviderSection | None = None
     store: StoreSection = field(default_factory=StoreSection)
     log: LogSection = field(default_factory=LogSection)
+    jobs: JobsSection | None = None
 
     @property
     def allowed_modules(self) -> tuple[str, ...]:
@@ -256,6 +273,12 @@ class NodeConfig:
     def allowed_bases(self) -> AllowedBases:
         compute = self.compute or ComputeSection()
         return AllowedBases(compute.bases, compute.base_parameters_max)
+
+    @property
+    def job_models(self) -> AllowedBases:
+        if self.jobs is None or self.jobs.models is None:
+            return self.allowed_bases
+        return replace(self.allowed_bases, names=self.jobs.models)
 
     def missing_packages(self) -> list[str]:
         """The packages that the allowed modules need, and this Python lacks. It imports none."""
@@ -281,6 +304,9 @@ def load_config(path: Path) -> NodeConfig:
         raise Invalid("config_malformed", f"{path}: {fault}") from None
     config = _section(NodeConfig, document, path.parent.resolve(), "")
     _check_values(config)
+    if config.jobs is not None and config.jobs.models:
+        models = with_folders(config.jobs.models, path.parent.resolve())
+        config = replace(config, jobs=replace(config.jobs, models=models))
     if config.compute is None:
         return config
     bases = with_folders(config.compute.bases, path.parent.resolve())
@@ -303,6 +329,8 @@ def _check_values(config: NodeConfig) -> None:
         config.allowed_bases.check()
     if config.provider is not None:
         _ = config.provider.offer
+    if config.jobs is not None:
+        _check_jobs(config, config.jobs)
     keep, quota = config.store.keep_blocks, config.store.blob_quota_bytes
     if keep == 0 and config.store.keep_history_days not in (None, float("inf")):
         raise Invalid(
@@ -329,6 +357,15 @@ def _check_values(config: NodeConfig) -> None:
             "config_out_of_range",
             f"log.format is {config.log.format!r}; it must be one of {', '.join(LOG_FORMATS)}",
         )
+
+
+def _check_jobs(config: NodeConfig, jobs: JobsSection) -> None:
+    if config.rpc.token is None:
+        raise Invalid("config_missing_key", "rpc.token is missing; it guards the wallet of [jobs]")
+    if jobs.key in (config.node.validator_key, config.node.peer_key):
+        raise Invalid("config_malformed", "jobs.key must be a key of its own: see `aios key new`")
+    parse_amount(jobs.limit)
+    config.job_models.check()
 
 
 def _section(kind: type[S], table: Any, folder: Path, place: str) -> S:

@@ -17,6 +17,7 @@ from p2p_aios.rpc.chain.running import RunningNode
 from p2p_aios.rpc.chain.stored import StoredBackend
 from p2p_aios.rpc.config import RpcConfig
 from p2p_aios.rpc.jsonrpc.dispatch import CallMeter
+from p2p_aios.rpc.jsonrpc.registry import JobService
 from p2p_aios.rpc.metrics import metrics_route
 from p2p_aios.rpc.server import serve_rpc
 from p2p_aios.store.snapshot import Snapshot
@@ -35,6 +36,7 @@ async def host_rpc(
     *,
     rulebook: Rulebook = RULEBOOK,
     history: Path | None = None,
+    jobs: JobService | None = None,
     task_status: Any = trio.TASK_STATUS_IGNORED,
 ) -> None:
     """Serve until cancelled. The start value is a function.
@@ -68,6 +70,7 @@ async def host_rpc(
             rulebook=rulebook,
             meter=meter,
             listeners=listeners,
+            jobs=jobs,
         )
 
 

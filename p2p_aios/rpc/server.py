@@ -31,7 +31,7 @@ from p2p_aios.rpc.http.connection import IDLE_S_MAX, Connection
 from p2p_aios.rpc.http.listening import certificate_of, open_listeners, url_of
 from p2p_aios.rpc.http.tls import ServerCertificate
 from p2p_aios.rpc.jsonrpc.dispatch import CallMeter
-from p2p_aios.rpc.jsonrpc.registry import Service
+from p2p_aios.rpc.jsonrpc.registry import JobService, Service
 
 DEAD_S: Final = 60
 """If a client does not acknowledge bytes for this time, its connection is closed."""
@@ -51,6 +51,7 @@ async def serve_rpc(
     rulebook: Rulebook = RULEBOOK,
     meter: CallMeter | None = None,
     listeners: Sequence[trio.SocketListener] | None = None,
+    jobs: JobService | None = None,
     task_status: Any = trio.TASK_STATUS_IGNORED,
 ) -> None:
     """Serve until cancelled. The start value is the base URL.
@@ -70,6 +71,7 @@ async def serve_rpc(
         fetches=Fetches(config.limits),
         schema=config.default_schema,
         quotas=UploadQuotas(backend, standings, config.limits),
+        jobs=jobs,
     )
     app = make_app(service, config, access, meter or CallMeter(), sign_in, routes)
     if listeners is None:

@@ -17,7 +17,7 @@ import tomlkit
 from compute.contributor.offering import BATCH_OWNERS
 from p2p_aios.codec import schema
 from p2p_aios.codec.versions import version_of
-from p2p_aios.crypto.keys import format_address
+from p2p_aios.crypto.keys import KeyPair, format_address
 from p2p_aios.crypto.keystore import generate_key, save_keystore
 from p2p_aios.documents import FileMalformed, FileMissing, FileUnreadable, read_json
 from p2p_aios.errors import Invalid
@@ -63,6 +63,8 @@ HEAD_HOST: Final = 2
 """Last part of the Ray head's loopback address. The workers have the next ones."""
 ROOM_GIB: Final = 4
 """What each node offers as a storage provider."""
+JOBS_LIMIT: Final = "100000"
+"""AIOS that the first node may spend on `job.run`."""
 OWN_ENTRIES: Final = (
     "testnet.json", "state.json", "supervisor.lock",
     "keys", "nodes", "workers", "examiners", "digits", "bitcoin", "ray", "logs", "genesis.json",
@@ -155,6 +157,9 @@ def _write_testnet(layout: Layout, wish: Wish, params: Params) -> Plan:
     balances = {key.address: wallet_balance(name, dormant_sat) for name, key in wallets.items()} | {
         key.address: WORKING_BALANCE for key in workers.values()
     }
+    payer = None if wish.batches is None else generate_key()
+    if payer is not None:
+        balances[payer.address] = wallet_balance("jobs", dormant_sat)
     balances |= dict(wish.funds)
     founders = tuple(validators.values())
     network = NETWORK_PREFIX + plan.id[:8]
@@ -166,8 +171,8 @@ def _write_testnet(layout: Layout, wish: Wish, params: Params) -> Plan:
         save_keystore(folder / "key.pem", key, None)
     for node in plan.nodes:
         _write_node(layout, plan, node, validators)
-    if wish.batches is not None:
-        _offer_jobs(layout, plan)
+    if payer is not None:
+        _offer_jobs(layout, plan, payer)
     if plan.ray is not None:
         write_text(layout.ray_token, secrets.token_hex(32), mode=0o600)
     if plan.has_digits:
@@ -273,11 +278,13 @@ def _write_node(
     write_text(folder / "config.toml", tomlkit.dumps(config))
 
 
-def _offer_jobs(layout: Layout, plan: Plan) -> None:
-    """Give the first node a token. Programs on this machine need it only for `job.run`."""
+def _offer_jobs(layout: Layout, plan: Plan, payer: KeyPair) -> None:
+    """Give the first node a wallet for `job.run`, and a token. Loopback needs it only for that."""
     file = layout.node(plan.nodes[0].name) / "config.toml"
     config = tomlkit.parse(file.read_text(encoding="utf-8")).unwrap()
     config["rpc"] |= {"token": secrets.token_hex(16), "trusts_loopback": True}
+    config["jobs"] = {"key": "jobs.pem", "limit": JOBS_LIMIT}
+    save_keystore(file.with_name("jobs.pem"), payer, None)
     write_text(file, tomlkit.dumps(config), mode=0o600)
 
 

@@ -6,7 +6,7 @@
       state.json            the running processes; the supervisor updates it
       supervisor.lock       locked while the supervisor runs
       keys/NAME.pem         treasury, alice, bob
-      nodes/NAME/           config.toml, validator.pem, peer.pem, owner.pem, data/
+      nodes/NAME/           config.toml, validator.pem, peer.pem, owner.pem, data/; node-0: jobs.pem
       workers/NAME/         key.pem, data.npz; with `aios testnet train`: key.pem, data.parquet
       bitcoin/              snapshots for the oracle, with `--bitcoin`
       examiners/NAME/       key.pem, data.npz, test-rows/

@@ -19,6 +19,7 @@ from p2p_aios.ledger.chapters import RULEBOOK
 from p2p_aios.ledger.rulebook import Rulebook
 from p2p_aios.node.config import LogSection, RpcSection
 from p2p_aios.node.logs import configure_logging
+from p2p_aios.node.serving.job_child import JobChild
 from p2p_aios.node.serving.messages import FRAME_BYTES_MAX, Begin, NodeFrame
 from p2p_aios.node.serving.node_link import NodeLink
 from p2p_aios.rpc.hosting import host_rpc
@@ -72,7 +73,10 @@ async def _serve(
     store = open_reading(Path(begin.chain))
     async with trio.open_nursery() as nursery:
         history = None if begin.history is None else Path(begin.history)
-        host = partial(host_rpc, rulebook=rulebook, history=history)
+        jobs = None if begin.jobs is None else JobChild(begin.jobs)
+        if jobs is not None:
+            nursery.start_soon(jobs.run)
+        host = partial(host_rpc, rulebook=rulebook, history=history, jobs=jobs)
         on_final = await nursery.start(host, store.snapshot, link, begin.rpc, listeners)
         log.info("rpc process=%d serves", os.getpid())
         await link.run(on_final)

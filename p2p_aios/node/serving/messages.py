@@ -13,6 +13,7 @@ from p2p_aios.codec.limits import Range, Size, Variants
 from p2p_aios.errors import AiosError, Invalid, Trait, Unavailable
 from p2p_aios.rpc.chain.running import Submission, Undecided
 from p2p_aios.rpc.config import RpcConfig
+from p2p_aios.types.node_jobs import JobSettings
 from p2p_aios.types.retention import AskedCids, Retention
 from p2p_aios.types.views import CID_PAGE_MAX, CidPage, NodeStatus, Peers
 from p2p_aios.units import Address, Cid, Hash, Height
@@ -51,6 +52,7 @@ class Begin:
     rpc: RpcConfig
     log_level: Annotated[str, Size(1, 16)]
     log_format: Annotated[str, Size(1, 16)]
+    jobs: JobSettings | None = None
 
 
 @dataclass(frozen=True, slots=True)

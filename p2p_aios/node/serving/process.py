@@ -10,7 +10,8 @@ import trio
 
 from p2p_aios.codec import schema
 from p2p_aios.codec.frames import encode_frame
-from p2p_aios.errors import Invalid
+from p2p_aios.codec.url import format_url
+from p2p_aios.errors import Invalid, require
 from p2p_aios.node.config import NodeConfig, RpcSection
 from p2p_aios.node.metrics import Metrics
 from p2p_aios.node.parts import Parts
@@ -22,7 +23,8 @@ from p2p_aios.node.supervision import Supervisor
 from p2p_aios.rpc.config import RpcConfig
 from p2p_aios.rpc.http.listening import open_listeners, url_of
 from p2p_aios.system.children import public_environment, python_command
-from p2p_aios.units import Height
+from p2p_aios.types.node_jobs import JobSettings
+from p2p_aios.units import Height, parse_amount
 
 log = logging.getLogger(__name__)
 
@@ -66,6 +68,24 @@ def rpc_config_of(config: NodeConfig) -> RpcConfig:
     )
 
 
+def job_settings_of(config: NodeConfig, host: str, port: int) -> JobSettings | None:
+    """host, port: where the RPC listens. Programs of this machine need no TLS there."""
+    if config.jobs is None:
+        return None
+    passphrase_file = config.node.passphrase_file
+    return JobSettings(
+        str(config.node.data / "jobs"),
+        str(config.jobs.key),
+        None if passphrase_file is None else str(passphrase_file),
+        parse_amount(config.jobs.limit),
+        config.job_models,
+        format_url({"0.0.0.0": "127.0.0.1", "::": "::1"}.get(host, host), port),
+        require(config.rpc.token, "[jobs] needs a token"),
+        config.log.level,
+        config.log.format,
+    )
+
+
 class RpcProcess:
     """The node's view of the process."""
 
@@ -100,6 +120,7 @@ class RpcProcess:
             config,
             self._config.log.level,
             self._config.log.format,
+            job_settings_of(self._config, *self._listeners[0].socket.getsockname()[:2]),
         )
         self._first_frame = encode_frame(schema.encode_as(NodeFrame, begin))
         self._begun.set()

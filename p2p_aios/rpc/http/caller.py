@@ -2,6 +2,7 @@
 
 from dataclasses import dataclass
 
+from p2p_aios.errors import Invalid
 from p2p_aios.rpc.guests.standing import GuestAccount
 
 
@@ -30,3 +31,11 @@ class Caller:
     def name(self) -> str:
         """Whose calls and connections its own count as. See `GuestAccount.is_bonded`."""
         return self.guest.address.hex() if self.guest and self.guest.is_bonded else self.host
+
+
+def unauthorized(request: str) -> Invalid:
+    return Invalid(
+        "unauthorized",
+        f"{request} needs the node's bearer token, or that you sign in with a key; in Python, "
+        "write Client(url, signer=key)",
+    )

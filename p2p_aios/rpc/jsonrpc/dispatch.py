@@ -18,7 +18,7 @@ import trio
 from p2p_aios.errors import AiosError, Corrupt, Invalid, Trait, Unavailable
 from p2p_aios.rpc.chain.reading import count_reading
 from p2p_aios.rpc.config import BATCH_MAX
-from p2p_aios.rpc.http.caller import Caller
+from p2p_aios.rpc.http.caller import Caller, unauthorized
 from p2p_aios.rpc.jsonrpc.faults import error_response
 from p2p_aios.rpc.jsonrpc.registry import Method, Prepare, Service, read_parameters
 
@@ -112,7 +112,10 @@ class CallDispatcher:
             # A message that cannot be parsed counts as one call, and a batch as the number of its
             # calls.
             self.charge(1)
-            request = parse_json(message, VALUES_PER_CALL_MAX * self.batch_max)
+            values_max = VALUES_PER_CALL_MAX * self.batch_max
+            if self.service.caller.has_token:  # for the rows of `job.run`
+                values_max = len(message)
+            request = parse_json(message, values_max)
             if not isinstance(request, list):
                 return await self._answer_calls([request])
             if not request:
@@ -155,6 +158,8 @@ class CallDispatcher:
             method = self.methods.get(name)
             if method is None:
                 raise Invalid("unknown_method", f"there is no method {name[:64]!r}")
+            if method.uses_wallet:
+                self.service.require_jobs()
             if method.needs_token and not self.is_authorized:
                 _require_guest(method, self.service.caller)
             return ParsedCall(id, method, read_parameters(method.parameters, params))
@@ -219,7 +224,7 @@ class CallDispatcher:
 def _require_guest(method: Method, caller: Caller) -> None:
     """Raises Invalid: `unauthorized`, `operator_only`."""
     if caller.guest is None:
-        raise Invalid("unauthorized", f"{method.name} needs the node's bearer token")
+        raise unauthorized(method.name)
     if not method.is_for_guests:
         raise Invalid(
             "operator_only",

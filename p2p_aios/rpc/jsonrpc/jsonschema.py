@@ -35,6 +35,7 @@ _TEXT_FORMS: Final[dict[str, Schema]] = {
         "description": "Account, in bech32m.",
     },
     "Cid": {"type": "string", "pattern": "^b[a-z2-7]+$", "description": "CIDv1 in base32."},
+    "JsonValue": {"description": "Any value of JSON."},
 }
 """NewTypes for which `codec.converters` has a special form."""
 

@@ -16,7 +16,8 @@ from collections.abc import Awaitable, Callable, Mapping, Sequence
 from contextlib import AbstractAsyncContextManager, nullcontext
 from dataclasses import MISSING, dataclass, field, fields, make_dataclass, replace
 from functools import cache
-from typing import Annotated, Any, Final, TypeVar, cast
+from pathlib import Path
+from typing import Annotated, Any, Final, Protocol, TypeVar, cast
 
 from p2p_aios.codec import schema
 from p2p_aios.codec.versions import FIRST_SCHEMA, SCHEMA_VERSION, Since, record_fields
@@ -29,10 +30,19 @@ from p2p_aios.rpc.chain.feed import Feed
 from p2p_aios.rpc.chain.fetches import Fetches
 from p2p_aios.rpc.guests.uploads import UploadQuotas
 from p2p_aios.rpc.http.caller import Caller
+from p2p_aios.types.node_jobs import JobAnswer, JobQuestion
 from p2p_aios.units import Height
 
 P = TypeVar("P")
 V = TypeVar("V")
+
+
+class JobService(Protocol):
+    """Runs the jobs that the node pays: see `types.node_jobs`."""
+
+    folder: Path
+
+    async def ask(self, question: JobQuestion) -> JobAnswer: ...
 
 
 @dataclass(frozen=True, slots=True)
@@ -49,10 +59,26 @@ class Service:
     """The schema version of the answers."""
     quotas: UploadQuotas | None = None
     """None if the server has no guests."""
+    jobs: JobService | None = None
 
     def for_client(self, caller: Caller, schema: int = FIRST_SCHEMA) -> "Service":
         """The same service, for the calls of one client."""
         return replace(self, caller=caller, schema=schema)
+
+    def require_jobs(self) -> JobService:
+        """Raises Invalid: `operator_only`, `jobs_off`, `unauthorized`."""
+        why = "jobs that the node pays need the token of its operator"
+        if self.caller.guest is not None:
+            raise Invalid("operator_only", f"{why}; signing in is not enough")
+        if self.jobs is None:
+            raise Invalid(
+                "jobs_off",
+                "this node pays for no jobs; its operator can name a wallet in [jobs] of its "
+                "configuration, or you pay with `aios job run`",
+            )
+        if not self.caller.has_token:
+            raise Invalid("unauthorized", f"{why}: send `Authorization: Bearer $AIOS_TOKEN`")
+        return self.jobs
 
     def uploading(self, size: int) -> AbstractAsyncContextManager[None]:
         """The context of an upload of the caller. Raises as `UploadQuotas.reserve`."""
@@ -98,6 +124,8 @@ class Method:
     if it fails."""
     is_for_guests: bool = False
     """Whether an account that has signed in may call it, although it needs a token."""
+    uses_wallet: bool = False
+    """Whether it always needs the operator's token, also on loopback."""
 
     def write(self, result: Any, version: int | None = None) -> Any:
         """Convert the result of a handler to JSON, in the shape of a schema version."""
@@ -112,6 +140,7 @@ def method(
     needs_token: bool = False,
     is_for_guests: bool = False,
     is_on_socket: bool = False,
+    uses_wallet: bool = False,
     prepare: Callable[[Service, Sequence[P]], Awaitable[None]] | None = None,
 ) -> Callable[[Callable[[Service, P], Awaitable[Any]]], Method]:
     """Make a method from a handler. The first line of its docstring is the summary."""
@@ -123,11 +152,12 @@ def method(
             parameters,
             result,
             handle,
-            needs_token,
+            needs_token or uses_wallet,
             summary,
             is_on_socket,
             prepare,
             is_for_guests,
+            uses_wallet,
         )
 
     return build

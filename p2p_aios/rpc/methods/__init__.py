@@ -7,9 +7,30 @@ from p2p_aios.ledger.rulebook import Rulebook
 from p2p_aios.rpc import topics
 from p2p_aios.rpc.jsonrpc.openrpc import make_discovery
 from p2p_aios.rpc.jsonrpc.registry import Method, answer_query
-from p2p_aios.rpc.methods import blob, chain, compute, node, objects, proof, transaction, work
+from p2p_aios.rpc.methods import (
+    blob,
+    chain,
+    compute,
+    node,
+    node_jobs,
+    objects,
+    proof,
+    transaction,
+    work,
+)
 
-_FAMILIES: Final = (node, chain, transaction, compute, work, blob, objects, proof, topics)
+_FAMILIES: Final = (
+    node,
+    node_jobs,
+    chain,
+    transaction,
+    compute,
+    work,
+    blob,
+    objects,
+    proof,
+    topics,
+)
 
 
 def make_methods(rulebook: Rulebook) -> dict[str, Method]:

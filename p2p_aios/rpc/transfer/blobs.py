@@ -23,7 +23,7 @@ from p2p_aios.rpc.client_limits import ConnectionLimits
 from p2p_aios.rpc.config import RpcLimits
 from p2p_aios.rpc.http.access import AccessControl, caller_of, is_cross_site
 from p2p_aios.rpc.http.bodies import JSON_TYPE, refuse
-from p2p_aios.rpc.http.caller import Caller
+from p2p_aios.rpc.http.caller import Caller, unauthorized
 from p2p_aios.rpc.jsonrpc.dispatch import write_json
 from p2p_aios.rpc.jsonrpc.registry import Service, read_schema
 from p2p_aios.rpc.methods.blob import find_blob, outdone
@@ -78,7 +78,7 @@ class BlobRoutes:
         try:
             caller = caller_of(request)
             if not caller.is_operator and caller.guest is None:
-                raise Invalid("unauthorized", "PUT /blob needs the node's bearer token")
+                raise unauthorized("PUT /blob")
             named = request.path_params.get("cid")
             expected = None if named is None else parse_cid(named)
             version = read_schema(request.query_params, self._service.schema)

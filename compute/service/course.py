@@ -1,0 +1,194 @@
+"""One job, from its stored input to its end. After a crash it goes on from the batch's journal."""
+
+import logging
+import math
+from contextlib import ExitStack
+from dataclasses import dataclass, replace
+from typing import Final
+
+import trio
+
+from compute.batch.record import ReadingOptions
+from compute.sdk.batches import JOURNAL_SUFFIX, FileBatch, cancel_batch, open_batch
+from compute.service.book import BookedJob, JobBook
+from compute.service.models import ServedModels
+from compute.service.rows import check_input, index_output
+from p2p_aios.crypto.keys import KeyPair
+from p2p_aios.errors import AiosError, Corrupt, Invalid, Trait, Unavailable
+from p2p_aios.sdk import Client
+from p2p_aios.system.refusal import tell_refusal
+from p2p_aios.types.node_jobs import (
+    INPUT,
+    NOTES_MAX,
+    OUTPUT,
+    SENTENCE_CHARACTERS_MAX,
+    JobFault,
+    JobProgress,
+    NodeJobState,
+)
+from p2p_aios.units import Amount, Hash
+
+PATIENCE_S: Final = 600.0
+"""How long a job that has begun waits for workers or the network, as after a restart."""
+RETRY_S: Final = 2.0
+READINGS_MAX: Final = 3
+"""A file that ends the process, as by lack of memory, must not do so for ever."""
+
+log = logging.getLogger(__name__)
+
+
+@dataclass(frozen=True, slots=True)
+class JobMeans:
+    """What all jobs share. The one client counts the wallet's nonces."""
+
+    client: Client
+    key: KeyPair
+    book: JobBook
+    models: ServedModels
+    turns: trio.CapacityLimiter
+
+
+class JobCourse:
+    def __init__(self, means: JobMeans, id: Hash, *, is_resumed: bool) -> None:
+        self.ended = trio.Event()
+        self._means, self._book, self._id = means, means.book, id
+        self._folder = means.book.folder(id)
+        self._is_resumed = is_resumed
+        self._buying = trio.CancelScope()
+        self._given_up_s = math.inf
+
+    @property
+    def _job(self) -> BookedJob:
+        return self._book.get(self._id)
+
+    def cancel(self) -> None:
+        if self._job.state.is_open:
+            self._book.note(self._id, state=NodeJobState.CANCELLING)
+            self._buying.cancel()
+
+    async def run(self) -> None:
+        if self._job.state is not NodeJobState.CANCELLING:
+            try:
+                with self._buying:
+                    async with self._means.turns:
+                        await self._complete()
+            except Exception as error:
+                # Boundary: the job fails alone, and gets back what it has locked.
+                self._book.note(self._id, state=NodeJobState.CANCELLING, error=self._fault(error))
+        if self._job.state is NodeJobState.CANCELLING:
+            await self._withdraw()
+        self.ended.set()
+
+    async def _complete(self) -> None:
+        job, source = self._job, self._folder / INPUT
+        options = ReadingOptions(text=job.text)
+        name, chosen = await self._means.models.open(job.task, job.model)
+        if job.state is NodeJobState.PREPARING:
+            if job.readings >= READINGS_MAX:
+                raise Invalid("job_too_large", "reading its rows has ended the job service")
+            self._book.note(self._id, readings=job.readings + 1)
+            check = trio.from_thread.check_cancelled
+            await trio.to_thread.run_sync(check_input, source, chosen, options, check)
+        out = self._folder / OUTPUT
+        with ExitStack() as stack:
+            opening = open_batch(
+                job.task, source, name, out, options, overwrite=True, chosen=chosen
+            )
+            batch: FileBatch = await trio.to_thread.run_sync(stack.enter_context, opening)
+            while not await self._try_to_buy(batch):
+                await trio.sleep(RETRY_S)
+
+    async def _try_to_buy(self, batch: FileBatch) -> bool:
+        try:
+            await self._buy(batch)
+        except (Invalid, Unavailable) as fault:
+            has_begun = self._is_resumed or self._job.state is NodeJobState.RUNNING
+            may_pass = isinstance(fault, Unavailable) or fault.has(Trait.EARLY)
+            self._given_up_s = min(self._given_up_s, trio.current_time() + PATIENCE_S)
+            if not (has_begun and may_pass) or trio.current_time() > self._given_up_s:
+                raise
+            self._tell(f"the job had to wait: {fault.message}")
+            return False
+        return True
+
+    async def _buy(self, batch: FileBatch) -> None:
+        client, key = self._means.client, self._means.key
+
+        def approve(payment: Amount, fee: Amount) -> None:
+            cost = batch.cost()
+            self._book.reserve(self._id, cost.paid + cost.fees + cost.locked + payment + fee)
+
+        def count(done: int, _sent: int) -> None:
+            progress = JobProgress(quote.bad_rows + done, quote.rows)
+            if progress != self._job.progress:
+                self._given_up_s = math.inf
+                self._book.note(self._id, progress=progress)
+            self._tell(*batch.notes)
+            batch.notes.clear()
+
+        quote = await batch.quote(client, key.address)
+        # The whole price at once: otherwise two jobs could both run out of coins halfway.
+        approve(quote.payment, quote.fees)
+        if self._job.state is NodeJobState.PREPARING:
+            progress = JobProgress(quote.bad_rows, quote.rows)
+            self._book.note(self._id, state=NodeJobState.RUNNING, progress=progress)
+        summary = await batch.run(client, key, on_rows=count, approve=approve)
+        await trio.to_thread.run_sync(index_output, self._folder)
+        self._tell(*batch.notes)
+        progress, cost = JobProgress(summary.rows, summary.rows), summary.paid + summary.fees
+        self._book.note(self._id, state=NodeJobState.DONE, progress=progress, cost=cost)
+
+    async def _withdraw(self) -> None:
+        """End the job when the chain has closed all its parts, so that its cost is final."""
+        try:
+            while (cost := await self._try_to_cancel()) is None:
+                await trio.sleep(RETRY_S)
+        except Exception as error:
+            # Boundary: nobody knows what it has spent, so all that was set aside counts.
+            cost = self._job.cost
+            self._book.note(self._id, error=self._job.error or self._fault(error))
+        state = NodeJobState.FAILED if self._job.error else NodeJobState.CANCELLED
+        self._book.note(self._id, state=state, cost=cost)
+
+    async def _try_to_cancel(self) -> int | None:
+        def approve(_payment: Amount, fee: Amount) -> None:
+            self._book.reserve(self._id, self._job.cost + fee)
+
+        if not (self._folder / INPUT).exists():
+            raise Corrupt("batch_journal_damaged", "the files of this job have been removed")
+        if not (self._folder / (OUTPUT + JOURNAL_SUFFIX)).exists():
+            return 0
+        means = self._means
+        try:
+            ended = await cancel_batch(
+                means.client, means.key, self._folder / OUTPUT, approve=approve
+            )
+        except (Invalid, Unavailable) as fault:
+            # Such as no room for the fee. Each part still ends by itself.
+            self._tell(f"cancelling had to wait: {fault.message}")
+            return None
+        return None if ended.locked else ended.paid + ended.fees
+
+    def _tell(self, *sentences: str) -> None:
+        notes = dict.fromkeys((*self._job.notes, *map(self._for_caller, sentences)))
+        self._book.note(self._id, notes=tuple(notes)[-NOTES_MAX:])
+
+    def _fault(self, error: Exception) -> JobFault:
+        fault = describe_fault(error)
+        return replace(fault, message=self._for_caller(fault.message))
+
+    def _for_caller(self, sentence: str) -> str:
+        return _fit(sentence.replace(f"{self._folder}/", "").replace("--text", "`text`"))
+
+
+def describe_fault(error: Exception) -> JobFault:
+    if not isinstance(error, AiosError | OSError):
+        log.error("the job service has a fault", exc_info=error)
+        error = Unavailable("internal_error", "the node failed; its log shows the reason")
+    kind, code, message = tell_refusal(error)
+    return JobFault(kind, code, _fit(message))
+
+
+def _fit(sentence: str) -> str:
+    """It may quote a row, which can be long, or hold half a surrogate pair."""
+    return sentence[:SENTENCE_CHARACTERS_MAX].encode(errors="replace").decode()

@@ -1,0 +1,98 @@
+"""From the rows of a call to the input of a batch, and from its output to pages."""
+
+import json
+import re
+import struct
+from collections.abc import Callable
+from contextlib import closing
+from itertools import accumulate, islice
+from pathlib import Path
+from typing import Final
+
+from compute.batch.models import ChosenModel
+from compute.batch.reading import read_rows
+from compute.batch.record import ReadingOptions
+from p2p_aios.errors import Invalid
+from p2p_aios.system.files import replace_file
+from p2p_aios.tables.faults import malformed
+from p2p_aios.tables.opening import open_file
+from p2p_aios.types.batches import BatchTask
+from p2p_aios.types.node_jobs import KEPT_DAYS, OUTPUT, JsonValue, RunRows
+
+ROWS_MAX: Final = 100_000
+INPUT_BYTES_MAX: Final = 64 << 20
+"""Of a file, also when it is unpacked, and of what workers get of it."""
+PAGE_BYTES: Final = 2 << 20
+INDEX: Final = "output.index"
+"""Where each line of the output begins."""
+_OFFSET: Final = struct.Struct("<Q")
+_NO_OBJECT: Final = '{"this row was no object"}'
+"""A broken line, which gets its own error. The reader knows JSON Lines by how the first begins."""
+_JSON_ARRAY: Final = re.compile(rb'(\xef\xbb\xbf)?\s*\[\s*["{]')
+
+
+def spell_rows(asked: RunRows) -> bytes:
+    """As JSON Lines. Raises Invalid(`params_invalid`)."""
+    lines = [_spell_row(asked, row) for row in asked.rows or ()]
+    if set(lines) == {_NO_OBJECT}:
+        why = "a row is an object with columns, or for embed and chat a text"
+        raise Invalid("params_invalid", why)
+    return "".join(f"{line}\n" for line in lines).encode()
+
+
+def _spell_row(asked: RunRows, row: JsonValue) -> str:
+    if row.startswith("{"):
+        return "{ }" if row == "{}" else row
+    if not row.startswith('"') or asked.task is BatchTask.PREDICT:
+        return _NO_OBJECT
+    if asked.task is BatchTask.EMBED:
+        return json.dumps({asked.text or "text": json.loads(row)})
+    return json.dumps({"messages": [{"role": "user", "content": json.loads(row)}]})
+
+
+def check_input(
+    path: Path, chosen: ChosenModel, options: ReadingOptions, check: Callable[[], None]
+) -> None:
+    """check: is called for each row.
+
+    Raises Invalid: `pretrained_misfit`, `job_too_large`, and as `read_rows`.
+    """
+    if chosen.image is not None:  # Its rows would be paths on the node's disk.
+        raise Invalid("pretrained_misfit", "job.run takes no images; use `aios job run`")
+    file, form = open_file(path, options.table, [], INPUT_BYTES_MAX, INPUT_BYTES_MAX)
+    with closing(file):
+        if form not in ("csv", "jsonl", "parquet") or _JSON_ARRAY.match(file.read(0, 1024)):
+            raise malformed(path, "the file of job.run must be CSV, JSON Lines or Parquet")
+    size = 0
+    for row in read_rows(path, chosen, options):
+        check()
+        size += len(row.question or b"")
+        if row.number > ROWS_MAX or size > INPUT_BYTES_MAX:
+            raise Invalid(
+                "job_too_large",
+                f"a job of job.run has at most {ROWS_MAX:,} rows and {INPUT_BYTES_MAX >> 20} MiB; "
+                "divide it, or use `aios job run`",
+            )
+
+
+def index_output(folder: Path) -> None:
+    with (folder / OUTPUT).open("rb") as output:
+        offsets = accumulate(map(len, output), initial=0)
+        replace_file(folder / INDEX, b"".join(map(_OFFSET.pack, offsets)))
+
+
+def read_page(folder: Path, offset: int, limit: int) -> tuple[JsonValue, ...]:
+    """offset: at most the number of rows. Raises Invalid(`job_expired`)."""
+    rows, size = [], 0
+    try:
+        with (folder / INDEX).open("rb") as index, (folder / OUTPUT).open("rb") as output:
+            index.seek(offset * _OFFSET.size)
+            output.seek(*_OFFSET.unpack(index.read(_OFFSET.size)))
+            for line in islice(output, limit):
+                rows.append(JsonValue(line.decode()))
+                if (size := size + len(line)) >= PAGE_BYTES:
+                    break
+    except FileNotFoundError:
+        why = f"the node keeps the rows of a job for {KEPT_DAYS} days, and these are gone"
+        raise Invalid("job_expired", why) from None
+    return tuple(rows)

@@ -1,0 +1,132 @@
+"""The RPC process's side of the job service. `types.node_jobs` has their protocol.
+
+The child starts with the first call, or at once if jobs are unfinished. Only it opens the wallet.
+"""
+
+import itertools
+import logging
+import shutil
+import subprocess
+import time
+from contextlib import suppress
+from pathlib import Path
+from typing import Final
+
+import trio
+
+from p2p_aios.codec import schema
+from p2p_aios.codec.frames import encode_frame
+from p2p_aios.errors import Invalid, Trait, Unavailable, require
+from p2p_aios.node.streams import FrameReader
+from p2p_aios.node.supervision import Supervisor
+from p2p_aios.system.children import public_environment, python_command
+from p2p_aios.system.process import ONE_THREAD
+from p2p_aios.types.node_jobs import (
+    ENDED,
+    JOB_FRAME_BYTES_MAX,
+    KEPT_DAYS,
+    JobAnswer,
+    JobCall,
+    JobFault,
+    JobQuestion,
+    JobReply,
+    JobSettings,
+)
+
+PROGRAM: Final = "compute.service"
+SWEEP_S: Final = 3600
+
+log = logging.getLogger(__name__)
+
+
+class JobChild:
+    def __init__(self, settings: JobSettings) -> None:
+        self.folder = Path(settings.folder)
+        self._settings = settings
+        self._needed = trio.Event()
+        self._numbers = itertools.count()
+        # Without a buffer: a call that gives up while the child starts must order nothing later.
+        self._calls, self._unsent = trio.open_memory_channel[
+            tuple[int, bytes, trio.MemorySendChannel[JobAnswer]]
+        ](0)
+        self._sent: dict[int, trio.MemorySendChannel[JobAnswer]] = {}
+
+    async def ask(self, question: JobQuestion) -> JobAnswer:
+        """Raises the child's refusal, and Unavailable(`jobs_interrupted`)."""
+        number = next(self._numbers)
+        call = schema.encode(JobCall(number, question))
+        if len(call) > JOB_FRAME_BYTES_MAX:
+            raise Invalid("job_too_large", "the rows are too large; upload them as a file")
+        self._needed.set()
+        reply, replies = trio.open_memory_channel[JobAnswer](1)
+        await self._calls.send((number, call, reply))
+        try:
+            answer = await replies.receive()
+        except trio.EndOfChannel:
+            why = "the job service starts again; repeat the call, with the same request_id"
+            raise Unavailable("jobs_interrupted", why, Trait.UNDECIDED) from None
+        if isinstance(answer, JobFault):
+            # Never Corrupt: a damaged job must not end the RPC process.
+            kind = Invalid if answer.kind == Invalid.kind else Unavailable
+            raise kind(answer.code, answer.message)
+        return answer
+
+    async def run(self) -> None:
+        """Run until cancelled."""
+        async with trio.open_nursery() as nursery:
+            nursery.start_soon(self._sweep)
+            await self._needed.wait()
+            await Supervisor("job service", self._start, self._serve).run()
+
+    async def _sweep(self) -> None:
+        while True:
+            try:
+                if await trio.to_thread.run_sync(sweep_jobs, self.folder):
+                    self._needed.set()
+            except OSError as error:
+                log.error("the files of old jobs cannot be removed: %s", error)
+            await trio.sleep(SWEEP_S)
+
+    async def _start(self) -> trio.Process:
+        await trio.Path(self.folder).mkdir(mode=0o700, exist_ok=True)
+        return await trio.lowlevel.open_process(
+            python_command(PROGRAM),
+            stdin=subprocess.PIPE,
+            stdout=subprocess.PIPE,
+            cwd=self.folder,  # so that no OWNER/NAME of a caller is a folder of the operator
+            env=public_environment() | ONE_THREAD,
+        )
+
+    async def _serve(self, process: trio.Process) -> None:
+        pipe = require(process.stdin, "it is a pipe")
+        frames = FrameReader(require(process.stdout, "it is a pipe"), JOB_FRAME_BYTES_MAX)
+        await pipe.send_all(encode_frame(schema.encode(self._settings)))
+        if await anext(frames, None) is None:
+            return
+        try:
+            async with trio.open_nursery() as nursery:
+                nursery.start_soon(self._send_calls, pipe)
+                async for frame in frames:
+                    reply = schema.decode(JobReply, frame, JOB_FRAME_BYTES_MAX)
+                    self._sent.pop(reply.number).send_nowait(reply.answer)
+                nursery.cancel_scope.cancel()
+        finally:
+            while self._sent:
+                self._sent.popitem()[1].close()
+
+    async def _send_calls(self, pipe: trio.abc.SendStream) -> None:
+        with suppress(trio.BrokenResourceError):
+            async for number, call, reply in self._unsent:
+                self._sent[number] = reply
+                await pipe.send_all(encode_frame(call))
+
+
+def sweep_jobs(root: Path) -> bool:
+    """Remove the folders whose time is over. Returns whether a job is unfinished."""
+    has_unfinished = False
+    for folder in root.glob("*/"):
+        if not (folder / ENDED).exists():
+            has_unfinished = True
+        elif time.time() > (folder / ENDED).stat().st_mtime + KEPT_DAYS * 86_400:
+            shutil.rmtree(folder)
+    return has_unfinished

@@ -1,0 +1,150 @@
+"""Jobs that a node orders and pays for its clients: `job.run`, `job.results` and `job.cancel`.
+
+The RPC process passes these calls to its child, the job service (`compute.service`). The child
+reads a `JobSettings`, writes an empty frame when it is ready, and then answers each `JobCall`.
+
+Each job has a folder, whose name is its id. It gets the file `ENDED` at the end of the job, and is
+removed `KEPT_DAYS` later.
+"""
+
+from dataclasses import dataclass, field
+from enum import IntEnum
+from typing import Annotated, Final, NewType
+
+from p2p_aios.codec.limits import Range, Size, Variants
+from p2p_aios.types.batches import BatchTask
+from p2p_aios.types.pretrained import AllowedBases
+from p2p_aios.types.views import Natural
+from p2p_aios.units import Amount, Cid, Hash
+
+INLINE_ROWS_MAX: Final = 10_000
+PAGE_ROWS_MAX: Final = 1000
+WAIT_MS_MAX: Final = 25_000
+NOTES_MAX: Final = 16
+SENTENCE_CHARACTERS_MAX: Final = 1024
+JOB_FRAME_BYTES_MAX: Final = 16 << 20
+KEPT_DAYS: Final = 7
+INPUT: Final = "input"
+OUTPUT: Final = "output.jsonl"
+JOB_FILES: Final = (INPUT, OUTPUT, f"{OUTPUT}.job.json")
+"""What `aios verify job` needs, and `GET /job/{id}/{file}` serves."""
+ENDED: Final = "ended"
+
+JsonValue = NewType("JsonValue", Annotated[str, Size(1, 8 << 20)])
+"""In JSON it is any value. Here it is the text of that value."""
+JobText = Annotated[str, Size(0, 4 * SENTENCE_CHARACTERS_MAX)]
+JobNotes = Annotated[tuple[JobText, ...], Size(0, NOTES_MAX)]
+
+
+@dataclass(frozen=True, slots=True)
+class RunRows:
+    task: BatchTask
+    model: Annotated[str, Size(1, 1024)]
+    """One of the node's `jobs.models`, or the name or number of a model on the chain."""
+    rows: Annotated[tuple[JsonValue, ...], Size(1, INLINE_ROWS_MAX)] | None = None
+    """Texts to embed, prompts or bodies of chats, or objects with the columns to predict from."""
+    file: Cid | None = None
+    """In place of `rows`: CSV, JSON Lines or Parquet, uploaded with `PUT /blob`."""
+    text: Annotated[str, Size(0, 256)] = ""
+    """The column to embed. By default the only one, or `text`."""
+    request_id: Annotated[str, Size(1, 256)] | None = None
+    """A name of your choice. The same call with it returns the same job, and pays once."""
+
+
+@dataclass(frozen=True, slots=True)
+class JobTicket:
+    id: Hash
+    """Names a job of `job.run` at this node."""
+
+
+@dataclass(frozen=True, slots=True)
+class GetJobResults:
+    id: Hash
+    timeout_ms: Annotated[int, Range(0, WAIT_MS_MAX)] = 0
+    """How long to wait for the end of the job, at most 25,000."""
+    offset: Natural = 0
+    """Number of rows to skip: `next` of the previous page."""
+    limit: Annotated[int, Range(0, PAGE_ROWS_MAX)] = PAGE_ROWS_MAX
+    """Most rows of the page. A page also ends after 2 MiB."""
+
+
+class NodeJobState(IntEnum):
+    PREPARING = 1
+    """It waits for its turn or its model, or its rows are read. Nothing is ordered yet."""
+    RUNNING = 2
+    CANCELLING = 3
+    DONE = 4
+    CANCELLED = 5
+    FAILED = 6
+
+    @property
+    def is_open(self) -> bool:
+        return self < NodeJobState.DONE
+
+
+@dataclass(frozen=True, slots=True)
+class JobFault:
+    kind: Annotated[str, Size(1, 16)]
+    code: Annotated[str, Size(1, 64)]
+    message: JobText
+
+
+@dataclass(frozen=True, slots=True)
+class JobProgress:
+    done: Natural
+    """Rows that have a result or an error."""
+    total: Natural
+    """0 until the rows are read."""
+
+
+@dataclass(frozen=True, slots=True)
+class JobResults:
+    id: Hash
+    state: NodeJobState
+    progress: JobProgress
+    cost: Amount
+    """Payments and fees. Until the job ends, it is what the node has set aside for them."""
+    error: JobFault | None
+    """Why the job has failed. A bad row has its own `error` instead."""
+    notes: JobNotes
+    """Warnings about the input and the workers."""
+    rows: Annotated[tuple[JsonValue, ...], Size(0, PAGE_ROWS_MAX)] = ()
+    """One for each row of the input, in order. Empty unless the state is `done`."""
+    next: Natural | None = None
+    """The `offset` of the next page, if there is one."""
+
+
+JobQuestion = Annotated[
+    RunRows | GetJobResults | JobTicket, Variants({1: RunRows, 2: GetJobResults, 3: JobTicket})
+]
+"""A ticket alone cancels its job."""
+JobAnswer = Annotated[
+    JobTicket | JobResults | JobFault, Variants({1: JobTicket, 2: JobResults, 3: JobFault})
+]
+
+
+@dataclass(frozen=True, slots=True)
+class JobCall:
+    number: Natural
+    question: JobQuestion
+
+
+@dataclass(frozen=True, slots=True)
+class JobReply:
+    number: Natural
+    answer: JobAnswer
+
+
+@dataclass(frozen=True, slots=True)
+class JobSettings:
+    """`[jobs]` of the node's configuration, and how the job service reaches the node."""
+
+    folder: JobText
+    key_file: JobText
+    passphrase_file: JobText | None
+    limit: Amount
+    models: AllowedBases
+    url: JobText
+    token: JobText = field(repr=False)
+    log_level: JobText = "INFO"
+    log_format: JobText = "text"
