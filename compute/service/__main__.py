@@ -51,7 +51,7 @@ def _open_desk(settings: JobSettings, client: Client, nursery: trio.Nursery) -> 
     try:
         key, book = _open_wallet(settings), JobBook(Path(settings.folder), settings.limit)
         return JobDesk(client, key, book, settings.models, nursery)
-    except Exception as error:
+    except Exception as error:  # noqa: BLE001
         # Boundary: callers learn the cause, instead of waiting for a child that ends at each start.
         fault = describe_fault(error)
         log.error("no job can run: %s", fault.message)

@@ -72,7 +72,7 @@ class JobCourse:
                 with self._buying:
                     async with self._means.turns:
                         await self._complete()
-            except Exception as error:
+            except Exception as error:  # noqa: BLE001
                 # Boundary: the job fails alone, and gets back what it has locked.
                 self._book.note(self._id, state=NodeJobState.CANCELLING, error=self._fault(error))
         if self._job.state is NodeJobState.CANCELLING:
@@ -143,7 +143,7 @@ class JobCourse:
         try:
             while (cost := await self._try_to_cancel()) is None:
                 await trio.sleep(RETRY_S)
-        except Exception as error:
+        except Exception as error:  # noqa: BLE001
             # Boundary: nobody knows what it has spent, so all that was set aside counts.
             cost = self._job.cost
             self._book.note(self._id, error=self._job.error or self._fault(error))

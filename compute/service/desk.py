@@ -68,7 +68,7 @@ class JobDesk:
                     if id in self._open:
                         self._open[id].cancel()
                     return await self._tell(GetJobResults(id, CANCEL_WAIT_MS, limit=0))
-        except Exception as error:
+        except Exception as error:  # noqa: BLE001
             # Boundary: one call must not end the jobs of others.
             return describe_fault(error)
 

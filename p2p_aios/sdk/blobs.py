@@ -105,6 +105,10 @@ class Blobs:
             raise _mismatch(cid)
         return file.tell()
 
+    async def download(self, path: str, file: BinaryIO) -> None:
+        """As `get_into`, for a file that the node serves without a CID. Nothing is checked."""
+        await self._calls.nodes.ask(lambda transport: transport.download(path, file))
+
     async def size(self, cid: Cid) -> int | None:
         """Size of a blob in bytes, or None if the node does not have it.
 

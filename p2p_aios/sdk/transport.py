@@ -165,6 +165,10 @@ class Transport:
 
     async def copy_blob(self, cid: str, file: BinaryIO) -> None:
         """Append to `file` what it lacks of the blob. Its content is not checked."""
+        await self.download(f"/blob/{cid}", file)
+
+    async def download(self, path: str, file: BinaryIO) -> None:
+        """Append to `file` what it lacks of the answer to `GET path`."""
         held = file.seek(0, 2)
         # The range begins with the last byte that we have, so that it is never empty.
         headers = {"range": f"bytes={held - 1}-"} if held else {}
@@ -178,7 +182,7 @@ class Transport:
             async for piece in _in_pieces(stream):
                 await trio.to_thread.run_sync(file.write, piece)
 
-        status, body = await self._request("GET", f"/blob/{cid}", None, headers, 0, start, take)
+        status, body = await self._request("GET", path, None, headers, 0, start, take)
         if status not in (200, 206):
             _result(_parse(body))
             raise _malformed(f"HTTP {status}")

@@ -84,6 +84,9 @@ WITHOUT_PARAMETERS = (
     *("worker.list", "worker.totals", "job.history", "model.list"),
 )
 OWN_TESTS = (
+    "job.run",
+    "job.results",
+    "job.cancel",
     "learn.budget",
     "learn.sites",
     "network.invitations",

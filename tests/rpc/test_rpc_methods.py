@@ -42,6 +42,9 @@ def test_every_method_has_a_summary_and_expressible_types() -> None:
         "object.keep",
         "object.release",
         "object.list",
+        "job.run",
+        "job.results",
+        "job.cancel",
     }
 
 

@@ -1,8 +1,11 @@
 """`aios verify`: repeats calculations of the chain, and compares the results."""
 
+import os
+import re
 from dataclasses import asdict
 from functools import partial
 from pathlib import Path
+from tempfile import TemporaryDirectory
 from typing import TYPE_CHECKING, Annotated
 
 import typer
@@ -177,7 +180,10 @@ def verify_study(
 @app.command("job")
 def verify_job(
     output: Annotated[
-        str, typer.Argument(metavar="OUTPUT", help="What `aios job run` has written.")
+        str,
+        typer.Argument(
+            metavar="OUTPUT", help="What `aios job run` has written, or an id of job.run."
+        ),
     ],
     source: Annotated[
         str | None,
@@ -205,6 +211,20 @@ def verify_job(
     """
     if is_whole and sample is not None:
         raise typer.BadParameter("give either --sample or --all")
+    if os.path.exists(output) or not re.fullmatch("[0-9a-f]{64}", output):
+        _verify_output(output, source, model, sample, is_whole)
+        return
+    from p2p_aios.sdk.node_jobs import fetch_job_files
+    from p2p_aios.types.node_jobs import INPUT, OUTPUT
+
+    with TemporaryDirectory(prefix="aios-") as folder:
+        ask(partial(fetch_job_files, id=Hash(bytes.fromhex(output)), folder=Path(folder)))
+        _verify_output(f"{folder}/{OUTPUT}", source or f"{folder}/{INPUT}", model, sample, is_whole)
+
+
+def _verify_output(
+    output: str, source: str | None, model: str | None, sample: int | None, is_whole: bool
+) -> None:
     import trio
 
     from compute.batch.record import read_record

@@ -36,6 +36,8 @@ _STATUS: Final = {
     "host_wrong": 403,
     "origin_wrong": 403,
     "blob_unavailable": 404,
+    "unknown_job": 404,
+    "operator_only": 403,
     "path_unsupported": 404,
     "blob_not_cached": 412,
     "rate_limited": 429,
