@@ -91,6 +91,8 @@ def test_every_section_is_read(tmp_path: Path) -> None:
             "invalid config_missing_key: bitcoin.blocks or bitcoin.core",
         ),
         ("[compute]\nnode_ip = '::1'", "invalid config_missing_key: compute.ray_address"),
+        ("[jobs]\nkey = 'a'\nlimit = '1'", "invalid config_missing_key: rpc.token is missing"),
+        ("[jobs]\nkey = 'a'", "invalid config_missing_key: jobs.limit"),
         ("[rpc]\nlisten = 8645", "invalid config_malformed: rpc.listen must be of type str"),
         ("[rpc]\nlisten = 'localhost'", "invalid config_malformed: rpc.listen is 'localhost'"),
         ("[rpc]\nlisten = ':8645'", "invalid config_malformed: rpc.listen"),

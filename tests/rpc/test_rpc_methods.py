@@ -258,3 +258,9 @@ async def test_closed_jobs_are_listed_apart() -> None:
         assert [view.id for view in await client.jobs(first, is_closed=True)] == [second]
         past = {"closed": True, "height": 1}
         assert await served.refusal("job.list", past) == (-32602, "params_invalid")
+
+
+async def test_a_node_pays_for_no_jobs_by_default() -> None:
+    async with serving() as served:
+        asked = {"task": "embed", "model": "a/b", "rows": ["a"]}
+        assert (await served.refusal("job.run", asked))[1] == "jobs_off"
