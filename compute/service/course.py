@@ -9,12 +9,13 @@ from typing import Final
 import trio
 
 from compute.batch.record import ReadingOptions
-from compute.sdk.batches import JOURNAL_SUFFIX, FileBatch, cancel_batch, open_batch
+from compute.sdk.batch_journal import journal_place
+from compute.sdk.batches import FileBatch, cancel_batch, open_batch
 from compute.service.book import BookedJob, JobBook
 from compute.service.models import ServedModels
 from compute.service.rows import check_input, index_output
 from p2p_aios.crypto.keys import KeyPair
-from p2p_aios.errors import AiosError, Corrupt, Invalid, Trait, Unavailable
+from p2p_aios.errors import AiosError, Corrupt, Invalid, Unavailable
 from p2p_aios.sdk import Client
 from p2p_aios.system.refusal import tell_refusal
 from p2p_aios.types.node_jobs import (
@@ -29,7 +30,7 @@ from p2p_aios.types.node_jobs import (
 from p2p_aios.units import Amount, Hash
 
 PATIENCE_S: Final = 600.0
-"""How long a job that has begun waits for workers or the network, as after a restart."""
+"""How long a job that has begun waits for the network, as after a restart."""
 RETRY_S: Final = 2.0
 READINGS_MAX: Final = 3
 """A file that ends the process, as by lack of memory, must not do so for ever."""
@@ -101,11 +102,10 @@ class JobCourse:
     async def _try_to_buy(self, batch: FileBatch) -> bool:
         try:
             await self._buy(batch)
-        except (Invalid, Unavailable) as fault:
+        except Unavailable as fault:
             has_begun = self._is_resumed or self._job.state is NodeJobState.RUNNING
-            may_pass = isinstance(fault, Unavailable) or fault.has(Trait.EARLY)
             self._given_up_s = min(self._given_up_s, trio.current_time() + PATIENCE_S)
-            if not (has_begun and may_pass) or trio.current_time() > self._given_up_s:
+            if not has_begun or trio.current_time() > self._given_up_s:
                 raise
             self._tell(f"the job had to wait: {fault.message}")
             return False
@@ -156,7 +156,7 @@ class JobCourse:
 
         if not (self._folder / INPUT).exists():
             raise Corrupt("batch_journal_damaged", "the files of this job have been removed")
-        if not (self._folder / (OUTPUT + JOURNAL_SUFFIX)).exists():
+        if not journal_place(self._folder / OUTPUT).exists():
             return 0
         means = self._means
         try:

@@ -88,7 +88,7 @@ class JsonCaller:
     def call(self, method, **params):
         """The result, or the code of the refusal."""
         content, headers = (
-            json.dumps(message(method, **params)),
+            json.dumps(message(method, **params), default=str),
             {"content-type": "application/json"},
         )
         answer = self.http.post("/", content=content, headers=headers).json()
@@ -219,8 +219,9 @@ def test_bad_requests_cost_nothing(node, net, tmp_path):
 
 def test_a_cancelled_job_costs_only_what_was_earned(node, aios):
     before = node.wallet()
-    chat = {"messages": [{"role": "user", "content": "a"}], "max_tokens": 1}
-    id = node.start(task="chat", model="decoder", rows=[chat] * 5000)
+    # Room for long answers makes many parts, though this model's context ends them soon.
+    chat = {"messages": [{"role": "user", "content": "a"}], "max_tokens": 4000}
+    id = node.start(task="chat", model="decoder", rows=[chat] * 2000)
     wait_until(lambda: node.wallet().next_nonce > before.nonce)
     price = int(node.call("job.results", id=id)["cost"])
     assert aios("job", "cancel", id)["state"] == "cancelled"

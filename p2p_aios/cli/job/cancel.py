@@ -31,18 +31,24 @@ def cancel(
     """End a batch or a single job, and get back what is not yet earned.
 
     A running `aios job run` stops. What a worker already holds is paid if it is delivered in time.
+    An id of the RPC's job.run needs $AIOS_TOKEN instead of a key.
 
     \b
     aios job cancel vectors.parquet
     aios job cancel 3f9c...
     """
     from compute.sdk.batch_cancelling import cancel_batch, cancel_job
+    from p2p_aios.sdk.node_jobs import cancel_node_job
 
+    id = Hash(checked(parse_id)(job)) if re.fullmatch("(0x)?[0-9a-fA-F]{64}", job) else None
+    if id and (of_node := ask(lambda client: cancel_node_job(client, id, timeout_s))):
+        emit_fields({"state": of_node.state.name.lower(), "cost": show_amount(of_node.cost)})
+        return
     signer = unlock(key, passphrase_file)
 
     async def end(client: "Client", wait_s: float) -> "Cancellation":
-        if re.fullmatch("(0x)?[0-9a-fA-F]{64}", job):
-            return await cancel_job(client, signer, Hash(checked(parse_id)(job)), wait_s)
+        if id is not None:
+            return await cancel_job(client, signer, id, wait_s)
         return await cancel_batch(client, signer, job, wait_s)
 
     ended = ask(lambda client: end(client, 0))
