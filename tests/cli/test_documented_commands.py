@@ -243,7 +243,7 @@ def keys_in(text: str) -> set[tuple[str, ...]]:
     told = {path for block in blocks if block.keys() & SECTIONS for path, _ in leaves(block)}
     spans = {span.partition(" = ")[0] for span in spans_in(text)} - METHODS.keys()
     dotted = {tuple(key.split(".")) for key in spans if re.fullmatch(r"[a-z_]+(\.[a-z_]+)+", key)}
-    keys = (path for path in dotted if path[0] in SECTIONS and path[-1] != "toml")
+    keys = (path for path in dotted if path[0] in SECTIONS and path[-1] not in ("toml", "jsonl"))
     return told | {path for path in keys if not is_in_module(path)}
 
 

@@ -73,6 +73,7 @@ listen = {rpc_listen}
 {urls}    # under which clients sign in, if a proxy stands in front
 # history = true                    # whether the node keeps the histories of accounts
 # niceness = 10                     # how far the RPC gives way to the node, from 0 to 19
+# trusts_loopback = false           # whether this machine needs the token only for job.run
 # default_schema = 1                # 0 adds the fields of release 0.1.0a1 to its answers
 
 # [rpc.limits]                      # limits for clients; these are the defaults
@@ -98,6 +99,11 @@ listen = {rpc_listen}
 # modules = []                      # PyTorch modules that may run here, e.g. "nets.small:Net"
 {bases:<32}    # pretrained models: "OWNER/NAME", "OWNER/*", or a folder
 # base_parameters_max = 200000000   # largest model of a whole owner
+
+# [jobs]                            # to pay for job.run; it needs rpc.token
+# key = "jobs.pem"                  # the wallet
+# limit = "100"                     # AIOS that all jobs together may cost
+# models = ["sentence-transformers/*"]      # by default compute.bases
 
 # [bitcoin]                         # for a validator that reports dormant bitcoin
 # blocks = "~/.bitcoin/blocks"      # files of Bitcoin Core

@@ -1,0 +1,39 @@
+"""What a caller of `job.run` cannot make the node open."""
+
+import pytest
+
+from compute.batch.models import choose_model
+from compute.batch.record import ReadingOptions
+from compute.service.models import ServedModels
+from compute.service.rows import check_input
+from p2p_aios.errors import Invalid
+from p2p_aios.sdk import Client
+from p2p_aios.types.batches import BatchTask
+from p2p_aios.types.pretrained import AllowedBases
+from tests.compute.pretrained.tiny import write_image_model
+from tests.rpc.serving import serving
+
+
+async def test_a_name_leads_only_to_what_the_operator_has_listed(tmp_path):
+    allowed = AllowedBases(("maker/*", "other/one@v1", "/models/own"))
+    async with serving() as served, Client(served.url) as client:
+        models = ServedModels(client, allowed, tmp_path)
+        resolved = [await models.resolve(name, print) for name in ("maker/a", "other/one", "own")]
+        assert resolved == ["maker/a", "other/one@v1", "/models/own"]
+        for name in (
+            "maker/a@refs/pr/1",
+            "maker/..",
+            "maker/*",
+            "other/two",
+            "/models",
+            "s3://a/b",
+        ):
+            with pytest.raises(Invalid, match=r"unknown_model.*only maker/\*, other/one, own"):
+                await models.resolve(name, print)
+
+
+def test_rows_cannot_name_images_on_the_disk_of_the_node(tmp_path):
+    chosen = choose_model(BatchTask.EMBED, write_image_model(tmp_path / "model"))
+    (tmp_path / "input").write_text("file\nphoto.png\n")
+    with pytest.raises(Invalid, match="takes no images"):
+        check_input(tmp_path / "input", chosen, ReadingOptions(), lambda: None)
