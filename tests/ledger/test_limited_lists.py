@@ -11,6 +11,7 @@ from p2p_aios.ledger.chapters import RULEBOOK
 MANY: Final = 64
 """Shorter lists belong to one thing."""
 CONTESTED: Final = {
+    "AbsentWorkers.workers": "one for each worker",
     "AgentIndex.open": "it does help, while validators judge them: see docs/concepts/attacks.md",
     "AuditIndex.fresh": "holds all jobs that can be paid in one block",
     "AuditIndex.open": "a more valuable job gets the place",

@@ -1,5 +1,7 @@
 """The overlay, its tables, and draws."""
 
+from dataclasses import replace
+
 import pytest
 
 from p2p_aios.codec import schema
@@ -27,6 +29,7 @@ from p2p_aios.types.proposals import CallAsDao, RetireModel
 from p2p_aios.types.registry import RetireValidator
 from p2p_aios.units import Amount, Epoch, Hash, Height
 from tests.ledger.agents.entries import disputing, entry
+from tests.ledger.compute.test_absent_and_cancelled import BASE, OFFER, world_of_one
 from tests.ledger.compute.test_audits import finish_job
 from tests.ledger.contracts.deploying import COUNTER, Deployed
 from tests.ledger.datasets.test_checks import order as order_check
@@ -182,7 +185,7 @@ def test_every_record_is_written_as_the_schema_writes_it(monkeypatch: pytest.Mon
     found |= check_records(asking)
     studied = Consortium()
     studied.advance(4)
-    found |= check_records(studied)
+    found |= check_records(studied) | check_records(world_of_one(replace(OFFER, models=(BASE,))))
     assert found | {INFLUENCE_UNITS.prefix} == RULEBOOK.tables.keys()
 
 

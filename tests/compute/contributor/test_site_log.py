@@ -195,7 +195,10 @@ async def history(rig, *_):
     return AccountHistory(tuple(told), 1, 1)
 
 
-async def test_the_chain_shows_what_the_log_lacks(tmp_path):
+async def test_the_chain_shows_what_the_log_lacks(tmp_path, monkeypatch):
+    # As if it were killed, so that the update is the last entry.
+    monkeypatch.setattr("compute.contributor.registration.STOPPING_S", 0)
+
     async def check(*edits):
         shutil.rmtree(copy := tmp_path / "copy", ignore_errors=True)
         log = SiteLog(shutil.copytree(folder, copy) if edits else folder)
