@@ -39,9 +39,13 @@ def write_samples(folder: Path) -> dict[Path, int]:
     return {path: table.num_rows for path, table in tables.items()}
 
 
+def invent_texts() -> list[str]:
+    return [remark.format(thing) for thing, remark in product(THINGS, REMARKS)]
+
+
 def _invent() -> dict[str, pa.Table]:
     people = invent_census().given.rename_columns(COLUMNS)
-    texts = [remark.format(thing) for thing, remark in product(THINGS, REMARKS)]
+    texts = invent_texts()
     sites = {f"site-{name}.csv": people[rows] for name, rows in SITE_ROWS.items()}
     return {"texts.csv": pa.table({"id": range(1, len(texts) + 1), "text": texts}), **sites}
 

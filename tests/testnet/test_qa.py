@@ -155,6 +155,7 @@ def started(monkeypatch: pytest.MonkeyPatch) -> list[str]:
 
     monkeypatch.setattr(campaign, "require_namespaces", lambda: None)
     monkeypatch.setattr(campaign, "SQUID", "squid")
+    monkeypatch.setattr(campaign, "fetch_encoder", lambda: "models")
     monkeypatch.setattr(campaign, "describe_machine", lambda: MACHINE)
     monkeypatch.setattr(campaign, "run_isolated", run_at_once)
     return trials

@@ -16,12 +16,13 @@ import testnet
 from p2p_aios.errors import Invalid, Unavailable
 from p2p_aios.system.files import replace_file, try_lock
 from testnet.lab.bench.machine import describe_machine
-from testnet.lab.qa.catalogue import SCENARIOS, TRIALS, WITH_RELEASE, WITH_SQUID
+from testnet.lab.qa.catalogue import SCENARIOS, TRIALS, WITH_MODEL, WITH_RELEASE, WITH_SQUID
 from testnet.lab.qa.isolation import require_namespaces, run_isolated
 from testnet.lab.qa.plots import draw_plots
 from testnet.lab.qa.proxy import SQUID
 from testnet.lab.qa.report import write_page
 from testnet.lab.qa.results import TrialFindings, TrialOrder
+from testnet.lab.qa.workers import fetch_encoder
 from testnet.lab.resuming import ResultFile, sources_of
 
 PAGE: Final = "qa.md"
@@ -43,7 +44,7 @@ def run_campaign(campaign: Campaign, tell: Callable[[str], None]) -> list[TrialF
     """Returns all results in the folder that this program has made, also those of earlier runs.
 
     Raises Invalid: `unknown_scenario`, `qa_release_wrong`; Unavailable(`qa_running`), and as
-    `require_namespaces` and `run_isolated`.
+    `require_namespaces`, `fetch_encoder` and `run_isolated`.
     """
     named = _trials_of(campaign.scenarios)
     release = _check_release(campaign.release, is_needed=WITH_RELEASE in named)
@@ -61,8 +62,16 @@ def run_campaign(campaign: Campaign, tell: Callable[[str], None]) -> list[TrialF
         if WITH_SQUID in due and not SQUID:
             due.remove(WITH_SQUID)
             tell(f"the scenario {WITH_SQUID} is left out: {NO_SQUID}")
+        try:
+            models = fetch_encoder() if WITH_MODEL in due else ""
+        except (Invalid, Unavailable) as fault:
+            if named:
+                raise
+            due.remove(WITH_MODEL)
+            tell(f"the scenario {WITH_MODEL} is left out: {fault.message}")
+            models = ""
         for number, trial in enumerate(due, 1):
-            order = TrialOrder(trial, campaign.seconds, str(out / LOGS / trial), release)
+            order = TrialOrder(trial, campaign.seconds, str(out / LOGS / trial), release, models)
             kept[trial] = _run(order, f"{number}/{len(due)} {trial}", tell)
             file.add(trial, asdict(kept[trial]))
             _write_report(out, _in_order(kept))

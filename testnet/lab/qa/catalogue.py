@@ -11,12 +11,14 @@ from testnet.lab.qa.speed import measure_finality, measure_throughput
 from testnet.lab.qa.story import tell_story
 from testnet.lab.qa.testbed import Testbed
 from testnet.lab.qa.upgrade import upgrade_release
+from testnet.lab.qa.workers import tell_workers
 
 TrialRun = Callable[[Testbed], Awaitable[None]]
 
 WITH_RELEASE: Final = "upgrade"
 """The scenario, and its trial, that needs an earlier release."""
 WITH_SQUID: Final = "private"
+WITH_MODEL: Final = "workers"
 SCENARIOS: Final[Mapping[str, Mapping[str, TrialRun]]] = {
     "throughput": {"throughput": measure_throughput},
     "finality": {
@@ -34,6 +36,7 @@ SCENARIOS: Final[Mapping[str, Mapping[str, TrialRun]]] = {
         "wipe-checkpoint": partial(wipe, from_checkpoint=True),
     },
     "story": {"story": tell_story},
+    WITH_MODEL: {WITH_MODEL: tell_workers},
     WITH_SQUID: {WITH_SQUID: tell_clinics},
     WITH_RELEASE: {WITH_RELEASE: upgrade_release},
 }

@@ -168,10 +168,7 @@ class ClinicsStory:
         self._testbed.result.check(invariant, [] if got == wanted else [f"{got}, not {wanted}"])
 
     async def _until_logged(self, user: HostUser, words: str) -> None:
-        async def is_logged() -> bool:
-            return words in self._running[user].output()
-
-        await self._testbed.until(f"{user.name} logs {words!r}", is_logged)
+        await self._testbed.until_logged(self._running[user], words)
 
 
 def _name(site: HostUser) -> str:

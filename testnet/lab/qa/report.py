@@ -7,7 +7,7 @@ from textwrap import fill
 from typing import Any, Final
 
 from p2p_aios.system.terminal import escape
-from testnet.lab.qa import faults, speed
+from testnet.lab.qa import faults, speed, workers
 from testnet.lab.qa.catalogue import SCENARIOS, TRIALS, results_of
 from testnet.lab.qa.load import ACCOUNTS
 from testnet.lab.qa.plots import condition_of, plot_file
@@ -54,6 +54,10 @@ _INTRODUCTIONS: Final = {
     "story": """Four organisations found a network, with 20 ms between their hosts. A node and a
         contributor join from behind a NAT. They train a model. Then the validators restart
         one by one, with the same program, and adopt a chapter. All use commands of the manual.""",
+    "workers": f"""A testnet is opened to other hosts, with {workers.DELAY_MS} ms for each packet.
+        Two workers join by invitation, one from behind a NAT, and each starts Ray with one core.
+        A client orders a job as JSON. During a batch, one worker gets a second machine, which is
+        then switched off.""",
     "private": """One clinic founds a private network, and invites three sites and a researcher,
         who asks for a study. One site can reach only a squid that demands a password. Another
         approves after the study's deadline would have passed, and is removed in the end. Meanwhile,

@@ -16,6 +16,8 @@ class TrialOrder:
     """Folder for the logs. It stays."""
     release: str | None = None
     """Folder with the source of an earlier release, for the trial `upgrade`."""
+    models: str = ""
+    """Cache of Hugging Face, for the trial `workers`."""
 
 
 @dataclass(slots=True)

@@ -1,8 +1,11 @@
 """What a trial works with: hosts, programs on them, a clock, and its result."""
 
+import os
+import signal
 import subprocess
 import time
-from collections.abc import Awaitable, Callable, Mapping, Sequence
+from collections.abc import Awaitable, Callable, Iterator, Mapping, Sequence
+from contextlib import contextmanager
 from pathlib import Path
 from typing import Final
 
@@ -66,6 +69,14 @@ class HostProcess:
                 await trio.sleep(0.02)
             return
         raise Unavailable("testnet_stuck", f"{self.log.stem} does not end after signal {signum}")
+
+    @contextmanager
+    def paused(self) -> Iterator[None]:
+        os.kill(self.pid, signal.SIGSTOP)
+        try:
+            yield
+        finally:
+            os.kill(self.pid, signal.SIGCONT)
 
     def output(self) -> str:
         return self.log.read_text(errors="replace")
@@ -134,6 +145,12 @@ class Testbed:
                     last = f" (last error: {fault})"
                 await trio.sleep(POLL_S)
         raise Unavailable("testnet_slow", f"waited {PATIENCE_S:.0f} s until {what}{last}")
+
+    async def until_logged(self, process: HostProcess, words: str) -> None:
+        async def is_logged() -> bool:
+            return words in process.output()
+
+        await self.until(f"{process.host.name} logs {words!r}", is_logged)
 
     def require_services(self) -> None:
         """Raises Unavailable(`testnet_failed`) if one has ended by itself."""
