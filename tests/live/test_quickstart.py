@@ -1,19 +1,46 @@
-"""The manual's quickstart and the rest of a testnet's life, word for word, with real processes."""
+"""The README, the first steps and the rest of a testnet's life, word for word."""
 
+import json
 import re
+import shutil
 from pathlib import Path
 from typing import Any
 
 import pytest
 
-from tests.live.manual import follow, last_json, run, steps_of
+from tests.compute.pretrained.tiny import real_cache
+from tests.live.manual import Step, follow, last_json, run, steps_of
 
 pytestmark = [pytest.mark.slow, pytest.mark.large]
 
 
+@pytest.mark.skipif(not shutil.which("curl"), reason="curl is not installed")
+def test_the_examples_of_the_readme_and_the_quickstart_run_as_typed(tmp_path, monkeypatch) -> None:
+    steps = steps_of("start/quickstart.md")
+    _demo, _tests, *examples = steps_of("../README.md")
+    assert [step.commands for step in examples] == [step.commands for step in steps]
+    monkeypatch.setenv("HF_HUB_CACHE", real_cache())
+    monkeypatch.setenv("HF_HUB_OFFLINE", "1")
+    start, join, ask, batch, stop, study = steps
+    # What the pages tell a reader to wait for.
+    joined = Step(
+        "echo $! > pid; until grep -q 'waiting for work' worker.log; do kill -0 $!; sleep 1; done"
+    )
+    again = ask.commands[ask.commands.rindex("curl") :].strip()
+    done = Step(f"until {again} > rows.json; grep -qE 'done.,|failed' rows.json; do sleep 1; done")
+    try:
+        printed = follow(tmp_path, start, join, joined, ask, done, batch, stop, Step("wait"), study)
+    finally:
+        run(tmp_path, "kill $(cat pid) || true", "aios testnet down")
+    (row,) = json.loads((tmp_path / "rows.json").read_text())["result"]["rows"]
+    assert len(row["embedding"]) == 384
+    assert re.search(r"^process +running$", printed, re.M)
+    assert "aios worker attach" in (tmp_path / "worker.log").read_text()
+
+
 def test_a_reader_starts_a_network_sends_coins_and_trains_a_model(tmp_path: Path) -> None:
     again, fresh = steps_of("how-to/testnet.md", "Start it again")
-    *using, stopping = steps_of("start/quickstart.md")
+    *using, stopping = steps_of("start/first-task.md")
 
     def ask(command: str) -> Any:
         return last_json(run(tmp_path, 'eval "$(aios testnet env)"', f"aios {command} --json"))

@@ -1,5 +1,7 @@
 """`aios worker status`: the worker on this machine, its machines, its work and its coins."""
 
+import os
+from contextlib import suppress
 from dataclasses import asdict
 from pathlib import Path
 from typing import TYPE_CHECKING, Any, Final
@@ -61,6 +63,9 @@ def _find_folder(site: SiteFolder) -> Path:
     except Invalid:
         if site.folder:
             raise
+    if site.key == os.environ.get("AIOS_KEY"):  # `aios testnet env` names a submitter's key
+        with suppress(Invalid):
+            return SiteFolder().find()
     others = " or ".join(map(str, sorted(current().home.glob("workers/aios1*"))[:3]))
     advice = f"try --folder {others}" if others else "`aios worker join` starts one"
     raise Invalid(
