@@ -7,7 +7,7 @@
 - **Deadlocks.** In libp2p, the task that reads also answers pings and new streams. If the sockets
   are full and both sides do this, neither of them reads again. Here another task writes the
   answers.
-- **Dead peers.** A peer that is stopped or unplugged does not close its connection. Here every
+- **Dead peers.** A peer that is stopped or unplugged does not close its connection. Here a quiet
   connection sends pings, and is closed if nothing arrives for `SILENCE_S`.
 - **Memory.** If a peer sends more than it may, libp2p only logs this and keeps all data in memory.
   Here the memory is limited.
@@ -23,7 +23,12 @@ from libp2p.stream_muxer.yamux.yamux import FLAG_SYN, TYPE_PING, YAMUX_HEADER_FO
 from libp2p.transport.exceptions import MuxerUpgradeFailure
 from libp2p.transport.upgrader import TransportUpgrader
 
-PING_INTERVAL_S: Final = 1.5
+from p2p_aios.network.turns import sleep_in_step
+
+QUIET_S: Final = 1.0
+"""A ping is sent if the checks of this time have not seen data in both directions."""
+PING_INTERVAL_S_MAX: Final = 10.0
+"""A busy connection needs pings only to know its round-trip time."""
 SILENCE_S: Final = 3.0
 """After this time without data, a connection counts as dead."""
 WATCH_INTERVAL_S: Final = 0.5
@@ -35,6 +40,9 @@ BUFFERED_BYTES_MAX: Final = 16 << 20
 """Largest amount of unread data, for all streams of a connection together."""
 STREAMS_MAX: Final = 512
 """Largest number of streams in a connection, also half-closed ones."""
+READS_PER_TURN: Final = 16
+"""Other tasks run at the latest after so many heads and bodies of frames. One encrypted message can
+hold thousands of them."""
 
 
 class YamuxConnection(Yamux):
@@ -47,6 +55,7 @@ class YamuxConnection(Yamux):
         self._reader: trio.lowlevel.Task | None = None
         self._replies: deque[bytes] = deque()
         self._replied = trio.Event()
+        self._has_written = False
         super().__init__(self._heard, peer_id, is_initiator=is_initiator)
 
     async def abort(self) -> None:
@@ -75,53 +84,58 @@ class YamuxConnection(Yamux):
         async with self._write_lock:
             with trio.CancelScope(shield=True):
                 await self.secured_conn.write(data)
+        self._has_written = True
 
     async def _read_data_body(self, length: int) -> bytes:
-        buffered = sum(len(buffer) for buffer in self.stream_buffers.values())
+        buffered = sum(map(len, self.stream_buffers.values()))
         if buffered + length > BUFFERED_BYTES_MAX or len(self.streams) > STREAMS_MAX:
             # This is the only exception for which libp2p closes the connection.
             raise trio.TooSlowError
+        if self._heard.holds(length):  # So it needs no time limit.
+            return await self._heard.read(length)
         return bytes(await super()._read_data_body(length))
 
     async def _measure_rtt_loop(self) -> None:
         """Replaces the ping of libp2p, which comes every 30 s and does not detect dead peers."""
         async with trio.open_nursery() as nursery:
-            nursery.start_soon(self._ping_forever)
             nursery.start_soon(self._write_replies)
             await self._watch_silence()
             nursery.cancel_scope.cancel()
 
-    async def _ping_forever(self) -> None:
-        while not self.event_shutting_down.is_set():
-            self._ping_id = (self._ping_id + 1) % 2**32
-            # Take the time before the write: the answer may arrive before the write returns.
-            self._ping_sent_time = trio.current_time()
-            frame = struct.pack(YAMUX_HEADER_FORMAT, 0, TYPE_PING, FLAG_SYN, 0, self._ping_id)
-            try:
-                await self._write_frame(frame)
-            except Exception:  # noqa: BLE001 - the reader sees the same end and cleans up
-                return
-            await trio.sleep(PING_INTERVAL_S)
+    def _ping(self) -> None:
+        self._ping_id = (self._ping_id + 1) % 2**32
+        self._ping_sent_time = trio.current_time()
+        frame = struct.pack(YAMUX_HEADER_FORMAT, 0, TYPE_PING, FLAG_SYN, 0, self._ping_id)
+        self._replies.append(frame)
+        self._replied.set()
 
     async def _write_replies(self) -> None:
         while not self.event_shutting_down.is_set():
             while self._replies:
                 try:
                     await self._write_frame(self._replies.popleft())
-                except Exception:  # noqa: BLE001 - as in _ping_forever
+                except Exception:  # noqa: BLE001 - the reader sees the same end and cleans up
                     return
             self._replied = trio.Event()
             await self._replied.wait()
 
     async def _watch_silence(self) -> None:
-        silence_s = 0.0
+        silence_s = quiet_s = 0.0
+        self._ping()
         while not self.event_shutting_down.is_set():
-            await trio.sleep(WATCH_INTERVAL_S)
+            await sleep_in_step(WATCH_INTERVAL_S)
+            is_busy = self._heard.anything and self._has_written
+            quiet_s = 0.0 if is_busy else quiet_s + WATCH_INTERVAL_S
             silence_s = 0.0 if self._heard.anything else silence_s + WATCH_INTERVAL_S
-            self._heard.anything = False
+            self._heard.anything = self._has_written = False
             if silence_s >= SILENCE_S:
                 await self.abort()
                 return
+            is_old = trio.current_time() - self._ping_sent_time >= PING_INTERVAL_S_MAX
+            # Pings must not pile up for a peer that does not read.
+            if (quiet_s >= QUIET_S or is_old) and not self._replies:
+                self._ping()
+                quiet_s = 0.0
 
 
 class _HeardConnection:
@@ -132,8 +146,16 @@ class _HeardConnection:
         self._read = secured.read
         self.write = secured.write
         self.anything = False
+        self._reads = 0
+
+    def holds(self, size: int) -> bool:
+        """Whether so many bytes are decrypted, and not yet read."""
+        return bool(self._secured.high_watermark - self._secured.low_watermark >= size)
 
     async def read(self, n: int | None = None) -> bytes:
+        self._reads = self._reads + 1 if self.holds(n or 1) else 1
+        if self._reads % READS_PER_TURN == 0:
+            await trio.lowlevel.checkpoint()
         data: bytes = await self._read(n)
         self.anything = True
         return data

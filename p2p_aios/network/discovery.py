@@ -37,6 +37,7 @@ from p2p_aios.network.scopes import (
     scope_of_peer,
     split_address,
 )
+from p2p_aios.network.turns import sleep_in_step
 from p2p_aios.types.request import PeerAddressText
 
 OUTBOUND_WANTED: Final = 8
@@ -114,7 +115,7 @@ class Discovery:
                 if self.is_on and (address := self._choose()) is not None:
                     self._dialling[address.peer] = address
                     nursery.start_soon(self._dial, address)
-                await trio.sleep(TICK_S)
+                await sleep_in_step(TICK_S)
 
     def own_address(self, listener: bytes) -> str | None:
         """What this node tells a peer about itself."""
@@ -249,14 +250,14 @@ class Discovery:
             return None
         taken = {network_of_address(each.address) for each in dialling.values()}
         taken = (taken | set(map(network_of, outbound))) - {None}
-        busy = {host.peer, *dialling, *(each.peer for each in host.connections())}
+        busy = {host.peer, *dialling}
 
         def is_wanted(address: PeerAddress) -> bool:
             peer = address.peer
             # `peers` connects to those that are known.
             if peer in busy or host.is_known(peer) or host.is_banned(peer):
                 return False
-            return network_of_address(address.address) not in taken
+            return not host.is_connected(peer) and network_of_address(address.address) not in taken
 
         pause_s_max = RETRY_S_MAX if self._neighbours else RETRY_ALONE_S_MAX
         return self.book.draw(is_wanted, self._chance, trio.current_time(), pause_s_max)
@@ -267,7 +268,7 @@ class Discovery:
             await host.dial(address)
             if await host.wait_chain(peer) == host.config.chain_tag:
                 log.info("peer=%s found address=%s", format_peer(peer), address.address)
-                await trio.sleep(TICK_S)  # until it counts as a neighbour
+                await trio.sleep(1.5 * TICK_S)  # until it counts as a neighbour
                 if self._shares_network(peer):
                     self.book.forget(peer)
                     await host.disconnect(peer)
@@ -294,7 +295,7 @@ class Discovery:
         changes = self.book.changes
         try:
             while True:
-                await trio.sleep(SAVE_S)
+                await sleep_in_step(SAVE_S)
                 if (latest := self.book.changes) != changes:
                     await trio.to_thread.run_sync(file.write, self.book.saved())
                     changes = latest

@@ -6,7 +6,9 @@ replaced name no longer exists.
 """
 
 import logging
+import os
 import weakref
+from contextlib import suppress
 from typing import Any, Final
 
 import libp2p.host.ping as ping_module
@@ -14,12 +16,17 @@ import libp2p.io.msgio as msgio_module
 import libp2p.pubsub.gossipsub as gossipsub_module
 import libp2p.pubsub.pubsub as pubsub_module
 import libp2p.stream_muxer.yamux.yamux as yamux_module
+import libp2p.transport.tcp.tcp as tcp_module
 import libp2p.utils.varint as varint_module
 import trio
 from libp2p.io.exceptions import IncompleteReadError
+from libp2p.io.trio import TrioTCPStream
+from libp2p.network.stream.net_stream import NetStream
 from libp2p.peer.id import ID
 from libp2p.pubsub.rpc_queue import RpcQueue
-from libp2p.stream_muxer.yamux.yamux import YamuxStream
+from libp2p.stream_muxer.yamux.yamux import Yamux, YamuxStream
+
+from p2p_aios.network.turns import EagerLock
 
 SIGNED_RECORD_S: Final = 30.0
 """Time for which our signed peer record is kept in memory."""
@@ -34,6 +41,14 @@ OUTBOX_RPCS_MAX: Final = 1024
 """Largest number of gossip messages that wait for one peer (32 in libp2p)."""
 OUTBOX_BYTES_MAX: Final = 8 << 20
 """Largest total size of these messages (unlimited in libp2p)."""
+READ_AHEAD_BYTES_MAX: Final = 64 * 1024
+EAGER_LOCKS: Final = {
+    TrioTCPStream: ("read_lock", "write_lock"),
+    Yamux: ("streams_lock", "_write_lock"),
+    YamuxStream: ("window_lock",),
+    NetStream: ("_state_lock",),
+}
+"""The locks that every message passes, by their class."""
 
 _installed = False
 
@@ -48,6 +63,10 @@ def install_overrides() -> None:
     _cache_id_hash()
     _defer_window_updates()
     _fit_frames()
+    for owner, names in EAGER_LOCKS.items():
+        _use_eager_locks(owner, names)
+    yamux_module.ReadWriteLock = _WritersLock
+    tcp_module.TrioTCPStream = ReadAheadStream
     yamux_module.MAX_WINDOW_SIZE = RECEIVE_WINDOW_BYTES_MAX
     pubsub_module.RpcQueue = OutboundQueue
     for module in (msgio_module, ping_module, varint_module, yamux_module):
@@ -127,6 +146,59 @@ def _fit_frames() -> None:
     problem the speed is 140 MB/s instead of 100 MB/s.
     """
     yamux_module.MAX_MESSAGE_SIZE = MUX_FRAME_BYTES_MAX
+
+
+def _use_eager_locks(owner: Any, names: tuple[str, ...]) -> None:
+    """Take free locks without a turn of the event loop. A message would need eleven such turns.
+
+    Other tasks still run at each use of the socket, and as `connection.READS_PER_TURN` says.
+    """
+    stock = owner.__init__
+
+    def initialize(self: Any, *given: Any, **named: Any) -> None:
+        stock(self, *given, **named)
+        for name in names:
+            setattr(self, name, EagerLock())
+
+    owner.__init__ = initialize
+
+
+class _WritersLock(EagerLock):
+    """In place of a stream's lock for readers and writers, which only writers take."""
+
+    def write_lock(self) -> EagerLock:
+        return self
+
+
+class ReadAheadStream(TrioTCPStream):
+    """Takes a message from the socket with one call. libp2p needs three, of which the first fails.
+
+    Each read lets other tasks run. So the length and the content of the next message take two
+    turns, and so does the end of the connection. By then, a task that waited for the last message
+    has got it. A reset or the end would discard it.
+    """
+
+    def __init__(self, stream: trio.SocketStream) -> None:
+        super().__init__(stream)
+        self._ahead = bytearray()
+
+    async def read(self, n: int | None = None) -> bytes:
+        socket = self.stream.socket
+        if self._ahead or n == 0 or socket.fileno() < 0:
+            await trio.lowlevel.checkpoint()
+        else:
+            with suppress(OSError, trio.ClosedResourceError):
+                await trio.lowlevel.wait_readable(socket)
+                self._ahead += os.read(socket.fileno(), READ_AHEAD_BYTES_MAX)
+        if not self._ahead:  # libp2p finds out why.
+            return bytes(await super().read(n))
+        data = bytes(self._ahead[:n])
+        del self._ahead[:n]
+        return data
+
+    async def close(self) -> None:
+        self._ahead.clear()
+        await super().close()
 
 
 async def read_exactly(reader: Any, size: int) -> bytes:

@@ -31,6 +31,7 @@ from p2p_aios.network.host import Host
 from p2p_aios.network.penalties import GARBAGE, NUISANCE, REJECTED
 from p2p_aios.network.rate_limit import RateLimiter, is_crowded
 from p2p_aios.network.router import GuardedRouter
+from p2p_aios.network.turns import EagerLock
 from p2p_aios.network.wire import FRAME_BYTES_MAX, Stream
 
 MESSAGE_BYTES_MAX: Final = 900_000
@@ -91,7 +92,7 @@ class GuardedPubsub(Pubsub):
         self._blame, self._is_known = host.penalize, host.is_known
         self._readers: Counter[Any] = Counter()
         self._limiters: dict[Any, RateLimiter] = {}
-        self._writing: weakref.WeakKeyDictionary[Any, trio.Lock] = weakref.WeakKeyDictionary()
+        self._writing: weakref.WeakKeyDictionary[Any, EagerLock] = weakref.WeakKeyDictionary()
         # libp2p starts with the time in seconds and adds one for each message. A node that sends
         # more than one per second would use the same numbers again after a restart, and be ignored.
         self.counter = time.time_ns()
@@ -138,7 +139,7 @@ class GuardedPubsub(Pubsub):
         this lock the parts mix, the peer reads garbage, and it bans us. A part that could not be
         written has the same effect, so the stream ends then.
         """
-        async with self._writing.setdefault(stream, trio.Lock()):
+        async with self._writing.setdefault(stream, EagerLock()):
             try:
                 return bool(await super().write_msg(stream, rpc_msg))
             except Exception:  # noqa: BLE001 - a dozen types, as in `wire.Stream`

@@ -29,6 +29,7 @@ from p2p_aios.errors import Invalid, Unavailable
 from p2p_aios.network.host import Host
 from p2p_aios.network.identity import format_peer
 from p2p_aios.network.outbox import FrameQueue
+from p2p_aios.network.turns import send_eagerly
 from p2p_aios.network.wire import FRAME_BYTES_MAX, Stream
 
 URGENT_BYTES_MAX: Final = 64 * 1024
@@ -277,7 +278,7 @@ class CommitteeStreams:
             while (data := await stream.read()) and stream.peer in self._members:
                 buffer.feed(data)
                 while (frame := buffer.next_frame()) is not None:
-                    await self._send_event.send(Frame(stream.peer, frame, urgent))
+                    await send_eagerly(self._send_event, Frame(stream.peer, frame, urgent))
             await stream.reset()
         finally:
             if self._inbound.get(key) is stream:

@@ -18,6 +18,7 @@ from libp2p.utils.varint import encode_varint_prefixed, read_varint_prefixed_byt
 
 from p2p_aios.network import connection, pubsub, swarm
 from p2p_aios.network.overrides import (
+    EAGER_LOCKS,
     MUX_FRAME_BYTES_MAX,
     OUTBOX_BYTES_MAX,
     OUTBOX_RPCS_MAX,
@@ -89,6 +90,14 @@ def test_overrides_are_in_place_after_installing_twice():
     assert pubsub_module.RpcQueue is OutboundQueue
     assert pubsub_module.env_to_send_in_RPC is gossipsub_module.env_to_send_in_RPC
     assert "overrides" in pubsub_module.env_to_send_in_RPC.__module__
+
+
+def test_the_replaced_locks_exist_and_are_only_entered():
+    for owner, names in EAGER_LOCKS.items():
+        for name in names:
+            assert f"self.{name} = trio.Lock()" in inspect.getsource(owner)
+            assert f".{name}." not in inspect.getsource(inspect.getmodule(owner))
+    assert "read_lock()" not in inspect.getsource(yamux_module)
 
 
 def test_peer_ids_hash_and_compare_as_before():

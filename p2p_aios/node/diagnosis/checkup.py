@@ -12,6 +12,7 @@ from p2p_aios.ledger.lookup import read_committee, read_validator
 from p2p_aios.ledger.query import NoParameters
 from p2p_aios.ledger.rulebook import Rulebook
 from p2p_aios.network.node import Network
+from p2p_aios.network.turns import sleep_in_step
 from p2p_aios.node.config import NodeConfig
 from p2p_aios.node.diagnosis import abilities
 from p2p_aios.node.diagnosis.connections import check_connections, count_peers
@@ -62,7 +63,7 @@ class Checkup:
         if self._parts.key is not None:
             report("installation", *abilities.check_installation(self._config))
         while True:
-            await trio.sleep(LOOK_S)
+            await sleep_in_step(LOOK_S)
             seen = self._measure()
             is_idle = seen.is_quiet or seen.height == self._first_height
             is_stuck = is_idle and not seen.has_quorum

@@ -26,6 +26,7 @@ from p2p_aios.network.identity import format_peer
 from p2p_aios.network.node import Network
 from p2p_aios.network.penalties import GARBAGE
 from p2p_aios.network.pubsub import ValidationResult
+from p2p_aios.network.turns import sleep_in_step
 from p2p_aios.node.chain.finality import Finality
 from p2p_aios.node.chain.local_chain import Chain
 from p2p_aios.node.diagnosis.problems import Problems
@@ -185,7 +186,7 @@ class SyncDriver:
             if is_quiet and trio.current_time() - self._asked_s >= pause_s:
                 pause_s = min(2 * pause_s, PAUSE_S_MAX)
                 await self.ask_around()
-            await trio.sleep(POLL_S)
+            await sleep_in_step(POLL_S)
 
     def _check_stranded(self) -> Iterator[NodeProblem]:
         """Whether all peers that are ahead have dropped the next block."""

@@ -20,6 +20,7 @@ from p2p_aios.ledger.state import State
 from p2p_aios.network.config import NetworkConfig
 from p2p_aios.network.identity import parse_address
 from p2p_aios.network.node import open_network
+from p2p_aios.network.turns import sleep_in_step
 from p2p_aios.node.chain.local_chain import Chain
 from p2p_aios.node.diagnosis.connections import check_connections, count_peers
 from p2p_aios.node.diagnosis.progress import QUIET_BLOCKS, QUIET_S
@@ -82,7 +83,7 @@ async def run_scout(parts: Parts) -> None:
         return time.time() - chain.tip.timestamp_ms / 1000 > old_s and not config.admits(peer)
 
     while not any(map(is_needed, peers.values())):
-        await trio.sleep(LOOK_S)
+        await sleep_in_step(LOOK_S)
     async with (
         open_network(replace(scouting(config), peers=())) as scout,
         trio.open_nursery() as nursery,
