@@ -117,6 +117,7 @@ def from_json(kind: type[T], value: Any, vocabulary: Vocabulary | None = None) -
     return result
 
 
+@cache
 def converter(
     annotation: Any,
     vocabulary: Vocabulary | None = None,
@@ -252,12 +253,15 @@ def _sequence(args: tuple[Any, ...], size: Size | None, dialect: Dialect) -> Con
     parts = [_compile(arg, dialect) for arg in args]
 
     def each(method: int) -> Convert:
-        converts = [part[method] for part in parts]
+        converts = [(i, part[method]) for i, part in enumerate(parts) if part[method] != unchanged]
 
         def apply(value: Any) -> list[Any]:
-            if not isinstance(value, list | tuple) or len(value) != len(converts):
-                raise mismatch(f"an array of {len(converts)}", value)
-            return [convert(item) for convert, item in zip(converts, value, strict=True)]
+            if not isinstance(value, (list, tuple)) or len(value) != len(parts):
+                raise mismatch(f"an array of {len(parts)}", value)
+            items = list(value)
+            for index, convert in converts:
+                items[index] = convert(items[index])
+            return items
 
         return apply
 
@@ -267,6 +271,7 @@ def _sequence(args: tuple[Any, ...], size: Size | None, dialect: Dialect) -> Con
 
 def _list(part: Converter, size: Size) -> Converter:
     least, most = size.least, size.most
+    to_plain, from_plain = part.to_plain, part.from_plain
 
     def check(value: Any) -> list[Any]:
         if type(value) is not list or not least <= len(value) <= most:
@@ -274,8 +279,8 @@ def _list(part: Converter, size: Size) -> Converter:
         return value
 
     return Converter(
-        lambda value: [part.to_plain(item) for item in value],
-        lambda value: tuple([part.from_plain(item) for item in check(value)]),
+        list if to_plain is unchanged else lambda value: [to_plain(item) for item in value],
+        lambda value: tuple([from_plain(item) for item in check(value)]),
         lambda value: [part.to_json(item) for item in value],
         lambda value: [part.from_json(item) for item in check(value)],
     )

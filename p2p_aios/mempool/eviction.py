@@ -3,7 +3,7 @@
 from collections.abc import Mapping
 
 from p2p_aios.errors import Unavailable
-from p2p_aios.mempool.lanes import Lane
+from p2p_aios.mempool.lanes import FreeLane
 from p2p_aios.mempool.queue import Queue, Ranking
 from p2p_aios.types.transaction import CheckedTransaction
 from p2p_aios.units import Address
@@ -41,7 +41,7 @@ def cheapest(
 
 
 def last_of_greediest(
-    lane: Lane,
+    lane: FreeLane,
     queues: Mapping[Address, Queue],
     newcomer: CheckedTransaction,
     account_count_max: int,

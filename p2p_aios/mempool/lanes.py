@@ -44,7 +44,7 @@ class Limits:
     """Free transactions of one account, so that no validator takes all places."""
 
 
-@dataclass(slots=True)
+@dataclass
 class Lane:
     """One kind of places, and how many are taken."""
 
@@ -52,25 +52,14 @@ class Lane:
     bytes_max: int
     count: int = 0
     bytes: int = 0
-    counts: Counter[Address] = field(default_factory=Counter)
-    """Transactions of each account."""
-    sizes: Counter[Address] = field(default_factory=Counter)
-    """Their total size."""
 
     def enter(self, transaction: CheckedTransaction) -> None:
-        self._add(transaction, 1)
+        self.count += 1
+        self.bytes += len(transaction.raw)
 
     def leave(self, transaction: CheckedTransaction) -> None:
-        self._add(transaction, -1)
-        if not self.counts[transaction.sender]:
-            del self.counts[transaction.sender], self.sizes[transaction.sender]
-
-    def _add(self, transaction: CheckedTransaction, count: int) -> None:
-        size = count * len(transaction.raw)
-        self.count += count
-        self.bytes += size
-        self.counts[transaction.sender] += count
-        self.sizes[transaction.sender] += size
+        self.count -= 1
+        self.bytes -= len(transaction.raw)
 
     def excess(
         self, coming: CheckedTransaction, going: CheckedTransaction | None
@@ -80,6 +69,28 @@ class Lane:
         if going is not None:
             count, size = count - 1, size - len(going.raw)
         return count - self.count_max, size - self.bytes_max
+
+
+@dataclass
+class FreeLane(Lane):
+    """The free places. They are shared among accounts, so it matters who has taken them."""
+
+    counts: Counter[Address] = field(default_factory=Counter)
+    """Transactions of each account."""
+    sizes: Counter[Address] = field(default_factory=Counter)
+    """Their total size."""
+
+    def enter(self, transaction: CheckedTransaction) -> None:
+        super().enter(transaction)
+        self.counts[transaction.sender] += 1
+        self.sizes[transaction.sender] += len(transaction.raw)
+
+    def leave(self, transaction: CheckedTransaction) -> None:
+        super().leave(transaction)
+        self.counts[transaction.sender] -= 1
+        self.sizes[transaction.sender] -= len(transaction.raw)
+        if not self.counts[transaction.sender]:
+            del self.counts[transaction.sender], self.sizes[transaction.sender]
 
 
 def price_weight(

@@ -29,7 +29,7 @@ from typing import Final
 from p2p_aios.errors import Invalid, Trait, Unavailable, invariant
 from p2p_aios.mempool.entrance import check_client_nonce, check_gap, check_means, check_replacement
 from p2p_aios.mempool.eviction import cheapest, last_of_greediest
-from p2p_aios.mempool.lanes import Lane, Limits, Priority, price_weight
+from p2p_aios.mempool.lanes import FreeLane, Lane, Limits, Priority, price_weight
 from p2p_aios.mempool.queue import Entry, Queue, Rank, Ranking, choose
 from p2p_aios.types.contracts import Preload, weigh_preloads
 from p2p_aios.types.transaction import CheckedTransaction
@@ -70,7 +70,7 @@ class Mempool:
         self._priority = priority
         self._limits = held = limits or Limits()
         self._paying = Lane(held.count_max, held.bytes_max)
-        self._free = Lane(held.free_count_max, held.free_bytes_max)
+        self._free = FreeLane(held.free_count_max, held.free_bytes_max)
         self._queues: dict[Address, Queue] = {}
         self._by_id: dict[Hash, CheckedTransaction] = {}
         self._arrivals = 0
@@ -87,6 +87,11 @@ class Mempool:
     def bytes_held(self) -> int:
         """Total size of all waiting transactions."""
         return self._paying.bytes + self._free.bytes
+
+    @property
+    def has_unannounced(self) -> bool:
+        """Whether `take_unannounced` may find something."""
+        return bool(self._unannounced)
 
     def contains(self, id: Hash) -> bool:
         return id in self._by_id
@@ -296,8 +301,10 @@ class Mempool:
         if lane is self._free:
             account_count_max = self._limits.free_account_count_max
             victims = last_of_greediest(
-                lane, self._queues, transaction, account_count_max, count, size
+                self._free, self._queues, transaction, account_count_max, count, size
             )
+        elif count <= 0 and size <= 0 and going is None:
+            return ()
         else:
             victims = cheapest(
                 self._tails, self._queues, transaction.sender, negated_price, count, size

@@ -2,6 +2,7 @@
 
 from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass
+from functools import lru_cache
 from typing import Annotated, Final, Self, TypeVar
 
 from p2p_aios.codec import schema
@@ -257,7 +258,13 @@ class Snapshot:
 
 def read_tip(reader: Reader | ChangeRecorder) -> StoredTip | None:
     value = reader.get(META, TIP)
-    return None if value is None else decode_stored(StoredTip, value)
+    return None if value is None else _decode_tip(value)
+
+
+@lru_cache(maxsize=1)
+def _decode_tip(value: bytes) -> StoredTip:
+    """Nearly every snapshot asks for the tip, which changes only with a block."""
+    return decode_stored(StoredTip, value)
 
 
 def history_pruned(what: str, first: int) -> Unavailable:

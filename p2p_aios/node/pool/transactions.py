@@ -187,7 +187,8 @@ class TransactionPool:
                     self.early.give_up(held.transaction)
         self._renew(height)
         # Some transactions may have waited for an earlier one that is now included.
-        self._fresh.set()
+        if self.mempool.has_unannounced:
+            self._fresh.set()
 
     async def run(self) -> None:
         """Exchange transactions by gossip until cancelled."""

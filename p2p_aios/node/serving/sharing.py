@@ -63,7 +63,8 @@ class SharedQuestion(Generic[K, R]):
         if wanted:
             self._wake.set()
         for each in wanted:
-            await each.event.wait()
+            if not each.event.is_set():  # Most of them are answered together.
+                await each.event.wait()
         results = [each.result for each in wanted]
         return [each.again() if isinstance(each, AiosError) else each for each in results]
 

@@ -105,14 +105,16 @@ class StoredBlock:
         its action or its events name.
         """
         if index >= BLOCK_EVENTS_FIRST:
-            yield from self._named(Event, Opaque(*self._events[index - BLOCK_EVENTS_FIRST]))
+            yield from self._named(Event, *self._events[index - BLOCK_EVENTS_FIRST])
             return
-        body, receipt = self._body(index), self._receipt(index)
-        yield address_of(body.sender)
-        if receipt.code == SUCCESS:
-            yield from self._named(Action, body.action)
-            for event in receipt.events:
-                yield from self._named(Event, event)
+        # The fields of `TransactionBody` and `Receipt`. Making these would take most of the time.
+        (_chain, sender, _nonce, _fee, _expires, action, *_), _ = _decode(self._transactions[index])
+        _id, code, _fee, events, *_ = self._receipts[index]
+        yield address_of(sender)
+        if code == SUCCESS:
+            yield from self._named(Action, *action)
+            for event in events:
+                yield from self._named(Event, *event)
 
     def _body(self, index: int) -> TransactionBody:
         return _read(Transaction, _decode(self._transactions[index])).body
@@ -121,11 +123,11 @@ class StoredBlock:
         # A copy, because reading changes the list.
         return _read(Receipt, list(self._receipts[index]))
 
-    def _named(self, family: type[Tagged], opaque: Any) -> Iterator[Address]:
+    def _named(self, family: type[Tagged], tag: int, data: bytes) -> Iterator[Address]:
         """Accounts in the fields of an action or event."""
-        member: Any = self._vocabulary.find(family, opaque.tag)
+        member: Any = self._vocabulary.find(family, tag)
         find = None if member is None else finder(member, Address)
-        return iter(()) if find is None else find(_decode(opaque.data))
+        return iter(()) if find is None else find(_decode(data))
 
     def _open(self, family: type[Tagged], opaque: Any) -> Any:
         member = self._vocabulary.find(family, opaque.tag)

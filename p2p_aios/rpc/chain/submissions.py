@@ -67,7 +67,8 @@ class Submissions:
         """Pass transactions to the node together, in order. `submit` then returns the result of
         each."""
         await self.check_ahead([each.raw for each in submissions])
-        admissible = [each for each in submissions if self._find_fault(each) is None]
+        faults = zip(submissions, self._find_faults(submissions), strict=True)
+        admissible = [each for each, fault in faults if fault is None]
         results = await self._node.submit_all(admissible)
         self._forget_early()
         now_s = trio.current_time()
@@ -82,7 +83,7 @@ class Submissions:
         """
         self._forget_early()
         _, early = self._early.pop(submission, (0.0, None))
-        result = early or self._find_fault(submission)
+        result = early or self._find_faults([submission])[0]
         if result is None:
             (result,) = await self._node.submit_all([submission])
         if not isinstance(result, AiosError):
@@ -103,21 +104,24 @@ class Submissions:
                 break
             del self._early[oldest]
 
-    def _find_fault(self, submission: Submission) -> AiosError | None:
-        """The error with which the node would refuse it, as far as the finalized state shows
+    def _find_faults(self, submissions: Sequence[Submission]) -> Sequence[AiosError | None]:
+        """The errors with which the node would refuse them, as far as the finalized state shows
         this."""
         try:
-            self._require_admissible(self._checked.check(submission.raw))
+            with self._snapshot() as snapshot:
+                tip = snapshot.tip()
+                height = Height(0) if tip is None else tip.height
+                state = FinalizedState(snapshot)
+                return [self._find_fault(state, height, each.raw) for each in submissions]
+        except Unavailable as fault:
+            return [fault] * len(submissions)
+
+    def _find_fault(self, state: FinalizedState, height: Height, raw: bytes) -> AiosError | None:
+        try:
+            check_admission(self._rulebook, state, self._params, height, self._checked.check(raw))
         except (Invalid, Unavailable) as fault:
             return fault
         return None
-
-    def _require_admissible(self, transaction: CheckedTransaction) -> None:
-        with self._snapshot() as snapshot:
-            tip = snapshot.tip()
-            height = Height(0) if tip is None else tip.height
-            state = FinalizedState(snapshot)
-            check_admission(self._rulebook, state, self._params, height, transaction)
 
     def _is_final(self, transaction: CheckedTransaction) -> bool:
         """Raises Unavailable(`history_pruned`) if it may be in a block that this node lacks."""
