@@ -124,7 +124,7 @@ CHAIN: Final = table(b"\x00", ChainState)
 VALIDATORS: Final = table(b"\x03", Validator, holds=lambda validator: validator.bond)
 """By address of the validator key."""
 VALIDATOR_INDEX: Final = table(b"\x04", ValidatorIndex)
-COMMITTEES: Final = table(b"\x05", Committee)
+COMMITTEES: Final = table(b"\x05", Committee, remembered=4)
 """By `epoch_key`."""
 PEER_CLAIMS: Final = table(b"\x1a", PeerClaim)
 """By peer id."""

@@ -44,6 +44,7 @@ from p2p_aios.errors import AiosError, Corrupt, Invalid, Unavailable
 from p2p_aios.ledger.environment import epoch_of, is_epoch_end
 from p2p_aios.ledger.lookup import read_beacon_position, read_committee
 from p2p_aios.network.penalties import NUISANCE
+from p2p_aios.network.turns import send_eagerly
 from p2p_aios.node.chain.candidate import Candidate, Slot
 from p2p_aios.node.chain.finality import Finality
 from p2p_aios.node.chain.local_chain import Chain
@@ -104,8 +105,9 @@ class Voting:
         self._inbox_in, self._inbox = trio.open_memory_channel[ConsensusEvent](EVENTS_MAX)
         self._final_in, self._final = trio.open_memory_channel[Finalize](FINALIZATIONS_MAX)
         self._stream_room = trio.Semaphore(STREAM_EVENTS_MAX)
-        self._timer_ms: int | None = None
-        self._watch = Watch(_now())
+        self._timer = trio.CancelScope()
+        """Its deadline is the time of the next `Tick`."""
+        self._watch = Watch(_now(), lambda: catchup.is_behind)
         self._journaling = trio.CapacityLimiter(1)
         self._throttle = Throttle(chain.params)
         self.unseated = trio.Event()
@@ -136,30 +138,27 @@ class Voting:
         async with trio.open_nursery() as nursery:
             nursery.start_soon(self._listen)
             nursery.start_soon(self._finalize_in_order)
-            event: ConsensusEvent | None = Start()
+            nursery.start_soon(self._tick)
+            event: ConsensusEvent = Start()
             while True:
-                if event is not None:
-                    for output in self.core.step(event, _now()):
-                        await self._perform(output, nursery)
-                    self._watch.look(self.core, _now(), is_behind=self._catchup.is_behind)
-                    if self.core.instance.seat is None:
-                        self.unseated.set()
-                event = await self._next_event()
+                now = _now()
+                for output in self.core.step(event, now):
+                    await self._perform(output, nursery)
+                self._watch.look(self.core, now)
+                if self.core.instance.seat is None:
+                    self.unseated.set()
+                event = await self._inbox.receive()
+                if isinstance(event, StreamEvent):
+                    self._stream_room.release()
 
-    async def _next_event(self) -> ConsensusEvent | None:
-        """The next event, or Tick if the timer has expired."""
-        deadline_s = trio.current_time() + 3600
-        if self._timer_ms is not None:
-            deadline_s = trio.current_time() + (self._timer_ms - _now().monotonic_ms) / 1000
-        with trio.move_on_at(deadline_s):
-            event = await self._inbox.receive()
-            if isinstance(event, StreamEvent):
-                self._stream_room.release()
-            return event
-        if self._timer_ms is None:
-            return None
-        self._timer_ms = None
-        return Tick()
+    async def _tick(self) -> None:
+        """A time that is set just after the timer has expired is lost. That does no harm: after
+        each `Tick`, the core sets its time again."""
+        while True:
+            with self._timer:
+                await trio.sleep_forever()
+            self._timer = trio.CancelScope()
+            await send_eagerly(self._inbox_in, Tick())
 
     async def _perform(self, output: ConsensusOutput, nursery: trio.Nursery) -> None:
         match output:
@@ -172,9 +171,10 @@ class Voting:
             case Verify():
                 nursery.start_soon(self._verify, output)
             case Finalize():
-                await self._final_in.send(output)
+                await send_eagerly(self._final_in, output)
             case SetTimer(monotonic_ms=deadline_ms):
-                self._timer_ms = deadline_ms
+                wait_s = (deadline_ms - _now().monotonic_ms) / 1000
+                self._timer.deadline = trio.current_time() + wait_s
             case CatchUp():
                 nursery.start_soon(self._catchup.ask_around)
             case EvidenceFound():
@@ -254,7 +254,7 @@ class Voting:
             except Exception:  # refuse a block that triggers a bug, but keep running
                 log.exception("height=%d cannot be executed", order.block.header.height)
                 code = "execution_failed"
-        await self._inbox_in.send(Verified(order.hash, code))
+        await send_eagerly(self._inbox_in, Verified(order.hash, code))
 
     async def _finalize_in_order(self) -> None:
         """Write together what has become final during the last write (group commit).
@@ -288,8 +288,11 @@ class Voting:
 
     async def _listen(self) -> None:
         async for event in self._committee.listen():
-            await self._stream_room.acquire()
-            await self._inbox_in.send(event)
+            try:
+                self._stream_room.acquire_nowait()
+            except trio.WouldBlock:
+                await self._stream_room.acquire()
+            await send_eagerly(self._inbox_in, event)
 
     def _post(self, event: ConsensusEvent) -> None:
         self._inbox_in.send_nowait(event)

@@ -1,6 +1,7 @@
 """Warns the operator of a validator if its seat does not vote, or if its clock is wrong."""
 
 import logging
+from collections.abc import Callable
 from typing import Final
 
 from p2p_aios.consensus.events import Now
@@ -29,16 +30,17 @@ def seat_state(core: Simplex) -> SeatState:
 class Watch:
     """Checks seat and clock after each step of consensus, and writes changes to the log."""
 
-    def __init__(self, now: Now) -> None:
+    def __init__(self, now: Now, is_behind: Callable[[], bool]) -> None:
+        """is_behind: whether the node is fetching old blocks. A silent seat is normal then."""
+        self._is_behind = is_behind
         self._seat = SeatState.VOTING
         self._offset_ms = now.wall_ms - now.monotonic_ms
         self._warned_ms = now.monotonic_ms - REPEAT_MS
         self._has_told_original = False
 
-    def look(self, core: Simplex, now: Now, *, is_behind: bool) -> None:
-        """is_behind: the node is fetching old blocks. A silent seat is normal then."""
+    def look(self, core: Simplex, now: Now) -> None:
         state = seat_state(core)
-        if state is not self._seat and state is not SeatState.NONE and not is_behind:
+        if state is not self._seat and state is not SeatState.NONE and not self._is_behind():
             self._seat = state
             _tell_seat(core, state)
         watch = core.instance.memory.watch

@@ -74,8 +74,9 @@ class Dispatcher:
             while self._kinds:
                 self._block = trio.Event()
                 backlog, self._backlog = self._backlog, []
-                # In a thread: a block may have touched hundreds of rounds of hundreds of seats.
-                self._queue.add(await trio.to_thread.run_sync(self._look, backlog))
+                if backlog is None or self._book.is_touched_by(backlog):
+                    # In a thread: a block may have touched hundreds of rounds of hundreds of seats.
+                    self._queue.add(await trio.to_thread.run_sync(self._look, backlog))
                 self._looked.set()
                 self._looked = trio.Event()
                 for duty in self._queue.begin(trio.current_time()):

@@ -79,6 +79,10 @@ class DutyBook:
                 fresh.extend(self._enter(key, found))
         return tuple(duty for duty in fresh if duty in self.due)
 
+    def is_touched_by(self, writes: Iterable[Mapping[bytes, bytes | None]]) -> bool:
+        """Whether `follow` has anything to look at."""
+        return bool(self._last_values(writes))
+
     def _last_values(
         self, writes: Iterable[Mapping[bytes, bytes | None]]
     ) -> dict[bytes, bytes | None]:
