@@ -159,6 +159,7 @@ from p2p_aios.consensus.voting import (
 )
 from p2p_aios.errors import invariant
 from p2p_aios.types.committee import Committee
+from p2p_aios.types.vote import Certificate, Vote
 from p2p_aios.units import Address, Epoch, View
 
 
@@ -219,10 +220,21 @@ class Simplex:
 
     def step(self, event: ConsensusEvent, now: Now) -> tuple[ConsensusOutput, ...]:
         """Process one event. Returns what to do, in order."""
+        is_redundant = self._is_redundant(event, now)
         self._take(event, now)
-        if self._x.view > 0:
+        if self._x.view > 0 and not is_redundant:
             self._progress(now)
         return self._out.drain()
+
+    def _is_redundant(self, event: ConsensusEvent, now: Now) -> bool:
+        """Whether this event cannot make anything due. More than half of all messages
+        are votes and certificates for a ballot that is already decided."""
+        if self.is_listening or self._timer_ms is None or now.monotonic_ms >= self._timer_ms:
+            return False
+        if not isinstance(event, Received) or not isinstance(event.message, (Vote, Certificate)):
+            return False
+        ballot = event.message.ballot
+        return ballot.epoch == self._x.epoch and is_decided(self._x, ballot)
 
     def _take(self, event: ConsensusEvent, now: Now) -> None:
         match event:

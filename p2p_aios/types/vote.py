@@ -4,6 +4,7 @@ The signature of a vote covers chain, epoch and view. So the vote is not valid a
 """
 
 from enum import IntEnum
+from functools import lru_cache
 from typing import Annotated
 
 from p2p_aios.codec import schema
@@ -57,8 +58,9 @@ class Certificate:
     """In the order of `seats`."""
 
 
+@lru_cache(maxsize=8)
 def ballot_digest(chain_id: Hash, ballot: Ballot) -> Hash:
-    """The digest that a vote signs."""
+    """The digest that a vote signs. The votes of all members for a ballot come close together."""
     return signing_digest("vote", chain_id, schema.encode(ballot))
 
 

@@ -4,7 +4,7 @@ from dataclasses import replace
 
 import pytest
 
-from p2p_aios.consensus import proposals, voting
+from p2p_aios.consensus import proposals, simplex, voting
 from p2p_aios.consensus.committee import Roster
 from p2p_aios.consensus.events import Anchor, Build, EvidenceFound, Now, Received, Start
 from p2p_aios.consensus.instance import Identity
@@ -111,3 +111,20 @@ def test_a_first_proposal_is_kept_though_its_leader_is_known_to_contradict_itsel
     assert core.instance.rounds[View(1)].proposal == first
     core.step(Received(KEYS[LEADER].address, replace(first, parent_view=View(0))), at(30))
     assert core.instance.rounds[View(1)].proposal == first
+
+
+def test_votes_for_a_decided_ballot_cost_little_but_delay_no_timer(monkeypatch):
+    core, ballot = started(), Ballot(VoteKind.NULLIFY, Epoch(0), View(1), ZERO_HASH)
+    votes = [
+        Received(key.address, Vote(ballot, seat, key.sign_digest(ballot_digest(CHAIN_ID, ballot))))
+        for seat, key in enumerate(KEYS)
+        if seat != OWN
+    ]
+    for vote in votes:
+        core.step(vote, at(1))
+    assert core.view == 2
+    looks = count_calls(monkeypatch, simplex, "verify_next")
+    assert core.step(votes[0], at(2)) == ()
+    assert not looks
+    core.step(votes[0], at(60_000))
+    assert core.instance.has_own(VoteKind.NULLIFY, View(2))

@@ -46,7 +46,8 @@ async def connected():
 
 
 @pytest.mark.parametrize("is_reset", [True, False])
-async def test_a_waiting_reader_gets_the_last_words(is_reset, mock_clock):
+@pytest.mark.usefixtures("mock_clock")
+async def test_a_waiting_reader_gets_the_last_words(is_reset):
     async def say_and_leave(peer):
         await wait_all_tasks_blocked()
         last = [frame(yamux.TYPE_DATA, data=b"bye")]
@@ -61,7 +62,8 @@ async def test_a_waiting_reader_gets_the_last_words(is_reset, mock_clock):
             assert await stream.read(9) == b"bye"
 
 
-async def test_others_run_between_the_frames_of_one_message(mock_clock):
+@pytest.mark.usefixtures("mock_clock")
+async def test_others_run_between_the_frames_of_one_message():
     async with connected() as (stream, peer):
         await peer.write_msg(frame(yamux.TYPE_DATA, data=b"x") * 1000)
         count = 0
@@ -72,7 +74,8 @@ async def test_others_run_between_the_frames_of_one_message(mock_clock):
 
 
 @pytest.mark.parametrize(("writes", "pings"), [(True, 2), (False, 11)])
-async def test_pings_are_rare_while_data_flows_both_ways(writes, pings, autojump_clock):
+@pytest.mark.usefixtures("autojump_clock")
+async def test_pings_are_rare_while_data_flows_both_ways(writes, pings):
     async with connected() as (stream, peer):
         while trio.current_time() < 15.1:
             await peer.write_msg(frame(yamux.TYPE_DATA, data=b"x"))
