@@ -46,8 +46,7 @@ async def connected():
 
 
 @pytest.mark.parametrize("is_reset", [True, False])
-@pytest.mark.usefixtures("mock_clock")
-async def test_a_waiting_reader_gets_the_last_words(is_reset):
+async def test_a_waiting_reader_gets_the_last_words(is_reset, mock_clock):  # noqa: ARG001
     async def say_and_leave(peer):
         await wait_all_tasks_blocked()
         last = [frame(yamux.TYPE_DATA, data=b"bye")]
@@ -62,8 +61,7 @@ async def test_a_waiting_reader_gets_the_last_words(is_reset):
             assert await stream.read(9) == b"bye"
 
 
-@pytest.mark.usefixtures("mock_clock")
-async def test_others_run_between_the_frames_of_one_message():
+async def test_others_run_between_the_frames_of_one_message(mock_clock):  # noqa: ARG001
     async with connected() as (stream, peer):
         await peer.write_msg(frame(yamux.TYPE_DATA, data=b"x") * 1000)
         count = 0
@@ -74,10 +72,9 @@ async def test_others_run_between_the_frames_of_one_message():
 
 
 @pytest.mark.parametrize(("writes", "pings"), [(True, 2), (False, 11)])
-@pytest.mark.usefixtures("autojump_clock")
-async def test_pings_are_rare_while_data_flows_both_ways(writes, pings):
+async def test_pings_are_rare_while_data_flows_both_ways(writes, pings, autojump_clock):
     async with connected() as (stream, peer):
-        while trio.current_time() < 15.1:
+        while autojump_clock.current_time() < 15.1:
             await peer.write_msg(frame(yamux.TYPE_DATA, data=b"x"))
             if writes:
                 await stream.write(b"y")
@@ -88,4 +85,4 @@ async def test_pings_are_rare_while_data_flows_both_ways(writes, pings):
             kinds.append(sent[1])
         assert kinds.count(yamux.TYPE_PING) == pings
         await stream.conn.event_closed.wait()
-        assert trio.current_time() == 15 + SILENCE_S
+        assert autojump_clock.current_time() == 15 + SILENCE_S

@@ -1,6 +1,5 @@
 """The ways to wait that save turns of the event loop."""
 
-import pytest
 import trio
 from trio.testing import assert_no_checkpoints, wait_all_tasks_blocked
 
@@ -53,9 +52,8 @@ async def test_a_sender_waits_only_for_a_full_channel():
         assert [await receiving.receive() for _ in range(2)] == [1, 2]
 
 
-@pytest.mark.usefixtures("autojump_clock")
-async def test_sleepers_wake_in_step_but_never_at_once():
+async def test_sleepers_wake_in_step_but_never_at_once(autojump_clock):
     for begun_s, woken_s in ((0, 0.5), (1.2, 1.5), (1.99, 2.5)):
         await trio.sleep_until(begun_s)
         await sleep_in_step(0.5)
-        assert trio.current_time() == woken_s
+        assert autojump_clock.current_time() == woken_s

@@ -209,8 +209,7 @@ def _start(
 ) -> None:
     if data is not None and not (data / "adult").is_dir():
         raise typer.BadParameter(f"{data} has no folder adult", param_hint="--data")
-    if beside is not None and not (beside / "p2p_aios").is_dir():
-        raise typer.BadParameter(f"{beside} has no folder p2p_aios", param_hint="--beside")
+    _require_source(beside)
     run_bench("start", as_json or current().is_json, data=data, beside=beside, runs=runs)
 
 
@@ -288,6 +287,28 @@ def _contributors(
     run_bench("contributors", as_json or current().is_json, contributors=count)
 
 
+def _require_source(beside: Path | None) -> None:
+    if beside is not None and not (beside / "p2p_aios").is_dir():
+        raise typer.BadParameter(f"{beside} has no folder p2p_aios", param_hint="--beside")
+
+
+def _comparing(name: str) -> Callable[..., None]:
+    def compared(
+        seconds: Annotated[
+            float | None, typer.Option(help="Length of the measurement.", min=1)
+        ] = None,
+        beside: Annotated[
+            Path | None,
+            typer.Option(metavar="FOLDER", help="Also measure this source of another version."),
+        ] = None,
+        as_json: JsonOption = False,
+    ) -> None:
+        _require_source(beside)
+        run_bench(name, as_json or current().is_json, seconds=seconds, beside=beside)
+
+    return compared
+
+
 def _command_of(name: str) -> Callable[..., None]:
     """Create the command of a benchmark, with its options."""
 
@@ -357,6 +378,8 @@ def _command_of(name: str) -> Callable[..., None]:
 _OWN: Final[dict[str, Callable[..., None]]] = {
     "batch": _batch,
     "hub": _hub,
+    "node": _comparing("node"),
+    "tx": _comparing("tx"),
     "start": _start,
     "study": _study,
     "trees": _trees,

@@ -16,6 +16,7 @@ from typing import Final
 
 import trio
 
+from p2p_aios.errors import AiosError, first_error
 from p2p_aios.sdk import Client
 from testnet.ensemble.control import open_testnet
 from testnet.ensemble.processes import children_of
@@ -23,6 +24,7 @@ from testnet.ensemble.state import EnsembleState
 from testnet.folder.layout import Layout, Plan
 from testnet.lab.bench import Measured
 from testnet.lab.bench.ledger.idle import io_count, measure_idle_store
+from testnet.lab.bench.network.beside import measure_other
 from testnet.lab.bench.scratch import scratch_testnet
 from testnet.lab.bench.usage import node_pids, node_usage, usage_of
 
@@ -37,9 +39,33 @@ WARM_UP_S: Final = 10.0
 """Time for imports, connections and the first blocks. It is not measured."""
 
 
-def measure(seconds: float = SECONDS) -> Measured:
-    """Returns (figures, peers), measured over `seconds` without transactions."""
-    return trio.run(_measure, seconds)
+def measure(seconds: float = SECONDS, beside: Path | None = None) -> Measured:
+    """Returns (figures, peers), measured over `seconds` without transactions.
+
+    beside: the source of another version. It runs at the same time, on equally fast cores.
+    """
+    if beside is None:
+        return trio.run(_measure, seconds)
+    try:
+        return trio.run(_compare, seconds, beside)
+    except BaseExceptionGroup as group:
+        raise first_error(group, KeyboardInterrupt, AiosError) from None
+
+
+async def _compare(seconds: float, beside: Path) -> Measured:
+    other: dict[str, float] = {}
+
+    async def run_other() -> None:
+        other.update(await measure_other(beside, NAME, seconds))
+
+    async with trio.open_nursery() as nursery:
+        nursery.start_soon(run_other)
+        figures, _ = await _measure(seconds)
+    # The disk does not tell whose bytes it has received.
+    figures.pop("disk_kb_per_block", None)
+    other.pop("other_disk_kb_per_block", None)
+    ratio = figures["idle_cpu_percent"] / other["other_idle_cpu_percent"]
+    return figures | {"idle_cpu_ratio": round(ratio, 3)}, other
 
 
 async def _measure(seconds: float) -> Measured:

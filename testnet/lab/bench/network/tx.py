@@ -16,6 +16,7 @@ import time
 from collections.abc import AsyncIterable, Callable, Sequence
 from dataclasses import dataclass, field
 from itertools import pairwise
+from pathlib import Path
 from statistics import fmean
 from typing import Final
 
@@ -37,6 +38,7 @@ from p2p_aios.units import AIOS, Amount, Hash, Height
 from testnet.ensemble.control import open_testnet
 from testnet.health.inspection import compare_nodes
 from testnet.lab.bench import Measured
+from testnet.lab.bench.network.beside import measure_other
 from testnet.lab.bench.scratch import scratch_testnet
 from testnet.lab.bench.usage import node_pids, node_usage
 from testnet.quantiles import median, quantile
@@ -119,12 +121,19 @@ class RateStep:
         return 1000 * (later[-1].cpu_s - first.cpu_s) / (NODES * max(1, final))
 
 
-def measure(seconds: float = SECONDS, report: Callable[[str], None] = lambda _: None) -> Measured:
+def measure(
+    seconds: float = SECONDS,
+    report: Callable[[str], None] = lambda _: None,
+    beside: Path | None = None,
+) -> Measured:
     """Returns (figures, peers). Each step is measured over `seconds`, after a warm-up.
 
+    beside: the source of another version. It runs first, because each needs all cores.
     Raises Unavailable(`testnet_slow`) if transfers that a node took do not become final.
     """
-    return trio.run(_measure, seconds, report)
+    other = {} if beside is None else trio.run(measure_other, beside, NAME, seconds)
+    figures, peers = trio.run(_measure, seconds, report)
+    return figures, peers | other
 
 
 async def _measure(seconds: float, report: Callable[[str], None]) -> Measured:
