@@ -120,6 +120,10 @@ class Rulebook:
         for edition, chapter in self._known.items():
             for rule in chapter.rules:
                 self._versions.setdefault(rule.action, {})[edition] = rule
+        self._priorities = {
+            action: max(rule.priority for rule in rules.values())
+            for action, rules in self._versions.items()
+        }
         events = {event for chapter in self.chapters for event in chapter.events}
         self.vocabulary = Vocabulary((*self._versions, *events))
         self._select = lru_cache(EDITIONS_REMEMBERED)(self._find)
@@ -231,8 +235,7 @@ class Rulebook:
 
         Nodes need not agree on it. It is the highest of all versions.
         """
-        rules = self._versions.get(type(action), {}).values()
-        return max((rule.priority for rule in rules), default=1)
+        return self._priorities.get(type(action), 1)
 
     def is_lasting(self, action: Action) -> bool:
         """As `Rule.is_lasting`, in any version."""

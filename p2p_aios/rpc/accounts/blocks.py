@@ -51,12 +51,16 @@ class StoredBlock:
 
         def chosen(events: Any) -> list[Event]:
             find = self._vocabulary.find
-            return [self._open(Event, event) for event in events if find(Event, event.tag) in kinds]
+            return [
+                self._open(Event, Opaque(tag, data))
+                for tag, data in events
+                if find(Event, tag) in kinds
+            ]
 
-        yield None, Amount(0), chosen(Opaque(*event) for event in self._events)
+        yield None, Amount(0), chosen(self._events)
         for index in range(len(self._transactions)):
-            receipt = self._receipt(index)
-            yield address_of(self._body(index).sender), receipt.fee, chosen(receipt.events)
+            sender, _action, _code, fee, events = self._glance(index)
+            yield sender, fee, chosen(events)
 
     def concerned(self) -> Iterator[tuple[Address, int]]:
         """(account, index) of each entry, in the order of the block. See `HistoryPlace.index`."""
@@ -107,14 +111,21 @@ class StoredBlock:
         if index >= BLOCK_EVENTS_FIRST:
             yield from self._named(Event, *self._events[index - BLOCK_EVENTS_FIRST])
             return
-        # The fields of `TransactionBody` and `Receipt`. Making these would take most of the time.
-        (_chain, sender, _nonce, _fee, _expires, action, *_), _ = _decode(self._transactions[index])
-        _id, code, _fee, events, *_ = self._receipts[index]
-        yield address_of(sender)
+        sender, action, code, _fee, events = self._glance(index)
+        yield sender
         if code == SUCCESS:
             yield from self._named(Action, *action)
             for event in events:
                 yield from self._named(Event, *event)
+
+    def _glance(self, index: int) -> tuple[Address, Any, str, Amount, list[Any]]:
+        """Sender, action, code, fee and events of a transaction. Action and events are [tag, data].
+
+        Making a `TransactionBody` and a `Receipt` would take most of the time of an index.
+        """
+        (_chain, sender, _nonce, _fee, _expires, action, *_), _ = _decode(self._transactions[index])
+        _id, code, fee, events, *_ = self._receipts[index]
+        return address_of(sender), action, code, fee, events
 
     def _body(self, index: int) -> TransactionBody:
         return _read(Transaction, _decode(self._transactions[index])).body
