@@ -43,7 +43,7 @@ class MachineActivity:
 class RunningPart:
     batch: Hash
     number: _Count
-    """In its batch, from 0."""
+    """In its batch, as the submitter counts: `aios job run` from 1."""
     rows: _Count
     model: _Text
     """The submitter's name for the pretrained base. Empty without one."""

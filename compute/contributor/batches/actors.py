@@ -9,6 +9,7 @@ import pickle
 import time
 from collections import Counter
 from collections.abc import Sequence
+from contextlib import suppress
 from dataclasses import dataclass
 from typing import Any, Final
 
@@ -31,6 +32,9 @@ SURVEY_S: Final = 1.0
 WAIT_S: Final = 0.2
 STUCK_S: Final = 600.0
 """An actor that still has the rows of an earlier part after this time is replaced."""
+GIVE_WAY_EVERY_S: Final = 15.0
+GIVE_WAY_S: Final = 1.5
+"""Ray tries to place a waiting placement group at least once a second."""
 
 _ACTOR: Final[Any] = ray.remote(num_cpus=0, max_concurrency=2)(RowActor)
 _TASK: Final[Any] = ray.remote(num_cpus=1, max_retries=0)(reserve_core)
@@ -84,6 +88,7 @@ class RowActors:
         self._activity, self._actors_max, self._contributor = activity, actors_max, contributor
         self._cores: dict[tuple[int, str], _ActorCore] = {}
         self._surveys_at_s = 0.0
+        self._gives_way_at_s = time.monotonic() + GIVE_WAY_EVERY_S
         self._turn = 0
         self._work: RowWork | None = None
         self._stored_work: Any = None
@@ -139,6 +144,7 @@ class RowActors:
     def _begin(self, work: RowWork) -> None:
         self._turn += 1
         self.survey()
+        self._give_way()
         if work != self._work:
             self._work, self._stored_work = work, ray.put(pickle.dumps(work))
         for core in self._cores.values():
@@ -146,6 +152,16 @@ class RowActors:
             is_overdue = core.piece is not None and time.monotonic() > core.called_s + STUCK_S
             if is_overdue and not ray.wait([core.call], timeout=0, fetch_local=False)[0]:
                 core.end_actor()
+
+    def _give_way(self) -> None:
+        """Placement groups, as of Ray Tune, do not queue with tasks. They need a pause."""
+        if time.monotonic() < self._gives_way_at_s:
+            return
+        self._gives_way_at_s = time.monotonic() + GIVE_WAY_EVERY_S
+        with suppress(ray.exceptions.RayError, RuntimeError):  # `survey` finds a lost cluster.
+            groups = ray.util.placement_group_table().values()
+            if any(group["state"] in ("PENDING", "RESCHEDULING") for group in groups):
+                time.sleep(GIVE_WAY_S)
 
     def _hand_out(self, pieces: PartPieces) -> None:
         # The machine that has answered last is the most likely to be on.

@@ -67,7 +67,7 @@ class PartOutcomes:
         if job.nonce == given.nonce and job.status is JobStatus.ASSIGNED:
             return
         part = part_of(given.order)
-        name = f"part {part.part + 1} of batch {part.batch.hex()[:16]} (job {job.id.hex()[:16]})"
+        name = f"part {part.part} of batch {part.batch.hex()[:16]} (job {job.id.hex()[:16]})"
         if job.nonce == given.nonce and job.receipt is not None:
             log.info("%s: delivered, %d %s", name, part.rows, "row" if part.rows == 1 else "rows")
         elif self._worker in job.struck:
