@@ -53,6 +53,7 @@ while ray.available_resources().get("CPU"):
 tasks = [ray.remote(num_cpus=cpus)(lambda: 1).remote() for cpus in (1, 1, 1, 2)]
 pathlib.Path(sys.argv[3]).touch()
 assert sum(ray.get(tasks)) == 4
+ray.get(ray.util.placement_group([{"CPU": 2}]).ready())
 """
 
 

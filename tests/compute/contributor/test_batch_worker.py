@@ -138,6 +138,15 @@ def test_a_missed_part_is_dropped_and_the_child_stays_unless_it_is_stuck(tmp_pat
         assert child.poll() == -signal.SIGKILL
 
 
+@pytest.mark.parametrize("actors", [1, 2, 3, 64])
+def test_pieces_hold_each_row_once_and_get_smaller(actors):
+    for count in (*range(1, 600), 65_536):
+        take = partial(PartPieces(range(count), actors).take, "machine", 0)
+        pieces = [piece.rows for piece in iter(take, None)]
+        assert [row for rows in pieces for row in rows] == list(range(count))
+        assert pieces == sorted(pieces, key=len, reverse=True)
+
+
 def test_only_a_late_piece_goes_to_a_second_machine():
     pieces = PartPieces(ROWS, actors=2)
     first, second = pieces.take("off", 0), pieces.take("on", 0)
