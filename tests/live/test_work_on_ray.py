@@ -41,7 +41,8 @@ from tests.live.test_gateway_ray import WAIT_S, load_from
 pytestmark = [pytest.mark.slow, pytest.mark.large]
 
 HEAD, ATTACHED, JOINED = (f"127.0.91.{number}" for number in (1, 2, 3))
-PORT = 26391
+PORT = 7391
+"""Outside the ports from which testnets and workers choose."""
 ADDRESS = f"{HEAD}:{PORT}"
 USERS_PROGRAM = """
 import pathlib, sys, time
@@ -70,7 +71,10 @@ class Machines:
     def add(self, ip, cpus, arguments_of, *more):
         async def wait():
             with trio.fail_after(WAIT_S):
-                await raylet.wait_started()
+                while raylet.exit_code() is None:
+                    with trio.move_on_after(1):
+                        return await raylet.wait_started()
+            pytest.fail(log.read_text())
 
         if ip not in self.raylets:
             log = self.root / f"{ip}.log"
