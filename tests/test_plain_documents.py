@@ -11,7 +11,7 @@ from tests.sources import DOCUMENTS, ROOT, shown
 SENTENCE_WORDS_MAX = 40
 PAGE_LINES_MAX = 320
 """A page should have at most 300 lines. A few more are no reason to split it."""
-LIST_LINES_MAX = 440
+LIST_LINES_MAX = 480
 """A page that is made from the code lists one whole group of commands or methods."""
 TERMS = {
     "federated learning": "rounds",

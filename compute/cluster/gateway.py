@@ -19,6 +19,7 @@ from collections.abc import Mapping
 from pathlib import Path
 from typing import TYPE_CHECKING, Any, Final
 
+from compute.cluster.admission import check_admission
 from compute.cluster.environment import check_token, is_listening, set_environment
 from compute.cluster.lean_ray import import_ray
 from compute.cluster.parent_watch import NICENESS
@@ -93,6 +94,7 @@ def _wait_for_head(address: str, token_file: Path) -> None:
         try:
             check_token(token_file)
             if is_listening(address):
+                check_admission(address, token_file)
                 return
             why = f"no Ray head answers at {address}"
         except AiosError as error:

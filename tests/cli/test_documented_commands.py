@@ -26,7 +26,14 @@ from tests.sources import DOCUMENTS, PACKAGES, ROOT, python_files, shown
 WITH_COMMANDS = ("README.md", "docs/start/", "docs/reference/commands/")
 """Documents that must name commands. If none is found there, the search is broken."""
 VARIABLE = re.compile(r"(?<![A-Z_])AIOS_[A-Z_]*[A-Z]\b")
-INTERNAL = {"AIOS_TESTNET", "AIOS_TESTNET_SERVICE", "AIOS_AGENT_SOCKET", "AIOS_RAY_FOLDER"}
+INTERNAL = {
+    "AIOS_TESTNET",
+    "AIOS_TESTNET_SERVICE",
+    "AIOS_AGENT_SOCKET",
+    "AIOS_RAY_FOLDER",
+    "AIOS_RAY_LEAN",
+    "AIOS_RAY_CLOSED",
+}
 """Variables by which our processes know their own children."""
 OF_TESTS = {
     "AIOS_RELEASES",
