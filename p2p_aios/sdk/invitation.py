@@ -16,6 +16,7 @@ from typing import Annotated, Final
 from p2p_aios.codec import schema
 from p2p_aios.codec.limits import Size
 from p2p_aios.codec.url import parse_url
+from p2p_aios.codec.versions import Since
 from p2p_aios.crypto.hashing import sha256
 from p2p_aios.crypto.keys import KeyPair
 from p2p_aios.documents import FileMalformed, FileMissing, FileUnreadable, parse_json, read_file
@@ -75,7 +76,7 @@ class Invitation:
     name: MemberName
     roles: MemberRoles
     secret: Annotated[bytes, Size.exactly(32)] = field(repr=False)
-    worker: WorkerTicket | None = None
+    worker: Annotated[WorkerTicket | None, Since(4)] = None
     """Set if the guest brings processors, and no data."""
 
     @property
@@ -100,7 +101,7 @@ def encode_invitation(invitation: Invitation) -> bytes:
     document = {"format": WORKER_FORMAT, **schema.to_json(invitation)}
     if invitation.worker is None:
         document["format"] = FORMAT
-        del document["worker"]
+        document.pop("worker", None)
     content = json.dumps(document).encode()
     body = base64.encodebytes(sha256(content)[:CHECKSUM_BYTES] + content).decode()
     return (
@@ -145,7 +146,7 @@ def _decode(data: bytes) -> Invitation:
     document = parse_json(content.decode())
     if document.pop("format") not in (FORMAT, WORKER_FORMAT):
         raise FileMalformed("it is from a newer version of AIOS; upgrade yours")
-    invitation = schema.from_json(Invitation, {"worker": None, **document})
+    invitation = schema.from_json(Invitation, document)
     for node in invitation.nodes:
         node.check()
     return invitation

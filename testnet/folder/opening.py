@@ -25,7 +25,7 @@ VALIDITY: Final = timedelta(days=3650)
 
 
 @dataclass(frozen=True, slots=True)
-class OpenRpc:
+class ReachableRpc:
     host: str
     url: str
     certificate: Path
@@ -67,13 +67,13 @@ def set_host(layout: Layout, plan: Plan, host: str) -> None:
     write_text(file, tomlkit.dumps(config), mode=0o600)
 
 
-def find_open_rpc(layout: Layout, plan: Plan) -> OpenRpc | None:
+def find_open_rpc(layout: Layout, plan: Plan) -> ReachableRpc | None:
     """None unless `set_host` has opened it. Raises as `load_config`."""
     rpc = load_config(_config_file(layout, plan)).rpc
     host, port = rpc.address
     if rpc.tls_certificate is None or rpc.tls_certificate.name != f"{host}.crt":
         return None
-    return OpenRpc(host, format_url(host, port, is_secure=True), rpc.tls_certificate)
+    return ReachableRpc(host, format_url(host, port, is_secure=True), rpc.tls_certificate)
 
 
 def _certify(host: str, certificate: Path, key: Path) -> None:

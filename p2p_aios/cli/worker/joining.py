@@ -199,15 +199,9 @@ def join(
         return _work_alone(replace(alone, further=origins[1:], page=page), keys)
     member, url = cluster.member(*operators, keys, kept), current().rpc if is_registered else None
     chain_id = _settle_chain(kept, named, url)
-    config = member(
-        data=origin,
-        policy=Policy(chain_id, limit, allowed, given, batches=batches),
-        source=consent.source(chain_id, kept),
-        rpc_url=url,
-        rpc_token=current().token,
-        offer=offer,
-        ca_file=current().ca_file,
-    )
+    policy = Policy(chain_id, limit, allowed, given, batches=batches)
+    member = partial(member, rpc_url=url, rpc_token=current().token, ca_file=current().ca_file)
+    config = member(data=origin, policy=policy, source=consent.source(chain_id, kept), offer=offer)
     return _work_in_cluster(replace(config, page=page), keys)
 
 
