@@ -117,7 +117,6 @@ def from_json(kind: type[T], value: Any, vocabulary: Vocabulary | None = None) -
     return result
 
 
-@cache
 def converter(
     annotation: Any,
     vocabulary: Vocabulary | None = None,
@@ -126,6 +125,14 @@ def converter(
     is_lenient: bool = False,
 ) -> Converter:
     """The compiled converter of a type. Raises TypeError if the schema does not support it."""
+    return _find_converter(annotation, vocabulary, version, is_lenient)
+
+
+@cache
+def _find_converter(
+    annotation: Any, vocabulary: Vocabulary | None, version: int | None, is_lenient: bool
+) -> Converter:
+    """Each message asks several times, and making a `Dialect` takes longer than the search."""
     if version == aliases.FORMER_SCHEMA:
         return _compile(annotation, Dialect(vocabulary, FIRST_SCHEMA, is_lenient, has_aliases=True))
     return _compile(annotation, Dialect(vocabulary, version, is_lenient))
