@@ -92,15 +92,17 @@ async def test_a_block_that_nobody_asked_for_is_dropped(loopback, monkeypatch) -
         assert not other.bitswap._hopes
 
 
-async def test_garbage_and_endless_messages_end_the_stream(loopback) -> None:
+@pytest.mark.parametrize(
+    "garbage", [b"\xff" * 20, b"\xff\xff\xff\x7f" + bytes(100)], ids=["garbage", "endless"]
+)
+async def test_garbage_and_endless_messages_end_the_stream(loopback, garbage: bytes) -> None:
     async with connected(loopback, Blocks()) as (holder, other):
-        for garbage in (b"\xff" * 20, b"\xff\xff\xff\x7f" + bytes(100)):
-            if other.host.is_connected(holder.peer):
-                stream = await other.host.open_stream(holder.peer, PROTOCOL)
-                await stream.write(garbage)
-                with trio.fail_after(10):
-                    while await stream.read():
-                        pass
+        stream = await other.host.open_stream(holder.peer, PROTOCOL)
+        await stream.write(garbage)
+        with trio.fail_after(10):
+            while await stream.read():
+                pass
+        assert holder.host.is_banned(other.peer)
 
 
 Entry = Message.Wantlist.Entry
