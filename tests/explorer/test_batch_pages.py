@@ -51,7 +51,7 @@ async def test_a_batch_and_its_worker_are_shown_with_times_and_coins(backend, tm
             assert [id[:8] for id in listed] == [second.hex()[:8], first.hex()[:8]]
             await visit(browser, f"worker/{format_address(WORKER.address)}")
             await see(browser, earned, "200 rows", "makers/small", "own word")
-            await visit(browser, f"batch/{second.hex()}")
+            await visit(browser, f"search/{second.hex()[:16]}")
             await see(browser, first.hex(), "2 audited, 0 open", "Part 2")
             assert await texts("td[data-title=Audited]") == ["0:02.0", "0:06.5"]
             assert [text[:14] for text in await texts(".lanes .lost")] == ["Part 2: Missed"]

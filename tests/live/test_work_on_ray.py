@@ -11,6 +11,7 @@ import tempfile
 import time
 from contextlib import ExitStack, closing, contextmanager, suppress
 from dataclasses import replace
+from functools import partial
 from pathlib import Path
 
 import pytest
@@ -30,12 +31,16 @@ from compute.contributor.batches.activity import read_activity
 from compute.contributor.batches.process import BatchConsent, BatchProcess, JoinedMachine
 from compute.contributor.standalone.own_cluster import OwnCluster
 from compute.models.overtime import dropping_when
+from compute.sdk.contributing import contribute
+from compute.sdk.worker_status import read_status
 from p2p_aios.codec.cid import cid_of
 from p2p_aios.errors import Invalid, Unavailable
 from p2p_aios.node.work.gateway import GatewayConfig, Inputs, open_gateway
+from p2p_aios.sdk import Client
 from p2p_aios.types.job_work import CheckPart, PartChecked
 from p2p_aios.types.pretrained import NONE_ALLOWED, AllowedBases
 from tests.compute.contributor.test_batch_worker import PART, ROWS, make_part
+from tests.compute.contributor.test_standalone import CAROL, open_rig
 from tests.live.test_gateway_ray import WAIT_S, load_from
 
 pytestmark = [pytest.mark.slow, pytest.mark.large]
@@ -171,6 +176,36 @@ def test_an_added_machine_gets_rows_and_a_silent_one_holds_up_no_part(machines):
         machines.work_until()
     assert machines.rows(ATTACHED) == before
     machines.work_until(lambda: machines.rows(ATTACHED) > before)
+
+
+async def test_status_and_chain_follow_the_machines_of_an_idle_worker(
+    machines, tmp_path, monkeypatch
+):
+    async def until_shown(cores, is_on):
+        """The chain has the cores, and then the status has the machine."""
+        with trio.fail_after(WAIT_S):
+            while [worker.cores for worker in await client.workers()] != [cores]:
+                await rig.solo.finalize()
+                await trio.sleep(0.1)
+        status = await read_status(folder, client)
+        assert {machine.ip: machine.is_on for machine in status.machines}.get(ip) is is_on
+
+    monkeypatch.setattr("compute.contributor.standalone.place.SETTLED_S", 1)
+    ip, folder = "127.0.91.9", tmp_path / "worker"
+    before = sum({HEAD: 2, ATTACHED: 1, JOINED: 2}[known] for known in machines.raylets)
+    options = {"batches": BatchConsent(), "cluster": OwnCluster(ADDRESS, machines.token)}
+    async with (
+        open_rig(tmp_path) as rig,
+        Client(rig.urls[0]) as client,
+        trio.open_nursery() as nursery,
+    ):
+        nursery.start_soon(partial(contribute, rig.urls[0], CAROL, None, folder, **options))
+        await until_shown(before, None)
+        await trio.to_thread.run_sync(machines.add, ip, 3, owner_arguments, ADDRESS)
+        await until_shown(before + 3, True)
+        await trio.to_thread.run_sync(machines.raylets.pop(ip).stop)
+        await until_shown(before, False)
+        nursery.cancel_scope.cancel()
 
 
 def test_a_contributor_uses_all_its_cores_and_no_other_machine(machines, tmp_path):

@@ -1,5 +1,6 @@
 """The index of work agrees with the chain and with the histories of accounts."""
 
+from contextlib import closing
 from dataclasses import replace
 
 import pytest
@@ -12,8 +13,8 @@ from p2p_aios.ledger.compute.audits import AUDITS
 from p2p_aios.ledger.compute.parts import part_of
 from p2p_aios.ledger.lookup import read_job
 from p2p_aios.ledger.state import State
-from p2p_aios.rpc.work.history import WorkHistory
-from p2p_aios.rpc.work.tables import ALL_JOBS, FILE
+from p2p_aios.rpc.work.history import BEHIND_BLOCKS_MAX, WorkHistory
+from p2p_aios.rpc.work.tables import ALL_JOBS, FILE, WorkTables
 from p2p_aios.types.audit import PartFinding
 from p2p_aios.types.compute import JobKind
 from p2p_aios.types.money import Transfer
@@ -113,6 +114,8 @@ async def test_a_batch_has_its_parts_with_their_times(backend, work):
     again, foreign = await order_part(backend, 1), await order_part(backend, 3, WORKER)
     await totals_of(work)
     batch = await work.batch(second)
+    assert await work.batch(first[:4]) == batch
+    assert (await work.batch(part_of(part_order()).batch[:8])).totals.id == foreign
     totals = batch.totals
     assert (totals.id, totals.ordered, totals.audited, totals.rows) == (first, 2, 2, 200)
     orders = [await backend.transaction(id) for id in (first, second)]
@@ -145,6 +148,16 @@ async def test_standing_work_is_counted_apart(backend, work):
     totals = await totals_of(work)
     assert totals.standing_missed > totals.missed == 0
     assert (await work.jobs(ALL_JOBS, None, 9)).jobs == ()
+
+
+async def test_it_counts_while_nobody_asks(backend, work, tmp_path):
+    await backend.act((WORKER, OFFER))
+    await make_blocks(backend, BEHIND_BLOCKS_MAX)
+    while not await work.keep_up(await backend.height()):
+        pass
+    await work.close()
+    with closing(WorkTables(tmp_path)) as tables:
+        assert tables.worker(WORKER.address).fees > 0
 
 
 async def test_restarts_damage_and_other_chains_leave_no_wrong_sum(

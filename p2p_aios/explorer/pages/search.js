@@ -44,7 +44,7 @@ export function SearchPage({ path: [given = ""] }) {
 
 const Nothing = () => html`
   <p>This node knows nothing with this id. You can search for the height or hash of a block, the id of
-  a transaction, a task, a study, a job, a dataset, a dispute or a stored file, the address of an account or a contract, the id of a peer, the name of a member, a model or an agent, a channel such as <code>dao/income</code>, and a number such as <code>proposal 3</code> or <code>agent 2</code>.</p>
+  a transaction, a task, a study, a job, a batch, a dataset, a dispute or a stored file, the address of an account or a contract, the id of a peer, the name of a member, a model or an agent, a channel such as <code>dao/income</code>, and a number such as <code>proposal 3</code> or <code>agent 2</code>.</p>
   <p>If this node does not keep all blocks, it does not find older blocks and transactions.</p>
 `;
 
@@ -86,7 +86,8 @@ async function findBegun(digits) {
     .map((each) => each.id ?? each.record.id)
     .filter((id) => id.startsWith(digits))
     .map((id) => ({ name: `${words(page)} ${id}`, path: [page, id] }))));
-  return hits.flat();
+  const batch = await connection.call("batch.get", { id: digits.match(/../g).join("") }).catch(() => null);
+  return [...hits.flat(), ...(batch ? [{ name: `Batch ${batch.totals.id}`, path: ["batch", batch.totals.id] }] : [])];
 }
 
 async function findAddress(address) {

@@ -3,7 +3,7 @@
 from dataclasses import dataclass
 from typing import Annotated, Final
 
-from p2p_aios.codec.limits import Range
+from p2p_aios.codec.limits import Range, Size
 from p2p_aios.errors import Invalid
 from p2p_aios.rpc.jsonrpc.registry import Service, method
 from p2p_aios.rpc.work.tables import ALL_JOBS
@@ -32,8 +32,9 @@ class ListJobCourses:
 
 @dataclass(frozen=True, slots=True)
 class GetBatchCourse:
-    id: JobId
-    """Any job of the batch."""
+    id: Annotated[bytes, Size(4, 32)]
+    """Any job of the batch, or the first digits of one. The `batch` in the arguments of a part
+    gives the latest batch that anybody has named so."""
 
 
 @method("worker.totals", GetWorkTotals, WorkTotals)

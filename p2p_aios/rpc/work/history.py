@@ -82,13 +82,12 @@ class WorkHistory:
             lambda tables, _, blocks: JobCourses(tuple(tables.listed(name, before, limit)), blocks)
         )
 
-    async def batch(self, id: JobId) -> BatchCourse | None:
-        """The batch of which this job is a part."""
+    async def batch(self, start: bytes) -> BatchCourse | None:
+        """As `WorkTables.find_batch`."""
 
         def read(tables: WorkTables, _: State, blocks: CountedBlocks) -> BatchCourse | None:
-            job = tables.job(id)
-            totals = tables.batch(job.part.batch) if job and job.part else None
-            return totals and BatchCourse(totals, tuple(tables.shares(totals.id)), blocks)
+            totals = tables.find_batch(start)
+            return BatchCourse(totals, tuple(tables.shares(totals.id)), blocks) if totals else None
 
         return await self._read(read)
 

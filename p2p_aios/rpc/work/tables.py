@@ -19,7 +19,7 @@ from p2p_aios.types.work_history import (
     JobCourse,
     WorkerTotals,
 )
-from p2p_aios.units import Address, Hash, Height
+from p2p_aios.units import ZERO_HASH, Address, Hash, Height
 
 FILE: Final = "work-1.sqlite"
 """Raise the number when a record or its meaning changes. Nodes then count again."""
@@ -119,6 +119,15 @@ class WorkTables:
 
     def batch(self, id: JobId) -> BatchTotals | None:
         return self._one(BatchTotals, "batches WHERE id = ?", id)
+
+    def find_batch(self, start: bytes) -> BatchTotals | None:
+        """By the first bytes of one of its jobs, or of the identity that its parts name."""
+        ends = start, start.ljust(len(ZERO_HASH), b"\xff")
+        job = self._one(JobCourse, "jobs WHERE id BETWEEN ? AND ?", *ends)
+        if job is not None:
+            return self.batch(job.part.batch) if job.part else None
+        latest = "batches WHERE identity BETWEEN ? AND ? ORDER BY rowid DESC"
+        return self._one(BatchTotals, latest, *ends)
 
     def latest_batch(self, identity: Hash, submitter: Address) -> BatchTotals | None:
         latest = "batches WHERE identity = ? AND submitter = ? ORDER BY rowid DESC"

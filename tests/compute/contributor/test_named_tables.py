@@ -103,6 +103,7 @@ async def test_sites_describe_their_tables_and_studies_choose_one(sites, tmp_pat
 
     aios = AiosHere({"AIOS_RPC": sites.rig.urls[0]})
     (listed,) = await trio.to_thread.run_sync(aios, "worker", "list", "--sites")
+    assert listed["kinds"].count("train") == 1
     assert listed["tables"] == {"main": ["a", "b"], "labs": ["x", "y"]}
     assert "x, y" in (await trio.to_thread.run_sync(aios.run, "worker", "list"))[1]
 

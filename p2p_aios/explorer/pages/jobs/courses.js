@@ -4,6 +4,7 @@ import { ago, moment, words } from "../../frame/format.js";
 import { usePages } from "../../frame/paging.js";
 import { Amount, Answer, Card, Height, Id, State, Table } from "../../frame/parts.js";
 import { useNow } from "../../frame/reading.js";
+import { to } from "../../frame/router.js";
 import { html } from "../../frame/view.js";
 
 export const useCourses = (params, rows = 25) => (
@@ -39,7 +40,7 @@ const columnsFor = (worker) => [
   ["Job", ({ id }) => html`<${Id} page="job" id=${id} />`],
   ["Ordered", ({ ordered_ms: ms }) => html`<${Ago} ms=${ms} />`],
   ["Batch or kind", ({ kind, part }) => (
-    part ? html`<span><${Id} page="batch" id=${part.batch} /> <span class="note unbroken">part ${part.number}</span></span>` : words(kind)
+    part ? html`<a class="id" href=${to("batch", part.batch)}>${part.batch.slice(0, 8)} part ${part.number}</a>` : words(kind)
   )],
   ["Submitted by", ({ submitter }) => html`<${Id} page="account" id=${submitter} />`, "minor"],
   ...(worker ? [] : [WORKER]),

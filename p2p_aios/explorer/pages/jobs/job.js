@@ -26,13 +26,14 @@ const AUDITS = { delivered: "Validators repeat a sample of its rows", settled: "
 function BatchPart({ encoded, id, job }) {
   const reader = useModule(loadReader);
   if (reader === null) return null;
-  const { model, rows, part } = reader.decode(encoded);
+  const { model, rows, batch, part } = reader.decode(encoded);
   const base = model.pretrained ?? model.trained.spec.recipe?.pretrained;
   return html`<${Card} title="Part of a batch"><${Fields} rows=${[
     ["Task", words(model.task)],
     ["Pretrained model", base && (base.name ? html`<span class="breaks">${base.name}</span>` : html`<${Plain} id=${base.id} />`)],
     ["Trained weights", model.trained && html`<${Plain} id=${model.trained.weights} />`],
     ["Batch", html`<a href=${to("batch", id)}>All its parts, with times</a>`],
+    ["Name of the batch", html`<${Plain} id=${batch} />`],
     ["Part", count(part)],
     ["Rows", count(rows)],
     ["Audit", job.code === "not_audited" ? "No verdict: it was paid unchecked" : AUDITS[job.state]],

@@ -1,27 +1,35 @@
 // Jobs, and the workers that run them.
 
 import { count, words } from "../../frame/format.js";
-import { Amount, Answer, Card, Command, Id, Page, State, Table } from "../../frame/parts.js";
+import { Amount, Answer, Card, Command, Figure, Figures, Id, Page, State, Table } from "../../frame/parts.js";
 import { onBlock, useRead } from "../../frame/reading.js";
-import { html } from "../../frame/view.js";
+import { html, useMemo } from "../../frame/view.js";
 import { Ago, Counted, Courses, useCourses } from "./courses.js";
 import { Condition, Earned, claimed } from "./worker.js";
+
+const PAGE_MAX = 100;
 
 export function WorkPage() {
   const workers = useRead("worker.list", {}, onBlock);
   const counted = useRead("worker.totals", {}, onBlock);
+  const open = useRead("job.list", {}, onBlock);
   const pages = useCourses({});
+  const mark = useMemo(() => workers.mark && { ...workers.mark, except: ["deliveries", "misses", "earnings"] }, [workers.mark]);
   const totals = new Map(counted.value?.workers.map((each) => [each.address, each]));
   return html`
     <${Page} title="Jobs and workers">
+      <${Figures}>
+        <${Figure} name="Workers ready" mark=${workers.mark} value=${workers.value?.filter(({ condition }) => condition === "ready").length ?? "–"} />
+        <${Figure} name="Open jobs, with standing work" mark=${open.mark} value=${open.value?.length ?? "–"} unit=${open.value?.length === PAGE_MAX && "or more"} />
+      <//>
       ${counted.value && html`<${Counted} blocks=${counted.value.blocks} />`}
       <${Card} title="Workers" note=${workers.value && count(workers.value.length)}>
-        <${Answer} of=${workers}>${(rows) => html`
+        <${Answer} of=${{ ...workers, mark }}>${(rows) => html`
           <${Table} label="Workers" rows=${rows} columns=${workerColumns(totals)} keyOf=${(each) => each.address} />
           ${rows.length > 0 && html`<p class="note">Machines and cores are each worker's own claim. The last four columns are counted by this node, and not proven.</p>`}
         `}<//>
       <//>
-      ${pages.found.fault && !pages.found.value ? html`<${JobsOfState} why=${pages.found.fault.message} />` : html`<${Courses} pages=${pages} />`}
+      ${pages.found.fault && !pages.found.value ? html`<${JobsOfState} open=${open} why=${pages.found.fault.message} />` : html`<${Courses} pages=${pages} />`}
       <div class="grid">
         <${Card} title="Submit a job" mark=${null}>
           <p>Pay workers to apply your model to each row of a table.</p>
@@ -37,8 +45,7 @@ export function WorkPage() {
 }
 
 /** For a node without histories. */
-function JobsOfState({ why }) {
-  const open = useRead("job.list", {}, onBlock);
+function JobsOfState({ open, why }) {
   const closed = useRead("job.list", { closed: true }, onBlock);
   return html`
     <p class="note">There are no times and sums: ${why}.</p>

@@ -16,7 +16,7 @@ export const claimed = ({ machines, cores }) => (machines ? `${plural(machines, 
 
 export function Earned({ totals: { pay, rewards, fees }, decimals }) {
   const units = BigInt(pay) + BigInt(rewards) - BigInt(fees);
-  return html`<span class="unbroken">${units < 0n && "−"}<${Amount} units=${units < 0n ? -units : units} decimals=${decimals} /></span>`;
+  return html`<span>${units < 0n && "−"}<${Amount} units=${units < 0n ? -units : units} decimals=${decimals} /></span>`;
 }
 
 export function WorkerPage({ path: [address = ""] }) {
@@ -57,7 +57,7 @@ function Offer({ worker }) {
       ["Kinds", worker.kinds.map(words).join(", ")],
       ["Models", worker.kinds.includes("batch") ? models(worker).map((name) => html`<div><bdi>${name}</bdi></div>`) : null],
       ["Bond", html`<${Amount} units=${worker.bond} />`],
-      ["Reached through", html`<${Id} page="account" id=${worker.home} />`],
+      ["Home", html`<${Id} page="account" id=${worker.home} />`],
     ]} />
     <p class="note">Machines, cores and the names of models are the worker's own word. Nobody checks them.</p>
   `;
@@ -81,6 +81,6 @@ const Earnings = ({ totals }) => html`
     ["Locked or lost in rounds", coinsIfAny(totals.round_bonds)],
     ["Learning rounds", count(totals.rounds)],
     ["Standing work", `${count(totals.standing_delivered)} delivered, ${count(totals.standing_missed)} missed`],
-    ["Account and history", html`<${Id} page="account" id=${totals.address} />`],
+    ["Account", html`<${Id} page="account" id=${totals.address} />`],
   ]} />
 `;
