@@ -13,7 +13,7 @@ export const useCourses = (params, rows = 25) => (
 
 export function Ago({ ms }) {
   const now = useNow();
-  return ms ? html`<time class="unbroken" title=${moment(ms)}>${ago(ms, now)}</time>` : "–";
+  return ms ? html`<time title=${moment(ms)}>${ago(ms, now)}</time>` : "–";
 }
 
 /** Says so if the node has not counted the whole chain. */
