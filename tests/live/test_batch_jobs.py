@@ -65,7 +65,9 @@ def write_inputs():
 @contextmanager
 def working(net, number, faked=0, ending=signal.SIGKILL):
     """A registered worker, which gets a signal at the end."""
-    spec = make_batch_worker(net.layout, net.plan, number, KEYS[number], faked=faked).service.spec
+    # Without standing work, which would make it silent at a time that no test chooses.
+    named = (net.layout, net.plan, number, KEYS[number], "--kinds=evaluate")
+    spec = make_batch_worker(*named, faked=faked).service.spec
     with subprocess.Popen(spec.argv, env=spec.environment, stdout=subprocess.PIPE) as process:
         try:
             assert any(REGISTERED.encode() in line for line in process.stdout)
