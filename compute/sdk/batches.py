@@ -45,7 +45,7 @@ from compute.sdk.batch_journal import (
 )
 from compute.sdk.batch_orders import PartOrders
 from compute.sdk.batch_prices import BatchTerms, OnOrder, approve_all, read_tariff
-from compute.sdk.batch_rows import RowSpool
+from compute.sdk.batch_rows import RowSpool, usual_part_s
 from p2p_aios.codec import schema
 from p2p_aios.codec.cid import cid_of
 from p2p_aios.crypto.hashing import sha256
@@ -287,8 +287,9 @@ class FileBatch:
             self._require_place()
             if not (is_same and journal.has_orders):
                 fitting = await orders.find_workers()
-                workers = len(orders.present(fitting) or fitting)
-                journal.begin(identity, self._spool.divide(workers, terms.part_rows))
+                workers = orders.present(fitting) or fitting
+                parts = self._spool.divide(len(workers), terms.part_rows, usual_part_s(workers))
+                journal.begin(identity, parts)
             await orders.collect()
         return orders
 

@@ -9,10 +9,12 @@ import pytest
 from compute.batch.models import ChosenModel
 from compute.batch.parts import encode_rows
 from compute.sdk.batch_journal import open_part_journal
-from compute.sdk.batch_rows import RowSpool
+from compute.sdk.batch_rows import RowSpool, usual_part_s
 from p2p_aios.errors import Corrupt
+from p2p_aios.ledger.compute.queries import BatchOffer
 from p2p_aios.types.batches import PART_BYTES_MAX, BatchModel, BatchTask
 from p2p_aios.types.pretrained import EmbeddingRule, Pooling, PretrainedBase
+from p2p_aios.units import AIOS
 
 BASE = PretrainedBase("", bytes(32), 22_000_000)
 MODEL = BatchModel(BatchTask.EMBED, BASE, embedding=EmbeddingRule(Pooling.MEAN, 256, True))
@@ -39,6 +41,18 @@ def test_parts_hold_all_rows_in_order(count, size, workers, part_rows, expected)
     assert [*map(len, parts)] == expected
     assert [row for part in parts for row in part] == rows
     assert all(len(encode_rows(part)) <= PART_BYTES_MAX for part in parts)
+
+
+@pytest.mark.parametrize(
+    ("cores", "cover", "parts"),
+    [([0], AIOS, 16), ([2, 64], AIOS, 16), ([8, 64], AIOS, 4), ([8], AIOS // 10, 16)],
+)
+def test_parts_grow_with_the_cores_of_the_smallest_worker(cores, cover, parts):
+    spool = RowSpool(io.BytesIO(), ChosenModel(MODEL, (), BASE, "", 384))
+    for _ in range(8000):
+        spool.add(b"x" * 70)
+    offers = [BatchOffer(bytes(20), bytes(20), 3, 0, 0, cover, 0, cores=count) for count in cores]
+    assert len(spool.divide(2, None, usual_part_s(offers))) == parts
 
 
 def test_another_file_in_the_place_of_the_journal_stays_as_it_is(tmp_path):

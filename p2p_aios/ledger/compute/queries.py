@@ -152,6 +152,8 @@ class BatchOffer:
     """How many jobs of the chain in a row it has not delivered."""
     condition: Annotated[WorkerCondition, Since(4)] = WorkerCondition.READY
     """Whether it is there. Parts of batches avoid a worker that is not ready."""
+    cores: Annotated[Natural, Since(4)] = 0
+    """Of all its machines, as the worker says. 0 if it has not said."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -205,6 +207,7 @@ def get_offers(state: State, params: Params, asked: GetOffers) -> BatchOffers:
             Amount(cover_of(worker)),
             worker.missed,
             _find_condition(worker, absences)[0],
+            (_read_claims(state, worker) or WorkerClaims()).cores,
         )
         for worker in FittingWorkers(registered_workers(state)).accepting(base)
     )
