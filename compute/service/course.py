@@ -49,7 +49,7 @@ class JobMeans:
     turns: trio.CapacityLimiter
 
 
-class JobCourse:
+class ServedJob:
     def __init__(self, means: JobMeans, id: Hash, *, is_resumed: bool) -> None:
         self.ended = trio.Event()
         self._means, self._book, self._id = means, means.book, id

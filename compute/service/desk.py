@@ -8,7 +8,7 @@ from typing import Final
 import trio
 
 from compute.service.book import BookedJob, JobBook
-from compute.service.course import JobCourse, JobMeans, describe_fault
+from compute.service.course import JobMeans, ServedJob, describe_fault
 from compute.service.models import ServedModels
 from compute.service.rows import INPUT_BYTES_MAX, read_page, spell_rows
 from p2p_aios.codec import schema
@@ -52,7 +52,7 @@ class JobDesk:
         models = ServedModels(client, allowed, book.root)
         self._means = JobMeans(client, key, book, models, trio.CapacityLimiter(RUNNING_JOBS_MAX))
         self._taking = trio.Lock()
-        self._open: dict[Hash, JobCourse] = {}
+        self._open: dict[Hash, ServedJob] = {}
         for id in book.recover():
             self._begin(id, is_resumed=True)
 
@@ -113,7 +113,7 @@ class JobDesk:
             job = self._book.get(id)
             log.info("job=%s %s cost=%d", id.hex(), job.state.name.lower(), job.cost)
 
-        self._open[id] = JobCourse(self._means, id, is_resumed=is_resumed)
+        self._open[id] = ServedJob(self._means, id, is_resumed=is_resumed)
         self._nursery.start_soon(follow)
 
     async def _tell(self, asked: GetJobResults) -> JobResults:

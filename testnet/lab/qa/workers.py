@@ -11,6 +11,7 @@ import httpx
 import trio
 
 from compute.contributor.batches.activity import read_activity
+from p2p_aios.system.children import child_environment
 from testnet.data.samples import invent_texts
 from testnet.folder.layout import DEFAULT_ROOT, layout_at, read_plan, variables
 from testnet.folder.opening import find_open_rpc
@@ -63,7 +64,8 @@ class WorkersStory:
             worker.receive(host.home / f"{worker.name}.invite")
         plan = read_plan(self._layout)
         host.variables |= variables(self._layout, plan)
-        listed = await trio.run_process(host.host.command("ss", "-Hltn"), capture_stdout=True)
+        listing = host.host.command("ss", "-Hltn")
+        listed = await trio.run_process(listing, capture_stdout=True, env=child_environment())
         places = {line.split()[3] for line in listed.stdout.decode().splitlines()}
         places -= {f"{host.host.ip}:{plan.nodes[0].rpc_port}"}
         others = [place for place in places if not re.match(r"(\[::ffff:)?127\.|\[::1\]", place)]
