@@ -21,7 +21,7 @@ from p2p_aios.crypto.keys import parse_address
 from p2p_aios.errors import Invalid, Unavailable
 from p2p_aios.ledger.compute.queries import WorkerView
 from p2p_aios.sdk.client import Client
-from p2p_aios.sdk.work import describe_gaps, read_totals
+from p2p_aios.sdk.earnings import describe_gaps, read_totals
 from p2p_aios.system.files import try_lock
 from p2p_aios.types.work_history import CountedBlocks, WorkerTotals
 from p2p_aios.units import Address, Amount

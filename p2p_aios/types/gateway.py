@@ -179,7 +179,7 @@ class FurtherPlaces:
 
 GatewayFrame = Annotated[
     Up | Answer | Failure | FurtherPlaces,
-    Variants({1: Up, 2: Answer, 3: Failure, 4: FurtherPlaces}),
+    Variants({1: Up, 2: Answer, 3: Failure, 4: FurtherPlaces}, since={4: 4}),
 ]
 """Frames that a gateway sends."""
 

@@ -101,7 +101,7 @@ async def test_every_rpc_method_is_used_by_the_client(monkeypatch: pytest.Monkey
     proofs = {"state.proof", "state.range", "block.proof", "account.history"}
     elsewhere = {"blob.put", "blob.get", "subscribe", "unsubscribe", *proofs}
     elsewhere |= {"object.keep", "object.release", "object.list"}  # by `storage.objects`
-    elsewhere |= {"worker.totals", "job.history", "batch.get"}  # by `sdk.work` and the explorer
+    elsewhere |= {"worker.totals", "job.history", "batch.get"}  # `sdk.earnings`, and the explorer
     elsewhere |= {"job.run", "job.results", "job.cancel"}  # test_json_jobs
     queries = {query.name for query in RULEBOOK.queries}  # `client.read` serves all of them
     assert set(METHODS) - asked - queries == elsewhere

@@ -95,7 +95,7 @@ async def _read_sites(client: "Client", workers: Workers) -> tuple[list[dict[str
 
 async def _count_work(client: "Client") -> tuple[dict[Address, WorkerTotals], list[str]]:
     """The totals by worker, and what they lack. A node may have none."""
-    from p2p_aios.sdk.work import describe_gaps, read_totals
+    from p2p_aios.sdk.earnings import describe_gaps, read_totals
 
     try:
         counted = await read_totals(client)

@@ -20,8 +20,8 @@ from testnet.lab.qa.testbed import PATIENCE_S, HostProcess, Testbed
 from testnet.lab.qa.users import HostUser, side_by_side
 
 DELAY_MS: Final = 20
-ROWS: Final = 3_000
-PART_ROWS: Final = 50
+ROWS: Final = 2_000
+PART_ROWS: Final = 25
 """Small parts make the job outlast the start of a machine, with little to calculate."""
 EMBED: Final = f"job run embed texts.csv --text text --model {ENCODER}"
 

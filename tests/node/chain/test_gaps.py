@@ -15,8 +15,8 @@ from p2p_aios.node.chain.keeping import kept_history
 from p2p_aios.rpc.accounts.index import Coverage, open_index
 from p2p_aios.rpc.chain.handovers import prove_handover
 from p2p_aios.rpc.chain.stored import StoredBackend
+from p2p_aios.sdk.earnings import describe_gaps
 from p2p_aios.sdk.proofs import check_succession, trust_genesis
-from p2p_aios.sdk.work import describe_gaps
 from p2p_aios.store.chain import ChainStore
 from p2p_aios.store.check import check_chain
 from p2p_aios.store.dropping import KeptHistory
