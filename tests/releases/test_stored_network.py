@@ -43,6 +43,15 @@ def said(request, tmp_path_factory):
         yield said | {"thawed": thawed}
 
 
+def nearly(result):
+    """Sites measure their rows in floating point, so another processor changes the last digits."""
+    if isinstance(result, dict):
+        return {name: nearly(value) for name, value in result.items()}
+    if isinstance(result, list):
+        return [nearly(value) for value in result]
+    return pytest.approx(result, rel=1e-10, abs=0) if isinstance(result, float) else result
+
+
 def test_the_archives_are_there():
     assert "4e71361" in network.RELEASES
 
@@ -75,7 +84,7 @@ def test_the_invitation_works_once():
 def test_the_open_study_ends_with_the_right_result_and_needs_no_further_approval(said):
     before = said["thawed"]["open"]
     assert (before["record"]["step"], len(before["awaited"])) == (OPEN_STEP, 1)
-    assert collect(said["studies"]["open"], "repeated") == said["results"]["odds"]
+    assert collect(said["studies"]["open"], "repeated") == nearly(said["results"]["odds"])
     for folder in ("repeated", "odds", "cohort"):
         assert aios(RESEARCHER, f"verify study {folder}")["verified"]
 
@@ -91,7 +100,7 @@ def test_the_open_batch_ends_and_pays_no_part_twice(said):
 
 def test_the_rule_approves_an_ordinary_request(said):
     study = submit(QUESTIONS["by a rule"])
-    assert collect(study, "again") == said["results"]["cohort"]
+    assert collect(study, "again") == nearly(said["results"]["cohort"])
     for site in SITES:
         (decision,) = find_request(site, study)["decisions"]
         assert decision["by"].startswith(f"rule {said['printed'][site]['rules'][0]['id']}")
