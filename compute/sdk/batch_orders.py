@@ -95,7 +95,8 @@ class PartOrders:
             raise Invalid(
                 "base_not_accepted",
                 f"too few validators accept {self._chosen.title}, so nobody would check the "
-                "workers; choose a model of `aios learn bases`, or ask their operators",
+                "workers; choose a model of `aios learn bases`, or ask their operators to add it "
+                "to compute.bases",
             )
         if (cover := max(offer.cover for offer in workers)) < payment:
             raise Invalid(

@@ -56,7 +56,10 @@ async def read_status(folder: Path, client: Client) -> WorkerStatus:
     """Raises as `find_start`."""
     start = find_start(folder)
     status = WorkerStatus(parse_address(start.address), _is_running(folder))
-    if status.is_running:
+    if not status.is_running:
+        others = filter(_is_running, sorted(folder.parent.glob("aios1*")))
+        status.notes += [f"Another worker runs here: see it with --folder {it}" for it in others]
+    else:
         status.ray, _ = read_cluster(folder) or (None, None)
         with _asking(status, "Ray cannot be asked"), trio.fail_after(RAY_S_MAX):
             status.machines = await find_machines(folder, status.address, start.threads)

@@ -27,7 +27,7 @@ from p2p_aios.types.node_jobs import (
     JobProgress,
     NodeJobState,
 )
-from p2p_aios.units import Amount, Hash
+from p2p_aios.units import Amount, Hash, format_amount
 
 PATIENCE_S: Final = 600.0
 """How long a job that has begun waits for the network, as after a restart."""
@@ -167,6 +167,9 @@ class ServedJob:
             # Such as no room for the fee. Each part still ends by itself.
             self._tell(f"cancelling had to wait: {fault.message}")
             return None
+        if ended.paid and not ended.locked:
+            paid = f"{format_amount(ended.paid)} AIOS went to workers for parts that they delivered"
+            self._tell(f"{paid}; `progress` may lack these, and only a job that is done has rows")
         return None if ended.locked else ended.paid + ended.fees
 
     def _tell(self, *sentences: str) -> None:

@@ -205,7 +205,9 @@ class DutyPerformer:
             case _:
                 assert_never(duty)
         await self._submit(client, params, order, inputs)
-        if not (isinstance(duty, JobDuty) and job.is_part):
+        if isinstance(duty, JobDuty) and job.order.kind is JobKind.STANDING:
+            log.info("%s: sent (the chain's standing work)", _describe(duty))
+        elif not (isinstance(duty, JobDuty) and job.is_part):
             log.info("%s: sent", _describe(duty))
         return await self._await_proof(duty)
 

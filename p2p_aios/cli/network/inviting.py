@@ -75,6 +75,20 @@ def invite(
             "it works when validators with more than 2/3 of the weight agree; ask the others to "
             f"run `aios network admit {shlex.quote(name)}`"
         )
+    if is_worker and not ask(_audits_models):
+        warn(
+            "too few validators accept a pretrained model, so this worker can get no embeddings "
+            "or chats; see `Invite a worker` in docs/how-to/invitations.md"
+        )
+
+
+async def _audits_models(client: "Client") -> bool:
+    from p2p_aios.ledger.learning.bases import list_bases
+    from p2p_aios.types.committee import is_quorum
+
+    seats = await client.read(list_bases, NoParameters())
+    willing = sum(seat.weight for seat in seats if seat.bases.ids or seat.bases.owners)
+    return is_quorum(willing, sum(seat.weight for seat in seats))
 
 
 async def _issue(

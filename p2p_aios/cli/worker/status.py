@@ -137,7 +137,9 @@ def _describe_worker(found: "WorkerStatus") -> dict[str, str]:
     }
     if (listed := found.registration) is not None:
         condition = CONDITIONS[listed.condition]
-        fields["on the chain"] = f"{condition}, with {listed.held} of {listed.capacity} jobs"
+        fields["on the chain"] = (
+            f"{condition}, with {listed.held} of {listed.capacity} places taken"
+        )
         if JobKind.BATCH in listed.kinds:
             fields["models"] = batches_text(listed)
     if found.is_running:
