@@ -28,6 +28,7 @@ from p2p_aios.params import Params
 from p2p_aios.types.action import Action
 from p2p_aios.types.block import Proposal
 from p2p_aios.types.event import Events
+from p2p_aios.types.node_jobs import JsonValue
 from p2p_aios.types.transaction import Transaction, check_transaction
 from p2p_aios.units import Cid, Hash
 from tests.examples import examples
@@ -66,6 +67,9 @@ def values(annotation: Any) -> st.SearchStrategy[Any]:
     while isinstance(annotation, NewType) or get_origin(annotation) is Annotated:
         if annotation is Cid:
             return st.builds(cid_of, st.binary(max_size=4), st.sampled_from([RAW, DAG_CBOR]))
+        if annotation is JsonValue:
+            cells = st.none() | st.integers() | st.text(max_size=8)
+            return (cells | st.dictionaries(st.text(max_size=4), cells, max_size=3)).map(json.dumps)
         if isinstance(annotation, NewType):
             annotation = annotation.__supertype__
         else:
