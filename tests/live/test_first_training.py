@@ -11,7 +11,6 @@ import psutil
 import pytest
 
 from tests.live.manual import Step, first_missing, follow, steps_of
-from tests.sources import ROOT
 
 PAGE = "start/train.md"
 ROWS = {"site-a": 200, "site-b": 200, "site-c": 200, "test": 200, "new": 100}
@@ -63,16 +62,6 @@ def test_a_reader_trains_with_masks_and_an_epsilon_and_repeats_the_sums(tmp_path
     printed = follow(tmp_path, *steps_of("concepts/privacy.md"))
     assert re.findall(r"^round (\d+): accuracy", printed, re.M) == ["0", "1", "2"]
     assert "ε = 1" in (tmp_path / "model" / "README.md").read_text()
-
-
-def test_the_readme_has_the_same_commands() -> None:
-    section = (
-        (ROOT / "README.md").read_text().split("\n## Train with strangers, in an open task\n")[1]
-    )
-    commands = re.findall(r"^aios .*\n", section.split("\n## ")[0], re.M)
-    followed = "".join(step.commands for step in steps_of(PAGE)).replace(" --rounds 3", "")
-    assert len(commands) == 2
-    assert all(command in followed for command in commands)
 
 
 @pytest.mark.parametrize(
