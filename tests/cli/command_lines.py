@@ -103,6 +103,8 @@ SAMPLES: Final[dict[str, str]] = {
     "testnet logs name": "node-0",
     "testnet kill name": "node-0",
     "--address": "127.0.0.97:26399",
+    "HOST:PORT": "127.0.0.97:26399",
+    "JOB": ID,
     "--token-file": "ray.token",
     "--data": "data.npz",
     "--genesis": "genesis.json",
@@ -179,6 +181,7 @@ STARTERS: Final = {
         "explorer",
         "testnet train",
         "testnet qa",
+        "worker attach",
     ),
 }
 """Groups and commands that run for long, or wait for events, once nothing hinders them."""
