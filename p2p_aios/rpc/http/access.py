@@ -50,10 +50,11 @@ class AccessControl:
         # Headers are bytes. Starlette always decodes them as Latin-1.
         if self._token and hmac.compare_digest(token.encode("latin-1"), self._token.encode()):
             return Caller(host, is_operator=True, is_exempt=True, has_token=True)
+        is_other = bool(token) and not token.startswith(TOKEN_PREFIX)
         if self._trusts_loopback and not is_private and _is_local_program(host, headers):
-            return Caller(host, is_operator=True, is_exempt=is_own)
+            return Caller(host, is_operator=True, is_exempt=is_own, has_other_token=is_other)
         if self._sign_in is None or not (self.limits.sign_in and token.startswith(TOKEN_PREFIX)):
-            return Caller(host, is_operator=False, is_exempt=is_own, is_stranger=is_private)
+            return Caller(host, False, is_own, is_stranger=is_private, has_other_token=is_other)
         guest = await self._sign_in.find_guest(token)
         if guest is None:
             return Caller(host, False, is_own, is_lapsed=not is_private, is_stranger=is_private)

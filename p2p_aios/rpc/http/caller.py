@@ -22,6 +22,8 @@ class Caller:
     """Whether it has shown the token of the operator."""
     is_stranger: bool = False
     """Whether the network is private, and it may not read."""
+    has_other_token: bool = False
+    """Whether it has shown a token that is neither the operator's nor a guest's."""
 
     @property
     def is_bonded(self) -> bool:

@@ -76,6 +76,12 @@ class Service:
                 "this node pays for no jobs; its operator can name a wallet in [jobs] of its "
                 "configuration, or you pay with `aios job run`",
             )
+        if self.caller.has_other_token:
+            raise Invalid(
+                "unauthorized",
+                f"the token that you sent is not this node's; {why}, which is `rpc.token` of its "
+                "configuration, and which `aios testnet env` prints for a testnet",
+            )
         if not self.caller.has_token:
             raise Invalid("unauthorized", f"{why}: send `Authorization: Bearer $AIOS_TOKEN`")
         return self.jobs
