@@ -63,7 +63,7 @@ _Asked = Iterable[bytes | RowError]
 _Questions = Iterator[tuple[bytes | RowError, tuple[Any, ...]]]
 _BLANK: Final = RowError("text_blank", "the text is blank")
 _LARGE: Final = RowError("question_too_large", f"a row may have {ROW_BYTES_MAX >> 20} MiB")
-_BROKEN: Final = RowError(
+BROKEN_LINE: Final = RowError(
     "row_malformed",
     "the line is no row of this table; CSV needs a value for each column, in quotes if it holds "
     "the separator, and JSON Lines needs one object",
@@ -206,7 +206,7 @@ def _encode(cells: dict[str, Any]) -> bytes | RowError:
 
 def _without_broken(part: pa.Table, asked: _Asked) -> _Asked:
     pairs = zip(part[BROKEN].to_pylist(), asked, strict=True)
-    return (_BROKEN if is_broken else question for is_broken, question in pairs)
+    return (BROKEN_LINE if is_broken else question for is_broken, question in pairs)
 
 
 def _with_kept(part: pa.Table, asked: _Asked, kept: list[str]) -> _Questions:

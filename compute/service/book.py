@@ -40,6 +40,8 @@ class BookedJob:
     error: JobFault | None = None
     readings: Natural = 0
     """How often the service has begun to read its rows."""
+    is_inline: bool = False
+    """Whether the rows came in the call, and not as a file."""
 
 
 class JobBook:

@@ -10,7 +10,7 @@ import trio
 from compute.service.book import BookedJob, JobBook
 from compute.service.course import JobMeans, ServedJob, describe_fault
 from compute.service.models import ServedModels
-from compute.service.rows import INPUT_BYTES_MAX, read_page, spell_rows
+from compute.service.rows import INPUT_BYTES_MAX, read_page, reword_inline, spell_rows
 from p2p_aios.codec import schema
 from p2p_aios.crypto.hashing import sha256
 from p2p_aios.crypto.keys import KeyPair
@@ -87,7 +87,8 @@ class JobDesk:
         notes: list[str] = []
         model = await self._means.models.resolve(asked.model, notes.append)
         await trio.to_thread.run_sync(self._store_input, id, await self._read_input(asked))
-        self._book.add(BookedJob(id, request, asked.task, model, asked.text, tuple(notes)))
+        job = BookedJob(id, request, asked.task, model, asked.text, tuple(notes))
+        self._book.add(replace(job, is_inline=asked.file is None))
         self._begin(id, is_resumed=False)
         return id
 
@@ -123,9 +124,9 @@ class JobDesk:
         job = self._book.get(asked.id)
         results = JobResults(job.id, job.state, job.progress, job.cost, job.error, job.notes)
         has_rows = job.state is NodeJobState.DONE and asked.offset < job.progress.total
-        if not (has_rows and asked.limit):
-            return results
-        folder = self._book.folder(job.id)
-        rows = await trio.to_thread.run_sync(read_page, folder, asked.offset, asked.limit)
-        end = asked.offset + len(rows)
-        return replace(results, rows=rows, next=end if end < job.progress.total else None)
+        if has_rows and asked.limit:
+            folder = self._book.folder(job.id)
+            rows = await trio.to_thread.run_sync(read_page, folder, asked.offset, asked.limit)
+            end = asked.offset + len(rows)
+            results = replace(results, rows=rows, next=end if end < job.progress.total else None)
+        return reword_inline(results) if job.is_inline else results

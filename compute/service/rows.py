@@ -5,19 +5,20 @@ import re
 import struct
 from collections.abc import Callable
 from contextlib import closing
+from dataclasses import replace
 from itertools import accumulate, islice
 from pathlib import Path
 from typing import Final
 
 from compute.batch.models import ChosenModel
-from compute.batch.reading import read_rows
+from compute.batch.reading import BROKEN_LINE, read_rows
 from compute.batch.record import ReadingOptions
 from p2p_aios.errors import Invalid
 from p2p_aios.system.files import replace_file
 from p2p_aios.tables.faults import malformed
 from p2p_aios.tables.opening import open_file
 from p2p_aios.types.batches import BatchTask
-from p2p_aios.types.node_jobs import KEPT_DAYS, OUTPUT, JsonValue, RunRows
+from p2p_aios.types.node_jobs import KEPT_DAYS, OUTPUT, JobResults, JsonValue, RunRows
 
 ROWS_MAX: Final = 100_000
 INPUT_BYTES_MAX: Final = 64 << 20
@@ -28,6 +29,7 @@ INDEX: Final = "output.index"
 _OFFSET: Final = struct.Struct("<Q")
 _NO_OBJECT: Final = '{"this row was no object"}'
 """A broken line, which gets its own error. The reader knows JSON Lines by how the first begins."""
+_ROW_FORM: Final = "a row is an object with columns, or for embed and chat a valid text"
 _JSON_ARRAY: Final = re.compile(rb'(\xef\xbb\xbf)?\s*\[\s*["{]')
 
 
@@ -35,8 +37,7 @@ def spell_rows(asked: RunRows) -> bytes:
     """As JSON Lines. Raises Invalid(`params_invalid`)."""
     lines = [_spell_row(asked, row) for row in asked.rows or ()]
     if set(lines) == {_NO_OBJECT}:
-        why = "a row is an object with columns, or for embed and chat a text"
-        raise Invalid("params_invalid", why)
+        raise Invalid("params_invalid", _ROW_FORM)
     return "".join(f"{line}\n" for line in lines).encode()
 
 
@@ -48,6 +49,15 @@ def _spell_row(asked: RunRows, row: JsonValue) -> str:
     if asked.task is BatchTask.EMBED:
         return json.dumps({asked.text or "text": json.loads(row)})
     return json.dumps({"messages": [{"role": "user", "content": json.loads(row)}]})
+
+
+def reword_inline(results: JobResults) -> JobResults:
+    """For a caller that has sent no file. The output keeps its words, because they are verified."""
+    stored = f'"error": "{BROKEN_LINE.code}: {BROKEN_LINE.message}"'
+    shown = f'"error": "{BROKEN_LINE.code}: {_ROW_FORM}"'
+    rows = tuple(JsonValue(row.replace(stored, shown)) for row in results.rows)
+    notes = tuple(note.replace(BROKEN_LINE.message, _ROW_FORM) for note in results.notes)
+    return replace(results, rows=rows, notes=notes)
 
 
 def check_input(

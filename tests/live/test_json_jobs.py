@@ -172,6 +172,11 @@ def test_jobs_at_once_share_the_wallet_and_bad_rows_fail_alone(node, aios):
     assert [job["error"] for job in jobs] == [None] * 4
     errors = ["".join("x" if row["error"] else "." for row in job["rows"]) for job in jobs]
     assert errors == ["x.x.x.x", "x..x", "..x", "x"]
+    assert "CSV" not in json.dumps(jobs)
+    assert jobs[0]["rows"][0]["error"].startswith("row_malformed: a row is an object with columns")
+    assert jobs[2]["rows"][2]["error"] == jobs[0]["rows"][0]["error"]
+    uploaded = node.end(node.start(file=node.upload(b"text,n\n,1\n,2\na,b,c\n")))
+    assert "CSV" in uploaded["rows"][2]["error"]
     assert before.balance - node.wallet().balance == sum(int(job["cost"]) for job in jobs)
     assert aios("verify", "job", ids[2], "--model", "model")["verified"]
 
@@ -190,6 +195,8 @@ async def test_nothing_works_without_the_token(node, net):
             answers.append(json.loads(await socket.get_message()))
     assert answers.pop()["result"]["id"] == id
     assert [answer["error"]["data"]["code"] for answer in answers] == ["unauthorized"] * 8
+    are_wrong = ["is not this node's" in answer["error"]["message"] for answer in answers]
+    assert are_wrong == [False] * 3 + [True] * 3 + [False] * 2
 
 
 def test_bad_requests_cost_nothing(node, net, tmp_path):
@@ -224,10 +231,13 @@ def test_a_cancelled_job_costs_only_what_was_earned(node, aios):
     id = node.start(task="chat", model="decoder", rows=[chat] * 2000)
     wait_until(lambda: node.wallet().next_nonce > before.nonce)
     price = int(node.call("job.results", id=id)["cost"])
+    wait_until(lambda: node.call("job.results", id=id)["progress"]["done"])
     assert aios("job", "cancel", id)["state"] == "cancelled"
     job = node.call("job.cancel", id=id)
     assert (job["state"], job["rows"]) == ("cancelled", [])
     assert before.balance - node.wallet().balance == int(job["cost"]) < price
+    (paid,) = re.findall(r"([\d.]+) AIOS went to workers for parts", " ".join(job["notes"]))
+    assert 0 < float(paid) * AIOS < int(job["cost"])
 
 
 def test_jobs_request_ids_and_the_limit_outlast_a_crash(node, net):
