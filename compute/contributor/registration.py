@@ -169,12 +169,17 @@ async def report_stop(agent: Agent, client: Client) -> None:
 
     It works in a cancelled task, and waits for no block.
     """
+    outcome = "the chain was not told, and notices it at the next deadline"
     with trio.CancelScope(deadline=trio.current_time() + STOPPING_S, shield=True):
         try:
             if await _follows(client, COMPUTE_4):
                 await _send(agent, client, ReportWorker(is_running=False))
+                outcome = "the chain is told, and its bond stays locked until `aios worker retire`"
         except (AiosError, OSError) as fault:
             log.debug("the chain was not told of the stop: %s", fault)
+            if isinstance(fault, Invalid) and fault.code == "not_a_worker":
+                outcome = "it is no longer registered"
+    log.info("this worker is off; %s", outcome)
 
 
 async def _require_ready(agent: Agent, client: Client, bond: Amount) -> None:

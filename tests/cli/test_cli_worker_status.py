@@ -86,3 +86,16 @@ def test_no_sums_come_from_a_node_without_histories_or_of_another_chain(run, nod
 
 def test_without_a_worker_it_names_the_list(run):
     assert "`aios worker list` shows" in words(run("worker", "status").err)
+
+
+def test_a_worker_that_is_off_names_another_that_runs(run, folder):
+    def hints():
+        notes = run("worker", "status", "--folder", str(folder), "--json").json["notes"]
+        return [note for note in notes if note.startswith("Another")]
+
+    (other := folder.with_name("aios1other")).mkdir()
+    with holding_folder(other):
+        assert hints() == [f"Another worker runs here: see it with --folder {other}"]
+        with holding_folder(folder):
+            assert hints() == []
+    assert hints() == []

@@ -35,6 +35,8 @@ STEADY_S: Final = 30.0
 PAUSE_S: Final = 0.25
 PAUSE_S_MAX: Final = 2.0
 """Pause after all nodes have failed. It is short, because a reveal may be due."""
+UNREACHED: Final = ("node_unreachable", "proxy_unreachable", "proxy_refused")
+"""Any proof shows that such a fault is over. Others can last while proofs arrive."""
 
 log = logging.getLogger(__name__)
 
@@ -56,6 +58,7 @@ class NodeContact:
         """How old the latest block of each node was, by the clock of this machine."""
         self._refusing: set[str] = set()
         self._removing: set[str] = set()
+        self._unreached: set[str] = set()
         self._told: dict[str, str] = {}
 
     @property
@@ -129,6 +132,10 @@ class NodeContact:
         if age_s > min(others, default=math.inf) + LAG_S_MAX:
             raise Unavailable("answer_stale", "its latest block is old")
         self._removing.discard(self.url)
+        if self.url in self._unreached:
+            self._unreached.remove(self.url)
+            self._told.pop(self.url, None)
+            log.info("%s answers again, at height %d", self.url, header.height)
         if trio.current_time() > self._since_s + STEADY_S:
             self._failures = 0
             self._told.clear()
@@ -137,6 +144,8 @@ class NodeContact:
         """Change to the next node. Raises `fault` if none lets it start, or it `is_removed`."""
         if "is_removed" in fault.details:
             self._removing.add(self.url)
+        if fault.code in UNREACHED:
+            self._unreached.add(self.url)
         is_final = isinstance(fault, Invalid) and not fault.has(*PASSING, Trait.EARLY)
         if is_final or fault.has(Trait.GONE):
             self._refusing.add(self.url)

@@ -16,7 +16,7 @@ from p2p_aios.errors import Invalid
 from p2p_aios.ledger.compute.records import ComputeParameters
 from p2p_aios.sdk.client import Client
 from p2p_aios.types.activation import AdoptChapter, Edition
-from p2p_aios.types.compute import JobKind, RetireWorker
+from p2p_aios.types.compute import JobKind, RetireWorker, WorkerCondition
 from p2p_aios.types.genesis import chain_id
 from p2p_aios.units import AIOS, Amount, Epoch
 from tests.rpc.serving import Served, serving
@@ -132,3 +132,25 @@ async def test_an_absent_node_is_asked_again(
         with pytest.raises(Invalid, match="asked_thrice"), trio.fail_after(20):
             await register(agent_of(ALICE, tmp_path, tiny_data), client, WorkerOffer(None, 1))
     assert len(asked) == 3
+
+
+async def test_a_worker_that_ends_says_whether_the_chain_knows(
+    tmp_path, tiny_data, caplog, monkeypatch
+):
+    async def stop(client):
+        caplog.clear()
+        await registration.report_stop(agent, client)
+        return caplog.text
+
+    monkeypatch.setattr(registration, "STOPPING_S", 60)
+    caplog.set_level("INFO", registration.__name__)
+    agent = agent_of(ALICE, tmp_path, tiny_data)
+    async with serving() as served, Client(served.url) as client:
+        await make_blocks(served.backend, 1)
+        assert "is off; it is no longer registered" in await stop(client)
+        await enter(agent, served, client, WorkerOffer(None, 1))
+        assert "is off; the chain is told" in await stop(client)
+        await make_blocks(served.backend, 1)
+        assert (await client.workers())[0].condition is WorkerCondition.STOPPED
+    async with Client(served.url, tries=1) as client:
+        assert "is off; the chain was not told" in await stop(client)
