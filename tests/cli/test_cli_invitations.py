@@ -229,7 +229,11 @@ def test_a_worker_takes_batches_and_brings_no_data(aios, monkeypatch):
     monkeypatch.setattr(joining, "_work_alone", lambda *given: started.append(given))
     monkeypatch.setattr(joining, "log_to_stderr", lambda: None)
     aios("network invite Box --role worker --role researcher -o box", "usage")
-    assert "no embeddings" in aios("network invite Box --role worker -o box").err
+    invited = aios("network invite Box --role worker -o box")
+    assert "no embeddings" in invited.err
+    assert invited.out.endswith("run:\n  aios worker join --invite box\n")
+    other = json.loads(aios("--json network invite Other --role worker -o 'a box'").out)
+    assert other["command"] == "aios worker join --invite 'a box'"
     assert "worker join --invite FILE`" in aios("init --invite box", "role_missing").err
     aios("worker join --invite box --data t.csv", "role_missing")
     with monkeypatch.context() as shell:

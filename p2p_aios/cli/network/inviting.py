@@ -18,6 +18,7 @@ from p2p_aios.crypto.keys import KeyPair
 from p2p_aios.errors import Invalid, Unavailable
 from p2p_aios.ledger.membership.queries import list_invitations
 from p2p_aios.ledger.query import NoParameters
+from p2p_aios.system.terminal import say
 from p2p_aios.types.membership import NAME_BYTES_MAX, InviteMember, MemberRole
 from p2p_aios.units import Millis
 
@@ -69,7 +70,11 @@ def invite(
     terms = InviteMember(ticket.public_key, name, chosen, end_ms)
     is_granted = ask(lambda client: _issue(client, signer, terms, ticket, out, is_worker))
     end = {"expires_ms": end_ms} if current().is_json else {"expires": text_of(end_ms, Millis)}
-    emit_fields({"name": name, "file": str(out), **end, "is_granted": is_granted})
+    fields = {"name": name, "file": str(out), **end, "is_granted": is_granted}
+    command = shlex.join(["aios", "worker", "join", "--invite", out.name])
+    emit_fields(fields | {"command": command} if is_worker and current().is_json else fields)
+    if is_worker and not current().is_json:
+        say("Copy the file to the worker's machine. Beside it, run:", f"  {command}")
     if not is_granted:
         warn(
             "it works when validators with more than 2/3 of the weight agree; ask the others to "
