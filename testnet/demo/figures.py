@@ -14,6 +14,7 @@ from p2p_aios.system.terminal import escape
 from p2p_aios.units import AIOS, Address
 from testnet.demo.checks import Findings
 from testnet.demo.progress import Progress
+from testnet.folder.digits import TEST_ROWS
 from testnet.folder.layout import WorkerPlan
 from testnet.quantiles import median, quantile
 
@@ -114,9 +115,13 @@ def shortfalls(figures: DemoFigures, findings: Findings, rounds: int) -> tuple[s
 
 
 def tell(
-    console: Console, figures: DemoFigures, findings: Findings, problems: tuple[str, ...]
+    console: Console,
+    figures: DemoFigures,
+    findings: Findings,
+    problems: tuple[str, ...],
+    round_rows: int,
 ) -> None:
-    """Print the result and the problems."""
+    """Print the result and the problems. round_rows: on how many rows a round was scored."""
     table = Table.grid(padding=(0, 2))
     table.add_column(style="dim")
     table.add_column()
@@ -125,6 +130,10 @@ def tell(
     table.add_row("accuracy", f"{accuracy} (the same model, trained in one place: {central})")
     if figures.honest_accuracy is not None:
         table.add_row("", f"{figures.honest_accuracy:.2%} if only the honest ones had trained")
+    if round_rows < TEST_ROWS:
+        table.add_row(
+            "", f"on all {TEST_ROWS} test rows; each round above used only {round_rows} of them"
+        )
     table.add_row("rounds", f"{figures.rounds}, with a median of {_ms(figures.round_p50_ms)}")
     phases = ", ".join(f"{phase} {blocks:g}" for phase, blocks in figures.phase_blocks.items())
     table.add_row("", f"blocks of each phase: {phases}")

@@ -83,7 +83,7 @@ async def run_demo(wish: DemoOptions, console: Console) -> Outcome:
     total_s = trio.current_time() - begun_s
     figures = figures_of(progress, findings, workers, setup_s, total_s)
     problems = shortfalls(figures, findings, wish.rounds)
-    tell(console, figures, findings, problems)
+    tell(console, figures, findings, problems, task.test_rows)
     if wish.is_kept:
         tell_kept(console, layout, plan)
     return Outcome(figures, problems)
