@@ -19,6 +19,8 @@ import pytest
 from p2p_aios.crypto.keystore import load_keystore, save_keystore
 from p2p_aios.errors import Invalid
 from p2p_aios.node.systemd import render_unit
+from testnet.folder.layout import layout_at, read_plan
+from tests.compute.pretrained.tiny import BERT, write_pretrained
 from tests.live.test_node_process import NodeProcess
 from tests.node.founders import ALICE
 
@@ -39,6 +41,14 @@ mount --bind /proc/sys /proc/sys; mount -o remount,bind,ro /proc/sys
 mount --make-rshared /
 cd /
 exec env -i container=test SYSTEMD_UNIT_PATH=/mnt/test/units "$2" --unit=idle.target
+"""
+HUB = """\
+import pathlib, signal
+from tests.compute.pretrained.test_hub import Hub, serving
+hub = Hub(pathlib.Path("/mnt/test/source"))
+with serving(hub, "127.0.0.1") as url, serving(hub, "127.0.0.2") as hub.storage_url:
+    print(url, flush=True)
+    signal.pause()
 """
 CHILDREN = """\
 import wasmtime
@@ -167,19 +177,31 @@ def inside(group, tmp_path):
         holder.wait()
 
 
-@pytest.mark.usefixtures("folder")
-def test_systemd_runs_an_invited_site_whose_secrets_are_not_in_the_unit(python, inside, tmp_path):
-    def aios(home, line, *variables):
+@pytest.fixture
+def aios(python, inside):
+    def run(home, line, *variables):
         start = ("env", "-C", "/mnt/test", f"AIOS_HOME={home}", *variables, python, "-P", "-m")
         return inside(*start, "p2p_aios.cli.main", *shlex.split(line))
 
-    def start(name, unit, awaited):
+    return run
+
+
+@pytest.fixture
+def start(inside, tmp_path):
+    def run(name, unit, awaited):
         (log := tmp_path / f"{name}.log").touch()
         more = f"\n[Service]\nRestart=no\nStandardOutput=append:/mnt/test/{log.name}\n"
         (tmp_path / "units" / f"{name}.service").write_text(unit + more)
         inside("systemctl", "start", name)
         until(lambda: inside("systemctl", "is-active", name) and awaited in log.read_text())
 
+    return run
+
+
+@pytest.mark.usefixtures("folder")
+def test_systemd_runs_an_invited_site_whose_secrets_are_not_in_the_unit(
+    aios, start, inside, tmp_path
+):
     rules = "--name clinics --private --founder North --preset fast --announce 127.0.0.1"
     aios("north", f"network found node {rules} --rpc-listen 127.0.0.1:7645")
     aios("north", "network join node")
@@ -194,6 +216,41 @@ def test_systemd_runs_an_invited_site_whose_secrets_are_not_in_the_unit(python, 
     start("east", unit, "ready: ")
     inside("systemctl", "stop", "east")
     assert inside("systemctl", "show", "--value", "--property", "Result", "east") == "success"
+
+
+@pytest.mark.large
+def test_systemd_runs_an_invited_worker_whose_ray_downloads_a_model(
+    python, aios, start, inside, tmp_path
+):
+    write_pretrained(tmp_path / "source", BERT)
+    (tmp_path / "hub.py").write_text(HUB)
+    (tmp_path / "texts.csv").write_text("text\na\nb\n")
+    root = Path(__file__).resolve().parents[2]
+    start(
+        "hub",
+        f'[Service]\nEnvironment="PYTHONPATH={root}"\nExecStart={python} /mnt/test/hub.py',
+        "\n",
+    )
+    hub = f"HF_ENDPOINT={(tmp_path / 'hub.log').read_text().split()[0]}"
+    host = (hub, "HF_HUB_CACHE=/mnt/test/models", "HF_HUB_OFFLINE=0")
+    aios("host", "testnet up --nodes 1 --no-ray --allow-batch owner/* --detach", *host)
+    aios("host", "testnet invite -o box.invite")
+
+    (tmp_path / "box").mkdir()
+    inside("mount", "-t", "tmpfs", "none", "/var/cache")
+    line = "worker service -- --invite box.invite --cpus 1 --allow-batch owner/*"
+    unit = aios("box", line, "HF_HUB_CACHE=/mnt/test/absent", "HF_HUB_OFFLINE=0")
+    start("box", f"{unit}\n[Service]\nEnvironment={hub}", "waiting for work")
+    url = read_plan(layout_at(tmp_path / ".testnet")).nodes[0].url
+    job = "job run embed texts.csv --model owner/tiny -o out.jsonl --key .testnet/keys/alice.pem"
+    aios("host", f"--rpc {url} {job} --yes", *host)
+    assert "models--owner--tiny" in inside("ls", "/var/cache/aios")
+    status = json.loads(aios("box", "worker status --json"))
+    assert status["ray"]
+    assert [machine["rows"] >= 2 for machine in status["machines"]] == [True]
+    inside("systemctl", "stop", "box")
+    assert inside("systemctl", "show", "--value", "--property", "Result", "box") == "success"
+    assert "this worker is off" in (tmp_path / "box.log").read_text()
 
 
 def test_systemd_starts_restarts_and_stops_the_node(python, folder, inside, tmp_path):
