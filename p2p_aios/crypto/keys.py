@@ -22,6 +22,8 @@ ORDER: Final = 0xFFFFFFFFFFFFFFFFFFFFFFFFFFFFFFFEBAAEDCE6AF48A03BBFD25E8CD036414
 _HALF_ORDER: Final = ORDER // 2
 SIGNERS_MAX: Final = 16
 """Number of keys that are kept ready to sign."""
+KNOWN_KEYS_MAX: Final = 8192
+"""Number of public keys whose point and address are kept. They take about 5 MB."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -55,8 +57,19 @@ def _signer(secret: bytes) -> coincurve.PrivateKey:
     return coincurve.PrivateKey(secret)
 
 
+@lru_cache(maxsize=KNOWN_KEYS_MAX)
+def _verifier(public_key: PublicKey) -> coincurve.PublicKey:
+    """Finding the point of a compressed key takes an eighth of the check of a signature."""
+    return coincurve.PublicKey(public_key)
+
+
 def address_of(public_key: PublicKey) -> Address:
     """Last 20 bytes of sha256(compressed public key)."""
+    return _hash_key(bytes(public_key))
+
+
+@lru_cache(maxsize=KNOWN_KEYS_MAX)
+def _hash_key(public_key: bytes) -> Address:
     return Address(hashlib.sha256(public_key).digest()[12:])
 
 
@@ -87,7 +100,7 @@ def is_signed(public_key: PublicKey, digest: Hash, signature: Signature) -> bool
     if not (0 < r < ORDER and 0 < s <= _HALF_ORDER):
         return False
     try:
-        return bool(coincurve.PublicKey(public_key).verify(_der(signature), digest, hasher=None))
+        return bool(_verifier(public_key).verify(_der(signature), digest, hasher=None))
     except ValueError:
         return False
 
@@ -98,7 +111,7 @@ def is_high_s(signature: Signature) -> bool:
 
 
 def _der(signature: bytes) -> bytes:
-    r, s = (_der_integer(half) for half in (signature[:32], signature[32:]))
+    r, s = _der_integer(signature[:32]), _der_integer(signature[32:])
     return bytes((0x30, len(r) + len(s))) + r + s
 
 

@@ -280,12 +280,12 @@ async def _follow(blocks: AsyncIterable[BlockSummary], pids: list[int], step: Ra
 
 
 def _signature_ms() -> float:
-    """Processor time of one check. Each has another digest, as at a node."""
-    key = generate_key()
-    digests = [sha256(key.address + bytes((number,))) for number in range(CHECKS_PER_BLOCK)]
-    signatures = [key.sign_digest(digest) for digest in digests]
+    """Processor time of one check. Each has a new key, so that no cache shortens it."""
+    keys = [generate_key() for _ in range(CHECKS_PER_BLOCK)]
+    digests = [sha256(key.address) for key in keys]
+    signatures = list(map(KeyPair.sign_digest, keys, digests))
     begun_s = time.thread_time()
-    for digest, signature in zip(digests, signatures, strict=True):
+    for key, digest, signature in zip(keys, digests, signatures, strict=True):
         invariant(is_signed(key.public_key, digest, signature), "it was just signed")
     return 1000 * (time.thread_time() - begun_s) / CHECKS_PER_BLOCK
 
