@@ -11,7 +11,12 @@ from typing import Final
 
 from p2p_aios.codec.tagged import Vocabulary
 from p2p_aios.errors import Invalid
-from p2p_aios.types.transaction import CheckedTransaction, check_transaction, raw_digest
+from p2p_aios.types.transaction import (
+    CheckedTransaction,
+    check_transaction,
+    check_transactions,
+    raw_digest,
+)
 from p2p_aios.units import Hash
 
 CHECKED_COUNT_MAX: Final = 65_536
@@ -64,7 +69,7 @@ class CheckedCache:
 
     def __contains__(self, raw: bytes) -> bool:
         """Whether a result is in the cache."""
-        return raw in self._checked or raw_digest(raw) in self._refused
+        return raw in self._checked or (bool(self._refused) and raw_digest(raw) in self._refused)
 
     def check(self, raw: bytes) -> CheckedTransaction:
         """Return the known result, or check now. Raises Invalid as `check_transaction`."""
@@ -108,13 +113,7 @@ class CheckedCache:
 
         This does not use the cache, so it may run in a worker thread.
         """
-        results: list[CheckedTransaction | Invalid] = []
-        for raw in raws:
-            try:
-                results.append(check_transaction(raw, self.chain_id, self.vocabulary))
-            except Invalid as error:
-                results.append(error)
-        return results
+        return check_transactions(raws, self.chain_id, self.vocabulary)
 
     def remember_all(
         self, raws: Sequence[bytes], results: Sequence[CheckedTransaction | Invalid]

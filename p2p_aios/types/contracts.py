@@ -155,7 +155,7 @@ def weight_of_gas(gas: int) -> int:
 
 
 def weigh_preloads(preloads: Iterable[Preload]) -> int:
-    return sum(preload.weight for preload in preloads)
+    return sum(preload.weight for preload in preloads) if preloads else 0
 
 
 def contract_address(transaction: Hash) -> Address:

@@ -1,5 +1,6 @@
 """Transactions: one signed action of one account."""
 
+from collections.abc import Sequence
 from typing import Annotated, Final
 
 from p2p_aios import aliases
@@ -45,8 +46,11 @@ class Transaction:
 
 RawTransaction = Annotated[bytes, Size(1, TRANSACTION_BYTES_MAX)]
 """The canonical encoding of a transaction, as blocks and messages contain it."""
-_SIGNATURE_FIELD_BYTES: Final = 2 + 64
+_SIGNATURE_BYTES: Final = 64
+_SIGNATURE_FIELD_BYTES: Final = 2 + _SIGNATURE_BYTES
 """Size of the last field of an encoded transaction: CBOR head and signature."""
+_SENDER: Final = slice(38, 38 + 33)
+"""The sender's key follows the heads of two arrays, the chain id with its head, and its own."""
 BATCH_TRANSACTIONS_MAX: Final = 512
 TransactionBatch = Annotated[tuple[RawTransaction, ...], Size(1, BATCH_TRANSACTIONS_MAX)]
 """The transactions in one gossip message."""
@@ -77,6 +81,33 @@ def check_transaction(raw: bytes, chain_id: Hash, vocabulary: Vocabulary) -> Che
     Raises Invalid: the codes of `schema.decode`, `wrong_chain`, `signature_high_s`,
     `signature_invalid`.
     """
+    return _check_signature(_check_form(raw, chain_id, vocabulary))
+
+
+def check_transactions(
+    raws: Sequence[bytes], chain_id: Hash, vocabulary: Vocabulary
+) -> list[CheckedTransaction | Invalid]:
+    """The result or the error of `check_transaction` for each.
+
+    All are decoded first, because checking a signature pushes the decoder out of the CPU's cache.
+    """
+    results: list[CheckedTransaction | Invalid] = []
+    for raw in raws:
+        try:
+            results.append(_check_form(raw, chain_id, vocabulary))
+        except Invalid as error:
+            results.append(error)
+    for index, result in enumerate(results):
+        if not isinstance(result, Invalid):
+            try:
+                _check_signature(result)
+            except Invalid as error:
+                results[index] = error
+    return results
+
+
+def _check_form(raw: bytes, chain_id: Hash, vocabulary: Vocabulary) -> CheckedTransaction:
+    """The result must still pass `_check_signature`."""
     transaction = schema.decode(Transaction, raw, TRANSACTION_BYTES_MAX, vocabulary)
     body = transaction.body
     if body.chain_id != chain_id:
@@ -88,11 +119,16 @@ def check_transaction(raw: bytes, chain_id: Hash, vocabulary: Vocabulary) -> Che
     if is_high_s(transaction.signature):
         raise Invalid("signature_high_s", "use the low s of the two equivalent signatures")
     digest = encoded_transaction_id(raw, chain_id)
-    if not is_signed(body.sender, digest, transaction.signature):
+    return CheckedTransaction(raw, digest, address_of(body.sender), body)
+
+
+def _check_signature(transaction: CheckedTransaction) -> CheckedTransaction:
+    signature = Signature(transaction.raw[-_SIGNATURE_BYTES:])
+    if not is_signed(transaction.body.sender, transaction.id, signature):
         raise Invalid(
             "signature_invalid", "the signature does not match the sender and this transaction"
         )
-    return CheckedTransaction(raw, digest, address_of(body.sender), body)
+    return transaction
 
 
 def encoded_transaction_id(raw: bytes, chain_id: Hash) -> Hash:
@@ -100,6 +136,11 @@ def encoded_transaction_id(raw: bytes, chain_id: Hash) -> Hash:
     # `raw` is canonical, so the bytes between the array head and the signature are the encoded
     # body.
     return signing_digest("transaction", chain_id, raw[1:-_SIGNATURE_FIELD_BYTES])
+
+
+def encoded_sender(raw: bytes) -> Address:
+    """The sender of a transaction that was once decoded."""
+    return address_of(PublicKey(raw[_SENDER]))
 
 
 def raw_digest(raw: bytes) -> Hash:

@@ -1,5 +1,7 @@
 """Every signature is checked once."""
 
+import random
+
 import pytest
 
 from p2p_aios.codec.tagged import Vocabulary
@@ -14,6 +16,7 @@ from p2p_aios.types.transaction import (
     CheckedTransaction,
     TransactionBody,
     check_transaction,
+    encoded_sender,
     sign_transaction,
 )
 from p2p_aios.units import Address, Amount, Hash, Height
@@ -109,3 +112,19 @@ def test_garbage_cannot_push_out_good_ones() -> None:
     with pytest.raises(Invalid, match="cbor_malformed"):
         cache.known(b"junk 99")
     assert cache.known(b"junk 0") is None
+
+
+def test_a_batch_gets_the_results_of_single_checks():
+    chance, raws = random.Random(0), []
+    for place in range(len(signed(0).raw)):
+        good = signed(chance.getrandbits(chance.choice((4, 8, 40)))).raw
+        bad = bytearray(good)
+        bad[place] ^= 1 << chance.randrange(8)
+        raws += [good, bytes(bad)]
+    results = CheckedCache(CHAIN, RULEBOOK.vocabulary).check_all(raws)
+    for raw, result in zip(raws[::2], results[::2], strict=True):
+        assert result == check_transaction(raw, CHAIN, RULEBOOK.vocabulary)
+        assert encoded_sender(raw) == result.sender == KEY.address
+    for raw, refusal in zip(raws[1::2], results[1::2], strict=True):
+        with pytest.raises(Invalid, match=refusal.code):
+            check_transaction(raw, CHAIN, RULEBOOK.vocabulary)

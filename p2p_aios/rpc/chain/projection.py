@@ -4,7 +4,6 @@ from typing import Final
 
 from p2p_aios.codec import schema
 from p2p_aios.codec.tagged import Vocabulary
-from p2p_aios.crypto.keys import address_of
 from p2p_aios.types.block import Block, FinalizedBlock, block_hash
 from p2p_aios.types.learning import Round, TaskId
 from p2p_aios.types.learning_events import (
@@ -18,7 +17,12 @@ from p2p_aios.types.learning_events import (
 )
 from p2p_aios.types.masking import MaskStepOpened
 from p2p_aios.types.receipt import BlockOutcome
-from p2p_aios.types.transaction import TRANSACTION_BYTES_MAX, Transaction, transaction_id
+from p2p_aios.types.transaction import (
+    TRANSACTION_BYTES_MAX,
+    Transaction,
+    encoded_sender,
+    transaction_id,
+)
 from p2p_aios.types.views import BlockSummary, BlockView
 from p2p_aios.units import Address
 
@@ -68,7 +72,7 @@ def decode_transaction(raw: bytes, vocabulary: Vocabulary | None) -> Transaction
 
 def senders_of(block: Block) -> list[Address]:
     """The sender of each transaction."""
-    return [address_of(decode_transaction(raw, None).body.sender) for raw in block.transactions]
+    return list(map(encoded_sender, block.transactions))
 
 
 def list_rounds(outcome: BlockOutcome) -> tuple[tuple[TaskId, Round], ...]:

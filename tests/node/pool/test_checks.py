@@ -9,10 +9,9 @@ import trio
 from trio.testing import wait_all_tasks_blocked
 
 from p2p_aios.errors import Invalid
-from p2p_aios.mempool import checked as cache
 from p2p_aios.node.pool import checks
+from p2p_aios.types import transaction
 from p2p_aios.types.money import Transfer
-from p2p_aios.types.transaction import check_transaction
 from p2p_aios.units import Amount
 from tests.node.founders import ALICE, BOB, Founders
 from tests.node.quiet import open_transactions
@@ -22,12 +21,13 @@ from tests.node.quiet import open_transactions
 def checked(monkeypatch: pytest.MonkeyPatch) -> list[bytes]:
     """What was checked, in order."""
     seen: list[bytes] = []
+    check = transaction._check_form
 
     def count(raw: bytes, *known: Any) -> object:
         seen.append(raw)
-        return check_transaction(raw, *known)
+        return check(raw, *known)
 
-    monkeypatch.setattr(cache, "check_transaction", count)
+    monkeypatch.setattr(transaction, "_check_form", count)
     return seen
 
 
@@ -56,13 +56,13 @@ async def test_ways_that_meet_share_their_checks(
 ) -> None:
     """Gossip brings them, and a proposal that overtakes its end; then each of them comes alone."""
     monkeypatch.setattr(checks, "PORTION", 4)
-    founders, gate, count = Founders(), threading.Event(), cache.check_transaction
+    founders, gate, count = Founders(), threading.Event(), transaction._check_form
 
     def wait(raw: bytes, *known: Any) -> object:
         assert gate.wait(60)
         return count(raw, *known)
 
-    monkeypatch.setattr(cache, "check_transaction", wait)
+    monkeypatch.setattr(transaction, "_check_form", wait)
     async with (
         founders.open_chain(tmp_path / "chain") as chain,
         open_transactions(chain) as pool,
