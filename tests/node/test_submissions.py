@@ -5,9 +5,11 @@ from pathlib import Path
 from typing import Any
 
 import pytest
+import trio
+from trio.testing import wait_all_tasks_blocked
 
 from p2p_aios.crypto.hashing import sha256
-from p2p_aios.errors import AiosError, Unavailable
+from p2p_aios.errors import AiosError, Invalid, Unavailable
 from p2p_aios.ledger.chapters import RULEBOOK
 from p2p_aios.rpc.chain import submissions as module
 from p2p_aios.rpc.chain.running import Submission
@@ -15,6 +17,7 @@ from p2p_aios.rpc.chain.submissions import Submissions
 from p2p_aios.types.money import Transfer
 from p2p_aios.units import Amount, Hash
 from tests.node.founders import ALICE, BOB, Founders
+from tests.node.quiet import open_transactions
 
 
 class MoodyNode:
@@ -48,3 +51,40 @@ async def test_a_refusal_that_nobody_waited_for_is_not_told_later(
             with pytest.raises(Unavailable, match="mempool_full"):
                 await handed.submit(Submission(pay.raw))
         assert node.asked == 1 + is_late
+
+
+class GatedPool:
+    """A node's pool, which answers when the gate is open."""
+
+    def __init__(self, pool):
+        self.pool, self.gate, self.seen = pool, trio.Event(), []
+
+    async def submit_all(self, submissions):
+        self.seen += submissions
+        if submissions:
+            await self.gate.wait()
+        return await self.pool.submit_all(submissions)
+
+
+@pytest.mark.parametrize("leaves", [False, True])
+async def test_only_one_bad_batch_reaches_the_node(tmp_path, leaves):
+    founders = Founders()
+    async with founders.open_chain(tmp_path / "chain") as chain, open_transactions(chain) as pool:
+        node = GatedPool(pool)
+        handed = Submissions(chain.snapshot, chain.params, chain.chain_id, RULEBOOK, node)
+        pay = founders.transaction(chain, ALICE, Transfer(BOB.address, Amount(7)))
+        forged = [Submission(pay.raw[:-1] + bytes([pay.raw[-1] ^ bit])) for bit in (1, 2, 4)]
+        async with trio.open_nursery() as nursery:
+            nursery.start_soon(handed.submit_ahead, forged[:1])
+            await wait_all_tasks_blocked()
+            if leaves:
+                nursery.cancel_scope.cancel()
+            else:
+                await handed.submit_ahead(forged[1:2])
+            node.gate.set()
+        await handed.submit_ahead([forged[2], Submission(pay.raw)])
+        assert await handed.submit(Submission(pay.raw)) == pay.id
+        for each in forged:
+            with pytest.raises(Invalid, match="signature_invalid"):
+                await handed.submit(each)
+        assert node.seen == [forged[0], Submission(pay.raw)]

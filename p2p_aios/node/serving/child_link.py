@@ -264,8 +264,8 @@ class ChildLink:
             accounts = [
                 self._changed.popitem()[0] for _ in range(min(CHANGES_MAX, len(self._changed)))
             ]
-            promised = self._mempool.promised_nonce
-            return [NextNonces(tuple([(account, promised(account)) for account in accounts]))]
+            nonces = map(self._mempool.promised_nonce, accounts)
+            return [NextNonces(tuple(accounts), tuple(nonces))]
         frames: list[object] = []
         if self._final is not None:
             frames.append(NewHeight(self._final))

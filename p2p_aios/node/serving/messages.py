@@ -19,9 +19,8 @@ from p2p_aios.types.views import CID_PAGE_MAX, CidPage, NodeStatus, Peers
 from p2p_aios.units import Address, Cid, Hash, Height
 
 FRAME_BYTES_MAX: Final = 2 << 20
-SUBMISSIONS_MAX: Final = 64
-"""Transactions in one question. Handling them takes a few milliseconds. Then other tasks can run,
-for example consensus."""
+SUBMISSIONS_MAX: Final = 128
+"""Transactions in one question. A client's batch fits, unless `rpc.batch_max` is raised."""
 SUBMISSIONS_BYTES_MAX: Final = 1 << 20
 """Their largest total size."""
 LOOKS_MAX: Final = 16
@@ -270,7 +269,9 @@ class NextNonces:
     The nonce is 0 if no transaction waits.
     """
 
-    nonces: Annotated[tuple[tuple[Address, Nonce], ...], Size(1, CHANGES_MAX)]
+    accounts: Annotated[tuple[Address, ...], Size(1, CHANGES_MAX)]
+    nonces: Annotated[tuple[Nonce, ...], Size(1, CHANGES_MAX)]
+    """In their order. Two lists are encoded several times faster than a list of pairs."""
 
 
 NodeFrame = Annotated[

@@ -165,8 +165,8 @@ class NodeLink:
                     self._discard(result)
                 else:
                     channel.send_nowait(result)
-            case NextNonces(nonces):
-                for account, nonce in nonces:
+            case NextNonces(accounts, nonces):
+                for account, nonce in zip(accounts, nonces, strict=True):
                     self._nonces[account] = nonce
                     if nonce == 0:
                         del self._nonces[account]

@@ -1,9 +1,11 @@
-"""Checks the transactions of clients, so that the running node gets only admissible ones.
+"""Checks the transactions of clients, so that bad ones cannot load the running node.
 
-The node checks them again, because a wrong transaction would make its next block invalid.
+The node checks all that it gets, because a wrong transaction would make its next block invalid. So
+while clients send only good batches, one batch at a time goes to the node without a check here.
 """
 
 from collections.abc import Callable, Sequence
+from math import inf
 from typing import Final
 
 import trio
@@ -29,6 +31,8 @@ EARLY_MAX: Final = 8_192
 EARLY_S_MAX: Final = 30.0
 """How long results are kept. Nobody asks for the results of a client that has left, and a refused
 transaction may be admissible later."""
+WARY_S: Final = 60.0
+"""After a batch of which anything was refused, all are checked here for this time."""
 
 
 class Submissions:
@@ -53,6 +57,9 @@ class Submissions:
         self._early: dict[Submission, tuple[float, Hash | AiosError]] = {}
         """Time and result of the transactions that were passed to the node in advance, oldest
         first."""
+        self._wary_until_s = -inf
+        self._is_passing = False
+        """Whether the node has a batch that was not checked here."""
 
     async def check_ahead(self, raws: Sequence[bytes]) -> None:
         """Check transactions in one worker thread before they are submitted. Errors are raised
@@ -66,15 +73,37 @@ class Submissions:
     async def submit_ahead(self, submissions: Sequence[Submission]) -> None:
         """Pass transactions to the node together, in order. `submit` then returns the result of
         each."""
+        accepted = 0
+        try:
+            if self._is_passing or trio.current_time() < self._wary_until_s:
+                accepted = await self._pass_checked(submissions)
+            else:
+                accepted = await self._pass_unchecked(submissions)
+        finally:  # A client that leaves must not hide what it has sent.
+            if accepted < len(submissions):
+                self._wary_until_s = trio.current_time() + WARY_S
+
+    async def _pass_checked(self, submissions: Sequence[Submission]) -> int:
         await self.check_ahead([each.raw for each in submissions])
         faults = zip(submissions, self._find_faults(submissions), strict=True)
-        admissible = [each for each, fault in faults if fault is None]
-        results = await self._node.submit_all(admissible)
+        return await self._pass([each for each, fault in faults if fault is None])
+
+    async def _pass_unchecked(self, submissions: Sequence[Submission]) -> int:
+        self._is_passing = True
+        try:
+            return await self._pass(submissions)
+        finally:
+            self._is_passing = False
+
+    async def _pass(self, submissions: Sequence[Submission]) -> int:
+        """Keep the node's results for `submit`. Returns how many it has accepted."""
+        results = await self._node.submit_all(submissions)
         self._forget_early()
         now_s = trio.current_time()
-        for submission, result in zip(admissible, results, strict=True):
+        for submission, result in zip(submissions, results, strict=True):
             self._early.pop(submission, None)
             self._early[submission] = now_s, result
+        return sum(not isinstance(result, AiosError) for result in results)
 
     async def submit(self, submission: Submission) -> Hash:
         """Submit a transaction and return its id.
