@@ -158,4 +158,5 @@ class TailFile:
 
 
 def _changes_of(frame: bytes) -> TableChanges:
-    return {table: dict(pairs) for table, pairs in cbor.decode(frame[_HEAD.size :])}
+    """The frame has passed its checksum."""
+    return {table: dict(pairs) for table, pairs in cbor.decode_lenient(frame[_HEAD.size :])}

@@ -48,6 +48,7 @@ from tests.rpc.world import (
     open_world,
     settle_round,
 )
+from tests.waiting import wait_until_idle
 
 ACCOUNTS = [key.address for key in (ALICE, BOB, OWNER, VALIDATOR, WORKER)]
 NOBODY = Address(bytes(20))
@@ -289,3 +290,14 @@ async def test_a_process_that_is_killed_leaves_a_good_index(tmp_path: Path) -> N
                 assert index.coverage.last > 0
         async with keeping_histories(solo, folder):
             await check(solo)
+
+
+async def test_a_client_sees_the_blocks_that_did_not_wake_the_index(tmp_path, monkeypatch):
+    monkeypatch.setattr(module, "CATCH_UP_S_MAX", 60.0)
+    async with open_world() as solo, keeping_histories(solo, tmp_path / "index") as histories:
+        await await_histories(solo)
+        await wait_until_idle()
+        await live(solo, random.Random(0), 3)
+        await wait_until_idle()
+        assert histories._coverage.last == 0
+        assert (await solo.history(ALICE.address, None, 1)).last == await solo.height() > 0

@@ -22,7 +22,7 @@ from p2p_aios.types.block import Header, block_hash
 from p2p_aios.types.event import Event
 from p2p_aios.types.history import BLOCK_EVENTS_FIRST, HistoryEntry, HistoryPlace
 from p2p_aios.types.receipt import SUCCESS, Receipt
-from p2p_aios.types.transaction import Transaction, TransactionBody
+from p2p_aios.types.transaction import Transaction, TransactionBody, encoded_sender
 from p2p_aios.units import Address, Amount, Hash, Height
 
 T = TypeVar("T")
@@ -58,9 +58,10 @@ class StoredBlock:
             ]
 
         yield None, Amount(0), chosen(self._events)
-        for index in range(len(self._transactions)):
-            sender, _action, _code, fee, events = self._glance(index)
-            yield sender, fee, chosen(events)
+        for raw, (_id, _code, fee, events, *_) in zip(
+            self._transactions, self._receipts, strict=True
+        ):
+            yield encoded_sender(raw), fee, chosen(events)
 
     def concerned(self) -> Iterator[tuple[Address, int]]:
         """(account, index) of each entry, in the order of the block. See `HistoryPlace.index`."""
@@ -111,21 +112,14 @@ class StoredBlock:
         if index >= BLOCK_EVENTS_FIRST:
             yield from self._named(Event, *self._events[index - BLOCK_EVENTS_FIRST])
             return
-        sender, action, code, _fee, events = self._glance(index)
-        yield sender
+        # Making a `TransactionBody` and a `Receipt` would take most of the time of an index.
+        (_chain, sender, _nonce, _fee, _expires, action, *_), _ = _decode(self._transactions[index])
+        _id, code, _fee, events, *_ = self._receipts[index]
+        yield address_of(sender)
         if code == SUCCESS:
             yield from self._named(Action, *action)
             for event in events:
                 yield from self._named(Event, *event)
-
-    def _glance(self, index: int) -> tuple[Address, Any, str, Amount, list[Any]]:
-        """Sender, action, code, fee and events of a transaction. Action and events are [tag, data].
-
-        Making a `TransactionBody` and a `Receipt` would take most of the time of an index.
-        """
-        (_chain, sender, _nonce, _fee, _expires, action, *_), _ = _decode(self._transactions[index])
-        _id, code, fee, events, *_ = self._receipts[index]
-        return address_of(sender), action, code, fee, events
 
     def _body(self, index: int) -> TransactionBody:
         return _read(Transaction, _decode(self._transactions[index])).body

@@ -3,7 +3,8 @@
 Clients come first. The index reads blocks for a few milliseconds at a time, and pauses three times
 as long while it has to catch up. What it has noted is kept in memory, and goes to disk together
 about every eight minutes, or earlier if there is much. So it hardly disturbs the disk of the node.
-After a restart, the blocks since the last write are read again.
+After a restart, the blocks since the last write are read again. While blocks concern nobody, it
+reads several at once, or when a client asks.
 """
 
 import logging
@@ -43,6 +44,10 @@ UNWRITTEN_PLACES_MAX: Final = 20_000
 """When this many places are in memory, they are written to disk."""
 UNWRITTEN_BLOCKS_MAX: Final = 1000
 """The same for blocks. After a crash, so many have to be read again."""
+QUIET_BLOCKS: Final = 16
+"""After a scan that found no account, the next one waits for so many blocks, or for a client."""
+CATCH_UP_S_MAX: Final = 1.0
+"""How long a client waits for these blocks. Then it gets what the index has."""
 READS_MAX: Final = 2
 """Largest number of histories that are read at the same time. Each keeps a thread busy."""
 PROBATION_S: Final = 10.0
@@ -82,6 +87,10 @@ class AccountHistories:
         """Places that are only in memory, in ascending order."""
         self._reads = trio.CapacityLimiter(READS_MAX)
         self._news = trio.Event()
+        self._skips_left = 0
+        """For how many more blocks the index does not wake."""
+        self._caught_up: trio.Event | None = None
+        """Exists while blocks that did not wake the index are unread."""
         self._work = WorkHistory(folder, snapshot, vocabulary)
 
     @property
@@ -93,7 +102,12 @@ class AccountHistories:
 
     def tell_final(self) -> None:
         """There are new final blocks on disk."""
-        self._news.set()
+        if self._skips_left:
+            self._skips_left -= 1
+            if self._caught_up is None:
+                self._caught_up = trio.Event()
+        else:
+            self._news.set()
 
     async def run(self) -> NoReturn:
         """Run until cancelled. Raises Corrupt if the chain itself is damaged."""
@@ -111,6 +125,10 @@ class AccountHistories:
 
         Raises Unavailable(`history_unready`, `store_failed`).
         """
+        if self._caught_up is not None:
+            self._news.set()
+            with trio.move_on_after(CATCH_UP_S_MAX):
+                await self._caught_up.wait()
         async with self._reads:
             if self._index is None or self._is_damaged:
                 raise _unready()
@@ -185,11 +203,18 @@ class AccountHistories:
                 self._unwritten.clear()
                 count = 0
             if await self._work.keep_up(self._coverage.last) and scan.is_tip:
-                await self._news.wait()
+                await self._await_news(0 if scan.noted else QUIET_BLOCKS - 1)
             else:
                 # If clients keep the process busy, this rests longer, too.
                 await trio.sleep(REST_PARTS * (time.process_time() - begun_s))
         raise IndexUnusable("a client found an entry that leads nowhere")
+
+    async def _await_news(self, skips: int) -> None:
+        if self._caught_up is not None:
+            self._caught_up.set()
+        self._caught_up, self._skips_left = None, skips
+        await self._news.wait()
+        self._skips_left = 0
 
     def _write(self, index: AccountIndex) -> None:
         noted = [
@@ -209,11 +234,12 @@ class AccountHistories:
             if covered.last + 1 < (kept := snapshot.first_outcome_height()):
                 # The node does not have the blocks up to here. The history begins later.
                 covered = Coverage(kept, Height(kept - 1), ZERO_HASH)
-            while covered.last < last and time.perf_counter() - begun_s < SCAN_S_MAX:
-                height = Height(covered.last + 1)
+            for height in map(Height, range(covered.last + 1, last + 1)):
                 block = require(self._load(snapshot, height), "each stored block has an outcome")
-                covered = Coverage(covered.first, height, block.hash)
                 noted += [(each, HistoryPlace(height, index)) for each, index in block.concerned()]
+                if height == last or time.perf_counter() - begun_s >= SCAN_S_MAX:
+                    covered = Coverage(covered.first, height, block.hash)
+                    break
         return Scan(noted, covered, covered.last >= last)
 
     def _read(
