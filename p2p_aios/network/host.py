@@ -237,6 +237,8 @@ class Host:
     def enforce_gate(self) -> None:
         """Close the connections that the gate would refuse now."""
         for connection in self._swarm.get_connections():
+            if self.config.admits(connection.muxed_conn.peer_id.to_bytes()):
+                continue  # This runs after each block, and finding an address is slow.
             if not self._passes_gate(link := _link(connection.muxed_conn)):
                 self._drop(link.peer)
 

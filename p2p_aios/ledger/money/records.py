@@ -72,7 +72,7 @@ class Supply:
         return self.circulating + self.reserve - self.burn_debt == self.target
 
 
-SUPPLY: Final = table(b"\x01", Supply)
+SUPPLY: Final = table(b"\x01", Supply, remembered=4)
 
 
 def _balance_in(encoded: bytes) -> int:

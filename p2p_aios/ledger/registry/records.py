@@ -120,8 +120,8 @@ class Departures:
     """Retired validators whose bonds are returned at the end of an epoch."""
 
 
-CHAIN: Final = table(b"\x00", ChainState)
-VALIDATORS: Final = table(b"\x03", Validator, holds=lambda validator: validator.bond)
+CHAIN: Final = table(b"\x00", ChainState, remembered=4)
+VALIDATORS: Final = table(b"\x03", Validator, holds=lambda validator: validator.bond, remembered=16)
 """By address of the validator key."""
 VALIDATOR_INDEX: Final = table(b"\x04", ValidatorIndex)
 COMMITTEES: Final = table(b"\x05", Committee, remembered=4)

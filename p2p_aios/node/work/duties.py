@@ -35,6 +35,11 @@ class DutyBook:
             prefix = kind.source.table.prefix
             known = self._sources.setdefault(prefix, kind.source)
             invariant(known is kind.source, f"the source of {kind.name} exists twice")
+        self._watched = (
+            WORKERS.prefix,
+            *(key + validator if each.is_own_only else key for key, each in self._sources.items()),
+        )
+        """How the keys of the records that may matter begin."""
         self._ours: set[Address] = set()
         """Contributors whose home is this validator."""
         self._asked: dict[bytes, DutiesByContributor] = {}
@@ -87,11 +92,10 @@ class DutyBook:
         self, writes: Iterable[Mapping[bytes, bytes | None]]
     ) -> dict[bytes, bytes | None]:
         """The last value of each record that may matter."""
-        prefixes = {WORKERS.prefix, *self._sources}
         last: dict[bytes, bytes | None] = {}
         for block in writes:
             for key, value in block.items():
-                if key[:1] in prefixes:
+                if key.startswith(self._watched):
                     last[key] = value
         return last
 

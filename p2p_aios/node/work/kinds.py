@@ -88,6 +88,8 @@ class Source(Generic[R]):
     list_open: Callable[[StateReader], Iterable[tuple[bytes, R]]]
     """All records that may ask for work now, by key. Read when the node starts; after that, only
     records that blocks write are looked at."""
+    is_own_only: bool = False
+    """Whether only the record whose key is this validator's address can ask for work."""
 
 
 @dataclass(frozen=True, slots=True)

@@ -32,7 +32,7 @@ def _list_validators(reader: StateReader) -> Iterator[tuple[bytes, Validator]]:
         yield validator.address, validator
 
 
-LISTED_VALIDATORS: Final = Source(VALIDATORS, _list_validators)
+LISTED_VALIDATORS: Final = Source(VALIDATORS, _list_validators, is_own_only=True)
 RETURN: Final = DutyKind(
     ReturnDuty, "return", LISTED_VALIDATORS, _find, _return, needs_gateway=False
 )
