@@ -1,9 +1,10 @@
 """Connects the consensus core with the node: passes events to it, and performs its outputs.
 
-One task calls the core, and performs the outputs in their order. `Persist` must be on disk before
-the next output is performed. Other tasks build, verify and finalize blocks, and report the results
-as events. Messages of peers can fill only a part of the event queue, so that there is always space
-for these results.
+One task calls the core, and performs the outputs in their order, except as `piggyback` says.
+`Persist` must be on disk before the next output is performed.
+
+Other tasks build, verify and finalize blocks, and report the results as events. Messages of peers
+can fill only a part of the event queue, so that there is always space for these results.
 """
 
 import logging
@@ -52,6 +53,7 @@ from p2p_aios.node.peers.catchup import SyncDriver
 from p2p_aios.node.pool.transactions import TransactionPool
 from p2p_aios.node.voting.beacon import Beacon
 from p2p_aios.node.voting.committee_map import CommitteeMap, StreamEvent
+from p2p_aios.node.voting.piggyback import Piggyback
 from p2p_aios.node.voting.restoring import doubt_copy
 from p2p_aios.node.voting.throttle import Throttle
 from p2p_aios.node.voting.watch import Watch
@@ -139,10 +141,11 @@ class Voting:
             nursery.start_soon(self._listen)
             nursery.start_soon(self._finalize_in_order)
             nursery.start_soon(self._tick)
+            piggyback = Piggyback(self._chain.params)
             event: ConsensusEvent = Start()
             while True:
                 now = _now()
-                for output in self.core.step(event, now):
+                for output in piggyback.arrange(self.core.step(event, now)):
                     await self._perform(output, nursery)
                 self._watch.look(self.core, now)
                 if self.core.instance.seat is None:
