@@ -6,10 +6,9 @@ behind the others, a transaction can be too early only for this node.
 """
 
 from collections.abc import Sequence
-from typing import Final
+from typing import Final, NamedTuple
 
 from p2p_aios.errors import Trait, Unavailable
-from p2p_aios.lazy_dataclass import dataclass
 from p2p_aios.ledger.chapter import Situation
 from p2p_aios.ledger.inclusion import (
     check_fee,
@@ -32,8 +31,7 @@ NONCES_AHEAD_MAX: Final = 64
 """Transactions of one sender that may wait for earlier ones."""
 
 
-@dataclass(frozen=True, slots=True)
-class Admissible:
+class Admissible(NamedTuple):
     """The result for a transaction that may be included."""
 
     account: Account

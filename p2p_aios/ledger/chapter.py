@@ -15,7 +15,7 @@ docs/how-to/extending.md says how to add or change a chapter. All functions are 
 from collections.abc import Callable, Iterable, Sequence
 from dataclasses import replace
 from functools import partial
-from typing import Any, Generic, Literal, TypeVar
+from typing import Any, Generic, Literal, NamedTuple, TypeVar
 
 from p2p_aios.codec.versions import FIRST_SCHEMA
 from p2p_aios.errors import Invalid
@@ -36,8 +36,7 @@ from p2p_aios.units import Address, Hash
 A = TypeVar("A", bound=Action)
 
 
-@dataclass(frozen=True, slots=True)
-class Situation:
+class Situation(NamedTuple):
     """The input of a check: the state before the next block."""
 
     state: State

@@ -22,9 +22,8 @@ the nonce, before `add`.
 
 from collections import OrderedDict
 from collections.abc import Callable, Iterable, Mapping, Sequence
-from dataclasses import dataclass
 from enum import IntEnum
-from typing import Final
+from typing import Final, NamedTuple
 
 from p2p_aios.errors import Invalid, Trait, Unavailable, invariant
 from p2p_aios.mempool.entrance import check_client_nonce, check_gap, check_means, check_replacement
@@ -56,8 +55,7 @@ class AddStatus(IntEnum):
     """It was already here. Nothing changed."""
 
 
-@dataclass(frozen=True, slots=True)
-class Added:
+class Added(NamedTuple):
     admission: AddStatus
     displaced: tuple[Hash, ...]
     """Ids of the transactions that were replaced or removed for it."""

@@ -114,6 +114,7 @@ def may_tell(scope: Scope, address: str) -> bool:
     return parts is not None and (parts.is_name or may_name(scope, address))
 
 
+@lru_cache(4096)
 def network_of(host: str) -> str | None:
     """The network of a host in the Internet, or the domain of a name. None for a private host."""
     address = parse_host(host)
