@@ -30,18 +30,23 @@ from compute.cluster.raylet import (
 from compute.contributor.batches.activity import read_activity
 from compute.contributor.batches.process import BatchConsent, BatchProcess, JoinedMachine
 from compute.contributor.standalone.own_cluster import OwnCluster
+from compute.exact.parameters import write_parameters
+from compute.models.initial import initial_parameters
 from compute.models.overtime import dropping_when
 from compute.sdk.contributing import contribute
 from compute.sdk.worker_status import read_status
+from compute.verify.judge import judge
 from p2p_aios.codec.cid import cid_of
 from p2p_aios.errors import Invalid, Unavailable
 from p2p_aios.node.work.gateway import GatewayConfig, Inputs, open_gateway
 from p2p_aios.sdk import Client
 from p2p_aios.types.job_work import CheckPart, PartChecked
+from p2p_aios.types.learning_work import JudgeRound
 from p2p_aios.types.pretrained import NONE_ALLOWED, AllowedBases
+from p2p_aios.units import ZERO_HASH
 from tests.compute.contributor.test_batch_worker import PART, ROWS, make_part
 from tests.compute.contributor.test_standalone import CAROL, open_rig
-from tests.live.test_gateway_ray import WAIT_S, load_from
+from tests.live.test_gateway_ray import BASE, SHARD, SPEC, TASK_SPEC, WAIT_S, judge_by, load_from
 
 pytestmark = [pytest.mark.slow, pytest.mark.large]
 
@@ -219,7 +224,17 @@ def test_a_contributor_uses_all_its_cores_and_no_other_machine(machines, tmp_pat
     assert read_activity(tmp_path).machines == (replace(shown, actors=0),)
 
 
-def test_audits_spread_over_the_operators_machines_and_no_contributors(machines):
+async def judge_a_round(gateway):
+    update, base = write_parameters(initial_parameters(SPEC, b"update") // 64), cid_of(BASE)
+    blobs = {cid_of(blob): blob for blob in (BASE, SHARD, update)}
+    asked = JudgeRound(
+        TASK_SPEC, base, (cid_of(update),), (1,), (cid_of(SHARD),), ZERO_HASH, base, None
+    )
+    judged, expected = await judge_by(gateway, asked, *blobs.values()), judge(asked, blobs)
+    assert (judged.answer.result, judged.blobs) == (expected.result, (expected.model,))
+
+
+def test_audits_and_judging_spread_over_the_operators_machines_and_no_contributors(machines):
     machines.add(ATTACHED, 1, owner_arguments, ADDRESS)
     machines.add(JOINED, 2, worker_arguments, ADDRESS, "carol")
     config = GatewayConfig(machines.root / "gateway.log", (ADDRESS, HEAD, str(machines.token)))
@@ -238,9 +253,10 @@ def test_audits_spread_over_the_operators_machines_and_no_contributors(machines)
     async def run():
         async with open_gateway(config) as gateway:
             await until_places(gateway, 1)
-            await audit(gateway)
-            with frozen(machines.pids(HEAD, title)):
-                await audit(gateway)
+            for work in (audit, judge_a_round):
+                await work(gateway)
+                with frozen(machines.pids(HEAD, title)):
+                    await work(gateway)
             assert [len(machines.pids(ip, title)) for ip in (HEAD, ATTACHED, JOINED)] == [1, 1, 0]
             for _ in range(2):
                 with pytest.raises(Invalid, match="base_not_allowed"):
