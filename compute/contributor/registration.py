@@ -177,7 +177,7 @@ async def report_stop(agent: Agent, client: Client) -> None:
                 outcome = "the chain is told, and its bond stays locked until `aios worker retire`"
         except (AiosError, OSError) as fault:
             log.debug("the chain was not told of the stop: %s", fault)
-            if isinstance(fault, Invalid) and fault.code == "not_a_worker":
+            if isinstance(fault, Invalid) and fault.has(Trait.ABSENT):
                 outcome = "it is no longer registered"
     log.info("this worker is off; %s", outcome)
 

@@ -9,7 +9,7 @@ Before version 4 the state has no `ABSENCES`, and nothing is noted.
 from dataclasses import replace
 from typing import Final
 
-from p2p_aios.errors import Invalid
+from p2p_aios.errors import Invalid, Trait
 from p2p_aios.ledger.compute.records import (
     ABSENCES,
     JOB_INDEX,
@@ -85,7 +85,7 @@ def check_reporter(state: State, sender: Address, _: ReportWorker) -> Worker:
     """Raises Invalid(`not_a_worker`)."""
     worker = state.get(WORKERS, sender)
     if worker is None or not worker.kinds:
-        raise Invalid("not_a_worker", "the sender is not an active worker")
+        raise Invalid("not_a_worker", "the sender is not an active worker", Trait.ABSENT)
     return worker
 
 

@@ -125,7 +125,7 @@ def retire_worker(env: Environment, sender: Address, _: RetireWorker) -> None:
     """Retire the sender. Raises Invalid(`not_a_worker`)."""
     worker = env.state.get(WORKERS, sender)
     if worker is None or not worker.kinds:
-        raise Invalid("not_a_worker", "the sender is not an active worker")
+        raise Invalid("not_a_worker", "the sender is not an active worker", Trait.ABSENT)
     _withdraw(env, worker)
 
 
