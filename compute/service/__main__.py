@@ -5,6 +5,7 @@ It ends at once when its standard input does: all that it has promised is on dis
 
 import logging
 import os
+from contextlib import suppress
 from pathlib import Path
 
 import trio
@@ -33,15 +34,19 @@ async def serve_jobs() -> None:
     settings = schema.decode(JobSettings, await anext(frames))
     configure_logging(LogSection(settings.log_level, settings.log_format))
 
+    async def send(frame: bytes) -> None:
+        async with writing:
+            with suppress(trio.BrokenResourceError):  # The parent has ended, and so will the input.
+                await replies.send_all(encode_frame(frame))
+
     async def reply(desk: JobDesk | JobFault, call: JobCall) -> None:
         answer = desk if isinstance(desk, JobFault) else await desk.answer(call.question)
-        async with writing:
-            await replies.send_all(encode_frame(schema.encode(JobReply(call.number, answer))))
+        await send(schema.encode(JobReply(call.number, answer)))
 
     async with Client(settings.url, settings.token) as client, trio.open_nursery() as nursery:
         desk = _open_desk(settings, client, nursery)
         log.info("job service process=%d serves", os.getpid())
-        await replies.send_all(encode_frame(b""))
+        await send(b"")
         async for frame in frames:
             nursery.start_soon(reply, desk, schema.decode(JobCall, frame, JOB_FRAME_BYTES_MAX))
         os._exit(0)

@@ -187,8 +187,7 @@ class NodeLink:
             with suppress(trio.WouldBlock):
                 self._discard(answer.receive_nowait())
             # Otherwise, the node would go on working for nobody.
-            with suppress(trio.BrokenResourceError, trio.ClosedResourceError):
-                await self._send(QuestionFrame(id, None))
+            await self._send(QuestionFrame(id, None))
             raise
         if isinstance(result, Refusal):
             raise error_of(result)
@@ -203,10 +202,12 @@ class NodeLink:
                 path.unlink(missing_ok=True)
 
     async def _send(self, frame: QuestionFrame) -> None:
+        """If the node has ended, the frame is lost, and `run` is about to return."""
         # Do not cancel this, because a partial frame would break the connection.
         with trio.CancelScope(shield=True):
             async with self._writing:
-                await self._stream.send_all(encode_frame(schema.encode(frame)))
+                with suppress(trio.BrokenResourceError, trio.ClosedResourceError):
+                    await self._stream.send_all(encode_frame(schema.encode(frame)))
 
     async def _look(self, question: Question, expected: type[R]) -> R:
         async with self._looking:

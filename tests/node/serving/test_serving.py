@@ -345,3 +345,16 @@ def test_the_program_brings_neither_network_nor_ray_along() -> None:
     )
     ended = subprocess.run([sys.executable, "-c", check], capture_output=True, text=True)
     assert ended.stdout == "[]\n", ended.stderr
+
+
+async def test_a_node_that_dies_while_it_is_asked_ends_the_child_quietly(tmp_path):
+    node_end, child_end = trio.socket.socketpair()
+    with node_end, child_end:
+        node_end.shutdown(trio.socket.SHUT_RD)  # So writing fails before reading ends.
+        link = NodeLink(trio.SocketStream(child_end), tmp_path)
+        async with trio.open_nursery() as nursery:
+            nursery.start_soon(link.run, print)
+            with trio.move_on_after(0.05) as asking:
+                await link.status()
+            node_end.close()
+    assert asking.cancelled_caught
