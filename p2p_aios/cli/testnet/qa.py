@@ -41,7 +41,7 @@ def qa(
     """Test nodes under load, delay, loss, partitions and crashes, and write a report with plots.
 
     The hosts are network namespaces, without a link to the network of this machine. It needs no
-    root. All scenarios take about 14 minutes. If you interrupt it, the same command continues.
+    root. All scenarios take about 16 minutes. If you interrupt it, the same command continues.
     Status 1: a trial has failed.
 
     \b
