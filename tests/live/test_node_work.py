@@ -121,7 +121,7 @@ async def test_each_node_does_each_thing_once(
     included = [raw for block in blocks for raw in block.transactions]
     assert sorted(included) == sorted(each.raw for each in sent)
     assert {signatures.of[each.id] for each in sent} == {NODES}
-    assert {digests.of[raw] for raw in included} == {NODES}
+    assert not any(digests.of[raw] for raw in included), "only needed once something is refused"
     assert {encoded[raw] for raw in included} == {1 + NODES}, "by its sender; to check the form"
     for receipt in map(schema.encode, receipts):
         assert encoded[receipt] == executed[receipt] >= NODES
