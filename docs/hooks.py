@@ -17,8 +17,13 @@ DOCS = Path(__file__).resolve().parent
 ROOT = DOCS.parent
 SECTIONS = {
     "start": "First steps",
-    "how-to": "How-to",
+    "work": "Workers and jobs",
+    "researchers": "Researchers",
+    "sites": "Sites",
+    "operators": "Operators",
+    "services": "Services",
     "concepts": "Concepts",
+    "developers": "Developers",
     "reference": "Reference",
 }
 OUTSIDE = {

@@ -2,7 +2,7 @@
 
 A module that has lost names ends with `aliases.attach(globals())`. The aliases are found when a
 program asks for them, so this module imports nothing of AIOS, and type checkers do not offer them
-to new code. docs/concepts/upgrades.md lists what has no alias, and why.
+to new code. docs/operators/upgrades.md lists what has no alias, and why.
 """
 
 import dataclasses

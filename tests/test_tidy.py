@@ -17,9 +17,8 @@ pytestmark = pytest.mark.xdist_group("sources")
 ARCHITECTURE = ROOT / "ARCHITECTURE.md"
 MAP_PAGES = (
     ARCHITECTURE,
-    ROOT / "docs/concepts/internals.md",
-    ROOT / "docs/concepts/decisions.md",
-    ROOT / "docs/how-to/extending.md",
+    ROOT / "docs/developers/internals.md",
+    ROOT / "docs/developers/extending.md",
 )
 MODULE_LINES_MAX = 500
 MODULE_LINES_NOTED = 300

@@ -8,7 +8,7 @@ because only its signed key can have encrypted them.
 It answers each step for one view of the round, which is on disk before the answer leaves. So no
 restart and no second view makes it use a mask for other values, or reveal both shares of a member.
 
-Deviation: members do not sign who has dropped out. See docs/concepts/secure-aggregation.md.
+Deviation: members do not sign who has dropped out. See docs/concepts/privacy.md.
 Only the masked update depends on the rows, so only this step is charged.
 """
 

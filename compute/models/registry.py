@@ -2,7 +2,7 @@
 
 A family names its parts by import paths, and a process imports only the part that it asks for: a
 validator needs no planner. Another package registers a `Family` as an entry point of the group
-`aios.families`, under the name for `--model`. docs/how-to/extending.md has the steps.
+`aios.families`, under the name for `--model`. docs/developers/extending.md has the steps.
 """
 
 from dataclasses import dataclass

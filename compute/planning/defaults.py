@@ -1,7 +1,7 @@
 """The training and the time limits of a task, where the user has no wish.
 
 The rules know only sizes, the protection, and what the chain allows.
-docs/how-to/tasks.md has what they reach.
+docs/researchers/tasks.md has what they reach.
 """
 
 import math

@@ -1,4 +1,4 @@
-"""The shared noise of a study. `docs/reference/studies/train-private.md` derives it.
+"""The shared noise of a study. `docs/reference/training.md` derives it.
 
 The sums of a study can have any width. So the noise has a fixed deviation, and the cost of a sum
 decides how many *levels* one row may add to it. No number here depends on the size of a table.

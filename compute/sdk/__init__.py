@@ -5,7 +5,7 @@
 `pretrained` runs transformers, without a chain. `agents` asks agents, and checks their answers.
 `contributing` runs a contributor or an examiner. `studies` submits and follows studies, and
 `study_folder` saves their results. `batches` runs a model on a file, with its parts `batch_*`.
-docs/how-to/sdk-learning.md names what is public. `naming` is a part of `models`, and `measuring`
+docs/developers/sdk.md names what is public. `naming` is a part of `models`, and `measuring`
 and `standards` are parts of `fairness`. `hub_client`, `vouchers` and `answer_checks` are parts of
 `agents`.
 """

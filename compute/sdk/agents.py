@@ -1,6 +1,6 @@
 """Agents: register them, ask them, pay them, and check or dispute their answers.
 
-`compute.hub` serves them. docs/how-to/agents.md has examples.
+`compute.hub` serves them. docs/services/agents.md has examples.
 """
 
 import re

@@ -9,7 +9,7 @@
     )
 
 Execution, admission, mempool, genesis, the audit of the supply, RPC and SDK use these definitions.
-docs/how-to/extending.md says how to add or change a chapter. All functions are deterministic.
+docs/developers/extending.md says how to add or change a chapter. All functions are deterministic.
 """
 
 from collections.abc import Callable, Iterable, Sequence

@@ -125,7 +125,7 @@ class RpcSection:
     """Bearer token. Methods that change something require it."""
     history: bool = True
     """Whether the node keeps an index of accounts, for `account.history`. What it costs is in
-    docs/reference/growth.md. The node makes it from the chain, so this can change at any time."""
+    docs/reference/benchmarks.md. The node makes it from the chain, so this can always change."""
     limits: RpcLimits = field(default_factory=RpcLimits)
     default_schema: DefaultSchema = 1
     """For clients that name no schema version. 0 adds the fields of release 0.1.0a1."""

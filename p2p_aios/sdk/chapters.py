@@ -8,7 +8,7 @@ from p2p_aios.ledger.query import NoParameters
 from p2p_aios.sdk.client import Client
 
 ADOPTING: Final = (
-    "On a testnet, run `aios testnet upgrade`; otherwise see docs/how-to/validators.md"
+    "On a testnet, run `aios testnet upgrade`; otherwise see docs/operators/validators.md"
 )
 
 

@@ -76,7 +76,7 @@ class NodeProblem:
     """Something that is wrong with a node now."""
 
     code: Text
-    """Such as `wrong_chain` or `stalled`. docs/how-to/peers.md lists them."""
+    """Such as `wrong_chain` or `stalled`. docs/operators/node.md lists them."""
     message: Annotated[str, Size(0, PROBLEM_BYTES_MAX)]
     """What is wrong."""
     is_fatal: bool

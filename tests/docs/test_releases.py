@@ -6,7 +6,7 @@ import re
 from p2p_aios import __version__
 from tests.sources import DOCUMENTS, PACKAGES, ROOT, python_files, shown
 
-UPGRADES = ROOT / "docs/concepts/upgrades.md"
+UPGRADES = ROOT / "docs/operators/upgrades.md"
 COMMITS = dict(re.findall(r"^\| (\d\S+) \| ([0-9a-f]{7}) \|", UPGRADES.read_text(), re.M))
 SECTIONS = ["What to do", "Added", "Changed", "Fixed", "Security"]
 

@@ -8,7 +8,7 @@ from pathlib import Path
 import cbor2
 import ecdsa
 
-PAGE = Path(__file__).parents[2] / "docs/reference/signed-jobs.md"
+PAGE = Path(__file__).parents[2] / "docs/reference/jobs.md"
 SECRET, CHAIN, MODEL, BATCH = (bytes([byte]) * 32 for byte in (1, 2, 3, 4))
 GENERATOR = (0x3B6A57B2, 0x26508E6D, 0x1EA119FA, 0x3D4233DD, 0x2A1462B3)
 

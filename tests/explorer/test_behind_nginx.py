@@ -26,7 +26,7 @@ from tests.rpc.serving import DEFAULT
 from tests.rpc.test_rpc_tls import secured
 from tests.rpc.world import ALICE
 
-MANUAL = Path(__file__).parents[2] / "docs/how-to/public-rpc.md"
+MANUAL = Path(__file__).parents[2] / "docs/operators/operate.md"
 NGINX = shutil.which("nginx") or shutil.which("/usr/sbin/nginx")
 needs_nginx = pytest.mark.skipif(NGINX is None, reason="nginx is not installed")
 

@@ -1,4 +1,4 @@
-"""The examples of docs/reference/hub-clients.md, with the real clients against a real hub."""
+"""The examples of docs/reference/hub.md, with the real clients against a real hub."""
 
 import os
 import re
@@ -10,7 +10,7 @@ import pytest
 from tests.conftest import ROOT
 
 KITS = {"python": "AIOS_PYTHON_CLIENTS", "js": "AIOS_JS_CLIENTS"}
-PAGE = (ROOT / "docs/reference/hub-clients.md").read_text()
+PAGE = (ROOT / "docs/reference/hub.md").read_text()
 PRIVATE = {"LANGSMITH_TRACING": "false", "OTEL_SDK_DISABLED": "true", "DO_NOT_TRACK": "1"}
 
 pytestmark = pytest.mark.slow

@@ -12,13 +12,13 @@ MANY: Final = 64
 """Shorter lists belong to one thing."""
 CONTESTED: Final = {
     "AbsentWorkers.workers": "one for each worker",
-    "AgentIndex.open": "it does help, while validators judge them: see docs/concepts/attacks.md",
+    "AgentIndex.open": "it does help, while validators judge them: see docs/concepts/limits.md",
     "AuditIndex.fresh": "holds all jobs that can be paid in one block",
     "AuditIndex.open": "a more valuable job gets the place",
     "AuditIndex.sealed": "as `open`",
     "CheckIndex.open": "a higher surcharge gets the place",
     "Departures.addresses": "four times as many as there are validators, each with a bond",
-    "FairnessIndex.open": "it does help, for five minutes: see docs/concepts/attacks.md",
+    "FairnessIndex.open": "it does help, for five minutes: see docs/concepts/limits.md",
     "FileGrants.passed": "only workers that the chain has drawn, until they have trained",
     "JobIndex.assigned": "a higher payment gets the place",
     "JobIndex.standing": "one for each worker",

@@ -24,7 +24,7 @@ from tests.live.manual import Step, follow, run, steps_of, text_of
 from tests.sdk.test_learning import run_example
 
 pytestmark = [pytest.mark.slow, pytest.mark.large]
-FREE, REGISTERED = "how-to/agents.md", "how-to/agent-registry.md"
+FREE, REGISTERED = "services/agents.md", "services/agents.md"
 
 
 @contextmanager
@@ -61,7 +61,7 @@ def test_the_pages(tmp_path, monkeypatch, capsys):
     training, registering, listing, paying, closing, retiring = steps_of(REGISTERED)
     layout = layout_at(tmp_path / "net")
     try:
-        follow(tmp_path, steps_of("how-to/fairness.md")[0], training, registering)
+        follow(tmp_path, steps_of("researchers/fairness.md")[0], training, registering)
         own = variables(layout, read_plan(layout))
         joining = exporting(own)
 

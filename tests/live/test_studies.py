@@ -48,7 +48,7 @@ from tests.studies.pictures import write_farms
 
 pytestmark = pytest.mark.large
 
-PAGE = "how-to/studies.md"
+PAGE = "researchers/studies.md"
 RARE_TEXT, RARE_NUMBER = "Zzyzx Springs", 9876.54321987
 
 

@@ -31,7 +31,7 @@ UNDERIVED = {
     "p2p_aios.types.gateway:Signed": {"output"},
     "p2p_aios.types.learning:AttestRound": {"verdicts"},
 }
-"""Fields whose values are no longer in these records: see docs/concepts/upgrades.md."""
+"""Fields whose values are no longer in these records: see docs/operators/upgrades.md."""
 
 
 def offered(kind):

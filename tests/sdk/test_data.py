@@ -25,7 +25,7 @@ from tests.rpc.world import ALICE, BOB, WORKER
 from tests.sdk.test_learning import beside, run_example
 from tests.sources import ROOT
 
-PAGE = (ROOT / "docs/how-to/sdk-data.md").read_text()
+PAGE = (ROOT / "docs/developers/sdk.md").read_text()
 WAIT_S_MAX = 300
 
 

@@ -38,7 +38,7 @@ from tests.rpc.serving import serving
 from tests.rpc.world import ALICE, BOB, GENESIS, WORKER, keeping_histories, make_blocks
 from tests.sources import ROOT
 
-PAGE = (ROOT / "docs/how-to/sdk-learning.md").read_text()
+PAGE = (ROOT / "docs/developers/sdk.md").read_text()
 
 
 @pytest.fixture(autouse=True)

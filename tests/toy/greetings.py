@@ -1,6 +1,6 @@
 """A chapter that AIOS does not have: whoever posts a greeting is greeted back by a validator.
 
-Nothing in `p2p_aios` knows it. docs/how-to/extending.md walks through this file.
+Nothing in `p2p_aios` knows it. docs/developers/extending.md walks through this file.
 """
 
 from collections.abc import Iterable

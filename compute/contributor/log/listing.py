@@ -22,7 +22,7 @@ ENTRY_TITLES: Final = ("entry", "time", "what", "step", "version", "rows", "byte
 
 @dataclass(slots=True, kw_only=True)
 class SiteEntry:
-    """docs/how-to/site-log.md explains the fields."""
+    """docs/sites/log.md explains the fields."""
 
     entry: int
     time: str

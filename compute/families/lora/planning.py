@@ -1,6 +1,6 @@
 """The features, the model and the training of a task with a pretrained base.
 
-docs/how-to/fine-tune.md has what these choices reach.
+docs/researchers/pytorch.md has what these choices reach.
 """
 
 import math

@@ -1,6 +1,6 @@
 """The features and the test rows of a task that recommends items.
 
-docs/how-to/recommend.md has what these choices reach.
+docs/researchers/models.md has what these choices reach.
 """
 
 from collections.abc import Iterator

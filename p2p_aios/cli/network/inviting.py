@@ -83,7 +83,7 @@ def invite(
     if is_worker and not ask(_audits_models):
         warn(
             "too few validators accept a pretrained model, so this worker can get no embeddings "
-            "or chats; see `Invite a worker` in docs/how-to/invitations.md"
+            "or chats; see `Invite a worker` in docs/operators/members.md"
         )
 
 

@@ -71,10 +71,10 @@ def test_a_rule_for_learning_tasks_approves_no_study():
 
 
 @pytest.mark.parametrize(
-    ("page", "option"), [("approvals.md", "--kind NAME"), ("study-site.md", "--allow-study KIND")]
+    ("page", "option"), [("approve.md", "--kind NAME"), ("join.md", "--allow-study KIND")]
 )
 def test_the_manual_names_every_kind_that_an_owner_can_allow(page, option):
-    lines = (ROOT / "docs/how-to" / page).read_text().splitlines()
+    lines = (ROOT / "docs/sites" / page).read_text().splitlines()
     (row,) = (line for line in lines if line.startswith(f"| `{option}` |"))
     assert [kind.name for kind in MODULES if f"`{kind.name}`" not in row] == []
 

@@ -290,7 +290,7 @@ def test_the_page_of_attacks_has_the_price_of_the_largest_result() -> None:
     most = studies.LARGE_MESSAGE_BYTES_MAX
     fee = RULEBOOK.fee_min(PARAMS, 0, request(WORKERS[:2], steps_max=1, message_bytes_max=most))
     told = f"about {fee / AIOS:.2f} AIOS, all validators keep a result of up to {most >> 20} MiB"
-    assert told in (ROOT / "docs/concepts/attacks.md").read_text()
+    assert told in (ROOT / "docs/concepts/limits.md").read_text()
 
 
 def test_any_actions_end_a_study_once_and_pay_only_for_all_signatures() -> None:

@@ -12,7 +12,7 @@ from tests.live.manual import Step, follow, steps_of, text_of
 from tests.sdk.test_learning import run_example
 
 pytestmark = pytest.mark.slow
-PAGE = "how-to/contracts.md"
+PAGE = "services/contracts.md"
 
 
 def example(language):

@@ -15,7 +15,7 @@ from tests.live.standing_testnet import Standing
 from tests.sdk.test_learning import run_example
 
 pytestmark = pytest.mark.slow
-PAGE, NEXT_PAGE = "how-to/fairness.md", "how-to/governance.md"
+PAGE, NEXT_PAGE = "researchers/fairness.md", "services/governance.md"
 
 
 def test_the_gate_refuses_a_plain_model_and_the_dao_promotes_a_mitigated_one(

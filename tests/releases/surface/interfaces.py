@@ -100,7 +100,7 @@ def describe_settings(kind: type, heading: str, shapes: Shapes) -> Iterator[tupl
 
 def _describe_hub(shapes: Shapes, locked: Mapping[str, set[str]]) -> dict[str, Section]:
     """Its words are the methods, headers, parameters and fields that manual and source share."""
-    told = manual.code_words("reference/hub.md", "how-to/agents.md")
+    told = manual.code_words("reference/hub.md", "how-to/agents.md", "services/agents.md")
     told |= {word.lower() for word in told if "-" in word} | locked.get(HUB_WORDS, set())
     texts = {text for place in HUB for text in source.constants(str, place)}
     metrics = source.first_texts("Counter", "Histogram", "Gauge", within="compute.hub")

@@ -7,6 +7,7 @@ from functools import cache
 from tests.releases.surface.source import ROOT
 
 PAGES = ("README.md", "docs/**/*.md", "p2p_aios/sdk/contracts/templates/*/*.py")
+INTERNAL = ("concepts", "reports", "extending", "internals", "upgrades")
 
 
 @cache
@@ -26,10 +27,9 @@ def words() -> set[str]:
 def dotted_names() -> set[str]:
     """What the pages for users name by its whole path. The other pages explain internals."""
     names = set()
-    for folder in ("start", "how-to", "reference"):
-        for page in (ROOT / "docs" / folder).rglob("*.md"):
-            if page.name != "extending.md" and page.parent.name != "reports":
-                names.update(re.findall(r"`((?:p2p_aios|compute)\.[\w.]+)[`(]", page.read_text()))
+    for page in ROOT.glob("docs/*/**/*.md"):
+        if page.stem not in INTERNAL and page.parent.name not in INTERNAL:
+            names.update(re.findall(r"`((?:p2p_aios|compute)\.[\w.]+)[`(]", page.read_text()))
     return names
 
 

@@ -2,7 +2,7 @@
 
 Four validators and all contributors share this machine, and there is no Ray. The task is that of
 the demo, with public test rows. One contributor talks through a relay, which counts its bytes. The
-RPC has no TLS here. docs/concepts/scale.md calculates with these figures.
+RPC has no TLS here. docs/reference/benchmarks.md calculates with these figures.
 """
 
 import re

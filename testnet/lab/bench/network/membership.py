@@ -1,7 +1,7 @@
 """`aios bench membership`: a private network beside an open one that is otherwise alike.
 
 Both run all the time, and work in turns: private, open, open, private, and so on. So a change in
-the speed of the machine hits both. docs/reference/network.md lists what differs between them.
+the speed of the machine hits both. docs/reference/benchmarks.md lists what differs between them.
 """
 
 import json
