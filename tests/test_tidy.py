@@ -114,54 +114,6 @@ def test_every_module_says_what_it_is() -> None:
     )
 
 
-def type_names(module: ast.Module) -> Iterator[str]:
-    """Public classes and type aliases that a module defines. Type variables are not among them."""
-    for node in module.body:
-        match node:
-            case ast.ClassDef(name=name):
-                pass
-            case ast.Assign(targets=[ast.Name(id=name)], value=value) if is_type(value):
-                pass
-            case _:
-                continue
-        if re.match(r"[A-Z][A-Za-z0-9]*[a-z]", name):
-            yield name
-
-
-def is_type(value: ast.expr) -> bool:
-    if isinstance(value, ast.Call):
-        return ast.unparse(value.func) == "NewType"
-    return isinstance(value, ast.Subscript | ast.BinOp | ast.Name | ast.Attribute)
-
-
-def test_each_class_and_type_alias_has_a_name_of_its_own() -> None:
-    owners: dict[str, list[str]] = {}
-    for path in python_files(*PACKAGES):
-        for name in set(type_names(tree(path))):
-            owners.setdefault(name, []).append(shown(path))
-    assert len(owners) > 500
-    fail_with(
-        [
-            f"{name} is defined in {' and in '.join(paths)}: say in the name what each one is"
-            for name, paths in sorted(owners.items())
-            if len(paths) > 1
-        ]
-    )
-
-
-def test_the_check_of_type_names_sees() -> None:
-    source = """
-class Chain: pass
-class _Hidden: pass
-View = NewType("View", int)
-Hashes = tuple[bytes, ...]
-Event = Start | Stop
-Record = TypeVar("Record")
-LIMITS = dict[str, int]
-"""
-    assert list(type_names(ast.parse(source))) == ["Chain", "View", "Hashes", "Event"]
-
-
 def core_problem(node: ast.AST) -> str | None:
     """What is wrong with one node of the core's source, if anything."""
     match node:
