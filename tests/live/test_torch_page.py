@@ -20,7 +20,9 @@ def test_a_reader_of_the_manual_trains_a_pytorch_module(tmp_path: Path) -> None:
     first_files = steps_of("researchers/tasks.md", "Rows that are numbers already")
     use = f'eval "$(aios testnet env --dir {NETWORK})"'
     try:
-        follow(tmp_path, *first_files, *steps_of("researchers/pytorch.md", "A module without a recipe"))
+        follow(
+            tmp_path, *first_files, *steps_of("researchers/pytorch.md", "A module without a recipe")
+        )
         (task,) = last_json(run(tmp_path, use, "aios --json learn list"))
         assert task["is_finished"]
         assert task["score"]["correct"] / task["score"]["rows"] > 0.8

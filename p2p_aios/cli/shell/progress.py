@@ -1,4 +1,4 @@
-"""A bar on the terminal for what takes longer than people like to wait without a word."""
+"""Shows how long work goes: its events as text or JSON, and bars on a terminal."""
 
 import sys
 import threading
@@ -6,14 +6,28 @@ from collections.abc import Callable, Iterator
 from contextlib import ExitStack, contextmanager
 from typing import TYPE_CHECKING, Final
 
+from p2p_aios.cli.shell.display import emit_json
 from p2p_aios.cli.shell.session import current
-from p2p_aios.system.terminal import escape
+from p2p_aios.progress import ProgressEvent
+from p2p_aios.system.terminal import escape, say
 
 if TYPE_CHECKING:
     from rich.progress import Progress, ProgressColumn
 
 _SHOWN: Final = threading.Lock()
 """Held while there is a bar: two would write over each other."""
+
+
+def print_progress(event: ProgressEvent, *, is_aside: bool = False, with_text: bool = True) -> None:
+    """Print an event as its text, or with `--json` as one line of JSON.
+
+    is_aside: the text goes to stderr, apart from the result. with_text: the JSON has it, too.
+    """
+    if current().is_json:
+        text = {"text": event.text} if with_text else {}
+        emit_json({"event": event.event, **text, **event.figures})
+    elif event.text:
+        say(event.text, is_aside=is_aside)
 
 
 @contextmanager

@@ -229,7 +229,9 @@ def test_smollm_gives_the_answer_of_transformers(transformers):
 def test_the_page_of_the_manual(tmp_path):
     printed = follow(tmp_path, *steps_of("services/pretrained.md", "Chat"))
     assert "Paris" in printed
-    (program,) = re.findall(r"^```python\n(.*?)^```$", text_of("services/pretrained.md"), re.M | re.S)
+    (program,) = re.findall(
+        r"^```python\n(.*?)^```$", text_of("services/pretrained.md"), re.M | re.S
+    )
     names = {}
     exec(program, names)
     assert names["assistant"].check(names["messages"], names["answer"])

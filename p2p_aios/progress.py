@@ -1,0 +1,22 @@
+"""The events with which long work says how far it is. `cli.shell.progress` prints them."""
+
+from collections.abc import Callable, Mapping
+from dataclasses import dataclass, field
+from typing import Any
+
+
+@dataclass(frozen=True, slots=True)
+class ProgressEvent:
+    event: str
+    """What has happened, such as `ready` or `step`. Programs rely on these names."""
+    text: str
+    """For people."""
+    figures: Mapping[str, Any] = field(default_factory=dict)
+    """For programs. They can be written as JSON."""
+
+
+ProgressListener = Callable[[ProgressEvent], None]
+
+
+def ignore_progress(_: ProgressEvent) -> None:
+    """The listener of a caller who wants only the result."""
