@@ -35,50 +35,48 @@ if TYPE_CHECKING:
     from p2p_aios.crypto.keys import KeyPair
 
 HEADINGS: Final = {
-    "Training": {
+    "For everybody": {
         "testnet": "Run a whole AIOS network on this machine.",
-        "learn": "Train a model together with others.",
-        "study": "Calculate statistics and models of several sites, without copying their tables.",
-        "model": "Save and download models, predict and chat with them.",
-        "agent": "Serve models as agents, and get a receipt with each answer.",
-        "fairness": "Hold models to a standard of fairness.",
-        "worker": "Contribute data and computing power.",
-        "job": "Pay workers to run a model on a file, or for a single calculation.",
-        "verify": "Repeat calculations of the chain, and compare the results.",
-    },
-    "Data": {
-        "pump": "Copy data from databases and files, and back.",
-        "data": "Register datasets, and see where they come from.",
-        "storage": "Store files on the network: encrypted, and safe if nodes are lost.",
-        "blob": "Store and fetch files by their CID.",
-    },
-    "Keys and settings": {
         "init": "Create a key and a profile.",
         "key": "Create, import, list and show keys.",
         "profile": "Saved settings: a node, its token, and a key.",
-        "doctor": "Find problems, and say how to solve them.",
-    },
-    "Coins and the chain": {
         "account": "Show balances, histories and the supply.",
         "tx": "Send coins, and look at transactions.",
-        "contract": "Write, test, deploy and call contracts.",
-        "gov": "Propose changes, and vote on them: the DAO.",
-        "pash": "Show contributions and their rewards.",
-        "supply": "Show the token supply of the past and of the next years.",
-        "block": "Show finalized blocks.",
-        "events": "Follow the events of new blocks.",
         "explorer": "Show the network in a browser.",
-        "btc": "Measure how much bitcoin is dormant.",
+        "verify": "Repeat calculations of the chain, and compare the results.",
+        "doctor": "Find problems, and say how to solve them.",
     },
-    "Running a node": {
+    "For workers, and sites with data": {
+        "worker": "Contribute data and computing power.",
+        "pump": "Copy data from databases and files, and back.",
+        "data": "Register datasets, and see where they come from.",
+        "storage": "Store files on the network: encrypted, and safe if nodes are lost.",
+    },
+    "For clients and researchers": {
+        "job": "Pay workers to run a model on a file, or for a single calculation.",
+        "study": "Calculate statistics and models of several sites, without copying their tables.",
+        "learn": "Train a model together with others.",
+        "model": "Save and download models, predict and chat with them.",
+        "agent": "Serve models as agents, and get a receipt with each answer.",
+        "fairness": "Hold models to a standard of fairness.",
+    },
+    "For operators of nodes": {
         "node": "Run a node, and show its status.",
         "network": "Found a network with others, and admit its members.",
         "validator": "Vote on blocks, or choose who does.",
         "provider": "Store files for others, and earn coins.",
+        "gov": "Propose changes, and vote on them: the DAO.",
         "chapter": "Show the rules of the chain, and vote for new ones.",
         "db": "Check, replay, archive, compact and migrate a chain.",
+        "btc": "Measure how much bitcoin is dormant.",
     },
-    "Experiments": {
+    "For developers": {
+        "contract": "Write, test, deploy and call contracts.",
+        "block": "Show finalized blocks.",
+        "events": "Follow the events of new blocks.",
+        "blob": "Store and fetch files by their CID.",
+        "pash": "Show contributions and their rewards.",
+        "supply": "Show the token supply of the past and of the next years.",
         "bench": "Measure AIOS on this machine, and compare it with others.",
         "attack": "Attack learning tasks, and show the accuracy and the income of the attackers.",
         "econ": "Simulate an economy of honest and dishonest participants.",
@@ -107,9 +105,7 @@ app = typer.Typer(
     cls=RootGroup,
     no_args_is_help=True,
     rich_markup_mode=None,
-    help="AIOS: federated learning across organisations, on a blockchain that anyone can check.",
-    epilog="Start with: aios testnet train --help, or watch: aios testnet demo. "
-    "You can write --rpc and --json anywhere in a command. "
+    epilog="You can write --rpc and --json anywhere in a command. "
     "Exit codes: 1 refused, 2 wrong usage, 3 unavailable.",
 )
 
@@ -154,7 +150,18 @@ def root(
         ),
     ] = False,
 ) -> None:
-    """AIOS: federated learning across organisations, on a blockchain that anyone can check."""
+    """AIOS is a peer-to-peer network for AI work that can be checked.
+
+    \b
+    First steps:
+      aios testnet demo                     watch a network train a model
+      aios testnet up --detach              start your own testnet
+      eval "$(aios testnet env)"            use it in this shell
+      aios testnet invite -o box.invite     invite a machine
+      aios worker join --invite box.invite  join it as a Ray worker
+      aios job run embed --help             buy inference from the workers
+      aios study regress --help             analyse tables without pooling them
+    """
     invariant(not is_version, "the callback of --version ends the command")
     session.open_session(rpc, is_json, profile or "", checkpoint, _unlock, _role(context))
 

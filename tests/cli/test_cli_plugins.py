@@ -71,10 +71,10 @@ def test_group_from_an_app_and_from_a_callable(run: Run, install: Install) -> No
     assert "From other packages:\n  made       Pluggable things." in run("--help").out
 
 
-def test_the_help_begins_with_training_and_loads_no_group() -> None:
+def test_the_help_begins_with_the_testnet_and_loads_no_group() -> None:
     program = "from p2p_aios.cli.main import main, sys; main(['--help']); print(*sys.modules)"
     shown = subprocess.check_output([sys.executable, "-c", program], cwd=ROOT, text=True)
-    assert re.findall(r"^(\w+):\n  (\S+)", shown, re.M)[1] == ("Training", "testnet")
+    assert re.findall(r"^(\w[\w ]*):\n  (\S+)", shown, re.M)[1] == ("For everybody", "testnet")
     assert re.findall(r"p2p_aios\.cli\.\w+\.commands", shown) == []
 
 

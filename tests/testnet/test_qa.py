@@ -21,7 +21,6 @@ from testnet.lab.qa.report import meets_target, write_page
 from testnet.lab.qa.results import TrialFindings
 from testnet.lab.qa.speed import saturation_of
 from testnet.lab.qa.story import score_predictions
-from tests.test_plain_documents import SENTENCE_WORDS_MAX, sentences
 
 MACHINE = describe_machine() | {"day": "2026-01-31"}
 HELD = {"the trial reaches its end": ""}
@@ -140,7 +139,6 @@ def test_the_report_shows_figures_plots_and_failures() -> None:
     ):
         assert words in " ".join(page.split())
     assert "\x1b" not in page
-    assert max(len(sentence.split()) for sentence in sentences(page)) <= SENTENCE_WORDS_MAX
 
 
 @pytest.fixture

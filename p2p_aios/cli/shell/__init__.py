@@ -2,5 +2,5 @@
 
 Read in this order: `plugins` (how groups are loaded), `session` with `settings` and `keyring`.
 Options are in `arguments`, `optiongroup`, `repeats`, `signing`, `clusters`, `model_options` and
-`table_options`. Output is in `display`, `console`, `progress`, `files` and `streams`.
+`table_options`. Output is in `help`, `display`, `console`, `progress`, `files` and `streams`.
 """

@@ -13,6 +13,7 @@ from typing import TYPE_CHECKING, Any, ClassVar, Final
 import typer
 from typer.core import TyperCommand, TyperGroup
 
+from p2p_aios.cli.shell.help import arrange_help
 from p2p_aios.cli.shell.repeats import refuse_repeats
 from p2p_aios.errors import Invalid
 
@@ -22,7 +23,6 @@ if TYPE_CHECKING:
 ENTRY_POINT_GROUP: Final = "aios.commands"
 NAME_COLUMNS: Final = 9
 """Width of the longest name of a group, so that the help is aligned across its headings."""
-SUMMARY_CHARS_MAX: Final = 65
 
 
 class PluginGroup(TyperGroup):
@@ -91,7 +91,7 @@ class RootGroup(TyperGroup):
     def _summaries(self) -> dict[str, dict[str, str]]:
         """`headings`, and one more for the plugins. It loads no module of ours."""
         plugged = (self.get_command(None, name) for name in self._plugged())
-        lines = {c.name: c.get_short_help_str(SUMMARY_CHARS_MAX) for c in plugged if not c.hidden}
+        lines = {c.name: c.short_help for c in plugged if not c.hidden}
         return {**self.headings, "From other packages": lines}
 
     def _own(self) -> list[str]:
@@ -152,7 +152,7 @@ def load_plugin(plugin: "EntryPoint") -> Any:
 def _command(app: typer.Typer, name: str) -> Any:
     # Plain help: it wraps text to the terminal, keeps options whole, and imports nothing large.
     app.rich_markup_mode = None
-    command = refuse_repeats(typer.main.get_command(app))
+    command = arrange_help(refuse_repeats(typer.main.get_command(app)))
     command.name = name
     return command
 
