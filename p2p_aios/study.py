@@ -35,6 +35,7 @@ from compute.verify.study import StudyVerification, read_study_key, verify_study
 from p2p_aios.crypto.keys import KeyPair
 from p2p_aios.crypto.keystore import load_keystore
 from p2p_aios.errors import Invalid
+from p2p_aios.progress import ProgressEvent
 from p2p_aios.sdk import Client
 from p2p_aios.sdk.checkpoint import read_checkpoint
 from p2p_aios.sdk.profiles import open_profile
@@ -101,7 +102,7 @@ class StudyWishes:
     profile: str | None = None
     """In place of `node`, `key`, `token` and `checkpoint`. Default: as for the commands."""
 
-    def tell(self, news: studies.StudyNews) -> None:
+    def tell(self, news: ProgressEvent) -> None:
         if not self.quiet and news.event != "step":
             say(news.text)
 
@@ -258,7 +259,7 @@ def _ask_tables(
     tables: Any, order: studies.StudyOrder, wishes: StudyWishes, out: Path, options: dict[str, Any]
 ) -> SavedStudy:
     # Imported here, because only a local network needs Linux.
-    from testnet.study import LocalSites, study_tables
+    from testnet.trials.study import LocalSites, study_tables
 
     limits = wishes.min_cell, wishes.min_cohort, wishes.max_parameters, wishes.max_levels
     keep, key_file = (Path(path) if path else None for path in (wishes.keep, wishes.save_key))

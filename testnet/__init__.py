@@ -5,8 +5,8 @@ Read in this order:
 - `folder`: the files of a testnet, and how they are created.
 - `ensemble`: the supervisor, which starts, restarts and stops its processes.
 - `health` and `faults`: whether it works, and how to break it on purpose.
-- `demo` and `train`: a testnet trains a model, with digits or with the user's tables.
-- `study`: a testnet calculates statistics of the user's tables.
+- `demo`: a testnet trains a model of digits.
+- `trials`: studies and trainings of the user's files. `train` offers the latter to scripts.
 - `validators`: transactions with their keys.
 - `upgrade` and `migration`: a testnet moves to newer rules.
 - `lab`: benchmarks, attacks and simulations.

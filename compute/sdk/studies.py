@@ -11,7 +11,7 @@ import math
 import os
 import re
 import secrets
-from collections.abc import Callable, Iterable, Mapping, Sequence
+from collections.abc import Iterable, Mapping, Sequence
 from contextlib import suppress
 from dataclasses import dataclass, field, replace
 from pathlib import Path
@@ -36,6 +36,7 @@ from p2p_aios.ledger.query import NoParameters
 from p2p_aios.ledger.studies import queries
 from p2p_aios.ledger.studies.queries import StudyView
 from p2p_aios.ledger.studies.records import NAME
+from p2p_aios.progress import ProgressEvent, ProgressListener, ignore_progress
 from p2p_aios.sdk.chapters import require_chapter
 from p2p_aios.sdk.client import Client, require_success
 from p2p_aios.sdk.names import find_member, learn_names
@@ -99,16 +100,9 @@ class StudyOrder:
     """What the sites must allow, as the submitter's machine names it."""
 
 
-@dataclass(frozen=True, slots=True)
-class StudyNews:
-    event: str
-    """`note`, `ready`, `submitted`, `step`, `waiting`, `done` or `kept`."""
-    text: str
-    figures: Mapping[str, Any] = field(default_factory=dict)
-    """For programs. They can be written as JSON."""
-
-
-StudyListener = Callable[[StudyNews], None]
+StudyNews = ProgressEvent
+StudyListener = ProgressListener
+"""The names of release 0.13.0."""
 
 
 def order_study(
@@ -241,7 +235,7 @@ async def submit_study(
     *,
     budget: Amount | None = None,
     deadline_s: float | None = None,
-    tell: StudyListener = lambda _: None,
+    tell: ProgressListener = ignore_progress,
 ) -> StudyId:
     """budget: by default 1 AIOS for each site, and none on a private network.
 
@@ -268,13 +262,16 @@ async def submit_study(
     id = await client.send(key, replace(spec, result_key=box_key(result_secret(key, spec))))
     text = f"submitted study {id.hex()}"
     text += f", with a budget of {format_amount(budget)} AIOS" * bool(budget)
-    tell(StudyNews("submitted", text, {"study": id.hex()}))
+    tell(ProgressEvent("submitted", text, {"study": id.hex()}))
     require_success(await client.wait(id, FINAL_S_MAX))
     return id
 
 
 async def follow_study(
-    client: Client, id: StudyId, key: KeyPair | None = None, tell: StudyListener = lambda _: None
+    client: Client,
+    id: StudyId,
+    key: KeyPair | None = None,
+    tell: ProgressListener = ignore_progress,
 ) -> StudyView:
     """Wait until all sites have signed, also while the node is away.
 
@@ -294,7 +291,7 @@ async def follow_study(
             # A node that has restarted may not have reached the study's block yet.
             if not isinstance(error, Unavailable) and not error.has(Trait.ABSENT):
                 raise
-            fault = fault or StudyNews("note", f"waiting for the node: {error.message}")
+            fault = fault or ProgressEvent("note", f"waiting for the node: {error.message}")
         if stage != (view.record.status, view.record.step):
             changed_s = trio.current_time()
             if stage[0] is StudyStatus.RUNNING:  # With large tables, every step takes long.
@@ -337,13 +334,13 @@ def complete_id(text: str, known: Iterable[StudyId], what: str) -> StudyId:
     return ids[0]
 
 
-def describe_progress(view: StudyView, *, is_late: bool = True) -> StudyNews:
+def describe_progress(view: StudyView, *, is_late: bool = True) -> ProgressEvent:
     """Say how far an open study is. is_late: also say for whom it waits."""
     status, step = view.record.status, view.record.step
     figures = {"status": status.name.lower(), "step": step}
     text = f"step {step + 1}" if status is StudyStatus.RUNNING else status.name.lower()
     if not is_late:
-        return StudyNews("step", text, figures)
+        return ProgressEvent("step", text, figures)
     names = [site.name for site in view.agreement.spec.sites if site.address in view.awaited]
     if status is StudyStatus.JOINING:
         text += f": waiting for {listed(names)} to approve (`aios worker approve`), unless such a "
@@ -351,7 +348,7 @@ def describe_progress(view: StudyView, *, is_late: bool = True) -> StudyNews:
     else:
         text += f": waiting for {listed(names)}; such a site is off, or is still at work"
         text += ", or must approve again because its table has changed" * (step <= 1)
-    return StudyNews("waiting", text, {**figures, "awaited": names})
+    return ProgressEvent("waiting", text, {**figures, "awaited": names})
 
 
 def explain_ending(view: StudyView, key: KeyPair | None = None) -> Invalid | None:

@@ -43,9 +43,9 @@ from testnet.folder.creation import Wish, create, place_worker, usual_batches
 from testnet.folder.layout import Layout, Plan, page_of
 from testnet.govern import story as govern
 from testnet.health.inspection import compare_nodes, wait_height
-from testnet.train.network import CONSENT, TRAINING_BLOCKS
-from testnet.train.preparation import PreparedTraining, prepare_training
-from testnet.train.request import TrainingRequest
+from testnet.trials.preparation import PreparedTraining, prepare_training
+from testnet.trials.request import TrainingRequest
+from testnet.trials.training_network import CONSENT, TRAINING_BLOCKS
 
 CONTRIBUTORS: Final = 4
 """The last one is hostile."""

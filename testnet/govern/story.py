@@ -22,6 +22,7 @@ from p2p_aios.crypto.keystore import load_keystore
 from p2p_aios.errors import Invalid, Unavailable, require
 from p2p_aios.ledger.fairness.words import describe_limits
 from p2p_aios.ledger.governance.lifecycle import ProposalState
+from p2p_aios.progress import ProgressEvent
 from p2p_aios.sdk import Client, governance
 from p2p_aios.sdk.governance.client import wait_for_state
 from p2p_aios.types.governance import CastVote, DelegateVotes, SubmitProposal, Support
@@ -39,10 +40,10 @@ from testnet.demo.figures import tell_end
 from testnet.demo.network import DemoPlace, open_folder, open_network, tell_kept
 from testnet.folder.layout import Layout, Plan
 from testnet.health.inspection import compare_nodes
-from testnet.train.network import create_network
-from testnet.train.preparation import PreparedTraining, prepare_training
-from testnet.train.request import TrainingNews, TrainingRequest
-from testnet.train.run import TrainingRun
+from testnet.trials.preparation import PreparedTraining, prepare_training
+from testnet.trials.request import TrainingRequest
+from testnet.trials.training import TrainingRun
+from testnet.trials.training_network import create_network
 from testnet.validators import send_as_validator
 
 CHANNEL: Final = "income"
@@ -114,7 +115,7 @@ class GovernStory:
         """Returns the number of the model, after its audit."""
         name, mitigation = prepared.planned.task.name, prepared.request.wishes.mitigation
 
-        def tell_round(news: TrainingNews) -> None:
+        def tell_round(news: ProgressEvent) -> None:
             self.tell("", news.text)
 
         self.say("")

@@ -22,8 +22,8 @@ from p2p_aios.errors import Invalid
 from p2p_aios.tables.options import TableOptions
 from p2p_aios.tables.reader import read_table
 from p2p_aios.types.studies import StopCause, StopStudy, StudyStatus
-from testnet.study import name_sites, spell_reading
-from testnet.study_values import check_values
+from testnet.trials.study import name_sites, spell_reading
+from testnet.trials.values import check_values
 from tests.ledger.studies.sites import request
 from tests.live.aios_here import AiosHere
 from tests.releases.trained.tables import people
@@ -35,7 +35,7 @@ A, B = (f"--site {format_address(key.address)}" for key in (ALICE, BOB))
 @pytest.fixture(autouse=True)
 def files(tmp_path, monkeypatch):
     monkeypatch.chdir(tmp_path)
-    for start in ("testnet.study.create", "p2p_aios.cli.study.running.ask"):
+    for start in ("testnet.trials.study.create", "p2p_aios.cli.study.running.ask"):
         monkeypatch.setattr(start, lambda *_: pytest.fail("it has reached a network"))
     (scratch := tmp_path / "scratch").mkdir()
     monkeypatch.setattr(tempfile, "tempdir", str(scratch))

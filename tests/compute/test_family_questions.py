@@ -53,8 +53,8 @@ ALLOWED = {
         "p2p_aios.node.work.panel": 1,
         "p2p_aios.types.batches": 1,
         "testnet.lab.attack.play": 1,
-        "testnet.train.network": 1,
-        "testnet.train.run": 1,
+        "testnet.trials.training_network": 1,
+        "testnet.trials.training": 1,
     },
     "the start and the steps of dense models under a guarantee": {
         "compute.planning.defaults": 1,
@@ -71,7 +71,7 @@ ALLOWED = {
         "compute.studies.scoring.attachment": 1,
         "p2p_aios.cli.learn.files": 1,
         "p2p_aios.cli.testnet.train": 1,
-        "testnet.train.request": 1,
+        "testnet.trials.request": 1,
     },
 }
 """Most lines that may ask, by reason and module."""
@@ -96,7 +96,7 @@ def test_a_recipe_has_the_number_of_its_family():
 
 
 def test_no_family_or_exporter_is_loaded_before_it_is_used():
-    code = "import sys, testnet.train.background, compute.answers.engine; print(*sys.modules)"
+    code = "import sys, testnet.trials.training, compute.answers.engine; print(*sys.modules)"
     loaded = subprocess.check_output([sys.executable, "-c", code], cwd=ROOT, text=True).split()
     assert "compute.models.registry" in loaded
     assert not {"onnx", "ml_dtypes", "matplotlib"} & set(loaded)

@@ -12,8 +12,8 @@ from compute.planning.wishes import TaskWishes
 from compute.sdk.fairness import draft_standard
 from compute.sdk.learning import HELD_FILE, REST_FILE, write_task
 from p2p_aios.errors import Invalid
-from testnet.train.preparation import prepare_training
-from testnet.train.request import TrainingRequest
+from testnet.trials.preparation import prepare_training
+from testnet.trials.request import TrainingRequest
 
 PERSON = "patient_id"
 BY_PERSON = TaskWishes(person=PERSON)

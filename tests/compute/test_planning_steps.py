@@ -22,8 +22,9 @@ from p2p_aios.ledger.learning.tasks import check_task
 from p2p_aios.params import MAINNET
 from p2p_aios.tables.opening import open_file
 from testnet.data.census import LABEL, invent_census
-from testnet.train import background, train
-from testnet.train.preparation import prepare_training
+from testnet.train import train
+from testnet.trials import training
+from testnet.trials.preparation import prepare_training
 
 SITES, TEST = ("a.csv", "b.csv", "c.csv"), "test.csv"
 STEPS = (plan_request, parse_protection, open_file, summarize, choose_features)
@@ -48,7 +49,7 @@ def calls_in(function, *arguments, **options):
 
 @pytest.mark.parametrize("options", [{}, {"protection": "clip=2", "epsilon": 1}])
 def test_a_training_parses_opens_and_fits_once(monkeypatch, options):
-    monkeypatch.setattr(background, "train_blocking", prepare_training)  # all before the network
+    monkeypatch.setattr(training, "train_blocking", prepare_training)  # all before the network
     flags = [f"--{name}={value}" for name, value in options.items()]
     command = ["testnet", "train", *SITES, "--label", LABEL, "--test", TEST, *flags]
     assert calls_in(main, command) == [1, 1, 4, 1 + 4, 1]

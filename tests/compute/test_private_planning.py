@@ -23,7 +23,7 @@ from testnet.lab.bench.learning.fairness import request_of
 from testnet.lab.bench.learning.sites import SiteTables, load_sites
 from testnet.lab.bench.learning.train_tables import BenchTable
 from testnet.lab.bench.private.uneven import MASKED, OPEN, PUBLIC_SHARE, measure_case
-from testnet.train.preparation import prepare_training
+from testnet.trials.preparation import prepare_training
 
 
 def table(rows, classes=2):

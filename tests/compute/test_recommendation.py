@@ -35,8 +35,8 @@ from p2p_aios.tables.reader import read_table
 from p2p_aios.types.model import ModelKind, ModelSpec
 from p2p_aios.types.protection import NO_PROTECTION
 from testnet.lab.bench.learning.recommend import score_baselines
-from testnet.train.preparation import prepare_training
-from testnet.train.request import TrainingRequest
+from testnet.trials.preparation import prepare_training
+from testnet.trials.request import TrainingRequest
 from tests.compute.contributor.test_own_rows import check_same, hold
 from tests.compute.features.shopping import GROCERIES, purchases
 from tests.pump.datasets import pump

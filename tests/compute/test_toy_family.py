@@ -45,8 +45,8 @@ from p2p_aios.codec.limits import Range
 from p2p_aios.errors import Invalid
 from p2p_aios.sdk import Client
 from p2p_aios.types.model import ModelKind, ModelSpec, Objective, RecipeTerms
-from testnet.train.preparation import prepare_training
-from testnet.train.request import TrainingRequest
+from testnet.trials.preparation import prepare_training
+from testnet.trials.request import TrainingRequest
 from tests.compute.export.training import TEST, TRAIN, data_of, play_round, register_worker
 from tests.hub.serving import ROW, checked_output, open_hub
 from tests.rpc.serving import serving

@@ -15,9 +15,9 @@ from compute.sdk.agents import find_agent
 from p2p_aios.crypto.hashing import sha256
 from p2p_aios.crypto.keystore import load_keystore
 from p2p_aios.units import AIOS
-from testnet import study
 from testnet.ensemble.control import take_down
 from testnet.folder.layout import layout_at, read_plan
+from testnet.trials import study
 from tests.compute.pretrained.tiny import DINOV2, write_image_model
 from tests.hub.serving import hub_in_thread
 from tests.hub.test_following import signed_again

@@ -36,9 +36,9 @@ from testnet.ensemble.control import take_down
 from testnet.ensemble.roster import AIOS
 from testnet.faults import kept_down, kill
 from testnet.folder.layout import layout_at, read_plan, variables
-from testnet.study import LocalSites, StudyNetwork, open_sites
-from testnet.study_training import preparing_training
-from testnet.train import network as training
+from testnet.trials import training_network as training
+from testnet.trials.study import LocalSites, StudyNetwork, open_sites
+from testnet.trials.study_training import preparing_training
 from tests.compute.pretrained.tiny import write_image_model
 from tests.live.aios_here import AiosHere
 from tests.live.manual import run, steps_of, text_of

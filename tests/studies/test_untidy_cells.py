@@ -14,7 +14,7 @@ from p2p_aios.errors import Invalid
 from p2p_aios.study import _ignored_categories
 from p2p_aios.tables import lines
 from p2p_aios.tables.options import DEFAULT_OPTIONS
-from testnet.study import _as_file, _check_files
+from testnet.trials.study import _as_file, _check_files
 from tests.studies import local
 from tests.studies.snapshots import cells_of, snap
 

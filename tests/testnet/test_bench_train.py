@@ -5,11 +5,12 @@ import pytest
 
 from compute.models.local_data import LocalData
 from compute.planning.steps import fit_sample
+from p2p_aios.progress import ProgressEvent
 from testnet.lab.bench import TrainWork
 from testnet.lab.bench.learning.train import blamed_percent
 from testnet.lab.bench.learning.train_tables import load_work, score_baseline
 from testnet.lab.bench.learning.train_update import fedavg_accuracy
-from testnet.train.request import TrainingNews, note
+from testnet.trials.request import note
 
 
 def test_penguins_are_scored_on_rows_that_the_training_does_not_get(shared):
@@ -35,7 +36,7 @@ def test_plain_fedavg_learns():
 def test_harmful_and_left_out_updates_count_as_blamed():
     rounds = [("earned", "harmful", "no_gain"), ("left_out", "earned", "model_not_better")]
     news = [
-        TrainingNews("round", "", {"seats": [{"reason": reason} for reason in reasons]})
+        ProgressEvent("round", "", {"seats": [{"reason": reason} for reason in reasons]})
         for reasons in rounds
     ]
     assert blamed_percent([note("starting"), *news]) == pytest.approx(100 / 3)

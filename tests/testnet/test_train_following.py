@@ -4,7 +4,7 @@ from types import SimpleNamespace
 
 from compute.contributor.rounds import _decline
 from p2p_aios.errors import Invalid
-from testnet.train.run import TrainingFollower
+from testnet.trials.training import TrainingFollower
 
 
 def test_a_cause_that_the_chain_is_not_told_comes_from_the_log(tmp_path, caplog):

@@ -14,9 +14,9 @@ from compute.planning.wishes import TaskWishes
 from p2p_aios.errors import Invalid
 from p2p_aios.node.identity import load_genesis
 from testnet.folder.layout import layout_at
-from testnet.train.network import create_network
-from testnet.train.preparation import prepare_training
-from testnet.train.request import TrainingRequest
+from testnet.trials.preparation import prepare_training
+from testnet.trials.request import TrainingRequest
+from testnet.trials.training_network import create_network
 
 ROWS = pa.table(
     {

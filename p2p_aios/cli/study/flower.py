@@ -58,7 +58,7 @@ def flower(
     from compute.flower.project import parse_config
     from compute.sdk.studies import order_study
     from compute.sdk.study_folder import check_study_place
-    from testnet.study_flower import install_apps, study_apps
+    from testnet.trials.flower import install_apps, study_apps
 
     if epsilon is not None:
         raise refuse_epsilon()

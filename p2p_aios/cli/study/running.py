@@ -21,12 +21,13 @@ from p2p_aios.cli.study.printing import print_report
 from p2p_aios.cli.worker.studies import DisclosureOptions
 from p2p_aios.crypto.keys import KeyPair
 from p2p_aios.errors import Invalid
+from p2p_aios.progress import ProgressEvent
 from p2p_aios.system.process import ending_as_interrupt
 from p2p_aios.system.terminal import say, warn
 from p2p_aios.units import Hash, parse_amount
 
 if TYPE_CHECKING:
-    from compute.sdk.studies import StudyNews, StudyOrder
+    from compute.sdk.studies import StudyOrder
     from compute.sdk.study_folder import SavedStudy
 
 
@@ -107,7 +108,7 @@ class StudyOptions:
         out = self.out or Path("model" if kind in TRAININGS else "study")
         if not self.tables:
             return self._submit(order, out)
-        from testnet.study import LocalSites, study_tables
+        from testnet.trials.study import LocalSites, study_tables
 
         own = self.tables, reading.options(), rules.rules(), tuple(asked.get("allow_modules", ()))
         sites = LocalSites(*own, self.keep, public=asked.get("public"))
@@ -139,13 +140,13 @@ class StudyOptions:
 
 def collect(id: Hash, key: KeyPair, out: Path | None, with_steps: bool = False) -> None:
     """Follow a study to its end, and save the result if there is a folder for it."""
-    from compute.sdk.studies import StudyNews, follow_study
+    from compute.sdk.studies import follow_study
     from compute.sdk.study_folder import save_study
 
     how = _how_to_go_on(id, out or Path("study"))
-    hints = [StudyNews("note", f"you may leave with Ctrl-C: {how}")]
+    hints = [ProgressEvent("note", f"you may leave with Ctrl-C: {how}")]
 
-    def tell_with_hint(news: StudyNews) -> None:
+    def tell_with_hint(news: ProgressEvent) -> None:
         tell(news)
         if news.event == "waiting" and hints:
             tell(hints.pop())
@@ -153,13 +154,13 @@ def collect(id: Hash, key: KeyPair, out: Path | None, with_steps: bool = False) 
     with _if_interrupted(how):
         ask(lambda client: follow_study(client, id, key, tell_with_hint))
         if out is None:
-            tell(StudyNews("done", "the study is done; add -o FOLDER to save its result"))
+            tell(ProgressEvent("done", "the study is done; add -o FOLDER to save its result"))
         else:
             save = partial(save_study, with_steps=with_steps or None)
             print_saved(ask(lambda client: save(client, id, key, out)))
 
 
-def tell(news: "StudyNews") -> None:
+def tell(news: ProgressEvent) -> None:
     if current().is_json:
         emit_json({"event": news.event, "text": news.text, **news.figures})
     elif news.event != "step" or (step := news.figures["step"] + 1) < 10 or step % 5 == 0:

@@ -13,9 +13,10 @@ from p2p_aios.cli.shell.display import emit_json, warn
 from p2p_aios.cli.shell.optiongroup import spread
 from p2p_aios.cli.shell.session import current
 from p2p_aios.cli.shell.table_options import TableReading
+from p2p_aios.progress import ProgressEvent
 from p2p_aios.system.process import ending_as_interrupt
 from p2p_aios.system.terminal import say
-from testnet.train.request import TrainingNews, TrainingRequest
+from testnet.trials.request import TrainingRequest
 
 
 def _option(flag: str, text: str, **settings: Any) -> Any:
@@ -103,9 +104,9 @@ def train(
     request = TrainingRequest(
         tuple(tables), label, wishes, reading=reading.options(), **asdict(options)
     )
-    from testnet.train.background import train_blocking
+    from testnet.trials.training import train_blocking
 
-    def tell(news: TrainingNews) -> None:
+    def tell(news: ProgressEvent) -> None:
         if is_json:
             emit_json({"event": news.event, "text": news.text, **news.figures})
         elif news.event == "note":

@@ -31,8 +31,8 @@ from p2p_aios.system.children import child_environment, python_command
 from testnet.ensemble.state import read_state
 from testnet.lab.bench import Measured, StudyPart
 from testnet.lab.bench.usage import peak_memory_mb
-from testnet.study import LocalSites, open_sites
 from testnet.train import train
+from testnet.trials.study import LocalSites, open_sites
 
 NAME: Final = "study"
 HEART: Final = "disease ~ age + sex + C(cp)"

@@ -21,8 +21,8 @@ from compute.sdk.learning import NO_WISHES, check_draft, draft_task
 from p2p_aios.errors import Invalid
 from p2p_aios.sdk import Client
 from p2p_aios.tables.reader import load_table, read_table
-from testnet.train.preparation import prepare_training
-from testnet.train.request import TrainingRequest
+from testnet.trials.preparation import prepare_training
+from testnet.trials.request import TrainingRequest
 from tests.compute.features.samples import fit_features
 from tests.releases.trained.readers import read_case
 from tests.rpc.serving import serving

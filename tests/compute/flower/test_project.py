@@ -9,7 +9,7 @@ import pytest
 from compute.flower.metrics import METRICS_MAX, average_metrics, measure_metrics
 from compute.flower.project import find_python, parse_config, read_project
 from p2p_aios.errors import Invalid
-from testnet.study_flower import name_app_sites
+from testnet.trials.flower import name_app_sites
 from tests.compute.flower.apps import install, write_app
 from tests.live.aios_here import AiosHere
 

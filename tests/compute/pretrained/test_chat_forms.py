@@ -20,8 +20,8 @@ from compute.pretrained.bases import open_base
 from compute.sdk.learning import draft_task
 from p2p_aios.errors import Invalid
 from p2p_aios.tables.options import DEFAULT_OPTIONS
-from testnet.train.preparation import prepare_training
-from testnet.train.request import TrainingRequest
+from testnet.trials.preparation import prepare_training
+from testnet.trials.request import TrainingRequest
 from tests.compute.contributor.test_own_rows import hold
 from tests.compute.pretrained.tiny import write_pretrained
 from tests.compute.pretrained.tuning import chat, plan

@@ -29,8 +29,8 @@ from p2p_aios.system.process import ONE_THREAD
 from testnet.lab.bench import Measured
 from testnet.lab.bench.environments import RUN_S_MAX, make_environment
 from testnet.lab.mnist import load_mnist
-from testnet.study import LocalSites, open_sites
-from testnet.study_flower import install_apps, name_app_sites
+from testnet.trials.flower import install_apps, name_app_sites
+from testnet.trials.study import LocalSites, open_sites
 
 NAME: Final = "flower"
 PACKAGES: Final = ("flwr==1.42.0",)

@@ -37,10 +37,10 @@ from testnet.lab.bench import Measured
 from testnet.lab.bench.hub.load import LoadOutcome, send_load
 from testnet.lab.bench.usage import usage_of
 from testnet.quantiles import quantile
-from testnet.train.network import create_network
-from testnet.train.preparation import PreparedTraining, prepare_training
-from testnet.train.request import TrainingRequest
-from testnet.train.run import TrainingRun
+from testnet.trials.preparation import PreparedTraining, prepare_training
+from testnet.trials.request import TrainingRequest
+from testnet.trials.training import TrainingRun
+from testnet.trials.training_network import create_network
 
 NAME: Final = "hub"
 

@@ -19,12 +19,13 @@ from compute.planning.split import hold_back
 from compute.planning.wishes import TaskWishes
 from compute.sdk.fairness import measure_fairness
 from p2p_aios.errors import require
+from p2p_aios.progress import ProgressEvent
 from p2p_aios.types.learning import METRIC_ONE
 from testnet.lab.bench import Measured, TrainWork
 from testnet.lab.bench.learning.train import blamed_percent
 from testnet.lab.bench.learning.train_tables import BenchTable, load_work
-from testnet.train.background import train_blocking
-from testnet.train.request import TrainingNews, TrainingRequest
+from testnet.trials.request import TrainingRequest
+from testnet.trials.training import train_blocking
 
 NAME: Final = "fairness"
 CONTRIBUTORS: Final = 10
@@ -40,7 +41,7 @@ def measure(data: Path, report: Callable[[str], None], protection: str = "none")
     figures: dict[str, float] = {}
     for mitigation, prefix in PREFIXES.items():
         request = request_of(table, mitigation, protection)
-        news: list[TrainingNews] = []
+        news: list[ProgressEvent] = []
         began = time.monotonic()
         model = train_blocking(request, news.append)
         own = {"time_s": time.monotonic() - began, "blamed_percent": blamed_percent(news)}

@@ -28,8 +28,8 @@ from compute.features.transform import transform_labelled
 from compute.models.metrics import HIT_RATE
 from compute.planning.wishes import TaskWishes
 from p2p_aios.tables.reader import read_table
-from testnet.train.background import train_blocking
-from testnet.train.request import TrainingRequest
+from testnet.trials.request import TrainingRequest
+from testnet.trials.training import train_blocking
 
 CONTRIBUTORS: Final = 4
 USER: Final = "user"

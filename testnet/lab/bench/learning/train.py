@@ -16,6 +16,7 @@ from typing import Final
 from compute.export.model import load_model
 from compute.planning.split import TEST_SHARE
 from compute.planning.wishes import TaskWishes
+from p2p_aios.progress import ProgressEvent
 from p2p_aios.types.aggregation import DEFAULT_AGGREGATION
 from p2p_aios.types.learning import Reason
 from testnet.lab.bench import Measured, TrainWork
@@ -37,8 +38,8 @@ from testnet.lab.bench.learning.train_tables import (
     score_model,
 )
 from testnet.lab.bench.learning.train_update import CONTRIBUTORS, measure_update
-from testnet.train.background import train_blocking
-from testnet.train.request import TrainingNews, TrainingRequest
+from testnet.trials.request import TrainingRequest
+from testnet.trials.training import train_blocking
 
 NAME: Final = "train"
 
@@ -73,7 +74,7 @@ def measure(data: Path, report: Callable[[str], None], work: Sequence[str] = ())
     return figures, peers
 
 
-def blamed_percent(news: Sequence[TrainingNews]) -> float:
+def blamed_percent(news: Sequence[ProgressEvent]) -> float:
     """Share of all updates that were called harmful or left out."""
     rounds = [step.figures for step in news if step.event == "round"]
     reasons = Counter(seat["reason"] for figures in rounds for seat in figures["seats"])
@@ -81,7 +82,7 @@ def blamed_percent(news: Sequence[TrainingNews]) -> float:
 
 
 def _measure_table(table: BenchTable) -> Measured:
-    news: list[TrainingNews] = []
+    news: list[ProgressEvent] = []
     with TemporaryDirectory(prefix="aios-bench-") as scratch:
         folder = Path(scratch) / "model"
         request = TrainingRequest(
@@ -106,7 +107,7 @@ def _measure_sites(tables: SiteTables) -> Measured:
     wishes = TaskWishes(protection="default", aggregation=DEFAULT_AGGREGATION.rule.name.lower())
     request, runs = TrainingRequest(tables.sites, tables.label, wishes, test=tables.public), []
     for _ in range(RUNS):
-        news: list[TrainingNews] = []
+        news: list[ProgressEvent] = []
         model = train_blocking(request, news.append)
         seats = (seat for step in news if step.event == "round" for seat in step.figures["seats"])
         paid = {seat["contributor"] for seat in seats if seat["reason"] == Reason.EARNED.code}

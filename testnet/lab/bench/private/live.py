@@ -8,9 +8,10 @@ from typing import Final
 import numpy as np
 
 from compute.planning.wishes import TaskWishes
+from p2p_aios.progress import ProgressEvent
 from testnet.lab.bench.private.simulation import PrivateTables
-from testnet.train.background import train_blocking
-from testnet.train.request import TrainingNews, TrainingRequest
+from testnet.trials.request import TrainingRequest
+from testnet.trials.training import train_blocking
 
 CONTRIBUTORS: Final = 5
 ROUNDS: Final = 12
@@ -35,7 +36,7 @@ def _time_round(tables: PrivateTables, wishes: TaskWishes) -> float:
     """The median of the seconds from the end of a round to that of the next."""
     ends_s: list[float] = []
 
-    def listen(news: TrainingNews) -> None:
+    def listen(news: ProgressEvent) -> None:
         if news.event == "round":
             ends_s.append(time.monotonic())
 

@@ -14,7 +14,7 @@ from compute.contributor.data.tables import TableUse
 from compute.contributor.studies.snapshot import take_snapshot
 from compute.contributor.studies.used_rows import UsedRows
 from compute.images.folders import readable
-from compute.sdk.studies import StudyListener, StudyNews, StudyOrder
+from compute.sdk.studies import StudyOrder
 from compute.studies.algorithm import read_settings
 from compute.studies.cohort import read_cohort
 from compute.studies.frozen.embedding import NAMED_MAX, embed_cells
@@ -23,6 +23,7 @@ from compute.studies.frozen.usable import read_cells
 from p2p_aios.crypto.hashing import sha256
 from p2p_aios.crypto.keys import KeyPair
 from p2p_aios.errors import Invalid
+from p2p_aios.progress import ProgressEvent, ProgressListener
 from p2p_aios.tables.names import quoted
 from p2p_aios.tables.options import TableOptions
 from p2p_aios.types.pretrained import AllowedBases
@@ -34,12 +35,12 @@ async def embed_ahead(
     reading: TableOptions,
     order: StudyOrder,
     scratch: Path,
-    tell: StudyListener,
+    tell: ProgressListener,
 ) -> None:
     """Raises Invalid: `image_window_missing`, `image_damaged`, and as `embed_cells`."""
 
     def say(text: str) -> None:
-        trio.from_thread.run_sync(tell, StudyNews("note", f"{site}: {text}", {"site": site}))
+        trio.from_thread.run_sync(tell, ProgressEvent("note", f"{site}: {text}", {"site": site}))
 
     def work() -> None:
         settings, folder = read_settings(HeadSettings, order.settings), scratch / ".embedding"

@@ -12,8 +12,9 @@ from compute.export.place import check_place
 from compute.planning.steps import plan_request
 from compute.planning.task import TaskPlan
 from p2p_aios.errors import Invalid
+from p2p_aios.progress import ProgressEvent, ProgressListener
 from p2p_aios.tables.reader import LoadedTable
-from testnet.train.request import NewsListener, TrainingNews, TrainingRequest, note
+from testnet.trials.request import TrainingRequest, note
 
 
 @dataclass(frozen=True, slots=True)
@@ -26,7 +27,7 @@ class PreparedTraining:
     """All test rows, if the model is to be scored on them at the end."""
 
 
-def prepare_training(request: TrainingRequest, tell: NewsListener) -> PreparedTraining:
+def prepare_training(request: TrainingRequest, tell: ProgressListener) -> PreparedTraining:
     """Raises Invalid: `testnet_folder_foreign`, and as `check_place`, `open_device` and
     `plan_request`."""
     tell(note("test rows are public on their network: here, one that runs only on this machine"))
@@ -38,7 +39,7 @@ def prepare_training(request: TrainingRequest, tell: NewsListener) -> PreparedTr
     held = "held back from training (--test, --test-share)" if request.test is None else "(--test)"
     sites = f"contributors: {len(plan.rows)}, with {counts} rows (--contributors)"
     for line in (sites, f"test rows: {plan.content.test_rows:,} {held}", *plan.choices):
-        tell(TrainingNews("choice", line))
+        tell(ProgressEvent("choice", line))
     family = AllowedFamily(plan.content.model, documents=plan.content.recipes)
     test = divided.test.table if family.traits(plan.features).has_whole_score else None
     return PreparedTraining(request, plan, divided.parts, test)

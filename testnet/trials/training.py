@@ -3,6 +3,7 @@
 Whatever ends it, the best model so far is saved, and then the network stops.
 """
 
+import asyncio
 import tempfile
 from collections.abc import Mapping
 from contextlib import AsyncExitStack, suppress
@@ -36,7 +37,9 @@ from p2p_aios.codec import schema
 from p2p_aios.crypto.keystore import load_keystore
 from p2p_aios.errors import AiosError, Invalid
 from p2p_aios.ledger.learning.queries import RoundView, SeatView
+from p2p_aios.progress import ProgressEvent, ProgressListener
 from p2p_aios.sdk import Client
+from p2p_aios.system.background import run_blocking, run_in_asyncio
 from p2p_aios.system.terminal import escape, join_lines
 from p2p_aios.types.learning import CancelTask, SubmitTask, TaskId
 from p2p_aios.types.model import pretrained_of
@@ -45,15 +48,15 @@ from testnet.demo.network import open_network
 from testnet.ensemble.logs import tail
 from testnet.ensemble.temporary import temporary_layout
 from testnet.folder.layout import Layout, Plan, invite, layout_at, page_of
-from testnet.train.network import (
+from testnet.trials.preparation import PreparedTraining, prepare_training
+from testnet.trials.request import TrainingRequest, note
+from testnet.trials.training_network import (
     addresses_of,
     create_network,
     describe_kept,
     local_task,
     watch_processes,
 )
-from testnet.train.preparation import PreparedTraining
-from testnet.train.request import NewsListener, TrainingNews, note
 
 FINAL_S_MAX: Final = 120.0
 ACCEPTED_S: Final = 0.2
@@ -63,8 +66,19 @@ CAUSE_LINES: Final = 500
 """A traceback can follow the cause in a contributor's log."""
 
 
+def train_blocking(request: TrainingRequest, tell: ProgressListener) -> TrainedModel:
+    """Train, for callers without Trio. Raises as `prepare_training` and `run_training`."""
+    return run_blocking(partial(run_training, prepare_training(request, tell), tell))
+
+
+async def train_in_asyncio(request: TrainingRequest, tell: ProgressListener) -> TrainedModel:
+    """As `train_blocking`, but the event loop goes on."""
+    prepared = await asyncio.to_thread(prepare_training, request, tell)
+    return await run_in_asyncio(partial(run_training, prepared, tell))
+
+
 async def run_training(
-    prepared: PreparedTraining, tell: NewsListener, interruption: trio.CancelScope
+    prepared: PreparedTraining, tell: ProgressListener, interruption: trio.CancelScope
 ) -> TrainedModel | None:
     """The best model. None only if `interruption` was cancelled before there was one.
 
@@ -75,7 +89,7 @@ async def run_training(
         temporary = temporary_layout("aios-train-", lambda text: tell(note(text)))
         layout = stack.enter_context(temporary) if keep is None else layout_at(keep)
         plan = create_network(layout, prepared)
-        tell(TrainingNews("choice", f"validators: {len(plan.nodes)} (--validators)"))
+        tell(ProgressEvent("choice", f"validators: {len(plan.nodes)} (--validators)"))
         tell(note("starting the network"))
         client = await stack.enter_async_context(Client(plan.nodes[0].url))
         run = TrainingRun(prepared, layout, plan, client, tell)
@@ -83,7 +97,7 @@ async def run_training(
             await stack.enter_async_context(open_network(layout, keep is not None, lambda _: None))
             ready_s = round(trio.current_time() - begun_s, 1)
             figures = {"seconds": ready_s, "explorer": page_of(plan)}
-            tell(TrainingNews("ready", f"ready after {ready_s:.0f} s; {invite(plan)}", figures))
+            tell(ProgressEvent("ready", f"ready after {ready_s:.0f} s; {invite(plan)}", figures))
             try:
                 await run.train()
             except Exception:
@@ -108,7 +122,7 @@ class _Stopped(Exception):
 def _score_all(
     prepared: PreparedTraining,
     model: TrainedModel,
-    tell: NewsListener,
+    tell: ProgressListener,
     interruption: trio.CancelScope,
 ) -> None:
     """Fine-tunings and recommendations use few test rows in a round. The card gets this, too."""
@@ -122,7 +136,7 @@ def _score_all(
         tell(note("scoring the model on all test rows"))
         scored = score_table(model, prepared.test, go_on)
         text = f"on all {scored.rows:,} test rows: {scored.text}"
-        tell(TrainingNews("score", text, scored.figures))
+        tell(ProgressEvent("score", text, scored.figures))
         if prepared.request.out is not None:
             add_score(prepared.request.out, scored)
 
@@ -134,7 +148,7 @@ class TrainingRun:
         layout: Layout,
         plan: Plan,
         client: Client,
-        tell: NewsListener,
+        tell: ProgressListener,
     ) -> None:
         self.prepared, self.layout, self.client = prepared, layout, client
         self.key = load_keystore(layout.wallet("alice"), None)
@@ -180,7 +194,7 @@ class TrainingRun:
             found = await self._write(self.task, request.out)
         model, names = await found.fetch(self.client), self.follower.names
         review = await found.review(self.client, model)
-        self.follower.tell(TrainingNews("review", join_lines(*describe_outcome(review, names))))
+        self.follower.tell(ProgressEvent("review", join_lines(*describe_outcome(review, names))))
         for warning in review.warnings(names):
             self.follower.tell(note(f"warning: {warning}"))
         best = next(v for v in found.proven.rounds if v.round == found.manifest.best.round)
@@ -199,7 +213,7 @@ class TrainingRun:
             **measured,
             **outcome_figures(review, names),
         }
-        self.follower.tell(TrainingNews("model", text, figures))
+        self.follower.tell(ProgressEvent("model", text, figures))
         return model
 
     async def _write(self, task: TaskId, folder: Path) -> ChainModel:
@@ -229,7 +243,7 @@ class TrainingFollower:
     names: Mapping[Address, str]
     """What the user calls each contributor."""
     logs: Mapping[Address, Path]
-    tell: NewsListener
+    tell: ProgressListener
     rounds: list[RoundView] = field(default_factory=list)
     """Those that are closed."""
     spec: SubmitTask | None = None
@@ -265,7 +279,7 @@ class TrainingFollower:
         if ending:
             self.tell(note(f"stopped: {ending}"))
 
-    def _news_of(self, view: RoundView) -> TrainingNews:
+    def _news_of(self, view: RoundView) -> ProgressEvent:
         result, measured = self.describe(view)
         causes = () if view.score else self._causes(view)
         text = join_lines(f"round {view.round}: {result}", *(f"  {cause}" for cause in causes))
@@ -278,7 +292,7 @@ class TrainingFollower:
             for seat in view.seats
         ]
         figures = {"round": view.round, **measured, "code": view.code}
-        return TrainingNews("round", text, {**figures, "seats": seats})
+        return ProgressEvent("round", text, {**figures, "seats": seats})
 
     def _causes(self, view: RoundView) -> list[str]:
         """Why a round has no model."""

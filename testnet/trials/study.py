@@ -25,7 +25,7 @@ from compute.contributor.studies.journal import StudyJournal, read_study_key
 from compute.contributor.studies.snapshot import check_table
 from compute.export.model import as_table
 from compute.sdk import studies
-from compute.sdk.studies import StudyListener, StudyNews, StudyOrder
+from compute.sdk.studies import StudyOrder
 from compute.sdk.study_folder import SavedStudy, check_study_place, save_study
 from compute.studies.algorithm import write_settings
 from compute.studies.cohort import read_cohort
@@ -35,6 +35,7 @@ from p2p_aios.crypto.keys import KeyPair, format_address
 from p2p_aios.crypto.keystore import load_keystore
 from p2p_aios.errors import AiosError, Invalid, first_error
 from p2p_aios.params import PRESETS
+from p2p_aios.progress import ProgressEvent, ProgressListener, ignore_progress
 from p2p_aios.sdk import Client
 from p2p_aios.system.background import run_blocking
 from p2p_aios.system.files import make_parents, write_new
@@ -49,9 +50,9 @@ from testnet.ensemble.roster import ALL_MODELS, ALL_STUDIES
 from testnet.ensemble.temporary import temporary_layout
 from testnet.folder.creation import Wish, create
 from testnet.folder.layout import Layout, Plan, invite, layout_at, page_of, write_plan
-from testnet.study_training import add_comparisons, check_public, preparing_training
-from testnet.train import network
-from testnet.train.preparation import check_kept_folder
+from testnet.trials import training_network as network
+from testnet.trials.preparation import check_kept_folder
+from testnet.trials.study_training import add_comparisons, check_public, preparing_training
 
 CONSENT: Final = (ALL_STUDIES, "--allow-two-sites", "--allow-site-figures", "--approve-all")
 _ENDINGS: Final = re.compile(r"\.[a-z]+(\.(gz|bz2|xz|zst|zip))?$", re.IGNORECASE)
@@ -100,7 +101,7 @@ class StudyNetwork:
     key: KeyPair
     """Of the submitter."""
     sites: tuple[StudySite, ...]
-    tell: StudyListener
+    tell: ProgressListener
 
     async def run(self, order: StudyOrder, out: Path, key_file: Path | None = None) -> SavedStudy:
         """key_file: gets the study's key. Raises as `follow_study` and `save_study`."""
@@ -125,7 +126,7 @@ class StudyNetwork:
 
 
 def study_tables(
-    sites: LocalSites, order: StudyOrder, out: Path, key_file: Path | None, tell: StudyListener
+    sites: LocalSites, order: StudyOrder, out: Path, key_file: Path | None, tell: ProgressListener
 ) -> SavedStudy:
     """One study, for callers without Trio. Raises AiosError; KeyboardInterrupt."""
     check_places(sites.keep, out, key_file)
@@ -153,7 +154,7 @@ def check_places(keep: Path | None, out: Path, key_file: Path | None) -> None:
 
 @asynccontextmanager
 async def open_sites(
-    sites: LocalSites, orders: Sequence[StudyOrder] = (), tell: StudyListener = lambda _: None
+    sites: LocalSites, orders: Sequence[StudyOrder] = (), tell: ProgressListener = ignore_progress
 ) -> AsyncIterator[StudyNetwork]:
     """orders: the tables are checked for them before any process starts.
 
@@ -161,7 +162,9 @@ async def open_sites(
     """
     tables, keep = name_sites(sites.tables), sites.keep
     write_settings(sites.rules)  # refuses numbers with which no contributor would start
-    temporary = temporary_layout("aios-study-", lambda text: tell(StudyNews("note", text)), Invalid)
+    temporary = temporary_layout(
+        "aios-study-", lambda text: tell(ProgressEvent("note", text)), Invalid
+    )
     with temporary as scratch:
         files = {
             name: _as_file(table, sites.reading, scratch.root / f".{number}.parquet", orders)
@@ -171,15 +174,15 @@ async def open_sites(
         for order in orders if files else ():
             notes = trio.to_thread.run_sync(_check_files, files, order, abandon_on_cancel=True)  # type: ignore[call-arg]
             for note in await notes:
-                tell(StudyNews("note", note))
+                tell(ProgressEvent("note", note))
             for name, file in files.items() if order.kind.name == "train-head" else ():
-                from testnet.study_embedding import embed_ahead
+                from testnet.trials.embedding import embed_ahead
 
                 await embed_ahead(name, file.path, file.reading, order, scratch.root, tell)
             for name, file in files.items() if sites.public is not None else ():
                 own = read_table(file.path, file.reading)
                 check_public(as_table(sites.public), name, own, order.needs.complete)
-        tell(StudyNews("note", CONSENT_TEXT))
+        tell(ProgressEvent("note", CONSENT_TEXT))
         layout = scratch if keep is None else layout_at(keep)
         plan = _create_network(layout, sites, [files.get(n, tables[n]) for n in tables], orders)
         named = tuple(map(StudySite, network.addresses_of(layout, plan), tables))
@@ -194,7 +197,7 @@ async def open_sites(
                 nursery.start_soon(network.watch_processes, layout)
                 await prepared.wait()
                 text = f"{len(named)} sites are ready; {invite(plan)}"
-                tell(StudyNews("ready", text, {"explorer": page_of(plan)}))
+                tell(ProgressEvent("ready", text, {"explorer": page_of(plan)}))
                 yield StudyNetwork(layout, plan, client, key, named, tell)
                 nursery.cancel_scope.cancel()
         except ExceptionGroup as group:
@@ -202,8 +205,8 @@ async def open_sites(
     if keep is not None:
         kept = network.describe_kept(layout, plan)
         words = [f"{site.name}={format_address(site.address)}" for site in named]
-        tell(StudyNews(kept.event, kept.text, {**kept.figures, "sites": words}))
-        tell(StudyNews("note", f"its sites: {shlex.join(f'--site={word}' for word in words)}"))
+        tell(ProgressEvent(kept.event, kept.text, {**kept.figures, "sites": words}))
+        tell(ProgressEvent("note", f"its sites: {shlex.join(f'--site={word}' for word in words)}"))
 
 
 def name_sites(tables: Mapping[Any, Any] | Sequence[Any]) -> dict[str, Any]:
@@ -296,7 +299,7 @@ def _check_files(files: Mapping[str, _SiteFile], order: StudyOrder) -> list[str]
                 why += "; if its first row has the names, say --header" * (default_name(0) in kinds)
             raise Invalid("unknown_column", why)
     if order.kind.name in TABLE_TRAININGS:
-        from testnet.study_values import check_values
+        from testnet.trials.values import check_values
 
         notes += check_values(order, {name: (f.path, f.reading) for name, f in files.items()})
     return notes

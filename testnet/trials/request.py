@@ -1,12 +1,12 @@
-"""What a user can say about a training, and what the training says back."""
+"""What a user can say about a training."""
 
-from collections.abc import Callable, Mapping
-from dataclasses import dataclass, field
+from dataclasses import dataclass
 from pathlib import Path
-from typing import Any, Final
+from typing import Final
 
 from compute.planning.request import TaskRequest
 from p2p_aios.errors import Invalid
+from p2p_aios.progress import ProgressEvent
 
 CONTRIBUTORS_MAX: Final = 32
 """On Ray, each needs about 400 MB of memory besides its rows, and 5 s of a core to start."""
@@ -49,23 +49,8 @@ class TrainingRequest(TaskRequest):
             raise _wrong("other processes import the module, so define it in a file of its own")
 
 
-@dataclass(frozen=True, slots=True)
-class TrainingNews:
-    """One step of the progress."""
-
-    event: str
-    """`note`, `choice`, `ready`, `round`, `review`, `model`, `score` or `kept`."""
-    text: str
-    """For people."""
-    figures: Mapping[str, Any] = field(default_factory=dict)
-    """For programs. They can be written as JSON."""
-
-
-NewsListener = Callable[[TrainingNews], None]
-
-
-def note(text: str) -> TrainingNews:
-    return TrainingNews("note", text)
+def note(text: str) -> ProgressEvent:
+    return ProgressEvent("note", text)
 
 
 def _is_count(value: object, most: int) -> bool:

@@ -22,6 +22,7 @@ from compute.planning.task import make_task
 from p2p_aios.crypto.keystore import load_keystore
 from p2p_aios.errors import Unavailable
 from p2p_aios.params import PRESETS, Params
+from p2p_aios.progress import ProgressEvent
 from p2p_aios.system.terminal import join_lines
 from p2p_aios.types.learning import SubmitTask
 from p2p_aios.types.workload import evaluation_work
@@ -32,8 +33,8 @@ from testnet.ensemble.state import is_supervised, read_state
 from testnet.folder.creation import Wish, create, usual_batches
 from testnet.folder.governance import VOTING_S
 from testnet.folder.layout import Layout, Plan, invite
-from testnet.train.preparation import PreparedTraining
-from testnet.train.request import TrainingNews, note
+from testnet.trials.preparation import PreparedTraining
+from testnet.trials.request import note
 
 BLOCK_MS: Final = 100
 """For each validator, up to the usual half second: an empty block costs each about 10 ms."""
@@ -164,7 +165,7 @@ def search_path() -> tuple[str, ...]:
     return tuple(dict.fromkeys(map(str, folders)))
 
 
-def describe_kept(layout: Layout, plan: Plan) -> TrainingNews:
+def describe_kept(layout: Layout, plan: Plan) -> ProgressEvent:
     if not is_supervised(layout):
         return note(f"the network has stopped; {layout.root} has copies of your rows")
     where = f"--dir {shlex.quote(str(layout.root))}"
@@ -173,4 +174,4 @@ def describe_kept(layout: Layout, plan: Plan) -> TrainingNews:
         f'eval "$(aios testnet env {where})" lets the other commands use it',
         f"`aios testnet down {where}` stops it; its folder has copies of your rows",
     )
-    return TrainingNews("kept", text, {"folder": str(layout.root), "rpc": plan.nodes[0].url})
+    return ProgressEvent("kept", text, {"folder": str(layout.root), "rpc": plan.nodes[0].url})

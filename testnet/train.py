@@ -1,6 +1,11 @@
 """`train` and `train_async`: `aios testnet train` for scripts, asyncio and notebooks.
 
-Heavy modules are imported where they are used: `aios --help` loads this file.
+    from testnet.train import train
+
+    model = train([site_a, site_b], label="income", test=test)
+    model.predict(new)
+
+`testnet.trials` does the work. It is imported on first use, because it loads heavy libraries.
 """
 
 import os
@@ -10,12 +15,15 @@ from typing import TYPE_CHECKING, Any, Final
 
 from compute.planning.wishes import TaskWishes
 from p2p_aios.errors import Invalid
+from p2p_aios.progress import ProgressEvent, ProgressListener
 from p2p_aios.system.terminal import say
 from p2p_aios.tables.options import DEFAULT_OPTIONS
-from testnet.train.request import NewsListener, TrainingNews, TrainingRequest
+from testnet.trials.request import TrainingRequest
 
 if TYPE_CHECKING:
     from compute.export.model import TrainedModel
+
+__all__ = ["train", "train_async"]
 
 _NO_OPTIONS: Final = {"tables", "label", "wishes", "is_sample", "rows"}
 _FOLDERS: Final = ("out", "start_from", "keep")
@@ -37,7 +45,7 @@ def train(
 
     Raises AiosError. An interrupt stops the network, after the best model so far is saved in `out`.
     """
-    from testnet.train.background import train_blocking
+    from testnet.trials.training import train_blocking
 
     return train_blocking(_request_of(tables, label, options), _listener(quiet))
 
@@ -46,7 +54,7 @@ async def train_async(
     tables: Any, label: str = "messages", *, quiet: bool = False, **options: Any
 ) -> "TrainedModel":
     """As `train`, while other tasks of asyncio go on. A cancellation is like an interrupt."""
-    from testnet.train.background import train_in_asyncio
+    from testnet.trials.training import train_in_asyncio
 
     return await train_in_asyncio(_request_of(tables, label, options), _listener(quiet))
 
@@ -83,8 +91,8 @@ def _is_cell(value: object) -> bool:
     return isinstance(value, str) or not hasattr(value, "__len__")
 
 
-def _listener(is_quiet: bool) -> NewsListener:
-    def tell(news: TrainingNews) -> None:
+def _listener(is_quiet: bool) -> ProgressListener:
+    def tell(news: ProgressEvent) -> None:
         if not is_quiet:
             say(news.text)
 

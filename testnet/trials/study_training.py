@@ -13,11 +13,12 @@ import pyarrow as pa
 import trio
 
 from compute.contributor.studies.journal import StudyJournal
-from compute.sdk.studies import StudyListener, StudyNews, StudyOrder
+from compute.sdk.studies import StudyOrder
 from compute.sdk.study_folder import SavedStudy
 from compute.studies.result import ResultTable
 from compute.studies.rules import TABLE_TRAININGS
 from p2p_aios.errors import Invalid
+from p2p_aios.progress import ProgressEvent, ProgressListener
 from p2p_aios.tables.names import column_key, quoted
 from p2p_aios.types.studies import StudySite
 
@@ -31,14 +32,14 @@ _AT_HOME: Final = "No ε holds for this table, so the folder lacks it. A real si
 
 @asynccontextmanager
 async def preparing_training(
-    orders: Sequence[StudyOrder], tell: StudyListener
+    orders: Sequence[StudyOrder], tell: ProgressListener
 ) -> AsyncIterator[trio.Event]:
     """Compile while the network starts. The event says that its sites will find the code."""
     asked = [json.loads(order.settings) for order in orders if order.kind.name in _COMPILED]
     prepared = trio.Event()
     has_trees = any(settings.get("model") in ("auto", "trees") for settings in asked)
     if has_trees:
-        tell(StudyNews("note", MODELS_TEXT))
+        tell(ProgressEvent("note", MODELS_TEXT))
 
     async def rehearse() -> None:
         if asked:

@@ -10,10 +10,11 @@ import trio
 
 from compute.flower.child import InstalledApp
 from compute.flower.project import AppConfig, find_python, read_project
-from compute.sdk.studies import StudyListener, StudyNews, StudyOrder
+from compute.sdk.studies import StudyOrder
 from compute.sdk.study_folder import SavedStudy
+from p2p_aios.progress import ProgressEvent, ProgressListener
 from p2p_aios.system.background import run_blocking
-from testnet.study import CONSENT_TEXT, LocalSites, SiteOptions, check_places, open_sites
+from testnet.trials.study import CONSENT_TEXT, LocalSites, SiteOptions, check_places, open_sites
 
 APP_CONSENT: Final = (
     "the app is your own, so these sites approve it and allow averaging; it runs with your rights"
@@ -45,7 +46,7 @@ def study_apps(
     apps: Sequence[InstalledApp],
     order: StudyOrder,
     out: Path,
-    tell: StudyListener,
+    tell: ProgressListener,
     key_file: Path | None = None,
     keep: Path | None = None,
 ) -> SavedStudy:
@@ -53,8 +54,8 @@ def study_apps(
     sites = LocalSites(name_app_sites(apps), keep=keep)
     check_places(keep, out, key_file)
 
-    def retell(news: StudyNews) -> None:
-        tell(StudyNews("note", APP_CONSENT) if news.text == CONSENT_TEXT else news)
+    def retell(news: ProgressEvent) -> None:
+        tell(ProgressEvent("note", APP_CONSENT) if news.text == CONSENT_TEXT else news)
 
     async def work(interruption: trio.CancelScope) -> SavedStudy | None:
         with interruption:
