@@ -12,6 +12,8 @@ from pathlib import Path
 from types import ModuleType
 from typing import Any
 
+from p2p_aios.system.paths import find_home
+
 
 @dataclass(frozen=True, slots=True)
 class ResultFile:
@@ -38,6 +40,12 @@ class ResultFile:
         if self.file is not None:
             with self.file.open("a") as lines:
                 lines.write(json.dumps([run, result]) + "\n")
+
+
+def home_file(name: str) -> Path | None:
+    """Where results are kept unless the user names a file. None without a home folder."""
+    home = find_home("AIOS_HOME", ".aios")
+    return home and home / name
 
 
 def sources_of(*packages: ModuleType) -> list[Path]:

@@ -4,13 +4,13 @@ import inspect
 import os
 import re
 from collections import Counter
+from importlib import import_module
 from pathlib import Path
 
 import pytest
 from rich.console import Console
 
-from p2p_aios.cli.bench.commands import BENCHES, load_bench
-from p2p_aios.cli.bench.table import growth_table
+from p2p_aios.cli.bench.catalogue import BENCHES
 from p2p_aios.codec import schema
 from p2p_aios.crypto.keys import KeyPair, is_signed
 from p2p_aios.errors import InvariantBroken
@@ -30,20 +30,19 @@ from testnet.lab.bench.data import pump
 from testnet.lab.bench.ledger import chain, committee, contracts, execute, state
 from testnet.lab.bench.ledger.growth import by_size, exponent, growth_figures, sizes_up_to
 from testnet.lab.bench.network import tx
+from testnet.lab.bench.tables import growth_table
 from testnet.lab.bench.usage import node_pids, usage_of
 
 KEYS = [KeyPair.from_secret(number.to_bytes(32, "big")) for number in range(1, 401)]
 
 
 @pytest.mark.parametrize("name", BENCHES)
-def test_each_says_what_it_measures(name: str) -> None:
-    bench = load_bench(name)
-    assert name == bench.NAME
-    known = {"seconds", "largest", "attack", "environments", "megabytes", "rows", "data"}
-    options = inspect.signature(bench.measure).parameters.keys() & {*known, "protection", "encoder"}
-    takes = BENCHES[name].takes
-    also = {"attack": "seconds", "rows": "environments", "protection": "data", "encoder": "data"}
-    assert options == {takes, also.get(takes)} - {None}
+def test_each_takes_its_options_and_needs_no_other(name: str) -> None:
+    bench = BENCHES[name]
+    takes = inspect.signature(import_module(f"testnet.lab.bench.{bench.module}").measure).parameters
+    assert {option.name for option in bench.options} <= takes.keys()
+    needed = {name for name, taken in takes.items() if taken.default is taken.empty}
+    assert needed <= {"report", *(o.name for o in bench.options if o.default is not None)}
 
 
 def test_the_load_is_valid_and_each_account_keeps_to_one_node_in_order(tmp_path: Path) -> None:

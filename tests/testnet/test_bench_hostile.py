@@ -7,13 +7,13 @@ import subprocess
 import pytest
 from rich.console import Console
 
-from p2p_aios.cli.bench.table import attack_line, attacks_table
 from p2p_aios.errors import Invalid
 from p2p_aios.system.children import child_environment, python_command
 from testnet.lab.bench.network import hostile
 from testnet.lab.bench.network.attacker import FIRST_HOST
 from testnet.lab.bench.network.attacks import ATTACKS
 from testnet.lab.bench.network.hostile import Observation
+from testnet.lab.bench.tables import attack_line, attacks_table
 
 
 def test_blocks_that_stopped_and_answers_that_never_came_count_as_waiting() -> None:

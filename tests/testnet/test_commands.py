@@ -9,7 +9,6 @@ import typer
 from rich.console import Console
 
 from p2p_aios.cli.bench.commands import BENCHES
-from p2p_aios.cli.bench.table import figures_table
 from p2p_aios.cli.main import main
 from p2p_aios.cli.worker.commands import app as worker_app
 from p2p_aios.errors import Corrupt
@@ -17,6 +16,7 @@ from testnet.ensemble.logs import bound_log, follow, size_of, tail
 from testnet.ensemble.roster import WORKER, chain_id_of, stages_of
 from testnet.folder.creation import Wish, create
 from testnet.folder.layout import Layout, layout_at, read_plan
+from testnet.lab.bench.tables import figures_table
 
 
 @pytest.fixture(scope="module")
@@ -107,15 +107,22 @@ def test_bench_lists_what_can_be_measured(capsys: pytest.CaptureFixture[str]) ->
     assert [name for name in BENCHES if f"\n  {name} " not in shown] == []
 
 
-@pytest.mark.parametrize("name", BENCHES)
-def test_a_bench_offers_the_option_it_takes_and_no_other(
-    capsys: pytest.CaptureFixture[str], name: str
-) -> None:
-    assert main(["bench", name, "--help"]) == 0
-    shown = capsys.readouterr().out
-    takes = {"attack": {"attack", "seconds"}}.get(str(BENCHES[name].takes), {BENCHES[name].takes})
-    for option in ("attack", "seconds", "largest"):
-        assert (f"--{option}" in shown) == (option in takes)
+@pytest.mark.parametrize(
+    ("words", "why"),
+    [
+        ("study --data .", "has no folder statistics"),
+        ("tx --beside .", "has no folder p2p_aios"),
+        ("private --plot none/plot.png", "there is no folder none"),
+        ("trees --data . --part further", "needs --further"),
+    ],
+)
+def test_a_bench_refuses_wrong_options_before_it_starts(capsys, tmp_path, monkeypatch, words, why):
+    monkeypatch.chdir(tmp_path)
+    for name in ("sites", "adult"):
+        Path(name).mkdir()
+    code, answer = run(capsys, "bench", *words.split())
+    assert code == 2
+    assert why in answer["error"]["message"]
 
 
 def test_a_committee_has_its_limit(capsys: pytest.CaptureFixture[str]) -> None:

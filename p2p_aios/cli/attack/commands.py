@@ -1,35 +1,22 @@
 """`aios attack`: what hostile contributors do to a model, and what they earn."""
 
-import os
 from collections.abc import Sequence
 from dataclasses import asdict, dataclass, fields
 from enum import StrEnum
-from hashlib import sha256
 from pathlib import Path
-from typing import TYPE_CHECKING, Annotated, Any, Final
+from typing import Annotated, Final
 
 import typer
 
 from p2p_aios.cli.shell.arguments import JsonOption
 from p2p_aios.cli.shell.bases import choose_label
-from p2p_aios.cli.shell.display import emit_json
-from p2p_aios.cli.shell.files import picture_format, write_file
+from p2p_aios.cli.shell.files import TablesOption
 from p2p_aios.cli.shell.optiongroup import spread
 from p2p_aios.cli.shell.progress import open_progress
 from p2p_aios.cli.shell.session import current, reopen_session
-from p2p_aios.system.paths import find_home
 from p2p_aios.system.terminal import warn
-from testnet.folder.layout import DEFAULT_ROOT, Layout, layout_at
+from testnet.folder.layout import DEFAULT_ROOT
 
-if TYPE_CHECKING:
-    from testnet.lab.attack.heat_map import HeatMap
-    from testnet.lab.attack.results import Results
-    from testnet.lab.attack.trial import Trial
-
-TESTNET_ATTACKS: Final = ("sign-flip", "half-time")
-"""Attacks on a testnet if the user names none. Each takes about a minute."""
-TEXT_ATTACKS: Final = ("sign-flip", "label-flip", "stale-best")
-"""The same for a fine-tuning. Each takes minutes."""
 RULES: Final = ("mean", "median", "krum", "default")
 
 
@@ -81,21 +68,18 @@ class TrialOptions:
         Path | None,
         typer.Option(help="With --peer: also write the results to this file, as Markdown."),
     ] = None
-    output: Annotated[
-        Path | None,
-        typer.Option("--output", "-o", help="Also draw the tables: .png, .svg or .pdf."),
-    ] = None
+    output: TablesOption = None
     file: Annotated[
         Path | None,
         typer.Option(help="File for the results, from which an interrupted run continues."),
     ] = None
 
-    def grid_shares(self, defaults: Sequence[float]) -> Sequence[float]:
-        """γ of the rows: that of `spread`, or the defaults. Refuses what a grid ignores."""
+    def grid_shares(self) -> Sequence[float] | None:
+        """γ of the rows: that of `spread`, if any. Refuses what a grid ignores."""
         if self.honest is not None:
             raise typer.BadParameter("--honest does not work with --grid")
         if self.spread is None:
-            return defaults
+            return None
         kind, _, share = self.spread.partition(":")
         try:
             found = float(share)
@@ -126,21 +110,16 @@ class TextOptions:
     label: Annotated[str, typer.Option(metavar="COLUMN", help="With --base: the classes.")] = ""
     text: Annotated[str, typer.Option(metavar="COLUMN", help="With --base: the texts.")] = ""
 
-    def fields(self) -> dict[str, Any]:
+    def fields(self) -> dict[str, str]:
         """Of a `Trial`. Raises as `open_pretrained` and `load_table`."""
         if self == TextOptions():
             return {}
         if not (self.base and self.table and self.label):
             raise typer.BadParameter("a fine-tuning needs --base, --table and --label")
-        from compute.pretrained.bases import open_base
-        from p2p_aios.tables.reader import read_table
+        from testnet.lab.attack.series import name_texts
 
         choose_label(self.label, self.base)
-        digest = sha256(open_base(self.base).base.id)
-        for path in filter(None, (self.table, self.test)):
-            digest.update(repr(read_table(path).to_pydict()).encode())
-        named = {name: str(value or "") for name, value in asdict(self).items()}
-        return named | {"content": digest.hexdigest()}
+        return name_texts(**{name: str(value or "") for name, value in asdict(self).items()})
 
 
 app = typer.Typer(add_completion=False)
@@ -177,124 +156,27 @@ def attack(
     aios attack --testnet --attack sign-flip
     aios attack --base sentence-transformers/all-MiniLM-L6-v2 --table train.csv --label category
     """
+    from p2p_aios.cli.attack.showing import show_findings
+    from testnet.lab.attack.series import Series, play_attacks, play_beside, play_grid, play_live
+
     reopen_session(None, as_json)
     if texts != TextOptions() and (is_live or options.grid is not None):
         raise typer.BadParameter("a fine-tuning does not work with --testnet or --grid")
+    rules = options.rule or (["default"] if texts.base else [*RULES])
+    series = Series(rules, rounds, options.seeds, options.file, open_progress)
     if is_live:
         options.refuse_all()
-        _attack_testnet(layout_at(root), attack or [*TESTNET_ATTACKS], hostile or 1, rounds)
-    elif options.grid is not None:
-        if attack or hostile:
-            raise typer.BadParameter("--grid has its own attacks and numbers of attackers")
-        (_play_beside if options.peer else _play_grid)(options, rounds)
+        findings = play_live(root, attack, hostile or 1, rounds, warn)
+    elif options.grid is None:
+        if options.peer:
+            raise typer.BadParameter("--peer works only with --grid")
+        findings = play_attacks(
+            series, attack, options.honest, hostile, options.spread, texts.fields()
+        )
+    elif attack or hostile:
+        raise typer.BadParameter("--grid has its own attacks and numbers of attackers")
     elif options.peer:
-        raise typer.BadParameter("--peer works only with --grid")
+        findings = play_beside(series, options.grid_shares(), current().home)
     else:
-        _play_attacks(options, attack, hostile, rounds, texts.fields())
-
-
-def _play_attacks(
-    options: TrialOptions,
-    named: list[str] | None,
-    hostile: int | None,
-    rounds: int,
-    texts: dict[str, Any],
-) -> None:
-    from testnet.lab.attack.tables import accuracy_map, cells_json, cells_of, income_map
-    from testnet.lab.attack.trial import ABSENT, HONEST, Trial
-    from testnet.lab.strategies.catalogue import ATTACKS
-
-    file_format = picture_format(options.output) if options.output else ""
-    attacks = list(named or (TEXT_ATTACKS if texts else ATTACKS))
-    rules = ["default"] if texts and not options.rule else _rules(options)
-    honest, hostile = options.honest or (4 if texts else 8), hostile or (1 if texts else 2)
-    division = options.spread or "dirichlet:0.5"
-    trials = [
-        Trial(name, attack, honest, hostile, division, rounds, seed, **texts)
-        for seed in range(options.seeds or 1)
-        for attack in (ABSENT, HONEST, *attacks)
-        for name in rules
-    ]
-    cells = cells_of(_run(trials, options.file))
-    maps = [accuracy_map(cells, attacks, rules), income_map(cells, attacks, rules)]
-    _show(cells_json(cells), maps, options.output, file_format)
-
-
-def _play_grid(options: TrialOptions, rounds: int) -> None:
-    from testnet.lab.attack import grid
-
-    file_format = picture_format(options.output) if options.output else ""
-    rules = _rules(options)
-    shares = options.grid_shares(grid.SHARES)
-    trials = grid.grid_trials(rules, rounds, options.seeds or grid.SEEDS, shares)
-    results = _run(trials, options.file)
-    worst = grid.worst_cells(results)
-    maps = [grid.accuracy_grid(worst, rules), grid.income_grid(worst, rules)]
-    _show(worst, maps, options.output, file_format)
-
-
-def _play_beside(options: TrialOptions, rounds: int) -> None:
-    from testnet.lab.attack import byzfl, grid
-    from testnet.lab.attack.beside import train_all
-    from testnet.lab.attack.report import write_report
-
-    file_format = picture_format(options.output) if options.output else ""
-    rules, seeds = [*_rules(options), *byzfl.RULES], options.seeds or grid.SEEDS
-    trials = grid.grid_trials(rules, rounds, seeds, options.grid_shares(grid.SHARES))
-    home = current().home
-    with open_progress(f"{len(trials)} models") as report:
-        file = options.file or home / "attack-peer.jsonl"
-        found = train_all(trials, home / "peers" / "byzfl", file, report)
-    worst = grid.lowest_cells(found)
-    if options.report is not None:
-        write_file(options.report, write_report(worst, rules, rounds, seeds).encode())
-    _show(worst, [grid.accuracy_grid(worst, rules)], options.output, file_format)
-
-
-def _rules(options: TrialOptions) -> list[str]:
-    from testnet.lab.attack.trial import RULES as ALL_RULES
-
-    return [*ALL_RULES] if options.rule == ["all"] else list(options.rule or RULES)
-
-
-def _attack_testnet(layout: Layout, attacks: list[str], hostile: int, rounds: int) -> None:
-    import trio
-
-    from p2p_aios.cli.shell.console import TextConsole
-    from testnet.lab.attack.live import LiveResult, attack_testnet
-    from testnet.lab.attack.tables import live_table
-
-    def tell(text: str) -> None:
-        warn(text)
-
-    async def run() -> list[LiveResult]:
-        return [await attack_testnet(layout, each, hostile, rounds, tell) for each in attacks]
-
-    found = trio.run(run)
-    if current().is_json:
-        emit_json({"attacks": [asdict(each) | {"income": each.income} for each in found]})
-    else:
-        TextConsole().print(live_table(found))
-
-
-def _run(trials: "list[Trial]", file: Path | None) -> "Results":
-    from testnet.lab.attack.results import run_trials
-
-    home = find_home("AIOS_HOME", ".aios")
-    kept = file or (home and home / "attack.jsonl")
-    with open_progress(f"{len(trials)} learning tasks") as report:
-        return run_trials(trials, kept, os.cpu_count() or 1, report)
-
-
-def _show(
-    cells: list[dict[str, Any]], maps: "list[HeatMap]", output: Path | None, file_format: str
-) -> None:
-    from p2p_aios.cli.shell.console import TextConsole
-    from testnet.lab.attack.heat_map import draw, table_of
-
-    if output is not None:
-        write_file(output, draw(maps, file_format))
-    if current().is_json:
-        emit_json({"cells": cells})
-    else:
-        TextConsole().print(*map(table_of, maps), sep="\n\n")
+        findings = play_grid(series, options.grid_shares())
+    show_findings(findings, options.report, options.output)

@@ -3,19 +3,15 @@
 import shlex
 import sys
 from pathlib import Path
-from typing import TYPE_CHECKING, Annotated, Final
+from typing import Annotated, Final
 
 import typer
 
 from p2p_aios.cli.shell.arguments import JsonOption
-from p2p_aios.cli.shell.display import emit_json
-from p2p_aios.cli.shell.files import picture_format, write_file
+from p2p_aios.cli.shell.files import TablesOption
 from p2p_aios.cli.shell.plugins import new_group
 from p2p_aios.cli.shell.progress import open_progress
-from p2p_aios.cli.shell.session import current, reopen_session
-
-if TYPE_CHECKING:
-    from testnet.lab.economy.figures import EconomyResults
+from p2p_aios.cli.shell.session import reopen_session
 
 OWNERS: Final = (1, 10)
 PAYMENTS_AIOS: Final = (0.5, 20.0)
@@ -44,10 +40,7 @@ def sim(
     epochs: Annotated[int, typer.Option(min=1, max=3000, help="Length of each economy.")] = 20,
     seeds: Annotated[int, typer.Option(min=1, max=100, help="Repetitions.")] = 1,
     seed: Annotated[int, typer.Option(min=0, help="The first seed.")] = 0,
-    output: Annotated[
-        Path | None,
-        typer.Option("--output", "-o", help="Also draw the tables: .png, .svg or .pdf."),
-    ] = None,
+    output: TablesOption = None,
     report: Annotated[
         Path | None, typer.Option(help="Also write the results to this file, as Markdown.")
     ] = None,
@@ -63,41 +56,10 @@ def sim(
     aios econ sim --strategy looting --payment 5 --payment 20 --seeds 5
     aios econ sim --owners 100 -o economy.png --report economy.md
     """
-    from testnet.lab.economy.figures import run_economies
-    from testnet.lab.economy.report import write_report
-    from testnet.lab.economy.strategies import HONEST, STRATEGIES
-    from testnet.lab.economy.trial import EconomyTrial
+    from p2p_aios.cli.attack.showing import show_findings
+    from testnet.lab.economy.report import play_economies
 
     reopen_session(None, as_json)
-    file_format = picture_format(output) if output else ""
-    names = [HONEST.name, *(strategy or (each.name for each in STRATEGIES))]
-    trials = [
-        EconomyTrial(name, count, epochs, price, seed + number)
-        for name in names
-        for price in payment or PAYMENTS_AIOS
-        for count in owners or OWNERS
-        for number in range(seeds)
-    ]
-    with open_progress(f"{len(set(trials))} economies") as tell:
-        results = run_economies(trials, tell)
-    if report is not None:
-        write_file(report, write_report(results, shlex.join(["aios", *sys.argv[1:]])).encode())
-    _show(results, output, file_format)
-
-
-def _show(results: "EconomyResults", output: Path | None, file_format: str) -> None:
-    from p2p_aios.cli.shell.console import TextConsole
-    from testnet.lab.attack.heat_map import draw, table_of
-    from testnet.lab.economy.figures import compare, comparisons_json, harm_map, income_map
-    from testnet.lab.economy.report import describe_winners
-
-    found = compare(results)
-    maps = [each for each in (income_map(found), harm_map(found)) if each.rows]
-    if output is not None:
-        write_file(output, draw(maps, file_format))
-    if current().is_json:
-        emit_json({"comparisons": comparisons_json(found)})
-        return
-    console = TextConsole()
-    console.print(*map(table_of, maps), sep="\n\n")
-    console.print("\n" + describe_winners(found))
+    sizes = (owners or OWNERS, payment or PAYMENTS_AIOS, epochs, range(seed, seed + seeds))
+    command = shlex.join(["aios", *sys.argv[1:]])
+    show_findings(play_economies(strategy, *sizes, command, open_progress), report, output)

@@ -9,7 +9,7 @@ import typer
 from p2p_aios.cli.model.options import ModelFlags
 from p2p_aios.cli.model.owners import own_keys
 from p2p_aios.cli.shell.display import warn
-from p2p_aios.cli.shell.files import picture_format
+from p2p_aios.cli.shell.files import check_picture
 from p2p_aios.ledger.fairness.report import GROUP_ROWS_MIN
 from p2p_aios.scales import parse_scaled
 from p2p_aios.types.learning import METRIC_ONE
@@ -39,15 +39,9 @@ def parse_limit(text: str, flag: str) -> int | None:
     return None if text.strip().lower() == "none" else parse_scaled(text, METRIC_ONE, flag)
 
 
-def _picture(file: Path | None) -> Path | None:
-    if file is not None:
-        picture_format(file)
-    return file
-
-
 PlotOption = Annotated[
     Path | None,
-    typer.Option(metavar="FILE", callback=_picture, help="Also draw it: .png, .svg or .pdf."),
+    typer.Option(metavar="FILE", callback=check_picture, help="Also draw it: .png, .svg or .pdf."),
 ]
 
 

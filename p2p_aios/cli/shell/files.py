@@ -8,7 +8,7 @@ from contextlib import contextmanager
 from dataclasses import dataclass
 from pathlib import Path
 from tempfile import TemporaryFile
-from typing import BinaryIO, Final
+from typing import Annotated, BinaryIO, Final
 
 import typer
 
@@ -86,3 +86,17 @@ def picture_format(file: Path) -> str:
     if file_format not in PICTURE_FORMATS:
         raise typer.BadParameter(f"the file must end in .png, .svg or .pdf, not {file.suffix}")
     return file_format
+
+
+def check_picture(file: Path | None) -> Path | None:
+    if file is not None:
+        picture_format(file)
+    return file
+
+
+TablesOption = Annotated[
+    Path | None,
+    typer.Option(
+        "--output", "-o", callback=check_picture, help="Also draw the tables: .png, .svg or .pdf."
+    ),
+]

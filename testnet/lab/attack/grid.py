@@ -7,10 +7,10 @@ from collections.abc import Callable, Mapping, Sequence
 from statistics import fmean
 from typing import Any, Final, TypeVar
 
-from testnet.lab.attack.heat_map import HeatMap, Tile, income_tile
 from testnet.lab.attack.results import Results
 from testnet.lab.attack.tables import accuracy_tile, heads_of, ratio_error
 from testnet.lab.attack.trial import Trial, TrialResult
+from testnet.lab.findings import HeatMap, Tile, income_tile
 from testnet.lab.strategies.catalogue import ATTACKS
 
 HONEST: Final = 10

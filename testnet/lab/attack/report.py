@@ -7,7 +7,7 @@ from typing import Any, Final
 from testnet.lab.attack.byzfl import PACKAGES
 from testnet.lab.attack.byzfl import RULES as PEER_RULES
 from testnet.lab.attack.grid import accuracy_grid
-from testnet.lab.attack.heat_map import markdown_of
+from testnet.lab.findings import markdown_of
 
 _PAGE: Final = """\
 # Learning with hostile contributors: beside ByzFL

@@ -9,10 +9,10 @@ from typing import Any, Final
 from rich.table import Table
 
 from p2p_aios.units import AIOS
-from testnet.lab.attack.heat_map import HeatMap, Tile, income_tile
 from testnet.lab.attack.live import LiveResult
 from testnet.lab.attack.results import Results
 from testnet.lab.attack.trial import ABSENT, HONEST, Trial
+from testnet.lab.findings import HeatMap, Tile, income_tile
 
 CHANCE: Final = 0.1
 """Accuracy of guessing one of ten digits."""

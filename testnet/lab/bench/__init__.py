@@ -1,9 +1,9 @@
 """Benchmarks: each measures one part of AIOS and, if there is one, a comparable other program.
 
-A module with the constant NAME is a benchmark. Its function `measure()` returns (figures, peers):
-the medians of AIOS and those of the other program. A figure's name ends with its unit.
-`p2p_aios.cli.bench.catalogue.BENCHES` lists the options that it accepts. A benchmark with the
-option `--largest` measures growth; `ledger.growth` explains the names of its figures.
+A benchmark is a module whose function `measure()` returns (figures, peers): the medians of AIOS and
+those of the other program. A figure's name ends with its unit. `p2p_aios.cli.bench.catalogue` lists
+them with their options, `api` runs one, and `tables` shows its figures. A benchmark with the option
+`--largest` measures growth; `ledger.growth` explains the names of its figures.
 
 The folders: `network` (running nodes), `ledger` (one process), `learning`, `private`, `data`,
 `hub`, and `peers` (the other programs). They share `scratch` (a testnet), `usage` (processor time
@@ -61,3 +61,15 @@ class StudyPart(StrEnum):
     SCORE = "score"
     PACE = "pace"
     ROWS = "rows"
+
+
+class PrivatePart(StrEnum):
+    """What `aios bench private` can measure."""
+
+    MASKS = "masks"
+    FLOWER = "flower"
+    ROUNDS = "rounds"
+    ACCURACY = "accuracy"
+    HOSTILE = "hostile"
+    AUDIT = "audit"
+    SITES = "sites"

@@ -41,7 +41,6 @@ from testnet.lab.bench.scratch import scratch_testnet
 from testnet.lab.bench.usage import WATCH_S, node_pids, peak_memory_mb, watch_family
 from testnet.standalone import make_batch_worker
 
-NAME: Final = "batch"
 ENCODER: Final = "sentence-transformers/all-MiniLM-L6-v2"
 FUNDS: Final = Amount(10_000 * AIOS)
 ONE_ROW_JOBS: Final = 5

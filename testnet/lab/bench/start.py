@@ -25,7 +25,6 @@ from testnet.data.census import LABEL, Census, invent_census, load_adult
 from testnet.lab.bench import Measured
 from testnet.lab.bench.usage import watch_family
 
-NAME: Final = "start"
 SOURCE: Final = Path(__file__).parents[3]
 PACKAGES: Final = ("p2p_aios", "compute", "testnet")
 RELEASE: Final = "a583132"

@@ -34,7 +34,6 @@ from testnet.lab.bench.usage import peak_memory_mb
 from testnet.train import train
 from testnet.trials.study import LocalSites, open_sites
 
-NAME: Final = "study"
 HEART: Final = "disease ~ age + sex + C(cp)"
 REGRESSIONS: Final = {
     "heart": ("logistic", HEART),

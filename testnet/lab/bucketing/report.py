@@ -7,12 +7,18 @@ from the curves that the authors published with their code. The paper shows them
 from collections.abc import Iterator, Sequence
 from dataclasses import replace
 from datetime import date
+from pathlib import Path
 from statistics import fmean
 from typing import Any, Final
 
+from rich.table import Table
+
+from testnet.lab.bench.machine import describe_machine
 from testnet.lab.bucketing.attackers import ATTACKS
-from testnet.lab.bucketing.results import Accuracies
+from testnet.lab.bucketing.results import Accuracies, all_runs, play_all
 from testnet.lab.bucketing.setting import LEARNING_RATE, MODEL, RULES, Run
+from testnet.lab.findings import Findings, OpenBar
+from testnet.lab.resuming import home_file
 
 HEADINGS: Final = ("rule", "buckets", "momentum", *ATTACKS)
 _PAGE: Final = """\
@@ -96,6 +102,23 @@ _TABLE: Final = {
     (rule, bucket != "0", momentum != "0"): dict(zip(ATTACKS, map(float, found), strict=True))
     for rule, bucket, momentum, *found in map(str.split, _ROWS.strip().splitlines())
 }
+
+
+def play_bucketing(mnist: Path, seeds: int, file: Path | None, open_bar: OpenBar) -> Findings:
+    """Run the whole experiment. Raises as `play_all`."""
+    chosen = range(1, seeds + 1)
+    runs = all_runs(chosen)
+    with open_bar(f"{len(runs)} runs of 600 steps") as report:
+        found = play_all(runs, mnist, file or home_file("bucketing.jsonl"), report)
+    machine, title = describe_machine(), "accuracy, %: AIOS/paper"
+    table = Table(*HEADINGS, title=title, title_justify="left", box=None, pad_edge=False)
+    for row in results_rows(found):
+        table.add_row(*(cell.replace(" / ", "/") for cell in row))
+    return Findings(
+        {"results": results_json(found), "seeds": seeds, "machine": machine},
+        remarks=[table, describe_best(found)],
+        write_page=lambda: write_report(found, chosen, machine["cpu"]),
+    )
 
 
 def results_rows(accuracies: Accuracies) -> Iterator[tuple[str, ...]]:

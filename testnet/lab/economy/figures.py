@@ -6,9 +6,9 @@ from math import sqrt
 from statistics import fmean
 from typing import Any, Final
 
-from testnet.lab.attack.heat_map import HeatMap, Tile, income_tile
 from testnet.lab.economy.strategies import HONEST
 from testnet.lab.economy.trial import EconomyResult, EconomyTrial, play
+from testnet.lab.findings import HeatMap, Tile, income_tile
 
 CERTAIN_ERRORS: Final = 3
 """A difference counts if it is larger than so many standard errors."""

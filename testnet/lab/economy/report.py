@@ -1,15 +1,25 @@
-"""Writes the results of economies as a page in Markdown."""
+"""Plays economies, and shows their results, also as a page in Markdown."""
 
 from collections.abc import Mapping, Sequence
 from datetime import date
+from itertools import product
 from statistics import fmean
 from textwrap import fill
 from typing import Final
 
-from testnet.lab.attack.heat_map import HeatMap
-from testnet.lab.economy.figures import Comparison, EconomyResults, compare, harm_map, income_map
+from testnet.lab.economy.figures import (
+    Comparison,
+    EconomyResults,
+    compare,
+    comparisons_json,
+    harm_map,
+    income_map,
+    run_economies,
+)
 from testnet.lab.economy.prices import price_of_point, return_of_seats
 from testnet.lab.economy.strategies import HONEST, STRATEGIES
+from testnet.lab.economy.trial import EconomyTrial
+from testnet.lab.findings import Findings, HeatMap, OpenBar
 
 RATED_AMONG: Final = (1, 10, 100)
 """Numbers of workers for which the price of a reputation is measured."""
@@ -92,11 +102,37 @@ show how much of the pool for this work they earn:
 """
 
 
+def play_economies(
+    strategies: Sequence[str] | None,
+    owners: Sequence[int],
+    payments: Sequence[float],
+    epochs: int,
+    seeds: range,
+    command: str,
+    open_bar: OpenBar,
+) -> Findings:
+    """Compare the strategies, by default all, with honest work. command: for the page."""
+    names = [HONEST.name, *(strategies or (each.name for each in STRATEGIES))]
+    trials = [
+        EconomyTrial(name, count, epochs, price, seed)
+        for name, price, count, seed in product(names, payments, owners, seeds)
+    ]
+    with open_bar(f"{len(set(trials))} economies") as report:
+        results = run_economies(trials, report)
+    compared = compare(results)
+    return Findings(
+        {"comparisons": comparisons_json(compared)},
+        [each for each in (income_map(compared), harm_map(compared)) if each.rows],
+        ["", describe_winners(compared)],
+        lambda: write_report(results, command),
+    )
+
+
 def write_report(results: EconomyResults, command: str) -> str:
     """The whole page. command: the one that has made the results."""
     found = compare(results)
     prices = [
-        (f"{count} worker{'s' * (count > 1)}", f"{price_of_point(count):.3f}")
+        ("1 worker" if count == 1 else f"{count} workers", f"{price_of_point(count):.3f}")
         for count in RATED_AMONG
     ]
     returns = {part: [return_of_seats(days, part) for days in SEAT_DAYS] for part in STANDING_WORK}

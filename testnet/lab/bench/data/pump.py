@@ -35,7 +35,6 @@ from testnet.lab.bench import Measured
 from testnet.lab.bench.data.databases import find_postgres, serve_postgres
 from testnet.lab.bench.environments import make_environment, run_program
 
-NAME: Final = "pump"
 ROWS: Final = 500_000
 REPEATS: Final = 5
 PASSWORD: Final = "bench"

@@ -49,7 +49,6 @@ from testnet.folder.layout import Layout, layout_at
 from testnet.lab.bench import Measured
 from testnet.lab.bench.usage import family_usage
 
-NAME: Final = "repair"
 MEGABYTES: Final = 1000
 NODES: Final = 5
 CODE: Final = ErasureCode(2, 4)

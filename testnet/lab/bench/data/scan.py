@@ -33,7 +33,6 @@ from p2p_aios.bitcoin.steps import (
 from testnet.lab.bench import Measured
 from testnet.lab.bench.data.bitcoin import HEIGHTS, snapshot_parts, write_blocks
 
-NAME: Final = "scan"
 COINS: Final = 800_000
 BLOCKS: Final = 60
 TRANSACTIONS: Final = 2_500

@@ -51,8 +51,6 @@ from testnet.lab.bench.scratch import scratch_testnet
 from testnet.lab.bench.usage import peak_memory_mb
 from testnet.quantiles import median
 
-NAME: Final = "storage"
-
 SEGMENTS: Final = 16
 """Size of the file whose transfer is measured, in segments of 4 MiB."""
 MEGABYTES: Final = 256

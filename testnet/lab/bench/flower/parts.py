@@ -32,7 +32,6 @@ from testnet.lab.mnist import load_mnist
 from testnet.trials.flower import install_apps, name_app_sites
 from testnet.trials.study import LocalSites, open_sites
 
-NAME: Final = "flower"
 PACKAGES: Final = ("flwr==1.42.0",)
 SITE_ROWS: Final = (3000, 6000, 9000)
 ROUNDS: Final = 5
@@ -59,12 +58,13 @@ client = ClientApp(client_fn=make_client, mods=[secaggplus_mod])
 
 
 def measure(
-    report: Callable[[str], None], mnist: Path, environments: Path | None = None
+    report: Callable[[str], None], data: Path, environments: Path | None = None
 ) -> Measured:
     """Raises Unavailable: `peer_not_installed`, `peer_failed`; and as `load_mnist`."""
     with TemporaryDirectory(prefix="aios-bench-") as name:
         scratch = Path(name)
-        configs: list[AppConfig] = [{"rows": str(path)} for path in _write_sites(mnist, scratch)]
+        sites = _write_sites(data / "mnist", scratch)
+        configs: list[AppConfig] = [{"rows": str(path)} for path in sites]
         python = make_environment((environments or scratch).absolute() / "flower-app", PACKAGES)
         plain, masked = (
             write_app(scratch / name, name == "masked") for name in ("plain", "masked")

@@ -42,8 +42,6 @@ from testnet.trials.request import TrainingRequest
 from testnet.trials.training import TrainingRun
 from testnet.trials.training_network import create_network
 
-NAME: Final = "hub"
-
 VALIDATORS: Final = 4
 SECONDS: Final = 10.0
 WARM_UP_S: Final = 1.0

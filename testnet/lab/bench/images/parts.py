@@ -26,7 +26,6 @@ from testnet.lab.bench import ImagesPart, Measured
 from testnet.lab.bench.images import encoding
 from testnet.lab.bench.usage import family_usage
 
-NAME: Final = "images"
 UNEVEN_SITES: Final = (10, 5, 3, 1.5, 0.5)
 """Their sizes, relative to each other."""
 SKEW: Final = 0.3

@@ -20,8 +20,6 @@ from p2p_aios.crypto.hashing import sha256
 from p2p_aios.types.aggregation import Aggregation, AggregationRule
 from testnet.lab.bench import Measured
 
-NAME: Final = "aggregate"
-
 UPDATES: Final = 100
 PARAMETERS: Final = 1_000_000
 HOSTILE: Final = 20

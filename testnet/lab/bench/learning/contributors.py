@@ -48,7 +48,6 @@ from testnet.lab.bench.scratch import scratch_testnet
 from testnet.lab.bench.usage import family_usage, node_pids, usage_of
 from testnet.standalone import make_standalone
 
-NAME: Final = "contributors"
 VALIDATORS: Final = 4
 ROUNDS: Final = 5
 WINDOW_BLOCKS: Final = 120
@@ -129,9 +128,9 @@ class CostMeter:
         return {name: value / used["s"] for name, value in used.items()}
 
 
-def measure(report: Callable[[str], None], contributors: int = 50) -> Measured:
+def measure(report: Callable[[str], None], count: int = 50) -> Measured:
     """Raises Unavailable: `testnet_failed`, `testnet_slow`."""
-    keys = [generate_key() for _ in range(contributors)]
+    keys = [generate_key() for _ in range(count)]
     funds = tuple((key.address, WORKING_BALANCE) for key in keys)
     with scratch_testnet(VALIDATORS, funds) as (layout, plan):
         return trio.run(_measure, layout, plan, keys, report), {}

@@ -27,7 +27,6 @@ from testnet.lab.bench.learning.train_tables import BenchTable, load_work
 from testnet.trials.request import TrainingRequest
 from testnet.trials.training import train_blocking
 
-NAME: Final = "fairness"
 CONTRIBUTORS: Final = 10
 PREFIXES: Final = {"none": "plain_", "reweighing": "reweighing_", "penalty": ""}
 """For the figures of each mitigation."""

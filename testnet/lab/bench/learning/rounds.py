@@ -31,8 +31,6 @@ from testnet.lab.bench.learning.pupils import MODEL
 from testnet.lab.bench.learning.rounds_page import write_page as write_page
 from testnet.lab.resuming import ResultFile
 
-NAME: Final = "learning"
-
 ROWS: Final = 64
 """Rows of each client, drawn at random from the digits of scikit-learn."""
 SPEED_ROUNDS: Final = {20: 60, 100: 16}

@@ -11,7 +11,6 @@ from collections.abc import Callable, Sequence
 from importlib.util import find_spec
 from pathlib import Path
 from tempfile import TemporaryDirectory
-from typing import Final
 
 from compute.export.model import load_model
 from compute.planning.split import TEST_SHARE
@@ -40,8 +39,6 @@ from testnet.lab.bench.learning.train_tables import (
 from testnet.lab.bench.learning.train_update import CONTRIBUTORS, measure_update
 from testnet.trials.request import TrainingRequest
 from testnet.trials.training import train_blocking
-
-NAME: Final = "train"
 
 
 def measure(data: Path, report: Callable[[str], None], work: Sequence[str] = ()) -> Measured:

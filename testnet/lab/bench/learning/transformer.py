@@ -32,8 +32,6 @@ from p2p_aios.system.terminal import say
 from p2p_aios.tables.options import TableOptions
 from testnet.lab.bench import Measured
 
-NAME: Final = "transformer"
-
 ENCODER: Final = "sentence-transformers/all-MiniLM-L6-v2"
 DECODER: Final = "HuggingFaceTB/SmolLM2-135M-Instruct"
 REPEATS: Final = 5

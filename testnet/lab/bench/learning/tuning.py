@@ -35,8 +35,6 @@ from p2p_aios.units import ZERO_HASH
 from testnet.lab.bench import Measured
 from testnet.lab.bench.learning.transformer import ENCODER
 
-NAME: Final = "tuning"
-
 SITE_ROWS: Final = (300, 100, 50)
 PUBLIC_ROWS: Final = 180
 UNSEEN_ROWS: Final = 2000

@@ -50,8 +50,6 @@ from testnet.lab.bench.ledger.population import Population, next_block
 from testnet.lab.bench.ledger.state import account_population
 from testnet.quantiles import median
 
-NAME: Final = "chain"
-
 SMALLEST: Final = 10_000
 LARGEST: Final = 100_000
 """Takes one or two minutes. Ten times as many blocks take 15 minutes and 10 GB of disk."""

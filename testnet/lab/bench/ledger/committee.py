@@ -31,8 +31,6 @@ from testnet.lab.simulate.surroundings import Surroundings
 from testnet.lab.simulate.validator import SimulatedValidator
 from testnet.lab.simulate.world import World
 
-NAME: Final = "committee"
-
 SMALLEST: Final = 4
 LARGEST: Final = SEATS_MAX
 """The largest possible committee. Takes one or two minutes."""

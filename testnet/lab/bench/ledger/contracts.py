@@ -46,7 +46,6 @@ from p2p_aios.vm.program import read_program
 from testnet.lab.bench import Measured
 from testnet.lab.bench.ledger import execute, worst_contracts
 
-NAME: Final = "contracts"
 BLOCKS: Final = 5
 NO_COINS: Final = Amount(0)
 INIT_GAS: Final = 1_500_000

@@ -42,8 +42,6 @@ from p2p_aios.units import AIOS, Address, Amount, Epoch, Millis, View
 from testnet.lab.bench import Measured
 from testnet.quantiles import median
 
-NAME: Final = "execute"
-
 ACCOUNTS: Final = 2_000
 """Senders. Genesis gives them a balance."""
 RECIPIENTS: Final = 100_000

@@ -23,8 +23,6 @@ from testnet.lab.bench.ledger.chain import ACCOUNTS, SEED, TRANSFERS, make_conte
 from testnet.lab.bench.ledger.growth import growth_figures, sizes_up_to
 from testnet.quantiles import median
 
-NAME: Final = "history"
-
 SMALLEST: Final = 10_000
 LARGEST: Final = 100_000
 """Takes about two minutes."""

@@ -37,7 +37,6 @@ from testnet.lab.bench.ledger.trie import measure_py_trie
 
 T = TypeVar("T")
 
-NAME: Final = "pash"
 
 PARTICIPANTS: Final = 1_000_000
 BUILD_BATCH: Final = 50_000

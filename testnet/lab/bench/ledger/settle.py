@@ -34,7 +34,6 @@ from p2p_aios.types.receipt import encode_outcome
 from p2p_aios.units import AIOS, UINT64_MAX, ZERO_HASH, Address, Amount, Epoch, Height, Millis, Sum
 from testnet.lab.bench import Measured
 
-NAME: Final = "settle"
 CONTRIBUTORS: Final = 100_000
 PASH: Final = Sum(AIOS)
 

@@ -32,8 +32,6 @@ from testnet.lab.bench.ledger.population import (
     settle,
 )
 
-NAME: Final = "state"
-
 SMALLEST: Final = 100_000
 LARGEST: Final = 1_000_000
 """Takes three minutes. Ten times as many accounts take half an hour or more, and 10 GB of disk."""

@@ -19,8 +19,6 @@ from p2p_aios.trie.codec import state_path
 from testnet.lab.bench import Measured
 from testnet.lab.bench.ledger.population import Population, measure_reads, measure_updates, settle
 
-NAME: Final = "trie"
-
 KEYS: Final = 1_000_000
 BATCH: Final = 5_000
 BATCHES: Final = 9

@@ -27,8 +27,6 @@ from testnet.lab.bench.scratch import scratch_testnet
 from testnet.lab.bench.usage import node_pids, usage_of
 from testnet.quantiles import median
 
-NAME: Final = "explorer"
-
 SECONDS: Final = 30.0
 """Length of the measurement without pages, and of the one with them."""
 WINDOWS: Final = 6

@@ -21,8 +21,6 @@ from testnet.lab.bench.scratch import scratch_testnet
 from testnet.quantiles import median, quantile
 from testnet.traffic import Traffic, Wallet
 
-NAME: Final = "finality"
-
 NODES: Final = 4
 TRANSFERS_PER_S: Final = 20.0
 SECONDS: Final = 60.0

@@ -29,9 +29,8 @@ from testnet.folder.layout import Layout, NodePlan
 from testnet.lab.bench.network.attacks import ATTACKS
 from testnet.lab.bench.network.rawclient import RawConnection
 from testnet.lab.bench.scratch import scratch_testnet
+from testnet.lab.bench.tables import attack_line
 from testnet.quantiles import median, quantile
-
-NAME: Final = "hostile"
 
 SECONDS: Final = 10.0
 """Length of each attack, and of the measurement without an attack."""
@@ -50,8 +49,6 @@ COLUMNS: Final = (
 )  # fmt: skip
 
 Figures = dict[str, float]
-Report = Callable[[str, int, Figures], None]
-"""Called with attack, clients and figures as soon as they are known."""
 
 
 @dataclass(slots=True)
@@ -86,7 +83,7 @@ class Observation:
 def measure(
     seconds: float = SECONDS,
     attack: Sequence[str] = (),
-    report: Report = lambda _attack, _clients, _figures: None,
+    report: Callable[[str], None] = lambda _: None,
 ) -> tuple[Figures, Figures]:
     """Returns (figures, peers) for all attacks, or for the chosen ones.
 
@@ -97,13 +94,15 @@ def measure(
     return trio.run(_measure, seconds, attack or tuple(ATTACKS), report), {}
 
 
-async def _measure(seconds: float, attacks: Sequence[str], report: Report) -> Figures:
+async def _measure(
+    seconds: float, attacks: Sequence[str], report: Callable[[str], None]
+) -> Figures:
     figures: Figures = {}
 
     def keep(attack: str, clients: int, found: Figures) -> None:
         found = {name: round(found[name], 1) for name in COLUMNS}
         figures.update({f"{attack}_{clients}_{name}": value for name, value in found.items()})
-        report(attack, clients, found)
+        report(attack_line(attack, clients, found))
 
     with scratch_testnet(2) as (layout, plan):
         victim, observer = plan.nodes

@@ -36,8 +36,6 @@ from testnet.lab.bench import Measured
 from testnet.lab.bench.network.grown_chain import EPOCH_BLOCKS, GrownChain, grow_chain, open_liar
 from testnet.lab.bench.usage import peak_memory_mb
 
-NAME: Final = "join"
-
 ACCOUNTS: Final = 100_000
 YOUNG_EPOCHS: Final = 5
 OLD_EPOCHS: Final = 2016

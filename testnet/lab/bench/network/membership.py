@@ -28,7 +28,6 @@ from testnet.lab.bench.usage import node_usage
 from testnet.lab.qa.logs import read_blocks
 from testnet.traffic import Traffic, Wallet
 
-NAME: Final = "membership"
 FOUNDERS: Final = ("north", "east", "south", "west")
 RESEARCHER: Final = "University"
 TRANSFERS_PER_S: Final = 21

@@ -25,8 +25,6 @@ from testnet.lab.bench.scratch import scratch_testnet
 from testnet.lab.bench.usage import node_pids, node_usage
 from testnet.quantiles import median, quantile
 
-NAME: Final = "rpc"
-
 SECONDS: Final = 10.0
 """Length of each part of the measurement."""
 WARM_UP_S: Final = 5.0

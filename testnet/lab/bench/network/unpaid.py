@@ -34,8 +34,6 @@ from testnet.lab.bench.scratch import scratch_testnet
 from testnet.lab.bench.usage import node_pids, usage_of
 from testnet.quantiles import median, quantile
 
-NAME: Final = "unpaid"
-
 NODES: Final = 4
 SECONDS: Final = 60.0
 ACCOUNTS: Final = 190

@@ -6,9 +6,8 @@ from pathlib import Path
 from typing import Final
 
 from testnet.data.census import LABEL, invent_census, load_adult
-from testnet.lab.bench import Measured
+from testnet.lab.bench import Measured, PrivatePart
 from testnet.lab.bench.learning.sites import SiteTables, score_rivals
-from testnet.lab.bench.private import PrivatePart
 from testnet.lab.bench.private.accuracy import curve_figures, draw_curves, measure_curves, wishes_of
 from testnet.lab.bench.private.audit import audit_task
 from testnet.lab.bench.private.hostile import measure_hostile
@@ -17,7 +16,6 @@ from testnet.lab.bench.private.protocol import measure_flower, measure_masks
 from testnet.lab.bench.private.simulation import PrivateTables, plan_private, simulated_task
 from testnet.lab.bench.private.uneven import measure_sites
 
-NAME: Final = "private"
 PUBLIC_ROWS: Final = 2000
 """The first of the test file. Scores come from its other rows."""
 
@@ -40,25 +38,25 @@ SMALL: Final = PrivateSizes((5,), 1000, (1, 8), seeds=1, trainings=1, rounds=2)
 
 def measure(
     report: Callable[[str], None],
-    parts: Sequence[str] = (),
-    adult: Path | None = None,
+    part: Sequence[str] = (),
+    data: Path | None = None,
     environments: Path | None = None,
     plot: Path | None = None,
     seeds: int | None = None,
-    is_small: bool = False,
+    small: bool = False,
 ) -> Measured:
-    """parts: names from `PrivatePart`; default: all. adult: the folder of the census; default: an
+    """part: names from `PrivatePart`; default: all. data: has the census as adult/; default: an
     invented one. environments: where Flower stays installed. plot: a file for the accuracy by ε.
 
     Raises as `load_adult` and `train_blocking`.
     """
-    chosen, sizes = {*map(PrivatePart, parts or PrivatePart)}, SMALL if is_small else FULL
-    census, seeds = load_adult(adult) if adult else invent_census(), seeds or sizes.seeds
+    chosen, sizes = {*map(PrivatePart, part or PrivatePart)}, SMALL if small else FULL
+    census, seeds = load_adult(data / "adult") if data else invent_census(), seeds or sizes.seeds
     public, unseen = census.unseen[:PUBLIC_ROWS], census.unseen[PUBLIC_ROWS:]
     tables = PrivateTables(census.given, public, unseen, LABEL)
     figures: dict[str, float] = {}
     peers: dict[str, float] = {}
-    if adult is None and chosen & {PrivatePart.ROUNDS, PrivatePart.ACCURACY, PrivatePart.HOSTILE}:
+    if data is None and chosen & {PrivatePart.ROUNDS, PrivatePart.ACCURACY, PrivatePart.HOSTILE}:
         report("the census is invented: --data names the real one")
     if chosen & {PrivatePart.MASKS, PrivatePart.FLOWER}:
         figures |= measure_masks(sizes.contributors[-1], sizes.parameters)
@@ -90,8 +88,8 @@ def measure(
             report(f"{prefix.replace('_', ', ')}: ε ≥ {found['lower_epsilon']:.2f}")
             figures |= {f"{prefix}_{name}": value for name, value in found.items()}
     if PrivatePart.SITES in chosen:
-        if adult and (parts or (adult.parent / "sites").is_dir()):
-            own, others = measure_sites(adult.parent, seeds, report)
+        if data and (part or (data / "sites").is_dir()):
+            own, others = measure_sites(data, seeds, report)
             figures, peers = figures | own, peers | others
         else:
             report("sites: left out, because it needs --data with the folders sites and mnist")

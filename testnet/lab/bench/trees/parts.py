@@ -31,7 +31,6 @@ from testnet.lab.bench.trees.models import (
 )
 from testnet.lab.bench.trees.speed import measure_speed
 
-NAME: Final = "trees"
 LABELS: Final = {"heart": "disease", "bank": "y", "housing": "median_house_value", "crash": "dead"}
 FURTHER: Final = {
     "mlc_churn": ("churn", "area_code", {}),

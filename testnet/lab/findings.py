@@ -1,14 +1,18 @@
-"""Tables with colours, for the terminal and as a picture."""
+"""What an experiment has found, and heat maps of it for the terminal and as a picture."""
 
-from collections.abc import Sequence
+from collections.abc import Callable, Sequence
+from contextlib import AbstractContextManager
 from dataclasses import dataclass
 from io import BytesIO
+from typing import Any
 
-from rich.console import Group
+from rich.console import Group, RenderableType
 from rich.style import Style
 from rich.table import Table
 from rich.text import Text
 
+OpenBar = Callable[[str], AbstractContextManager[Callable[[float], None]]]
+"""Opens a bar with this title, which is told the share that is done, 0 to 1."""
 _SQUARES = "🟥🟧🟨🟩"
 """From bad to good."""
 _ROW_INCHES, _COLUMN_INCHES, _MARGIN_INCHES = 0.28, 1.2, 1.2
@@ -36,6 +40,17 @@ class HeatMap:
     columns: tuple[str, ...]
     rows: tuple[tuple[str, tuple[Tile, ...]], ...]
     """Name and tiles of each row."""
+
+
+@dataclass(frozen=True, slots=True)
+class Findings:
+    figures: dict[str, Any]
+    """As JSON."""
+    maps: Sequence[HeatMap] = ()
+    remarks: Sequence[RenderableType] = ()
+    """Shown below the maps."""
+    write_page: Callable[[], str] | None = None
+    """Makes a report in Markdown."""
 
 
 def income_tile(income: float, error: float | None = None) -> Tile:
