@@ -27,7 +27,7 @@ from compute.export.model import TrainedModel
 from compute.sdk import studies
 from compute.sdk.study_folder import SavedStudy, check_study_place, save_study
 from compute.studies.algorithm import read_settings
-from compute.studies.algorithms import find_algorithm
+from compute.studies.registry import find_algorithm
 from compute.studies.result import Figure, StudyResult
 from compute.studies.rows import spell_level
 from compute.studies.rules import DisclosureRules

@@ -1,5 +1,5 @@
 """Runs Flower apps without importing Flower.
 
 `project` reads an app's folder, and `child` starts the script `host` in the app's own environment.
-`compute.studies.algorithms.flower` makes a study of that.
+`compute.studies.kinds.flower.algorithm` makes a study of that.
 """

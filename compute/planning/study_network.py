@@ -9,7 +9,7 @@ from compute.features.document import ClassLabel, FeaturesDocument
 from compute.planning.defaults import PATIENCE, ROUNDS, choose_plan
 from compute.planning.planner import planner_for
 from compute.planning.wishes import TaskWishes
-from compute.studies.averaging.planned import PlannedNetwork
+from compute.studies.kinds.fedavg.planned import PlannedNetwork
 
 NARROW_WIDTH: Final = 128
 """A wider layer curves the loss more, so SGD takes shorter steps."""

@@ -20,10 +20,10 @@ from typing import Any, Final
 import trio
 
 from compute.sdk.sites import check_offered
-from compute.studies import algorithms
 from compute.studies.algorithm import write_settings
 from compute.studies.cohort import parse_where, read_cohort
 from compute.studies.protocol import message_bytes_needed, steps_needed
+from compute.studies.registry import find_algorithm, find_kind
 from compute.studies.rows import RowNeeds
 from compute.studies.rules import TABLE_TRAININGS
 from compute.studies.sealing import SHARED_REASON, box_key, open_reason, result_secret, seal_box
@@ -112,8 +112,7 @@ def order_study(
 
     Raises Invalid for all that can be refused without rows or a node.
     """
-    versions = (kind.version for kind in algorithms.MODULES if kind.name == name)
-    algorithm = algorithms.find_algorithm(studies.StudyKind(name, max(versions, default=1)))
+    algorithm = find_algorithm(find_kind(name).versions[-1])
     known = inspect.signature(algorithm.make).parameters
     if unknown := sorted(options.keys() - known.keys()):
         raise Invalid("wish_malformed", f"{name} has no option {listed(unknown)}")
@@ -173,7 +172,7 @@ def _check_head_options(given: dict[str, Any]) -> dict[str, Any]:
 
 
 def _check_options(kind: str, given: dict[str, Any], what: str) -> dict[str, Any]:
-    make = algorithms.find_algorithm(studies.StudyKind(kind, 1)).make
+    make = find_algorithm(studies.StudyKind(kind, 1)).make
     if unfit := given.keys() - inspect.signature(make).parameters.keys():
         raise Invalid("wish_malformed", f"{_flag(min(unfit))} cannot be combined with {what}")
     return given
@@ -393,7 +392,7 @@ def _draft(
 ) -> studies.SubmitStudy:
     """Without attachment and result key. Raises Invalid(`study_malformed`) beyond its limits."""
     asked = tuple(sites), order.kind, order.settings, order.cohort
-    algorithm = algorithms.find_algorithm(order.kind)
+    algorithm = find_algorithm(order.kind)
     salt, steps = Hash(secrets.token_bytes(32)), steps_needed(algorithm)
     spec = studies.SubmitStudy(*asked, None, salt, bytes(32), steps, blocks, budget)
     size = message_bytes_needed(algorithm)

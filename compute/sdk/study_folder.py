@@ -11,9 +11,9 @@ from compute.contributor.signatures import fetch_order
 from compute.export.drafts import FILE_MODE, list_place, open_draft
 from compute.export.manifest import BASE_FILE
 from compute.studies import folder as files
-from compute.studies.algorithms import find_algorithm
 from compute.studies.evidence import ProvenStudy, check_study, prove_study
 from compute.studies.protocol import SALT_BYTES
+from compute.studies.registry import find_algorithm
 from compute.studies.reports.blocks import StudyReport
 from compute.studies.result import StudyResult
 from compute.studies.sealing import open_box, result_secret

@@ -5,7 +5,7 @@ Read in this order:
 - `algorithm` (the interface) with `rows`, `cohort`, `rules` and `result`;
 - `course` (the pure step) with `census`;
 - `protocol` (who can read what) with `ring` and `sealing`;
-- `algorithms`, built of `descriptive`, `regression`, `survival`, `scoring` and `distributions`,
-  and for models of `training` and `noisy`;
+- `registry` and `kinds`, built of `descriptive`, `regression`, `scoring` and `distributions`,
+  and for models of `training`, `frozen` and `averaging`;
 - `evidence`, `folder` and `reports`: what the submitter gets; `wording`: a request in words.
 """

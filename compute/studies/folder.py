@@ -9,7 +9,6 @@ import re
 from collections.abc import Iterator
 from contextlib import contextmanager
 from dataclasses import dataclass, field, replace
-from importlib import import_module
 from pathlib import Path
 from typing import Annotated, Any, Final
 
@@ -17,11 +16,11 @@ import pyarrow as pa
 
 from compute.export.record_proofs import PROOFS_BYTES_MAX, ModelProofs
 from compute.studies.algorithm import read_settings
-from compute.studies.algorithms import MODULES, find_algorithm
 from compute.studies.cohort import describe_cohort, read_cohort
 from compute.studies.course import DECIMALS
 from compute.studies.evidence import ProvenStudy, check_study
 from compute.studies.protocol import agreed_rules
+from compute.studies.registry import find_algorithm, find_kind
 from compute.studies.reports.blocks import StudyReport, TextTable
 from compute.studies.reports.card import write_card_files
 from compute.studies.reports.page import write_page
@@ -85,7 +84,7 @@ class PresentedStudy:
 def present_study(proven: ProvenStudy, data: bytes) -> PresentedStudy:
     """data: the signed result. Raises Invalid: `unknown_study_kind`, `study_malformed`."""
     kind, settings = proven.agreement.spec.kind, settings_of(proven)
-    present = import_module(f"compute.studies.reports.{MODULES[kind]}").present
+    present = find_kind(kind.name).load("report").present
     why = f"the sites have signed something that is no result of {kind.name}"
     with presenting(Invalid("study_malformed", why)):
         result = decode_result(data)

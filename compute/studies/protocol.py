@@ -22,9 +22,9 @@ from compute.privacy.discrete import secret_stream
 from compute.privacy.masks import derive_key, mask_stream, pair_mask
 from compute.privacy.study_noise import StudyPrivacy
 from compute.studies.algorithm import TAG_BYTES, Algorithm, read_settings, write_settings
-from compute.studies.algorithms import find_algorithm
 from compute.studies.census import CENSUS_STEPS_MAX
 from compute.studies.course import StudyCourse
+from compute.studies.registry import find_algorithm
 from compute.studies.result import encode_result
 from compute.studies.ring import add_vectors
 from compute.studies.rows import SiteRows

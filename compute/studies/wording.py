@@ -4,9 +4,9 @@ from dataclasses import fields, is_dataclass
 from typing import Any
 
 from compute.studies.algorithm import read_settings
-from compute.studies.algorithms import find_algorithm
 from compute.studies.cohort import describe_cohort, read_cohort
-from compute.studies.descriptive.population import PopulationShare
+from compute.studies.kinds.describe.population import PopulationShare
+from compute.studies.registry import find_algorithm
 from compute.studies.regression.formula import ModelFormula
 from compute.studies.regression.terms import Factor
 from compute.studies.rules import TRAININGS, DisclosureRules

@@ -16,11 +16,11 @@ from typing import Annotated
 from compute.export.manifest import is_model_folder
 from compute.export.record_proofs import ModelProofs, confirm_anchor
 from compute.studies import folder as files
-from compute.studies.algorithms import find_algorithm
 from compute.studies.evidence import ProvenStudy, check_study
 from compute.studies.folder import read_study as read_study
 from compute.studies.folder import read_study_file, read_study_manifest, study_damaged
 from compute.studies.protocol import OpenedStudy
+from compute.studies.registry import find_algorithm
 from p2p_aios.codec.cid import format_cid, matches
 from p2p_aios.codec.limits import Size
 from p2p_aios.documents import (

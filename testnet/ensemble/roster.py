@@ -10,7 +10,7 @@ from typing import Final
 
 from compute.cluster.environment import CLOSED_START, LEAN_START
 from compute.contributor.offering import CAPACITY
-from compute.studies import algorithms
+from compute.studies.registry import KINDS
 from compute.studies.rules import TABLE_TRAININGS, TRAININGS
 from p2p_aios.crypto.keys import format_address
 from p2p_aios.crypto.keystore import load_keystore
@@ -136,8 +136,8 @@ def worker_service(
         trains = ALL_MODELS[0] in own_options  # Other studies must not wait for Numba.
         preload += ("compute.contributor.studies.site",)
         preload += tuple(
-            f"{algorithms.__name__}.{name}"
-            for kind, name in algorithms.MODULES.items()
+            kind.module("algorithm")
+            for kind in KINDS
             if kind.name in TABLE_TRAININGS * trains or kind.name not in (*TRAININGS, "flower")
         )
     named = (word for option in options.items() for word in option)

@@ -18,8 +18,8 @@ from compute.sdk.studies import StudyOrder
 from compute.studies.algorithm import read_settings
 from compute.studies.cohort import read_cohort
 from compute.studies.frozen.embedding import NAMED_MAX, embed_cells
-from compute.studies.frozen.settings import HeadSettings
 from compute.studies.frozen.usable import read_cells
+from compute.studies.kinds.train_head.settings import HeadSettings
 from p2p_aios.crypto.hashing import sha256
 from p2p_aios.crypto.keys import KeyPair
 from p2p_aios.errors import Invalid

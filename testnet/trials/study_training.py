@@ -43,7 +43,7 @@ async def preparing_training(
 
     async def rehearse() -> None:
         if asked:
-            from compute.studies.training.rehearsal import rehearse_training
+            from compute.studies.kinds.train.rehearsal import rehearse_training
 
             work = partial(rehearse_training, has_trees=has_trees)
             await trio.to_thread.run_sync(work, abandon_on_cancel=True)  # type: ignore[call-arg]

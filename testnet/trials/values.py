@@ -20,7 +20,7 @@ from compute.features.columns import TableColumns
 from compute.features.encoding import decode_features
 from compute.features.notation import ScaledColumn, without_unfit
 from compute.sdk.studies import StudyOrder
-from compute.studies.noisy.settings import START_BYTES_MAX, AttachedStart
+from compute.studies.kinds.train_private.settings import START_BYTES_MAX, AttachedStart
 from compute.studies.training.table import CLASSES_MAX
 from p2p_aios.codec.schema import decode
 from p2p_aios.errors import Invalid

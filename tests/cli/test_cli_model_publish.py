@@ -22,7 +22,7 @@ from compute.sdk.publishing import draft_publishing
 from compute.sdk.standards import draft_standard
 from compute.sdk.study_folder import save_study
 from compute.studies.algorithm import write_settings
-from compute.studies.algorithms.train import ALGORITHM
+from compute.studies.kinds.train.algorithm import ALGORITHM
 from compute.studies.model_folder import read_training, write_adapted
 from compute.studies.protocol import StudyMember, join_study, steps_needed
 from compute.studies.result import ResultTable

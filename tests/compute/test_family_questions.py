@@ -21,7 +21,7 @@ OWN_CODE = (
     "compute/export/recommending.py",
     "compute/export/tabular.py",
     "compute/sdk/pretrained.py",
-    "compute/studies/frozen/scoring.py",
+    "compute/studies/kinds/score/images.py",
 )
 """Each serves one family."""
 ALLOWED = {

@@ -7,7 +7,7 @@ import pandas as pd
 import pytest
 
 from compute.studies.algorithm import LARGE_VECTOR_BYTES_MAX, VECTOR_BYTES_MAX, Algorithm
-from compute.studies.averaging.rounds import BLOCK_VALUES, JointWeights, LocalUpdate
+from compute.studies.averaging import BLOCK_VALUES, JointWeights, LocalUpdate
 from compute.studies.course import StudyCourse
 from compute.studies.result import StudyResult
 from compute.studies.ring import layout_bytes

@@ -7,9 +7,9 @@ import pandas as pd
 import pytest
 from scipy.optimize import LinearConstraint, milp
 
-from compute.studies.algorithms.describe import ALGORITHM, make_settings
-from compute.studies.descriptive.summaries import ALL, OTHER
-from compute.studies.reports.describe import present
+from compute.studies.kinds.describe.algorithm import ALGORITHM, make_settings
+from compute.studies.kinds.describe.report import present
+from compute.studies.kinds.describe.summaries import ALL, OTHER
 from compute.studies.result import encode_result
 from compute.studies.rules import DisclosureRules
 from p2p_aios.errors import Invalid

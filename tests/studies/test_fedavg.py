@@ -14,9 +14,9 @@ import pytest
 from compute.export.model import load_model
 from compute.sdk.publishing import read_statement
 from compute.sdk.studies import choose_training, order_study
-from compute.studies.algorithms.fedavg import ALGORITHM
-from compute.studies.averaging import planned
 from compute.studies.course import StudyCourse
+from compute.studies.kinds.fedavg import planned
+from compute.studies.kinds.fedavg.algorithm import ALGORITHM
 from compute.studies.ring import add_vectors
 from compute.studies.training.outcome import unpack_outcome
 from compute.verify.study import verify_study

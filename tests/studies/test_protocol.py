@@ -9,7 +9,7 @@ import pandas as pd
 import pytest
 
 from compute.studies.algorithm import write_settings
-from compute.studies.algorithms.regress import ALGORITHM, make_settings
+from compute.studies.kinds.regress.algorithm import ALGORITHM, make_settings
 from compute.studies.protocol import SALT_BYTES, StudyMember, join_study, steps_needed
 from compute.studies.result import decode_result
 from compute.studies.ring import add_vectors, layout_bytes, pack_vector, unpack_vector

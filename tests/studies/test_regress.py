@@ -8,9 +8,9 @@ import pytest
 import statsmodels.formula.api as smf
 from statsmodels.genmod.families import Binomial, Poisson
 
-from compute.studies.algorithms.regress import ALGORITHM, FAMILIES, make_settings
+from compute.studies.kinds.regress.algorithm import ALGORITHM, FAMILIES, make_settings
+from compute.studies.kinds.regress.report import present
 from compute.studies.regression.terms import Factor
-from compute.studies.reports.regress import present
 from compute.studies.rules import DisclosureRules
 from p2p_aios.errors import Invalid
 from tests.studies.local import OPEN, check_golden, frame_of, trace

@@ -16,7 +16,7 @@ from compute.exact.quantize import quantize
 from compute.export.model import AllowedFamily, TrainedModel, as_table, load_model
 from compute.export.scoring import score_table
 from compute.features.document import ClassLabel, FeaturesDocument, NumberFeature, NumberLabel
-from compute.studies.algorithms.score import ALGORITHM, AssessSites, make_request
+from compute.studies.kinds.score.algorithm import ALGORITHM, AssessSites, make_request
 from compute.studies.reports.score import present
 from compute.studies.rows import RowChunk
 from compute.studies.rules import DisclosureRules

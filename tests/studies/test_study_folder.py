@@ -10,7 +10,7 @@ import trio
 
 from compute.sdk.study_folder import save_study
 from compute.studies import evidence
-from compute.studies.algorithms.regress import ALGORITHM
+from compute.studies.kinds.regress.algorithm import ALGORITHM
 from compute.studies.reports.blocks import LinePlot, PlotLine
 from compute.studies.reports.plots import draw_lines
 from compute.verify.study import read_study, read_study_key, verify_study

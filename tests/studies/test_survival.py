@@ -10,11 +10,11 @@ from lifelines.datasets import load_waltons
 from lifelines.statistics import multivariate_logrank_test
 from statsmodels.duration.hazard_regression import PHReg
 
-from compute.studies.algorithms import survival
-from compute.studies.algorithms.survival import ALGORITHM, make_settings
-from compute.studies.reports.survival import present
+from compute.studies.kinds.survival import algorithm as survival
+from compute.studies.kinds.survival import cox
+from compute.studies.kinds.survival.algorithm import ALGORITHM, make_settings
+from compute.studies.kinds.survival.report import present
 from compute.studies.rules import DisclosureRules
-from compute.studies.survival import cox
 from p2p_aios.errors import Invalid
 from tests.studies.local import OPEN, check_golden, frame_of, run, trace
 

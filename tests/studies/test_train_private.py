@@ -9,8 +9,8 @@ import pandas as pd
 import pytest
 
 from compute.privacy.discrete import secret_stream
-from compute.studies.algorithms.train_private import ALGORITHM, CompareAtHome
-from compute.studies.noisy.sums import NoisySum
+from compute.studies.kinds.train_private.algorithm import ALGORITHM, CompareAtHome
+from compute.studies.kinds.train_private.sums import NoisySum
 from compute.studies.result import decode_result
 from compute.studies.training.outcome import unpack_outcome
 from p2p_aios.errors import Invalid

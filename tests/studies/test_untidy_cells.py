@@ -7,9 +7,11 @@ import pandas as pd
 import pytest
 
 from compute.sdk.studies import order_study
-from compute.studies.algorithms import describe, regress, survival
 from compute.studies.folder import _summary
-from compute.studies.reports.survival import present
+from compute.studies.kinds.describe import algorithm as describe
+from compute.studies.kinds.regress import algorithm as regress
+from compute.studies.kinds.survival import algorithm as survival
+from compute.studies.kinds.survival.report import present
 from p2p_aios.errors import Invalid
 from p2p_aios.study import _ignored_categories
 from p2p_aios.tables import lines

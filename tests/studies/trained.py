@@ -8,8 +8,8 @@ import trio
 
 from compute.sdk.studies import order_study
 from compute.sdk.study_folder import save_study
-from compute.studies.algorithms import find_algorithm
 from compute.studies.protocol import join_study, message_bytes_needed, steps_needed
+from compute.studies.registry import find_algorithm
 from compute.studies.rows import SiteRows
 from compute.studies.sealing import box_key, result_secret
 from p2p_aios.crypto.hashing import sha256

@@ -17,7 +17,7 @@ from compute.flower.child import HostReply, InstalledApp
 from compute.privacy.accounts import name_place
 from compute.privacy.budget import PrivacyCharge
 from compute.studies.algorithm import read_settings
-from compute.studies.algorithms import find_algorithm
+from compute.studies.registry import find_algorithm
 from compute.studies.rows import ERROR_FILE, SiteRows
 from p2p_aios.errors import Invalid, Unavailable, require
 from p2p_aios.tables.dataset import DataTexts

@@ -1,7 +1,7 @@
 """A study as a request to the owner of a site.
 
 Each function writes one line of the request. What only one kind of study discloses is said by
-`discloses` of its algorithm, in `compute.studies.algorithms`.
+`discloses` of its algorithm, in `compute.studies.kinds`.
 """
 
 from typing import Final

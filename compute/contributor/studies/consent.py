@@ -4,7 +4,7 @@ from dataclasses import dataclass, field
 
 from compute.flower.child import InstalledApp
 from compute.privacy.consent import Consent
-from compute.studies.algorithms import MODULES
+from compute.studies.registry import all_versions
 from compute.studies.rows import RowNeeds
 from compute.studies.rules import DisclosureRules
 from p2p_aios.codec import schema
@@ -27,12 +27,12 @@ class StudyConsent:
 
     @property
     def offered(self) -> tuple[StudyKind, ...]:
-        named = (kind for kind in MODULES if {kind.name, "all"} & set(self.kinds))
+        named = (kind for kind in all_versions() if {kind.name, "all"} & set(self.kinds))
         return tuple(kind for kind in named if self.app or kind.name != "flower")
 
     def validate(self, consent: Consent, *, needs_approval: bool = False) -> None:
         """Raises Invalid: `kinds_malformed`, `unknown_partner`, and for rules out of range."""
-        names = ["all", *dict.fromkeys(kind.name for kind in MODULES)]
+        names = ["all", *dict.fromkeys(kind.name for kind in all_versions())]
         if unknown := set(self.kinds).difference(names):
             why = f"{min(unknown)!r} is no kind of study; choose from {', '.join(names)}"
             raise Invalid("kinds_malformed", why)

@@ -32,9 +32,9 @@ from compute.contributor.studies.table import TableInput
 from compute.privacy.budget import PrivacyCharge
 from compute.privacy.study_noise import StudyPrivacy
 from compute.studies.algorithm import read_settings
-from compute.studies.algorithms import find_algorithm
 from compute.studies.cohort import read_cohort
 from compute.studies.protocol import StudyMember, join_study, privacy_of, steps_needed
+from compute.studies.registry import find_algorithm
 from compute.studies.rules import DisclosureRules, strictest
 from compute.studies.sealing import (
     ATTACHMENT_BYTES_MAX,

@@ -27,7 +27,7 @@ from threadpoolctl import threadpool_info
 
 from compute.contributor.studies.journal import PLAIN_RESULT, StudyJournal, state_lost
 from compute.studies.algorithm import read_settings
-from compute.studies.algorithms import find_algorithm
+from compute.studies.registry import find_algorithm
 from compute.studies.scoring.attachment import AttachedModel
 from compute.studies.sealing import ATTACHMENT_BYTES_MAX
 from p2p_aios.codec import schema

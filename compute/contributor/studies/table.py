@@ -12,8 +12,8 @@ from compute.contributor.studies.journal import StudyJournal, state_lost
 from compute.contributor.studies.snapshot import RowSnapshot, open_snapshot, take_snapshot
 from compute.privacy.budget import PrivacyCharge
 from compute.studies.algorithm import read_settings
-from compute.studies.algorithms import find_algorithm
 from compute.studies.cohort import read_cohort
+from compute.studies.registry import find_algorithm
 from p2p_aios.errors import Invalid
 from p2p_aios.tables.dataset import DataTexts
 from p2p_aios.types.studies import SubmitStudy

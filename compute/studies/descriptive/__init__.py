@@ -1,5 +1,4 @@
-"""Figures of single columns, from sums.
+"""Figures of single columns, from sums, for all kinds of study.
 
-`levels`, `moments`, `quantiles` and `suppression` serve all algorithms. `summaries`, `differences`
-(between sites) and `population` are parts of the cohort table.
+`levels`, `moments`, `quantiles`, `suppression`, and `differences` between sites.
 """

@@ -1,5 +1,5 @@
 """Results for people.
 
-`describe`, `regress`, `survival`, `score` and `train` each have a function `present`, which gives
-`blocks`. `page` writes these as HTML, with `plots`, and `card` as a model card.
+The report of a kind is made of `blocks`; `coefficients`, `score`, `train` and `table_model` have
+shared ones. `page` writes these as HTML, with `plots`, and `card` as a model card.
 """

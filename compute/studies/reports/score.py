@@ -1,4 +1,4 @@
-"""The report of a validation."""
+"""A model's scores, in the report of a validation or a training."""
 
 from collections.abc import Iterator
 from typing import Any, Final
@@ -7,14 +7,12 @@ from compute.studies.reports.blocks import (
     LinePlot,
     PlotLine,
     ReportBlock,
-    StudyReport,
     TextTable,
     show_figure,
     show_interval,
 )
 from compute.studies.result import ResultTable, StudyResult
 from compute.studies.scoring.questions import ScoreSettings
-from p2p_aios.codec.cid import format_cid
 from p2p_aios.ledger.fairness.report import GROUP_ROWS_MIN
 from p2p_aios.ledger.fairness.words import LIMITS
 
@@ -46,15 +44,6 @@ _FAIRNESS: Final = (
     " F is the sum of the deviations of the decisions from the labels. A gap is the largest "
     f"difference between two groups of at least {GROUP_ROWS_MIN} rows, with Newcombe's interval."
 )
-
-
-def present(settings: ScoreSettings, result: StudyResult) -> StudyReport:
-    methods = (
-        f"The model with the weights {format_cid(settings.model.weights)} was applied to all rows "
-        f"with a label. {describe_scoring(settings)}"
-    )
-    title = f"Validation of a model for {settings.label}"
-    return StudyReport(title, list(score_blocks(settings, result)), methods)
 
 
 def describe_scoring(settings: ScoreSettings) -> str:

@@ -1,2 +1,2 @@
-"""The parts of `algorithms.score`, in this order: `attachment` (the model on its way to a site),
+"""The scores of a model, in this order: `attachment` (the model on its way to a site),
 `questions` (what a site counts), `ranking` (AUC), `cells` (disclosure) and `figures`."""

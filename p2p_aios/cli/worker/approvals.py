@@ -155,12 +155,14 @@ def allow(
     \b
     aios worker allow --submitter University --kind describe --cohort "all rows" --uses 20
     """
-    from compute.studies.algorithms import MODULES
     from compute.studies.cohort import describe_cohort
+    from compute.studies.registry import all_versions
 
     if not submitters and not policy:
         raise typer.BadParameter("say whose requests you allow, with --submitter or --policy")
-    if set(kinds or ()) - (names := {"train", STUDY_TRAIN, *(kind.name for kind in MODULES)}):
+    if set(kinds or ()) - (
+        names := {"train", STUDY_TRAIN, *(kind.name for kind in all_versions())}
+    ):
         raise typer.BadParameter(f"choose --kind from {', '.join(sorted(names))}")
     if any(not name or name != escape(name) for name in (*(tables or ()), *(columns or ()))):
         raise typer.BadParameter("--table and --column need names of visible text")

@@ -6,8 +6,8 @@ import numpy as np
 import pandas as pd
 import pytest
 
-from compute.studies.algorithms import find_algorithm
-from compute.studies.algorithms.train import ALGORITHM as TRAIN
+from compute.studies.kinds.train.algorithm import ALGORITHM as TRAIN
+from compute.studies.registry import find_algorithm
 from compute.studies.rules import DisclosureRules
 from compute.studies.scoring.questions import CountScores
 from compute.studies.training import comparison

@@ -13,8 +13,8 @@ from compute.contributor.studies import restoring
 from compute.contributor.studies.journal import KeptStudyKey, StudyJournal
 from compute.contributor.studies.restoring import Repeatability, RestoreGuard, find_repeatability
 from compute.sdk.studies import order_study
-from compute.studies.algorithms import MODULES
-from compute.studies.averaging.network import TrainNetwork
+from compute.studies.kinds.fedavg.network import TrainNetwork
+from compute.studies.registry import all_versions
 from p2p_aios.errors import Invalid
 from p2p_aios.types.studies import StopCause, StudyId, StudyStatus
 from p2p_aios.units import ZERO_HASH
@@ -166,7 +166,9 @@ def test_which_kinds_can_give_another_vector(tmp_path):
     assert of("fedavg", module="nets:Net") is Repeatability.NEVER
     assert of("fedavg", model="lora", base=base, text="note") is Repeatability.NEVER
     order = order_study("fedavg", label="y")
-    kinds = {kind.name: find_repeatability(replace(order, kind=kind), b"") for kind in MODULES}
+    kinds = {
+        kind.name: find_repeatability(replace(order, kind=kind), b"") for kind in all_versions()
+    }
     assert {name for name in kinds if kinds[name] is not Repeatability.ALWAYS} == {
         "fedavg",
         "flower",

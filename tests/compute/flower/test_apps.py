@@ -8,8 +8,8 @@ import pytest
 import safetensors.numpy
 
 from compute.flower.child import HostReply
-from compute.studies.algorithms.flower import ALGORITHM, CallApp, make
-from compute.studies.reports.flower import WEIGHTS_FILE, present
+from compute.studies.kinds.flower.algorithm import ALGORITHM, CallApp, make
+from compute.studies.kinds.flower.report import WEIGHTS_FILE, present
 from compute.studies.rows import SiteRows
 from p2p_aios.errors import Invalid
 from tests.compute.flower.apps import MESSAGES, NUMPY, install, needs_flower, write_app

@@ -9,12 +9,19 @@ from tests.releases.surface.lock import Entry, Section, listing
 
 def describe_studies(shapes: Shapes) -> dict[str, Section]:
     """Each version with the settings that its orders have, and the options that programs give."""
-    if "compute.studies.algorithms" not in source.modules():
+    if "compute.studies.registry" in source.modules():
+        from compute.studies.registry import all_versions, find_algorithm
+
+        kinds = all_versions()
+    elif "compute.studies.algorithms" in source.modules():  # In release 0.13.0.
+        from compute.studies.algorithms import MODULES, find_algorithm
+
+        kinds = list(MODULES)
+    else:
         return {}
-    from compute.studies.algorithms import MODULES, find_algorithm
 
     versions, sections = {}, {}
-    for kind in sorted(MODULES, key=lambda kind: (kind.name, kind.version)):
+    for kind in sorted(kinds, key=lambda kind: (kind.name, kind.version)):
         algorithm = find_algorithm(kind)
         versions[f"{kind.name} {kind.version}"] = Entry(shapes.name(algorithm.settings))
         given = inspect.signature(algorithm.make).parameters.values()

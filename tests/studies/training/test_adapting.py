@@ -13,7 +13,7 @@ from compute.exact.margins import margins_of
 from compute.exact.quantize import ONE
 from compute.exact.tabular import Forest, LinearModel, TableGoal
 from compute.export.tabular import as_trained
-from compute.studies.algorithms.train import ALGORITHM
+from compute.studies.kinds.train.algorithm import ALGORITHM
 from compute.studies.result import decode_result
 from compute.studies.rules import DisclosureRules
 from compute.studies.training.adapting import fit_site

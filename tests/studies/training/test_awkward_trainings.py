@@ -7,7 +7,7 @@ from sklearn.metrics import get_scorer
 
 from compute.export.place import own_paths
 from compute.planning.tables import refuse_overwriting
-from compute.studies.algorithms.train import ALGORITHM
+from compute.studies.kinds.train.algorithm import ALGORITHM
 from compute.studies.training import comparison
 from compute.studies.training.outcome import unpack_outcome
 from p2p_aios.errors import Invalid

@@ -9,7 +9,7 @@ import numpy as np
 import pandas as pd
 import pytest
 
-from compute.studies.algorithms.train import ALGORITHM
+from compute.studies.kinds.train.algorithm import ALGORITHM
 from compute.studies.result import encode_result
 from compute.studies.rules import DisclosureRules
 from p2p_aios.errors import Invalid

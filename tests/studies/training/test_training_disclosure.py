@@ -6,7 +6,7 @@ import numpy as np
 import pytest
 
 from compute.export.tabular import as_tabular
-from compute.studies.algorithms.train import ALGORITHM
+from compute.studies.kinds.train.algorithm import ALGORITHM
 from compute.studies.reports.train import present
 from compute.studies.result import ResultTable
 from compute.studies.rules import DisclosureRules

@@ -22,7 +22,7 @@ from compute.flower.child import QUIET, InstalledApp
 from compute.flower.project import AppConfig
 from compute.sdk.studies import order_study
 from compute.sdk.study_folder import SavedStudy
-from compute.studies.reports.flower import WEIGHTS_FILE
+from compute.studies.kinds.flower.report import WEIGHTS_FILE
 from p2p_aios.errors import Unavailable, invariant
 from p2p_aios.system.children import child_environment, python_command
 from p2p_aios.system.process import ONE_THREAD

@@ -17,9 +17,9 @@ from compute.exact.quantize import Float64s
 from compute.export.model import TrainedModel
 from compute.sdk.studies import order_study
 from compute.studies.algorithm import read_settings
-from compute.studies.algorithms import find_algorithm
 from compute.studies.cohort import read_cohort
 from compute.studies.course import StudyCourse
+from compute.studies.registry import find_algorithm
 from compute.studies.ring import layout_bytes
 from compute.studies.rows import SiteRows
 from compute.studies.rules import DisclosureRules

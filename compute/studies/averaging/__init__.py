@@ -1,1 +1,0 @@
-"""Federated averaging in a study: `rounds` for any flat vector, the rest for model families."""

@@ -1,0 +1,1 @@
+"""Descriptive statistics: the cohort table, with `summaries` and a reference `population`."""

@@ -1,0 +1,371 @@
+"""The first table of a paper: each column overall and by group, and the sites that differ."""
+
+import re
+from collections.abc import Iterator, Sequence
+from dataclasses import dataclass, replace
+from typing import Annotated, Any, Final
+
+import numpy as np
+
+from compute.studies.algorithm import COUNT_BITS, Algorithm, Asking, StudyFacts, together
+from compute.studies.descriptive.differences import DIFFERENCES, compare_types, compare_values
+from compute.studies.descriptive.levels import LEVEL_STEPS_MAX, Levels, find_levels, levels_allowed
+from compute.studies.descriptive.moments import EVERYBODY, Grouping, find_moments
+from compute.studies.descriptive.quantiles import QUANTILE_STEPS_MAX, GroupSet
+from compute.studies.descriptive.suppression import is_small, pool_small
+from compute.studies.kinds.describe.population import (
+    WHOLE,
+    ColumnName,
+    PopulationShare,
+    read_population,
+)
+from compute.studies.kinds.describe.summaries import (
+    ALL,
+    OTHER,
+    CountCells,
+    FigureRow,
+    GroupedColumn,
+    printed_name,
+)
+from compute.studies.result import ResultTable, StudyResult, in_quotes
+from compute.studies.ring import SumLayout
+from compute.studies.rows import RowChunk, RowNeeds, SiteRows, distinct_columns
+from compute.studies.rules import DisclosureRules
+from p2p_aios.codec.limits import Size
+from p2p_aios.errors import Invalid
+from p2p_aios.tables.names import column_key, find_columns, listed, quoted
+from p2p_aios.types.studies import StudyKind
+
+COLUMNS_MAX: Final = 300
+SUMMARIES_MAX: Final = 1200
+"""Columns times groups, where all rows together count as a group."""
+CODES_MAX: Final = 10
+"""Numbers with at most so many values are categories."""
+TABLES: Final = {
+    "summary": "column group kind count missing mean std q1 median q3",
+    "categories": "column level group count share",
+    "histograms": "column group low high count",
+    "groups": "group rows",
+    "differences": "site column difference",
+    "reference": "column level count share reference_share ratio",
+}
+_ID_NAME: Final = re.compile(r"(?ai:(.*[ _.-])?(id|uuid|mrn|ssn)|id[ _.-].*)|.*[a-z]I[dD]")
+_REPEATS_EXPECTED: Final = 20
+_COMPARED: Final = ("number", "category")
+
+TableRows = dict[str, list[FigureRow]]
+
+
+@dataclass(frozen=True, slots=True)
+class DescribeSettings:
+    columns: Annotated[tuple[ColumnName, ...], Size(0, COLUMNS_MAX)]
+    """Empty: all."""
+    by: ColumnName | None
+    categorical: Annotated[tuple[ColumnName, ...], Size(0, COLUMNS_MAX)]
+    reference: Annotated[tuple[PopulationShare, ...], Size(0, 300)]
+
+    @property
+    def counted(self) -> list[str]:
+        """The columns that must have categories."""
+        return [*filter(None, [self.by]), *self.categorical, *(r.column for r in self.reference)]
+
+
+@dataclass(frozen=True, slots=True)
+class CohortGroups:
+    grouping: Grouping
+    members: dict[str, GroupSet]
+    """With `ALL` in front. Its groups are the first ones of `grouping`, or all."""
+    rows: dict[str, int]
+
+
+def make_settings(
+    *,
+    columns: Sequence[str] | None = (),
+    by: str | None = None,
+    categorical: Sequence[str] | None = (),
+    reference: Any = None,
+) -> DescribeSettings:
+    """Raises as `read_population`."""
+    chosen, coded = ((n,) if isinstance(n, str) else tuple(n or ()) for n in (columns, categorical))
+    shares = () if reference is None else read_population(reference)
+    return DescribeSettings(chosen, by, coded, shares)
+
+
+def needs(settings: DescribeSettings) -> RowNeeds:
+    names = distinct_columns([*settings.columns, *settings.counted])
+    _check_size(len(names), 1)
+    return RowNeeds(names) if settings.columns else RowNeeds(None, named=names)
+
+
+def conduct(settings: DescribeSettings, study: StudyFacts) -> Asking[StudyResult]:
+    # One column under two spellings would show in one table what the other hides.
+    names = distinct_columns([*study.kinds])
+    _check_size(len(names), 1)
+    counted = find_columns(names, settings.counted, "the cohort")
+    by = counted[0] if settings.by else None
+    columns = [name for name in names if name != by]
+    sorting = (_sort_column(name, name in counted, bool(settings.columns), study) for name in names)
+    sorts: dict[str, tuple[str, Levels]]
+    sorts = dict(zip(names, (yield from together(*sorting)), strict=True))
+    groups = CohortGroups(EVERYBODY, {ALL: (0,)}, {ALL: study.rows})
+    if by is not None:
+        groups = yield from _find_groups(by, sorts[by][1], study)
+    _check_size(len(columns), len(groups.members))
+    parts = yield from together(
+        *(_describe(name, *sorts[name], groups, study) for name in columns),
+        *(_find_differences(name, *sorts[name], study) for name in names),
+    )
+    rows: TableRows = {name: [] for name in TABLES}
+    for column, part in zip([*columns, *names], parts, strict=True):
+        for name, own in part.items():
+            rows[name] += ({"column": column, **row} for row in own)
+    rows["groups"] = [{"group": name, "rows": count} for name, count in groups.rows.items()]
+    rows["reference"] = [_compare(share, names, by, rows) for share in settings.reference]
+    tables = {
+        name: ResultTable(head.split(), [[*map(row.get, head.split())] for row in rows[name]])
+        for name, head in TABLES.items()
+        if name != "reference" or settings.reference
+    }
+    left_out = study.rows - groups.rows[ALL]
+    warnings = [*_warn(rows, groups, left_out)]
+    for name in names:
+        warnings += _name_cover(name, sorts[name][1], _shown_counts(name, by, rows), study)
+    return StudyResult(tables, {"rows_without_group": left_out}, warnings)
+
+
+def _check_size(columns: int, groups: int) -> None:
+    if columns > (most := min(COLUMNS_MAX, SUMMARIES_MAX // groups)):
+        raise Invalid("study_too_large", f"at most {most} columns fit; choose some with --columns")
+
+
+def _find_groups(by: str, levels: Levels, study: StudyFacts) -> Asking[CohortGroups]:
+    rules, named = study.rules, dict(zip(levels.names, levels.counts, strict=True))
+    rest = study.rows - sum(levels.counts)
+    if named and levels.rare and is_small(rest, rules.cell_min):
+        rest += named.pop(min(named, key=lambda level: named[level]))
+    grouping = Grouping(by, tuple(named))
+    sites = yield CountSites(grouping)
+    least = 1 if rules.allows_site_figures else 2
+    if max(sites[:-1], default=0) < least:
+        lacking = study.sites_with(by, "absent", "empty")
+        raise Invalid(
+            "study_column_unfit",
+            f"each group of column {quoted(by)} has too few rows or sites to be shown"
+            + (f"; it has no values at {listed(lacking)}" if lacking else ""),
+        )
+    rows = {printed_name(level): count for level, count in named.items()}
+    if levels.rare or (rest >= rules.cell_min and sites[-1] >= least):
+        rows[OTHER] = rest
+    members = {ALL: tuple(range(len(rows))), **{name: (n,) for n, name in enumerate(rows)}}
+    return CohortGroups(grouping, members, {ALL: sum(rows.values()), **rows})
+
+
+@dataclass(frozen=True, slots=True)
+class CountSites:
+    """The sites with rows in each group."""
+
+    TAG = "CountSites"
+
+    grouping: Grouping
+
+    @property
+    def layout(self) -> SumLayout:
+        return ((len(self.grouping), 16),)
+
+    def measure(self, rows: SiteRows) -> list[bool]:
+        groups = range(len(self.grouping))
+        return [*map(bool, rows.add(lambda chunk: np.isin(groups, self.grouping.places(chunk))))]
+
+
+def _sort_column(
+    column: str, is_counted: bool, is_chosen: bool, study: StudyFacts
+) -> Asking[tuple[str, Levels]]:
+    """A column's kind, and its levels if it has categories."""
+    sites, repeats, expected = yield SurveyColumn(column)
+    is_numeric = not study.sites_with(column, "text", "date")
+    if sites < study.rules.sites_min:
+        return "withheld" if sites else "empty", Levels()
+    if study.sites_with(column, "date"):
+        kind = "date"
+    elif not is_counted and (
+        _ID_NAME.fullmatch(column) or (expected >= _REPEATS_EXPECTED and not (repeats or is_chosen))
+    ):
+        kind = "id"
+    else:
+        may_be_measured = is_numeric and not is_counted
+        levels = yield from find_levels(column, study, CODES_MAX if may_be_measured else None)
+        has_codes = len(levels.names) + levels.rare // max(2, study.rules.cell_min) <= CODES_MAX
+        is_coded = levels.rare < sum(levels.counts) and (has_codes or not is_numeric)
+        if is_coded or (is_counted and not levels.has_too_many):
+            return "category", levels
+        kind = "number" if is_numeric else "text"
+    if is_counted:
+        raise Invalid(
+            "study_column_unfit",
+            f"column {quoted(column)} has dates or too many values for categories; "
+            f"the sites allow {study.rules.levels_max} levels, and fewer in a small cohort",
+        )
+    return kind, Levels()
+
+
+@dataclass(frozen=True, slots=True)
+class SurveyColumn:
+    """Sites with values, sites where they are no serial numbers, and the repeats that chance would
+    give among those. Whole numbers that lie close together but never repeat are ids."""
+
+    TAG = "SurveyColumn"
+
+    column: str
+    layout: SumLayout = ((3, COUNT_BITS),)
+
+    def measure(self, rows: SiteRows) -> list[int]:
+        values, repeats, expected = rows.add(self._survey)
+        return [values > 0, repeats > 0, min(expected, _REPEATS_EXPECTED)]
+
+    def _survey(self, chunk: RowChunk) -> list[int]:
+        if self.column not in chunk.table.column_names:
+            return [0, 0, 0]
+        count = len(chunk) - chunk.table[self.column].null_count
+        values = np.sort(chunk.numbers(self.column))[:count]
+        if not count or (values != np.floor(values)).any() or (values[1:] == values[:-1]).any():
+            return [count, count, 0]
+        return [count, 0, count * (count - 1) // 2 // (int(values[-1]) - int(values[0]) + 1)]
+
+
+def _describe(
+    column: str, kind: str, levels: Levels, groups: CohortGroups, study: StudyFacts
+) -> Asking[TableRows]:
+    summary: dict[str, FigureRow] = {name: {"group": name, "kind": kind} for name in groups.members}
+    rows: TableRows = {"summary": [*summary.values()]}
+    if kind == "withheld":
+        return rows
+    has_numbers = kind != "id" and not study.sites_with(column, "text", "date")
+    (sites, *table), *moments = yield from together(
+        CountCells(column, groups.grouping, levels.names).table(),
+        *([find_moments(column, groups.grouping)] if has_numbers else []),
+    )
+    counts = [sum(row[group] for row in table) for group in groups.members[ALL]]
+    if is_small(sum(counts), study.rules.cell_min):
+        return {"summary": [row | {"kind": "withheld"} for row in rows["summary"]]}
+    grouped = _hide_groups(column, groups, counts, sites, study)
+    sizes = {name: sum(counts[group] for group in part) for name, part in grouped.shown.items()}
+    for name, count in sizes.items():
+        summary[name].update(count=count, missing=groups.rows[name] - count)
+    if not sizes[ALL]:
+        return rows
+    if kind == "category":
+        cells = grouped.categories(levels.names, table)
+        rows["categories"] = [
+            {"level": level, "group": name, "count": n, "share": _divide(n, sizes.get(name))}
+            for level in (cells[ALL] if len(levels.names) <= levels_allowed(study) else ())
+            for name in groups.members
+            for n in [cells.get(name, {}).get(level)]
+        ]
+        # The mean of codes is an equation for their counts, so it needs all of them in the open.
+        has_numbers &= OTHER not in cells[ALL]
+        whole = {name: groups.members[name] for name in cells if None not in cells[name].values()}
+        grouped = replace(grouped, shown=whole)
+    if has_numbers:
+        figures, rows["histograms"] = yield from grouped.numbers(moments[0], kind == "number")
+        for name, own in figures.items():
+            summary[name].update(own)
+    return rows
+
+
+def _hide_groups(
+    column: str, groups: CohortGroups, counts: list[int], sites: list[int], study: StudyFacts
+) -> GroupedColumn:
+    """A group with few values, or with those of one site, is hidden together with another."""
+    places, rules = groups.members[ALL], study.rules
+    lone = [group for group in places if sites[group] == 1 and not rules.allows_site_figures]
+    mixed = sorted((group for group in places if sites[group] > 1), key=lambda g: counts[g])
+    hidden = tuple(pool_small(counts, rules.cell_min, lone and lone + mixed[:1]))
+    shown = {name: p for name, p in groups.members.items() if name == ALL or p[0] not in hidden}
+    parts = [hidden, *((group,) for group in places if group not in hidden)]
+    return GroupedColumn(column, groups.grouping, shown, parts, rules.cell_min)
+
+
+def _find_differences(
+    column: str, kind: str, levels: Levels, study: StudyFacts
+) -> Asking[TableRows]:
+    odd = (yield from compare_values(column, levels, study)) if kind in _COMPARED else {}
+    odd |= compare_types(column, study)
+    return {"differences": [{"site": site, "difference": odd[site]} for site in sorted(odd)]}
+
+
+def _compare(
+    share: PopulationShare, names: Sequence[str], by: str | None, rows: TableRows
+) -> FigureRow:
+    """Compare a level with its population, using only counts that the other tables show."""
+    (column,) = find_columns(names, [share.column], "the cohort")
+    counts = _shown_counts(column, by, rows)
+    alike = (level for level in counts if column_key(level) == column_key(share.level))
+    spellings = (printed_name(share.level), *alike, share.level.removesuffix(".0"))
+    level = next((level for level in spellings if level in counts), None)
+    count = counts.get(level, 0 if counts and OTHER not in counts else None)
+    seen, expected = _divide(count, sum(counts.values())), share.share / WHOLE
+    figures = (column, share.level, count, seen, expected, _divide(seen, expected))
+    return dict(zip(TABLES["reference"].split(), figures, strict=True))
+
+
+def _shown_counts(column: str, by: str | None, rows: TableRows) -> dict[Any, Any]:
+    if column == by:
+        return {row["group"]: row["rows"] for row in rows["groups"][1:]}
+    own = (row for row in rows["categories"] if (row["column"], row["group"]) == (column, ALL))
+    return {row["level"]: row["count"] for row in own}
+
+
+def _name_cover(column: str, levels: Levels, shown: dict[str, int], study: StudyFacts) -> list[str]:
+    """The common level that has joined `OTHER`, if any small count of rare rows still fits."""
+    other, least = shown.get(OTHER, 0), study.rules.cell_min
+    return [
+        f"In column {in_quotes(column)}, {OTHER} is mostly {in_quotes(level)}."
+        for level, count in zip(levels.names, levels.counts, strict=True)
+        if least > 2 and printed_name(level) not in shown and other - count < least
+        if 2 * least <= other <= min(shown.values())
+    ]
+
+
+def _divide(part: float | None, whole: float | None) -> float | None:
+    return part / whole if part is not None and whole else None
+
+
+def _warn(rows: TableRows, groups: CohortGroups, left_out: int) -> Iterator[str]:
+    for row in rows["differences"]:
+        column, site, difference = (str(row[key]) for key in ("column", "site", "difference"))
+        yield f"At {in_quotes(site)}, column {in_quotes(column)} {DIFFERENCES[difference]}."
+    for row in rows["summary"]:
+        if (row["group"], row["kind"]) == (ALL, "withheld"):
+            yield f"Too few sites or rows have values of {in_quotes(row['column'])} to show them."
+    if any(row.get("count") is None and row["kind"] != "withheld" for row in rows["summary"]):
+        yield (
+            "Some groups are hidden: those with too few values, those from one site unless all "
+            "sites have --allow-site-figures, and one more to prevent subtraction."
+        )
+    by = in_quotes(groups.grouping.column)
+    if left_out:
+        yield f"All tables leave out the rows without a value of {by} ({left_out:,})."
+    if OTHER in groups.rows:
+        yield (
+            f"The group {OTHER} has the rows where {by} is missing or rare, and also the smallest "
+            "group if those are too few. Choose groups with --where to avoid that."
+        )
+
+
+def _discloses(_settings: DescribeSettings, _rules: DisclosureRules) -> str:
+    return (
+        "The other sites see counts, also those that the result hides, and can find single "
+        "values near the quartiles. If another study has nearly the same rows as a group of this "
+        "one, the difference of the results can show one person."
+    )
+
+
+ALGORITHM: Final = Algorithm(
+    StudyKind("describe", 1),
+    DescribeSettings,
+    make_settings,
+    needs,
+    conduct,
+    LEVEL_STEPS_MAX + QUANTILE_STEPS_MAX + 3,
+    discloses=_discloses,
+)

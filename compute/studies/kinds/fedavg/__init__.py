@@ -1,0 +1,1 @@
+"""A neural network by federated averaging: `settings`, `inputs`, `planned`, `network`."""

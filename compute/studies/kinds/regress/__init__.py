@@ -1,0 +1,1 @@
+"""Linear, logistic and Poisson regression, built of `compute.studies.regression`."""

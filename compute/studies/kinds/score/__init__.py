@@ -1,0 +1,1 @@
+"""External validation of a model, built of `compute.studies.scoring`; also on `images`."""

@@ -1,0 +1,54 @@
+"""The report of a training, which is also its model card."""
+
+from dataclasses import replace
+from typing import Final
+
+from compute.studies.reports.blocks import (
+    ReportText,
+    StudyReport,
+)
+from compute.studies.reports.table_model import report_model
+from compute.studies.reports.train import (
+    NO_GUARANTEE,
+    SEEN,
+    STATED,
+    compare_sites,
+    describe_holding,
+    describe_outcome,
+    plot_tuning,
+)
+from compute.studies.result import StudyResult
+from compute.studies.training.outcome import unpack_outcome
+from compute.studies.training.settings import TrainSettings
+
+_OPTIMISM: Final = (
+    "The same rows chose the number of trees, the penalty and the model, so expect a little less "
+    "on new rows."
+)
+_SUMS: Final = (
+    "Each site saw the exact totals of all sites at every step: counts of categories and of ranges "
+    "of numbers, sums for the fit, and counts of scores. A total that only one row fills is that "
+    "row's, so a site that knows a person's other columns can often read the label. All sites but "
+    "one can together work out that site's sums. A submitter that is no site got only this result, "
+    "and validators saw no total."
+)
+_HISTOGRAMS: Final = (
+    "Trees were grown, with the consent of all sites. Their exact histograms show single rows: a "
+    "site that knows a person's other columns can often read that person's label from them. So can "
+    "whoever has the study's key and its steps."
+)
+_AGREED: Final = "On the own held-back rows of the sites that agree to this, and have enough rows."
+
+
+def present(settings: TrainSettings, result: StudyResult) -> StudyReport:
+    model = unpack_outcome(result)
+    tables = {name: table for name, table in result.tables.items() if name != "sites"}
+    fitted = [str(row[0]) for row in tables["candidates"].rows]
+    blocks = [*describe_outcome(model, replace(result, tables=tables), f"{STATED} {_OPTIMISM}")]
+    if "sites" in result.tables:
+        blocks.insert(2, compare_sites(result.tables["sites"], _AGREED))
+    seen = [_SUMS, *[_HISTOGRAMS] * ("trees" in fitted), NO_GUARANTEE]
+    blocks += [ReportText(SEEN, seen), *plot_tuning(tables["tuning"].rows)]
+    holding = describe_holding(settings, model, result)
+    methods = f"Features, bins and categories came from sums. {holding}"
+    return report_model(f"A joint model that predicts {settings.label}", model, blocks, methods)

@@ -1,0 +1,1 @@
+"""A linear probe: a head on a frozen encoder, built of `compute.studies.frozen`."""

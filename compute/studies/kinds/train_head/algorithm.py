@@ -1,0 +1,69 @@
+"""A linear head on a frozen encoder of images or texts, as from the pooled rows."""
+
+from functools import partial
+from typing import Final
+
+from compute.exact.tabular import LinearModel
+from compute.studies.algorithm import Algorithm, Asking, StudyFacts
+from compute.studies.census import CENSUS_STEPS_MAX
+from compute.studies.frozen.encoders import with_head
+from compute.studies.frozen.usable import on_embedded
+from compute.studies.kinds.train_head.preparing import VALUES_MAX, embed_rows, prepare_embedded
+from compute.studies.kinds.train_head.settings import HeadSettings, make_settings, needs
+from compute.studies.result import ResultTable, StudyResult
+from compute.studies.rules import DisclosureRules
+from compute.studies.training.linear import fit_linear
+from compute.studies.training.outcome import pack_model
+from compute.studies.training.scores import score_held, table_outputs
+from compute.studies.training.summing import across_sites
+from p2p_aios.errors import Invalid
+from p2p_aios.types.studies import STEPS_MAX, StudyKind
+
+_NOT_WIDE: Final = (
+    "a head is a wide linear model, and not all sites allow that (--allow-wide-models)"
+)
+
+
+def conduct(settings: HeadSettings, study: StudyFacts) -> Asking[StudyResult]:
+    if not study.rules.allows_wide_models:
+        raise Invalid("model_disclosive", _NOT_WIDE)
+    if settings.publishes and not study.rules.allows_publishing:
+        why = "not all sites allow that a model is published (--allow-publishing)"
+        raise Invalid("model_disclosive", f"{why}; leave out --publish")
+    return on_embedded(partial(embed_rows, settings), _fit(settings, study))
+
+
+def _fit(settings: HeadSettings, study: StudyFacts) -> Asking[StudyResult]:
+    prepared = yield from prepare_embedded(settings, study)
+    fit = yield from across_sites(fit_linear(prepared.table, VALUES_MAX), prepared)
+    scores = yield from score_held(prepared, table_outputs(prepared, fit), study)
+    # A loss is a score, so it is hidden with them.
+    metrics = [*scores["metrics"].records()]
+    is_known = any(row["baseline"] for row in metrics if row["metric"] in ("log_loss", "rmse"))
+    tuning = ResultTable(("penalty", "held_back_loss"), fit.curve if is_known else [])
+    facts = {**prepared.facts, **fit.facts} | ({} if metrics else {"held_rows": None})
+    assert isinstance(fit.final, LinearModel)
+    model = with_head(settings.encoder, prepared.features, fit.final)
+    return StudyResult(scores | {"tuning": tuning}, facts, fit.warnings, pack_model(model))
+
+
+def _discloses(_settings: HeadSettings, rules: DisclosureRules) -> str:
+    if not rules.allows_wide_models:
+        return "The study ends without --allow-wide-models."
+    return (
+        "No image, text or name of a file leaves, but the names of your classes do. "
+        "The other sites see sums of embeddings for each class. The sums of a class that only you "
+        "have are yours alone. Sums and weights can show whether a known image or text was used, "
+        "and for a small class what it looks like. The model has no ε."
+    )
+
+
+ALGORITHM: Final = Algorithm(
+    StudyKind("train-head", 1),
+    HeadSettings,
+    make_settings,
+    needs,
+    conduct,
+    steps_max=STEPS_MAX - 1 - CENSUS_STEPS_MAX,
+    discloses=_discloses,
+)
