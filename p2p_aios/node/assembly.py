@@ -50,7 +50,7 @@ from p2p_aios.storage.retention import describe_period
 from p2p_aios.store.chain import ChainStore
 from p2p_aios.store.journal import open_journal
 from p2p_aios.store.writer import SerialWriter
-from p2p_aios.system.refusal import reason
+from p2p_aios.system.refusal import attempting
 from p2p_aios.system.sandbox.callfilter import is_available
 from p2p_aios.types.genesis import Genesis, chain_id
 from p2p_aios.units import Hash
@@ -231,10 +231,8 @@ def make_folder(data: Path) -> None:
             "data_unwritable",
             f"{link} is a link to {link.readlink()}, which does not exist; is that disk mounted?",
         )
-    try:
+    with attempting("data_unwritable", f"make {data}"):
         data.mkdir(parents=True, exist_ok=True)
-    except OSError as error:
-        raise Unavailable("data_unwritable", f"cannot make {data}: {reason(error)}") from None
 
 
 def network_config(config: NodeConfig, chain: Hash, identity: NodeKeys) -> NetworkConfig:

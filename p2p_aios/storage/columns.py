@@ -28,7 +28,7 @@ from p2p_aios.crypto.leaves import Bytes, leaf_root
 from p2p_aios.errors import Corrupt, Unavailable
 from p2p_aios.store.formats import check_format
 from p2p_aios.system.files import replace_file
-from p2p_aios.system.refusal import reason
+from p2p_aios.system.refusal import attempting
 from p2p_aios.types.possession import FRAGMENT_BYTES
 from p2p_aios.units import Cid, Hash, Height
 
@@ -106,7 +106,7 @@ class ColumnStore:
             )
 
     def keep_map(self, map: Cid, data: bytes) -> None:
-        with self._disk("store the map of a file"):
+        with attempting("storage_failed", "store the map of a file"):
             # Several columns of a file may begin at the same time.
             replace_file(self._map_path(map), data)
 
@@ -130,7 +130,7 @@ class ColumnStore:
 
         Raises Unavailable(`disk_nearly_full`).
         """
-        with self._disk("store a column"):
+        with attempting("storage_failed", "store a column"):
             if shutil.disk_usage(self._root).free < FREE_BYTES_LEAST + len(data):
                 raise Unavailable(
                     "disk_nearly_full", f"less than 1 GiB is free on the disk of {self._root}"
@@ -153,7 +153,7 @@ class ColumnStore:
         if is_fragment(cid):
             return self.read(digest_of(cid))
         path = self._map_path(cid)
-        with self._disk("read the map of a file"):
+        with attempting("storage_failed", "read the map of a file"):
             data = path.read_bytes() if path.exists() else b""
             if data and not matches(cid, data):
                 path.unlink()
@@ -165,7 +165,7 @@ class ColumnStore:
         if is_fragment(cid):
             return self.size(digest_of(cid))
         path = self._map_path(cid)
-        with self._disk("read the map of a file"):
+        with attempting("storage_failed", "read the map of a file"):
             return path.stat().st_size if path.exists() else None
 
     def size(self, root: Hash) -> int | None:
@@ -179,7 +179,7 @@ class ColumnStore:
         ask = "SELECT name, number, size FROM fragments WHERE root = ? AND size > 0"
         rows = self._ask(ask, (root,))
         for name, number, size in rows:
-            with self._disk("read a column"):
+            with attempting("storage_failed", "read a column"):
                 data = self._read_from(name, number * FRAGMENT_BYTES, size)
             if leaf_root(data) == root:
                 return data
@@ -190,12 +190,12 @@ class ColumnStore:
         """Delete a column. Does nothing if it is absent."""
         self._ask("DELETE FROM fragments WHERE name = ?", (name,))
         maps = self._ask("SELECT map FROM columns WHERE name = ?", (name,))
-        with self._disk("delete a column"):
+        with attempting("storage_failed", "delete a column"):
             (self._root / name).unlink(missing_ok=True)
         self._ask("DELETE FROM columns WHERE name = ?", (name,))
         for (map,) in maps:
             if not self._ask("SELECT name FROM columns WHERE map = ? LIMIT 1", (map,)):
-                with self._disk("delete the map of a file"):
+                with attempting("storage_failed", "delete the map of a file"):
                     self._map_path(Cid(map)).unlink(missing_ok=True)
 
     def _map_path(self, map: Cid) -> Path:
@@ -229,10 +229,3 @@ class ColumnStore:
             raise Unavailable(
                 "storage_failed", f"cannot use the table of columns: {error}"
             ) from error
-
-    @contextmanager
-    def _disk(self, deed: str) -> Iterator[None]:
-        try:
-            yield
-        except OSError as error:
-            raise Unavailable("storage_failed", f"cannot {deed}: {reason(error)}") from error

@@ -13,7 +13,7 @@ from tempfile import TemporaryFile, gettempdir
 from typing import BinaryIO, Final
 
 from p2p_aios.errors import Unavailable
-from p2p_aios.system.refusal import reason
+from p2p_aios.system.refusal import attempting, reason
 
 _UNLINKABLE: Final = (errno.EPERM, errno.ENOTSUP, errno.ENOSYS, errno.EMLINK, errno.EINVAL)
 """Errors of disks without hard links: FAT, and some disks of networks and containers."""
@@ -115,14 +115,12 @@ def open_result(out: Path, *, is_private: bool = False) -> Iterator[BinaryIO]:
 
     is_private: it stays private. Raises Unavailable(`file_unwritable`).
     """
-    try:
+    with attempting("file_unwritable", f"write {out}"):
         make_parents(out)
         # A rename would put a file in place of a pipe or a device, such as /dev/null.
         is_stream = out.exists() and not out.is_file() and not out.is_dir()
         with _spool_into(out) if is_stream else _replace_whole(out, is_private) as file:
             yield file
-    except OSError as error:
-        raise Unavailable("file_unwritable", f"cannot write {out}: {reason(error)}") from None
 
 
 @contextmanager

@@ -1,9 +1,9 @@
 """Errors of the operating system, in words that say what to do.
 
-Code that handles an OSError raises an error with its own code, and uses `reason` in the message:
+Code that handles an OSError raises an error with its own code, and with `reason` in the message:
 
-    except OSError as error:
-        raise Unavailable("keystore_unwritable", f"cannot write {path}: {reason(error)}") from None
+    with attempting("keystore_unwritable", f"write {path}"):
+        ...
 
 An OSError that nobody handles gets a general code at the end of the program: see `fault_of`.
 
@@ -13,6 +13,8 @@ A child process sends an error to its parent with `tell_refusal`, and the parent
 
 import errno
 import os
+from collections.abc import Iterator
+from contextlib import contextmanager
 from typing import Final
 
 from p2p_aios.errors import AiosError, Corrupt, Invalid, Unavailable
@@ -54,6 +56,15 @@ def reason(error: OSError) -> str:
     if number in REASONS and told in (None, os.strerror(number)):
         return REASONS[number][1]
     return told or str(error) or type(error).__name__
+
+
+@contextmanager
+def attempting(code: str, deed: str) -> Iterator[None]:
+    """Turn an OSError into Unavailable(code), which says "cannot DEED", and why."""
+    try:
+        yield
+    except OSError as error:
+        raise Unavailable(code, f"cannot {deed}: {reason(error)}") from None
 
 
 def fault_of(error: OSError) -> Unavailable:

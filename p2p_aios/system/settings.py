@@ -26,7 +26,7 @@ from p2p_aios.documents import (
     shown_name,
 )
 from p2p_aios.errors import Invalid, Unavailable
-from p2p_aios.system.refusal import reason
+from p2p_aios.system.refusal import attempting
 
 FILE: Final = "config.toml"
 FILE_BYTES_MAX: Final = 1 << 20
@@ -170,7 +170,7 @@ def _edit(home: Path, change: Callable[[Any], object]) -> Path:
 
     read_settings(home)
     file, fresh = home / FILE, home / f"{FILE}.new"
-    try:
+    with attempting("settings_unwritable", f"write {file}"):
         home.mkdir(mode=0o700, parents=True, exist_ok=True)
         document = tomlkit.parse(file.read_text("utf-8-sig") if file.exists() else "")
         change(document)
@@ -178,8 +178,6 @@ def _edit(home: Path, change: Callable[[Any], object]) -> Path:
         with os.fdopen(handle, "w") as target:
             target.write(tomlkit.dumps(document))
         fresh.replace(file)
-    except OSError as error:
-        raise Unavailable("settings_unwritable", f"cannot write {file}: {reason(error)}") from None
     return file
 
 

@@ -59,7 +59,7 @@ def codes_in(tree: ast.AST) -> Iterator[str]:
         if isinstance(node, ast.Call):
             name = node.func.attr if isinstance(node.func, ast.Attribute) else None
             name = node.func.id if isinstance(node.func, ast.Name) else name
-            if name in ERRORS and node.args:
+            if name in {*ERRORS, "attempting"} and node.args:
                 yield from told_by(node.args[0])
             elif name in CARRIERS:
                 for argument in node.args:

@@ -19,7 +19,7 @@ from p2p_aios.cli.shell.session import Session, ask, change_session, current
 from p2p_aios.crypto.keys import format_address
 from p2p_aios.crypto.keystore import generate_key
 from p2p_aios.errors import AiosError, Unavailable
-from p2p_aios.system.refusal import reason
+from p2p_aios.system.refusal import attempting
 from p2p_aios.system.settings import Profile, write_profile
 from p2p_aios.system.terminal import warn
 
@@ -75,12 +75,8 @@ def init(
         from p2p_aios.sdk.authorities import read_authorities
 
         read_authorities(ca_file)
-    try:
+    with attempting("settings_unwritable", f"make {session.home}"):
         session.home.mkdir(mode=0o700, parents=True, exist_ok=True)
-    except OSError as error:
-        raise Unavailable(
-            "settings_unwritable", f"cannot make {session.home}: {reason(error)}"
-        ) from None
     is_new = not key_path(key).exists()
     if is_new:
         add_key(key, generate_key(), new_passphrase(key, passphrase_file, no_passphrase))

@@ -16,7 +16,6 @@ from p2p_aios.cli.node.folder import (
     new_node_folder,
     public_certificate,
     save_key,
-    writing,
 )
 from p2p_aios.cli.shell.files import write_file
 from p2p_aios.crypto.keys import format_address
@@ -38,6 +37,7 @@ from p2p_aios.node.genesis import make_validator_keys
 from p2p_aios.node.identity import ENTRY_FILE, load_genesis
 from p2p_aios.sdk.failover import NODES_MAX
 from p2p_aios.system.files import replace_file
+from p2p_aios.system.refusal import attempting
 from p2p_aios.system.settings import Profile
 from p2p_aios.types.founding import ROLES, Charter, FounderEntry, Founding
 from p2p_aios.types.genesis import chain_id
@@ -107,7 +107,7 @@ def join_founders(folder: Path, files: Sequence[Path], expected: Hash | None) ->
     others = [peer_address(entry.claim) for entry in founding.entries if entry.claim != own.claim]
     former = _former_founders(folder)
     kept = [peer for peer in config.network.peers if peer not in former]
-    with writing(folder):
+    with attempting("folder_unwritable", f"write {folder}"):
         replace_file(folder / FOUNDING_FILE, encode_document(founding), 0o644)
         set_peers(folder / CONFIG_FILE, list(dict.fromkeys((*others, *kept))))
         replace_file(config.node.genesis, encode_document(founding.genesis), 0o644)

@@ -11,9 +11,9 @@ import typer
 
 from p2p_aios.cli.shell.display import emit_fields
 from p2p_aios.codec.url import format_url, parse_url
-from p2p_aios.errors import Invalid, Unavailable
+from p2p_aios.errors import Invalid
 from p2p_aios.system.files import replace_file
-from p2p_aios.system.refusal import reason
+from p2p_aios.system.refusal import attempting
 
 CLOCK_SKEW: Final = timedelta(days=1)
 """It is valid since then, also for a client whose clock is late."""
@@ -50,12 +50,10 @@ def certificate(
     now = datetime.now(UTC)
     end = now + timedelta(days=days)
     made, key = make_certificate(hosts, now - CLOCK_SKEW, end)
-    try:
+    with attempting("file_unwritable", f"write to {out}"):
         out.mkdir(parents=True, exist_ok=True)
         replace_file(secret, key)
         replace_file(public, made, 0o644)
-    except OSError as error:
-        raise Unavailable("file_unwritable", f"cannot write to {out}: {reason(error)}") from None
     emit_fields(
         {
             "tls_certificate": str(public),

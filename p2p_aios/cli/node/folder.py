@@ -15,7 +15,7 @@ from p2p_aios.codec.url import format_url, is_loopback
 from p2p_aios.crypto.keys import KeyPair, format_address
 from p2p_aios.crypto.keystore import generate_key, save_keystore
 from p2p_aios.crypto.publichalf import write_public_half
-from p2p_aios.errors import Invalid, Unavailable
+from p2p_aios.errors import Invalid
 from p2p_aios.network.identity import parse_address
 from p2p_aios.node.config import RpcSection, load_config
 from p2p_aios.node.founding import encode_document, is_founding, peer_address, read_founding
@@ -24,7 +24,7 @@ from p2p_aios.rpc.http.tls import read_certificate
 from p2p_aios.sdk.checkpoint import encode_checkpoint
 from p2p_aios.sdk.invitation import read_public_pem
 from p2p_aios.system.files import replace_file
-from p2p_aios.system.refusal import reason
+from p2p_aios.system.refusal import attempting
 from p2p_aios.types.genesis import chain_id
 
 CONFIG_FILE: Final = "node.toml"
@@ -214,7 +214,7 @@ def new_node_folder(wanted: NodeFolder) -> Iterator[dict[str, str]]:
     told = {"config": str(config)} | ({"rpc_token": f"see {config}"} if token else {})
     if wanted.self_signed is not None:
         told["tls_certificate"] = str(wanted.folder / CERTIFICATE_FILE)
-    with writing(wanted.folder):
+    with attempting("folder_unwritable", f"write {wanted.folder}"):
         try:
             wanted.folder.mkdir(parents=True, mode=0o700)
         except FileExistsError:
@@ -229,15 +229,6 @@ def new_node_folder(wanted: NodeFolder) -> Iterator[dict[str, str]]:
         except BaseException:
             shutil.rmtree(wanted.folder, ignore_errors=True)
             raise
-
-
-@contextmanager
-def writing(folder: Path) -> Iterator[None]:
-    """Raises Unavailable(`folder_unwritable`) for an error of the system."""
-    try:
-        yield
-    except OSError as error:
-        raise Unavailable("folder_unwritable", f"cannot write {folder}: {reason(error)}") from None
 
 
 def save_key(wanted: NodeFolder, name: str, key: KeyPair) -> None:

@@ -13,9 +13,9 @@ from typing import Annotated, BinaryIO, Final
 import typer
 
 from p2p_aios.codec.cid import cid_of, parse_cid
-from p2p_aios.errors import Invalid, Unavailable
+from p2p_aios.errors import Invalid
 from p2p_aios.system.files import make_parents, open_result
-from p2p_aios.system.refusal import reason
+from p2p_aios.system.refusal import attempting
 from p2p_aios.system.terminal import say
 from p2p_aios.units import Cid
 
@@ -56,11 +56,9 @@ def name_blob(text: str) -> NamedBlob:
 
 def write_file(file: Path, data: bytes) -> None:
     """Write or replace a file that the user named. Raises Unavailable(`file_unwritable`)."""
-    try:
+    with attempting("file_unwritable", f"write {file}"):
         make_parents(file)
         file.write_bytes(data)
-    except OSError as error:
-        raise Unavailable("file_unwritable", f"cannot write {file}: {reason(error)}") from None
 
 
 @contextmanager

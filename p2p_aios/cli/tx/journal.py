@@ -16,7 +16,7 @@ from p2p_aios.codec import cbor
 from p2p_aios.crypto.hashing import sha256
 from p2p_aios.errors import Corrupt, Invalid, Unavailable
 from p2p_aios.system.files import sync_folder, try_lock
-from p2p_aios.system.refusal import reason
+from p2p_aios.system.refusal import attempting
 from p2p_aios.types.money import Transfer
 
 UNNAMED: Final = ".open"
@@ -50,7 +50,7 @@ class BatchJournal:
     def _append(self, entry: object) -> None:
         """It takes the place of an entry that a crash or a full disk has cut off."""
         line, done = json.dumps(entry).encode() + b"\n", 0
-        with _writing(self.path):
+        with attempting("file_unwritable", f"write {self.path}"):
             self._file.truncate(self._end)
             while done < len(line):
                 done += self._file.write(line[done:])
@@ -90,7 +90,7 @@ def open_journal(
     """
     digest = sha256(cbor.encode([[each.recipient, each.amount] for each in transfers])).hex()
     path = folder / (digest[:32] + UNNAMED if name is None else sha256(os.fsencode(name)).hex())
-    with _writing(path):
+    with attempting("file_unwritable", f"write {path}"):
         folder.mkdir(mode=0o700, parents=True, exist_ok=True)
         file = path.open("a+b", buffering=0)
     with file:
@@ -98,7 +98,7 @@ def open_journal(
         if not try_lock(file.fileno(), path) or not os.fstat(file.fileno()).st_nlink:
             raise Unavailable("account_busy", f"another program is sending this batch; see {path}")
         journal, is_finished = BatchJournal(path, file), False
-        with _writing(path):
+        with attempting("file_unwritable", f"write {path}"):
             journal._load(digest, len(transfers))
             for parent in path.parents[:3]:
                 sync_folder(parent)
@@ -107,14 +107,6 @@ def open_journal(
             is_finished = True
         finally:
             if (is_finished and name is None) or not (journal.paid or journal.undecided):
-                with _writing(path):
+                with attempting("file_unwritable", f"write {path}"):
                     path.unlink()
                     sync_folder(folder)
-
-
-@contextmanager
-def _writing(path: Path) -> Iterator[None]:
-    try:
-        yield
-    except OSError as error:
-        raise Unavailable("file_unwritable", f"cannot write {path}: {reason(error)}") from None

@@ -25,7 +25,7 @@ from p2p_aios.documents import (
 from p2p_aios.errors import Corrupt, Invalid, Unavailable
 from p2p_aios.store.formats import check_format
 from p2p_aios.system.files import read_umask, replace_file
-from p2p_aios.system.refusal import reason
+from p2p_aios.system.refusal import attempting
 from p2p_aios.units import Cid, Hash, Height
 
 INDEX_FILE: Final = "index.json"
@@ -110,10 +110,8 @@ def load_index(folder: Path, chain_id: Hash) -> ArchiveIndex | None:
 def save_index(folder: Path, index: ArchiveIndex) -> None:
     """Raises Unavailable(`file_unwritable`)."""
     file, text = folder / INDEX_FILE, json.dumps(schema.to_json(index), indent=1)
-    try:
+    with attempting("file_unwritable", f"write {file}"):
         replace_file(file, f"{text}\n".encode(), 0o666 & ~read_umask())
-    except OSError as error:
-        raise Unavailable("file_unwritable", f"cannot write {file}: {reason(error)}") from None
 
 
 def archive_damaged(what: str) -> Corrupt:

@@ -19,7 +19,7 @@ from p2p_aios.node.archive.index import (
 from p2p_aios.node.archive.parts import digest_of_file, encode_entry, open_part
 from p2p_aios.store.snapshot import Snapshot, decode_stored
 from p2p_aios.system.files import flush_path, try_lock
-from p2p_aios.system.refusal import reason
+from p2p_aios.system.refusal import attempting
 from p2p_aios.types.block import BLOCK_BYTES_MAX, Block, Header, block_hash
 from p2p_aios.types.genesis import Genesis, chain_id
 from p2p_aios.units import Height, Millis
@@ -71,7 +71,7 @@ class ArchiveFolder:
             return False
         self._require_continuation()
         draft = self.path / DRAFT_FILE
-        with _writing(self.path), draft.open("w+b") as file:
+        with attempting("folder_unwritable", f"write {self.path}"), draft.open("w+b") as file:
             with gzip.GzipFile("", "wb", 6, file, mtime=0) as entries:
                 while last < self.goal and (last == first or file.tell() < PART_BYTES):
                     for height in range(last + 1, last + self._epoch_blocks + 1):
@@ -81,7 +81,7 @@ class ArchiveFolder:
                     progress(max(file.tell() / PART_BYTES, (last - first) / (self.goal - first)))
             size, name = file.tell(), block_hash(_header(block))
             part = ArchivePart(Height(first + 1), last, name, size, digest_of_file(file))
-        with _writing(self.path):
+        with attempting("folder_unwritable", f"write {self.path}"):
             flush_path(draft)
             draft.replace(self.path / part.name)
             flush_path(self.path)
@@ -127,7 +127,7 @@ def open_archive_folder(
     Corrupt(`store_other_chain`), and as `load_index`.
     """
     with ExitStack() as stack:
-        with _writing(path):
+        with attempting("folder_unwritable", f"write {path}"):
             path.mkdir(parents=True, exist_ok=True)
             lock = os.open(path / LOCK_FILE, os.O_RDWR | os.O_CREAT | os.O_CLOEXEC, 0o600)
         stack.callback(os.close, lock)
@@ -153,11 +153,3 @@ def archive_gap(archived: int, first: int) -> Unavailable:
 
 def _header(block: bytes) -> Header:
     return decode_stored(Block, block, BLOCK_BYTES_MAX).header
-
-
-@contextmanager
-def _writing(folder: Path) -> Iterator[None]:
-    try:
-        yield
-    except OSError as error:
-        raise Unavailable("folder_unwritable", f"cannot write {folder}: {reason(error)}") from None

@@ -25,7 +25,7 @@ from p2p_aios.node.identity import load_genesis
 from p2p_aios.node.voting.restoring import begin_restored
 from p2p_aios.store.formats import check_format
 from p2p_aios.system.files import sync_folder
-from p2p_aios.system.refusal import reason
+from p2p_aios.system.refusal import attempting, reason
 from p2p_aios.types.genesis import chain_id
 
 SUMMARY_BYTES_MAX: Final = 4096
@@ -47,18 +47,15 @@ def restore_backup(file: Path, folder: Path, progress: BackupProgress) -> Backup
         source = file.open("rb")
     except OSError as error:
         raise Invalid("backup_missing", f"cannot read {file}: {reason(error)}") from None
-    try:
-        with source:
-            folder.parent.mkdir(parents=True, exist_ok=True)
-            draft = Path(mkdtemp(prefix=".restoring-", dir=folder.parent)).resolve()
-            try:
-                contents = _finish(file, draft, _unpack(file, source, draft, progress))
-                _give_name(draft, folder)
-                return contents
-            finally:
-                shutil.rmtree(draft, ignore_errors=True)
-    except OSError as error:
-        raise Unavailable("folder_unwritable", f"cannot write {folder}: {reason(error)}") from None
+    with attempting("folder_unwritable", f"write {folder}"), source:
+        folder.parent.mkdir(parents=True, exist_ok=True)
+        draft = Path(mkdtemp(prefix=".restoring-", dir=folder.parent)).resolve()
+        try:
+            contents = _finish(file, draft, _unpack(file, source, draft, progress))
+            _give_name(draft, folder)
+            return contents
+        finally:
+            shutil.rmtree(draft, ignore_errors=True)
 
 
 def _unpack(file: Path, source: BinaryIO, draft: Path, progress: BackupProgress) -> BackupTally:

@@ -15,7 +15,7 @@ from typing import Final
 import trio
 
 from p2p_aios.codec import schema
-from p2p_aios.errors import Invalid, Unavailable
+from p2p_aios.errors import Invalid
 from p2p_aios.network.config import NetworkConfig
 from p2p_aios.network.lifetime import unwrapped
 from p2p_aios.network.node import open_network
@@ -31,7 +31,7 @@ from p2p_aios.store.chain import ChainStore
 from p2p_aios.store.filling import FirstBlock
 from p2p_aios.sync.gaps import Gaps
 from p2p_aios.system.files import replace_file, sync_folder
-from p2p_aios.system.refusal import reason
+from p2p_aios.system.refusal import attempting
 from p2p_aios.types.block import block_hash
 from p2p_aios.types.genesis import Genesis, chain_id
 from p2p_aios.types.snapshot import SNAPSHOT_ANSWER_BYTES_MAX, SnapshotOffer
@@ -80,7 +80,7 @@ async def join_chain(
         before = Height(0) if (tip := old.tip()) is None else tip.height
         if network.is_private or is_known_private(genesis, old):
             network = scouting(network)
-        try:
+        with attempting("data_unwritable", f"write {data}"):
             async with unwrapped(), open_network(network) as opened, trio.open_nursery() as nursery:
                 nursery.start_soon(watch_connections, opened, Problems())
                 walk = CommitteeWalk(checkpoint)
@@ -91,8 +91,6 @@ async def join_chain(
             first = FirstBlock(genesis, offer.block, offer.certificate, passed)
             await trio.to_thread.run_sync(store.finish_filling, first)
             joined = Joined(header.height, store.figures().state_entries, _swap(data, before))
-        except OSError as error:
-            raise Unavailable("data_unwritable", f"cannot write {data}: {reason(error)}") from None
     log.info("snapshot complete: height=%d records=%d", joined.height, joined.records)
     return joined
 

@@ -11,9 +11,9 @@ from typing import BinaryIO, Final, TypeVar
 import trio
 
 from p2p_aios.codec.cid import Hasher, cid_of_digest, digest_of, format_cid, hasher_of
-from p2p_aios.errors import Invalid, Unavailable
+from p2p_aios.errors import Invalid
 from p2p_aios.storage.blob_files import flush
-from p2p_aios.system.refusal import reason
+from p2p_aios.system.refusal import attempting
 from p2p_aios.units import Cid
 
 WRITE_BYTES: Final = 1 << 20
@@ -82,7 +82,5 @@ class _Writing:
 
 
 async def _on_disk(work: Callable[..., T], *arguments: object) -> T:
-    try:
+    with attempting("storage_failed", "write the blob"):
         return await trio.to_thread.run_sync(work, *arguments)
-    except OSError as error:
-        raise Unavailable("storage_failed", f"cannot write the blob: {reason(error)}") from None

@@ -36,7 +36,7 @@ from p2p_aios.storage.objects.transfer import (
 )
 from p2p_aios.storage.objects.unixfs import find_size, read_file
 from p2p_aios.system.files import open_spool
-from p2p_aios.system.refusal import reason
+from p2p_aios.system.refusal import attempting, reason
 from p2p_aios.system.steady import SteadyFile
 from p2p_aios.types.views import CID_PAGE_MAX
 from p2p_aios.units import Cid
@@ -118,12 +118,10 @@ async def receive(
     folders = () if appendix is None else appendix.folders
     check_layout(files, folders, size)
     unfinished = place.with_name(f"{place.name}.{format_cid(cid)[-8:]}.part")
-    try:
+    with attempting("file_unwritable", f"write {place}"):
         write = partial(_receive_folder, folders) if files else _receive_file
         await write(stored, unfinished, lambda done: on_progress("Fetching", done / max(1, size)))
         unfinished.replace(place)
-    except OSError as error:
-        raise Unavailable("file_unwritable", f"cannot write {place}: {reason(error)}") from None
     try:
         if appendix is not None:
             restore_attributes(place, files, appendix, is_own=is_own)
