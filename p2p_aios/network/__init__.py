@@ -22,6 +22,6 @@ A peer is always named by its binary libp2p peer id.
 Read in this order: `node`, which opens the rest, and `config`. Then from the lowest layer up:
 `identity`, `scopes`, `penalties`, `rate_limit`, `admission`, `wire`, `lifetime`. `overrides`,
 `connection`, `dialing` and `swarm` make libp2p safer and faster for the `host`. On it run `streams`
-with `outbox`, `gossip` with `pubsub` and `router`, `requests`, `peers`, `discovery` with `book`,
-`visits`, `providers` and `bitswap`.
+with `outbox`, `gossip` with `topics`, `pubsub` and `router`, `requests`, `peers`, `discovery` with
+`book`, `visits`, `providers` and `bitswap`.
 """

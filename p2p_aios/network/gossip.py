@@ -9,8 +9,6 @@ import logging
 from collections import deque
 from collections.abc import AsyncIterator, Awaitable, Callable
 from contextlib import asynccontextmanager
-from dataclasses import dataclass
-from enum import StrEnum
 from typing import Any, Final
 
 import trio
@@ -19,35 +17,14 @@ from libp2p.tools.anyio_service import background_trio_service
 from p2p_aios.errors import Invalid, invariant
 from p2p_aios.network.host import Host
 from p2p_aios.network.lifetime import open_shielded
-from p2p_aios.network.pubsub import MESSAGE_BYTES_MAX, ValidationResult, make_pubsub, origin_of
+from p2p_aios.network.pubsub import MESSAGE_BYTES_MAX, make_pubsub, origin_of
+from p2p_aios.network.topics import GossipMessage, Topic, ValidationResult
 
-MESSAGE_BYTES_TARGET: Final = 64 * 1024
-"""Recommended size of a message."""
 QUEUE_MESSAGES_MAX: Final = 1024
 QUEUE_BYTES_MAX: Final = 16 << 20
 """Largest total size of waiting messages in one topic."""
 
 log = logging.getLogger(__name__)
-
-
-class Topic(StrEnum):
-    """The gossip topics of a chain."""
-
-    BLOCKS = "blocks"
-    TRANSACTIONS = "transactions"
-    BLOBS = "blobs"
-
-
-@dataclass(frozen=True, slots=True)
-class GossipMessage:
-    """A received message. It has a valid signature and is new."""
-
-    topic: Topic
-    peer: bytes
-    """The peer that sent the message to us."""
-    origin: bytes
-    """The peer that created and signed the message."""
-    data: bytes
 
 
 Validate = Callable[[GossipMessage], Awaitable[ValidationResult]]

@@ -15,7 +15,6 @@ import time
 import weakref
 from collections import Counter
 from collections.abc import Awaitable, Callable
-from enum import Enum
 from typing import Any, Final
 
 import trio
@@ -31,6 +30,7 @@ from p2p_aios.network.host import Host
 from p2p_aios.network.penalties import GARBAGE, NUISANCE, REJECTED
 from p2p_aios.network.rate_limit import RateLimiter, is_crowded
 from p2p_aios.network.router import GuardedRouter
+from p2p_aios.network.topics import ValidationResult
 from p2p_aios.network.turns import EagerLock
 from p2p_aios.network.wire import FRAME_BYTES_MAX, Stream
 
@@ -52,17 +52,6 @@ SEQUENCE_BYTES: Final = 8
 PEER_ID_BYTES_MAX: Final = 64
 
 log = logging.getLogger(__name__)
-
-
-class ValidationResult(Enum):
-    """Result of the check of a message."""
-
-    ACCEPT = "accept"
-    """Deliver the message and pass it on."""
-    IGNORE = "ignore"
-    """Drop it. No peer is to blame: it is known, too early or too late, or there is no space."""
-    REJECT = "reject"
-    """Drop it, and penalize the peer that sent it: the message was never valid."""
 
 
 Judge = Callable[[bytes, Any], Awaitable[ValidationResult]]

@@ -23,7 +23,7 @@ from prometheus_client.exposition import generate_latest
 from prometheus_client.registry import Collector
 
 import p2p_aios
-from p2p_aios.network.gossip import Topic
+from p2p_aios.network.topics import Topic
 from p2p_aios.node.chain.candidate import Candidate
 from p2p_aios.node.parts import Parts
 from p2p_aios.node.work.calculator import Calculator

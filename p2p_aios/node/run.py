@@ -16,7 +16,7 @@ from p2p_aios.errors import Corrupt, Invalid, InvariantBroken, Unavailable, firs
 from p2p_aios.ledger.membership.queries import list_members
 from p2p_aios.ledger.query import NoParameters
 from p2p_aios.ledger.state import State
-from p2p_aios.network.gossip import Topic
+from p2p_aios.network.topics import Topic
 from p2p_aios.node.assembly import open_parts
 from p2p_aios.node.chain.candidate import Candidate
 from p2p_aios.node.config import NodeConfig, load_config

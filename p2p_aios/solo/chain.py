@@ -24,7 +24,7 @@ from p2p_aios.ledger.lookup import read_beacon_position, read_committee
 from p2p_aios.node.chain.candidate import Candidate, Slot
 from p2p_aios.node.chain.finality import Finality
 from p2p_aios.node.chain.local_chain import Chain, open_chain
-from p2p_aios.node.parts import Parts
+from p2p_aios.node.diagnosis.problems import Problems
 from p2p_aios.node.peers.blobs import BlobService
 from p2p_aios.node.peers.catchup import SyncDriver
 from p2p_aios.node.pool.transactions import TransactionPool
@@ -73,19 +73,19 @@ class Solo(StoredBackend):
         self.finality.listen(lambda final, _: self.transactions.forget_finalized(final))
         self.finality.listen(self._publish)
         absent: Any = None
-        parts = Parts(
+        # What `LocalNode` reads of `node.parts.Parts`, whose module loads libp2p and consensus.
+        parts: Any = SimpleNamespace(
             chain=self.chain,
             network=NOBODY,
             transactions=self.transactions,
-            committee=absent,
             catchup=SyncDriver(self.chain, NOBODY, self.transactions, self.finality),
             finality=self.finality,
             blobs=BlobService(self.chain, self.blobs, NOBODY),
             key=self.key,
-            beacon=None,
             voting=None,
             gateway=None,
             work=None,
+            problems=Problems(),
         )
         super().__init__(self.chain.snapshot, LocalNode(parts, absent))
 

@@ -12,11 +12,10 @@ from collections.abc import AsyncIterator
 import trio
 
 from p2p_aios.network.config import NetworkConfig
-from p2p_aios.network.gossip import GossipMessage, Topic
 from p2p_aios.network.identity import parse_address
 from p2p_aios.network.node import Network, open_network
-from p2p_aios.network.pubsub import ValidationResult
 from p2p_aios.network.streams import Frame
+from p2p_aios.network.topics import GossipMessage, Topic, ValidationResult
 from p2p_aios.units import Hash
 
 CHAIN_ID = Hash(b"\xc5" * 32)

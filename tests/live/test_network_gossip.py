@@ -4,10 +4,10 @@ import pytest
 import trio
 
 from p2p_aios.errors import Invalid
-from p2p_aios.network.gossip import GossipMessage, Topic
 from p2p_aios.network.identity import parse_address
 from p2p_aios.network.node import open_network
-from p2p_aios.network.pubsub import MESSAGE_BYTES_MAX, ValidationResult
+from p2p_aios.network.pubsub import MESSAGE_BYTES_MAX
+from p2p_aios.network.topics import GossipMessage, Topic, ValidationResult
 from p2p_aios.units import Hash
 
 

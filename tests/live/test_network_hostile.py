@@ -24,7 +24,6 @@ from p2p_aios.codec.frames import encode_frame
 from p2p_aios.errors import Unavailable
 from p2p_aios.network import swarm
 from p2p_aios.network.admission import MS_BURST, MS_PER_S, STREAM_MS
-from p2p_aios.network.gossip import GossipMessage, Topic
 from p2p_aios.network.host import Host, open_host
 from p2p_aios.network.identity import parse_address
 from p2p_aios.network.node import Network, open_network
@@ -33,7 +32,6 @@ from p2p_aios.network.pubsub import (
     STREAMS_PER_PEER_MAX,
     UNITS_BURST,
     UNITS_PER_S,
-    ValidationResult,
 )
 from p2p_aios.network.rate_limit import MORE_STREAMS_MAX, FairRateLimit
 from p2p_aios.network.requests import (
@@ -43,6 +41,7 @@ from p2p_aios.network.requests import (
 )
 from p2p_aios.network.router import IDS_PER_RPC_MAX
 from p2p_aios.network.swarm import Handshakes
+from p2p_aios.network.topics import GossipMessage, Topic, ValidationResult
 from p2p_aios.network.wire import Stream
 
 MESHSUB = "/meshsub/1.1.0"

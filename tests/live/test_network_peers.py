@@ -8,11 +8,11 @@ import trio
 
 from p2p_aios.codec.cid import cid_of
 from p2p_aios.errors import Invalid, Unavailable
-from p2p_aios.network.gossip import Topic
 from p2p_aios.network.host import open_host
 from p2p_aios.network.identity import parse_address
 from p2p_aios.network.node import Network, open_network
 from p2p_aios.network.streams import CommitteeEvent, Frame, PeerJoined, PeerLeft
+from p2p_aios.network.topics import Topic
 from p2p_aios.node.peers.pulling import Puller
 from p2p_aios.types.request import (
     BlobChunk,

@@ -11,8 +11,8 @@ import trio
 from p2p_aios.codec import schema
 from p2p_aios.errors import Unavailable
 from p2p_aios.network.config import NetworkConfig
-from p2p_aios.network.gossip import Topic
 from p2p_aios.network.node import Network, open_network
+from p2p_aios.network.topics import Topic
 from p2p_aios.node.chain.local_chain import Chain
 from p2p_aios.node.peers.answering import Answering
 from p2p_aios.storage.blobs import BlobStore

@@ -14,9 +14,8 @@ from p2p_aios.ledger.lookup import read_round
 from p2p_aios.mempool.lanes import Limits
 from p2p_aios.mempool.outcomes import RENEW_BLOCKS
 from p2p_aios.network.config import NetworkConfig
-from p2p_aios.network.gossip import GossipMessage, Topic
 from p2p_aios.network.node import Network, open_network
-from p2p_aios.network.pubsub import ValidationResult
+from p2p_aios.network.topics import GossipMessage, Topic, ValidationResult
 from p2p_aios.node.chain.local_chain import Chain
 from p2p_aios.node.pool.early import EARLY_BLOCKS, EARLY_PER_SENDER_MAX
 from p2p_aios.node.pool.transactions import TransactionPool

@@ -12,7 +12,8 @@ from p2p_aios.codec import cbor, schema
 from p2p_aios.ledger.chapters import RULEBOOK
 from p2p_aios.ledger.environment import BlockContext
 from p2p_aios.mempool import checked
-from p2p_aios.network.gossip import Gossip, Topic
+from p2p_aios.network.gossip import Gossip
+from p2p_aios.network.topics import Topic
 from p2p_aios.node.chain import candidate
 from p2p_aios.node.pool import transactions
 from p2p_aios.store.chain import ChainStore

@@ -6,13 +6,12 @@ from contextlib import suppress
 from io import BytesIO
 from itertools import count
 from pathlib import Path
-from typing import BinaryIO, Final
+from typing import TYPE_CHECKING, BinaryIO, Final
 
 import trio
 
 from p2p_aios.codec.cid import format_cid
 from p2p_aios.errors import Trait, Unavailable
-from p2p_aios.network.node import Network
 from p2p_aios.node.archivist import Archivist
 from p2p_aios.node.chain.local_chain import Chain
 from p2p_aios.node.keyed_locks import KeyedLocks
@@ -25,6 +24,9 @@ from p2p_aios.storage.blobs import BlobStore
 from p2p_aios.storage.columns import ColumnStore
 from p2p_aios.types.request import BLOB_BYTES_MAX
 from p2p_aios.units import Address, Cid, Height
+
+if TYPE_CHECKING:  # A chain without peers does not load libp2p.
+    from p2p_aios.network.node import Network
 
 FETCH_ROUNDS: Final = 6
 """How many times all peers are asked before a blob counts as absent."""
@@ -54,7 +56,7 @@ class BlobService:
         self,
         chain: Chain,
         store: BlobStore,
-        network: Network,
+        network: "Network",
         columns: ColumnStore | None = None,
     ) -> None:
         """columns: what this node stores for others, if it can be a storage provider."""

@@ -13,7 +13,7 @@ memory, it waits and tries again.
 import logging
 import math
 from collections.abc import Iterator
-from typing import Final, assert_never
+from typing import TYPE_CHECKING, Final, assert_never
 
 import trio
 
@@ -21,11 +21,9 @@ from p2p_aios.codec import schema
 from p2p_aios.consensus.committee import verify_certificate
 from p2p_aios.errors import Corrupt, Invalid, Unavailable
 from p2p_aios.ledger.lookup import read_committee
-from p2p_aios.network.gossip import GossipMessage, Topic
 from p2p_aios.network.identity import format_peer
-from p2p_aios.network.node import Network
 from p2p_aios.network.penalties import GARBAGE
-from p2p_aios.network.pubsub import ValidationResult
+from p2p_aios.network.topics import GossipMessage, Topic, ValidationResult
 from p2p_aios.network.turns import sleep_in_step
 from p2p_aios.node.chain.finality import Finality
 from p2p_aios.node.chain.local_chain import Chain
@@ -60,6 +58,9 @@ from p2p_aios.types.vote import Certificate
 from p2p_aios.units import Hash, Height, Millis
 from p2p_aios.vm.traps import EngineFailed
 
+if TYPE_CHECKING:  # A chain without peers does not load libp2p.
+    from p2p_aios.network.node import Network
+
 POLL_S: Final = 1.0
 """Time between two checks whether to ask peers for their heights."""
 QUIET_MS: Final = 1_500
@@ -83,7 +84,7 @@ class SyncDriver:
     """Gives events to the planner, and does what it decides."""
 
     def __init__(
-        self, chain: Chain, network: Network, transactions: TransactionPool, finality: Finality
+        self, chain: Chain, network: "Network", transactions: TransactionPool, finality: Finality
     ) -> None:
         self._chain = chain
         self._network = network

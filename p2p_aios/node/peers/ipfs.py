@@ -8,17 +8,18 @@ Encrypted fragments have CIDs of their own kind.
 import logging
 import math
 from collections.abc import Sequence
-from typing import Final
+from typing import TYPE_CHECKING, Final
 
 import trio
 
 from p2p_aios.codec.cid import DAG_PB, RAW, format_cid, is_fragment
 from p2p_aios.errors import Unavailable
-from p2p_aios.network.bitswap import PROTOCOL
-from p2p_aios.network.node import Network
-from p2p_aios.network.providers import ProviderRecords
 from p2p_aios.storage.blobs import BlobStore
 from p2p_aios.units import Cid
+
+if TYPE_CHECKING:  # A chain without peers does not load libp2p.
+    from p2p_aios.network.node import Network
+    from p2p_aios.network.providers import ProviderRecords
 
 BLOCK_S_MAX: Final = 10.0
 """Time limit for an IPFS program to send a block."""
@@ -53,7 +54,7 @@ class PublicBlocks:
         return await trio.to_thread.run_sync(self._store.get, cid)
 
 
-async def fetch_block(network: Network, cid: Cid) -> bytes | None:
+async def fetch_block(network: "Network", cid: Cid) -> bytes | None:
     """A block from an IPFS program: a connected one, or one that the DHT names.
 
     None if nobody has it.
@@ -68,7 +69,7 @@ async def fetch_block(network: Network, cid: Cid) -> bytes | None:
     return found
 
 
-async def _ask(network: Network, peers: Sequence[bytes], cid: Cid) -> bytes | None:
+async def _ask(network: "Network", peers: Sequence[bytes], cid: Cid) -> bytes | None:
     found: list[bytes] = []
 
     async def fetch(peer: bytes) -> None:
@@ -84,8 +85,10 @@ async def _ask(network: Network, peers: Sequence[bytes], cid: Cid) -> bytes | No
     return found[0] if found else None
 
 
-def _ipfs_programs(network: Network) -> list[bytes]:
+def _ipfs_programs(network: "Network") -> list[bytes]:
     """Peers that speak bitswap and are no nodes of AIOS."""
+    from p2p_aios.network.bitswap import PROTOCOL
+
     host = network.host
     peers = [each.peer for each in network.peers.connected()]
     own = host.config.protocol("request")
@@ -95,7 +98,7 @@ def _ipfs_programs(network: Network) -> list[bytes]:
 class Announcements:
     """The provider records of this node. `run` renews them."""
 
-    def __init__(self, store: BlobStore, records: ProviderRecords) -> None:
+    def __init__(self, store: BlobStore, records: "ProviderRecords") -> None:
         self._store = store
         self._records = records
         self._due_s: dict[Cid, float] = {}

@@ -18,13 +18,12 @@ has left its update there. So known peers are asked for what a home does not sen
 import logging
 import math
 from collections.abc import Collection, Mapping, Sequence
-from typing import BinaryIO, Final
+from typing import TYPE_CHECKING, BinaryIO, Final
 
 import trio
 
 from p2p_aios.codec.cid import digest_of, format_cid, hasher_of
 from p2p_aios.errors import Invalid, Trait, Unavailable
-from p2p_aios.network.node import Network
 from p2p_aios.network.penalties import GARBAGE
 from p2p_aios.node.keyed_locks import KeyedLocks
 from p2p_aios.node.peers.holders import Holders
@@ -43,6 +42,9 @@ from p2p_aios.types.request import (
     encode_request,
 )
 from p2p_aios.units import Address, Cid
+
+if TYPE_CHECKING:  # A chain without peers does not load libp2p.
+    from p2p_aios.network.node import Network
 
 CHUNK_S_MAX: Final = 6.0
 """Time limit for the first chunk. It is half of the usual time for attestations in a learning
@@ -65,7 +67,7 @@ log = logging.getLogger(__name__)
 class Puller:
     """Fetches blobs of at most `blob_bytes_max` from the peers of a network."""
 
-    def __init__(self, network: Network, blob_bytes_max: int) -> None:
+    def __init__(self, network: "Network", blob_bytes_max: int) -> None:
         self._network = network
         self._blob_bytes_max = blob_bytes_max
         self._speeds = Speeds()

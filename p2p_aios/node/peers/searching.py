@@ -11,13 +11,12 @@ import math
 import random
 from collections.abc import Collection, Sequence
 from enum import IntEnum
-from typing import Final
+from typing import TYPE_CHECKING, Final
 
 import trio
 
 from p2p_aios.codec.cid import format_cid
 from p2p_aios.errors import Invalid, Unavailable
-from p2p_aios.network.node import Network
 from p2p_aios.types.request import (
     BLOB_BYTES_MAX,
     RESPONSE_BYTES_MAX,
@@ -27,6 +26,9 @@ from p2p_aios.types.request import (
     encode_request,
 )
 from p2p_aios.units import Cid
+
+if TYPE_CHECKING:  # A chain without peers does not load libp2p.
+    from p2p_aios.network.node import Network
 
 STRANGERS_MAX: Final = 16
 """Largest number of unknown peers in one search. The next search selects again."""
@@ -77,7 +79,7 @@ class Search:
 
     def __init__(
         self,
-        network: Network,
+        network: "Network",
         speeds: Speeds,
         cid: Cid,
         holders: Collection[bytes],

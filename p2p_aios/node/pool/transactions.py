@@ -12,7 +12,7 @@ when it can be included, and repeats it less and less often.
 import logging
 from collections import OrderedDict
 from collections.abc import Callable, Iterable, Sequence
-from typing import Final
+from typing import TYPE_CHECKING, Final
 
 import trio
 
@@ -28,8 +28,7 @@ from p2p_aios.ledger.state import State, StateReader
 from p2p_aios.mempool.checked import is_sound_unread
 from p2p_aios.mempool.mempool import AddStatus, Mempool
 from p2p_aios.mempool.outcomes import Outcomes, Renewals
-from p2p_aios.network.gossip import MESSAGE_BYTES_TARGET, Gossip, GossipMessage, Topic
-from p2p_aios.network.pubsub import ValidationResult
+from p2p_aios.network.topics import MESSAGE_BYTES_TARGET, GossipMessage, Topic, ValidationResult
 from p2p_aios.node.chain.candidate import Candidate
 from p2p_aios.node.chain.local_chain import Ancestry, Chain
 from p2p_aios.node.pool.checks import SharedChecks
@@ -39,6 +38,9 @@ from p2p_aios.rpc.chain.running import Submission
 from p2p_aios.types.action import Action
 from p2p_aios.types.transaction import CheckedTransaction, TransactionBatch
 from p2p_aios.units import Address, Amount, Hash, Height
+
+if TYPE_CHECKING:  # A chain without peers does not load libp2p.
+    from p2p_aios.network.gossip import Gossip
 
 COALESCE_S: Final = 0.02
 """How long a new transaction waits for others that can be sent in the same message."""
@@ -68,7 +70,7 @@ log = logging.getLogger(__name__)
 class TransactionPool:
     """The mempool, and the exchange of its transactions with clients and other nodes."""
 
-    def __init__(self, chain: Chain, gossip: Gossip) -> None:
+    def __init__(self, chain: Chain, gossip: "Gossip") -> None:
         self.mempool = Mempool(priority=chain.rulebook.priority)
         self._chain = chain
         self._gossip = gossip

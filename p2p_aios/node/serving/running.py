@@ -3,25 +3,28 @@
 import time
 from collections.abc import Sequence
 from pathlib import Path
+from typing import TYPE_CHECKING
 
 import trio
 
 import p2p_aios
 from p2p_aios.errors import AiosError
 from p2p_aios.network.identity import format_peer
-from p2p_aios.node.metrics import Metrics
-from p2p_aios.node.parts import Parts
 from p2p_aios.node.voting.watch import seat_state
 from p2p_aios.rpc.chain.running import Submission, Undecided
 from p2p_aios.types.retention import Retention
 from p2p_aios.types.views import GatewayState, NodeStatus, PeerView, SeatState
 from p2p_aios.units import Address, Cid, Hash, Millis, View
 
+if TYPE_CHECKING:  # A chain without peers does not load libp2p.
+    from p2p_aios.node.metrics import Metrics
+    from p2p_aios.node.parts import Parts
+
 
 class LocalNode:
     """Reads answers from the parts of the node. Gives them the clients' transactions and blobs."""
 
-    def __init__(self, parts: Parts, metrics: Metrics) -> None:
+    def __init__(self, parts: "Parts", metrics: "Metrics") -> None:
         self._parts = parts
         self._metrics = metrics
         self._started_s = trio.current_time()

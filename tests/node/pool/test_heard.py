@@ -11,8 +11,8 @@ import trio.testing
 
 from p2p_aios.codec import schema
 from p2p_aios.codec.tagged import Opaque
-from p2p_aios.network.gossip import Gossip, GossipMessage, Topic, Validate
-from p2p_aios.network.pubsub import ValidationResult
+from p2p_aios.network.gossip import Gossip, Validate
+from p2p_aios.network.topics import GossipMessage, Topic, ValidationResult
 from p2p_aios.node.pool.transactions import TransactionPool
 from p2p_aios.types.money import Transfer
 from p2p_aios.types.transaction import TransactionBatch

@@ -16,10 +16,9 @@ from p2p_aios.codec import schema
 from p2p_aios.crypto.keys import KeyPair
 from p2p_aios.crypto.keystore import generate_key, load_keystore
 from p2p_aios.network.config import NetworkConfig
-from p2p_aios.network.gossip import GossipMessage, Topic
 from p2p_aios.network.identity import address_of, peer_id_of
 from p2p_aios.network.node import open_network
-from p2p_aios.network.pubsub import ValidationResult
+from p2p_aios.network.topics import GossipMessage, Topic, ValidationResult
 from p2p_aios.node.identity import load_genesis
 from p2p_aios.sdk import Client, sign_action
 from p2p_aios.types.genesis import chain_id
