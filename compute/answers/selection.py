@@ -39,7 +39,9 @@ class FieldSelection:
                 return selected
         except (TypeError, AttributeError, LookupError, RecursionError):
             raise malformed("the schema is malformed or too deep", self._param) from None
-        hint = "; the agent abstains, so allow null as `decision`" * bool(output.get("abstained"))
+        hint = (
+            "; the agent abstains, so allow null as `decision`" if output.get("abstained") else ""
+        )
         raise unsupported(self._param, f"the answer does not fit the schema{hint}")
 
     def _fits(self, schema: Any, value: Any) -> bool:

@@ -41,7 +41,7 @@ def read_entries(path: Path) -> Iterator[Any]:
         entry, quotes = bytearray(), 0
         while line := file.readline(RECORD_BYTES_MAX):
             entry += line
-            quotes += line.count(b'"') * (suffix == ".csv")
+            quotes += line.count(b'"') if suffix == ".csv" else 0
             if not quotes % 2 or len(entry) > RECORD_BYTES_MAX or not file.peek(1):
                 yield bytes(entry)
                 entry.clear()

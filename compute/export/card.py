@@ -146,7 +146,7 @@ def describe_use(model: TrainedModel, has_onnx: bool, is_first: bool = False) ->
     formats = _ONNX.format(probabilities=probabilities) if has_onnx else _NO_ONNX
     use = model.traits.use or USUAL_USE.format(allow="", more="", formats=formats)
     has_words = any(isinstance(f, CategoryFeature | TextFeature) for f in features.features)
-    return use + _PREPARE * (has_onnx and has_words and not is_first)
+    return use + (_PREPARE if has_onnx and has_words and not is_first else "")
 
 
 def _training(review: ModelReview, model: TrainedModel, task: LearningTask) -> str:
@@ -178,13 +178,13 @@ def _training(review: ModelReview, model: TrainedModel, task: LearningTask) -> s
         "had other rows, so with few of them, the best round may just have had the easiest."
         if task.spec.examiners
         else "The test rows were public, so contributors could have trained on them.",
-        unit=" The RMSE has the unit of the label." * ("RMSE" in figures_of(manifest.best)),
+        unit=" The RMSE has the unit of the label." if "RMSE" in figures_of(manifest.best) else "",
         curve=CURVE_FILE,
         fairness=_fairness(review, model, task),
         protection=sentence(protection),
         masking=describe_updates(manifest.masking),
         colluders=_colluders(manifest),
-        scope=(first_card.SCOPE if manifest.is_first_version else _SCOPE) * has_epsilon,
+        scope=(first_card.SCOPE if manifest.is_first_version else _SCOPE) if has_epsilon else "",
     )
 
 

@@ -24,7 +24,7 @@ def write_metadata(review: ModelReview, own: Mapping[str, str], has_onnx: bool) 
     manifest, features = review.manifest, review.features
     kind = "regression" if isinstance(features.label, NumberLabel) else "classification"
     pipeline, library = own.get("pipeline_tag", f"tabular-{kind}"), "onnx" if has_onnx else "aios"
-    tags = "aios" + ", federated-learning" * (manifest.task is not None)
+    tags = "aios" + (", federated-learning" if manifest.task is not None else "")
     entries = {"library_name": library, "pipeline_tag": pipeline, "tags": f"[{tags}]", **own}
     lines = [f"{key}: {value}" for key, value in entries.items()]
     if values := metrics_of(manifest.best):

@@ -124,7 +124,7 @@ def describe_figures(weights: "RoundWeights", model: "Described" = None) -> str:
 
 def name_round(weights: "RoundWeights", start: Cid | None) -> str:
     """Its number. start: the first weights of the task, which a round may have kept."""
-    return str(weights.round) + " (the start, unchanged)" * (weights.cid == start)
+    return str(weights.round) + (" (the start, unchanged)" if weights.cid == start else "")
 
 
 def describe_weights(
@@ -196,7 +196,7 @@ def describe_updates(masking: Masking | None) -> str:
 
 
 def counted(count: int, noun: str) -> str:
-    return f"{count} {noun}{'s' * (count != 1)}"
+    return f"{count} {noun}{'s' if count != 1 else ''}"
 
 
 def figure_text(name: str, value: float, is_short: bool = False) -> str:

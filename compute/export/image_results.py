@@ -68,7 +68,7 @@ class ImageRun:
         weights = ONE * np.eye(width + 1, width, dtype=np.int32).ravel()
         scored = score_parts(self._model.features, passing, weights, [shard])
         unlabelled = int((~is_labelled).sum())
-        notes = [f"images without a label are left out: {unlabelled:,}"] * bool(unlabelled)
+        notes = [f"images without a label are left out: {unlabelled:,}"] if unlabelled else []
         return replace(scored, notes=(*scored.notes, *notes))
 
     def _labels(self) -> tuple[npt.NDArray[Any], npt.NDArray[np.bool_]]:
@@ -100,6 +100,7 @@ class ImageRun:
             outputs = np.concatenate([z for z, _ in self._model.output_batches(pixels)])
             yield rows, np.array([row not in faults for row in rows], np.bool_), outputs
             self._on_progress(rows.stop, total)
-        unread = [f"images that cannot be read: {self.unread:,} of {total:,}"] * bool(self.unread)
-        for note in (*unread, *self._images.notes):
+        if self.unread:
+            self._on_warning(f"images that cannot be read: {self.unread:,} of {total:,}")
+        for note in self._images.notes:
             self._on_warning(note)

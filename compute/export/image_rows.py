@@ -54,7 +54,7 @@ class ImageReader:
     @property
     def notes(self) -> list[str]:
         what = "images with values outside the model's window, which count as black or white"
-        return [f"{what}: {self.clipped:,}"] * bool(self.clipped)
+        return [f"{what}: {self.clipped:,}"] if self.clipped else []
 
     def _clip(self) -> None:
         self.clipped += 1
@@ -91,7 +91,7 @@ class ImageRows:
     def notes(self) -> list[str]:
         strays = f"{len(self.strays):,} ({listed([*map(readable, self.strays[:3])])}"
         strays += ", …)" if len(self.strays) > 3 else ")"
-        told = [f"files that are no images, and are left out: {strays}"] * bool(self.strays)
+        told = [f"files that are no images, and are left out: {strays}"] if self.strays else []
         return told + self.reader.notes
 
 

@@ -13,7 +13,8 @@ def describe_outcome(review: ModelReview, names: Names = None, shows_pay: bool =
     """names: different for all contributors. The lines are not escaped."""
     paid, lines = _payments(review, names), ["who is in the best model:"]
     for name, part in review.contributors(names).items():
-        lines.append(f"  {name}: {part.text}" + f"; paid {paid[name] / AIOS:,.2f} AIOS" * shows_pay)
+        pay = f"; paid {paid[name] / AIOS:,.2f} AIOS" if shows_pay else ""
+        lines.append(f"  {name}: {part.text}{pay}")
     if scores := review.score_lines():
         lines += ["its scores on the test rows:", *(f"  {line}" for line in scores)]
     return lines

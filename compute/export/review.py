@@ -307,4 +307,4 @@ def _rounds(numbers: Sequence[int]) -> str:
 
 def _some(names: Sequence[str]) -> str:
     rest = len(names) - NAMED_MAX
-    return ", ".join(names[:NAMED_MAX]) + f" and {rest} more" * (rest > 0)
+    return ", ".join(names[:NAMED_MAX]) + (f" and {rest} more" if rest > 0 else "")

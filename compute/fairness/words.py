@@ -54,7 +54,7 @@ def summarise(report: FairnessReport) -> dict[str, str]:
         "selected": describe_selection(report.objective, report.positive),
         "F": raw,
         "F per row": estimate_text(report.f_normalised)
-        + unit * (report.objective is Objective.REGRESSION),
+        + (unit if report.objective is Objective.REGRESSION else ""),
     }
 
 

@@ -62,7 +62,7 @@ class ChatColumns:
     @property
     def keys(self) -> frozenset[str]:
         """Of all columns that may be read."""
-        return frozenset(self.forms).union(*self.forms.values(), _CONTEXT * self.is_common)
+        return frozenset(self.forms).union(*self.forms.values(), _CONTEXT if self.is_common else ())
 
     def choose(self, names: Sequence[str], allowed: str = "") -> list[str]:
         """Those of the names that are read, with the answers first.
@@ -84,7 +84,7 @@ class ChatColumns:
             raise Invalid("label_not_allowed", f"{why} {quoted(allowed)}")
         answers = [column_key(allowed)] if allowed else answers
         asked = [key for answer in answers for key in forms[answer]]
-        keys = (*answers, *asked, *_CONTEXT * self.is_common)
+        keys = (*answers, *asked, *(_CONTEXT if self.is_common else ()))
         return [spelled[key] for key in keys if key in spelled]
 
     def rows(self, table: pa.Table) -> Iterator[dict[str, Any] | None]:

@@ -152,7 +152,7 @@ def _explain_exit(status: int, output: Path) -> Exception:
     with output.open("rb") as file:
         file.seek(max(0, output.stat().st_size - OUTPUT_BYTES_SHOWN))
         last = file.read().decode(errors="replace")
-    memory = ", perhaps for lack of memory" * (status == 128 + signal.SIGKILL)
+    memory = ", perhaps for lack of memory" if status == 128 + signal.SIGKILL else ""
     return _failed(f"with exit status {status}{memory}", last)
 
 

@@ -299,7 +299,7 @@ def _refuse_masking(name: str) -> NoReturn:
 
 
 def _unsupported(what: str, instead: str = "") -> NoReturn:
-    why = f"{what} cannot run in a study{'; ' * bool(instead)}{instead}"
+    why = f"{what} cannot run in a study{'; ' if instead else ''}{instead}"
     raise HostAnswer({"refusal": "flower_unsupported", "why": why})
 
 

@@ -85,7 +85,8 @@ class KeptAnswers:
         self.keep(caller, [f"call {id}"], len(receipts))
         for index, receipt in enumerate(receipts):
             asked = "input {name} {skill} {input}".format_map(receipt["claim"])
-            self.keep(caller, [f"receipt {id} {index}", *[asked] * bool(caller.secret)], receipt)
+            by_question = [asked] if caller.secret else []
+            self.keep(caller, [f"receipt {id} {index}", *by_question], receipt)
 
     def receipts_of(self, caller: HubCaller, id: str) -> Iterator[Json]:
         """Raises Invalid(`receipt_not_kept`)."""

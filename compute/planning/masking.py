@@ -99,7 +99,7 @@ def describe_masking(task: SubmitTask) -> Iterator[str]:
 
 
 def _count(count: int, noun: str) -> str:
-    return f"{count or 'no'} {noun}{'s' * (count > 1)}"
+    return f"{count or 'no'} {noun}{'s' if count > 1 else ''}"
 
 
 def _malformed(why: str) -> Invalid:

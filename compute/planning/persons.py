@@ -55,7 +55,7 @@ def note_persons(
             yield ROW_GUARANTEE
     if test is not None and TableColumns(test.table).spelling(person):
         tested, *trained = persons_of([test, *sites], person)
-        harm = "their test rows become public, and " * wishes.is_private
+        harm = "their test rows become public, and " if wishes.is_private else ""
         for site, persons in zip(sites, trained, strict=True):
             if count := len(np.intersect1d(tested, persons)):
                 yield (

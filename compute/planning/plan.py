@@ -140,7 +140,9 @@ def add_test_rows(
     notes += (f"test rows: {note} (--max-tokens)" for note in inputs.describe_cut(labelled.x))
     notes += inputs.describe_base()
     if planner.round_rows is not None:
-        model, shard, base = planner.round_rows(model, content.recipes * is_new, shard, most)
+        model, shard, base = planner.round_rows(
+            model, content.recipes if is_new else (), shard, most
+        )
         if rows > (used := len(shard.labels)):
             notes.append(
                 f"a round uses {used:,} of {rows:,} test rows; `aios model score` takes all"

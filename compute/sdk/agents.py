@@ -103,9 +103,9 @@ async def quote_dispute(client: Client, receipt: AnswerReceipt) -> tuple[Amount,
     if receipt.others:
         raise Invalid("receipt_malformed", "this answer has several receipts; give the false one")
     claim, (chain, _) = receipt.claim, await client.chain()
-    for why in receipt.find_forgeries() or ["it is of another chain"] * (
-        chain != receipt.signed.chain
-    ):
+    forgeries = receipt.find_forgeries()
+    if forgeries or chain != receipt.signed.chain:
+        why = forgeries[0] if forgeries else "it is of another chain"
         raise Invalid("receipt_forged", f"this receipt cannot be disputed: {why}")
     if claim.agent is None:
         raise no_bond(None)

@@ -84,7 +84,7 @@ class PartOrders:
         offers = await self._client.read(get_offers, GetOffers(base))
         workers = [offer for offer in offers.workers if offer.address not in self._struck]
         if not workers:
-            others = ", except those that have cheated" * bool(self._struck)
+            others = ", except those that have cheated" if self._struck else ""
             raise Invalid(
                 "no_worker",
                 f"no worker takes batches of {self._chosen.title}{others}; start one with "

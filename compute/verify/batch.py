@@ -73,16 +73,16 @@ class JobVerification:
         """What holds if there are no differences."""
         told = f"{self.repeated:,} of {self.sent:,} results were calculated again, and are right"
         if self.is_local:
-            told = f"a local run: {told}" + "; the others are not checked" * (
-                self.repeated < self.sent
-            )
+            told = f"a local run: {told}"
+            if self.repeated < self.sent:
+                told += "; the others are not checked"
         else:
             told = (
                 f"all {self.rows:,} rows follow from the input and from what the workers have "
                 f"committed; {told}; {self.unaudited_parts:,} of {self.parts:,} parts had no audit"
             )
-        told += "; of errors, only the codes are checked" * bool(self.bad_rows)
-        return told + f"; this assumes {', '.join(self.assumed)}" * bool(self.assumed)
+        told += "; of errors, only the codes are checked" if self.bad_rows else ""
+        return told + (f"; this assumes {', '.join(self.assumed)}" if self.assumed else "")
 
 
 class _CheckEnded(Exception):

@@ -95,9 +95,9 @@ class FolderVerification:
         model = "" if self.record is None else f"model {full_name(self.record)}"
         if self.task is None:
             return f"the weights are those of {model}, which was {describe_stated(self.stated)}"
-        origin = f"{model} from " * bool(model) + f"task {self.task.hex()}"
+        origin = (f"{model} from " if model else "") + f"task {self.task.hex()}"
         again = f"; its {self.rounds} settled rounds give the same results again"
-        return f"weights and scores are those of {origin}{again * bool(self.rounds)}"
+        return f"weights and scores are those of {origin}{again if self.rounds else ''}"
 
 
 def verify_folder(

@@ -106,7 +106,7 @@ def _compare_card(
     line, right = next((number, own or "") for number, (other, own) in pairs if other != own)
     findings.differences.append(
         f"{path}, line {line}, does not follow from the proofs"
-        + f"; it should be: {right[:200]}" * bool(right)
+        + (f"; it should be: {right[:200]}" if right else "")
     )
 
 
@@ -133,7 +133,9 @@ def name_others(folder: Path, own: set[str], findings: FileFindings) -> None:
         for name in foreign[:OTHERS_NAMED_MAX]
     )
     if harmless:
-        names = ", ".join(harmless[:OTHERS_NAMED_MAX]) + ", …" * (len(harmless) > OTHERS_NAMED_MAX)
+        names = ", ".join(harmless[:OTHERS_NAMED_MAX]) + (
+            ", …" if len(harmless) > OTHERS_NAMED_MAX else ""
+        )
         findings.unchecked.append(f"files that AIOS did not write: {names}")
 
 

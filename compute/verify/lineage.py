@@ -196,7 +196,7 @@ def draw_trace(trace: ModelTrace, notes: Mapping[DatasetId, str]) -> "Tree":
             add(twig, "made from", source)
 
     tree = Tree(Text(f"model {format_cid(trace.model)}"))
-    rounds = tree.add(Text(f"{trace.rounds} round{'s' * (trace.rounds != 1)} of training"))
+    rounds = tree.add(Text(f"{trace.rounds} round{'s' if trace.rounds != 1 else ''} of training"))
     task = rounds.add(Text(f"task {trace.task.hex()[:16]}"))
     for id in sorted(trace.named, key=lambda id: known[id].name if id in known else ""):
         add(task, "dataset", id)

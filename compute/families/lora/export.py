@@ -72,7 +72,7 @@ def traits_of(family: AllowedFamily, _features: object) -> ExportTraits:
         verb="answers" if is_chat else "predicts",
         opening="It is ",
         use=_describe_use(recipe),
-        no_fairness="a chat makes no decisions that groups could compare" * is_chat,
+        no_fairness="a chat makes no decisions that groups could compare" if is_chat else "",
         metadata=metadata | ({"base_model": quoted(repository)} if repository else {}),
         has_whole_score=True,
         hub_limits=(8, 16) if is_chat else (16, 96),  # Keys and values take much memory.
@@ -82,5 +82,5 @@ def traits_of(family: AllowedFamily, _features: object) -> ExportTraits:
 def _describe_use(recipe: LoraRecipe) -> str:
     repository, _, commit = recipe.base.name.partition("@")
     base = f'"{repository}", revision="{commit}"' if repository else '"BASE_FOLDER"'
-    text = _CHAT if recipe.is_chat else _PREDICT + _ADAPTER * bool(recipe.maps) + _HEAD
+    text = _CHAT if recipe.is_chat else _PREDICT + (_ADAPTER if recipe.maps else "") + _HEAD
     return (text + _END).format(base=base, id=recipe.base.id.hex())

@@ -58,7 +58,7 @@ async def _respond(hub: Hub, call: HubCall) -> Json | None:
     selection = read_format(agent, body.get("text", {}).get("format"), "text")
     turns, instructions = _read_turns(hub, call, body), body.get("instructions")
     chat = {
-        "messages": [{"role": "system", "content": instructions}] * bool(instructions) + turns,
+        "messages": ([{"role": "system", "content": instructions}] if instructions else []) + turns,
         "max_tokens": body.get("max_output_tokens"),
         "logprobs": "message.output_text.logprobs" in body.get("include", ()),
     }

@@ -45,7 +45,8 @@ class LoraFamily(ModelFamily):
         recipe = self.recipe
         last = "layer" if recipe.layers == 1 else f"{recipe.layers} layers"
         parts = [f"LoRA of rank {recipe.rank} on its last {last}"] if recipe.layers else []
-        return f"{recipe.base.title} with {' and '.join(parts + ['a head'] * (not recipe.is_chat))}"
+        head = [] if recipe.is_chat else ["a head"]
+        return f"{recipe.base.title} with {' and '.join(parts + head)}"
 
     def check_allowed(self) -> None:
         self._open()

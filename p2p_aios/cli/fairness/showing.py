@@ -125,10 +125,8 @@ def tell_standards(standards: Sequence[Standard], statuses: Mapping[int, str] | 
         )
         for standard in standards
     ]
-    print_table(
-        ("number", "name", "owner", "groups", "limits", *("verdict",) * (statuses is not None)),
-        rows,
-    )
+    columns = ("number", "name", "owner", "groups", "limits")
+    print_table(columns if statuses is None else (*columns, "verdict"), rows)
 
 
 def _describe(spec: PublishStandard) -> dict[str, str]:

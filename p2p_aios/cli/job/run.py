@@ -165,8 +165,8 @@ def _tell_quote(quote: "BatchQuote", has_weights: bool) -> None:
     readers = "All members of this private network" if quote.is_private else "Everybody"
     warn(
         f"Rows: {quote.rows:,}"
-        + f" (bad, and not sent: {quote.bad_rows:,})" * bool(quote.bad_rows),
-        f"Parts: {quote.parts:,}" + f" (ordered earlier: {ordered:,})" * bool(ordered),
+        + (f" (bad, and not sent: {quote.bad_rows:,})" if quote.bad_rows else ""),
+        f"Parts: {quote.parts:,}" + (f" (ordered earlier: {ordered:,})" if ordered else ""),
         *([f"Workers: {quote.workers}"] if quote.unpaid_parts else []),
         f"Price: about {format_amount(total)} AIOS, of which {format_amount(quote.fees)} are fees"
         if total
@@ -174,7 +174,7 @@ def _tell_quote(quote: "BatchQuote", has_weights: bool) -> None:
         "If a worker is caught cheating, its parts that had passed are ordered and paid again, and "
         f"so is a lost result. This run orders a part at most {ORDERS_MAX} times.",
         f"{readers} can read and keep the model's inputs and its outputs"
-        + ", and the model with its weights" * has_weights
+        + (", and the model with its weights" if has_weights else "")
         + ". Other columns stay here.",
     )
 

@@ -54,7 +54,7 @@ def show(id: IdArgument) -> None:
         task,
         apart=(
             *apart,
-            *hidden * is_private,
+            *(hidden if is_private else ()),
             *(("score",) if is_regression or has_threshold else ()),
         ),
     )

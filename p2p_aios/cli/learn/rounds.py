@@ -301,7 +301,7 @@ def _tell_round(round: RoundView, spec: SubmitTask, model: "Described", shows_pa
         result += f", {_sums_text(round)} masked sums seen"
     if spec.masking is not None and round.phase is RoundPhase.VOIDED:
         result += f" ({spec.masking.threshold} of a group must stay)"
-        result += "; what is not paid comes back" * shows_pay
+        result += "; what is not paid comes back" if shows_pay else ""
     paid = [seat.paid for seat in round.seats if seat.paid]
     if paid and shows_pay:
         total = format_amount(Amount(sum(paid)))
@@ -408,7 +408,7 @@ async def _explain_no_change(told: "RoundExplanation", worker: Address, client: 
         return by_rule + doubt
     may_select = spec.aggregation.rule not in (*MEANS, AggregationRule.CENTERED_CLIPPING)
     has_majority = any(2 * s.weight >= sum(o.weight for o in round_.seats) for s in round_.seats)
-    return f"{by_rule}, or " * (may_select or (has_majority and told.task.version < 3)) + (
+    return (f"{by_rule}, or " if may_select or (has_majority and told.task.version < 3) else "") + (
         f"screening left its update out{doubt}: the model was better without it, but by so little "
         "that it may be chance. That often happens to honest updates, and costs nothing"
     )

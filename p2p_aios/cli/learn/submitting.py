@@ -199,7 +199,7 @@ def tell_trust(task: SubmitTask, is_private: bool = False) -> None:
 
 def _tell_terms(task: SubmitTask, preview: "TaskPreview", is_private: bool = False) -> None:
     """Print what a task locks, and who can take part."""
-    for_rows = f", {format_amount(preview.examiners_price)} for examiners" * bool(task.examiners)
+    for_rows = f", {format_amount(preview.examiners_price)} for examiners" if task.examiners else ""
     cost = (
         f"this locks {format_amount(preview.locked)} AIOS: {format_amount(task.budget)} for "
         f"contributors{for_rows} and {format_amount(preview.validators_price)} for validators in "

@@ -75,7 +75,8 @@ def tell_model(
         "protection": task and (review.protection if review else describe_protection(manifest)),
         "updates": task and describe_updates(manifest.masking),
         "groups": features.fairness
-        and describe_groups(features.fairness) + "; see `aios model fairness`" * (not stated),
+        and describe_groups(features.fairness)
+        + ("; see `aios model fairness`" if not stated else ""),
         "started_from": parent and full_name(parent),
         "task": task and task.hex(),
         "best_weights": format_cid(manifest.best.cid),
@@ -120,7 +121,7 @@ def tell_records(records: Sequence[ModelRecord]) -> None:
             "-"
             if record.guarantee is None
             else describe_guarantee(record.guarantee)
-            + ", not for its parent" * bool(record.parent),
+            + (", not for its parent" if record.parent else ""),
         )
         for record in records
     ]

@@ -42,7 +42,7 @@ def draw_coin(chance: Random, *, is_undo: bool) -> bytes:
     """A coin of a snapshot, without its index, or of an undo file."""
     code = pack_varint(2 * chance.randrange(*HEIGHTS))
     amount = pack_amount(int(10 ** chance.uniform(2.7, 9)))
-    return code + b"\0" * is_undo + amount + draw_script(chance)
+    return code + (b"\0" if is_undo else b"") + amount + draw_script(chance)
 
 
 def snapshot_parts(coins: int, seed: int) -> Iterator[bytes]:

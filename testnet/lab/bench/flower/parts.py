@@ -96,7 +96,7 @@ def measure(
 def write_app(folder: Path, is_masked: bool) -> Path:
     folder.mkdir()
     code = (Path(*testnet.lab.bench.peers.__path__) / "flower_app.py").read_text()
-    (folder / "digits.py").write_text(code + _MASKED_CLIENT * is_masked)
+    (folder / "digits.py").write_text(code + (_MASKED_CLIENT if is_masked else ""))
     given = {"masked": is_masked, "out": str(folder), "sites": len(SITE_ROWS)}
     given["rounds"] = MASKED_ROUNDS if is_masked else ROUNDS
     project = _PROJECT.format(**{name: json.dumps(value) for name, value in given.items()})
