@@ -5,11 +5,9 @@ three contributors. Then the node that she has used is killed. The contributors 
 the others, and train. At the end, each step from the model back to the data is checked.
 """
 
-import webbrowser
 from collections.abc import Sequence
 from contextlib import ExitStack
 from dataclasses import dataclass, field, replace
-from functools import partial
 from pathlib import Path
 from typing import Final
 
@@ -27,10 +25,10 @@ from p2p_aios.sdk import Client
 from p2p_aios.types.money import Transfer
 from p2p_aios.units import AIOS, Address, Amount
 from testnet.demo.figures import tell_end
-from testnet.demo.network import DemoPlace, open_folder, open_network, tell_kept, tell_start
 from testnet.demo.owner import LABEL, DataOwner, StoredDataset, use_of
 from testnet.demo.programs import run_aios
 from testnet.demo.progress import Progress
+from testnet.demo.stage import DemoOptions
 from testnet.demo.training import make_task, train
 from testnet.demo.view import DemoView, open_view
 from testnet.ensemble.guests import Guest, joined
@@ -41,6 +39,7 @@ from testnet.folder.creation import Asked, place_worker, prepare
 from testnet.folder.digits import divide_among
 from testnet.folder.layout import Layout, NodePlan, Plan, RayPlan
 from testnet.health.inspection import compare_nodes, wait_height
+from testnet.network import LocalNetwork, open_local_network
 
 CONTRIBUTORS: Final = 3
 NODES: Final = 4
@@ -76,14 +75,19 @@ class DataStory:
     """What the steps share."""
 
     def __init__(
-        self, layout: Layout, plan: Plan, progress: Progress, view: DemoView, console: Console
+        self,
+        network: LocalNetwork,
+        progress: Progress,
+        view: DemoView,
+        console: Console,
+        begun_s: float,
     ) -> None:
-        self.layout, self.plan, self.progress = layout, plan, progress
+        self.layout, self.plan, self.progress = network.layout, network.plan, progress
         self.view, self.console = view, console
         self.figures = DataFigures()
-        self.owner = DataOwner(layout.digits / "owner", layout.wallet("alice"))
+        self.owner = DataOwner(self.layout.digits / "owner", self.layout.wallet("alice"))
         self.datasets: list[StoredDataset] = []
-        self._last_s = trio.current_time()
+        self._last_s = begun_s
 
     def done(self, name: str, command: str, text: str) -> None:
         """Tell what was done since the last step, with which command, and how long it took."""
@@ -189,64 +193,59 @@ class DataStory:
         self.console.print(draw_trace(trace, notes), soft_wrap=True)
 
 
-async def run_data_demo(
-    rounds: int, preset: str, place: DemoPlace, console: Console
-) -> DataFigures:
+async def run_data_demo(options: DemoOptions, console: Console) -> DataFigures:
     """Run it, and print its steps. Raises the errors of the testnet and of the commands."""
     require_libraries()
     begun_s = trio.current_time()
     progress = Progress()
     names: dict[Address, str] = {}
-    with open_folder(place.root, place.is_kept, console) as layout:
-        asked = Asked(NODES, 0, preset, True, 0)
-        plan = await trio.to_thread.run_sync(prepare, layout, asked)
-        with open_view(console, progress, names, rounds) as view:
-            story = DataStory(layout, plan, progress, view, console)
-            await _play(story, rounds, place, names)
+
+    def create(layout: Layout) -> Plan:
+        view.doing(f"starting {NODES} nodes in {layout.root}")
+        return prepare(layout, Asked(NODES, 0, options.preset, True, 0))
+
+    with open_view(console, progress, names, options.rounds) as view:
+        async with open_local_network(options.network(create), console.print, view.note) as network:
+            story = DataStory(network, progress, view, console, begun_s)
+            await _play(story, options, names)
     figures = story.figures
     figures.verified = not figures.problems
     figures.total_s = round(trio.current_time() - begun_s, 1)
     good = "each step from the model to the data was confirmed"
     tell_end(console, figures.problems, good, figures.total_s)
-    if place.is_kept:
-        tell_kept(console, layout, plan)
+    options.tell_kept(console, network)
     return figures
 
 
-async def _play(story: DataStory, rounds: int, place: DemoPlace, names: dict[Address, str]) -> None:
+async def _play(story: DataStory, options: DemoOptions, names: dict[Address, str]) -> None:
     layout, plan = story.layout, story.plan
     victim, *alive = plan.nodes
     assert plan.ray is not None
-    story.view.doing(f"starting {NODES} nodes in {layout.root}")
-    async with open_network(layout, place.is_kept, partial(tell_start, story.view)):
-        story.done("start", "aios testnet up", f"{NODES} nodes run, and store files for others")
-        if place.is_opened:
-            await trio.to_thread.run_sync(webbrowser.open, f"{alive[0].url}/")
-        await story.prepare_data()
-        grown, guests = await story.invite(plan.ray, alive)
-        named = zip(guests, grown.workers, strict=True)
-        names.update({guest.key.address: worker.name for guest, worker in named})
-        with ExitStack() as off:
-            killed = off.enter_context(kept_down(layout, victim.name))
-            story.figures.killed = victim.name
+    story.done("start", "aios testnet up", f"{NODES} nodes run, and store files for others")
+    await options.show_explorer(alive[0])
+    await story.prepare_data()
+    grown, guests = await story.invite(plan.ray, alive)
+    named = zip(guests, grown.workers, strict=True)
+    names.update({guest.key.address: worker.name for guest, worker in named})
+    with ExitStack() as off:
+        killed = off.enter_context(kept_down(layout, victim.name))
+        story.figures.killed = victim.name
+        story.done("kill", f"kill -9 {killed.pid}", f"{victim.name}, which she has used, is killed")
+        story.view.doing("the contributors fetch their data from the other nodes")
+        async with Client(alive[0].url) as client, joined(client, guests):
             story.done(
-                "kill", f"kill -9 {killed.pid}", f"{victim.name}, which she has used, is killed"
+                "fetch",
+                "aios worker join",
+                "the contributors fetch their data from the other nodes",
             )
-            story.view.doing("the contributors fetch their data from the other nodes")
-            async with Client(alive[0].url) as client, joined(client, guests):
-                story.done(
-                    "fetch",
-                    "aios worker join",
-                    "the contributors fetch their data from the other nodes",
-                )
-                off.close()
-                await _wait_back(client, victim)
-                story.done("return", "", f"{victim.name} is back, and has caught up")
-                await story.learn(grown, rounds)
-        await story.verify(alive[0].url)
-        story.figures.problems += await compare_nodes(plan.nodes)
-        if not place.is_kept:
-            story.view.doing("stopping the network")
+            off.close()
+            await _wait_back(client, victim)
+            story.done("return", "", f"{victim.name} is back, and has caught up")
+            await story.learn(grown, options.rounds)
+    await story.verify(alive[0].url)
+    story.figures.problems += await compare_nodes(plan.nodes)
+    if not options.is_kept:
+        story.view.doing("stopping the network")
 
 
 def _make_key(file: Path) -> KeyPair:

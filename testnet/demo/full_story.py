@@ -5,11 +5,11 @@ sets a gate. Four contributors train Alice's model, and one of them is hostile. 
 model, and the epochs pay for Pash. An agent answers, and its receipt leads back to Bob's datasets.
 """
 
-import webbrowser
 from collections import Counter
 from collections.abc import Sequence
 from copy import copy
 from dataclasses import dataclass, field, replace
+from functools import partial
 from typing import Any, Final
 
 import trio
@@ -26,7 +26,6 @@ from p2p_aios.ledger.environment import epoch_of
 from p2p_aios.ledger.learning.models import GetModel, get_model
 from p2p_aios.ledger.scores.queries import GetContribution, get_contribution
 from p2p_aios.params import PRESETS
-from p2p_aios.sdk import Client
 from p2p_aios.types.contribution import Kind
 from p2p_aios.types.proposals import PromoteModel
 from p2p_aios.units import AIOS, Height, Millis
@@ -34,15 +33,16 @@ from testnet.data.census import LABEL, Census, invent_census
 from testnet.demo.answering import ask_and_verify
 from testnet.demo.data_story import FUNDS
 from testnet.demo.figures import name_of, tell_end
-from testnet.demo.network import DemoPlace, open_folder, open_network, tell_kept
 from testnet.demo.owner import DataOwner, StoredDataset, use_of
+from testnet.demo.stage import DemoOptions
 from testnet.ensemble.guests import Guest, joined
 from testnet.ensemble.roster import worker_service
 from testnet.ensemble.service import ServiceProcess
 from testnet.folder.creation import Wish, create, place_worker, usual_batches
-from testnet.folder.layout import Layout, Plan, page_of
+from testnet.folder.layout import Layout, Plan
 from testnet.govern import story as govern
 from testnet.health.inspection import compare_nodes, wait_height
+from testnet.network import open_local_network
 from testnet.trials.preparation import PreparedTraining, prepare_training
 from testnet.trials.request import TrainingRequest
 from testnet.trials.training_network import CONSENT, TRAINING_BLOCKS
@@ -216,36 +216,28 @@ class FullStory:
             self.dao.console.print(draw_trace(trace, notes), soft_wrap=True)
 
 
-async def run_full_demo(rounds: int, place: DemoPlace, console: Console) -> FullFigures:
+async def run_full_demo(options: DemoOptions, console: Console) -> FullFigures:
     """Run it, and print its steps. Raises Unavailable(`testnet_slow`), and as its steps."""
-    begun_s, census = trio.current_time(), invent_census()
+    begun_s, census, rounds = trio.current_time(), invent_census(), options.rounds
     keys = [generate_key() for _ in range(CONTRIBUTORS)]
     standard, prepared = govern.draft_census_standard(census), _prepare(census, rounds)
     console.print(f"starting {govern.VALIDATORS} validators, which also store files")
-    with open_folder(place.root, place.is_kept, console) as layout:
-        plan = _create(layout, keys)
-        async with (
-            open_network(layout, place.is_kept, lambda _: None),
-            Client(plan.nodes[0].url) as client,
-        ):
-            if place.is_opened:
-                await trio.to_thread.run_sync(webbrowser.open, page_of(plan))
-            dao = govern.GovernStory(
-                layout, plan, client, console, govern.GovernFigures("invented")
-            )
-            story = FullStory(dao, keys)
-            with trio.move_on_after(STORY_S_MAX + rounds * ROUND_S_MAX) as limit:
-                await story.play(standard, prepared)
-            if limit.cancelled_caught:
-                raise Unavailable("testnet_slow", "the demo has not come to its end in time")
+    spec = options.network(partial(_create, keys=keys))
+    async with open_local_network(spec, console.print) as network:
+        await options.show_explorer(network.plan.nodes[0])
+        dao = govern.GovernStory(network, console, govern.GovernFigures("invented"))
+        story = FullStory(dao, keys)
+        with trio.move_on_after(STORY_S_MAX + rounds * ROUND_S_MAX) as limit:
+            await story.play(standard, prepared)
+        if limit.cancelled_caught:
+            raise Unavailable("testnet_slow", "the demo has not come to its end in time")
     figures = story.figures
     figures.verified = not figures.problems
     figures.total_s = round(trio.current_time() - begun_s, 1)
     console.print()
     good = "each step from the tables to the answer was confirmed"
     tell_end(console, figures.problems, good, figures.total_s)
-    if place.is_kept:
-        tell_kept(console, layout, plan)
+    options.tell_kept(console, network)
     return figures
 
 

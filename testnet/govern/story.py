@@ -5,11 +5,9 @@ mitigation. The chain refuses the proposal of the first model. For the second on
 vote, the timelock ends, and it is promoted. Another proposal then rolls it back.
 """
 
-import webbrowser
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass, field
 from functools import partial
-from pathlib import Path
 from typing import Final
 
 import trio
@@ -18,12 +16,11 @@ from rich.console import Console
 from compute.planning.wishes import TaskWishes
 from compute.sdk import fairness
 from compute.sdk.standards import StandardDraft
-from p2p_aios.crypto.keystore import load_keystore
 from p2p_aios.errors import Invalid, Unavailable, require
 from p2p_aios.ledger.fairness.words import describe_limits
 from p2p_aios.ledger.governance.lifecycle import ProposalState
 from p2p_aios.progress import ProgressEvent
-from p2p_aios.sdk import Client, governance
+from p2p_aios.sdk import governance
 from p2p_aios.sdk.governance.client import wait_for_state
 from p2p_aios.types.governance import CastVote, DelegateVotes, SubmitProposal, Support
 from p2p_aios.types.learning import METRIC_ONE
@@ -37,9 +34,9 @@ from p2p_aios.types.proposals import (
 from p2p_aios.units import FIXED_ONE
 from testnet.data.census import LABEL, Census, invent_census, load_adult
 from testnet.demo.figures import tell_end
-from testnet.demo.network import DemoPlace, open_folder, open_network, tell_kept
-from testnet.folder.layout import Layout, Plan
+from testnet.demo.stage import DemoOptions
 from testnet.health.inspection import compare_nodes
+from testnet.network import LocalNetwork, open_local_network
 from testnet.trials.preparation import PreparedTraining, prepare_training
 from testnet.trials.request import TrainingRequest
 from testnet.trials.training import TrainingRun
@@ -77,14 +74,12 @@ class GovernFigures:
 class GovernStory:
     """Alice trains and proposes. The first validator lets her vote with its influence."""
 
-    def __init__(
-        self, layout: Layout, plan: Plan, client: Client, console: Console, figures: GovernFigures
-    ) -> None:
-        self.layout, self.plan, self.client = layout, plan, client
-        self.console, self.figures = console, figures
+    def __init__(self, network: LocalNetwork, console: Console, figures: GovernFigures) -> None:
+        self.layout, self.plan, self.client = network.layout, network.plan, network.client
+        self.network, self.console, self.figures = network, console, figures
         plain = partial(console.print, highlight=False, markup=False, soft_wrap=True)
         self.say: Callable[[str], None] = plain
-        self.alice = load_keystore(layout.wallet("alice"), None)
+        self.alice = network.key
 
     async def play(self, standard: StandardDraft, trainings: Sequence[PreparedTraining]) -> None:
         number, (plain, fair) = await self.set_gate(standard), trainings
@@ -120,7 +115,7 @@ class GovernStory:
 
         self.say("")
         self.tell("aios learn submit", f"the model `{name}`; mitigation: {mitigation}")
-        run = TrainingRun(prepared, self.layout, self.plan, self.client, tell_round)
+        run = TrainingRun(prepared, self.network, tell_round)
         await run.train()
         task = await self.client.task(require(run.task, "it has trained"))
         model = require(task.record, "a settled round leaves a model")
@@ -171,36 +166,28 @@ class GovernStory:
         self.tell("aios gov execute", f"in block {view.poll.executed}; dao/{CHANNEL} {now}")
 
 
-async def run_govern_demo(
-    adult: Path | None, rounds: int, place: DemoPlace, console: Console
-) -> GovernFigures:
-    """Run it, and print its steps. adult: as for `load_adult`. None: an invented census.
+async def run_govern_demo(options: DemoOptions, console: Console) -> GovernFigures:
+    """Run it, and print its steps.
 
     Raises the errors of the testnet, of the training and of the SDK.
     """
-    begun_s = trio.current_time()
+    begun_s, adult = trio.current_time(), options.census
     census = invent_census() if adult is None else load_adult(adult)
     figures = GovernFigures("invented" if adult is None else "adult")
     if adult is None:
         console.print("the census is invented; `--census FOLDER` takes the real Adult census")
     standard = draft_census_standard(census)
-    trainings = [_prepare(census, rounds, name) for name in MITIGATIONS]
+    trainings = [_prepare(census, options.rounds, name) for name in MITIGATIONS]
     console.print(f"starting {VALIDATORS} validators, and {CONTRIBUTORS} contributors")
-    with open_folder(place.root, place.is_kept, console) as layout:
-        plan = create_network(layout, trainings[0], VOTING_S)
-        async with (
-            open_network(layout, place.is_kept, lambda _: None),
-            Client(plan.nodes[0].url) as client,
-        ):
-            if place.is_opened:
-                await trio.to_thread.run_sync(webbrowser.open, f"{plan.nodes[0].url}/")
-            await GovernStory(layout, plan, client, console, figures).play(standard, trainings)
+    spec = options.network(partial(create_network, prepared=trainings[0], voting_s=VOTING_S))
+    async with open_local_network(spec, console.print) as network:
+        await options.show_explorer(network.plan.nodes[0])
+        await GovernStory(network, console, figures).play(standard, trainings)
     figures.total_s = round(trio.current_time() - begun_s, 1)
     console.print()
     good = "one model was refused, and one was promoted and rolled back"
     tell_end(console, figures.problems, good, figures.total_s)
-    if place.is_kept:
-        tell_kept(console, layout, plan)
+    options.tell_kept(console, network)
     return figures
 
 

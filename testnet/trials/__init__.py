@@ -1,5 +1,7 @@
 """Studies and trainings from the user's own files, on a network that runs only for them.
 
+`network` has what both share.
+
 A study: `study` makes a site of each table, and `flower` of an app. `values`, `embedding` and
 `study_training` prepare the studies that train a model.
 

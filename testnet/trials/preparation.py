@@ -11,10 +11,13 @@ from compute.export.model import AllowedFamily
 from compute.export.place import check_place
 from compute.planning.steps import plan_request
 from compute.planning.task import TaskPlan
-from p2p_aios.errors import Invalid
 from p2p_aios.progress import ProgressEvent, ProgressListener
 from p2p_aios.tables.reader import LoadedTable
-from testnet.trials.request import TrainingRequest, note
+from testnet.trials.network import (
+    check_kept_folder,
+    note,
+)
+from testnet.trials.request import TrainingRequest
 
 
 @dataclass(frozen=True, slots=True)
@@ -35,7 +38,9 @@ def prepare_training(request: TrainingRequest, tell: ProgressListener) -> Prepar
     if request.code:
         _open_working_folder(request.device)
     plan, divided = plan_request(request, lambda text: tell(note(text)))
-    counts = "about " * request.wishes.is_private + " + ".join(f"{rows:,}" for rows in plan.rows)
+    counts = " + ".join(f"{rows:,}" for rows in plan.rows)
+    if request.wishes.is_private:
+        counts = f"about {counts}"
     held = "held back from training (--test, --test-share)" if request.test is None else "(--test)"
     sites = f"contributors: {len(plan.rows)}, with {counts} rows (--contributors)"
     for line in (sites, f"test rows: {plan.content.test_rows:,} {held}", *plan.choices):
@@ -49,17 +54,6 @@ def _check_folders(request: TrainingRequest) -> None:
     if request.out is not None:
         check_place(request.out, may_replace=request.may_replace)
     check_kept_folder(request.keep, request.out)
-
-
-def check_kept_folder(keep: Path | None, out: Path | None) -> None:
-    """Raises Invalid(`testnet_folder_foreign`)."""
-    if keep is None:
-        return
-    is_in_result = out is not None and keep.resolve().is_relative_to(out.resolve())
-    if is_in_result or (keep.exists() and (not keep.is_dir() or any(keep.iterdir()))):
-        raise Invalid(
-            "testnet_folder_foreign", f"--keep needs a new or empty folder of its own, not {keep}"
-        )
 
 
 def _open_working_folder(device: str) -> None:

@@ -6,7 +6,6 @@ from typing import Final
 
 from compute.planning.request import TaskRequest
 from p2p_aios.errors import Invalid
-from p2p_aios.progress import ProgressEvent
 
 CONTRIBUTORS_MAX: Final = 32
 """On Ray, each needs about 400 MB of memory besides its rows, and 5 s of a core to start."""
@@ -47,10 +46,6 @@ class TrainingRequest(TaskRequest):
             raise _wrong("the rounds are saved in the model folder, so name one with `out`")
         if any(path.startswith("__main__:") for path in self.code):
             raise _wrong("other processes import the module, so define it in a file of its own")
-
-
-def note(text: str) -> ProgressEvent:
-    return ProgressEvent("note", text)
 
 
 def _is_count(value: object, most: int) -> bool:

@@ -45,13 +45,13 @@ from p2p_aios.tables.options import DEFAULT_OPTIONS, TableOptions
 from p2p_aios.tables.reader import read_table
 from p2p_aios.types.studies import StudySite
 from p2p_aios.units import Millis
-from testnet.demo.network import open_network
 from testnet.ensemble.roster import ALL_MODELS, ALL_STUDIES
 from testnet.ensemble.temporary import temporary_layout
 from testnet.folder.creation import Wish, create
 from testnet.folder.layout import Layout, Plan, invite, layout_at, page_of, write_plan
-from testnet.trials import training_network as network
-from testnet.trials.preparation import check_kept_folder
+from testnet.network import NetworkSpec, addresses_of, open_local_network
+from testnet.trials import network
+from testnet.trials.network import check_kept_folder
 from testnet.trials.study_training import add_comparisons, check_public, preparing_training
 
 CONSENT: Final = (ALL_STUDIES, "--allow-two-sites", "--allow-site-figures", "--approve-all")
@@ -185,12 +185,12 @@ async def open_sites(
         tell(ProgressEvent("note", CONSENT_TEXT))
         layout = scratch if keep is None else layout_at(keep)
         plan = _create_network(layout, sites, [files.get(n, tables[n]) for n in tables], orders)
-        named = tuple(map(StudySite, network.addresses_of(layout, plan), tables))
+        named = tuple(map(StudySite, addresses_of(layout, plan), tables))
         key = load_keystore(layout.wallet("alice"), None)
         try:
             async with (
                 preparing_training(orders, tell) as prepared,
-                open_network(layout, keep is not None, lambda _: None),
+                open_local_network(NetworkSpec(root=layout.root, is_kept=keep is not None)),
                 Client(plan.nodes[0].url) as client,
                 trio.open_nursery() as nursery,
             ):
@@ -203,7 +203,7 @@ async def open_sites(
         except ExceptionGroup as group:
             raise first_error(group, AiosError, Exception) from None
     if keep is not None:
-        kept = network.describe_kept(layout, plan)
+        kept = network.describe_kept(layout)
         words = [f"{site.name}={format_address(site.address)}" for site in named]
         tell(ProgressEvent(kept.event, kept.text, {**kept.figures, "sites": words}))
         tell(ProgressEvent("note", f"its sites: {shlex.join(f'--site={word}' for word in words)}"))
@@ -333,7 +333,7 @@ def _create_network(
         *ALL_MODELS * any(order.kind.name in TRAININGS for order in orders),
         *(f"--min-cell={rules.cell_min}", f"--max-parameters={rules.parameters_percent}"),
         *(f"--min-cohort={rules.cohort_min}", f"--max-levels={rules.levels_max}"),
-        *(f"--partner={format_address(site)}" for site in network.addresses_of(layout, plan)),
+        *(f"--partner={format_address(site)}" for site in addresses_of(layout, plan)),
         *(f"--allow-module={module}" for module in modules),
         *(f"--allow-base={base}" for base in bases),
     ]

@@ -34,7 +34,6 @@ from compute.sdk.following import closed_rounds
 from compute.sdk.learning import TaskDraft, share_accepting, submit_task
 from compute.sdk.models import ChainModel, export_model, prove_model
 from p2p_aios.codec import schema
-from p2p_aios.crypto.keystore import load_keystore
 from p2p_aios.errors import AiosError, Invalid
 from p2p_aios.ledger.learning.queries import RoundView, SeatView
 from p2p_aios.progress import ProgressEvent, ProgressListener
@@ -44,19 +43,17 @@ from p2p_aios.system.terminal import escape, join_lines
 from p2p_aios.types.learning import CancelTask, SubmitTask, TaskId
 from p2p_aios.types.model import pretrained_of
 from p2p_aios.units import Address
-from testnet.demo.network import open_network
 from testnet.ensemble.logs import tail
-from testnet.ensemble.temporary import temporary_layout
-from testnet.folder.layout import Layout, Plan, invite, layout_at, page_of
-from testnet.trials.preparation import PreparedTraining, prepare_training
-from testnet.trials.request import TrainingRequest, note
-from testnet.trials.training_network import (
-    addresses_of,
-    create_network,
+from testnet.folder.layout import invite, layout_at, page_of
+from testnet.network import LocalNetwork, NetworkSpec, addresses_of, open_local_network
+from testnet.trials.network import (
     describe_kept,
-    local_task,
+    note,
     watch_processes,
 )
+from testnet.trials.preparation import PreparedTraining, prepare_training
+from testnet.trials.request import TrainingRequest
+from testnet.trials.training_network import create_network, local_task
 
 FINAL_S_MAX: Final = 120.0
 ACCEPTED_S: Final = 0.2
@@ -82,19 +79,19 @@ async def run_training(
 ) -> TrainedModel | None:
     """The best model. None only if `interruption` was cancelled before there was one.
 
-    Raises Invalid(`training_failed`), and as `create_network`, `open_network` and `export_model`.
+    Raises Invalid(`training_failed`), and as `open_local_network` and `export_model`.
     """
     keep, begun_s = prepared.request.keep, trio.current_time()
-    async with AsyncExitStack() as stack:
-        temporary = temporary_layout("aios-train-", lambda text: tell(note(text)))
-        layout = stack.enter_context(temporary) if keep is None else layout_at(keep)
-        plan = create_network(layout, prepared)
-        tell(ProgressEvent("choice", f"validators: {len(plan.nodes)} (--validators)"))
-        tell(note("starting the network"))
-        client = await stack.enter_async_context(Client(plan.nodes[0].url))
-        run = TrainingRun(prepared, layout, plan, client, tell)
+    create = partial(create_network, prepared=prepared)
+    spec = NetworkSpec(create, keep, is_kept=keep is not None, purpose="train")
+    tell(ProgressEvent("choice", f"validators: {prepared.request.validators} (--validators)"))
+    tell(note("starting the network"))
+    run = model = None
+    async with AsyncExitStack() as stack:  # The network outlasts an interruption.
         with interruption:
-            await stack.enter_async_context(open_network(layout, keep is not None, lambda _: None))
+            opening = open_local_network(spec, lambda text: tell(note(text)))
+            network = await stack.enter_async_context(opening)
+            run, plan = TrainingRun(prepared, network, tell), network.plan
             ready_s = round(trio.current_time() - begun_s, 1)
             figures = {"seconds": ready_s, "explorer": page_of(plan)}
             tell(ProgressEvent("ready", f"ready after {ready_s:.0f} s; {invite(plan)}", figures))
@@ -104,12 +101,13 @@ async def run_training(
                 with suppress(AiosError):  # the first error says more
                     await run.save()
                 raise
-        if interruption.cancelled_caught and run.task is not None:
-            with suppress(AiosError):  # it may have ended by itself
-                await client.send(run.key, CancelTask(run.task))
-        model = await run.save()
-        if keep is not None:
-            tell(describe_kept(layout, plan))
+        if run is not None:
+            if interruption.cancelled_caught and run.task is not None:
+                with suppress(AiosError):  # it may have ended by itself
+                    await run.client.send(run.key, CancelTask(run.task))
+            model = await run.save()
+    if keep is not None:
+        tell(describe_kept(layout_at(keep)))
     if model is not None and prepared.test is not None:
         await trio.to_thread.run_sync(_score_all, prepared, model, tell, interruption)
     return model
@@ -143,16 +141,11 @@ def _score_all(
 
 class TrainingRun:
     def __init__(
-        self,
-        prepared: PreparedTraining,
-        layout: Layout,
-        plan: Plan,
-        client: Client,
-        tell: ProgressListener,
+        self, prepared: PreparedTraining, network: LocalNetwork, tell: ProgressListener
     ) -> None:
-        self.prepared, self.layout, self.client = prepared, layout, client
-        self.key = load_keystore(layout.wallet("alice"), None)
-        """Of the submitter: the account that `aios testnet env` names."""
+        layout, plan = network.layout, network.plan
+        self.prepared, self.layout = prepared, layout
+        self.client, self.key = network.client, network.key
         self.task: TaskId | None = None
         names = [str(part.path) for part in prepared.parts]
         if len(set(names)) < len(names):

@@ -16,8 +16,11 @@ from compute.planning.wishes import TaskWishes
 from compute.sdk.learning import draft_task
 from p2p_aios.errors import Invalid
 from p2p_aios.tables.options import DEFAULT_OPTIONS
+from testnet.trials.network import (
+    note,
+)
 from testnet.trials.preparation import prepare_training
-from testnet.trials.request import TrainingRequest, note
+from testnet.trials.request import TrainingRequest
 from tests.compute.features.samples import fit_features
 
 LABELS = {"bank": "y", "crash": "dead", "heart": "disease", "housing": "median_house_value"}

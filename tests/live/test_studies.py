@@ -36,7 +36,7 @@ from testnet.ensemble.control import take_down
 from testnet.ensemble.roster import AIOS
 from testnet.faults import kept_down, kill
 from testnet.folder.layout import layout_at, read_plan, variables
-from testnet.trials import training_network as training
+from testnet.trials import network as training
 from testnet.trials.study import LocalSites, StudyNetwork, open_sites
 from testnet.trials.study_training import preparing_training
 from tests.compute.pretrained.tiny import write_image_model

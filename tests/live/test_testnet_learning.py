@@ -18,12 +18,12 @@ from p2p_aios.types.views import GatewayState
 from testnet import faults
 from testnet.demo.progress import Progress, follow
 from testnet.demo.submission import offer_digits, submit_digits
-from testnet.ensemble.control import open_testnet
 from testnet.ensemble.processes import find_processes
 from testnet.folder.creation import Wish, create
 from testnet.folder.digits import TEST_ROWS, digits_task, score_model
-from testnet.folder.layout import EXAMINING, RAY_HEAD, Layout, Plan, layout_at, write_plan
+from testnet.folder.layout import EXAMINING, RAY_HEAD, Layout, Plan, write_plan
 from testnet.health.inspection import compare_nodes
+from testnet.network import NetworkSpec, open_local_network
 from tests.live.standing_testnet import remove_section
 
 pytestmark = [pytest.mark.slow, pytest.mark.large, pytest.mark.alone]
@@ -54,10 +54,10 @@ def create_half_without_ray(layout: Layout) -> Plan:
 
 
 async def test_rounds_settle_whoever_is_killed(tmp_path_factory: pytest.TempPathFactory) -> None:
-    layout = layout_at(tmp_path_factory.mktemp("learning") / "net")
-    plan = await trio.to_thread.run_sync(create_half_without_ray, layout)
+    spec = NetworkSpec(create_half_without_ray, tmp_path_factory.mktemp("learning") / "net")
     progress = Progress()
-    async with open_testnet(layout), Client(plan.nodes[0].url) as client:
+    async with open_local_network(spec) as network:
+        layout, plan, client = network.layout, network.plan, network.client
         async with trio.open_nursery() as nursery:
             nursery.start_soon(follow, client, progress, lambda: None, trio.Event())
             task = digits_task(layout, plan, ROUNDS, await offer_digits(layout, client, ROUNDS))

@@ -14,7 +14,7 @@ from testnet.demo.servers import serving, serving_agents
 from testnet.ensemble.processes import find_processes
 from testnet.lab.bench.hub.answers import BARE, compare_with_bare
 from testnet.lab.bench.hub.load import send_load
-from testnet.lab.bench.scratch import scratch_testnet
+from testnet.lab.bench.scratch import only_validators, scratch_folder
 from tests.compute.export.training import FEATURES, TEST, export
 
 
@@ -39,6 +39,6 @@ def test_a_hub_and_a_bare_endpoint_answer_the_same_load(tmp_path: Path) -> None:
         with pytest.raises(Unavailable, match="status 404"):
             paced.require(200)
 
-    with scratch_testnet(1) as (layout, plan):
+    with scratch_folder(only_validators(1)) as (layout, plan):
         trio.run(run)
         assert find_processes(plan.id) == ()

@@ -10,7 +10,7 @@ from testnet.lab.bench import TrainWork
 from testnet.lab.bench.learning.train import blamed_percent
 from testnet.lab.bench.learning.train_tables import load_work, score_baseline
 from testnet.lab.bench.learning.train_update import fedavg_accuracy
-from testnet.trials.request import note
+from testnet.trials.network import note
 
 
 def test_penguins_are_scored_on_rows_that_the_training_does_not_get(shared):

@@ -2,7 +2,7 @@
 
 import pytest
 
-from testnet.demo.story import DemoOptions
+from testnet.demo.stage import DemoOptions
 from testnet.folder.digits import TEST_ROWS, TRAINING, slice_rows
 from testnet.folder.layout import EXAMINERS
 from testnet.lab.strategies.poison import flip_sign

@@ -14,7 +14,6 @@ import pytest
 import trio
 
 from p2p_aios.errors import Unavailable
-from testnet.demo.network import open_network
 from testnet.ensemble.control import open_testnet, start_supervisor, take_down, wait_ready
 from testnet.ensemble.ensemble import Ensemble
 from testnet.ensemble.guests import Guest, joined
@@ -32,6 +31,7 @@ from testnet.ensemble.state import EnsembleState, is_supervised, read_state
 from testnet.faults import kept_down, send_signal, wait_restarted
 from testnet.folder.layout import Layout, read_plan, runtime_folder
 from testnet.health.status import survey
+from testnet.network import NetworkSpec, open_local_network
 from tests.testnet.sleepers import sleeper, until_running
 
 SLEEPERS = (str(Path(__file__).parent / "sleepers.py"),)
@@ -70,7 +70,7 @@ async def start(layout: Layout) -> tuple["subprocess.Popen[bytes]", EnsembleStat
 async def test_an_interrupted_start_of_a_kept_network_leaves_nothing(going_down: Layout) -> None:
     before = set(children_of(os.getpid()))
     with trio.CancelScope(deadline=trio.current_time()):
-        async with open_network(going_down, True, lambda _: None):
+        async with open_local_network(NetworkSpec(root=going_down.root, is_kept=True)):
             pytest.fail("it cannot be ready")
     assert set(children_of(os.getpid())) <= before
     assert not everyone(going_down)

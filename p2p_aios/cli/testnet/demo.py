@@ -1,6 +1,6 @@
 """`aios testnet demo`."""
 
-from dataclasses import asdict, astuple, dataclass
+from dataclasses import dataclass
 from pathlib import Path
 from typing import Annotated, Final
 
@@ -84,39 +84,25 @@ def demo(
     aios testnet demo --govern --census adult
     aios testnet demo --keep && aios testnet status
     """
-    import trio
-
     from p2p_aios.cli.shell.console import TextConsole
-    from testnet.demo.network import DemoPlace
+    from testnet.demo.api import DemoOptions, play_demo
 
     _check(flags)
     is_json = as_json or current().is_json
-    console, preset = TextConsole(stderr=is_json), flags.preset
-    rounds = flags.rounds or (2 if flags.is_full else 6)
-    place = DemoPlace(flags.root, flags.keep or flags.is_opened, flags.is_opened)
-    if flags.is_full:
-        from testnet.demo.full_story import run_full_demo
-
-        figures = asdict(trio.run(run_full_demo, rounds, place, console))
-        problems = figures["problems"]
-    elif flags.is_governed:
-        from testnet.govern.story import run_govern_demo
-
-        figures = asdict(trio.run(run_govern_demo, flags.census, rounds, place, console))
-        problems = figures["problems"]
-    elif flags.has_data:
-        from testnet.demo.data_story import run_data_demo
-
-        figures = asdict(trio.run(run_data_demo, rounds, preset, place, console))
-        problems = figures["problems"]
-    else:
-        from testnet.demo.figures import figures_json
-        from testnet.demo.story import DemoOptions, run_demo
-
-        hostile = int(flags.workers >= 4) if flags.hostile is None else flags.hostile
-        wish = DemoOptions(rounds, flags.nodes, flags.workers, hostile, preset, *astuple(place))
-        outcome = trio.run(run_demo, wish, console)
-        figures, problems = figures_json(outcome.figures), outcome.problems
+    options = DemoOptions(
+        rounds=flags.rounds or (2 if flags.is_full else 6),
+        nodes=flags.nodes,
+        workers=flags.workers,
+        hostile=int(flags.workers >= 4) if flags.hostile is None else flags.hostile,
+        preset=flags.preset,
+        root=flags.root,
+        is_kept=flags.keep or flags.is_opened,
+        is_opened=flags.is_opened,
+        census=flags.census,
+    )
+    stories = {"full": flags.is_full, "govern": flags.is_governed, "data": flags.has_data}
+    story = next((name for name, is_chosen in stories.items() if is_chosen), "digits")
+    figures, problems = play_demo(story, options, TextConsole(stderr=is_json))
     if is_json:
         emit_json(figures)
     if problems:

@@ -9,13 +9,11 @@ import typer
 from p2p_aios.cli.learn.options import TaskOptions
 from p2p_aios.cli.shell.arguments import JsonOption
 from p2p_aios.cli.shell.bases import LABEL_HELP, choose_label
-from p2p_aios.cli.shell.display import emit_json, warn
 from p2p_aios.cli.shell.optiongroup import spread
-from p2p_aios.cli.shell.session import current
+from p2p_aios.cli.shell.progress import print_progress
+from p2p_aios.cli.shell.session import reopen_session
 from p2p_aios.cli.shell.table_options import TableReading
-from p2p_aios.progress import ProgressEvent
 from p2p_aios.system.process import ending_as_interrupt
-from p2p_aios.system.terminal import say
 from testnet.trials.request import TrainingRequest
 
 
@@ -91,7 +89,7 @@ def train(
     aios testnet train chats.jsonl --base HuggingFaceTB/SmolLM2-135M-Instruct -o assistant
     aios testnet train visits.csv --recommend item --per user --contributors 4
     """
-    is_json = as_json or current().is_json
+    reopen_session(None, as_json)
     label, wishes = task.parse(label, reading)
     if label is None and options.start_from is not None:
         from compute.export.manifest import read_manifest
@@ -106,13 +104,5 @@ def train(
     )
     from testnet.trials.training import train_blocking
 
-    def tell(news: ProgressEvent) -> None:
-        if is_json:
-            emit_json({"event": news.event, "text": news.text, **news.figures})
-        elif news.event == "note":
-            warn(news.text)
-        else:
-            say(news.text)
-
     with ending_as_interrupt():
-        train_blocking(request, tell)
+        train_blocking(request, lambda news: print_progress(news, is_aside=news.event == "note"))

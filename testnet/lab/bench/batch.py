@@ -33,12 +33,12 @@ from p2p_aios.system.children import child_environment, python_command
 from p2p_aios.system.terminal import join_lines
 from p2p_aios.tables.reader import load_table
 from p2p_aios.units import AIOS, Amount
-from testnet.ensemble.control import open_testnet
 from testnet.ensemble.guests import Guest, joined
 from testnet.folder.layout import Layout, Plan
 from testnet.lab.bench import Measured
-from testnet.lab.bench.scratch import scratch_testnet
+from testnet.lab.bench.scratch import only_validators, scratch_folder
 from testnet.lab.bench.usage import WATCH_S, node_pids, peak_memory_mb, watch_family
+from testnet.network import NetworkSpec, open_local_network
 from testnet.standalone import make_batch_worker
 
 ENCODER: Final = "sentence-transformers/all-MiniLM-L6-v2"
@@ -114,7 +114,7 @@ def measure(
     table = table.take(np.resize(np.random.default_rng(0).permutation(len(table)), texts))
     keys = [generate_key() for _ in range(7)]
     funds = tuple((key.address, FUNDS) for key in keys)
-    with scratch_testnet(validators, funds, batches=(encoder,)) as (layout, plan):
+    with scratch_folder(only_validators(validators, funds, batches=(encoder,))) as (layout, plan):
         for name, rows in (("one.csv", 1), ("tenth.csv", texts // 10), ("all.csv", texts)):
             csv.write_csv(table.slice(0, rows), layout.root / name)
         return trio.run(_measure, _BatchTimer(layout, encoder, report), plan, keys)
@@ -129,7 +129,11 @@ async def _measure(timer: _BatchTimer, plan: Plan, keys: Sequence[KeyPair]) -> M
     paying = ("--yes", f"--rpc={url}", f"--key={key_file}")
     first, second, victim = (make_batch_worker(layout, plan, n, keys[n]) for n in range(3))
     liar = make_batch_worker(layout, plan, 3, keys[3], faked=1)
-    async with open_testnet(layout) as state, Client(url) as client, AsyncExitStack() as stack:
+    async with (
+        open_local_network(NetworkSpec(root=layout.root)) as network,
+        AsyncExitStack() as stack,
+    ):
+        client, state = network.client, network.state
         await stack.enter_async_context(joined(client, [first]))
         async with joined(client, [second]):
             roles = {"worker": [_pid_of(first), _pid_of(second)], "node": node_pids(plan, state)}

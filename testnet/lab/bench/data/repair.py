@@ -14,15 +14,14 @@ The bench ends with an error if nothing changes for some minutes.
 """
 
 import random
-import tempfile
 from collections.abc import Callable
+from functools import partial
 from pathlib import Path
 from typing import Final
 
 import trio
 
 from p2p_aios.crypto.keys import KeyPair
-from p2p_aios.crypto.keystore import load_keystore
 from p2p_aios.errors import Unavailable
 from p2p_aios.ledger.storage.deals import least_surcharge
 from p2p_aios.ledger.storage.queries import (
@@ -42,12 +41,12 @@ from p2p_aios.storage.objects.keys import OwnerKeys
 from p2p_aios.storage.objects.transfer import put_object
 from p2p_aios.types.storage import OrderStorage
 from p2p_aios.units import AIOS, Amount, Hash
-from testnet.ensemble.control import open_testnet
 from testnet.faults import kept_down
 from testnet.folder.creation import Wish, create
-from testnet.folder.layout import Layout, layout_at
+from testnet.folder.layout import Layout
 from testnet.lab.bench import Measured
 from testnet.lab.bench.usage import family_usage
+from testnet.network import NetworkSpec, open_local_network
 
 MEGABYTES: Final = 1000
 NODES: Final = 5
@@ -82,29 +81,28 @@ def measure(megabytes: int = MEGABYTES) -> Measured:
 
 
 async def _measure(megabytes: int) -> Measured:
-    with tempfile.TemporaryDirectory(prefix="aios-bench-") as folder:
-        layout = layout_at(Path(folder) / "net")
-        plan = create(layout, Wish(nodes=NODES, workers=0, has_ray=False))
-        account = load_keystore(layout.wallet("alice"), None)
-        async with open_testnet(layout) as state, Client(plan.nodes[0].url) as client:
-            steps = Steps(layout, client)
-            encoder = ObjectEncoder(OwnerKeys(account), CODE)
-            file = RandomFile(megabytes * 1_000_000)
-            stored = await put_object(NodeStore(client), encoder, file, "large")
-            steps.end("put_s")
-            deal = await _order(client, account, stored)
-            await steps.until("store_s", deal, lambda found: found.stored == CODE.count)
-            blobs = layout.node(plan.nodes[0].name) / "data" / "blobs"
-            for cid in all_cids(stored.map):
-                path_of(blobs, cid).unlink(missing_ok=True)
-            node, number = _find_provider(layout, deal)
-            lost = (await client.read(get_deal, GetDeal(deal))).columns[number].holder
-            with kept_down(layout, node):
-                steps.begin()
-                await steps.until("notice_s", deal, lambda it: it.columns[number].holder != lost)
-                cpu_s = family_usage(state.supervisor.pid).cpu_s
-                await steps.until("repair_s", deal, lambda it: it.stored == CODE.count)
-                cpu_s = round(family_usage(state.supervisor.pid).cpu_s - cpu_s, 1)
+    nodes = partial(create, wish=Wish(nodes=NODES, workers=0, has_ray=False))
+    async with open_local_network(NetworkSpec(nodes, purpose="bench")) as network:
+        layout, plan, client = network.layout, network.plan, network.client
+        account, state = network.key, network.state
+        steps = Steps(layout, client)
+        encoder = ObjectEncoder(OwnerKeys(account), CODE)
+        file = RandomFile(megabytes * 1_000_000)
+        stored = await put_object(NodeStore(client), encoder, file, "large")
+        steps.end("put_s")
+        deal = await _order(client, account, stored)
+        await steps.until("store_s", deal, lambda found: found.stored == CODE.count)
+        blobs = layout.node(plan.nodes[0].name) / "data" / "blobs"
+        for cid in all_cids(stored.map):
+            path_of(blobs, cid).unlink(missing_ok=True)
+        node, number = _find_provider(layout, deal)
+        lost = (await client.read(get_deal, GetDeal(deal))).columns[number].holder
+        with kept_down(layout, node):
+            steps.begin()
+            await steps.until("notice_s", deal, lambda it: it.columns[number].holder != lost)
+            cpu_s = family_usage(state.supervisor.pid).cpu_s
+            await steps.until("repair_s", deal, lambda it: it.stored == CODE.count)
+            cpu_s = round(family_usage(state.supervisor.pid).cpu_s - cpu_s, 1)
     return {"file_mb": float(megabytes), **steps.seconds, "repair_cpu_s": cpu_s}, {}
 
 

@@ -44,11 +44,11 @@ from p2p_aios.storage.objects.erasure import ErasureCode, reserve_fragments
 from p2p_aios.storage.objects.keys import OwnerKeys
 from p2p_aios.storage.objects.transfer import fetch_map, open_object, put_object
 from p2p_aios.system.children import child_environment, python_command
-from testnet.ensemble.control import open_testnet
 from testnet.folder.layout import Layout, Plan, variables
 from testnet.lab.bench import Measured
-from testnet.lab.bench.scratch import scratch_testnet
+from testnet.lab.bench.scratch import only_validators
 from testnet.lab.bench.usage import peak_memory_mb
+from testnet.network import open_local_network
 from testnet.quantiles import median
 
 SEGMENTS: Final = 16
@@ -72,8 +72,7 @@ def measure(megabytes: int = MEGABYTES) -> Measured:
     _fragments(chain(encoder.add(random.Random(1).randbytes(SMALL_BYTES)), encoder.finish("small")))
     small = encoder.describe()
     figures["bytes_for_10_kib"] = float(len(small.map_bytes) + bytes_stored(small.map))
-    with scratch_testnet(1) as (layout, plan):
-        through, peers = trio.run(_measure_node, layout, plan, megabytes)
+    through, peers = trio.run(_measure_node, megabytes)
     return {name: round(value, 1) for name, value in (figures | through).items()}, peers
 
 
@@ -106,11 +105,10 @@ def _fragments(batches: Iterable[FragmentBatch]) -> Fragments:
     return dict(enumerate(bytes(each) for batch in batches for each in batch.fragments))
 
 
-async def _measure_node(
-    layout: Layout, plan: Plan, megabytes: int
-) -> tuple[dict[str, float], dict[str, float]]:
+async def _measure_node(megabytes: int) -> tuple[dict[str, float], dict[str, float]]:
     speeds: dict[str, list[float]] = defaultdict(list)
-    async with open_testnet(layout), Client(plan.nodes[0].url) as client:
+    async with open_local_network(only_validators(1)) as network:
+        layout, plan, client = network.layout, network.plan, network.client
         blobs = layout.node(plan.nodes[0].name) / "data" / "blobs"
         for number in range(REPEATS):
             data = random.Random(number).randbytes(SEGMENTS * CODE.needed * PIECE_BYTES)

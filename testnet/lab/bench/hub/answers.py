@@ -30,12 +30,12 @@ from testnet.data.census import LABEL, invent_census
 from testnet.demo.answering import BOND
 from testnet.demo.progress import Progress, follow
 from testnet.demo.servers import RunningServer, serving, serving_agents
-from testnet.ensemble.control import open_testnet
 from testnet.ensemble.temporary import temporary_layout
 from testnet.folder.layout import Layout, Plan
 from testnet.lab.bench import Measured
 from testnet.lab.bench.hub.load import LoadOutcome, send_load
 from testnet.lab.bench.usage import usage_of
+from testnet.network import LocalNetwork, NetworkSpec, open_local_network
 from testnet.quantiles import quantile
 from testnet.trials.preparation import PreparedTraining, prepare_training
 from testnet.trials.request import TrainingRequest
@@ -92,11 +92,12 @@ def measure(
 async def _measure_tables(seconds: float, report: Callable[[str], None]) -> dict[str, float]:
     with temporary_layout("aios-bench-", report) as layout:
         small, heavy = _prepare(folder := layout.root / ".model")
-        plan = create_network(layout, heavy.prepared)
-        async with open_testnet(layout), Client(plan.nodes[0].url) as client:
+        spec = NetworkSpec(partial(create_network, prepared=heavy.prepared), layout.root)
+        async with open_local_network(spec) as network:
+            plan, client = network.plan, network.client
             for model in (small, heavy):
                 report(f"training `{model.prepared.planned.task.name}` on a testnet")
-                await _train_and_register(model.prepared, layout, plan, client)
+                await _train_and_register(model.prepared, network)
             async with serving_agents(layout, plan, "small", "heavy") as hub:
                 report("asking the hub, and a bare endpoint")
                 async with serving(layout, plan, "bare", python_command(BARE, folder)) as bare:
@@ -130,10 +131,8 @@ def _prepare(out: Path) -> tuple[BenchModel, BenchModel]:
     return prepare(narrow, small, out), prepare(wide, heavy, None)
 
 
-async def _train_and_register(
-    prepared: PreparedTraining, layout: Layout, plan: Plan, client: Client
-) -> None:
-    run = TrainingRun(prepared, layout, plan, client, lambda _: None)
+async def _train_and_register(prepared: PreparedTraining, network: LocalNetwork) -> None:
+    run, client = TrainingRun(prepared, network, lambda _: None), network.client
     await run.train()
     await run.save()
     name = prepared.planned.task.name

@@ -20,7 +20,7 @@ from compute.answers.skills import Json
 from compute.sdk.pretrained import Assistant, TokenSampling
 from testnet.demo.servers import serving_agents
 from testnet.lab.bench.learning.transformer import DECODER
-from testnet.lab.bench.scratch import scratch_testnet
+from testnet.lab.bench.scratch import only_validators, scratch_folder
 from testnet.lab.bench.usage import usage_of
 
 TOPICS: Final = ("the sea", "a forest", "a train", "winter", "a city", "a dog", "bread", "the moon")
@@ -59,7 +59,7 @@ async def measure_chat(given: Path | None) -> dict[str, float]:
     """given: a folder, or a pretrained model's name. Raises as `Assistant` and `serving`."""
     model = str(given.resolve() if given and given.exists() else given or DECODER)
     assistant = Assistant(model)
-    with scratch_testnet(1) as (layout, plan):  # for its key and its folder; it does not run
+    with scratch_folder(only_validators(1)) as (layout, plan):  # for its key and its folder
         async with (
             serving_agents(layout, plan, model) as server,
             httpx.AsyncClient(base_url=server.url, trust_env=False, timeout=ANSWER_S_MAX) as http,

@@ -38,14 +38,14 @@ from p2p_aios.types.learning_events import (
 )
 from p2p_aios.types.views import EventNotice
 from testnet.demo.submission import submit_digits
-from testnet.ensemble.control import open_testnet
 from testnet.ensemble.readiness import REGISTERED, require_hope
 from testnet.ensemble.service import ServiceProcess, stop_services
 from testnet.folder.digits import digits_task, write_digits
 from testnet.folder.layout import Layout, Plan
 from testnet.lab.bench import Measured
-from testnet.lab.bench.scratch import scratch_testnet
+from testnet.lab.bench.scratch import only_validators
 from testnet.lab.bench.usage import family_usage, node_pids, usage_of
+from testnet.network import open_local_network
 from testnet.standalone import make_standalone
 
 VALIDATORS: Final = 4
@@ -131,17 +131,15 @@ class CostMeter:
 def measure(report: Callable[[str], None], count: int = 50) -> Measured:
     """Raises Unavailable: `testnet_failed`, `testnet_slow`."""
     keys = [generate_key() for _ in range(count)]
-    funds = tuple((key.address, WORKING_BALANCE) for key in keys)
-    with scratch_testnet(VALIDATORS, funds) as (layout, plan):
-        return trio.run(_measure, layout, plan, keys, report), {}
+    return trio.run(_measure, keys, report), {}
 
 
-async def _measure(
-    layout: Layout, plan: Plan, keys: Sequence[KeyPair], report: Callable[[str], None]
-) -> dict[str, float]:
-    write_digits(layout, plan)
-    relay, urls = CountingRelay(plan.nodes[0].rpc_port), [node.url for node in plan.nodes]
-    async with open_testnet(layout) as state, trio.open_nursery() as nursery:
+async def _measure(keys: Sequence[KeyPair], report: Callable[[str], None]) -> dict[str, float]:
+    spec = only_validators(VALIDATORS, tuple((key.address, WORKING_BALANCE) for key in keys))
+    async with open_local_network(spec) as network, trio.open_nursery() as nursery:
+        layout, plan = network.layout, network.plan
+        write_digits(layout, plan)
+        relay, urls = CountingRelay(plan.nodes[0].rpc_port), [node.url for node in plan.nodes]
         (listener,) = await nursery.start(partial(trio.serve_tcp, relay.serve, 0, host="127.0.0.1"))
         relayed = [f"http://127.0.0.1:{listener.socket.getsockname()[1]}"]
         services = []
@@ -149,7 +147,7 @@ async def _measure(
             first = number % len(urls)
             own = [*urls[first:], *urls[:first]] if number else relayed
             services.append(make_standalone(layout, plan, number, key, own).service)
-        meter = CostMeter(plan, node_pids(plan, state), services, relay)
+        meter = CostMeter(plan, node_pids(plan, network.state), services, relay)
         alone = await meter.rates()
         try:
             await _start(nursery, services, report)

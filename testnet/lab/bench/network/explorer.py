@@ -19,12 +19,12 @@ import trio
 
 from p2p_aios.ledger.registry.records import COMMITTEES, epoch_key
 from p2p_aios.sdk.socket import NodeSocket, open_socket
-from testnet.ensemble.control import open_testnet
 from testnet.ensemble.processes import children_of
 from testnet.lab.bench import Measured
 from testnet.lab.bench.network.page import measure_page
-from testnet.lab.bench.scratch import scratch_testnet
+from testnet.lab.bench.scratch import only_validators
 from testnet.lab.bench.usage import node_pids, usage_of
+from testnet.network import open_local_network
 from testnet.quantiles import median
 
 SECONDS: Final = 30.0
@@ -47,20 +47,19 @@ def measure(seconds: float = SECONDS) -> Measured:
 
 
 async def _measure(seconds: float) -> Measured:
-    with scratch_testnet(1) as (layout, plan):
-        async with open_testnet(layout) as state:
+    async with open_local_network(only_validators(1)) as network:
+        await trio.sleep(WARM_UP_S)
+        (voting,) = node_pids(network.plan, network.state)
+        (rpc,) = children_of(voting)
+        url = network.plan.nodes[0].url
+        files, size = await load_page(url)
+        idle = await _loads([voting, rpc], seconds)
+        async with trio.open_nursery() as nursery:
+            first_ms = [await nursery.start(show_overview, url) for _ in range(PAGES)]
             await trio.sleep(WARM_UP_S)
-            (voting,) = node_pids(plan, state)
-            (rpc,) = children_of(voting)
-            url = plan.nodes[0].url
-            files, size = await load_page(url)
-            idle = await _loads([voting, rpc], seconds)
-            async with trio.open_nursery() as nursery:
-                first_ms = [await nursery.start(show_overview, url) for _ in range(PAGES)]
-                await trio.sleep(WARM_UP_S)
-                loads = await _loads([voting, rpc], seconds)
-                nursery.cancel_scope.cancel()
-            in_browser = await measure_page(url, layout.root / "browser")
+            loads = await _loads([voting, rpc], seconds)
+            nursery.cancel_scope.cancel()
+        in_browser = await measure_page(url, network.layout.root / "browser")
     figures = {
         "rpc_cpu_percent": loads[1] - idle[1],
         "voting_cpu_percent": loads[0] - idle[0],

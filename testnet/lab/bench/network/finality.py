@@ -13,11 +13,11 @@ import trio
 from p2p_aios.crypto.keystore import load_keystore
 from p2p_aios.sdk import Client
 from testnet.demo.progress import Progress, follow
-from testnet.ensemble.control import open_testnet
 from testnet.folder.layout import WALLETS, Layout, Plan
 from testnet.health.inspection import compare_nodes
 from testnet.lab.bench import Measured
-from testnet.lab.bench.scratch import scratch_testnet
+from testnet.lab.bench.scratch import only_validators
+from testnet.network import open_local_network
 from testnet.quantiles import median, quantile
 from testnet.traffic import Traffic, Wallet
 
@@ -35,12 +35,11 @@ def measure(seconds: float = SECONDS) -> Measured:
 
 
 async def _measure(seconds: float) -> Measured:
-    with scratch_testnet(NODES) as (layout, plan):
-        begun_s = trio.current_time()
-        async with open_testnet(layout):
-            setup_s = trio.current_time() - begun_s
-            progress, traffic = await _run(layout, plan, seconds)
-            forks = await compare_nodes(plan.nodes)
+    begun_s = trio.current_time()
+    async with open_local_network(only_validators(NODES)) as network:
+        setup_s = trio.current_time() - begun_s
+        progress, traffic = await _run(network.layout, network.plan, seconds)
+        forks = await compare_nodes(network.plan.nodes)
     figures = {
         "block_interval_p50_ms": median(progress.intervals_ms),
         "block_interval_p95_ms": quantile(progress.intervals_ms, 0.95),

@@ -24,12 +24,12 @@ import trio
 from p2p_aios.errors import AiosError, Invalid
 from p2p_aios.sdk import Client
 from p2p_aios.system.children import child_environment, python_command
-from testnet.ensemble.control import open_testnet
 from testnet.folder.layout import Layout, NodePlan
 from testnet.lab.bench.network.attacks import ATTACKS
 from testnet.lab.bench.network.rawclient import RawConnection
-from testnet.lab.bench.scratch import scratch_testnet
+from testnet.lab.bench.scratch import only_validators, scratch_folder
 from testnet.lab.bench.tables import attack_line
+from testnet.network import NetworkSpec, open_local_network
 from testnet.quantiles import median, quantile
 
 SECONDS: Final = 10.0
@@ -104,13 +104,14 @@ async def _measure(
         figures.update({f"{attack}_{clients}_{name}": value for name, value in found.items()})
         report(attack_line(attack, clients, found))
 
-    with scratch_testnet(2) as (layout, plan):
+    with scratch_folder(only_validators(2)) as (layout, plan):
         victim, observer = plan.nodes
         _treat_as_strangers(layout, victim)
         trials = [(attack, clients) for attack in attacks for clients in CLIENTS]
         rest: Figures = {}
         while trials:
-            async with open_testnet(layout):  # start it again if an attack broke it
+            # It starts again if an attack has broken it.
+            async with open_local_network(NetworkSpec(root=layout.root)):
                 await trio.sleep(WARM_UP_S)
                 if not rest:
                     rest = await _watch(victim, observer, 2 * seconds)

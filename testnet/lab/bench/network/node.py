@@ -18,15 +18,15 @@ import trio
 
 from p2p_aios.errors import AiosError, first_error
 from p2p_aios.sdk import Client
-from testnet.ensemble.control import open_testnet
 from testnet.ensemble.processes import children_of
 from testnet.ensemble.state import EnsembleState
 from testnet.folder.layout import Layout, Plan
 from testnet.lab.bench import Measured
 from testnet.lab.bench.ledger.idle import io_count, measure_idle_store
 from testnet.lab.bench.network.beside import measure_other
-from testnet.lab.bench.scratch import scratch_testnet
+from testnet.lab.bench.scratch import only_validators
 from testnet.lab.bench.usage import node_pids, node_usage, usage_of
+from testnet.network import open_local_network
 
 NAME: Final = "node"
 
@@ -69,9 +69,8 @@ async def _compare(seconds: float, beside: Path) -> Measured:
 
 
 async def _measure(seconds: float) -> Measured:
-    with scratch_testnet(NODES) as (layout, plan):
-        async with open_testnet(layout) as state:
-            figures = await _watch(layout, plan, state, seconds)
+    async with open_local_network(only_validators(NODES)) as network:
+        figures = await _watch(network.layout, network.plan, network.state, seconds)
     figures |= await measure_idle_store(round(seconds * STORE_BLOCKS_PER_S))
     return {name: round(value, 2) for name, value in figures.items()}, {}
 

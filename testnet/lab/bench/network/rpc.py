@@ -18,11 +18,11 @@ import trio
 from p2p_aios.crypto.keys import format_address
 from p2p_aios.errors import invariant
 from p2p_aios.units import AIOS, Address, Amount
-from testnet.ensemble.control import open_testnet
 from testnet.lab.bench import Measured
 from testnet.lab.bench.network.rawclient import RawConnection
-from testnet.lab.bench.scratch import scratch_testnet
+from testnet.lab.bench.scratch import only_validators
 from testnet.lab.bench.usage import node_pids, node_usage
+from testnet.network import open_local_network
 from testnet.quantiles import median, quantile
 
 SECONDS: Final = 10.0
@@ -45,14 +45,14 @@ def measure(seconds: float = SECONDS) -> Measured:
 async def _measure(seconds: float) -> Measured:
     accounts = [Address(secrets.token_bytes(20)) for _ in range(ACCOUNTS)]
     funds = tuple((account, Amount(AIOS)) for account in accounts)
-    with scratch_testnet(1, funds) as (layout, plan):
-        async with open_testnet(layout) as state:
-            await trio.sleep(WARM_UP_S)
-            port, pid = plan.nodes[0].rpc_port, node_pids(plan, state)[0]
-            single = await _ask(port, _messages(accounts, 1), seconds)
-            batched = await _ask(port, _messages(accounts, BATCH), seconds)
-            idle = await _cpu_percent(pid, seconds)
-            followed, received = await _follow(port, pid, seconds)
+    async with open_local_network(only_validators(1, funds)) as network:
+        plan, state = network.plan, network.state
+        await trio.sleep(WARM_UP_S)
+        port, pid = plan.nodes[0].rpc_port, node_pids(plan, state)[0]
+        single = await _ask(port, _messages(accounts, 1), seconds)
+        batched = await _ask(port, _messages(accounts, BATCH), seconds)
+        idle = await _cpu_percent(pid, seconds)
+        followed, received = await _follow(port, pid, seconds)
     figures = {
         "requests_per_s": len(single) / seconds,
         "p50_ms": median(single),

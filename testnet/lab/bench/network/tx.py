@@ -35,12 +35,12 @@ from p2p_aios.types.receipt import SUCCESS
 from p2p_aios.types.transaction import encoded_transaction_id
 from p2p_aios.types.views import BlockSummary
 from p2p_aios.units import AIOS, Amount, Hash, Height
-from testnet.ensemble.control import open_testnet
 from testnet.health.inspection import compare_nodes
 from testnet.lab.bench import Measured
 from testnet.lab.bench.network.beside import measure_other
-from testnet.lab.bench.scratch import scratch_testnet
+from testnet.lab.bench.scratch import only_validators
 from testnet.lab.bench.usage import node_pids, node_usage
+from testnet.network import open_local_network
 from testnet.quantiles import median, quantile
 
 NAME: Final = "tx"
@@ -140,24 +140,24 @@ async def _measure(seconds: float, report: Callable[[str], None]) -> Measured:
     senders = [generate_key() for _ in range(NODES * ACCOUNTS_PER_NODE)]
     funds = tuple((key.address, BALANCE) for key in senders)
     steps: list[RateStep] = []
-    with scratch_testnet(NODES, funds) as (layout, plan):
+    async with open_local_network(only_validators(NODES, funds)) as network:
+        layout, plan, client = network.layout, network.plan, network.client
         genesis, urls = load_genesis(layout.genesis_file), [node.url for node in plan.nodes]
-        async with open_testnet(layout) as state, Client(urls[0]) as client:
-            pids, signed = node_pids(plan, state), 0
-            for rate in RATES_PER_S:
-                count = math.ceil(rate * (WARM_UP_S + seconds) / (NODES * BATCH))
-                numbers, height = range(signed, signed + count), (await client.status()).height
-                batches = [
-                    sign_batches(genesis, senders[n::NODES], numbers, height) for n in range(NODES)
-                ]
-                signed += count
-                steps.append(step := await _offer(urls, pids, batches, rate, seconds))
-                report(f"{rate:,} offered, {step.final_per_s:,.0f} final per second")
-                # After a refusal, the later nonces of that account would wait for ever.
-                if step.refused or not step.is_sustained:
-                    break
-            final_s, failed = await _read_blocks(client, steps)
-            forks = await compare_nodes(plan.nodes)
+        pids, signed = node_pids(plan, network.state), 0
+        for rate in RATES_PER_S:
+            count = math.ceil(rate * (WARM_UP_S + seconds) / (NODES * BATCH))
+            numbers, height = range(signed, signed + count), (await client.status()).height
+            batches = [
+                sign_batches(genesis, senders[n::NODES], numbers, height) for n in range(NODES)
+            ]
+            signed += count
+            steps.append(step := await _offer(urls, pids, batches, rate, seconds))
+            report(f"{rate:,} offered, {step.final_per_s:,.0f} final per second")
+            # After a refusal, the later nonces of that account would wait for ever.
+            if step.refused or not step.is_sustained:
+                break
+        final_s, failed = await _read_blocks(client, steps)
+        forks = await compare_nodes(plan.nodes)
     figures, peers = summarize(steps, chain_id(genesis), final_s)
     return figures | {"failed": float(failed), "forks": float(len(forks))}, peers
 

@@ -25,12 +25,12 @@ from p2p_aios.types.genesis import chain_id
 from p2p_aios.types.money import Transfer
 from p2p_aios.types.transaction import TransactionBatch
 from p2p_aios.units import Amount, Height
-from testnet.ensemble.control import open_testnet
 from testnet.folder.layout import Layout, NodePlan, Plan
 from testnet.health.inspection import compare_nodes
 from testnet.lab.bench import Measured
-from testnet.lab.bench.scratch import scratch_testnet
+from testnet.lab.bench.scratch import only_validators, scratch_folder
 from testnet.lab.bench.usage import node_pids, usage_of
+from testnet.network import NetworkSpec, open_local_network
 from testnet.quantiles import median, quantile
 
 NODES: Final = 4
@@ -56,10 +56,11 @@ def measure(seconds: float = SECONDS) -> Measured:
 async def _measure(seconds: float) -> Measured:
     senders = [generate_key() for _ in range(ACCOUNTS)]
     funds = tuple((key.address, BALANCE) for key in senders)
-    with scratch_testnet(NODES, funds) as (layout, plan):
+    with scratch_folder(only_validators(NODES, funds)) as (layout, plan):
         raws = sign_unpaid(layout, senders)
-        async with open_testnet(layout) as state:
-            figures = await _run(plan, layout, raws, seconds / 2, node_pids(plan, state))
+        async with open_local_network(NetworkSpec(root=layout.root)) as network:
+            pids = node_pids(plan, network.state)
+            figures = await _run(plan, layout, raws, seconds / 2, pids)
             figures["forks"] = len(await compare_nodes(plan.nodes))
     return {name: round(value, 2) for name, value in figures.items()}, {}
 
