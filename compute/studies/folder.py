@@ -1,12 +1,13 @@
-"""The folder of a study. Its report and tables follow from the signed result, byte for byte.
+"""The folder of a study: the signed result, its proofs, and the tables and pages that show it.
 
-So another word or figure in them needs a new `VERSION`, and old folders keep the old ones.
+`VERSION` is that of the files' format. The words of the pages are no part of it: to change them,
+see `compute.verify.earlier_wordings`.
 """
 
 import decimal
 import io
 import re
-from collections.abc import Iterator
+from collections.abc import Iterator, Sequence
 from contextlib import contextmanager
 from dataclasses import dataclass, field, replace
 from pathlib import Path
@@ -70,11 +71,36 @@ class StudyManifest:
 
 
 @dataclass(frozen=True, slots=True)
+class StudyPages:
+    """All that the report, and the card of a model, say to people."""
+
+    report: StudyReport
+    summary: str
+    warnings: Sequence[str]
+    origin: TextTable
+
+    def write(self) -> dict[str, bytes]:
+        parts = self.report, self.summary, self.warnings, [self.origin]
+        with decimal.localcontext(DECIMALS):
+            texts = {REPORT_FILE: write_page(*parts)}
+            if self.report.card_metadata:
+                texts |= write_card_files(*parts)
+        return {name: text.encode() for name, text in texts.items()}
+
+
+@dataclass(frozen=True, slots=True)
 class PresentedStudy:
     result: StudyResult
     report: StudyReport
     summary: str
-    files: dict[str, bytes]
+    pages: StudyPages
+    page_files: dict[str, bytes]
+    figure_files: dict[str, bytes]
+    """Tables and weights. They are the same in every wording."""
+
+    @property
+    def files(self) -> dict[str, bytes]:
+        return self.page_files | self.figure_files
 
     @property
     def has_model(self) -> bool:
@@ -96,12 +122,9 @@ def present_study(proven: ProvenStudy, data: bytes) -> PresentedStudy:
 def present_report(
     result: StudyResult, report: StudyReport, summary: str, origin: TextTable
 ) -> PresentedStudy:
-    texts = {REPORT_FILE: write_page(report, summary, result.warnings, [origin])}
-    if report.card_metadata:
-        texts |= write_card_files(report, summary, result.warnings, [origin])
-    files = {name: text.encode() for name, text in texts.items()} | dict(report.files)
-    files |= {_file_name(name): _csv(table) for name, table in result.tables.items()}
-    return PresentedStudy(result, report, summary, files)
+    pages = StudyPages(report, summary, result.warnings, origin)
+    tables = {_file_name(name): _csv(table) for name, table in result.tables.items()}
+    return PresentedStudy(result, report, summary, pages, pages.write(), {**report.files, **tables})
 
 
 @contextmanager
@@ -141,19 +164,6 @@ def read_result(folder: Path, proven: ProvenStudy) -> tuple[Hash, bytes]:
     except Invalid as fault:
         raise study_damaged(path, fault.message) from None
     return salt, data
-
-
-def compare_texts(folder: Path, expected: dict[str, bytes], source: str) -> Iterator[str]:
-    for name, content in expected.items():
-        try:
-            given = read_study_file(folder / name, 2 * len(content))
-        except Invalid as fault:
-            yield fault.message
-            continue
-        # git may have changed the ends of the lines.
-        is_text = not name.endswith(".safetensors")
-        if given != content and not (is_text and given.splitlines() == content.splitlines()):
-            yield f"{folder / name} does not follow from {source}"
 
 
 def read_study_manifest(folder: Path) -> StudyManifest:
@@ -207,7 +217,7 @@ def _guarantee(result: StudyResult) -> str:
 def _methods(proven: ProvenStudy, result: StudyResult) -> str:
     spec, rules = proven.agreement.spec, strictest(agreed_rules(proven.agreement))
     sums = (
-        f"The {len(spec.sites)} sites kept their rows, and combined sums by secure aggregation "
+        f"The {len(spec.sites)} sites sent masked sums, and combined them by secure aggregation "
         f"(AIOS, algorithm {spec.kind.name}, version {spec.kind.version})."
     )
     if spec.kind.name == "flower":
@@ -216,7 +226,7 @@ def _methods(proven: ProvenStudy, result: StudyResult) -> str:
         return f"{sums} Each added a share of the noise, so no count is exact. {guarantee}"
     is_lifted = rules.allows_trees or rules.allows_wide_models or rules.allows_averaging
     is_waived = bool(result.documents) and is_lifted
-    but = ", except in the kinds of model that all sites had consented to" * is_waived
+    but = ", except in the kinds of model that all sites had consented to" if is_waived else ""
     return (
         f"{sums} Their disclosure rules "
         f"set the least cell at {rules.cell_min} and the least cohort at {rules.cohort_min} rows, "

@@ -25,10 +25,11 @@ from compute.export.embedding import inherited_rule
 from compute.export.evaluation import count_rows, counted_shard, has_scored_start, score_start
 from compute.export.manifest import ModelManifest, ModelSource, RecordName, damaged, read_manifest
 from compute.export.model import TrainedModel, load_model, open_family
-from compute.export.proofs import ProvenModel, check_proofs, manifest_of, read_proofs
+from compute.export.proofs import ProvenModel, check_proofs, fetch_proofs, manifest_of, read_proofs
 from compute.export.record_proofs import ModelProofs, confirm_anchor
 from compute.export.review import ModelReview, read_counts
-from compute.verify.folder_files import FileFindings, compare_files
+from compute.verify.findings import FolderFindings
+from compute.verify.folder_files import compare_files
 from compute.verify.lineage import Texts, repeat_rounds
 from p2p_aios.codec.cid import format_cid, matches
 from p2p_aios.codec.limits import Size
@@ -36,7 +37,7 @@ from p2p_aios.documents import FileMalformed, FileMissing, FileUnreadable, read_
 from p2p_aios.errors import Invalid, Unavailable
 from p2p_aios.ledger.learning.queries import RoundView, TaskView
 from p2p_aios.ledger.learning.records import LearningTask, TaskStatus
-from p2p_aios.sdk import Trusted
+from p2p_aios.sdk import Client, Trusted
 from p2p_aios.types.learning import TaskId
 from p2p_aios.types.model_records import StatedResults
 from p2p_aios.types.request import BLOB_BYTES_MAX
@@ -45,7 +46,7 @@ from p2p_aios.units import Cid, Hash
 
 T = TypeVar("T")
 ProveAgain = Callable[[ModelSource], ModelProofs]
-"""`fetch_proofs`, with a client that checks its answers by the user's checkpoint."""
+"""`prove_model_again`, with a client that checks its answers by the user's checkpoint."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -79,6 +80,8 @@ class FolderVerification:
     """Those that have signed it."""
     stated: StatedResults | None = None
     """For the record of a study's model."""
+    checked: Texts = ()
+    """What was compared with what, and agrees."""
 
     @property
     def confirmed(self) -> str:
@@ -95,7 +98,7 @@ class FolderVerification:
         model = "" if self.record is None else f"model {full_name(self.record)}"
         if self.task is None:
             return f"the weights are those of {model}, which was {describe_stated(self.stated)}"
-        origin = (f"{model} from " if model else "") + f"task {self.task.hex()}"
+        origin = f"{model} from task {self.task.hex()}" if model else f"task {self.task.hex()}"
         again = f"; its {self.rounds} settled rounds give the same results again"
         return f"weights and scores are those of {origin}{again if self.rounds else ''}"
 
@@ -119,36 +122,41 @@ def verify_folder(
     outcome = FolderVerification(
         manifest.chain, manifest.record, manifest.task, manifest.best.cid, "folder", False, 0, ()
     )
-    findings = FileFindings()
+    findings = FolderFindings()
     try:
         if manifest.is_study_folder:
-            return _verify_study_model(folder, manifest, outcome, trusted, prove_study)
+            outcome = replace(outcome, study=manifest.study)
+            return _verify_study_model(folder, manifest, outcome, trusted, prove_study, findings)
         proven = check_proofs(read_proofs(folder), manifest.source)
         ask_node = prove_again and partial(_compare_records, proven, manifest.source, prove_again)
-        outcome = replace(outcome, trusts=confirm_anchor(proven, trusted, "model", ask_node))
+        findings.trusts = confirm_anchor(proven, trusted, "model", ask_node)
         if differences := compare_manifest(folder, manifest, proven):
-            return replace(outcome, differences=tuple(differences))
+            findings.end_at(*differences)
+            return replace(outcome, **findings.as_fields())
         load_model(folder, last=True)
         best = load_model(folder)
+        findings.checked.append(f"{files.MANIFEST_FILE} and the weights, against the proofs")
         counts = read_counts(folder, manifest, best.features)
         review = ModelReview(manifest, best.features, proven, counts)
         outcome = replace(outcome, proven=manifest, figures=_describe(review), stated=proven.stated)
-        findings = compare_files(folder, review, best)
+        compare_files(folder, review, best, findings)
         has_proven_features = manifest.has_proven_features and not findings.differences
         rounds, review = _repeat(folder, review, best, findings, on_progress)
         _compare_rule(manifest, best, findings)
-        findings.unchecked.extend(_name_trusted(review, outcome.trusts))
+        findings.add_doubts(_doubts(manifest))
         outcome = replace(
             outcome, has_proven_features=has_proven_features, rounds=rounds, warnings=_warn(review)
         )
     except Invalid as fault:
-        findings.differences.append(fault.message)
-    return replace(
-        outcome, differences=tuple(findings.differences), unchecked=tuple(findings.unchecked)
-    )
+        findings.end_at(fault.message)
+    return replace(outcome, **findings.as_fields())
 
 
-def _compare_rule(manifest: ModelManifest, best: TrainedModel, findings: FileFindings) -> None:
+async def prove_model_again(client: Client, source: ModelSource) -> ModelProofs:
+    return await fetch_proofs(client, source, from_genesis=False)
+
+
+def _compare_rule(manifest: ModelManifest, best: TrainedModel, findings: FolderFindings) -> None:
     field = f"'embedding' in {files.MANIFEST_FILE}"
     try:
         if manifest.embedding and manifest.embedding != inherited_rule(best):
@@ -163,31 +171,29 @@ def _verify_study_model(
     outcome: FolderVerification,
     trusted: Trusted | None,
     prove_study: Callable[[StudyId], ModelProofs] | None,
+    findings: FolderFindings,
 ) -> FolderVerification:
     from compute.studies.model_folder import read_training
-    from compute.verify.study import verify_study
+    from compute.verify.study import compare_study
     from compute.verify.study_model import compare_adapted
 
     if manifest.adapted_from:
-        findings = compare_adapted(folder)
-        differences, unchecked = tuple(findings.differences), tuple(findings.unchecked)
+        compare_adapted(folder, findings)
         figures = (f"parent: the weights {format_cid(manifest.adapted_from)}",)
-        outcome = replace(outcome, trusts="nobody", figures=figures)
+        outcome = replace(outcome, figures=figures)
     else:
-        read_training(folder)  # Beside a study of another kind, a model would go unchecked.
-        study = verify_study(folder, trusted, prove_again=prove_study)
-        differences, unchecked = study.differences, study.unchecked
-        outcome = replace(outcome, trusts=study.trusts, sites=study.sites)
-        if not differences:
+        # `read_training` refuses a study of another kind, beside which a model would go unchecked.
+        compare_study(folder, read_training(folder).proven, trusted, prove_study, findings)
+        if not findings.differences:
             outcome = replace(outcome, proven=manifest, has_proven_features=True)
-    return replace(outcome, study=manifest.study, differences=differences, unchecked=unchecked)
+    return replace(outcome, **findings.as_fields())
 
 
 def _repeat(
     folder: Path,
     review: ModelReview,
     best: TrainedModel,
-    findings: FileFindings,
+    findings: FolderFindings,
     on_progress: Callable[[float], None],
 ) -> tuple[int, ModelReview]:
     """The number of repeated rounds, and the review with the true counts, if the rows are there."""
@@ -206,7 +212,8 @@ def _repeat(
         return 0, review
     source = _SavedRounds(saved, task, review.proven.rounds)
     rounds, differences = _finish(repeat_rounds(source, source.view, on_progress))
-    findings.differences.extend(differences)
+    with findings.checking("the results of the settled rounds, against their inputs"):
+        findings.differences.extend(differences)
     shard = counted_shard(task.spec)
     counts = count_rows(best, task.spec, _finish(source.get_blob(shard))) if shard else None
     # An export goes without the start's score if the node no longer has these weights.
@@ -231,14 +238,11 @@ def _describe(review: ModelReview) -> tuple[str, ...]:
     )
 
 
-def _name_trusted(review: ModelReview, trusts: str) -> list[str]:
-    manifest = review.manifest
-    doubts = {
-        "that the proofs come from a real chain: give --checkpoint": trusts == "folder",
+def _doubts(manifest: ModelManifest) -> dict[str, object]:
+    return {
         "the features: the chain names none for this model": not manifest.has_proven_features,
         "which rows the contributors have used, and how they have protected them": manifest.task,
     }
-    return [doubt for doubt, applies in doubts.items() if applies]
 
 
 def _warn(review: ModelReview) -> tuple[str, ...]:

@@ -5,7 +5,6 @@ import os
 import re
 from collections.abc import Iterator
 from contextlib import suppress
-from dataclasses import dataclass, field
 from itertools import zip_longest
 from pathlib import Path
 from typing import Final
@@ -18,6 +17,7 @@ from compute.export.model import TrainedModel
 from compute.export.review import ModelReview
 from compute.export.scoring import is_added_score
 from compute.features.document import FIRST_VERSION
+from compute.verify.findings import FolderFindings
 from p2p_aios.codec.cid import matches
 from p2p_aios.documents import FileMalformed, FileMissing, FileUnreadable, read_file, read_json
 from p2p_aios.types.model import DOCUMENT_BYTES_MAX
@@ -35,15 +35,11 @@ _TOOL_FOLDERS: Final = (".git", ".cache")
 """What git and the Hugging Face client add to a download."""
 
 
-@dataclass(frozen=True, slots=True)
-class FileFindings:
-    differences: list[str] = field(default_factory=list)
-    unchecked: list[str] = field(default_factory=list)
-
-
-def compare_files(folder: Path, review: ModelReview, best: TrainedModel) -> FileFindings:
+def compare_files(
+    folder: Path, review: ModelReview, best: TrainedModel, findings: FolderFindings
+) -> None:
     """All but what `load_model` checks. Raises Invalid(`model_folder_damaged`)."""
-    manifest, traits, findings = review.manifest, best.traits, FileFindings()
+    manifest, traits = review.manifest, best.traits
     if manifest.is_first_version and best.features.version != FIRST_VERSION:
         findings.differences.append(
             f"{files.MANIFEST_FILE}: its version is older than its features"
@@ -58,14 +54,14 @@ def compare_files(folder: Path, review: ModelReview, best: TrainedModel) -> File
         files.BASE_FILE: traits.base and not traits.base.name,
     }
     name_others(folder, own | {name for name, fits in optional.items() if fits}, findings)
-    _compare_card(folder, review, best, files.ONNX_FILE in derived, findings)
+    with findings.checking(f"what {files.CARD_FILE} takes from the proofs"):
+        _compare_card(folder, review, best, files.ONNX_FILE in derived, findings)
     _compare_pictures(folder, review, findings)
     findings.unchecked.extend(traits.unchecked)
-    return findings
 
 
 def compare_exports(
-    folder: Path, manifest: files.ModelManifest, best: TrainedModel, findings: FileFindings
+    folder: Path, manifest: files.ModelManifest, best: TrainedModel, findings: FolderFindings
 ) -> set[str]:
     """The files for other programs. Returns their names."""
     traits = best.traits
@@ -77,6 +73,8 @@ def compare_exports(
             findings.differences.append(f"{path} is missing")
         elif not _has_content(path, content, traits.local_keys.get(name)):
             findings.differences.append(f"{path} does not follow from the weights and the features")
+        else:
+            findings.checked.append(f"{name}, against the weights and the features")
     return set(derived)
 
 
@@ -90,7 +88,7 @@ def _has_content(path: Path, expected: bytes, local_keys: tuple[str, ...] | None
 
 
 def _compare_card(
-    folder: Path, review: ModelReview, best: TrainedModel, has_onnx: bool, findings: FileFindings
+    folder: Path, review: ModelReview, best: TrainedModel, has_onnx: bool, findings: FolderFindings
 ) -> None:
     path, manifest = folder / files.CARD_FILE, review.manifest
     expected = write_card(review, best, has_onnx)
@@ -104,13 +102,11 @@ def _compare_card(
         return
     pairs = enumerate(zip_longest(given.split("\n"), expected.split("\n")), 1)
     line, right = next((number, own or "") for number, (other, own) in pairs if other != own)
-    findings.differences.append(
-        f"{path}, line {line}, does not follow from the proofs"
-        + (f"; it should be: {right[:200]}" if right else "")
-    )
+    hint = f"; it should be: {right[:200]}" if right else ""
+    findings.differences.append(f"{path}, line {line}, does not follow from the proofs{hint}")
 
 
-def _compare_pictures(folder: Path, review: ModelReview, findings: FileFindings) -> None:
+def _compare_pictures(folder: Path, review: ModelReview, findings: FolderFindings) -> None:
     cids = None if review.manifest.is_first_version else read_report(folder).pictures
     for place, name in enumerate(review.pictures):
         content = files.read_part(folder / name, SHOWN_BYTES_MAX)
@@ -120,7 +116,7 @@ def _compare_pictures(folder: Path, review: ModelReview, findings: FileFindings)
         findings.unchecked.append(f"what the pictures show: {', '.join(review.pictures)}")
 
 
-def name_others(folder: Path, own: set[str], findings: FileFindings) -> None:
+def name_others(folder: Path, own: set[str], findings: FolderFindings) -> None:
     reserved = {name.lower() for name in files.OWN_NAMES}
     harmless: list[str] = []
     foreign: list[str] = []
@@ -133,10 +129,9 @@ def name_others(folder: Path, own: set[str], findings: FileFindings) -> None:
         for name in foreign[:OTHERS_NAMED_MAX]
     )
     if harmless:
-        names = ", ".join(harmless[:OTHERS_NAMED_MAX]) + (
-            ", …" if len(harmless) > OTHERS_NAMED_MAX else ""
-        )
-        findings.unchecked.append(f"files that AIOS did not write: {names}")
+        names = ", ".join(harmless[:OTHERS_NAMED_MAX])
+        more = ", …" if len(harmless) > OTHERS_NAMED_MAX else ""
+        findings.unchecked.append(f"files that AIOS did not write: {names}{more}")
 
 
 def _list_others(folder: Path, own: set[str]) -> Iterator[Path]:

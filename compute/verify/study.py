@@ -2,13 +2,13 @@
 
 1. The proofs lead from a committee to the study, and each site has signed request, steps and
    result.
-2. The report and the tables follow from that result.
+2. The report and the tables follow from that result (`study_files`).
 3. With the study's key, each question and the result follow from the totals, to the bit.
 """
 
 import os
 from collections.abc import Callable, Iterator
-from dataclasses import dataclass, replace
+from dataclasses import dataclass
 from functools import partial
 from pathlib import Path
 from typing import Annotated
@@ -16,11 +16,13 @@ from typing import Annotated
 from compute.export.manifest import is_model_folder
 from compute.export.record_proofs import ModelProofs, confirm_anchor
 from compute.studies import folder as files
-from compute.studies.evidence import ProvenStudy, check_study
+from compute.studies.evidence import ProvenStudy, check_study, prove_study
 from compute.studies.folder import read_study as read_study
 from compute.studies.folder import read_study_file, read_study_manifest, study_damaged
 from compute.studies.protocol import OpenedStudy
 from compute.studies.registry import find_algorithm
+from compute.verify.findings import FolderFindings, Sentences
+from compute.verify.study_files import compare_presented
 from p2p_aios.codec.cid import format_cid, matches
 from p2p_aios.codec.limits import Size
 from p2p_aios.documents import (
@@ -33,14 +35,13 @@ from p2p_aios.documents import (
     shown,
 )
 from p2p_aios.errors import Invalid
-from p2p_aios.sdk import Trusted
+from p2p_aios.sdk import Client, Trusted
 from p2p_aios.tables.names import listed
 from p2p_aios.types.studies import SITES_MAX, StudyId, StudySite
 from p2p_aios.units import Hash
 
-_Sentences = Annotated[tuple[Annotated[str, Size(0, 1 << 16)], ...], Size(0, 1 << 16)]
 ProveStudy = Callable[[StudyId], ModelProofs]
-"""`prove_study`, with a client that checks its answers by the user's checkpoint."""
+"""`prove_study_again`, with a client that checks its answers by the user's checkpoint."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -53,17 +54,20 @@ class StudyVerification:
     """Those that have signed."""
     steps: int = 0
     """Number of sums that were calculated again."""
-    differences: _Sentences = ()
+    differences: Sentences = ()
     """Empty if all is right."""
-    unchecked: _Sentences = ()
+    unchecked: Sentences = ()
+    """What a user may rely on, but this check does not cover."""
+    checked: Sentences = ()
+    """What was compared with what, and agrees."""
 
     @property
     def confirmed(self) -> str:
         """What is proven, if there are no differences."""
-        again = f"; its {self.steps} sums give the same result again, to the bit" * bool(self.steps)
+        again = f"; its {self.steps} sums give the same result again, to the bit"
         return (
             f"report and tables are the result that the {len(self.sites)} sites of study "
-            f"{self.study.hex()[:16]} have signed{again}"
+            f"{self.study.hex()[:16]} have signed{again if self.steps else ''}"
         )
 
 
@@ -85,49 +89,67 @@ def verify_study(
     if is_model_folder(str(folder)) and not (folder / files.MANIFEST_FILE).exists():
         raise study_damaged(folder / files.MANIFEST_FILE, "it is missing; try `aios verify model`")
     manifest = read_study_manifest(folder)
-    has_steps = (folder / files.STEPS_FOLDER).is_dir()
-    if key is not None and not has_steps:
+    if key is not None and not (folder / files.STEPS_FOLDER).is_dir():
         why = "it is missing, so a key has nothing to open; a training saves it only on request"
         raise study_damaged(folder / files.STEPS_FOLDER, why)
-    outcome = StudyVerification(manifest.chain, manifest.study)
+    findings, steps = FolderFindings(), 0
     try:
         proven = read_study(folder)
     except Invalid as fault:
-        return replace(outcome, differences=(fault.message,))
+        findings.end_at(fault.message)
+        return StudyVerification(manifest.chain, manifest.study, **findings.as_fields())
     find_algorithm(proven.agreement.spec.kind)
     try:
-        ask_node = prove_again and partial(_compare_record, proven, prove_again)
-        trusts = confirm_anchor(proven.block, trusted, "study", ask_node)
-        presented = files.present_study(proven, files.read_result(folder, proven)[1])
-        differences = tuple(files.compare_texts(folder, presented.files, "the signed result"))
-        steps = 0
-        for steps, _ in enumerate(() if key is None else repeat_steps(folder, proven, key), 1):
-            on_progress(steps / (len(proven.steps) - 1))
+        compare_study(folder, proven, trusted, prove_again, findings, has_key=key is not None)
+        if key is not None:
+            for step, _ in enumerate(repeat_steps(folder, proven, key), 1):
+                on_progress(step / (len(proven.steps) - 1))
+            steps = len(proven.steps) - 1
+            findings.checked.append("each question and the result, against the sums of the steps")
     except Invalid as fault:
-        return replace(outcome, differences=(fault.message,))
-    own = {files.MANIFEST_FILE, files.RESULT_FILE, files.PROOFS_FILE, *presented.files}
-    if presented.has_model:
+        findings.end_at(fault.message)
+    return StudyVerification(manifest.chain, manifest.study, steps=steps, **findings.as_fields())
+
+
+def compare_study(
+    folder: Path,
+    proven: ProvenStudy,
+    trusted: Trusted | None,
+    prove_again: ProveStudy | None,
+    findings: FolderFindings,
+    *,
+    has_key: bool = False,
+) -> None:
+    """Check all but the steps. Raises Invalid at a difference that ends the check."""
+    ask_node = prove_again and partial(_compare_record, proven, prove_again)
+    findings.trusts = confirm_anchor(proven.block, trusted, "study", ask_node)
+    shown = files.present_study(proven, files.read_result(folder, proven)[1])
+    findings.sites = proven.agreement.spec.sites
+    findings.checked.append(f"{files.RESULT_FILE}, against the signature of each site")
+    own = {files.MANIFEST_FILE, files.RESULT_FILE, files.PROOFS_FILE}
+    own |= compare_presented(folder, shown, "the signed result", findings)
+    if shown.has_model:
         # Only a model needs ONNX, which is slow to import.
         from compute.verify.study_model import compare_joint
 
-        findings = compare_joint(folder, proven, presented.result, own)
-        differences, unchecked = (*differences, *findings.differences), tuple(findings.unchecked)
+        compare_joint(folder, proven, shown.result, own, findings)
     else:
-        others = sorted({*os.listdir(folder)} - own - {files.STEPS_FOLDER})
-        others = [name for name in others if name[0] != "."]
-        unchecked = (f"files that are no part of the study: {listed(others)}",) if others else ()
+        visible = {name for name in os.listdir(folder) if not name.startswith(".")}
+        if others := sorted(visible - own - {files.STEPS_FOLDER}):
+            findings.unchecked.append(f"files that are no part of the study: {listed(others)}")
     how = "get the study's key from a site, and give --key-file to `aios verify study`"
+    if not (folder / files.STEPS_FOLDER).is_dir():
+        how = "the folder has no steps"
     doubts = {
-        "that the proofs come from a real chain: give --checkpoint": trusts == "folder",
-        f"the sites' arithmetic: {how if has_steps else 'the folder has no steps'}": key is None,
-        "that the sites have added the noise for their ε": "epsilon" in presented.result.facts,
+        f"the sites' arithmetic: {how}": not has_key,
+        "that the sites have added the noise for their ε": "epsilon" in shown.result.facts,
         "whose accounts these are, and that their rows are true": True,
     }
-    unchecked += tuple(doubt for doubt, applies in doubts.items() if applies)
-    sites = proven.agreement.spec.sites
-    return StudyVerification(
-        manifest.chain, manifest.study, trusts, sites, steps, differences, unchecked
-    )
+    findings.add_doubts(doubts)
+
+
+async def prove_study_again(client: Client, study: StudyId) -> ModelProofs:
+    return await prove_study(client, study, from_genesis=False)
 
 
 def read_study_key(path: Path) -> bytes:

@@ -1,6 +1,7 @@
 """The folder of a training, and an adapted one: who opens them, and what their check finds."""
 
 import json
+import re
 import shutil
 from dataclasses import replace
 from pathlib import Path
@@ -20,12 +21,31 @@ from compute.verify.folder import verify_folder
 from compute.verify.study import verify_study
 from p2p_aios.codec.cid import format_cid
 from p2p_aios.errors import Invalid
+from tests.releases.old_program import Program
+from tests.sources import ROOT
 from tests.studies.trained import PATIENTS, WILLING, patients, save_training
 
 pytestmark = pytest.mark.xdist_group("trained_folder")
 MARKUP = "<img src=x>|[a](b)&"
 FRAMES = [frame.rename(columns={"dose": MARKUP}) for frame in PATIENTS]
 COMPARISON = ResultTable(("metric", "alone", "joint", "adapted"), [("auc", None, 0.8, 0.81)])
+LATER_WORDS = {
+    "shares of the classes in these rows": "frequencies of the classes in these rows",
+    "Tuning of the trees": "How the trees were tuned",  # It also names the file of a picture.
+    "model: ask its owners": "model: ask for its owners' leave",  # Page and card escape it.
+}
+LATER_CHECK = """
+import json, sys
+from compute.verify import earlier_wordings as earlier
+from compute.verify.folder import verify_folder
+
+def verify():
+    return [verify_folder(name).differences for name in ("joint", "adapted", "forged")]
+
+unlisted, phrases = verify(), {new: old for old, new in json.loads(sys.argv[1]).items()}
+earlier.WORDINGS = (earlier.EarlierWording("today", phrases), *earlier.WORDINGS)
+print(json.dumps([unlisted, verify()]))
+"""
 
 
 def adapt(parent, out, **options):
@@ -92,6 +112,53 @@ def test_changed_missing_and_foreign_files_fail_by_name(root, name):
     outcome = verify_folder(folder)
     assert len(outcome.differences) == 4
     assert "notes.md" in outcome.unchecked[0]
+
+
+def forge(path, pattern=r"(AUC\D+)0\.\d+", forged=r"\g<1>0.999"):
+    text, count = re.subn(pattern, forged, path.read_text(), count=1)
+    assert count
+    path.write_text(text)
+
+
+def test_a_later_program_with_other_words_tells_honest_folders_from_forged_ones(root):
+    later = shutil.copytree(ROOT / "compute", root / "later/compute")
+    for old, new in LATER_WORDS.items():
+        (path,) = (path for path in later.glob("studies/**/*.py") if old in path.read_text())
+        path.write_text(path.read_text().replace(old, new))
+    forge(shutil.copytree(root / "joint", root / "forged") / "README.md")
+    told = Program(later.parent).run("-c", LATER_CHECK, json.dumps(LATER_WORDS))
+    unlisted, (joint, adapted, forged) = json.loads(told)
+    assert all(unlisted), "its words really differ"
+    assert joint == adapted == []
+    assert [difference.split()[0] for difference in forged] == ["forged/README.md"]
+
+
+@pytest.mark.parametrize("page", ["report.html", "README.md"])
+@pytest.mark.parametrize(
+    "forgery",
+    [(), ("Brier score", "Error rate"), ("has no ε", "has an ε"), (r"\Z", "The AUC is one.")],
+    ids=["number", "label", "claim", "addition"],
+)
+def test_a_forged_page_fails_and_the_command_says_what_still_holds(root, run, page, forgery):
+    forge(root / "joint" / page, *forgery)
+    told, verdict = run("verify", "model", "joint"), run("verify", "study", "joint", "--json").json
+    assert (told.code, "✓" in told.out, verdict["verified"]) == (1, False, False)
+    assert f"✗ joint/{page}" in told.out
+    assert "\nchecked: metrics.csv" in told.out
+    assert "metrics.csv" in str(verdict["checked"])
+    assert page not in str(verdict["checked"])
+
+
+@pytest.mark.parametrize("name", ["study.json", "model.json"])
+def test_no_statement_of_a_version_gets_a_forged_page_past_the_check(root, run, name):
+    forge(root / "joint/report.html")
+    manifest = json.loads((root / "joint" / name).read_text())
+    for claim in (*({"version": n} for n in (None, 0, 1, 2, 3, 99)), {"wording": "0.13.0"}):
+        (root / "joint" / name).write_text(json.dumps(manifest | claim))
+        for command in ("study", "model"):
+            told = run("verify", command, "joint")
+            assert told.code != 0, claim
+            assert "✓" not in told.out
 
 
 def test_other_weights_do_not_pass_as_the_signed_ones(root):

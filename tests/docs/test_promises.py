@@ -13,7 +13,7 @@ PROMISE = re.compile(
             rf"\bno {_DATA} (?:ever |may |will )?leaves?\b",
             rf"\b{_DATA} never leaves?\b",
             rf"\b{_DATA}(?:, which)? stays? (?:at|with) (?:its|their|your?|them|the site|home)\b",
-            r"\b(?:each keeps its|sites keep their) (?:rows|data)\b",
+            r"\b(?:each keeps its|sites ke(?:ep|pt) their) (?:rows|data)\b",
             rf"\bwithout (?:moving|sharing) (?:their|its|your|any) {_DATA}\b",
             r"\b(?:nobody|no one) (?:sees|can see|learns) [\w ]{0,12}\b(?:one|a|any) site\b",
             r"\bonly (?:if|when) all (?:the )?other sites collude\b",
@@ -31,13 +31,14 @@ def promises(text: str) -> list[str]:
 
 
 def test_no_text_promises_too_much() -> None:
-    """Not the changelog, which quotes old words, nor reports, whose words old folders fix."""
+    """Not the changelog, which quotes old words."""
     explorer = ROOT / "p2p_aios" / "explorer"
     texts = [
         *(page for page in DOCUMENTS if page.name != "CHANGELOG.md"),
         *ROOT.glob("docs/**/*.ipynb"),
         *python_files("p2p_aios/cli", "p2p_aios/sdk", "compute/sdk", "compute/contributor"),
-        *(ROOT / name for name in ("p2p_aios/study.py", "compute/studies/rules.py")),
+        *python_files("compute/studies"),
+        ROOT / "p2p_aios/study.py",
         *(file for folder in ("pages", "frame") for file in (explorer / folder).rglob("*.js")),
     ]
     assert {shown(path): found for path in texts if (found := promises(path.read_text()))} == {}
@@ -50,6 +51,7 @@ def test_no_text_promises_too_much() -> None:
         "while every row stays at its site",
         "your own data, which stays with you",
         "without moving their rows",
+        "The 3 sites kept their rows",
         "so that nobody sees the part of one site",
         "what leaves  No rows. Exact counts",
     ],

@@ -1,10 +1,13 @@
 """The folders of each release's studies, its batches and their receipts are still true."""
 
 import json
+import re
+import shutil
 from pathlib import Path
 
 import pytest
 
+from compute.verify.study import verify_study
 from p2p_aios import study
 from tests.releases.packing import missing
 from tests.releases.studied.results import RELEASES, unpacked
@@ -56,6 +59,18 @@ def test_the_commands_verify_and_predict_as_they_did(said, name):
 @pytest.mark.usefixtures("said")
 def test_a_program_verifies_a_folder():
     assert study.verify("models/regress", key_file="keys/regress").steps > 0
+
+
+@pytest.mark.parametrize("name", STUDIES)
+@pytest.mark.usefixtures("said")
+def test_earlier_words_are_named_and_hide_no_changed_figure(name, tmp_path):
+    folder = shutil.copytree(f"models/{name}", tmp_path / name)
+    page, honest = (folder / "report.html").read_text(), verify_study(folder)
+    assert not honest.differences
+    assert ("kept their rows" in page) == ("kept their rows" in str(honest.unchecked))
+    (folder / "report.html").write_text(re.sub(r"<td>(?=\d)", "<td>1", page, count=1))
+    (difference,) = verify_study(folder).differences
+    assert "report.html does not follow" in difference
 
 
 def test_each_answer_is_calculated_again(said):

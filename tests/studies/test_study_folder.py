@@ -83,6 +83,9 @@ def test_it_says_what_it_has_checked(saved, folder):
     assert (plain.differences, plain.trusts, plain.steps) == ((), "genesis", 0)
     assert [site.address for site in plain.sites] == [site.address for site in SITES]
     assert all(word in " ".join(plain.unchecked) for word in ("better.csv", "--key-file"))
+    assert all(word in str(plain.checked) for word in ("coefficients.csv", "report.html"))
+    assert not any(word in str(plain.checked) for word in ("better.csv", "steps", "0.13.0"))
+    assert "kept their rows" not in (folder / "report.html").read_text()
     whole = verify_study(folder, saved["checkpoint"], key=saved["key"])
     assert (whole.differences, whole.trusts) == ((), "checkpoint")
     assert whole.steps == len(read_study(folder).steps) - 1 > 2
@@ -115,6 +118,13 @@ def test_only_the_key_shows_that_all_sites_have_signed_a_wrong_result(saved):
         "not follow from the totals" in verify_study(folder, key=saved["other_key"]).differences[0]
     )
     assert verify_study(folder, key=saved["key"]).differences == ("this is not the study's key",)
+
+
+def test_a_wrong_key_does_not_hide_a_changed_table(saved, folder):
+    (folder / "coefficients.csv").write_text("term\n")
+    outcome = verify_study(folder, key=saved["other_key"])
+    assert ["coefficients.csv" in text for text in outcome.differences] == [True, False]
+    assert "has ended the check" in outcome.unchecked[-1]
 
 
 def test_validators_cannot_forge_a_result(folder, monkeypatch):

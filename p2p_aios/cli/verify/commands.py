@@ -2,11 +2,12 @@
 
 import os
 import re
+from collections.abc import Awaitable, Callable, Sequence
 from dataclasses import asdict
 from functools import partial
 from pathlib import Path
 from tempfile import TemporaryDirectory
-from typing import TYPE_CHECKING, Annotated
+from typing import TYPE_CHECKING, Annotated, Any, TypeVar
 
 import typer
 
@@ -24,9 +25,12 @@ from p2p_aios.system.terminal import say
 from p2p_aios.units import Epoch, Hash, format_amount
 
 if TYPE_CHECKING:
-    from compute.export.record_proofs import ModelProofs
     from compute.verify.audits import AuditVerification
+    from compute.verify.folder import FolderVerification
+    from compute.verify.study import StudyVerification
     from p2p_aios.sdk import Client
+
+T = TypeVar("T")
 
 app = new_group("Repeat calculations of the chain, and compare the results.")
 app.command("answer")(verify_answer)
@@ -109,39 +113,46 @@ def verify_model(
 
 
 def _verify_folder(folder: Path) -> None:
-    from compute.export.manifest import ModelSource
-    from compute.export.proofs import fetch_proofs
-    from compute.verify.folder import verify_folder
+    from compute.verify.folder import prove_model_again, verify_folder
 
-    trusted = current().read_trusted()
-
-    def prove_again(source: ModelSource) -> "ModelProofs":
-        return ask(lambda client: fetch_proofs(client, source, from_genesis=False), checked=trusted)
-
+    trusted, prove_model = current().read_trusted(), partial(_ask_checked, prove_model_again)
     with open_progress("calculating the rounds") as report:
         outcome = verify_folder(
-            folder, trusted, report, prove_again=prove_again, prove_study=_prove_study
+            folder, trusted, report, prove_again=prove_model, prove_study=_prove_study
         )
+    _tell_folder(outcome, outcome.figures, outcome.warnings)
+
+
+def _prove_study(study: Hash) -> Any:
+    from compute.verify.study import prove_study_again
+
+    return _ask_checked(prove_study_again, study)
+
+
+def _ask_checked(prove: Callable[["Client", Any], Awaitable[T]], subject: object) -> T:
+    return ask(lambda client: prove(client, subject), checked=current().read_trusted())
+
+
+def _tell_folder(
+    outcome: "FolderVerification | StudyVerification",
+    figures: Sequence[str] = (),
+    warnings: Sequence[str] = (),
+) -> None:
     if not current().is_json:
         for site in outcome.sites:
             say(f"signed by {format_address(site.address)} ({site.name})")
-        for figure in outcome.figures:
+        for figure in figures:
             say(f"{'claimed' if outcome.trusts in ('folder', 'nobody') else 'proven'} {figure}")
+        for subject in outcome.checked:
+            say(f"checked: {subject}")
         for subject in outcome.unchecked:
             say(f"not checked: {subject}")
     result = {"verified": not outcome.differences, **schema.to_json(outcome)}
     tell_verdict(result, outcome.confirmed, outcome.differences)
     if not current().is_json and outcome.trusts != "nobody":
         tell_trust(outcome.trusts, outcome.chain)
-        for warning in outcome.warnings:
+        for warning in warnings:
             warn(warning)
-
-
-def _prove_study(study: Hash) -> "ModelProofs":
-    from compute.studies.evidence import prove_study
-
-    trusted = current().read_trusted()
-    return ask(lambda client: prove_study(client, study, from_genesis=False), checked=trusted)
 
 
 @app.command("study")
@@ -166,15 +177,7 @@ def verify_study(
     key = None if key_file is None else read_study_key(key_file)
     with open_progress("repeating the steps") as report:
         found = verify_study(folder, trusted, key=key, on_progress=report, prove_again=_prove_study)
-    if not current().is_json:
-        for site in found.sites:
-            say(f"signed by {format_address(site.address)} ({site.name})")
-        for subject in found.unchecked:
-            say(f"not checked: {subject}")
-    result = {"verified": not found.differences, **schema.to_json(found)}
-    tell_verdict(result, found.confirmed, found.differences)
-    if not current().is_json:
-        tell_trust(found.trusts, found.chain)
+    _tell_folder(found)
 
 
 @app.command("job")

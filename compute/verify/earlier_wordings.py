@@ -1,0 +1,56 @@
+"""The words that earlier releases had in the reports and model cards of studies.
+
+To reword a report, change its text, and add the phrase to the newest release below. Neither the
+algorithm nor the folder gets a new version. `tests/releases/test_stored_wording.py` names each
+phrase that is missing here.
+
+A phrase is replaced in every text of a report. So take enough words that it occurs nowhere else,
+and that no column or category is called so.
+"""
+
+from collections.abc import Iterator, Mapping
+from dataclasses import dataclass, fields, is_dataclass, replace
+from typing import Any, Final
+
+from compute.studies.folder import StudyPages
+
+
+@dataclass(frozen=True, slots=True)
+class EarlierWording:
+    release: str
+    """The last one that wrote it."""
+    phrases: Mapping[str, str]
+    """From the words of the next release to its own."""
+    withdrawn: tuple[str, ...] = ()
+    """What its words claim, and no check can confirm."""
+
+    def restore(self, part: Any) -> Any:
+        """A text, or any part of a report, in these words."""
+        if isinstance(part, str):
+            for later, own in self.phrases.items():
+                part = part.replace(later, own)
+        elif isinstance(part, list | tuple):
+            part = [self.restore(item) for item in part]
+        elif is_dataclass(part) and not isinstance(part, type):
+            restored = {f.name: self.restore(getattr(part, f.name)) for f in fields(part)}
+            part = replace(part, **restored)
+        return part
+
+
+WORDINGS: Final = (
+    EarlierWording(
+        "0.13.0",
+        {
+            "sites sent masked sums, and combined them": "sites kept their rows, and combined sums",
+        },
+        withdrawn=("that the sites “kept their rows”: exact sums can show single rows",),
+    ),
+)
+"""The newest comes first."""
+
+
+def word_as_before(pages: StudyPages) -> Iterator[tuple[EarlierWording, StudyPages]]:
+    """Today's pages as each earlier release wrote them."""
+    for wording in WORDINGS:
+        pages = wording.restore(pages)
+        yield wording, pages
