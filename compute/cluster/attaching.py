@@ -3,12 +3,12 @@
 import logging
 import shutil
 import time
-from collections.abc import Callable
 from contextlib import suppress
 from functools import partial
 from pathlib import Path
 
 from compute.cluster.environment import check_token, claim_folder, read_token
+from compute.cluster.head import cores_text
 from compute.cluster.ports import check_own_address
 from compute.cluster.raylet import (
     HeadContact,
@@ -18,17 +18,16 @@ from compute.cluster.raylet import (
     run_until_signalled,
     supervise_raylet,
 )
+from p2p_aios.progress import ProgressEvent, ProgressListener
 from p2p_aios.system.support import require_linux
 
 log = logging.getLogger(__name__)
 
 
-async def run_attached(
-    config: RayletConfig, address: str, on_joined: Callable[[float], None]
-) -> None:
+async def run_attached(config: RayletConfig, address: str, tell: ProgressListener) -> None:
     """Keep this machine in the cluster with the head at host:port, until SIGTERM or SIGINT.
 
-    on_joined: called after each start, with its duration in seconds. Raises as `check_token`,
+    It tells `joined` after each start. Raises as `check_token`,
     `check_own_address`, `claim_folder`, `HeadContact.wait` and `supervise_raylet`.
     """
     require_linux("a Ray cluster")
@@ -39,7 +38,10 @@ async def run_attached(
     async def announce() -> None:
         begun_s = time.monotonic()
         await raylet.wait_started()
-        on_joined(time.monotonic() - begun_s)
+        seconds, cores = time.monotonic() - begun_s, cores_text(config.cpus)
+        text = f"joined {address} as {config.node_ip} after {seconds:.1f} s, with {cores}"
+        figures = {"address": address, "cpus": config.cpus, "seconds": round(seconds, 3)}
+        tell(ProgressEvent("joined", text, figures))
 
     try:
         _protect_copy(config.token_file)

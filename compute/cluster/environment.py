@@ -243,3 +243,13 @@ def address_here(head: str) -> str:
             "head_unreachable", f"cannot reach the head at {head}: {reason(error)}"
         ) from None
     return str(reached if ip_address(reached).is_loopback else found)
+
+
+def check_host(host: str) -> None:
+    if host in ("127.0.0.1", "localhost", "0.0.0.0"):
+        raise Invalid(
+            "address_unjoinable",
+            f"Ray replaces {host} by another address; use the address of the machine, or 127.0.0.2 "
+            "to 127.0.0.254 if all members are on this machine (Ray still listens on all network "
+            "interfaces, so use a firewall)",
+        )

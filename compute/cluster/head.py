@@ -5,6 +5,7 @@ with the token is always on. The cluster stores nothing. After a restart of the 
 other machines join again automatically.
 """
 
+import shlex
 import shutil
 import time
 from collections.abc import Callable
@@ -27,11 +28,12 @@ from compute.cluster.raylet import (
     Raylet,
     RayletConfig,
     head_arguments,
-    run_until_signalled,
     supervise_raylet,
 )
 from p2p_aios.errors import Invalid, Unavailable
+from p2p_aios.progress import ProgressEvent
 from p2p_aios.system.support import require_linux
+from p2p_aios.system.terminal import join_lines
 
 DASHBOARD_MODULES: Final = ("aiohttp", "aiohttp_cors", "opencensus")
 
@@ -66,12 +68,6 @@ def choose_dashboard_port() -> int:
     return next(free_ports(DASHBOARD_PORTS))
 
 
-async def run_head(config: HeadConfig, on_ready: Callable[[float], None]) -> None:
-    """As `serve_head`, until SIGTERM or SIGINT."""
-    raylet = await _prepare(config)
-    await run_until_signalled(lambda: _supervise(config, raylet, on_ready))
-
-
 async def serve_head(config: HeadConfig, on_ready: Callable[[float], None]) -> None:
     """Run the head until cancelled.
 
@@ -79,10 +75,6 @@ async def serve_head(config: HeadConfig, on_ready: Callable[[float], None]) -> N
     Unavailable(`port_taken`) if another program uses the address; Invalid: `folder_unsafe`,
     `ray_token_exposed`, `address_unjoinable`; and as `supervise_raylet`.
     """
-    await _supervise(config, await _prepare(config), on_ready)
-
-
-async def _prepare(config: HeadConfig) -> Raylet:
     require_linux("a Ray cluster")
     node_ip, port = parse_host_port(config.address)
     check_head_port(port)
@@ -100,10 +92,7 @@ async def _prepare(config: HeadConfig) -> Raylet:
         raise Unavailable(
             "port_taken", f"another program already uses {config.address}, or only root may"
         )
-    return raylet
 
-
-async def _supervise(config: HeadConfig, raylet: Raylet, on_ready: Callable[[float], None]) -> None:
     async def announce() -> None:
         begun_s = time.monotonic()
         await raylet.wait_started()
@@ -113,3 +102,35 @@ async def _supervise(config: HeadConfig, raylet: Raylet, on_ready: Callable[[flo
         await supervise_raylet(raylet, trio.lowlevel.checkpoint, announce)
     finally:
         shutil.rmtree(config.ray_folder, ignore_errors=True)
+
+
+def describe_head(head: HeadConfig, seconds: float, event: str, host_option: str) -> ProgressEvent:
+    """Say that a head is up, and how to use it. host_option: the one that sets its address."""
+    address, token = head.address, head.token_file.absolute()
+    dashboard = f"http://127.0.0.1:{head.dashboard_port}" if head.dashboard_port else None
+    lines = [
+        f"Ray head is up at {address} after {seconds:.1f} s, with {cores_text(head.cpus)}",
+        f"to add a machine, copy {token} to it, and run there:",
+        f"  aios worker attach {address} --token-file {shlex.quote(token.name)}",
+    ]
+    if address.startswith("127."):
+        lines += [f"  (only this host reaches that address; {host_option} sets another)"]
+    lines += [
+        "for `ray status`, and ray.init() in your own programs:",
+        f"  export RAY_ADDRESS={address} RAY_AUTH_MODE=token "
+        f"RAY_AUTH_TOKEN_PATH={shlex.quote(str(token))}",
+    ]
+    if dashboard:
+        lines += [f"dashboard {dashboard} (it asks for the token in that file)"]
+    figures = {
+        "address": address,
+        "seconds": round(seconds, 3),
+        "cpus": head.cpus,
+        "token_file": str(token),
+        "dashboard": dashboard,
+    }
+    return ProgressEvent(event, join_lines(*lines), figures)
+
+
+def cores_text(count: int) -> str:
+    return "1 core" if count == 1 else f"{count} cores"

@@ -2,8 +2,9 @@
 
 Read in this order: `agent` (holds the key), `orders` (who may ask for work), `requests` (what it is
 asked), then the work: `rounds` with `commitments` and `refusals`, `assigned_jobs`, `examiner`.
-A contributor starts with `enrolment`, `loading` and `registration`. `standalone` runs it through
-the RPC of a node, and `examining` an examiner. `worker` runs it in an operator's Ray cluster, with
-`agent_socket`, `joining` and `actor`. `data` has the rows, and `studies` makes it a site.
+`running` starts a `site` from its `config` (stored by `config_file`), with `enrolment`, `loading`
+and `registration`. `standalone` gets its work through the RPC of a node, and `worker` in an
+operator's Ray cluster, with `agent_socket`, `joining` and `actor`. `data` has the rows, and
+`studies` answers studies.
 `batches` calculates the parts of batch jobs, in a `piped_child`.
 """

@@ -1,40 +1,32 @@
 """The kinds of job that a worker offers, and its capacity, for the command and the SDK."""
 
-from collections.abc import Iterable
+from collections.abc import Iterable, Sequence
 from typing import Final
 
-from p2p_aios.errors import Invalid
 from p2p_aios.types.compute import JobKind
-from p2p_aios.types.pretrained import AllowedBases
+from p2p_aios.types.pretrained import TABLES_ONLY, AllowedBases
+from p2p_aios.types.protection import Protection
+from p2p_aios.units import FIXED_ONE
 
 USUAL_KINDS: Final = (JobKind.TRAIN, JobKind.EVALUATE, JobKind.AGGREGATE, JobKind.STANDING)
 BATCH_OWNERS: Final = ("sentence-transformers/*", "HuggingFaceTB/*")
 """The models whose batches invited workers and testnets take, unless others are named."""
+CPUS_MAX: Final = 1024
+CAPACITY_MAX: Final = 64
 CAPACITY: Final = 2
 BATCH_CAPACITY: Final = 3
 """One part is calculated, the next is fetched, and the last holds its place during its audit."""
 
 
-def choose_kinds(
-    named: Iterable[JobKind] | None,
-    *,
-    has_data: bool,
-    is_site: bool,
-    has_batches: bool,
-    has_app: bool = False,
-) -> tuple[JobKind, ...]:
-    """Only `has_batches` adds BATCH. Whoever allows studies has not agreed to public updates.
+def protection_text(least: Protection | None) -> str:
+    if least is None or not least.clip:
+        return "-" if least is None else "none"
+    return f"clip {least.clip / FIXED_ONE:g}, noise {least.noise / FIXED_ONE:g}"
 
-    Raises Invalid(`kinds_malformed`).
-    """
-    if named is None:
-        named = () if is_site else USUAL_KINDS if has_data else (JobKind.STANDING,)
-    kinds = set(named) - {JobKind.BATCH}
-    is_idle = not has_app and (is_site or not has_batches)
-    if not has_data and (is_idle or JobKind.TRAIN in kinds):
-        why = "name your data with --data; without it, a worker needs --allow-batch"
-        raise Invalid("kinds_malformed", f"{why}, and can neither train nor be a site")
-    return tuple(sorted(kinds | {JobKind.BATCH} if has_batches else kinds))
+
+def batch_options(models: Sequence[str] | None) -> tuple[str, ...]:
+    """The options with which the owner of a worker allows batches of these models."""
+    return tuple(f"--allow-batch={name}" for name in models or (TABLES_ONLY,))
 
 
 def check_tunable(kinds: Iterable[JobKind], bases: AllowedBases, device: str) -> None:

@@ -1,4 +1,4 @@
-"""Runs a contributor in an operator's cluster, for `aios worker join`.
+"""Gets the work of a contributor over the Ray cluster of a node's operator.
 
 A contributor has three parts: agent, raylet and actor. The key and the data stay in the agent, in
 this process, which never imports ray. If the head restarts or the raylet ends, this process starts
@@ -9,9 +9,7 @@ import logging
 import shutil
 import subprocess
 import time
-from collections.abc import Callable
-from dataclasses import dataclass, field, replace
-from pathlib import Path
+from dataclasses import replace
 from typing import Final
 
 import trio
@@ -22,6 +20,7 @@ from compute.cluster.environment import (
     claim_folder,
     is_lean_start,
     is_raylet_up,
+    short_folder,
 )
 from compute.cluster.ports import check_own_address
 from compute.cluster.raylet import (
@@ -32,172 +31,104 @@ from compute.cluster.raylet import (
     Raylet,
     RayletConfig,
     raylet_environment,
-    run_until_signalled,
     supervise_raylet,
     worker_arguments,
 )
-from compute.contributor.agent import Agent, Policy
 from compute.contributor.agent_socket import open_agent_socket
 from compute.contributor.batches.process import JoinedMachine
-from compute.contributor.data.origin import DataOrigin
-from compute.contributor.enrolment import holding_folder, naming_cluster
-from compute.contributor.last_start import note_start
-from compute.contributor.loading import await_data, load_granted
+from compute.contributor.config import OperatorCluster
+from compute.contributor.enrolment import address_towards, naming_cluster
 from compute.contributor.log.checking import keep_blocks
-from compute.contributor.orders import ChainSource, ProvenOrders
 from compute.contributor.registration import (
-    WorkerOffer,
-    measure_speed,
     register,
     report_stop,
     watch_place,
     withdraw_studies,
 )
 from compute.contributor.requests import default_answers
+from compute.contributor.site import RunningSite
 from compute.contributor.standalone.own_cluster import OwnCluster
-from p2p_aios.crypto.keys import KeyPair, format_address
-from p2p_aios.errors import Invalid
+from p2p_aios.progress import ProgressEvent
 from p2p_aios.sdk.client import Client
 from p2p_aios.system.children import python_command
 from p2p_aios.system.cores import count_cores
 from p2p_aios.system.support import require_linux
-from p2p_aios.units import Amount
 
 JOINING_SECONDS_MAX: Final = 90.0
+SOCKET: Final = "agent.sock"
 
 log = logging.getLogger(__name__)
 
 
-@dataclass(frozen=True, slots=True)
-class WorkerConfig:
-    ray_address: str
-    """host:port of the cluster's head."""
-    node_ip: str
-    """Address of this machine in the cluster."""
-    token_file: Path
-    folder: Path
-    """Folder for committed updates. They must still be there after a crash."""
-    ray_folder: Path
-    """Private folder with a short path. It is removed at the end."""
-    log_file: Path
-    data: DataOrigin | None
-    policy: Policy
-    source: ChainSource | None
-    """Where to check orders on the chain. None: requests from the cluster are not checked."""
-    rpc_url: str | None
-    """Node for the registration. None: do not register."""
-    rpc_token: str | None = field(repr=False)
-    """Bearer token of that node."""
-    offer: WorkerOffer
-    ca_file: Path | None = None
-    """As for `Client`."""
-    page: int | None = None
-    """The port of its page on loopback; 0 takes a free one."""
-    cpus: int | None = None
-    """Cores for Ray. None: all if it allows batches and is no worker of a testnet, else one."""
+async def work_over_ray(site: RunningSite, cluster: OperatorCluster) -> None:
+    """Work until cancelled.
 
-
-@dataclass(frozen=True, slots=True)
-class WorkerCallbacks:
-    """Functions that are called to report progress."""
-
-    joined: Callable[[float], None]
-    """Called when the actor answers, with the seconds since the start of the raylet."""
-    registered: Callable[[Amount], None]
-
-
-async def run_worker(config: WorkerConfig, key: KeyPair, notices: WorkerCallbacks) -> None:
-    """Run the contributor until SIGTERM or SIGINT.
-
-    Raises Invalid or Unavailable if the configuration cannot work, with the codes of
-    `open_rows`, `Consent.check_rows`, `check_token`, `claim_folder`,
-    `ProvenOrders.wait_proven`, `register`, `holding_folder`.
+    Raises as `check_token`, `claim_folder`, `load_granted`, `ProvenOrders.wait_proven` and
+    `register`.
     """
-    if config.policy.needs_approval:
-        why = "only a standalone contributor asks for approvals; join with --rpc, without --address"
-        raise Invalid("task_not_approved", why)
     require_linux("a Ray cluster", "join with --rpc, and without --address")
-    with (
-        holding_folder(config.folder),
-        naming_cluster(config.folder, config.ray_address, config.token_file),
-    ):
-        note_start(config.folder, key.address, config.rpc_url, config.ca_file, None)
-        await _run(config, key, notices)
+    agent, machine = site.agent, _settle_machine(site, cluster)
+    agent.batches.cluster = OwnCluster(cluster.address, cluster.token_file)
+    agent.batches.machine = JoinedMachine(machine.node_ip, site.name)
+    try:
+        with naming_cluster(agent.folder, cluster.address, cluster.token_file):
+            await _run(site, machine, cluster.address)
+    finally:
+        agent.batches.close()
+        shutil.rmtree(machine.folder, ignore_errors=True)
+        with trio.CancelScope(shield=True):
+            await site.orders.aclose()
 
 
-async def _run(config: WorkerConfig, key: KeyPair, notices: WorkerCallbacks) -> None:
-    check_token(config.token_file)
-    check_own_address(config.node_ip)
-    claim_folder(config.ray_folder)
-    origins = [config.data] if config.data else []
-    data = await load_granted(config.data, config.policy, key) if config.data else None
-    orders = None if config.source is None else ProvenOrders(replace(config.source, signer=key))
-    agent = Agent(key, config.policy, data, config.folder, orders)
-    socket_path = config.ray_folder / "agent.sock"
-    raylet_config = RayletConfig(
-        config.ray_folder,
-        config.node_ip,
-        config.token_file,
-        config.log_file,
-        _count_offered(config),
-        variables={AGENT_SOCKET: str(socket_path)},
+def _settle_machine(site: RunningSite, cluster: OperatorCluster) -> RayletConfig:
+    node_ip = cluster.node_ip or address_towards(cluster.address, site.key.address)
+    folder = cluster.ray_folder or short_folder(site.config.folder)
+    check_token(cluster.token_file)
+    check_own_address(node_ip)
+    claim_folder(folder)
+    usual_cpus = count_cores() if site.config.batches and not is_lean_start() else 1
+    return RayletConfig(
+        folder,
+        node_ip,
+        cluster.token_file,
+        cluster.log_file or site.config.folder / "ray.log",
+        cluster.cpus or usual_cpus,
+        variables={AGENT_SOCKET: str(folder / SOCKET)},
     )
-    name = format_address(key.address)
-    agent.batches.cluster = OwnCluster(config.ray_address, config.token_file)
-    agent.batches.machine = JoinedMachine(config.node_ip, name)
-    arguments = worker_arguments(raylet_config, config.ray_address, name)
-    raylet = Raylet(raylet_config, arguments, watched="raylet")
-    has_joined = trio.Event()
-    head = HeadContact(config.ray_address, config.token_file)
+
+
+async def _run(site: RunningSite, machine: RayletConfig, address: str) -> None:
+    agent, has_joined = site.agent, trio.Event()
+    raylet = Raylet(machine, worker_arguments(machine, address, site.name), watched="raylet")
 
     async def join() -> None:
         begun_s = time.monotonic()
-        await _join(config, raylet_config, name)
+        await _join(machine, address, site.name)
         has_joined.set()
-        notices.joined(time.monotonic() - begun_s)
+        seconds = time.monotonic() - begun_s
+        text = f"joined {address} as {machine.node_ip} after {seconds:.1f} s"
+        figures = {"address": site.name, "seconds": round(seconds, 3)}
+        site.tell(ProgressEvent("joined", text, figures))
 
-    async def work() -> None:
-        async with (
-            open_agent_socket(default_answers(agent), socket_path),
-            trio.open_nursery() as nursery,
-        ):
-            if config.data and data is None:
-                nursery.start_soon(await_data, config.data, config.policy, agent, key)
-            if config.rpc_url is not None:
-                nursery.start_soon(_register, config, key, agent, orders, has_joined, notices)
-            if orders is not None:
-                nursery.start_soon(keep_blocks, agent.log, agent.address, orders.connect)
-                if config.policy.batches is not None:
-                    nursery.start_soon(agent.outcomes.follow, orders)
-            if config.page is not None:
-                from compute.contributor.log.page import serve_page
-
-                nursery.start_soon(serve_page, agent.folder, origins, config.page)
-            await supervise_raylet(raylet, head.wait, join)
-
-    try:
-        await run_until_signalled(work)
-    finally:
-        agent.batches.close()
-        if orders is not None:
-            await orders.aclose()
-        shutil.rmtree(config.ray_folder, ignore_errors=True)
+    async with trio.open_nursery() as nursery:
+        if site.origins:
+            await site.load_data(nursery)
+        if site.config.is_registered:
+            nursery.start_soon(_register, site, machine.cpus, has_joined)
+        if site.config.checks_orders:
+            nursery.start_soon(keep_blocks, agent.log, agent.address, site.orders.connect)
+            if site.config.batches:
+                nursery.start_soon(agent.outcomes.follow, site.orders)
+        async with open_agent_socket(default_answers(agent), machine.folder / SOCKET):
+            await supervise_raylet(raylet, HeadContact(address, machine.token_file).wait, join)
 
 
-def _count_offered(config: WorkerConfig) -> int:
-    if config.cpus is not None:
-        return config.cpus
-    return count_cores() if config.policy.batches and not is_lean_start() else 1
-
-
-async def _join(config: WorkerConfig, raylet_config: RayletConfig, name: str) -> None:
+async def _join(config: RayletConfig, address: str, name: str) -> None:
     """Start `joining`, which creates the actor. Repeat this until it succeeds."""
-    command = python_command(
-        "compute.contributor.joining", config.ray_address, config.node_ip, name
-    )
-    environment = raylet_environment(raylet_config)
+    command = python_command("compute.contributor.joining", address, config.node_ip, name)
+    environment = raylet_environment(config)
     # Wait for the raylet first. Otherwise the driver would slow down its start.
-    while not is_raylet_up(config.ray_folder):
+    while not is_raylet_up(config.folder):
         await trio.sleep(POLL_S)
     pause_s = PAUSE_S
     while True:
@@ -218,27 +149,18 @@ async def _join(config: WorkerConfig, raylet_config: RayletConfig, name: str) ->
         pause_s = min(2 * pause_s, PAUSE_S_MAX)
 
 
-async def _register(
-    config: WorkerConfig,
-    key: KeyPair,
-    agent: Agent,
-    orders: ProvenOrders | None,
-    has_joined: trio.Event,
-    notices: WorkerCallbacks,
-) -> None:
+async def _register(site: RunningSite, cores: int, has_joined: trio.Event) -> None:
     # A registered worker can get work immediately. So first the actor must answer, and the agent
     # must be able to check orders.
     await has_joined.wait()
-    if orders is not None:
-        await orders.wait_proven()
-    assert config.rpc_url is not None
-    async with Client(
-        config.rpc_url, config.rpc_token, signer=key, ca_file=config.ca_file
-    ) as client:
-        offer = replace(config.offer, speed=await trio.to_thread.run_sync(measure_speed))
-        if config.policy.batches is not None:
-            offer = replace(offer, machines=1, cores=_count_offered(config))
-        notices.registered(await register(agent, client, offer))
+    if site.config.checks_orders:
+        await site.orders.wait_proven()
+    agent, source = site.agent, site.source
+    async with Client(source.url, source.token, signer=site.key, ca_file=source.ca_file) as client:
+        offer = await site.measure_offer()
+        if site.config.batches:
+            offer = replace(offer, machines=1, cores=cores)
+        site.tell_registered(await register(agent, client, offer))
         try:
             await withdraw_studies(agent, client)
             await watch_place(agent, client, offer.bases)

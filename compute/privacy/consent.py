@@ -1,13 +1,15 @@
 """What the owner of the data allows: for whom to train, and how."""
 
+import re
 from collections.abc import Iterable
 from dataclasses import dataclass, field
 from typing import Final
 
-from compute.privacy.budget import DELTA
+from compute.privacy.budget import DELTA, limit_of
 from compute.privacy.dp_sgd import DpSgd
 from p2p_aios.crypto.keys import format_address
 from p2p_aios.errors import Invalid
+from p2p_aios.types.compute import SUBMITTERS_MAX
 from p2p_aios.types.learning import SubmitTask
 from p2p_aios.types.model import TrainingPlan
 from p2p_aios.types.pretrained import NONE_ALLOWED, AllowedBases
@@ -59,6 +61,20 @@ class Consent:
             return NO_PROTECTION
         clip, noise = (round(value * FIXED_ONE) for value in (self.dp_sgd.clip, self.dp_sgd.noise))
         return Protection(max(1, clip), noise)
+
+    def validate(self) -> None:
+        """Check what an owner has written. Raises Invalid: `clip_malformed`, `budget_malformed`,
+        `device_malformed`, `submitters_malformed`."""
+        if self.dp_sgd and not (0 < self.dp_sgd.clip < 1e6 and 0 <= self.dp_sgd.noise < 1e6):
+            why = "--clip must be above 0, and --clip and --noise below one million"
+            raise Invalid("clip_malformed", why)
+        if self.epsilon_max is not None and not (self.dp_sgd and self.dp_sgd.noise):
+            raise Invalid("clip_malformed", "--epsilon needs a --noise above 0")
+        limit_of(self.epsilon_max, self.delta)
+        if not re.fullmatch(r"[a-z]+(:[0-9]{1,3})?", self.device):
+            raise Invalid("device_malformed", "--device must be a name such as cpu, cuda or cuda:0")
+        if len(self.submitters) > SUBMITTERS_MAX:
+            raise Invalid("submitters_malformed", f"name at most {SUBMITTERS_MAX} submitters")
 
     def dp_sgd_for(self, asked: Protection | None) -> DpSgd | None:
         """What a task asks for, or else the least. Raises Invalid(`protection_too_weak`)."""

@@ -8,35 +8,29 @@ Both need only the RPC of a node, and run until they are cancelled.
 
 from collections.abc import Callable, Mapping, Sequence
 from pathlib import Path
-from typing import Final
 
-import trio
-
-from compute.contributor.agent import Policy
-from compute.contributor.batches.process import BatchConsent
-from compute.contributor.data.mapping_file import MappingDraft
-from compute.contributor.data.named_tables import arrange_tables
-from compute.contributor.data.origin import DataOrigin
-from compute.contributor.data.tables import TableUse
-from compute.contributor.enrolment import settle_source
-from compute.contributor.examining import run_examiner
-from compute.contributor.offering import BATCH_CAPACITY, CAPACITY, check_tunable, choose_kinds
-from compute.contributor.orders import ChainSource
-from compute.contributor.registration import WorkerOffer
-from compute.contributor.standalone.own_cluster import OwnCluster
-from compute.contributor.standalone.running import StandaloneConfig, run_standalone
-from compute.contributor.studies.consent import StudyConsent
-from compute.pretrained.bases import accept_bases
+from compute.contributor.api import (
+    FEE_MAX,
+    BatchConsent,
+    OwnCluster,
+    SiteConfig,
+    SiteData,
+    StudyConsent,
+    run_examiner,
+    run_site,
+    settle_source,
+)
 from compute.privacy.consent import Consent
 from compute.studies.rules import DisclosureRules
 from p2p_aios.codec.url import parse_url
 from p2p_aios.crypto.keys import KeyPair
+from p2p_aios.progress import ProgressEvent
 from p2p_aios.sdk.proofs import Trusted
 from p2p_aios.types.compute import JobKind
 from p2p_aios.types.genesis import Genesis, chain_id
 from p2p_aios.types.pretrained import AllowedBases
 from p2p_aios.types.sites import DEFAULT_TABLE
-from p2p_aios.units import AIOS, Amount, Cid
+from p2p_aios.units import Amount, Cid, Hash
 
 __all__ = [
     "AllowedBases",
@@ -48,8 +42,6 @@ __all__ = [
     "contribute",
     "examine",
 ]
-
-FEE_MAX: Final = Amount(AIOS // 10)
 
 
 async def contribute(
@@ -87,37 +79,31 @@ async def contribute(
 
     Raises Invalid or Unavailable if it cannot start. After that, no node can end it.
     """
-    source, given = await _open_source(nodes, key, folder, checked, ca_file), consent or Consent()
-    allowed = choose_kinds(
-        kinds,
-        has_data=data is not None,
-        is_site=studies is not None,
-        has_batches=bool(batches),
-        has_app=bool(studies and studies.app),
+
+    def tell(event: ProgressEvent) -> None:
+        if event.event == "registered":
+            registered(Amount(int(event.figures["bond"])))
+
+    if data is not None and not isinstance(data, Mapping):
+        data = {DEFAULT_TABLE: data}
+    files = tuple((mappings or {}).items())
+    config = SiteConfig(
+        folder,
+        _parse_nodes(nodes),
+        *_split_trust(checked),
+        ca_file=ca_file,
+        data=SiteData(data or {}, label=label, left_out=tuple(left_out), mappings=files),
+        consent=consent or Consent(),
+        studies=studies,
+        needs_approval=needs_approval,
+        batches=batches,
+        kinds=None if kinds is None else tuple(kinds),
+        capacity=capacity,
+        bond=bond,
+        fee_max=fee_max,
+        cluster=cluster,
     )
-    drafts = {name: MappingDraft().read(file) for name, file in (mappings or {}).items()}
-    given_use = TableUse("", label, tuple(left_out), ())
-    options = DataOrigin(folder, given_use, source.url, ca_file=ca_file)
-    origin, further = None, list[DataOrigin]()
-    if data is not None:
-        places = data if isinstance(data, Mapping) else {DEFAULT_TABLE: data}
-        origin, *further = await trio.to_thread.run_sync(arrange_tables, options, places, drafts)
-    policy = Policy(
-        source.chain_id, fee_max, allowed, given, studies or StudyConsent(), needs_approval, batches
-    )
-    bases = None
-    if given.bases.names:
-        bases = await trio.to_thread.run_sync(accept_bases, given.bases)
-        check_tunable(allowed, given.bases, given.device)
-    models = None
-    if batches and batches.bases.names:
-        batches.bases.check()
-        models = await trio.to_thread.run_sync(accept_bases, batches.bases)
-    if capacity is None:
-        capacity = BATCH_CAPACITY if batches else CAPACITY
-    offer = WorkerOffer(None, capacity, bond, bases=bases, batches=models)
-    config = StandaloneConfig(source, origin, policy, offer, cluster, tuple(further))
-    await run_standalone(config, key, registered)
+    await run_site(config, key, tell)
 
 
 async def examine(
@@ -133,17 +119,14 @@ async def examine(
 
     Raises as `contribute`.
     """
-    await run_examiner(key, await _open_source(nodes, key, folder, checked, ca_file), fee_max)
+    urls = _parse_nodes(nodes)
+    source = await settle_source(folder, urls, None, *_split_trust(checked), ca_file, key)
+    await run_examiner(key, source, fee_max)
 
 
-async def _open_source(
-    nodes: str | Sequence[str],
-    key: KeyPair,
-    folder: Path,
-    checked: Genesis | Trusted | None,
-    ca_file: Path | None,
-) -> ChainSource:
-    urls = [parse_url(url) for url in ([nodes] if isinstance(nodes, str) else nodes)]
-    if isinstance(checked, Genesis):
-        return await settle_source(folder, urls, None, chain_id(checked), None, ca_file)
-    return await settle_source(folder, urls, None, None, checked, ca_file, key)
+def _parse_nodes(nodes: str | Sequence[str]) -> tuple[str, ...]:
+    return tuple(map(parse_url, [nodes] if isinstance(nodes, str) else nodes))
+
+
+def _split_trust(checked: Genesis | Trusted | None) -> tuple[Hash | None, Trusted | None]:
+    return (chain_id(checked), None) if isinstance(checked, Genesis) else (None, checked)

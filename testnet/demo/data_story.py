@@ -14,9 +14,10 @@ from typing import Final
 import trio
 from rich.console import Console
 
+from compute.contributor.api import SiteData
 from compute.verify.lineage import ModelTrace, draw_trace
 from p2p_aios.codec import schema
-from p2p_aios.codec.cid import format_cid
+from p2p_aios.codec.cid import format_cid, parse_cid
 from p2p_aios.crypto.keys import KeyPair
 from p2p_aios.crypto.keystore import generate_key, load_keystore, save_keystore
 from p2p_aios.errors import Unavailable
@@ -31,9 +32,7 @@ from testnet.demo.progress import Progress
 from testnet.demo.stage import DemoOptions
 from testnet.demo.training import make_task, train
 from testnet.demo.view import DemoView, open_view
-from testnet.ensemble.guests import Guest, joined
-from testnet.ensemble.roster import worker_service
-from testnet.ensemble.service import ServiceProcess
+from testnet.ensemble.guests import Guest, joined, make_guest
 from testnet.faults import kept_down
 from testnet.folder.creation import Asked, place_worker, prepare
 from testnet.folder.digits import divide_among
@@ -138,10 +137,9 @@ class DataStory:
         self.view.doing("granting the datasets")
         keys = [_make_key(self.layout.worker(place.name) / "key.pem") for place in places]
         await self.owner.grant(url, self.datasets, [key.public_key for key in keys])
-        for place, key, dataset in zip(places, keys, self.datasets, strict=True):
-            data = {"--data": dataset.object, "--label": LABEL}
-            spec = worker_service(self.layout, self.plan, ray, place, data=data)
-            guests.append(Guest(key, ServiceProcess(spec, self.plan.id, lambda: None)))
+        for place, dataset in zip(places, self.datasets, strict=True):
+            data = SiteData.of(parse_cid(dataset.object), label=LABEL)
+            guests.append(make_guest(self.layout, self.plan, place, data=data))
         async with Client(url) as client:
             treasury = client.sender(load_keystore(self.layout.wallet("treasury"), None))
             paid = await treasury.send_all([Transfer(g.key.address, FUNDS) for g in guests])

@@ -16,9 +16,11 @@ import trio
 from pyarrow.csv import write_csv
 from rich.console import Console
 
+from compute.contributor.api import SiteData
 from compute.planning.wishes import TaskWishes
 from compute.sdk.standards import StandardDraft
 from compute.verify.lineage import draw_trace
+from p2p_aios.codec.cid import parse_cid
 from p2p_aios.crypto.keys import KeyPair
 from p2p_aios.crypto.keystore import generate_key, load_keystore, save_keystore
 from p2p_aios.errors import Unavailable, require
@@ -35,17 +37,16 @@ from testnet.demo.data_story import FUNDS
 from testnet.demo.figures import name_of, tell_end
 from testnet.demo.owner import DataOwner, StoredDataset, use_of
 from testnet.demo.stage import DemoOptions
-from testnet.ensemble.guests import Guest, joined
-from testnet.ensemble.roster import worker_service
-from testnet.ensemble.service import ServiceProcess
+from testnet.ensemble.guests import Guest, joined, make_guest
 from testnet.folder.creation import Wish, create, place_worker, usual_batches
 from testnet.folder.layout import Layout, Plan
+from testnet.folder.sites import site_of
 from testnet.govern import story as govern
 from testnet.health.inspection import compare_nodes, wait_height
 from testnet.network import open_local_network
 from testnet.trials.preparation import PreparedTraining, prepare_training
 from testnet.trials.request import TrainingRequest
-from testnet.trials.training_network import CONSENT, TRAINING_BLOCKS
+from testnet.trials.training_network import TRAINING_BLOCKS
 
 CONTRIBUTORS: Final = 4
 """The last one is hostile."""
@@ -156,10 +157,11 @@ class FullStory:
 
     def guests(self) -> list[Guest]:
         layout, plan, guests = self.dao.layout, self.dao.plan, []
-        ray = require(plan.ray, "the network has a cluster")
-        for worker, key, dataset in zip(plan.workers, self.keys, self.datasets, strict=True):
-            spec = worker_service(layout, plan, ray, worker, data={"--data": dataset.object})
-            guests.append(Guest(key, ServiceProcess(spec, plan.id, lambda: None)))
+        for worker, dataset in zip(plan.workers, self.datasets, strict=True):
+            # They accept the least, and apply the protection of the task.
+            consent = replace(site_of(layout, plan, worker).consent, dp_sgd=None, partners=None)
+            data = SiteData.of(parse_cid(dataset.object))
+            guests.append(make_guest(layout, plan, worker, data=data, consent=consent))
         return guests
 
     async def count_payments(self, model: int, rounds: int) -> None:
@@ -266,7 +268,7 @@ def _create(layout: Layout, keys: Sequence[KeyPair]) -> Plan:
         workers=0,
         funds=tuple((key.address, FUNDS) for key in keys),
         params=PARAMS,
-        worker_options=(CONSENT,) * len(keys),
+        has_tables=True,
         voting_s=VOTING_S,
         batches=usual_batches(),
     )

@@ -3,6 +3,7 @@
 Read in this order:
 
 - `roster`: the command line of each service. `examiners` is the program of one of them.
+  `old_workers` serves the folders of earlier releases.
 - `service`: one child that is restarted, with `processes` and `logs` below it.
 - `forking` and its `launcher`: the first start of services that import the same modules.
 - `ensemble`: all services together. It writes `state`, and `readiness` says when they work.

@@ -6,26 +6,19 @@ They own the test rows of the digits, and never train.
 import sys
 from functools import partial
 from pathlib import Path
-from typing import Final
 
 import trio
 
-from compute.cluster.raylet import run_until_signalled
-from compute.contributor.examining import run_examiner
-from compute.contributor.orders import ChainSource
+from compute.cluster.api import run_until_signalled
+from compute.contributor.api import FEE_MAX, ChainSource, run_examiner
 from p2p_aios.crypto.keystore import load_keystore
-from p2p_aios.node.identity import load_genesis
 from p2p_aios.system.terminal import log_to_stderr
-from p2p_aios.types.genesis import chain_id
-from p2p_aios.units import AIOS, Amount
-from testnet.folder.layout import EXAMINERS, Layout, layout_at, read_plan
-
-FEE_MAX: Final = Amount(AIOS // 10)
+from testnet.folder.layout import EXAMINERS, Layout, chain_id_of, layout_at, read_plan
 
 
 async def run_examiners(layout: Layout) -> None:
     """Run until cancelled. Each uses another node, if there are enough."""
-    nodes, chain = read_plan(layout).nodes, chain_id(load_genesis(layout.genesis_file))
+    nodes, chain = read_plan(layout).nodes, chain_id_of(layout)
     async with trio.open_nursery() as nursery:
         for number, name in enumerate(EXAMINERS):
             folder = layout.examiner(name)

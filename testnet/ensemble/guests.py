@@ -6,17 +6,21 @@ next start of the testnet end them too.
 
 from collections.abc import AsyncIterator, Sequence
 from contextlib import asynccontextmanager, suppress
-from dataclasses import dataclass
-from typing import Final
+from dataclasses import dataclass, replace
+from typing import Any, Final
 
 import trio
 
 from p2p_aios.crypto.keys import KeyPair
+from p2p_aios.crypto.keystore import load_keystore
 from p2p_aios.errors import Invalid, Unavailable
 from p2p_aios.sdk.client import Client
 from p2p_aios.types.compute import RetireWorker
 from testnet.ensemble.readiness import REGISTERED, require_hope
+from testnet.ensemble.roster import worker_service
 from testnet.ensemble.service import ServiceProcess, stop_services
+from testnet.folder.layout import Layout, Plan, WorkerPlan
+from testnet.folder.sites import site_of, write_site
 
 JOIN_S_MAX: Final = 90.0
 LEAVE_S_MAX: Final = 20.0
@@ -29,6 +33,22 @@ class Guest:
 
     key: KeyPair
     service: ServiceProcess
+
+
+def make_guest(
+    layout: Layout,
+    plan: Plan,
+    worker: WorkerPlan,
+    program: tuple[str, ...] | None = None,
+    **changes: Any,
+) -> Guest:
+    """Configure a contributor whose key is in its folder. It is not started yet.
+
+    program: as for `worker_service`. changes: of the `SiteConfig` of the testnet's own workers.
+    """
+    write_site(layout, replace(site_of(layout, plan, worker), **changes))
+    service = ServiceProcess(worker_service(layout, plan, worker, program), plan.id, lambda: None)
+    return Guest(load_keystore(layout.worker(worker.name) / "key.pem", None), service)
 
 
 @asynccontextmanager

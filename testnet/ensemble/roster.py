@@ -4,35 +4,26 @@ Each runs a module of AIOS with the current Python interpreter. PATH is not used
 """
 
 import os
-from collections.abc import Mapping
 from contextlib import suppress
 from typing import Final
 
 from compute.cluster.environment import CLOSED_START, LEAN_START
-from compute.contributor.offering import CAPACITY
 from compute.studies.registry import KINDS
-from compute.studies.rules import TABLE_TRAININGS, TRAININGS
-from p2p_aios.crypto.keys import format_address
-from p2p_aios.crypto.keystore import load_keystore
-from p2p_aios.errors import AiosError, Corrupt, Invalid, Unavailable
-from p2p_aios.node.identity import load_genesis
+from p2p_aios.errors import AiosError
 from p2p_aios.system.children import child_environment, python_command
 from p2p_aios.system.process import ONE_THREAD
-from p2p_aios.types.compute import SUBMITTERS_MAX
-from p2p_aios.types.genesis import chain_id
-from p2p_aios.types.pretrained import TABLES_ONLY
-from p2p_aios.units import Hash
 from testnet.ensemble.ensemble import Stages
 from testnet.ensemble.service import ServiceSpec
 from testnet.folder.layout import (
     EXAMINING,
     RAY_HEAD,
-    WALLETS,
+    SITE_FILE,
     Layout,
     NodePlan,
     Plan,
     RayPlan,
     WorkerPlan,
+    chain_id_of,
     runtime_folder,
 )
 from testnet.folder.opening import find_open_rpc
@@ -46,8 +37,7 @@ NODE_MODULES: Final = ("p2p_aios.cli.main", "p2p_aios.cli.node.commands", "p2p_a
 WORKER_MODULES: Final = (
     "p2p_aios.cli.main",
     "p2p_aios.cli.worker.commands",
-    "compute.contributor.worker",
-    "compute.contributor.standalone.running",
+    "compute.contributor.api",
     "compute.models.dense",
     "numpy.random",
 )
@@ -84,8 +74,9 @@ STOP_S: Final = 12.0
 
 def stages_of(layout: Layout, plan: Plan) -> Stages:
     """The Ray head is in the first stage, because it must stop last."""
+    chain_id_of(layout)  # A damaged genesis is named before anything starts.
     nodes = [_node(layout, plan, node) for node in plan.nodes]
-    workers = [worker_service(layout, plan, plan.ray, worker) for worker in plan.workers]
+    workers = [worker_service(layout, plan, worker) for worker in plan.workers]
     if plan.ray is None:
         return [[*nodes, *workers]]
     if plan.has_digits:
@@ -101,81 +92,38 @@ def _node(layout: Layout, plan: Plan, node: NodePlan) -> ServiceSpec:
 
 
 def _head(layout: Layout, plan: Plan, ray: RayPlan) -> ServiceSpec:
-    command = ("head", "--address", f"{ray.ip}:{ray.port}", *_ray_options(layout, plan, RAY_HEAD))
+    command = (
+        *("head", "--address", ray.address, "--token-file", str(layout.ray_token)),
+        *("--ray-folder", str(runtime_folder(plan) / RAY_HEAD)),
+        *("--log-file", str(layout.log(RAY_HEAD))),  # so that each service has one log
+    )
     return _service(layout, plan, RAY_HEAD, (*WORKER, *command))
 
 
 def worker_service(
-    layout: Layout,
-    plan: Plan,
-    ray: RayPlan | None,
-    worker: WorkerPlan,
-    attack: str = ATTACK,
-    data: Mapping[str, str] | None = None,
+    layout: Layout, plan: Plan, worker: WorkerPlan, program: tuple[str, ...] | None = None
 ) -> ServiceSpec:
-    """A contributor with the key of its folder. Without `ray`, it is a standalone contributor.
+    """A contributor with the key and the configuration in its folder.
 
-    attack: what it does if hostile. data: options that name its data; by default, the file in its
-    folder.
+    program: takes the place of `aios worker`.
     """
     folder = layout.worker(worker.name)
-    home = next(node for node in plan.nodes if node.name == worker.home)
-    own = layout.worker_table(worker.name)
-    own_options = dict(zip(plan.workers, plan.worker_options, strict=False)).get(worker, ())
-    options = {
-        "--key": str(folder / "key.pem"),
-        **(data or {"--data": str(own)}),
-        "--folder": str(folder),
-        "--chain-id": chain_id_of(layout).hex(),
-        "--rpc": home.url,
-        "--rows-min": "1",  # the digits are public, and a worker may have few
-    }
-    preload: tuple[str, ...] = WORKER_MODULES + (TABLE_MODULES if plan.worker_options else ())
-    if ALL_STUDIES in own_options:  # these name the data, and disclosure rules count the rows
-        del options["--data"], options["--rows-min"]
-        trains = ALL_MODELS[0] in own_options  # Other studies must not wait for Numba.
-        preload += ("compute.contributor.studies.site",)
-        preload += tuple(
-            kind.module("algorithm")
-            for kind in KINDS
-            if kind.name in TABLE_TRAININGS * trains or kind.name not in (*TRAININGS, "flower")
-        )
-    named = (word for option in options.items() for word in option)
-    accounts = [*dict.fromkeys((*_wallets(layout), *plan.submitters))][:SUBMITTERS_MAX]
-    served = (word for account in accounts for word in ("--allow-submitter", account))
-    modules = (word for each in plan.modules for word in ("--allow-module", each))
-    bases = (f"--allow-base={name}" for name in plan.bases)
-    if plan.batches is not None:
-        # With more places, its bond would cover only cheaper single jobs.
-        own_options = (f"--capacity={CAPACITY}", *batch_options(plan), *own_options)
-    ray_options: tuple[str, ...] = ()
-    if ray is not None:
-        place = ("--address", f"{ray.ip}:{ray.port}", "--node-ip", worker.ray_ip)
-        ray_options = (*place, *_ray_options(layout, plan, worker.name))
-    command = ("join", *named, *served, *modules, *bases, *own_options, *ray_options, "--json")
-    program = (*HOSTILE_WORKER, attack) if worker.is_hostile else WORKER
-    return _service(layout, plan, worker.name, (*program, *command), preload)
+    settings = ["--config", str(folder / SITE_FILE)]
+    if not (folder / SITE_FILE).exists() and (plan.worker_options or not plan.has_tables):
+        from testnet.ensemble.old_workers import convert_worker
+
+        settings = convert_worker(layout, plan, worker)
+    program = program or ((*HOSTILE_WORKER, ATTACK) if worker.is_hostile else WORKER)
+    argv = (*program, "join", *settings, "--key", str(folder / "key.pem"), "--json")
+    return _service(layout, plan, worker.name, argv, _worker_modules(plan))
 
 
-def batch_options(plan: Plan) -> tuple[str, ...]:
-    return tuple(f"--allow-batch={name}" for name in plan.batches or (TABLES_ONLY,))
-
-
-def _wallets(layout: Layout) -> list[str]:
-    """Addresses of the testnet's accounts. Its contributors train for all of them."""
-    return [format_address(load_keystore(layout.wallet(name), None).address) for name in WALLETS]
-
-
-def _ray_options(layout: Layout, plan: Plan, name: str) -> tuple[str, ...]:
-    return (
-        "--token-file",
-        str(layout.ray_token),
-        # Ray writes to the log of the service, so that each service has one log.
-        "--log-file",
-        str(layout.log(name)),
-        "--ray-folder",
-        str(runtime_folder(plan) / name),
-    )
+def _worker_modules(plan: Plan) -> tuple[str, ...]:
+    modules = [*WORKER_MODULES, *(TABLE_MODULES if plan.has_tables else ())]
+    if plan.studies:
+        modules.append("compute.contributor.studies.site")
+    modules += (kind.module("algorithm") for kind in KINDS if kind.name in plan.studies)
+    return tuple(modules)
 
 
 def _service(
@@ -199,14 +147,3 @@ def _service(
         hold=layout.hold(name),
         preload=preload,
     )
-
-
-def chain_id_of(layout: Layout) -> Hash:
-    """Raises Corrupt(`testnet_genesis_corrupt`)."""
-    try:
-        return chain_id(load_genesis(layout.genesis_file))
-    except (Invalid, Unavailable) as error:
-        raise Corrupt(
-            "testnet_genesis_corrupt",
-            f"{error.message}; restore it from a copy, or create another testnet with --dir",
-        ) from None

@@ -54,6 +54,7 @@ from testnet.folder.layout import (
     write_text,
 )
 from testnet.folder.ports import choose_ports
+from testnet.folder.sites import site_of, write_site
 
 NODES_MAX: Final = 64
 """As many as a committee has seats. One machine can run far fewer."""
@@ -83,7 +84,7 @@ class Wish:
     preset: str = "fast"
     has_ray: bool = True
     """False: no Ray head. The nodes judge in child processes. There are workers only with
-    `worker_options`, and they are standalone contributors."""
+    `has_tables`, and they are standalone contributors."""
     dormant_sat: int = DORMANT_SAT
     funds: tuple[tuple[Address, Amount], ...] = ()
     """More accounts, and the balances that genesis gives them."""
@@ -97,7 +98,10 @@ class Wish:
     params: Params | None = None
     """They replace those of the preset."""
     worker_options: tuple[tuple[str, ...], ...] = ()
-    """As in `Plan`. The caller writes the tables."""
+    has_tables: bool = False
+    """As in `Plan`. The caller then writes the configuration of each worker: see `sites`."""
+    studies: tuple[str, ...] = ()
+    """As in `Plan`."""
     search_path: tuple[str, ...] = ()
     """As in `Plan`."""
     voting_s: float = VOTING_S
@@ -177,6 +181,8 @@ def _write_testnet(layout: Layout, wish: Wish, params: Params) -> Plan:
         write_text(layout.ray_token, secrets.token_hex(32), mode=0o600)
     if plan.has_digits:
         write_digits(layout, plan)
+        for worker in plan.workers:
+            write_site(layout, site_of(layout, plan, worker))
     write_plan(layout, plan)
     return plan
 
@@ -200,7 +206,8 @@ def _make_plan(wish: Wish) -> Plan:
     plan = Plan(
         testnet_id, wish.preset, nodes, (), None, wish.bitcoin, wish.modules, bases=wish.bases
     )
-    if not wish.has_ray and not wish.worker_options:
+    has_tables = wish.has_tables or bool(wish.worker_options)
+    if not wish.has_ray and not has_tables:
         return plan
     head = RayPlan(f"{_loopback_network()}.{HEAD_HOST}", next(ports))
     honest = wish.workers - wish.hostile
@@ -209,6 +216,7 @@ def _make_plan(wish: Wish) -> Plan:
         for number in range(wish.workers)
     )
     plan = replace(plan, worker_options=wish.worker_options, search_path=wish.search_path)
+    plan = replace(plan, has_tables=has_tables, studies=wish.studies)
     return replace(plan, workers=workers, ray=head if wish.has_ray else None)
 
 
@@ -299,7 +307,7 @@ def _config(plan: Plan, node: NodePlan, peers: list[str]) -> dict[str, Any]:
         "network": {"listen": _listen(node), "peers": peers},
         "rpc": {"listen": f"127.0.0.1:{node.rpc_port}"},
     }
-    if plan.worker_options:
+    if plan.has_tables:
         # On a busy machine, the quick blocks of a training would leave its RPC no time.
         config["rpc"]["niceness"] = 0
     if plan.bitcoin:
@@ -307,7 +315,7 @@ def _config(plan: Plan, node: NodePlan, peers: list[str]) -> dict[str, Any]:
         config["bitcoin"] = {"blocks": blocks, "snapshots": "../../bitcoin"}
     if plan.ray is not None:
         config["compute"] = {
-            "ray_address": f"{plan.ray.ip}:{plan.ray.port}",
+            "ray_address": plan.ray.address,
             "ray_token_file": "../../ray/token",
             "node_ip": plan.ray.ip,
         }

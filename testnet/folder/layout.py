@@ -7,7 +7,7 @@
       supervisor.lock       locked while the supervisor runs
       keys/NAME.pem         treasury, alice, bob
       nodes/NAME/           config.toml, validator.pem, peer.pem, owner.pem, data/; node-0: jobs.pem
-      workers/NAME/         key.pem, data.npz; with `aios testnet train`: key.pem, data.parquet
+      workers/NAME/         key.pem, site.json; data.npz, or data.parquet with a table
       bitcoin/              snapshots for the oracle, with `--bitcoin`
       examiners/NAME/       key.pem, data.npz, test-rows/
       digits/               test.shard and base.model of the demo's task
@@ -28,8 +28,9 @@ from pathlib import Path
 from typing import Any, Final
 
 from p2p_aios.documents import FileMalformed, FileMissing, FileUnreadable, read_json, read_toml
-from p2p_aios.errors import Corrupt, Invalid
+from p2p_aios.errors import Corrupt, Invalid, Unavailable
 from p2p_aios.store.formats import is_old_genesis
+from p2p_aios.units import Hash
 
 DEFAULT_ROOT: Final = Path(".testnet")
 WALLETS: Final = ("treasury", "alice", "bob")
@@ -44,6 +45,8 @@ HOME: Final = "home"
 """Folder with the privacy budgets of the workers. They belong to the data, and outlast a chain."""
 MIGRATED: Final = "migrated"
 """Folder with what `aios db migrate` has kept of an earlier chain. AIOS never removes it."""
+SITE_FILE: Final = "site.json"
+"""The configuration of a worker, in its folder."""
 RAY_HEAD: Final = "ray-head"
 """Name of the service that runs the Ray head."""
 
@@ -76,6 +79,10 @@ class RayPlan:
     ip: str
     port: int
 
+    @property
+    def address(self) -> str:
+        return f"{self.ip}:{self.port}"
+
 
 @dataclass(frozen=True, slots=True)
 class Plan:
@@ -92,8 +99,7 @@ class Plan:
     modules: tuple[str, ...] = ()
     """Import paths of PyTorch modules that its nodes and workers may run."""
     worker_options: tuple[tuple[str, ...], ...] = ()
-    """If its workers have tables of the user instead of digits: for each of them, options of
-    `aios worker join`."""
+    """Only up to 0.13.0: see `testnet.ensemble.old_workers`."""
     search_path: tuple[str, ...] = ()
     """PYTHONPATH of its processes, if `modules` are not installed."""
     has_examiners: bool = True
@@ -105,15 +111,24 @@ class Plan:
     batches: tuple[str, ...] | None = None
     """Pretrained models whose batch jobs its workers run and its nodes audit. None: its workers
     run no batches, also not of other models."""
+    has_tables: bool = False
+    """Whether its workers have data of the user instead of digits."""
+    studies: tuple[str, ...] = ()
+    """Kinds of study whose code is loaded once for all its workers."""
 
     @property
     def has_digits(self) -> bool:
         """Whether it has the data of the demo's task, and examiners."""
-        return self.ray is not None and not self.worker_options and self.has_examiners
+        return self.ray is not None and not self.has_tables and self.has_examiners
+
+    def home_of(self, worker: WorkerPlan) -> NodePlan:
+        return next(node for node in self.nodes if node.name == worker.home)
 
     def service_names(self) -> tuple[str, ...]:
         """Names of all supervised processes, in the order in which they start."""
-        others = [RAY_HEAD] * (self.ray is not None) + [EXAMINING] * self.has_digits
+        others = [RAY_HEAD] if self.ray else []
+        if self.has_digits:
+            others.append(EXAMINING)
         return (*(n.name for n in self.nodes), *others, *(w.name for w in self.workers))
 
     def ports(self) -> dict[str, int]:
@@ -232,7 +247,7 @@ def variables(layout: Layout, plan: Plan) -> dict[str, str]:
     if (token := read_token(layout, plan)) is not None:
         found["AIOS_TOKEN"] = token
     if plan.ray is not None:
-        found["AIOS_RAY_ADDRESS"] = f"{plan.ray.ip}:{plan.ray.port}"
+        found["AIOS_RAY_ADDRESS"] = plan.ray.address
         found["AIOS_RAY_TOKEN_FILE"] = str(layout.ray_token)
     return found
 
@@ -301,6 +316,8 @@ def _plan_of(value: dict[str, Any]) -> Plan:
         submitters=tuple(map(str, value.get("submitters", ()))),
         bases=tuple(map(str, value.get("bases", ()))),
         batches=None if value.get("batches") is None else tuple(map(str, value["batches"])),
+        has_tables=bool(value.get("has_tables") or value.get("worker_options")),
+        studies=tuple(map(str, value.get("studies", ()))),
     )
 
 
@@ -324,3 +341,17 @@ def write_text(path: Path, text: str, mode: int = 0o644) -> None:
     with open(os.open(partial, os.O_WRONLY | os.O_CREAT | os.O_TRUNC, mode), "w") as file:
         file.write(text)
     os.replace(partial, path)
+
+
+def chain_id_of(layout: Layout) -> Hash:
+    """Raises Corrupt(`testnet_genesis_corrupt`)."""
+    from p2p_aios.node.identity import load_genesis
+    from p2p_aios.types.genesis import chain_id
+
+    try:
+        return chain_id(load_genesis(layout.genesis_file))
+    except (Invalid, Unavailable) as error:
+        raise Corrupt(
+            "testnet_genesis_corrupt",
+            f"{error.message}; restore it from a copy, or create another testnet with --dir",
+        ) from None

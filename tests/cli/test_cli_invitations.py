@@ -10,7 +10,7 @@ from pathlib import Path
 import pytest
 import trio
 
-from compute.contributor.standalone.own_head import OwnHead
+from compute.contributor.config import OwnHead
 from p2p_aios.cli.network import guests
 from p2p_aios.cli.shell.keyring import add_key
 from p2p_aios.cli.shell.session import current, open_session
@@ -165,8 +165,7 @@ def test_a_guest_joins_once_despite_a_crash_and_a_node_that_is_off(aios, url, ho
 @pytest.mark.usefixtures("url")
 def test_sites_share_a_home_and_always_need_approval(aios, home, monkeypatch):
     started = []
-    monkeypatch.setattr(joining, "_work_alone", lambda *given: started.append(given))
-    monkeypatch.setattr(joining, "log_to_stderr", lambda: None)
+    monkeypatch.setattr(joining, "_run", lambda *given: started.append(given))
     aios("network invite East --role site -o east")
     aios("worker join --invite east --data none.csv", "data_missing")
     aios("worker join --invite east --data t.csv --allow-study all,x", "kinds_malformed")
@@ -175,8 +174,11 @@ def test_sites_share_a_home_and_always_need_approval(aios, home, monkeypatch):
     aios("worker join --invite east --data t.csv")
     aios("worker join --data t.csv")
     (config, key), (again, same) = started
-    assert (config.policy, key.address) == (again.policy, same.address)
-    assert (config.policy.needs_approval, config.policy.kinds) == (True, (JobKind.TRAIN,))
+    assert (replace(config, checkpoint=None), key.address) == (again, same.address)
+    assert (config.needs_approval, config.choose_kinds()) == (True, (JobKind.TRAIN,))
+    aios("worker join --data t.csv --key north")
+    # Only the site that asks for approvals may be told that requests wait for them.
+    assert (config.invited.member, started[-1][0].invited) == ("East", None)
     aios("network invite East --role researcher -o more")
     aios("init --invite more")
     assert open_profile()[1].address == key.address
@@ -226,8 +228,7 @@ def test_a_profile_finds_its_key_file_from_any_folder(aios, url, home, tmp_path)
 @pytest.mark.usefixtures("url")
 def test_a_worker_takes_batches_and_brings_no_data(aios, monkeypatch):
     started = []
-    monkeypatch.setattr(joining, "_work_alone", lambda *given: started.append(given))
-    monkeypatch.setattr(joining, "log_to_stderr", lambda: None)
+    monkeypatch.setattr(joining, "_run", lambda *given: started.append(given))
     aios("network invite Box --role worker --role researcher -o box", "usage")
     invited = aios("network invite Box --role worker -o box")
     assert "no embeddings" in invited.err
@@ -246,11 +247,11 @@ def test_a_worker_takes_batches_and_brings_no_data(aios, monkeypatch):
     first, again, narrow, with_rows = (config for config, _ in started)
     (address,) = {key.address for _, key in started}
     assert address != world.VALIDATOR.address
-    assert first.policy == again.policy
-    assert first.policy.kinds == (JobKind.STANDING, JobKind.BATCH)
-    assert not first.policy.studies.kinds
-    assert set(first.policy.batches.bases.names) == {"sentence-transformers/*", "HuggingFaceTB/*"}
-    assert narrow.policy.batches.bases.names == ()
+    assert replace(first, checkpoint=None) == again
+    assert first.choose_kinds() == (JobKind.STANDING, JobKind.BATCH)
+    assert first.studies is None
+    assert set(first.batches.bases.names) == {"sentence-transformers/*", "HuggingFaceTB/*"}
+    assert narrow.batches.bases.names == ()
     assert type(first.cluster) is type(again.cluster) is OwnHead
     assert with_rows.cluster is None
 

@@ -21,6 +21,7 @@ from testnet.ensemble.state import read_state
 from testnet.folder.creation import Wish, create
 from testnet.folder.digits import write_digits
 from testnet.folder.layout import Layout, Plan, layout_at, read_plan, variables
+from testnet.folder.sites import site_of, write_site
 from testnet.health.inspection import check_nothing_lost, compare_nodes, fetch_chain, wait_height
 from tests.live.aios_here import AiosHere
 
@@ -35,7 +36,9 @@ QUICK_BLOCKS = Millis(250)
 
 def add_digits(layout: Layout) -> None:
     """Before the first start of a testnet without Ray: the files of the demo's task."""
-    write_digits(layout, read_plan(layout))
+    write_digits(layout, plan := read_plan(layout))
+    for worker in plan.workers:
+        write_site(layout, site_of(layout, plan, worker))
 
 
 def remove_section(layout: Layout, section: str, *nodes: str) -> None:

@@ -28,7 +28,7 @@ from p2p_aios.sdk.blobs import Blobs
 from p2p_aios.sdk.transactions import Transactions
 from p2p_aios.system.children import python_command
 from p2p_aios.tables.s3 import local_copy, upload
-from p2p_aios.types.compute import RetireWorker, WorkerCondition
+from p2p_aios.types.compute import JobKind, RetireWorker, WorkerCondition
 from p2p_aios.units import AIOS, Amount
 from testnet.ensemble.readiness import REGISTERED
 from testnet.folder.creation import Wish
@@ -66,8 +66,8 @@ def write_inputs():
 def working(net, number, faked=0, ending=signal.SIGKILL):
     """A registered worker, which gets a signal at the end."""
     # Without standing work, which would make it silent at a time that no test chooses.
-    named = (net.layout, net.plan, number, KEYS[number], "--kinds=evaluate")
-    spec = make_batch_worker(*named, faked=faked).service.spec
+    named = (net.layout, net.plan, number, KEYS[number])
+    spec = make_batch_worker(*named, faked=faked, kinds=(JobKind.EVALUATE,)).service.spec
     with subprocess.Popen(spec.argv, env=spec.environment, stdout=subprocess.PIPE) as process:
         try:
             assert any(REGISTERED.encode() in line for line in process.stdout)

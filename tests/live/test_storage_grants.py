@@ -11,6 +11,7 @@ from typing import Final
 import pytest
 import trio
 
+from compute.contributor.api import SiteData
 from p2p_aios.codec.cid import parse_cid
 from p2p_aios.crypto.keys import KeyPair
 from p2p_aios.crypto.keystore import load_keystore, save_keystore
@@ -26,10 +27,9 @@ from p2p_aios.types.money import Transfer
 from p2p_aios.units import AIOS, Address, Amount, Cid
 from testnet.demo.owner import LABEL, DataOwner
 from testnet.demo.submission import submit_digits
+from testnet.ensemble import guests
 from testnet.ensemble.control import take_down
 from testnet.ensemble.guests import Guest, joined
-from testnet.ensemble.roster import worker_service
-from testnet.ensemble.service import ServiceProcess
 from testnet.folder.creation import Wish
 from testnet.folder.digits import digits_task
 from testnet.folder.layout import Layout, Plan, WorkerPlan
@@ -109,9 +109,8 @@ def make_guest(layout: Layout, plan: Plan, object: str) -> Guest:
     """A contributor that names a dataset, but cannot read it yet."""
     place = WorkerPlan("contributor-1", home="node-0", ray_ip="")
     save_keystore(layout.worker(place.name) / "key.pem", WORKER, None)
-    data = {"--data": object, "--label": LABEL}
-    spec = worker_service(layout, plan, None, place, data=data)
-    return Guest(WORKER, ServiceProcess(spec, plan.id, lambda: None))
+    data = SiteData.of(parse_cid(object), label=LABEL)
+    return guests.make_guest(layout, plan, place, data=data, cluster=None)
 
 
 async def check_locked(client: Client, cid: Cid, *readers: KeyPair) -> None:

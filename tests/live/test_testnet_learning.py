@@ -22,6 +22,7 @@ from testnet.ensemble.processes import find_processes
 from testnet.folder.creation import Wish, create
 from testnet.folder.digits import TEST_ROWS, digits_task, score_model
 from testnet.folder.layout import EXAMINING, RAY_HEAD, Layout, Plan, write_plan
+from testnet.folder.sites import site_of, write_site
 from testnet.health.inspection import compare_nodes
 from testnet.network import NetworkSpec, open_local_network
 from tests.live.standing_testnet import remove_section
@@ -50,6 +51,7 @@ def create_half_without_ray(layout: Layout) -> Plan:
     remove_section(layout, "compute", *WITHOUT_RAY)
     plan = replace(plan, workers=(*plan.workers[:2], replace(plan.workers[2], home="node-0")))
     write_plan(layout, plan)
+    write_site(layout, site_of(layout, plan, plan.workers[2]))
     return plan
 
 

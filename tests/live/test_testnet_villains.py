@@ -109,7 +109,7 @@ BYSTANDER = Villain("bystander", None, "")
 @pytest.fixture(scope="module")
 def testnet(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Standing]:
     root = tmp_path_factory.mktemp("villains") / "net"
-    wish = Wish(nodes=4, workers=1, has_ray=False, worker_options=((),))
+    wish = Wish(nodes=4, workers=1, has_ray=False, has_tables=True)
     with standing_testnet(root, wish, supervisor_with("lying_node", 3), add_digits) as standing:
         yield standing
 

@@ -13,7 +13,6 @@ import subprocess
 from collections import Counter
 from contextlib import closing, redirect_stdout
 from dataclasses import replace
-from itertools import pairwise
 from pathlib import Path
 
 import lmdb
@@ -41,11 +40,11 @@ from p2p_aios.types.genesis import chain_id
 from p2p_aios.types.money import Transfer
 from p2p_aios.units import AIOS, parse_amount
 from testnet.ensemble.control import open_testnet
-from testnet.ensemble.roster import stages_of
 from testnet.folder import creation
 from testnet.folder.digits import digits_task
 from testnet.folder.layout import WALLETS, layout_at, read_any_plan, read_plan
 from testnet.folder.ports import choose_ports
+from testnet.folder.sites import site_of
 from testnet.migration import genesis as new_genesis
 from testnet.migration import migrate as steps
 from tests.releases.freezing.frozen import DATA, thaw
@@ -220,9 +219,10 @@ def test_workers_go_on_training_for_those_who_have_submitted(both) -> None:
     plan = read_plan(layout_at(new))
     assert plan.submitters == (address_in(old / "keys" / "alice.pem"),)
     own = format_address(bytes(range(20)))
-    *_, (*_, worker) = stages_of(layout_at(new), replace(plan, submitters=(*plan.submitters, own)))
-    allowed = [value for option, value in pairwise(worker.argv) if option == "--allow-submitter"]
-    assert allowed[len(WALLETS) :] == [own]
+    plan = replace(plan, submitters=(*plan.submitters, own))
+    allowed = site_of(layout_at(new), plan, plan.workers[-1]).consent.submitters
+    assert len(allowed) == len(WALLETS) + 1
+    assert own in map(format_address, allowed)
 
 
 def test_nodes_that_end_at_other_heights_get_one_genesis(old: Path) -> None:

@@ -14,8 +14,8 @@ import pytest
 import trio
 from starlette.applications import Starlette
 
+from compute.contributor.api import run_examiner
 from compute.contributor.enrolment import settle_source
-from compute.contributor.examining import run_examiner
 from compute.contributor.orders import ProvenOrders
 from p2p_aios.codec import schema
 from p2p_aios.codec.cid import format_cid

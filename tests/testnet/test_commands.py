@@ -8,14 +8,15 @@ import pytest
 import typer
 from rich.console import Console
 
+from compute.contributor.api import read_site_config
 from p2p_aios.cli.bench.commands import BENCHES
 from p2p_aios.cli.main import main
 from p2p_aios.cli.worker.commands import app as worker_app
 from p2p_aios.errors import Corrupt
 from testnet.ensemble.logs import bound_log, follow, size_of, tail
-from testnet.ensemble.roster import WORKER, chain_id_of, stages_of
+from testnet.ensemble.roster import WORKER, stages_of
 from testnet.folder.creation import Wish, create
-from testnet.folder.layout import Layout, layout_at, read_plan
+from testnet.folder.layout import Layout, chain_id_of, layout_at, read_plan
 from testnet.lab.bench.tables import figures_table
 
 
@@ -172,7 +173,7 @@ def test_every_process_is_told_what_its_program_understands(made: Layout) -> Non
         given = {word for word in words if word.startswith("--")}
         assert given <= known
         assert required <= given
-    assert chain_id_of(made).hex() in specs["worker-0"].argv
+    assert read_site_config(made.worker("worker-0") / "site.json").chain_id == chain_id_of(made)
 
 
 def test_children_use_one_thread_and_nobody_elses_cluster(

@@ -12,6 +12,7 @@ from typing import Any
 import numpy as np
 import pytest
 
+from compute.contributor.api import read_site_config
 from compute.contributor.data.slices import OFFERED, SliceStore
 from compute.exact.parameters import read_model
 from compute.exact.shard import read_shard
@@ -25,7 +26,6 @@ from p2p_aios.node.config import load_config
 from p2p_aios.types.genesis import chain_id, genesis_from_json
 from p2p_aios.units import Hash
 from testnet.ensemble.readiness import RESTARTS_MAX, require_hope
-from testnet.ensemble.roster import stages_of
 from testnet.folder import creation
 from testnet.folder.creation import Asked, Wish, create, prepare, remove
 from testnet.folder.digits import TRAINING_MAX, digits_task, divide_among, make_offer, slice_rows
@@ -266,7 +266,7 @@ def test_a_taken_port_is_named() -> None:
 
 def test_a_training_without_ray_has_workers_modules_and_a_prompt_rpc(tmp_path: Path) -> None:
     layout = layout_at(tmp_path)
-    wish = Wish(1, 2, has_ray=False, modules=("nets:Net",), worker_options=((), ()))
+    wish = Wish(1, 2, has_ray=False, modules=("nets:Net",), has_tables=True)
     plan = create(layout, wish)
     config = load_config(layout.node("node-0") / "config.toml")
     assert plan.service_names() == ("node-0", "worker-0", "worker-1")
@@ -294,8 +294,8 @@ def test_workers_and_validators_allow_the_same_batches(
     layout = layout_at(tmp_path)
     plan = prepare(layout, Asked(1, 1, batches=batches))
     assert plan == read_plan(layout)
-    words = (word.partition("=") for spec in stages_of(layout, plan)[1] for word in spec.argv)
-    assert [name for option, _, name in words if option == "--allow-batch"] == allowed
+    consent = read_site_config(layout.worker("worker-0") / "site.json").batches
+    assert (list(consent.bases.names or ["tables"]) if consent else []) == allowed
     accepted = load_config(layout.node("node-0") / "config.toml").compute.bases
     assert set(accepted) == set(allowed) - {"tables"}
     with pytest.raises(Invalid, match=r"testnet_differs.*batches"):

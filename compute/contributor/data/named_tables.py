@@ -6,9 +6,11 @@ from dataclasses import replace
 from pathlib import Path
 from typing import Final
 
+from compute.contributor.config import SiteData
 from compute.contributor.data.mapping_file import MappingDraft
 from compute.contributor.data.origin import DataOrigin, has_images, is_arrays
-from compute.contributor.data.tables import choose_table
+from compute.contributor.data.row_memory import default_limit
+from compute.contributor.data.tables import TableUse, choose_table
 from p2p_aios.errors import Invalid, Unavailable
 from p2p_aios.tables.dataset import read_manifest
 from p2p_aios.tables.names import column_key, listed, quoted
@@ -17,6 +19,19 @@ from p2p_aios.types.sites import TABLES_MAX
 from p2p_aios.units import Cid
 
 TABLE_NAME: Final = re.compile(r"[A-Za-z0-9][A-Za-z0-9_-]{0,63}")
+
+
+def find_origins(data: SiteData) -> tuple[DataOrigin, ...]:
+    """Read the mappings and check the tables. They name no node yet. Raises as `arrange_tables`."""
+    if not data.tables:
+        return ()
+    first, place = next(iter(data.tables.items()))
+    drafts = {first: MappingDraft([*data.renamed], [*data.recoded])}
+    for name, file in data.mappings:
+        drafts.setdefault(name, MappingDraft()).read(file)
+    use = TableUse(data.reading.sheet, data.label, data.left_out, data.classes)
+    origin = DataOrigin(place, use, "", None, data.bytes_max or default_limit(), data.reading)
+    return arrange_tables(origin, data.tables, drafts)
 
 
 def arrange_tables(

@@ -17,7 +17,7 @@ import trio
 
 from compute.cluster.admission import warn_if_unprotected
 from compute.cluster.environment import address_here, parse_host_port, short_folder
-from compute.cluster.head import HeadConfig, choose_dashboard_port, serve_head
+from compute.cluster.head import HeadConfig, choose_dashboard_port, describe_head, serve_head
 from compute.cluster.leftovers import end_leftovers
 from compute.cluster.ports import (
     HEAD_PORTS,
@@ -26,10 +26,12 @@ from compute.cluster.ports import (
     free_ports,
     shuffle_ports,
 )
+from compute.contributor.config import OwnHead
 from compute.contributor.enrolment import naming_cluster
 from compute.contributor.standalone.errands import open_tasks
 from compute.contributor.standalone.own_cluster import OwnCluster
 from p2p_aios.errors import Invalid, Unavailable
+from p2p_aios.progress import ProgressListener, ignore_progress
 from p2p_aios.system.cores import count_cores
 from p2p_aios.system.files import replace_file
 
@@ -39,19 +41,6 @@ LOOPBACK_HOST: Final = "127.0.0.2"
 """Ray would replace 127.0.0.1."""
 
 log = logging.getLogger(__name__)
-
-
-@dataclass(frozen=True, slots=True)
-class OwnHead:
-    """The owner's wishes for the head. What is None is chosen here."""
-
-    on_ready: Callable[[HeadConfig, float], None]
-    """Called after each start, with its duration in seconds."""
-    cpus: int | None = None
-    has_dashboard: bool = False
-    node_ip: str | None = None
-    ray_folder: Path | None = None
-    log_file: Path | None = None
 
 
 @dataclass(frozen=True, slots=True)
@@ -65,7 +54,10 @@ class ComingCluster:
 
 @asynccontextmanager
 async def open_cluster(
-    wish: OwnCluster | OwnHead | None, folder: Path, node_url: str
+    wish: OwnCluster | OwnHead | None,
+    folder: Path,
+    node_url: str,
+    tell: ProgressListener = ignore_progress,
 ) -> AsyncIterator[ComingCluster]:
     """The cluster of the worker that holds `folder`. Raises as `settle_head` and `serve_head`."""
     if wish is None:
@@ -78,7 +70,7 @@ async def open_cluster(
         is_up = trio.Event()
 
         def ready(seconds: float) -> None:
-            wish.on_ready(head, seconds)
+            tell(describe_head(head, seconds, "cluster", "--node-ip"))
             is_up.set()
 
         with (

@@ -1,17 +1,20 @@
 """Which studies the owner of a site allows. By default, none."""
 
 from dataclasses import dataclass, field
+from typing import TYPE_CHECKING
 
 from compute.flower.child import InstalledApp
 from compute.privacy.consent import Consent
 from compute.studies.registry import all_versions
-from compute.studies.rows import RowNeeds
 from compute.studies.rules import DisclosureRules
 from p2p_aios.codec import schema
 from p2p_aios.crypto.keys import format_address
 from p2p_aios.errors import Invalid
 from p2p_aios.types.studies import StudyKind, SubmitStudy
 from p2p_aios.units import Address
+
+if TYPE_CHECKING:
+    from compute.studies.rows import RowNeeds
 
 
 @dataclass(frozen=True, slots=True)
@@ -59,7 +62,7 @@ class StudyConsent:
             raise Invalid("two_sites_not_allowed", why)
 
 
-def check_runnable(consent: Consent, needs: RowNeeds) -> None:
+def check_runnable(consent: Consent, needs: "RowNeeds") -> None:
     """Raises Invalid, for the submitter: `module_not_allowed`, `base_not_allowed`."""
     if strange := set(needs.modules) - consent.modules:
         why = f"its owner has not allowed {min(strange)} (--allow-module)"

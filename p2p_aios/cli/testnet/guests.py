@@ -50,13 +50,12 @@ def invite(out: OutOption, root: Folder = DEFAULT_ROOT, as_json: JsonOption = Fa
     """
     import trio
 
-    from compute.contributor.offering import BATCH_OWNERS
-    from testnet.ensemble.roster import batch_options
+    from compute.contributor.offering import BATCH_OWNERS, batch_options
     from testnet.inviting import invite_worker
 
     layout = layout_at(root)
     url, plan = trio.run(invite_worker, layout, out).nodes[0].url, read_plan(layout)
-    models = () if plan.batches == BATCH_OWNERS else batch_options(plan)
+    models = () if plan.batches == BATCH_OWNERS else batch_options(plan.batches)
     command = shlex.join(["aios", "worker", "join", "--invite", out.name, *models])
     if as_json or current().is_json:
         emit_json({"file": str(out), "rpc": url, "command": command})

@@ -14,8 +14,7 @@ from p2p_aios.errors import Invalid
 from p2p_aios.system.terminal import say
 
 if TYPE_CHECKING:
-    from compute.contributor.studies.consent import StudyConsent
-    from compute.privacy.consent import Consent
+    from compute.contributor.api import SiteConfig
 
 AppArgument = Annotated[Path, typer.Argument(metavar="APP", help="Has the app's pyproject.toml.")]
 _option = partial(typer.Option, rich_help_panel="If you run a Flower app", show_default=False)
@@ -39,25 +38,28 @@ class AppOptions:
         _option(metavar="PAIRS", help="""As in Flower: 'path="/data/a.csv" n=2', or FILE.toml."""),
     ] = None
 
-    def add_to(self, site: "StudyConsent", given: "Consent", *, has_data: bool) -> "StudyConsent":
+    def add_to(self, config: "SiteConfig") -> "SiteConfig":
         """Raises Invalid(`flower_app_not_approved`), and as the checks of `InstalledApp`."""
+        from compute.contributor.api import StudyConsent
         from compute.flower.child import InstalledApp
         from compute.flower.project import find_python, parse_config, read_project
 
+        site = config.studies or StudyConsent()
         if self == AppOptions() and "flower" not in site.kinds:
-            return site
+            return config
         is_allowed = site.kinds & {"flower", "all"} and site.rules.allows_averaging
         if not (self.app and self.app_hash and is_allowed):
             why = "a Flower app needs --allow-study flower, --allow-averaging, --app and --app-hash"
             raise Invalid("flower_app_not_approved", f"{why}; `aios worker app APP` prints them")
-        if given.epsilon_max not in (None, float("inf")):
+        if config.consent.epsilon_max not in (None, float("inf")):
             raise refuse_epsilon()
         folder = read_project(self.app).folder
-        python, config = find_python(folder, self.app_python), parse_config(self.node_config or ())
-        installed = InstalledApp(folder, self.app_hash.lower(), python, config, self.app_threads)
+        python, pairs = find_python(folder, self.app_python), parse_config(self.node_config or ())
+        installed = InstalledApp(folder, self.app_hash.lower(), python, pairs, self.app_threads)
         installed.read()
         installed.check_environment()
-        return replace(site, app=installed, kinds=site.kinds if has_data else frozenset({"flower"}))
+        kinds = site.kinds if config.data.tables else frozenset({"flower"})
+        return replace(config, studies=replace(site, app=installed, kinds=kinds))
 
 
 def refuse_epsilon() -> Invalid:

@@ -10,7 +10,7 @@ from p2p_aios.cli.shell.arguments import checked
 from p2p_aios.cli.shell.bases import allowed_batches
 
 if TYPE_CHECKING:
-    from compute.contributor.batches.process import BatchConsent
+    from compute.contributor.api import BatchConsent
 
 _option = partial(typer.Option, rich_help_panel="Batch jobs, which need no data of yours")
 
@@ -38,7 +38,7 @@ class BatchConsentOptions:
 
     def consent(self, parameters_max: int) -> "BatchConsent | None":
         """Raises typer.BadParameter."""
-        from compute.contributor.batches.process import BatchConsent
+        from compute.contributor.api import BatchConsent
 
         if self.allow_batch:
             bases = checked(allowed_batches)(self.allow_batch, parameters_max)

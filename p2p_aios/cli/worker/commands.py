@@ -9,7 +9,8 @@ from typing import TYPE_CHECKING, Annotated
 import trio
 import typer
 
-from compute.cluster.environment import address_here, parse_host_port, short_folder
+from compute.cluster.environment import address_here, check_host, parse_host_port, short_folder
+from compute.contributor.offering import CPUS_MAX
 from p2p_aios.cli.shell.arguments import JsonOption, checked
 from p2p_aios.cli.shell.display import emit_fields, text_of
 from p2p_aios.cli.shell.optiongroup import spread
@@ -19,17 +20,10 @@ from p2p_aios.cli.shell.signing import Signing, submit
 from p2p_aios.cli.worker.app import show_app
 from p2p_aios.cli.worker.approvals import allow, approve, reject, requests, rules, withdraw
 from p2p_aios.cli.worker.budget import budget
-from p2p_aios.cli.worker.events import cores_text, say_event, tell_head
-from p2p_aios.cli.worker.joining import join
+from p2p_aios.cli.worker.joining import join, print_event
 from p2p_aios.cli.worker.listing import list_all
 from p2p_aios.cli.worker.log import OptionalPort, log, page
-from p2p_aios.cli.worker.ray_options import (
-    CPUS_MAX,
-    DashboardOption,
-    NodeIpOption,
-    RayFolder,
-    check_host,
-)
+from p2p_aios.cli.worker.ray_options import DashboardOption, NodeIpOption, RayFolder
 from p2p_aios.cli.worker.rows import examine, offer_rows, withdraw_rows
 from p2p_aios.cli.worker.service import service
 from p2p_aios.cli.worker.status import status
@@ -132,16 +126,20 @@ def head(
     \b
     aios worker head --address 192.168.1.5:6379 --token-file ray.token
     """
-    from compute.cluster.head import HeadConfig, choose_dashboard_port, run_head
+    from compute.cluster import api as cluster
 
     reopen_session(None, as_json)
     host, _ = checked(parse_host_port)(address)
     checked(check_host)(host)
-    dashboard_port = choose_dashboard_port() if has_dashboard else None
+    dashboard_port = cluster.choose_dashboard_port() if has_dashboard else None
     folder = ray_folder or short_folder(token_file.absolute().parent / f"head-{address}")
-    config = HeadConfig(address, token_file, folder, log_file, cpus, dashboard_port)
+    config = cluster.HeadConfig(address, token_file, folder, log_file, cpus, dashboard_port)
+
+    def ready(seconds: float) -> None:
+        print_event(cluster.describe_head(config, seconds, "ready", "--address"))
+
     log_to_stderr()
-    trio.run(run_head, config, partial(tell_head, config, event="ready", host_option="--address"))
+    trio.run(cluster.run_until_signalled, partial(cluster.serve_head, config, ready))
 
 
 @app.command()
@@ -165,8 +163,7 @@ def attach(
     \b
     aios worker attach 192.168.1.5:6379 --token-file ray.token
     """
-    from compute.cluster.attaching import run_attached
-    from compute.cluster.raylet import RayletConfig
+    from compute.cluster.api import RayletConfig, run_attached
 
     reopen_session(None, as_json)
     require_linux("a Ray cluster")
@@ -176,14 +173,9 @@ def attach(
     checked(check_host)(place)
     # With a shared folder, a second command would end the Ray of the first.
     folder = ray_folder or short_folder(Path(f"attached-{os.getpid()}"))
-
-    def joined(seconds: float) -> None:
-        text = f"joined {address} as {place} after {seconds:.1f} s, with {cores_text(cores)}"
-        say_event(text, event="joined", address=address, cpus=cores, seconds=round(seconds, 3))
-
     log_to_stderr()
     config = RayletConfig(folder, place, token_file, log_file, cores)
-    trio.run(run_attached, config, address, joined)
+    trio.run(run_attached, config, address, print_event)
 
 
 if __name__ == "__main__":

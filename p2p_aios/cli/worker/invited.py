@@ -11,13 +11,13 @@ from p2p_aios.cli.shell.arguments import KEY_DEFAULT, signing_name
 from p2p_aios.cli.shell.session import current
 from p2p_aios.cli.worker.batches import BatchConsentOptions
 from p2p_aios.cli.worker.options import ChainOptions
-from p2p_aios.cli.worker.ray_options import RayOptions
 from p2p_aios.cli.worker.studies import StudyConsentOptions
 from p2p_aios.errors import Invalid
 from p2p_aios.system.settings import read_settings
 from p2p_aios.types.membership import MemberRole
 
 if TYPE_CHECKING:
+    from compute.contributor.api import SiteConfig
     from p2p_aios.sdk.invitation import Invitation
 
 
@@ -43,20 +43,34 @@ class InvitedAs:
             return replace(given, allow_batch=[*BATCH_OWNERS])
         return given
 
-    def ray(self, given: RayOptions) -> RayOptions:
-        if self.is_worker and _is_from_environment(given.context, "address"):
-            return replace(given, is_standalone=True)
-        return given
-
-    def accept(self, chain: ChainOptions, passphrase_file: Path | None) -> list[str]:
-        """Use the invitation. Returns the URLs of its nodes. Raises as `accept_invitation`."""
+    def accept(
+        self, config: "SiteConfig", chain: ChainOptions, passphrase_file: Path | None
+    ) -> "SiteConfig":
+        """Use the invitation, if there is one. Raises as `accept_invitation`."""
+        from compute.contributor.api import (
+            InvitedSite,
+            OperatorCluster,
+            find_origins,
+            prepare_offer,
+        )
         from p2p_aios.cli.network.guests import accept_invitation
 
-        assert self.invitation is not None
-        if chain.named() not in (None, self.invitation.checkpoint.chain_id):
-            raise Invalid("chain_differs", "the invitation is to another chain")
-        accept_invitation(self.invitation, self.key, passphrase_file)
-        return chain.open_nodes(False)
+        if self.invitation is not None:
+            # Whatever can be refused comes first, because an invitation works only once.
+            prepare_offer(config)
+            find_origins(config.data)
+            if config.chain_id not in (None, self.invitation.checkpoint.chain_id):
+                raise Invalid("chain_differs", "the invitation is to another chain")
+            accept_invitation(self.invitation, self.key, passphrase_file)
+            nodes = chain.open_nodes(False)
+            checkpoint = current().read_trusted() or self.invitation.checkpoint
+            if isinstance(config.cluster, OperatorCluster):
+                nodes = nodes[:1]
+            config = replace(config, nodes=nodes, checkpoint=checkpoint)
+        if self.is_site and has_role("site"):
+            names = InvitedSite(str(current().saved.member), str(current().saved_name))
+            config = replace(config, invited=names)
+        return config
 
 
 def find_role(context: typer.Context, file: Path | None, key: str, *, has_data: bool) -> InvitedAs:
@@ -74,7 +88,7 @@ def find_role(context: typer.Context, file: Path | None, key: str, *, has_data: 
     if has_data:  # Its owner may count on the approvals that an invited site gets.
         why = "this invitation is for a worker without data: leave out --data and --app"
         raise Invalid("role_missing", f"{why}, or ask for an invitation as a site")
-    own = KEY_DEFAULT if _is_from_environment(context, "key") else key
+    own = KEY_DEFAULT if is_from_environment(context, "key") else key
     return InvitedAs(own, is_site=False, is_worker=True, invitation=invitation)
 
 
@@ -85,7 +99,7 @@ def has_role(role: str, key: str = KEY_DEFAULT) -> bool:
     return any(saved.key == name and saved.has_role(role) for saved in profiles)
 
 
-def _is_from_environment(context: typer.Context, option: str) -> bool:
-    """`aios testnet env` names a key and a Ray cluster, but an invited worker has its own."""
+def is_from_environment(context: typer.Context, option: str) -> bool:
+    """`aios testnet env` names a key and a Ray cluster, which not every worker wants."""
     source = context.get_parameter_source(option)
     return source is not None and source.name == "ENVIRONMENT"

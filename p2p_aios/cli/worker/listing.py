@@ -7,6 +7,7 @@ from typing import TYPE_CHECKING, Annotated, Any, Final, get_type_hints
 
 import typer
 
+from compute.contributor.offering import protection_text
 from p2p_aios.cli.shell.display import (
     emit_fields,
     emit_json,
@@ -16,7 +17,6 @@ from p2p_aios.cli.shell.display import (
     text_of,
 )
 from p2p_aios.cli.shell.session import ask, current
-from p2p_aios.cli.worker.joining import protection_text
 from p2p_aios.codec import schema
 from p2p_aios.crypto.keys import format_address
 from p2p_aios.errors import Invalid, Unavailable

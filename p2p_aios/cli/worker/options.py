@@ -1,13 +1,12 @@
 """Options of contributors and examiners: what their data may be used for, and how it is read."""
 
-import re
-from dataclasses import dataclass
+import math
+from dataclasses import dataclass, replace
 from enum import StrEnum
 from functools import partial
 from pathlib import Path
-from typing import TYPE_CHECKING, Annotated, Final
+from typing import TYPE_CHECKING, Annotated
 
-import trio
 import typer
 
 from p2p_aios.cli.shell.arguments import checked, parse_account, parse_owner
@@ -16,21 +15,16 @@ from p2p_aios.cli.shell.session import current, reopen_session
 from p2p_aios.cli.shell.table_options import TableReading
 from p2p_aios.codec.cid import parse_cid
 from p2p_aios.errors import Invalid
-from p2p_aios.types.compute import SUBMITTERS_MAX
 from p2p_aios.types.genesis import chain_id
 from p2p_aios.types.pretrained import OWNER_PARAMETERS
 from p2p_aios.units import Cid, Hash
 
 if TYPE_CHECKING:
-    from compute.contributor.data.origin import DataOrigin
-    from compute.contributor.orders import ChainSource
-    from compute.privacy.consent import Consent
-    from compute.privacy.dp_sgd import DpSgd
-    from p2p_aios.sdk import Trusted
+    from compute.contributor.api import Consent, DpSgd, SiteData
 
 _consent_option = partial(typer.Option, rich_help_panel="What your data may be used for")
-_DEVICE: Final = re.compile(r"[a-z]+(:[0-9]{1,3})?")
 _table_option = partial(typer.Option, rich_help_panel="If your data is a table or a dataset")
+FeeMaxOption = Annotated[str, typer.Option(help="Highest fee of one transaction, in AIOS.")]
 NodesOption = Annotated[
     list[str] | None,
     typer.Option(
@@ -60,18 +54,18 @@ class ChainOptions:
         ),
     ] = None
 
-    def open_nodes(self, as_json: bool) -> list[str]:
+    def open_nodes(self, as_json: bool) -> tuple[str, ...]:
         """The URLs of the nodes. The first one becomes that of the session."""
         reopen_session(None, as_json)
         urls = [] if self.rpc else current().urls
         for given in reversed(self.rpc or ()):
             reopen_session(given, as_json)
             urls.insert(0, current().rpc)
-        return list(dict.fromkeys(urls))
+        return tuple(dict.fromkeys(urls))
 
     def named(self) -> Hash | None:
         """The id of the chain, if an option names it. Raises as `load_genesis`."""
-        from compute.contributor.enrolment import parse_chain_id
+        from compute.contributor.api import parse_chain_id
 
         if self.genesis is None:
             return checked(parse_chain_id)(self.chain_id) if self.chain_id else None
@@ -83,21 +77,6 @@ class ChainOptions:
         if is_founding(self.genesis):
             return chain_id(read_founding([self.genesis]).genesis)
         return chain_id(load_genesis(self.genesis))
-
-    def source(
-        self, urls: list[str], folder: Path, invited: "Trusted | None" = None
-    ) -> "ChainSource":
-        """For a standalone contributor. invited: an invitation's checkpoint.
-
-        Raises as `settle_source`.
-        """
-        from compute.contributor.enrolment import settle_source
-
-        session = current()
-        known = (self.named(), session.read_trusted() or invited)
-        return trio.run(
-            settle_source, folder, urls, session.token, *known, session.ca_file, session.find_signer
-        )
 
 
 class LeastProtection(StrEnum):
@@ -229,42 +208,35 @@ class ConsentOptions:
     ] = False
 
     def consent(self) -> "Consent":
-        """Raises Invalid: `clip_malformed`, `submitters_malformed`, `device_malformed`,
-        `bases_malformed`, `budget_malformed`."""
-        from compute.privacy.budget import DELTA, limit_of
-        from compute.privacy.consent import Consent
+        """Raises as `Consent.validate` and `allowed_bases`."""
+        from compute.contributor.api import Consent
 
-        dp_sgd = self._dp_sgd()
-        delta = DELTA if self.delta is None else self.delta
-        if limit_of(self.epsilon_max, delta) is None and self.delta is not None:
+        if self.delta is not None and self.epsilon_max in (None, math.inf):
             raise Invalid("budget_malformed", "--delta needs --epsilon")
-        if not _DEVICE.fullmatch(self.device):
-            raise Invalid("device_malformed", "--device must be a name such as cpu, cuda or cuda:0")
-        submitters = frozenset(checked(parse_owner)(each) for each in self.submitters or ())
-        if len(submitters) > SUBMITTERS_MAX:
-            raise Invalid("submitters_malformed", f"name at most {SUBMITTERS_MAX} submitters")
         if self.partners and self.is_any_partner:
             raise typer.BadParameter("use either --partner or --any-partner")
         # Not by name: whoever gives the names could then pose as all partners.
         partners = frozenset(checked(parse_account)(each) for each in self.partners or ())
-        return Consent(
-            submitters=submitters,
+        consent = Consent(
+            submitters=frozenset(map(checked(parse_owner), self.submitters or ())),
             is_any_task=self.is_any_task,
             rows_min=self.rows_min,
             steps_min=self.steps_min,
             passes_max=self.passes_max,
-            dp_sgd=dp_sgd,
+            dp_sgd=self._dp_sgd(),
             modules=frozenset((*(self.modules or ()), *(self.functions or ()))),
             epsilon_max=self.epsilon_max,
             device=self.device,
             bases=allowed_bases(self.bases or (), self.base_parameters_max),
             partners=None if self.is_any_partner else partners,
             colluders=self.colluders,
-            delta=delta,
+            delta=Consent().delta if self.delta is None else self.delta,
         )
+        consent.validate()
+        return consent
 
     def _dp_sgd(self) -> "DpSgd | None":
-        from compute.privacy.dp_sgd import DpSgd
+        from compute.contributor.api import DpSgd
 
         if self.protection is LeastProtection.NONE:
             if (self.clip, self.noise, self.epsilon_max) != (None, None, None):
@@ -281,25 +253,7 @@ class ConsentOptions:
         default = DpSgd()
         clip = default.clip if self.clip is None else self.clip
         noise = default.noise if self.noise is None else self.noise
-        if not 0 < clip < 1e6 or not noise < 1e6:
-            raise Invalid(
-                "clip_malformed", "--clip must be above 0, and --clip and --noise below one million"
-            )
-        if self.epsilon_max is not None and not noise:
-            raise Invalid("clip_malformed", "--epsilon needs a --noise above 0")
         return DpSgd(clip, noise)
-
-    def source(self, chain_id: Hash, folder: Path) -> "ChainSource | None":
-        """The node with which orders are checked. Raises Invalid(`checkpoint_malformed`)."""
-        from compute.contributor.orders import ChainSource
-
-        if self.is_cluster_trusted:
-            return None
-        session = current()
-        checkpoint, ca_file = session.read_trusted(), session.ca_file
-        return ChainSource(
-            session.rpc, session.token, chain_id, folder, checkpoint, ca_file=ca_file
-        )
 
 
 def parse_data(text: str) -> Path | Cid:
@@ -348,22 +302,14 @@ class DataOptions:
         ),
     ] = None
 
-    def origin(self, place: Path | Cid, reading: TableReading) -> "DataOrigin":
-        """Raises Invalid(`table_option_wrong`)."""
-        from compute.contributor.data.origin import DataOrigin
-        from compute.contributor.data.row_memory import default_limit
-        from compute.contributor.data.tables import TableUse
+    def settings(self, reading: TableReading) -> "SiteData":
+        """How to read the data, still without tables. Raises Invalid(`table_option_wrong`)."""
+        from compute.contributor.api import SiteData
 
-        use = TableUse(
-            self.table or reading.sheet,
-            self.label,
-            tuple(self.left_out or ()),
-            tuple(self.classes or ()),
-        )
-        bytes_max = default_limit()
-        if self.memory is not None:
-            bytes_max = self.memory << 30
-        session, options = current(), reading.options()
-        return DataOrigin(
-            place, use, session.rpc, session.token, bytes_max, options, session.ca_file
+        return SiteData(
+            reading=replace(reading.options(), sheet=self.table or reading.sheet),
+            label=self.label,
+            left_out=tuple(self.left_out or ()),
+            classes=tuple(self.classes or ()),
+            bytes_max=None if self.memory is None else self.memory << 30,
         )

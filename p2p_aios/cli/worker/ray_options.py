@@ -3,30 +3,18 @@
 from dataclasses import dataclass
 from functools import partial
 from pathlib import Path
-from typing import TYPE_CHECKING, Annotated, Final
+from typing import TYPE_CHECKING, Annotated
 
 import typer
 
-from compute.cluster.environment import check_token, parse_host_port, short_folder
-from p2p_aios.cli.shell.arguments import (
-    checked,
-)
+from compute.cluster.environment import check_host, check_token, parse_host_port
+from compute.contributor.offering import CPUS_MAX
+from p2p_aios.cli.shell.arguments import checked
 from p2p_aios.cli.shell.clusters import RayTokenOption
-from p2p_aios.cli.worker.events import tell_head
-from p2p_aios.cli.worker.options import (
-    ConsentOptions,
-)
-from p2p_aios.cli.worker.studies import StudyConsentOptions
-from p2p_aios.errors import Invalid
 from p2p_aios.system.support import is_linux, require_linux
 
 if TYPE_CHECKING:
-    from compute.contributor.standalone.own_cluster import OwnCluster
-    from compute.contributor.standalone.own_head import OwnHead
-    from compute.contributor.worker import WorkerConfig
-    from p2p_aios.crypto.keys import KeyPair
-
-CPUS_MAX: Final = 1024
+    from compute.contributor.api import OperatorCluster, OwnCluster, OwnHead
 
 _ray_option = partial(typer.Option, rich_help_panel="If you use Ray")
 RayFolder = Annotated[
@@ -56,7 +44,6 @@ NodeIpOption = Annotated[
 class RayOptions:
     """The values of these options."""
 
-    context: typer.Context
     cpus: Annotated[
         int | None,
         _ray_option(
@@ -105,50 +92,31 @@ class RayOptions:
         Path | None, _ray_option(help="File for the output of Ray. Default: FOLDER/ray.log.")
     ] = None
 
-    def operators(
-        self, nodes: int, consent: ConsentOptions, studies: StudyConsentOptions
-    ) -> "tuple[str, Path] | None":
-        """Head and token of the operator's cluster, or None. Raises typer.BadParameter."""
-        if self.address is None or not self._joins_operator(studies):
-            if consent.is_cluster_trusted:
-                raise typer.BadParameter(
-                    "--trust-cluster is only for the cluster of an operator: --address"
-                )
-            return None
-        checked(parse_host_port)(self.address)
-        if self.token_file is None:
-            raise typer.BadParameter("--address needs the token of the cluster: --token-file")
-        if nodes > 1:
-            raise typer.BadParameter("in the cluster of an operator, name only its node with --rpc")
-        return self.address, self.token_file
-
-    def member(
-        self, head: str, token: Path, keys: "KeyPair", folder: Path
-    ) -> "partial[WorkerConfig]":
-        """This machine's place in the operator's cluster. Raises as `address_towards`."""
-        from compute.contributor.enrolment import address_towards
-        from compute.contributor.worker import WorkerConfig
-
-        place = self.node_ip or address_towards(head, keys.address)
-        checked(check_host)(place)
-        files = self.ray_folder or short_folder(folder), self.log_file or folder / "ray.log"
-        return partial(WorkerConfig, head, place, token, folder, *files, cpus=self.cpus)
-
-    def own(
-        self, studies: StudyConsentOptions, *, starts_ray: bool = False
-    ) -> "OwnCluster | OwnHead | None":
-        """The owner's cluster, the head to start for it, or None.
+    def choose(
+        self, *, starts_ray: bool, is_trusted: bool
+    ) -> "OwnCluster | OwnHead | OperatorCluster | None":
+        """The cluster that these options name.
 
         starts_ray: start a head even if no option asks for one. --ray and --address go first.
         Raises typer.BadParameter, and as `check_token` and `check_dashboard`.
         """
-        from compute.contributor.standalone.own_cluster import OwnCluster
+        from compute.contributor.api import OperatorCluster, OwnCluster
 
-        is_member = self._joins_operator(studies)
-        if self.has_dashboard and (is_member or self.ray is not None):
+        head = None if self.is_standalone or self.ray is not None else self.address
+        if self.has_dashboard and (head is not None or self.ray is not None):
             raise typer.BadParameter("with --ray or --address, give --dashboard to the head")
-        if is_member:
-            return None
+        if self.node_ip:
+            checked(check_host)(self.node_ip)
+        if head is not None:
+            checked(parse_host_port)(head)
+            if self.token_file is None:
+                raise typer.BadParameter("--address needs the token of the cluster: --token-file")
+            machine = self.cpus, self.node_ip, self.ray_folder, self.log_file
+            return OperatorCluster(head, self.token_file, *machine, is_trusted)
+        if is_trusted:
+            raise typer.BadParameter(
+                "--trust-cluster is only for the cluster of an operator: --address"
+            )
         if self.ray is None and (self.cpus or self.has_dashboard or (starts_ray and is_linux())):
             return self._head()
         if self.cpus:
@@ -165,35 +133,13 @@ class RayOptions:
             check_token(self.ray_token_file)
         return OwnCluster(self.ray, self.ray_token_file)
 
-    def _joins_operator(self, studies: StudyConsentOptions) -> bool:
-        named_by = self.context.get_parameter_source("address")
-        is_ignored = studies.allow_study and named_by and named_by.name == "ENVIRONMENT"
-        return not (
-            self.address is None or is_ignored or self.is_standalone or self.ray is not None
-        )
-
     def _head(self) -> "OwnHead":
-        from compute.cluster.head import check_dashboard
-        from compute.cluster.ports import check_own_address
-        from compute.contributor.standalone.own_head import OwnHead
+        from compute.cluster.api import check_dashboard, check_own_address
+        from compute.contributor.api import OwnHead
 
         require_linux("a Ray cluster", "join without --cpus and --dashboard")
         if self.has_dashboard:
             check_dashboard()
         if self.node_ip:
-            checked(check_host)(self.node_ip)
             checked(check_own_address)(self.node_ip)
-        tell = partial(tell_head, event="cluster", host_option="--node-ip")
-        return OwnHead(
-            tell, self.cpus, self.has_dashboard, self.node_ip, self.ray_folder, self.log_file
-        )
-
-
-def check_host(host: str) -> None:
-    if host in ("127.0.0.1", "localhost", "0.0.0.0"):
-        raise Invalid(
-            "address_unjoinable",
-            f"Ray replaces {host} by another address; use the address of the machine, or 127.0.0.2 "
-            "to 127.0.0.254 if all members are on this machine (Ray still listens on all network "
-            "interfaces, so use a firewall)",
-        )
+        return OwnHead(self.cpus, self.node_ip, self.ray_folder, self.log_file, self.has_dashboard)

@@ -4,6 +4,7 @@ Numpy is imported where it is used, because `aios worker --help` loads this file
 """
 
 import os
+from dataclasses import replace
 from functools import partial
 from pathlib import Path
 from typing import TYPE_CHECKING, Annotated
@@ -18,13 +19,14 @@ from p2p_aios.cli.shell.optiongroup import spread
 from p2p_aios.cli.shell.session import current
 from p2p_aios.cli.shell.signing import Signing, submit
 from p2p_aios.cli.shell.table_options import TableReading
-from p2p_aios.cli.worker.options import ChainOptions, DataOptions
+from p2p_aios.cli.worker.options import ChainOptions, DataOptions, FeeMaxOption
 from p2p_aios.crypto.keys import KeyPair, format_address
 from p2p_aios.errors import Invalid
 from p2p_aios.system.process import ONE_THREAD
 from p2p_aios.system.terminal import log_to_stderr
 from p2p_aios.types.fairness import columns_of
 from p2p_aios.types.rows import SLICES_MAX, OfferRows, RowShape, WithdrawRows
+from p2p_aios.types.sites import DEFAULT_TABLE
 from p2p_aios.units import Hash, parse_amount
 
 if TYPE_CHECKING:
@@ -90,13 +92,15 @@ def offer_rows(
     aios worker offer-rows secret.npz --rows 60 --price 1 --key carol
     aios worker offer-rows secret.csv --features features.json --key carol
     """
+    from compute.contributor.api import default_folder, find_origins
     from compute.contributor.data.slices import OFFERED, SliceStore, divide_rows
-    from compute.contributor.enrolment import default_folder
     from compute.contributor.log.store import SiteLog
 
     paid, locked = checked(parse_amount)(price), checked(parse_amount)(bond)
     key = signing.unlock()
-    known, shape, used = _read_rows(use.origin(data, reading), key, features, rows)
+    (origin,) = find_origins(replace(use.settings(reading), tables={DEFAULT_TABLE: data}))
+    origin = replace(origin, node=current().rpc, token=current().token, ca_file=current().ca_file)
+    known, shape, used = _read_rows(origin, key, features, rows)
     blobs = divide_rows(known, rows, slices)
     # The rows must be safe before the chain expects them.
     kept = folder or default_folder(current().home, key.address)
@@ -140,7 +144,7 @@ def examine(
     chain: ChainOptions,
     key: KeyOption = "default",
     folder: RowsFolder = None,
-    fee_max: Annotated[str, typer.Option(help="Highest fee of one transaction, in AIOS.")] = "0.1",
+    fee_max: FeeMaxOption = "0.1",
     passphrase_file: PassphraseOption = None,
 ) -> None:
     """Reveal your offered test rows when they are due, until you press Ctrl-C.
@@ -155,15 +159,15 @@ def examine(
     """
     # This must happen before the next line imports numpy.
     os.environ.update(ONE_THREAD)
-    from compute.cluster.raylet import run_until_signalled
-    from compute.contributor import enrolment
-    from compute.contributor.examining import run_examiner
+    from compute.cluster.api import run_until_signalled
+    from compute.contributor.api import default_folder, run_examiner, settle_source
 
     limit, urls = checked(parse_amount)(fee_max), chain.open_nodes(False)
     keys = unlock(key, passphrase_file)
-    kept = folder or enrolment.default_folder(current().home, keys.address)
+    kept = folder or default_folder(current().home, keys.address)
     log_to_stderr()
-    source = chain.source(urls, kept)
+    trust = chain.named(), current().read_trusted(), current().ca_file
+    source = trio.run(settle_source, kept, urls, current().token, *trust, keys)
     name = format_address(keys.address)
     emit_fields({"examiner": name, "chain": source.chain_id.hex(), "folder": str(kept)})
     trio.run(run_until_signalled, partial(run_examiner, keys, source, limit))

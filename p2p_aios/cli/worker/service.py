@@ -31,9 +31,15 @@ def service(
 
     group: Any = context.parent
     given = group.command.get_command(group, "join").make_context("join", [*options], group).params
-    folders = [Path(each) for each in (current().home, given["folder"]) if each]
+    folder = given["folder"]
+    has_models = bool(given["allow_batch"] or given["bases"] or not (given["data"] or given["app"]))
+    if given["config_file"]:
+        from compute.contributor.api import read_site_config
+
+        config = read_site_config(Path(given["config_file"]))
+        folder, has_models = config.folder, bool(config.batches or config.consent.bases.names)
+    folders = [Path(each) for each in (current().home, folder) if each]
     root = context.find_root().params
     first = [f"--{name}={root[name]}" for name in ("rpc", "profile", "checkpoint") if root[name]]
     words = [*first, "worker", "join", *options]
-    has_models = bool(given["allow_batch"] or given["bases"] or not (given["data"] or given["app"]))
     emit_unit(render_worker_unit(words, folders, passphrase_file, has_models=has_models), out)

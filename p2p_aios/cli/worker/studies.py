@@ -7,12 +7,9 @@ from typing import TYPE_CHECKING, Annotated, Final
 
 import typer
 
-from compute.contributor.studies.journal import (
-    list_known_studies,
-    read_study_key,
-)
+from compute.contributor.studies.journal import list_known_studies, read_study_key
 from compute.studies.rules import LEVELS_MAX, PERMISSIONS, DisclosureRules
-from p2p_aios.cli.shell.arguments import KeyOption, checked
+from p2p_aios.cli.shell.arguments import KeyOption
 from p2p_aios.cli.shell.display import emit_fields, emit_json
 from p2p_aios.cli.shell.optiongroup import spread
 from p2p_aios.cli.shell.session import current
@@ -22,8 +19,7 @@ from p2p_aios.system.terminal import say
 from p2p_aios.units import Hash
 
 if TYPE_CHECKING:
-    from compute.contributor.studies.consent import StudyConsent
-    from compute.privacy.consent import Consent
+    from compute.contributor.api import StudyConsent
 
 StudyArgument = Annotated[str, typer.Argument(metavar="ID", help="Its first digits are enough.")]
 _USUAL: Final = DisclosureRules()
@@ -118,29 +114,20 @@ class StudyConsentOptions:
         ),
     ] = False
 
-    def consent(
-        self, given: "Consent", rules: DisclosureRules, *, is_standalone: bool
-    ) -> "StudyConsent":
+    def consent(self, rules: DisclosureRules) -> "StudyConsent | None":
         """Raises typer.BadParameter."""
-        from compute.contributor.studies.consent import StudyConsent
+        from compute.contributor.api import StudyConsent
 
-        if self.needs_approval and (self.approves_all or not is_standalone):
+        if self.needs_approval and self.approves_all:
             raise typer.BadParameter("with approvals, a site takes no --approve-all or --address")
         usual = StudyConsentOptions(needs_approval=self.needs_approval)
         if not self.allow_study and (self != usual or rules != _USUAL):
             raise typer.BadParameter("disclosure rules and options for studies need --allow-study")
-        if self.allow_study and not is_standalone:
-            raise typer.BadParameter(
-                "a contributor in the cluster of an operator answers no studies, because the "
-                "operator can run code on this machine; use --standalone in place of --address"
-            )
-        kinds = frozenset(
-            name.strip() for text in self.allow_study or () for name in text.split(",")
-        )
+        if not self.allow_study:
+            return None
+        kinds = frozenset(name.strip() for text in self.allow_study for name in text.split(","))
         rules = replace(rules, **{name: getattr(self, name) for name in PERMISSIONS})
-        site = StudyConsent(frozenset() if kinds == {"none"} else kinds, rules, self.approves_all)
-        checked(site.validate)(given, needs_approval=self.needs_approval)
-        return site
+        return StudyConsent(frozenset() if kinds == {"none"} else kinds, rules, self.approves_all)
 
 
 @dataclass(frozen=True, slots=True)

@@ -1,8 +1,7 @@
 """The options that name a contributor's tables, and map their columns and codes."""
 
 import os
-from collections import defaultdict
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from functools import partial
 from pathlib import Path
 from typing import TYPE_CHECKING, Annotated
@@ -10,12 +9,11 @@ from typing import TYPE_CHECKING, Annotated
 import typer
 
 from p2p_aios.cli.shell.arguments import checked
-from p2p_aios.cli.shell.table_options import TableReading
-from p2p_aios.cli.worker.options import DataOptions, parse_data
+from p2p_aios.cli.worker.options import parse_data
 from p2p_aios.types.sites import DEFAULT_TABLE
 
 if TYPE_CHECKING:
-    from compute.contributor.data.origin import DataOrigin
+    from compute.contributor.api import SiteData
 
 _option = partial(typer.Option, rich_help_panel="If your columns or codes are not the common ones")
 
@@ -45,34 +43,37 @@ class SiteTableOptions:
         _option(metavar="COLUMN:OWN=COMMON", help="A code in the first table. Repeat it for more."),
     ] = None
 
-    def origins(
-        self, use: DataOptions, reading: TableReading, *, is_standalone: bool = True
-    ) -> "tuple[DataOrigin, ...]":
-        """Raises typer.BadParameter, and as `arrange_tables`."""
-        from compute.contributor.data.mapping_file import MappingDraft
-        from compute.contributor.data.named_tables import arrange_tables
-
+    def add_to(self, data: "SiteData") -> "SiteData":
+        """Raises typer.BadParameter."""
         if not self.data:
-            return ()
+            return data
         named = [_split_name(text, DEFAULT_TABLE) for text in self.data]
         places, first = {name: checked(parse_data)(text) for name, text in named}, named[0][0]
         if len(places) < len(named):
             raise typer.BadParameter("each table needs a name of its own: --data labs=lab.csv")
-        if not is_standalone and list(places) != [DEFAULT_TABLE]:
-            raise typer.BadParameter("named tables need --standalone in place of --address")
-        drafts: dict[str, MappingDraft] = defaultdict(MappingDraft)
-        for name, file in (_split_name(text, first) for text in self.mapping or ()):
-            drafts[name].read(Path(file))
-        for own, sign, common in (text.rpartition("=") for text in self.rename or ()):
-            if not sign:
-                raise typer.BadParameter("write --rename OWN=COMMON, such as Alter=age")
-            drafts[first].columns.append((own, common))
-        for column, _, codes in (text.partition(":") for text in self.recode or ()):
-            if codes.count("=") != 1:
-                raise typer.BadParameter("write --recode sex:w=female, or use --mapping FILE")
-            own, common = codes.split("=")
-            drafts[first].codes.append((column, own, common))
-        return arrange_tables(use.origin(places[first], reading), places, drafts)
+        files = (_split_name(text, first) for text in self.mapping or ())
+        return replace(
+            data,
+            tables=places,
+            mappings=tuple((name, Path(file)) for name, file in files),
+            renamed=tuple(map(_parse_rename, self.rename or ())),
+            recoded=tuple(map(_parse_recode, self.recode or ())),
+        )
+
+
+def _parse_rename(text: str) -> tuple[str, str]:
+    own, sign, common = text.rpartition("=")
+    if not sign:
+        raise typer.BadParameter("write --rename OWN=COMMON, such as Alter=age")
+    return own, common
+
+
+def _parse_recode(text: str) -> tuple[str, str, str]:
+    column, _, codes = text.partition(":")
+    if codes.count("=") != 1:
+        raise typer.BadParameter("write --recode sex:w=female, or use --mapping FILE")
+    own, common = codes.split("=")
+    return column, own, common
 
 
 def _split_name(text: str, default: str) -> tuple[str, str]:

@@ -20,9 +20,8 @@ from p2p_aios.types.money import Transfer
 from p2p_aios.units import AIOS, Amount
 from testnet.demo.progress import Progress, follow
 from testnet.demo.submission import submit_digits
-from testnet.ensemble.guests import Guest, joined
-from testnet.ensemble.roster import worker_service
-from testnet.ensemble.service import ServiceProcess
+from testnet.ensemble.guests import Guest, joined, make_guest
+from testnet.ensemble.roster import HOSTILE_WORKER
 from testnet.ensemble.state import is_supervised
 from testnet.folder.creation import place_worker
 from testnet.folder.digits import digits_task, score_model
@@ -137,6 +136,4 @@ def _prepare(layout: Layout, plan: Plan, ray: RayPlan, attack: str, number: int)
         save_keystore(folder / "key.pem", generate_key(), None)
     twin = plan.workers[number % len(plan.workers)]
     shutil.copyfile(layout.worker(twin.name) / "data.npz", folder / "data.npz")
-    spec = worker_service(layout, plan, ray, place, attack)
-    key = load_keystore(folder / "key.pem", None)
-    return Guest(key, ServiceProcess(spec, plan.id, lambda: None))
+    return make_guest(layout, plan, place, (*HOSTILE_WORKER, attack))

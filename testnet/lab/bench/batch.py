@@ -23,6 +23,7 @@ import trio
 from pyarrow import csv
 
 from compute.cluster.parent_watch import descendants_of
+from compute.contributor.api import OwnHead
 from compute.sdk.batches import BatchTask, ReadingOptions, open_batch
 from p2p_aios.crypto.keys import KeyPair
 from p2p_aios.crypto.keystore import generate_key, save_keystore
@@ -148,7 +149,7 @@ async def _measure(timer: _BatchTimer, plan: Plan, keys: Sequence[KeyPair]) -> M
         await stack.aclose()
         on_ray = {}
         for cpus in (1, 2):
-            guest = make_batch_worker(layout, plan, 4 + cpus, keys[4 + cpus], f"--cpus={cpus}")
+            guest = make_batch_worker(layout, plan, 4 + cpus, keys[4 + cpus], cluster=OwnHead(cpus))
             async with joined(client, [guest]):
                 await run(f"a tenth, Ray with --cpus {cpus}", "tenth.csv", *paying)
                 on_ray[cpus] = await run(f"Ray with --cpus {cpus}", "all.csv", *paying)

@@ -14,7 +14,7 @@ from compute.cluster.environment import (
     set_environment,
     short_folder,
 )
-from compute.cluster.head import HeadConfig, run_head
+from compute.cluster.head import HeadConfig, serve_head
 from p2p_aios.errors import Invalid, Unavailable
 from p2p_aios.system.children import SECRET_VARIABLES
 
@@ -102,7 +102,7 @@ def test_a_head_deletes_no_files_of_others(tmp_path: Path) -> None:
     (home / "treasure").touch()
     config = HeadConfig("127.0.0.2:1", tmp_path / "token", home, tmp_path / "log")
     with pytest.raises(Invalid, match="folder_unsafe"):
-        trio.run(run_head, config, print)
+        trio.run(serve_head, config, print)
     assert (home / "treasure").exists()
 
 

@@ -94,7 +94,7 @@ def listeners(folder):
 
 
 async def test_a_worker_starts_real_ray_to_which_its_machines_come_back(tmp_path, monkeypatch):
-    wish, copy = OwnHead(lambda *_: None), tmp_path / "copy"
+    wish, copy = OwnHead(), tmp_path / "copy"
     with ExitStack() as stack:
         async with open_cluster(wish, tmp_path, "http://127.0.0.1:9") as first:
             await first.wait()

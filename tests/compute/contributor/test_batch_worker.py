@@ -15,6 +15,7 @@ from trio.testing import wait_all_tasks_blocked
 from compute.batch.calculating import answer_rows
 from compute.batch.models import choose_model
 from compute.batch.parts import decode_results, encode_results, encode_rows
+from compute.contributor.api import prepare_offer
 from compute.contributor.batches.activity import read_activity
 from compute.contributor.batches.pieces import PartPieces
 from compute.contributor.batches.process import BatchProcess
@@ -178,18 +179,19 @@ def test_only_its_option_allows_batches(options, monkeypatch, tmp_path):  # noqa
         return join(options, "--standalone", *line.split()) or started.pop()
 
     started, data = [], f"--data {options.pop('--data')}"
-    monkeypatch.setattr(joining, "_work_alone", lambda config, _: started.append(config))
+    monkeypatch.setattr(joining, "_run", lambda config, _: started.append(config))
     del options["--ray-folder"]
     (token := tmp_path / "ray.token").write_text("ab" * 32)
     token.chmod(0o600)
     monkeypatch.setenv("AIOS_RAY_TOKEN_FILE", str(token))
     lean = start("--ray 127.0.0.2:1 --allow-batch b/* --allow-batch a/* --base-parameters-max 9")
-    assert (lean.data, lean.policy.kinds) == (None, (JobKind.STANDING, JobKind.BATCH))
-    assert (lean.offer.capacity, lean.offer.batches) == (3, AcceptedBases((), ("a", "b"), 9))
+    assert (lean.data.tables, lean.choose_kinds()) == ({}, (JobKind.STANDING, JobKind.BATCH))
+    offer = prepare_offer(lean)
+    assert (offer.capacity, offer.batches) == (3, AcceptedBases((), ("a", "b"), 9))
     assert lean.cluster.token_file == token
     both = start(f"{data} --allow-batch tables --threads 2")
-    assert (both.policy.kinds, both.policy.batches) == (tuple(JobKind), BatchConsent(threads=2))
-    assert start(data).offer.capacity == 2
+    assert (both.choose_kinds(), both.batches) == (tuple(JobKind), BatchConsent(threads=2))
+    assert prepare_offer(start(data)).capacity == 2
     for line in ("", f"{data} --kinds batch", f"{data} --threads 2", "--allow-batch *"):
         assert start(line) == 2
     for more in ("--kinds train", "--allow-study all"):

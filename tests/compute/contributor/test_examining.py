@@ -8,8 +8,8 @@ from pathlib import Path
 import numpy as np
 import trio
 
+from compute.contributor.api import run_examiner
 from compute.contributor.data.slices import OFFERED, SliceStore, divide_rows
-from compute.contributor.examining import run_examiner
 from compute.contributor.log.listing import read_entries
 from compute.contributor.log.store import SiteLog
 from compute.contributor.orders import ChainSource

@@ -5,17 +5,14 @@ from pathlib import Path
 import pytest
 import trio
 
-from compute.contributor.agent import Policy
-from compute.contributor.data.origin import DataOrigin
-from compute.contributor.data.tables import TableUse
+from compute.contributor.api import SiteConfig, SiteData, run_site
 from compute.contributor.enrolment import settle_source
 from compute.contributor.standalone.contact import NodeContact
-from compute.contributor.standalone.running import StandaloneConfig, run_standalone
 from compute.contributor.studies.journal import StudyJournal
 from p2p_aios.errors import Invalid, Unavailable
 from p2p_aios.rpc.guests.readers import member_removed
 from p2p_aios.types.studies import StudyId
-from p2p_aios.units import AIOS, ZERO_HASH, Amount
+from p2p_aios.units import ZERO_HASH
 from tests.rpc.private_world import remove, serving_members
 from tests.rpc.world import ALICE
 
@@ -32,11 +29,9 @@ async def test_a_removed_site_ends_and_erases_its_copies_of_rows(tmp_path: Path)
             await remove(served.backend, ALICE)
 
         nursery.start_soon(remove_later)
-        source = await settle_source(tmp_path, [served.url], None, None, None, None, ALICE)
-        policy = Policy(source.chain_id, Amount(AIOS), ())
-        config = StandaloneConfig(source, DataOrigin(table, TableUse(), served.url), policy, None)
+        config = SiteConfig(tmp_path, (served.url,), data=SiteData.of(table), kinds=())
         with pytest.raises(Invalid, match="member_removed"):
-            await run_standalone(config, ALICE, lambda _: started.set())
+            await run_site(config, ALICE, lambda told: told.event == "registered" and started.set())
     assert not journal.place.exists()
 
 

@@ -125,7 +125,7 @@ def test_a_decision_that_is_made_again_is_a_new_entry(tmp_path):
 def test_a_kill_loses_nothing_and_a_torn_end_only_its_own_write(tmp_path):
     program = """if True:
         import os, pathlib, sys
-        import compute.contributor.standalone.running
+        import compute.contributor.api
         from compute.contributor.log.store import SiteLog
         assert not {"starlette", "p2p_aios.rpc.server"} & sys.modules.keys()
         log = SiteLog(pathlib.Path(sys.argv[1]), bytes(20))

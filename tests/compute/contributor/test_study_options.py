@@ -15,23 +15,23 @@ PARTNER = f"--partner {format_address(KEY.address)}"
 
 @pytest.fixture
 def start(options, monkeypatch):  # noqa: F811
-    """Gives the policy with which a contributor would start, or else the exit status."""
-    policies = []
-    monkeypatch.setattr(joining, "_work_alone", lambda config, _: policies.append(config.policy))
+    """Gives the configuration with which a contributor would start, or else the exit status."""
+    configs = []
+    monkeypatch.setattr(joining, "_run", lambda config, _: configs.append(config))
     del options["--ray-folder"]
-    return lambda line: join(options, *line.split()) or policies.pop()
+    return lambda line: join(options, *line.split()) or configs.pop()
 
 
 def test_studies_and_training_are_allowed_separately(start):
     usual = start(f"--standalone {PARTNER}")
-    assert (usual.kinds, usual.studies.offered) == (tuple(JobKind)[:4], ())
+    assert (usual.choose_kinds(), usual.studies) == (tuple(JobKind)[:4], None)
     site = start(f"--standalone {PARTNER} --allow-study score --min-cell 5 --allow-two-sites")
-    assert (site.kinds, [kind.name for kind in site.studies.offered]) == ((), ["score"])
+    assert (site.choose_kinds(), [kind.name for kind in site.studies.offered]) == ((), ["score"])
     assert site.studies.rules == DisclosureRules(cell_min=5, allows_two_sites=True)
     both = start(f"--standalone {PARTNER} --allow-study describe,regress --kinds train")
-    assert (both.kinds, len(both.studies.offered)) == ((JobKind.TRAIN,), 2)
+    assert (both.choose_kinds(), len(both.studies.offered)) == ((JobKind.TRAIN,), 2)
     leaving = start("--standalone --allow-study none")
-    assert (leaving.kinds, leaving.studies.offered) == ((), ())
+    assert (leaving.choose_kinds(), leaving.studies.offered) == ((), ())
 
 
 @pytest.mark.parametrize("name", ["trees", "wide-models", "publishing"])

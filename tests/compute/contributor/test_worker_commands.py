@@ -174,15 +174,14 @@ def test_a_head_says_at_once_why_it_cannot_start(tmp_path, capsys, monkeypatch) 
 
 def test_cpus_start_a_head_only_without_another_cluster(options, monkeypatch) -> None:
     started = []
-    for name in ("_work_alone", "_work_in_cluster"):
-        monkeypatch.setattr(joining, name, lambda config, _: started.append(config))
+    monkeypatch.setattr(joining, "_run", lambda config, _: started.append(config))
     assert join(options, "--cpus", "3") == join(options, "--cpus", "5", "--standalone") == 0
-    assert (started[0].cpus, started[1].cluster.cpus) == (3, 5)
+    assert (started[0].cluster.cpus, started[1].cluster.cpus) == (3, 5)
     assert join(options, "--cpus", "3", "--ray", "127.0.0.2:1") == join(options, "--dashboard") == 2
 
 
 def test_two_workers_of_one_host_never_take_the_same_port(tmp_path, caplog) -> None:
-    wish, url = OwnHead(print, ray_folder=tmp_path / "ray"), "http://127.0.0.1:9"
+    wish, url = OwnHead(ray_folder=tmp_path / "ray"), "http://127.0.0.1:9"
     with settle_head(wish, tmp_path, url) as first, settle_head(wish, tmp_path, url) as second:
         assert first.address != second.address
     assert f"Ray moves from {first.address} to {second.address}" in caplog.text

@@ -26,8 +26,7 @@ from p2p_aios.types.request import GetBlocks, encode_request
 from p2p_aios.types.transaction import TransactionBatch
 from p2p_aios.units import Height
 from testnet import faults
-from testnet.ensemble.roster import chain_id_of
-from testnet.folder.layout import NodePlan
+from testnet.folder.layout import NodePlan, chain_id_of
 from testnet.health.inspection import wait_height
 from tests.live.network_peer import discard_events
 from tests.live.plain.conftest import SharedTestnet

@@ -1,0 +1,97 @@
+"""What a running site does whichever way its work comes: load its data, and tell its owner."""
+
+from dataclasses import dataclass, field, replace
+
+import trio
+
+from compute.contributor.agent import Agent, Policy
+from compute.contributor.config import SiteConfig
+from compute.contributor.data.origin import DataOrigin
+from compute.contributor.loading import await_data, load_granted
+from compute.contributor.offering import protection_text
+from compute.contributor.orders import ChainSource, ProvenOrders
+from compute.contributor.registration import WorkerOffer, measure_speed
+from p2p_aios.crypto.keys import KeyPair, format_address
+from p2p_aios.progress import ProgressEvent, ProgressListener
+from p2p_aios.system.terminal import join_lines
+from p2p_aios.types.compute import JobKind
+from p2p_aios.types.pretrained import TABLES_ONLY
+from p2p_aios.units import Amount, format_amount
+
+
+@dataclass(frozen=True, slots=True)
+class RunningSite:
+    config: SiteConfig
+    key: KeyPair = field(repr=False)
+    source: ChainSource
+    policy: Policy
+    origins: tuple[DataOrigin, ...]
+    offer: WorkerOffer
+    orders: ProvenOrders
+    agent: Agent
+    tell: ProgressListener
+
+    @property
+    def name(self) -> str:
+        return format_address(self.key.address)
+
+    async def load_data(self, nursery: trio.Nursery) -> None:
+        """Give the agent its first table: now, or in the nursery once its owner has granted it."""
+        if (data := await load_granted(self.origins[0], self.policy, self.key)) is None:
+            nursery.start_soon(await_data, self.origins[0], self.policy, self.agent, self.key)
+        else:
+            await trio.to_thread.run_sync(self.agent.receive, data)
+
+    async def measure_offer(self) -> WorkerOffer:
+        return replace(self.offer, speed=await trio.to_thread.run_sync(measure_speed))
+
+    def introduce(self) -> None:
+        """Tell the owner what the site will do."""
+        policy, consent = self.policy, self.policy.consent
+        chain, folder = policy.chain_id.hex(), str(self.config.folder)
+        if invited := self.config.invited:
+            lines = [f"site {invited.member}", f"profile {invited.profile}"]
+        else:
+            lines = [
+                f"contributor {self.name}",
+                f"chain {chain}",
+                f"folder {folder}",
+                f"fees up to {format_amount(policy.fee_max)} AIOS",
+                f"trains for {self._describe_submitters()}",
+            ]
+        if JobKind.TRAIN in policy.kinds:
+            lines.append(f"least protection {protection_text(consent.protection)}")
+        if policy.batches:
+            lines.append(f"runs batches: {', '.join((TABLES_ONLY, *policy.batches.bases.names))}")
+        if offered := policy.studies.offered:
+            lines.append(f"answers studies: {', '.join(kind.name for kind in offered)}")
+        if consent.epsilon_max is not None:
+            lines.append(f"privacy budget ε = {consent.epsilon_max:g}, δ = {consent.delta:g}")
+        figures = {"address": self.name, "chain_id": chain, "folder": folder}
+        self.tell(ProgressEvent("agent", join_lines(*lines), figures))
+
+    def tell_registered(self, bond: Amount) -> None:
+        if self.config.invited:
+            text = "ready: `aios worker requests` shows what waits for your approval"
+        elif not self.policy.kinds:
+            text = "the chain knows which studies this site allows"
+        else:
+            text = join_lines(
+                "registered on the chain: waiting for work",
+                f"{format_amount(bond)} AIOS are locked; `aios worker retire` with this key "
+                "returns them",
+            )
+        self.tell(ProgressEvent("registered", text, {"address": self.name, "bond": str(bond)}))
+
+    def _describe_submitters(self) -> str:
+        consent = self.policy.consent
+        if JobKind.TRAIN not in self.policy.kinds:
+            return "nobody"
+        if not self.config.checks_orders:
+            return "everybody in the cluster"
+        if consent.is_any_task and self.policy.needs_approval:
+            return "anybody whose task you approve"
+        if consent.is_any_task:
+            return "all learning tasks: any stranger can choose the model that your data trains"
+        named = ", ".join(sorted(map(format_address, consent.submitters)))
+        return f"this account and {named}" if named else "this account only; see --allow-submitter"
