@@ -30,6 +30,8 @@ OUTSIDE = {
     ROOT / "README.md": "about.md",
     ROOT / "ARCHITECTURE.md": "architecture.md",
     ROOT / "CHANGELOG.md": "changelog.md",
+    ROOT / "CONTRIBUTING.md": "contributing.md",
+    ROOT / "SECURITY.md": "security.md",
 }
 """Pages beside docs/, and their names on the site."""
 LINK = re.compile(r"\[([^\]]*)\]\((?!\w+:)([^)#\s]+)(#[^)\s]*)?\)")

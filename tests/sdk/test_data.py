@@ -19,13 +19,13 @@ from p2p_aios.sdk import Client, format_cid, parse_cid
 from p2p_aios.sdk.datasets import DatasetClient, DatasetDetails, PumpOrder
 from p2p_aios.sdk.storage import ObjectHealth, StorageClient, deals
 from tests.cli.test_storage_deals import BLOCK_S, offer_storage, play_providers
+from tests.live.manual import text_of
 from tests.node.work.test_cards import validate
 from tests.rpc.serving import serving
 from tests.rpc.world import ALICE, BOB, WORKER
 from tests.sdk.test_learning import beside, run_example
-from tests.sources import ROOT
 
-PAGE = (ROOT / "docs/developers/sdk.md").read_text()
+PAGE = text_of("developers/sdk.md", "Storage and datasets from Python")
 WAIT_S_MAX = 300
 
 

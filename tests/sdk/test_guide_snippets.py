@@ -18,12 +18,13 @@ from p2p_aios.node.chain.local_chain import Chain
 from p2p_aios.types.money import Transfer
 from p2p_aios.types.transaction import check_transaction
 from p2p_aios.units import Amount, Hash
+from tests.live.manual import text_of
 from tests.node.chain_backend import ChainBackend
 from tests.node.founders import ALICE, BOB, Founders
 from tests.releases.old_program import unpack_release
 from tests.rpc.serving import serving
 
-GUIDE = Path(__file__).parent.parent.parent / "docs" / "how-to" / "sdk.md"
+GUIDE = text_of("developers/sdk.md", "The chain")
 FOUNDERS = Founders(timestamp_ms=int(time.time() * 1000))
 SNIPPET_S_MAX = 20
 
@@ -75,8 +76,9 @@ def snippets(request, tmp_path_factory) -> list[str]:
     """Programs that were written from the guide of the first release keep working, too."""
     guide = GUIDE
     if request.param != "today":
-        guide = unpack_release(request.param, tmp_path_factory.mktemp("old")) / "docs/guide.md"
-    blocks = re.findall(r"^```python\n(.*?)^```$", guide.read_text(), re.M | re.S)
+        release = unpack_release(request.param, tmp_path_factory.mktemp("old"))
+        guide = (release / "docs/guide.md").read_text()
+    blocks = re.findall(r"^```python\n(.*?)^```$", guide, re.M | re.S)
     return [code for code in blocks if "Client" in code]
 
 

@@ -34,11 +34,12 @@ from tests.compute.export.training import (
     register_worker,
     train_on_chain,
 )
+from tests.live.manual import text_of
 from tests.rpc.serving import serving
 from tests.rpc.world import ALICE, BOB, GENESIS, WORKER, keeping_histories, make_blocks
 from tests.sources import ROOT
 
-PAGE = (ROOT / "docs/developers/sdk.md").read_text()
+PAGE = text_of("developers/sdk.md", "Learning from Python")
 
 
 @pytest.fixture(autouse=True)
