@@ -18,8 +18,10 @@ from compute.export.proofs import check_proofs, read_proofs
 from compute.export.record_proofs import PROOFS_BYTES_MAX
 from compute.hub.agents import HubAgent, ServedModel
 from compute.hub.cashier import Cashier
-from compute.sdk.agents import listing_of
+from compute.planning.tables import OnWarning
+from compute.sdk.agents import listing_of, name_after
 from compute.sdk.models import prove_model
+from compute.sdk.naming import OwnKeys, channel_in, find_source
 from compute.verify.folder import compare_manifest
 from p2p_aios.crypto.keys import KeyPair
 from p2p_aios.errors import Invalid, Unavailable
@@ -39,6 +41,25 @@ POLL_S: Final = 1.0
 OWN_RULE_SINCE: Final = 3
 """A version of `learning`. Agents of older tasks keep their vectors: callers have stored them."""
 log = logging.getLogger(__name__)
+
+
+def open_local(
+    text: str,
+    is_pretrained: Callable[[str], bool],
+    modules: Iterable[str],
+    on_progress: Callable[[str, float], None],
+) -> tuple[str, ServedModel] | None:
+    """Open a folder or a pretrained model, and name its agent. None if `text` means the chain."""
+    path = Path(text)
+    if files.is_model_folder(text):
+        return name_after(path.resolve().name), open_served_folder(path, modules)
+    if (path / "config.json").is_file() or (is_pretrained(text) and not path.exists()):
+        title = path.resolve() if path.is_dir() else Path(text.partition("@")[0])
+        return name_after(title.name), open_served_base(text, on_progress)
+    if "/" in text and path.is_dir():
+        why = f"{text} is no model folder: it has no model.json or config.json"
+        raise Invalid("unknown_model", why)
+    return None
 
 
 def open_served_folder(folder: Path, modules: Iterable[str] = ()) -> ServedModel:
@@ -90,6 +111,17 @@ async def fetch_served(
     if proven.task is not None and proven.task.version >= OWN_RULE_SINCE:
         served.embedding = await trio.to_thread.run_sync(inherited_rule, served.trained)
     return served
+
+
+async def fetch_agent(
+    client: Client, text: str, key: KeyPair, modules: Iterable[str], owner: OwnKeys, warn: OnWarning
+) -> HubAgent:
+    """Make an agent that is not registered, for a model of the chain. Raises as `find_source`."""
+    source = await find_source(client, text, owner, warn)
+    served, channel = await fetch_served(client, source, modules), channel_in(text)
+    record = served.manifest.record if served.manifest else None
+    name = channel or (record.name if record else name_after(text[:8]))
+    return HubAgent(name, key, served, channel=channel)
 
 
 async def open_registered(

@@ -7,5 +7,5 @@
 `study_folder` saves their results. `batches` runs a model on a file, with its parts `batch_*`.
 docs/developers/sdk.md names what is public. `naming` is a part of `models`, and `measuring`
 and `standards` are parts of `fairness`. `hub_client`, `vouchers` and `answer_checks` are parts of
-`agents`.
+`agents`. For the commands, `predicting` applies a model to a file, and `jobs` follows single jobs.
 """

@@ -9,11 +9,13 @@ from contextlib import suppress
 from pathlib import Path
 from typing import Final
 
+import trio
+
 from compute.answers.engine import kind_of, schemas_of, skills_of
 from compute.answers.pictures import check_disputable
 from compute.answers.receipts import AnswerReceipt, parse_receipt, read_receipt
 from compute.answers.skills import canonical, encode_input
-from compute.export.manifest import is_model_folder
+from compute.export.manifest import is_model_folder, read_manifest
 from compute.export.model import TrainedModel
 from compute.planning.tables import OnWarning, log
 from compute.sdk.answer_checks import recompute_answer, verify_answer, verify_answer_offline
@@ -21,6 +23,7 @@ from compute.sdk.hub_client import HubClient
 from compute.sdk.learning import check_accepted, share_accepting
 from compute.sdk.models import fetch_model
 from compute.sdk.naming import OwnKeys, channel_in, find_model
+from compute.sdk.vouchers import VoucherPurse as VoucherPurse
 from compute.sdk.vouchers import open_purse
 from p2p_aios.codec.url import parse_url
 from p2p_aios.crypto.hashing import sha256
@@ -29,14 +32,14 @@ from p2p_aios.errors import Invalid, Trait
 from p2p_aios.ledger.agents import queries
 from p2p_aios.ledger.agents.disputes import check_bonded, disputable_bytes, dispute_price, no_bond
 from p2p_aios.ledger.agents.queries import AgentView
-from p2p_aios.ledger.agents.records import NAME
+from p2p_aios.ledger.agents.records import NAME, Dispute
 from p2p_aios.sdk import Client
 from p2p_aios.sdk.chapters import require_chapter
 from p2p_aios.types.agents import AgentListing, RegisterAgent
 from p2p_aios.types.answers import LONG_INPUT_BYTES_MAX
 from p2p_aios.types.model_records import check_name
 from p2p_aios.types.views import PAGE_MAX
-from p2p_aios.units import Address, Amount
+from p2p_aios.units import Address, Amount, Hash
 
 __all__ = [
     "HubClient", "draft_agent", "find_agent", "list_agents", "open_purse",
@@ -46,6 +49,7 @@ __all__ = [
 
 SEARCHED_MAX: Final = 2000
 """Only so many of the newest agents are searched for the name of somebody else."""
+POLL_S: Final = 0.5
 NOTHING: Final = Amount(0)
 
 
@@ -166,3 +170,23 @@ async def find_owned(client: Client, owner: Address, name: str) -> AgentView | N
         check_name(name)
         return await client.read(queries.find_agent, queries.FindAgent(owner, name))
     return None
+
+
+def find_folder(receipt: AnswerReceipt, file: Path) -> Path | None:
+    """Find a folder with the name of the agent and with its weights, here or beside the receipt."""
+    claim = receipt.claim
+    for folder in (own for place in (Path(), file.parent) for own in sorted(place.glob("*/"))):
+        if name_after(folder.name) == claim.name and is_model_folder(str(folder)):
+            manifest = read_manifest(folder)
+            is_same = (manifest.chain, manifest.best.cid) == (receipt.signed.chain, claim.weights)
+            # The folder of a study proves no record, so only the user may choose it.
+            if is_same and not manifest.is_study_folder:
+                return folder
+    return None
+
+
+async def wait_for_dispute(client: Client, id: Hash) -> Dispute:
+    """Wait for a verdict. The chain ends every dispute."""
+    while (case := await client.read(queries.get_dispute, queries.GetDispute(id))).is_open:
+        await trio.sleep(POLL_S)
+    return case

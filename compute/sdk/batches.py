@@ -43,6 +43,7 @@ from compute.sdk.batch_journal import (
     journal_place,
     open_part_journal,
 )
+from compute.sdk.batch_orders import ORDERS_MAX as ORDERS_MAX
 from compute.sdk.batch_orders import PartOrders
 from compute.sdk.batch_prices import BatchTerms, OnOrder, approve_all, read_tariff
 from compute.sdk.batch_rows import RowSpool, usual_part_s

@@ -1,18 +1,26 @@
-"""The closed rounds of a task, now or as they come. `learning` offers them to programs."""
+"""Reads a task and its closed rounds, now or as they come. `learning` offers them to programs."""
 
 from collections.abc import AsyncGenerator, AsyncIterator, Callable
-from contextlib import asynccontextmanager
+from contextlib import asynccontextmanager, suppress
+from dataclasses import replace
 from typing import Any, Final
 
 import trio
 
+from compute.export.descriptions import Described
+from p2p_aios.errors import AiosError, Invalid, Unavailable
 from p2p_aios.ledger.learning.approvals import TaskSites, list_task_sites
 from p2p_aios.ledger.learning.queries import GetTask, RoundView, TaskView
 from p2p_aios.ledger.learning.records import RoundPhase
 from p2p_aios.sdk import Client
-from p2p_aios.types.learning import TaskId
+from p2p_aios.types.aggregation import MEANS, AggregationRule
+from p2p_aios.types.learning import SubmitTask, TaskId
 from p2p_aios.types.learning_events import RoundSettled, RoundVoided, TaskFinished
-from p2p_aios.types.views import PAGE_MAX
+from p2p_aios.types.model import DOCUMENT_BYTES_MAX
+from p2p_aios.types.transaction import transaction_id
+from p2p_aios.types.views import PAGE_MAX, TransactionStatus
+from p2p_aios.types.workload import is_screened
+from p2p_aios.units import Address
 
 __all__: list[str] = []
 
@@ -81,3 +89,50 @@ async def _watch(
         with trio.move_on_after(LOOK_S) as look:
             await anext(events)
         quiet_round = task.round if look.cancelled_caught else None
+
+
+async def read_signed(client: Client, id: TaskId) -> TaskView:
+    """Read a task with purpose and table, if the node has the transaction. Its id proves them."""
+    task = await client.task(id)
+    with suppress(Invalid, Unavailable):
+        body = (await client.request("tx.get", TransactionStatus, id=id.hex())).transaction.body
+        if transaction_id(body) == id and isinstance(body.action, SubmitTask):
+            return replace(task, specification=body.action)
+    return task
+
+
+async def find_described(client: Client, spec: SubmitTask) -> Described:
+    """The features, which name the classes. If they are gone or broken, only the model."""
+    if spec.features is not None:
+        from compute.features.encoding import decode_features
+
+        with suppress(AiosError):
+            return decode_features(await client.get_blob(spec.features, DOCUMENT_BYTES_MAX))
+    return spec.model
+
+
+async def explain_no_change(
+    client: Client, task: TaskView, round_: RoundView, worker: Address
+) -> str:
+    """The chain has one code for all causes. The update and the task's terms tell them apart."""
+    from compute.exact.parameters import read_model
+
+    spec, doubt = task.specification, " (unless it was zero)"
+    update = next(seat.update for seat in round_.seats if seat.worker == worker)
+    if update is not None and spec.masking is None:
+        with suppress(AiosError):
+            if not read_model(await client.get_blob(update), spec.model).any():
+                return "its update was zero"
+            doubt = ""
+    if spec.guarantee and round_.previous is None and round_.aggregate == round_.base:
+        return "the round kept the start of the task, because its result was no better"
+    by_rule = f"the rule {spec.aggregation.rule.name.lower()} gave its update no part"
+    if not is_screened(spec.aggregation, spec.model):
+        return by_rule + doubt
+    may_select = spec.aggregation.rule not in (*MEANS, AggregationRule.CENTERED_CLIPPING)
+    has_majority = any(2 * s.weight >= sum(o.weight for o in round_.seats) for s in round_.seats)
+    other = f"{by_rule}, or " if may_select or (has_majority and task.version < 3) else ""
+    return other + (
+        f"screening left its update out{doubt}: the model was better without it, but by so little "
+        "that it may be chance. That often happens to honest updates, and costs nothing"
+    )

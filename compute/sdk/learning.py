@@ -265,12 +265,17 @@ async def submit_task(
 
     Raises as `check_draft`, `check_accepted` and `Client.send_and_wait`.
     """
-    draft = await check_draft(client, draft)
-    task = draft.task
-    check_accepted(task, await share_accepting(client, task))
-    await warn_of_old_rules(client, task, log.warning)
+    draft = await prepare_task(client, draft, log.warning)
     await client.blobs.put_missing(draft.uploads)
-    return (await client.send_and_wait(key, task, fee=fee, timeout_s=timeout_s)).id
+    return (await client.send_and_wait(key, draft.task, fee=fee, timeout_s=timeout_s)).id
+
+
+async def prepare_task(client: Client, draft: TaskDraft, on_warning: OnWarning) -> TaskDraft:
+    """Do all that comes before a task is sent. Raises as `check_draft` and `check_accepted`."""
+    draft = await check_draft(client, draft, on_warning)
+    check_accepted(draft.task, await share_accepting(client, draft.task))
+    await warn_of_old_rules(client, draft.task, on_warning)
+    return draft
 
 
 async def cancel_task(

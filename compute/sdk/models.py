@@ -30,7 +30,7 @@ from compute.features.document import FeaturesDocument
 from compute.features.encoding import decode_features, encode_features, read_features
 from compute.features.model_fit import check_features_fit
 from compute.planning.tables import OnWarning, log
-from compute.sdk.adopted import require_features
+from compute.sdk.adopted import require_features as require_features
 from compute.sdk.naming import find_model, list_models
 from p2p_aios.codec import schema
 from p2p_aios.codec.cid import cid_of, format_cid

@@ -21,7 +21,7 @@ from compute.pretrained.files import Pretrained, open_pretrained
 from compute.pretrained.template import ChatMessage
 from p2p_aios.codec.cid import cid_of
 from p2p_aios.documents import FileMalformed, parse_json
-from p2p_aios.errors import Invalid
+from p2p_aios.errors import Invalid, Unavailable
 from p2p_aios.types.pretrained import EmbeddingRule, Pooling
 
 if TYPE_CHECKING:
@@ -193,3 +193,45 @@ def _warn_of_head(pretrained: Pretrained) -> None:
 
 def _opened(model: Pretrained | str | Path) -> Pretrained:
     return model if isinstance(model, Pretrained) else open_pretrained(model)
+
+
+def export_merged(model: "TrainedModel", out: Path, warn: Callable[[str], None]) -> None:
+    """Save a model together with its base, as a plain folder of transformers."""
+    from compute.families.lora.merged import write_merged
+    from compute.families.vision.export import warn_of_window
+
+    write_merged(model, out)
+    if lost := warn_of_window(model.features):
+        warn(f"warning: {lost}")
+
+
+def describe_pretrained(pretrained: Pretrained, warn: Callable[[str], None]) -> dict[str, object]:
+    """Say what a model is. For an encoder, this fetches its rule of pooling again."""
+    fields = {
+        "id": pretrained.id,
+        **_describe_sizes(pretrained),
+        "commit": pretrained.commit,
+        "folder": str(pretrained.folder),
+    }
+    try:
+        pretrained.check_headless()
+        if fields["kind"] == "encoder":
+            rule = embedding_rule(pretrained, renew=True)
+            fields |= {
+                "pooling": rule.pooling.name.lower(),
+                "text_tokens": rule.tokens,
+                "normalizes": rule.normalizes,
+            }
+    except (Invalid, Unavailable) as fault:
+        warn(f"agents and batch jobs cannot use it as it is: {fault.message}")
+    return fields
+
+
+def _describe_sizes(pretrained: Pretrained) -> dict[str, object]:
+    if pretrained.takes_images:
+        images = pretrained.image_architecture
+        sides = {"patch": images.patch, "side": images.default_side, "side_max": images.side_max}
+        return {"kind": "image encoder", "parameters": images.parameters, **sides}
+    sizes = pretrained.architecture
+    kind = "decoder" if sizes.is_decoder else "encoder"
+    return {"kind": kind, "parameters": sizes.parameters, "context": sizes.context}

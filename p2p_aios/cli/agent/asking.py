@@ -29,8 +29,8 @@ from p2p_aios.system.terminal import say, say_piece
 from p2p_aios.types.answers import INPUT_BYTES_MAX
 
 if TYPE_CHECKING:
+    from compute.sdk.agents import VoucherPurse
     from compute.sdk.hub_client import HubClient, HubReply
-    from compute.sdk.vouchers import VoucherPurse
     from p2p_aios.ledger.agents.records import AgentRecord
     from p2p_aios.sdk import Client
 

@@ -19,15 +19,12 @@ from p2p_aios.crypto.keys import address_of, format_address
 from p2p_aios.errors import Invalid, Unavailable
 from p2p_aios.tables.names import quoted
 from p2p_aios.types.answers import DisputeStatus, Skill
-from p2p_aios.units import Hash, format_amount
+from p2p_aios.units import format_amount
 
 if TYPE_CHECKING:
     from compute.answers.receipts import AnswerReceipt
     from compute.sdk.answer_checks import AnswerVerification
-    from p2p_aios.ledger.agents.records import Dispute
-    from p2p_aios.sdk import Client
 
-POLL_S: Final = 0.5
 ReceiptArgument = Annotated[
     Path, typer.Argument(metavar="RECEIPT", help="A receipt as JSON, or an answer that has one.")
 ]
@@ -86,7 +83,7 @@ def _check_trained(
     if model is None and not find_changes(receipt):
         source_of(receipt)  # One that names no model says so, also without a node.
     is_online = model is None and probe_chain() == receipt.signed.chain
-    folder = model or _folder_of(receipt, file)
+    folder = model or agents.find_folder(receipt, file)
     if is_online:
         checks = ask(lambda client: agents.verify_answer(client, receipt), checked=trust_node())
     elif folder or find_changes(receipt) or (receipt.proofs and not recompute):
@@ -111,22 +108,6 @@ def _check_trained(
             show("calculating the answer", 0)
             checks = agents.recompute_answer(checks, receipt, trained)
     return checks
-
-
-def _folder_of(receipt: "AnswerReceipt", file: Path) -> Path | None:
-    """One with the name of the agent and with its weights, here or beside the receipt."""
-    from compute.export.manifest import is_model_folder, read_manifest
-    from compute.sdk.agents import name_after
-
-    claim = receipt.claim
-    for folder in (own for place in (Path(), file.parent) for own in sorted(place.glob("*/"))):
-        if name_after(folder.name) == claim.name and is_model_folder(str(folder)):
-            manifest = read_manifest(folder)
-            is_same = (manifest.chain, manifest.best.cid) == (receipt.signed.chain, claim.weights)
-            # The folder of a study proves no record, so only the user may choose it.
-            if is_same and not manifest.is_study_folder:
-                return folder
-    return None
 
 
 def _tell(receipt: "AnswerReceipt", checks: "AnswerVerification", file: Path) -> None:
@@ -234,7 +215,7 @@ def dispute(
     \b
     aios agent dispute answer.json
     """
-    from compute.sdk.agents import quote_dispute, read_receipt
+    from compute.sdk.agents import quote_dispute, read_receipt, wait_for_dispute
 
     receipt = read_receipt(file)
     price, bond = ask(lambda client: quote_dispute(client, receipt))
@@ -252,7 +233,7 @@ def dispute(
         return
     with open_steps() as show:
         show("validators calculate the answer again", 0)
-        ended = ask(lambda client: _await_end(client, id))
+        ended = ask(lambda client: wait_for_dispute(client, id))
     emit_fields(sent | {"verdict": ended.status.name.lower()})
     warn(_ENDINGS[ended.status])
     if ended.status is not DisputeStatus.UPHELD:
@@ -264,14 +245,3 @@ _ENDINGS: Final = {
     DisputeStatus.DISMISSED: "the validators got the same answer",
     DisputeStatus.EXPIRED: "the validators have not agreed in time; perhaps they lack the model",
 }
-
-
-async def _await_end(client: "Client", id: Hash) -> "Dispute":
-    """The chain ends every dispute."""
-    import trio
-
-    from p2p_aios.ledger.agents.queries import GetDispute, get_dispute
-
-    while (case := await client.read(get_dispute, GetDispute(id))).is_open:
-        await trio.sleep(POLL_S)
-    return case

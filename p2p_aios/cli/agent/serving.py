@@ -3,7 +3,7 @@
 import logging
 from contextlib import suppress
 from dataclasses import dataclass, replace
-from functools import cached_property, partial
+from functools import cached_property
 from pathlib import Path
 from typing import TYPE_CHECKING, Annotated
 
@@ -34,7 +34,6 @@ if TYPE_CHECKING:
     from compute.hub.agents import HubAgent
     from compute.hub.server import HubSettings
     from p2p_aios.ledger.agents.queries import AgentView
-    from p2p_aios.sdk import Client
 
 
 @dataclass(frozen=True, slots=True)
@@ -170,45 +169,23 @@ class _Opener:
     reads_registry: bool
 
     def open(self, text: str) -> "HubAgent":
-        from compute.export.manifest import is_model_folder
-        from compute.hub import following
         from compute.hub.agents import HubAgent
-        from compute.sdk.agents import name_after
+        from compute.hub.following import fetch_agent, open_local, open_registered
 
         if (view := self._registered(text)) is not None:
             key, modules = self._own_key, self.modules
-            return ask(lambda client: following.open_registered(client, view, key, modules))
-        if is_model_folder(text):
-            served = following.open_served_folder(Path(text), self.modules)
-            return HubAgent(name_after(Path(text).resolve().name), self._signer, served)
-        if Path(text, "config.json").is_file() or (
-            is_pretrained_name(text) and not Path(text).exists()
-        ):
-            with open_steps() as show:
-                served = following.open_served_base(text, show)
-            title = Path(text).resolve() if Path(text).is_dir() else Path(text.partition("@")[0])
-            return HubAgent(name_after(title.name), self._signer, served)
-        if "/" in text and Path(text).is_dir():
-            raise Invalid(
-                "unknown_model", f"{text} is no model folder: it has no model.json or config.json"
-            )
+            return ask(lambda client: open_registered(client, view, key, modules))
+        with open_steps() as show:
+            local = open_local(text, is_pretrained_name, self.modules, show)
+        if local is not None:
+            name, served = local
+            return HubAgent(name, self._signer, served)
         try:
-            return ask(partial(self._fetch, text, self._signer))
+            key, modules = self._signer, self.modules
+            return ask(lambda client: fetch_agent(client, text, key, modules, own_keys(), warn))
         except Unavailable as fault:
             fault.message = f"AGENT is no model folder here, and {fault.message}"
             raise
-
-    async def _fetch(self, text: str, key: KeyPair, client: "Client") -> "HubAgent":
-        from compute.hub.agents import HubAgent
-        from compute.hub.following import fetch_served
-        from compute.sdk.agents import name_after
-        from compute.sdk.naming import channel_in, find_source
-
-        source = await find_source(client, text, own_keys(), warn)
-        served, channel = await fetch_served(client, source, self.modules), channel_in(text)
-        record = served.manifest.record if served.manifest else None
-        name = channel or (record.name if record else name_after(text[:8]))
-        return HubAgent(name, key, served, channel=channel)
 
     def _registered(self, text: str) -> "AgentView | None":
         """An agent of the user's key. One that has ended does not hide a folder or a model."""

@@ -20,8 +20,7 @@ from p2p_aios.system.terminal import say
 from p2p_aios.types.standards import PublishStandard
 
 if TYPE_CHECKING:
-    from compute.sdk.fairness import AuditPreview, TaskFairness
-    from compute.sdk.standards import StandardDraft
+    from compute.sdk.fairness import AuditPreview, StandardDraft, TaskFairness
 
 _UNJUDGED: Final = {
     AuditStatus.OPEN: "the validators are at work; repeat this command for their verdict",

@@ -1,24 +1,21 @@
 """`aios job`: shows jobs and fetches their output."""
 
 from pathlib import Path
-from typing import TYPE_CHECKING, Annotated
+from typing import Annotated
 
 import typer
 
 from p2p_aios.cli.job import order as joborder
 from p2p_aios.cli.job import run as jobrun
 from p2p_aios.cli.job.cancel import cancel
-from p2p_aios.cli.job.result import fetch_output, tell_arguments, tell_result, wait_for_receipt
+from p2p_aios.cli.job.result import tell_arguments, tell_result
 from p2p_aios.cli.shell.arguments import AfterOption, IdArgument, checked, parse_id
 from p2p_aios.cli.shell.display import emit, emit_table
 from p2p_aios.cli.shell.files import write_file
 from p2p_aios.cli.shell.plugins import new_group
 from p2p_aios.cli.shell.session import ask, current
-from p2p_aios.ledger.compute.queries import Jobs, JobView
+from p2p_aios.ledger.compute.queries import Jobs
 from p2p_aios.units import Hash
-
-if TYPE_CHECKING:
-    from p2p_aios.sdk.client import Client
 
 app = new_group("Pay workers to run a model on a file, or for a single calculation.")
 app.add_typer(jobrun.app, name="run")
@@ -49,12 +46,9 @@ def wait(
     \b
     aios job wait 3f9c...
     """
+    from compute.sdk.jobs import wait_for_output
 
-    async def run(client: "Client") -> tuple[JobView, bytes]:
-        job = await wait_for_receipt(client, Hash(id), timeout_s)
-        return job, await fetch_output(client, job)
-
-    tell_result(*ask(run))
+    tell_result(*ask(lambda client: wait_for_output(client, Hash(id), timeout_s)))
 
 
 @app.command()
@@ -70,12 +64,10 @@ def output(
     aios job output 3f9c...
     aios job output 3f9c... --out model.bin
     """
+    from compute.sdk.jobs import fetch_output
 
-    async def run(client: "Client") -> tuple[JobView, bytes]:
-        job = await client.job(Hash(id))
-        return job, await fetch_output(client, job)
-
-    job, data = ask(run)
+    job = ask(lambda client: client.job(Hash(id)))
+    data = ask(lambda client: fetch_output(client, job))
     if out is not None:
         write_file(out, data)
     tell_result(job, data, None if out is None else str(out))

@@ -12,10 +12,7 @@ import typer
 
 from p2p_aios.cli.shell.arguments import checked, parse_short_id
 from p2p_aios.cli.shell.files import NamedBlob, name_blob
-from p2p_aios.cli.shell.model_options import (
-    LayersOption,
-    parse_model,
-)
+from p2p_aios.cli.shell.model_options import LAYERS, parse_model
 from p2p_aios.cli.shell.session import ask
 from p2p_aios.ledger.learning.queries import TaskView
 from p2p_aios.types.blob_checks import check_parameters
@@ -39,7 +36,7 @@ class Shape:
         str | None,
         typer.Option("--model", metavar="KIND", help="mlp, linear or logistic. Default: mlp."),
     ] = None
-    layers: LayersOption = None
+    layers: Annotated[str | None, LAYERS] = None
     activation: Annotated[
         str | None,
         typer.Option(metavar="NAME", help="For mlp: relu or sigmoid. Default: relu."),

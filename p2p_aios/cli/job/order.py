@@ -2,12 +2,13 @@
 
 from collections.abc import Sequence
 from dataclasses import dataclass
+from functools import partial
 from typing import TYPE_CHECKING, Annotated, Any, Final
 
 import typer
 
 from p2p_aios.cli.job.inputs import Shape, find_subject
-from p2p_aios.cli.job.result import fetch_output, tell_result, wait_for_receipt
+from p2p_aios.cli.job.result import tell_result
 from p2p_aios.cli.shell.arguments import checked
 from p2p_aios.cli.shell.files import NamedBlob
 from p2p_aios.cli.shell.model_options import parse_choice
@@ -16,9 +17,7 @@ from p2p_aios.cli.shell.plugins import new_group
 from p2p_aios.cli.shell.session import ask
 from p2p_aios.cli.shell.signing import Signing, deliver, submit
 from p2p_aios.codec import schema
-from p2p_aios.ledger.compute.escrow import WAIT_BLOCKS_MAX
 from p2p_aios.ledger.compute.queries import JobView
-from p2p_aios.ledger.compute.records import REASSIGNMENTS_MAX
 from p2p_aios.scales import PARAMETER_ONE, RATE_ONE, parse_scaled
 from p2p_aios.system.terminal import warn
 from p2p_aios.types.aggregation import (
@@ -185,6 +184,8 @@ def aggregate(
 def _order(
     kind: JobKind, inputs: Sequence[NamedBlob], arguments: Any, terms: JobTerms, signing: Signing
 ) -> None:
+    from compute.sdk.jobs import describe_loss
+
     if terms.is_waited and signing.no_wait:
         raise typer.BadParameter("--wait and --no-wait contradict each other")
     cids = tuple(blob.cid for blob in inputs)
@@ -195,24 +196,18 @@ def _order(
     schema.decode(type(arguments), job.arguments)
     schema.decode(SubmitJob, schema.encode(job))
     uploads = [blob.data for blob in inputs if blob.data is not None]
-    if terms.payment != JobTerms().payment:
-        _warn_of_loss(job)
+    if terms.payment != JobTerms().payment and (loss := ask(partial(describe_loss, job=job))):
+        warn(f"note: {loss}; raise --payment")
     if terms.is_waited:
         _see_through(job, uploads, signing)
     else:
         submit(signing, job, uploads)
 
 
-def _warn_of_loss(job: SubmitJob) -> None:
-    from compute.sdk.batch_prices import read_tariff
-
-    if loss := ask(read_tariff).describe_loss(job.payment):
-        warn(f"note: {loss}; raise --payment")
-
-
 def _see_through(job: SubmitJob, uploads: Sequence[bytes], signing: Signing) -> None:
     """Submit a job, wait for its receipt, and show the output."""
     # Imported here: help and completion of this group need no client.
+    from compute.sdk.jobs import longest_s, wait_for_output
     from p2p_aios.sdk.client import require_success
 
     signer = signing.unlock()
@@ -222,12 +217,6 @@ def _see_through(job: SubmitJob, uploads: Sequence[bytes], signing: Signing) -> 
         # Print the id early, and not as part of the result: the user may interrupt the wait.
         warn(f"job {id.hex()}")
         require_success(await client.wait(id, signing.timeout_s))
-        settled = await wait_for_receipt(client, id, _longest_s(job.window_blocks))
-        return settled, await fetch_output(client, settled)
+        return await wait_for_output(client, id, longest_s(job.window_blocks))
 
     tell_result(*ask(run))
-
-
-def _longest_s(window_blocks: int) -> float:
-    """Seconds after which the chain has settled or refunded a job, even if blocks are slow."""
-    return WAIT_BLOCKS_MAX + (REASSIGNMENTS_MAX + 1) * window_blocks

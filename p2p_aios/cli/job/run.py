@@ -159,7 +159,7 @@ def _buy(batch: "FileBatch", key: KeyPair, terms: "BatchTerms", yes: bool) -> "B
 
 
 def _tell_quote(quote: "BatchQuote", has_weights: bool) -> None:
-    from compute.sdk.batch_orders import ORDERS_MAX
+    from compute.sdk.batches import ORDERS_MAX
 
     ordered, total = quote.parts - quote.unpaid_parts, Amount(quote.payment + quote.fees)
     readers = "All members of this private network" if quote.is_private else "Everybody"

@@ -1,9 +1,5 @@
 """`aios learn`: the group, and the commands that show tasks."""
 
-from contextlib import suppress
-from dataclasses import replace
-from typing import TYPE_CHECKING
-
 from compute.export.descriptions import ending_text, metrics_text
 from compute.fairness.words import describe_groups, describe_mitigation
 from p2p_aios.cli.learn import files, rounds, submitting
@@ -12,17 +8,10 @@ from p2p_aios.cli.shell.arguments import AfterOption, IdArgument, checked, parse
 from p2p_aios.cli.shell.display import emit, emit_fields, print_table, warn
 from p2p_aios.cli.shell.plugins import PluginGroup, new_group
 from p2p_aios.cli.shell.session import ask, current
-from p2p_aios.errors import Invalid, Unavailable
 from p2p_aios.ledger.learning.queries import GetRowOffer, Tasks, TaskView, get_row_offer
 from p2p_aios.system.terminal import say
-from p2p_aios.types.learning import SubmitTask
 from p2p_aios.types.model import Objective
-from p2p_aios.types.transaction import transaction_id
-from p2p_aios.types.views import TransactionStatus
 from p2p_aios.units import Hash, format_amount
-
-if TYPE_CHECKING:
-    from p2p_aios.sdk.client import Client
 
 app = new_group("Train a model together with others.", PluginGroup)
 
@@ -42,25 +31,21 @@ def show(id: IdArgument) -> None:
     """
     from compute.planning.masking import describe_masking
     from compute.planning.protection import describe_protection
-    from compute.sdk.following import list_sites
+    from compute.sdk.following import find_described, list_sites, read_signed
 
-    task, is_private = ask(lambda client: _read_signed(client, Hash(id))), ask(ask_private)
+    task, is_private = ask(lambda client: read_signed(client, Hash(id))), ask(ask_private)
     is_regression = task.specification.model.objective is Objective.REGRESSION
-    apart = ("best_metrics", "ending", "specification.fairness", "specification.plan.mitigation")
+    apart = ["best_metrics", "ending", "specification.fairness", "specification.plan.mitigation"]
     # The score counts the likeliest class, not the threshold's.
     has_threshold = any(metric.name == "decided_accuracy" for metric in task.best_metrics)
-    hidden = ("remaining", *(f"specification.{key}" for key in ("budget", "bond", "contributors")))
-    emit(
-        task,
-        apart=(
-            *apart,
-            *(hidden if is_private else ()),
-            *(("score",) if is_regression or has_threshold else ()),
-        ),
-    )
+    if is_regression or has_threshold:
+        apart.append("score")
+    if is_private:
+        apart += ["remaining", *(f"specification.{k}" for k in ("budget", "bond", "contributors"))]
+    emit(task, apart=apart)
     if current().is_json:
         return
-    model = ask(lambda client: rounds.find_described(client, task.specification))
+    model = ask(lambda client: find_described(client, task.specification))
     more = {"best_metrics": metrics_text(task.best_metrics, model), "ending": ending_text(task)}
     more["protection"] = describe_protection(task.specification)
     if is_private:
@@ -76,16 +61,6 @@ def show(id: IdArgument) -> None:
     submitting.tell_trust(task.specification, is_private)
     if task.score is None:
         warn("no round is settled yet: this is still the base model")
-
-
-async def _read_signed(client: "Client", id: Hash) -> TaskView:
-    """With purpose and table, if the node has the transaction. The id is their proof."""
-    task = await client.task(id)
-    with suppress(Invalid, Unavailable):
-        body = (await client.request("tx.get", TransactionStatus, id=id.hex())).transaction.body
-        if transaction_id(body) == id and isinstance(body.action, SubmitTask):
-            return replace(task, specification=body.action)
-    return task
 
 
 @app.command()

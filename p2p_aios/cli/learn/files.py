@@ -3,14 +3,16 @@
 Numpy and Arrow are imported where they are used, because `aios learn --help` loads this file.
 """
 
-from dataclasses import asdict, replace
+from dataclasses import asdict
 from pathlib import Path
 from typing import TYPE_CHECKING, Annotated, Final
 
 import typer
 
 from compute.fairness.words import describe_groups
-from compute.planning import tables
+from compute.planning.parts import encode_base, encode_shard, write_features, write_rows
+from compute.planning.tables import refuse_overwriting
+from compute.planning.tasktext import example_task
 from p2p_aios.cli.learn.options import (
     FeatureOptions,
     PurposeOption,
@@ -22,8 +24,8 @@ from p2p_aios.cli.learn.sites import ask_private
 from p2p_aios.cli.shell.arguments import OutOption, StdoutOption, checked, parse_owner
 from p2p_aios.cli.shell.bases import LABEL_HELP, choose_label, fetch_base_of
 from p2p_aios.cli.shell.display import emit_fields, emit_json, print_table, warn
-from p2p_aios.cli.shell.files import open_output, write_file
-from p2p_aios.cli.shell.model_options import ActivationOption, KindOption, parse_model
+from p2p_aios.cli.shell.files import write_file
+from p2p_aios.cli.shell.model_options import LAYERS, ActivationOption, KindOption, parse_model
 from p2p_aios.cli.shell.optiongroup import spread
 from p2p_aios.cli.shell.session import ask, current
 from p2p_aios.cli.shell.table_options import TableReading
@@ -126,21 +128,9 @@ def features(
     aios learn features wine.csv --label quality --goal classification --kind batch=ignore
     """
     from compute.features.choices import CATEGORY_ROWS_MIN
-    from compute.features.encoding import format_features
-    from compute.planning.steps import fit_sample
 
     wishes = parse_wishes(**asdict(options), missing=reading.missing or ())
-    tables.refuse_overwriting(out, sample)
-    loaded = tables.read_noted(sample, reading.options(), warn)
-    fitted = fit_sample(loaded, label, wishes)
-    tables.warn_of_text(fitted.document, loaded, warn)
-    for note in fitted.notes:
-        warn(note)
-    text = format_features(fitted.document)
-    if not may_replace:
-        tables.refuse_replacing(out, text)
-    with open_output(out) as file:
-        file.write(text)
+    fitted = write_features(out, sample, label, wishes, reading.options(), may_replace, warn)
     _tell_choices(fitted, out, wishes.category_rows or CATEGORY_ROWS_MIN)
 
 
@@ -160,38 +150,16 @@ def rows(
     """
     from compute.features.encoding import read_features
     from compute.features.model_fit import check_features_learnable
-    from compute.features.transform import inputs_of, transform_labelled
-    from compute.models.local_data import LocalData, write_prepared
-    from compute.planning.split import locating
 
-    tables.refuse_overwriting(out, table, document)
+    refuse_overwriting(out, table, document)
     check_features_learnable(chosen := read_features(document))
     fetch_base_of(chosen)
-    loaded = tables.read_noted(table, reading.options(), warn, chosen)
-    with locating(loaded) as cells:
-        data = transform_labelled(chosen, cells)
-    tables.warn_of_unknown(chosen, loaded, warn)
-    inputs = inputs_of(chosen)
-    for note in inputs.describe_cut(data.x):
-        warn(note)
-    if data.unlabelled:
-        what = f"rows without {chosen.label.name!r}" if inputs.is_by_row else inputs.unlabelled
-        warn(f"{table}: {what} are left out: {data.unlabelled}")
-    with open_output(out) as file:
-        write_prepared(file, LocalData(data.x, data.y, data.groups), chosen.cid)
-    size = {"rows": len(data.y), "columns": data.x.shape[1]}
+    size = write_rows(out, table, chosen, reading.options(), warn)
     emit_fields({"file": str(out), **size, "features": format_cid(chosen.cid)})
 
 
 def base(
-    layers: Annotated[
-        str,
-        typer.Option(
-            "--layers",
-            metavar="N,N,…",
-            help="Widths of the layers, from inputs to outputs: 64,64,10.",
-        ),
-    ],
+    layers: Annotated[str, LAYERS],
     kind: KindOption = "mlp",
     activation: ActivationOption = "relu",
     module: Annotated[
@@ -211,28 +179,9 @@ def base(
     aios learn base --model logistic --layers 30,1
     aios learn base --model torch --module nets.small:Net --layers 64,10
     """
-    from compute.exact.parameters import write_parameters
-    from compute.models.initial import initial_parameters
-    from compute.models.permission import allowing
-    from compute.models.torch_module import count_module_parameters
-
     spec = checked(parse_model)(kind, layers, activation)
-    # Whoever runs this command wants the module to run.
-    with allowing([module]):
-        if module:
-            spec = replace(spec, module=module, size=count_module_parameters(module))
-        parameters = initial_parameters(spec, seed.encode())
-    blob = write_parameters(parameters)
-    write_file(out, blob)
-    emit_fields(
-        {
-            "file": str(out),
-            "cid": format_cid(cid_of(blob)),
-            "parameters": len(parameters),
-            "bytes": len(blob),
-            "seed": seed,
-        }
-    )
+    blob, count = encode_base(spec, module, seed)
+    _save_blob(out, blob, parameters=count, bytes=len(blob), seed=seed)
 
 
 def shard(
@@ -249,22 +198,13 @@ def shard(
     \b
     aios learn shard digits-test.npz --out test.bin
     """
-    from compute.exact.shard import make_shard, write_shard
-    from compute.models.local_data import load_local_data, read_prepared
+    blob, sizes = encode_shard(data)
+    _save_blob(out, blob, **sizes, bytes=len(blob))
 
-    rows = load_local_data(data)
-    blob = write_shard(make_shard(rows.x, rows.y, read_prepared(data)[0].groups))
+
+def _save_blob(out: Path, blob: bytes, **fields: object) -> None:
     write_file(out, blob)
-    emit_fields(
-        {
-            "file": str(out),
-            "cid": format_cid(cid_of(blob)),
-            "rows": len(rows.y),
-            "columns": rows.x.shape[1],
-            "classes": int(rows.y.max()) + 1,
-            "bytes": len(blob),
-        }
-    )
+    emit_fields({"file": str(out), "cid": format_cid(cid_of(blob)), **fields})
 
 
 def example(
@@ -275,8 +215,6 @@ def example(
     \b
     aios learn example > task.toml
     """
-    from compute.planning.tasktext import example_task
-
     text = example_task()
     if out is not None:
         write_file(out, text.encode())

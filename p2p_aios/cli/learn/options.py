@@ -18,11 +18,17 @@ from p2p_aios.cli.shell.table_options import TableReading
 _WIDTHS: Final = re.compile(r"[0-9]{1,8}(, ?[0-9]{1,8})*")
 _REPEATED: Final = {"kinds": "kind", "groups": "group"}
 """Each use of such an option gives one entry."""
+_USUAL: Final = "The task (chosen for you, unless you say it)"
+_HEADINGS: Final = {
+    "The model": "model hidden module function base max_tokens lora_layers lora_rank",
+    "The training": "optimizer rate momentum weight_decay schedule batch epochs rounds patience",
+    "Privacy": "protection epsilon delta masked mask_groups colluders dropouts",
+}
 
 
 def _option(name: str, metavar: str, text: str) -> Any:
     flag = "--" + _REPEATED.get(name, name).replace("_", "-")
-    panel = "The task (chosen for you, unless you say it)"
+    panel = next((title for title, names in _HEADINGS.items() if name in names.split()), _USUAL)
     return typer.Option(flag, metavar=metavar, help=text, show_default=False, rich_help_panel=panel)
 
 

@@ -1,7 +1,6 @@
 """`aios learn rounds`, `follow`, `plot` and `why`: the rounds of a task, and who earned what."""
 
 from collections.abc import Iterator
-from contextlib import suppress
 from functools import partial
 from pathlib import Path
 from typing import TYPE_CHECKING, Annotated, Any, Final
@@ -37,11 +36,9 @@ from p2p_aios.ledger.learning.records import RoundPhase
 from p2p_aios.ledger.learning.tasks import WAIT_BLOCKS_MAX
 from p2p_aios.scales import PARAMETER_ONE, format_scaled
 from p2p_aios.system.terminal import join_lines, say, warn
-from p2p_aios.types.aggregation import MEANS, AggregationRule
 from p2p_aios.types.learning import SubmitTask
 from p2p_aios.types.membership import MemberRole
-from p2p_aios.types.model import DOCUMENT_BYTES_MAX, Objective
-from p2p_aios.types.workload import is_screened
+from p2p_aios.types.model import Objective
 from p2p_aios.units import AIOS, Address, Amount, Hash, format_amount
 
 if TYPE_CHECKING:
@@ -69,6 +66,8 @@ def rounds(
     \b
     aios learn rounds 3f9c... --json
     """
+    from compute.sdk.following import find_described
+
     views = ask(lambda client: client.rounds(Hash(id), first))
     if current().is_json:
         emit(views, Rounds)
@@ -161,7 +160,7 @@ def why(
             lambda client: verify_settled_round(client, task, told.round.round), checked=trusted
         )
     if not current().is_json:
-        _tell_incomes(told, ask(lambda client: find_described(client, told.task.specification)))
+        _tell_incomes(told)
     if found is not None:
         verdict = {"verified": not found.differences, "replayable": found.result is not None}
         result = _explanation_json(told) | verdict | {"differences": list(found.differences)}
@@ -175,6 +174,7 @@ async def tell_rounds(client: "Client", id: Hash) -> TaskView:
 
     Raises Invalid(`model_untrained`) if it ends without a model.
     """
+    from compute.sdk.following import find_described
     from compute.sdk.learning import follow_task
 
     spec, told = (await client.task(id)).specification, []
@@ -207,16 +207,6 @@ def _tell_wait(task: TaskView) -> None:
         f"{seats_needed(task.specification)}. Without them, the task ends after about "
         f"{WAIT_BLOCKS_MAX} blocks; see also `aios learn cancel`"
     )
-
-
-async def find_described(client: "Client", spec: SubmitTask) -> "Described":
-    """The features, which name the classes. If they are gone or broken, only the model."""
-    if spec.features is not None:
-        from compute.features.encoding import decode_features
-
-        with suppress(AiosError):
-            return decode_features(await client.get_blob(spec.features, DOCUMENT_BYTES_MAX))
-    return spec.model
 
 
 async def _tell_review(client: "Client", id: Hash, shows_pay: bool) -> None:
@@ -358,7 +348,10 @@ def _explanation_json(told: "RoundExplanation") -> dict[str, Any]:
     return document
 
 
-def _tell_incomes(told: "RoundExplanation", model: "Described") -> None:
+def _tell_incomes(told: "RoundExplanation") -> None:
+    from compute.sdk.following import explain_no_change, find_described
+
+    model = ask(lambda client: find_described(client, told.task.specification))
     income, rows = told.income, _named_rows(told)
     refusals = {seat.worker: seat.refusal for seat in told.round.seats if seat.refusal is not None}
     say(_heading(told.task, told.round, model))
@@ -387,31 +380,8 @@ def _tell_incomes(told: "RoundExplanation", model: "Described") -> None:
         if seat.worker in refusals:
             say(f"{name} declined: {refusal_text(refusals[seat.worker])}")
         elif seat.reason == "no_change":
-            say(f"{name}: {ask(partial(_explain_no_change, told, seat.worker))}")
-
-
-async def _explain_no_change(told: "RoundExplanation", worker: Address, client: "Client") -> str:
-    """The chain has one code for all causes. The update and the task's terms tell them apart."""
-    from compute.exact.parameters import read_model
-
-    spec, round_, doubt = told.task.specification, told.round, " (unless it was zero)"
-    update = next(seat.update for seat in round_.seats if seat.worker == worker)
-    if update is not None and spec.masking is None:
-        with suppress(AiosError):
-            if not read_model(await client.get_blob(update), spec.model).any():
-                return "its update was zero"
-            doubt = ""
-    if spec.guarantee and round_.previous is None and round_.aggregate == round_.base:
-        return "the round kept the start of the task, because its result was no better"
-    by_rule = f"the rule {spec.aggregation.rule.name.lower()} gave its update no part"
-    if not is_screened(spec.aggregation, spec.model):
-        return by_rule + doubt
-    may_select = spec.aggregation.rule not in (*MEANS, AggregationRule.CENTERED_CLIPPING)
-    has_majority = any(2 * s.weight >= sum(o.weight for o in round_.seats) for s in round_.seats)
-    return (f"{by_rule}, or " if may_select or (has_majority and told.task.version < 3) else "") + (
-        f"screening left its update out{doubt}: the model was better without it, but by so little "
-        "that it may be chance. That often happens to honest updates, and costs nothing"
-    )
+            why = partial(explain_no_change, task=told.task, round_=told.round, worker=seat.worker)
+            say(f"{name}: {ask(why)}")
 
 
 def _heading(task: TaskView, round_: RoundView, model: "Described") -> str:

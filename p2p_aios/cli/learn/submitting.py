@@ -78,15 +78,8 @@ def submit_task(
     aios learn submit digits.toml --key alice --follow
     """
     from compute.planning.taskfile import ParentModel, read_task, with_request
-    from compute.sdk.adopted import warn_of_old_rules
     from compute.sdk.following import list_sites
-    from compute.sdk.learning import (
-        check_accepted,
-        check_draft,
-        find_parent,
-        preview_task,
-        share_accepting,
-    )
+    from compute.sdk.learning import find_parent, prepare_task, preview_task
 
     def find(name: str) -> ParentModel:
         return ask(lambda client: find_parent(client, name, own_keys(signing.address), warn))
@@ -97,9 +90,7 @@ def submit_task(
         from compute.export.place import check_place
 
         check_place(save)
-    draft = ask(lambda client: check_draft(client, written, warn))
-    check_accepted(draft.task, ask(lambda client: share_accepting(client, draft.task)))
-    ask(lambda client: warn_of_old_rules(client, draft.task, warn))
+    draft = ask(lambda client: prepare_task(client, written, warn))
     is_private = ask(ask_private)
     if not current().is_json:
         submitter = signing.address

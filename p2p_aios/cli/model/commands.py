@@ -9,7 +9,6 @@ from typing import TYPE_CHECKING, Annotated, Any, Final
 
 import typer
 
-from compute.planning.tables import open_table, refuse_overwriting, warn_of_text
 from p2p_aios.cli.fairness.measuring import fairness
 from p2p_aios.cli.model.adapt import adapt
 from p2p_aios.cli.model.options import (
@@ -27,7 +26,7 @@ from p2p_aios.cli.shell.display import emit_fields, emit_json, warn
 from p2p_aios.cli.shell.files import open_output
 from p2p_aios.cli.shell.optiongroup import spread
 from p2p_aios.cli.shell.plugins import new_group
-from p2p_aios.cli.shell.progress import open_progress, open_steps
+from p2p_aios.cli.shell.progress import open_progress, open_row_progress, open_steps
 from p2p_aios.cli.shell.session import ask, current
 from p2p_aios.cli.shell.signing import Signing, deliver
 from p2p_aios.cli.shell.storage_access import Owning
@@ -36,7 +35,6 @@ from p2p_aios.errors import AiosError
 
 if TYPE_CHECKING:
     from compute.export.manifest import ModelSource
-    from compute.export.model import TrainedModel
     from compute.sdk.models import ChainModel
     from p2p_aios.crypto.keys import KeyPair
     from p2p_aios.sdk import Client
@@ -115,9 +113,12 @@ def export(
     """
     current().signers.append(owning.unlock)
     if is_merged:
+        from compute.sdk.pretrained import export_merged
+
         if with_rounds or may_replace or days is not None:
             raise typer.BadParameter("--merged does not work with --with-rounds, --force or --days")
-        _export_merged(flags.load(model), out)
+        export_merged(flags.load(model), out, warn)
+        emit_fields({"folder": str(out)})
         return
     from compute.sdk.models import check_providers, describe_deal, export_model, keep_model
     from p2p_aios.cli.model.showing import tell_model
@@ -221,53 +222,22 @@ def predict(
     aios model predict income new.xlsx --keep id
     aios model predict leaves photos/ -o predictions.csv
     """
-    from compute.export.model import write_predictions
-    from compute.features.document import image_of
-
-    _check_out(out, file, model, flags)
-    trained = flags.load(model, last=last).with_decision(positive, threshold)
-    trained.check_predicts()
-    if feature := image_of(trained.features):
-        from p2p_aios.cli.model.images import open_run
-
-        running = open_run(trained, feature, file, reading.options(), has_bar=out is not None)
-        with running as run, open_output(out) as output:
-            run.write(output, kept or (), escape_formulas)
-        if out is not None:
-            emit_fields({"file": str(out), "rows": run.rows, "unread": run.unread})
-        return
-    # A bar would mix with predictions on the terminal.
-    bar = open_progress("predicting") if out else nullcontext(lambda _: None)
-    with (
-        open_table(file, reading.options(), warn, trained.features) as loaded,
-        open_output(out) as output,
-        bar as report,
-    ):
-        notes = write_predictions(
-            trained,
-            loaded.table,
-            output,
-            kept or (),
-            escapes_formulas=escape_formulas,
-            on_progress=report,
-        )
-    for note in notes:
-        warn(note)
-    warn_of_text(trained.features, loaded, warn)
-    if out is not None:
-        emit_fields({"file": str(out), "rows": loaded.table.num_rows})
-
-
-def _check_out(out: Path | None, file: Path, model: str, flags: ModelFlags) -> None:
-    from compute.export.place import own_paths
-    from compute.images.folders import endangered
+    from compute.sdk.predicting import FileRun, check_output
 
     if out is None and current().is_json:
         raise typer.BadParameter("with --json, name a file for the predictions with --out")
     if out is not None:
-        refuse_overwriting(out, endangered(file, out), flags.features, *own_paths(Path(model)))
+        check_output(out, file, Path(model), flags.features)
         if out.suffix.lower() in NOT_CSV:
             raise typer.BadParameter(f"the predictions are CSV: name the file {out.stem}.csv")
+    trained = flags.load(model, last=last).with_decision(positive, threshold)
+    # A bar would mix with predictions on the terminal.
+    table_bar = open_progress("predicting") if out else nullcontext(lambda _: None)
+    image_bar = open_row_progress("images") if out else nullcontext(lambda *_: None)
+    run = FileRun(trained, file, reading.options(), warn, table_bar, image_bar)
+    counts = run.predict(open_output(out), kept or (), escape_formulas)
+    if out is not None:
+        emit_fields({"file": str(out), **counts})
 
 
 @app.command()
@@ -294,22 +264,11 @@ def score(
     aios model score intents test.csv
     aios model score model test.csv --positive died --threshold 0.05
     """
-    from compute.export.scoring import score_table
-    from compute.features.document import image_of
+    from compute.sdk.predicting import FileRun
 
     trained = flags.load(model, last=last).with_decision(positive, threshold)
-    if feature := image_of(trained.features):
-        from p2p_aios.cli.model.images import open_run
-
-        with open_run(trained, feature, file, reading.options(), has_bar=True) as run:
-            scored = run.score()
-    else:
-        with (
-            open_table(file, reading.options(), warn, trained.features) as loaded,
-            open_progress("scoring") as report,
-        ):
-            scored = score_table(trained, loaded.table, report)
-        warn_of_text(trained.features, loaded, warn)
+    bars = open_progress("scoring"), open_row_progress("images")
+    scored = FileRun(trained, file, reading.options(), warn, *bars).score()
     for note in scored.notes:
         warn(note)
     if current().is_json:
@@ -342,8 +301,7 @@ def import_folder(
     \b
     aios model import model --name income
     """
-    from compute.sdk.adopted import require_features
-    from compute.sdk.models import read_import
+    from compute.sdk.models import read_import, require_features
 
     action, blobs = read_import(folder, name)
     key = signing.unlock()
@@ -395,13 +353,3 @@ async def _tell_record(
         status = await client.wait(id, signing.timeout_s)
         require_success(status)
         tell_import(recorded_by(status), stated)
-
-
-def _export_merged(model: "TrainedModel", out: Path) -> None:
-    from compute.families.lora.merged import write_merged
-    from compute.families.vision.export import warn_of_window
-
-    write_merged(model, out)
-    if lost := warn_of_window(model.features):
-        warn(f"warning: {lost}")
-    emit_fields({"folder": str(out)})

@@ -13,11 +13,11 @@ from p2p_aios.cli.shell.arguments import checked
 from p2p_aios.cli.shell.display import emit_fields, emit_json
 from p2p_aios.cli.shell.progress import open_steps
 from p2p_aios.cli.shell.session import current
-from p2p_aios.errors import Invalid, Unavailable
+from p2p_aios.errors import Invalid
 from p2p_aios.system.terminal import say, say_piece, warn
 
 if TYPE_CHECKING:
-    from compute.sdk.pretrained import ChatAnswer, Pretrained
+    from compute.sdk.pretrained import ChatAnswer
 
 PretrainedArgument = Annotated[
     str,
@@ -40,43 +40,16 @@ def pull(model: PretrainedArgument) -> None:
     aios model pull facebook/dinov2-small
     aios model pull ./my-model --json
     """
-    from compute.pretrained.embedding import embedding_rule
-    from compute.sdk.pretrained import open_pretrained
+    from compute.sdk.pretrained import describe_pretrained, open_pretrained
 
     with open_steps() as show:
         pretrained = open_pretrained(model, renew=True, on_progress=show)
-    fields = {
-        "id": pretrained.id,
-        **_describe_sizes(pretrained),
-        "commit": pretrained.commit,
-        "folder": str(pretrained.folder),
-    }
-    try:
-        pretrained.check_headless()
-        if fields["kind"] == "encoder":
-            rule = embedding_rule(pretrained, renew=True)
-            fields |= {
-                "pooling": rule.pooling.name.lower(),
-                "text_tokens": rule.tokens,
-                "normalizes": rule.normalizes,
-            }
-    except (Invalid, Unavailable) as fault:
-        warn(f"agents and batch jobs cannot use it as it is: {fault.message}")
+    fields = describe_pretrained(pretrained, warn)
     if current().is_json:
         emit_json({**fields, "files": pretrained.hashes})
     else:
         emit_fields(fields)
         say("", *(f"{digest}  {name}" for name, digest in pretrained.hashes.items()))
-
-
-def _describe_sizes(pretrained: "Pretrained") -> dict[str, object]:
-    if pretrained.takes_images:
-        images = pretrained.image_architecture
-        sides = {"patch": images.patch, "side": images.default_side, "side_max": images.side_max}
-        return {"kind": "image encoder", "parameters": images.parameters, **sides}
-    sizes = pretrained.architecture
-    kind = "decoder" if sizes.is_decoder else "encoder"
-    return {"kind": kind, "parameters": sizes.parameters, "context": sizes.context}
 
 
 def chat(

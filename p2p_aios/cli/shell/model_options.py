@@ -17,12 +17,9 @@ KindOption = Annotated[
     str,
     typer.Option("--model", metavar="KIND", help="mlp, linear or logistic."),
 ]
-LayersOption = Annotated[
-    str | None,
-    typer.Option(
-        "--layers", metavar="N,N,…", help="Widths of the layers, from inputs to outputs: 64,64,10."
-    ),
-]
+LAYERS: Final = typer.Option(
+    "--layers", metavar="N,N,…", help="Widths of the layers, from inputs to outputs: 64,64,10."
+)
 ActivationOption = Annotated[
     str, typer.Option("--activation", metavar="NAME", help="For mlp: relu or sigmoid.")
 ]

@@ -21,6 +21,8 @@ from p2p_aios.tables.names import column_key
 from p2p_aios.tables.writer import CsvWriter
 from p2p_aios.types.model import ModelKind, ModelSpec
 
+__all__: list[str] = []
+
 
 class ImageRun:
     def __init__(

@@ -1,0 +1,93 @@
+"""Single jobs: waits for one, and reads its output."""
+
+from typing import Final
+
+import trio
+
+from compute.sdk.batch_prices import read_tariff
+from p2p_aios.codec import schema
+from p2p_aios.errors import Invalid, Trait, Unavailable
+from p2p_aios.ledger.compute.escrow import WAIT_BLOCKS_MAX
+from p2p_aios.ledger.compute.queries import JobView
+from p2p_aios.ledger.compute.records import JOB_CANCELLED, REASSIGNMENTS_MAX, JobStatus
+from p2p_aios.sdk import Client
+from p2p_aios.types.compute import JobKind, SubmitJob
+from p2p_aios.types.learning import Score
+from p2p_aios.units import Hash
+
+__all__: list[str] = []
+
+POLL_S: Final = 0.5
+"""The interval between blocks: a job cannot change faster."""
+
+
+async def wait_for_output(client: Client, id: Hash, timeout_s: float) -> tuple[JobView, bytes]:
+    """Wait until a job is settled, and return it with its output.
+
+    Raises Unavailable: `job_refunded` if no worker delivered it, `job_pending` after the time-out.
+    Raises Invalid(`job_cancelled`).
+    """
+    deadline = trio.current_time() + timeout_s
+    while True:
+        job = await client.job(id)
+        if job.state is JobStatus.SETTLED:
+            return job, await fetch_output(client, job)
+        if job.state is JobStatus.REFUNDED and job.code == JOB_CANCELLED:
+            raise Invalid("job_cancelled", "the job was cancelled, and the payment came back")
+        if job.state is JobStatus.REFUNDED:
+            raise Unavailable(
+                "job_refunded",
+                f"no worker delivered the job ({job.code}), and the payment came back; check the "
+                "inputs and `aios worker list`, or use a longer --window",
+            )
+        if trio.current_time() >= deadline:
+            raise Unavailable(
+                "job_pending",
+                f"the job is {job.state.name.lower()} after {timeout_s:g} s; it continues",
+            )
+        await trio.sleep(POLL_S)
+
+
+async def fetch_output(client: Client, job: JobView) -> bytes:
+    """Fetch the output of a job.
+
+    Raises Invalid(`job_unsettled`), Unavailable(`blob_unavailable`).
+    """
+    if job.state is JobStatus.DELIVERED:
+        raise Invalid("job_unsettled", "the job is delivered, but validators still check it")
+    if job.receipt is None:
+        raise Invalid(
+            "job_unsettled", f"the job has no receipt yet: it is {job.state.name.lower()}"
+        )
+    try:
+        return await client.get_blob(job.receipt.output)
+    except Unavailable as error:
+        if not error.has(Trait.UNSERVED):
+            raise
+        raise Unavailable(
+            error.code,
+            f"job {job.id.hex()} is done, but this node cannot get its output; run "
+            "`aios job output` with the home node of the worker as --rpc",
+        ) from None
+
+
+def read_score(job: JobView, output: bytes) -> Score | None:
+    """The score of an evaluation, else None. Raises Invalid(`output_malformed`)."""
+    if job.specification.kind is not JobKind.EVALUATE:
+        return None
+    try:
+        return schema.decode(Score, output)
+    except Invalid as fault:
+        raise Invalid(
+            "output_malformed", f"the output of the worker is not a score: {fault}"
+        ) from None
+
+
+def longest_s(window_blocks: int) -> float:
+    """Seconds after which the chain has settled or refunded a job, even if blocks are slow."""
+    return WAIT_BLOCKS_MAX + (REASSIGNMENTS_MAX + 1) * window_blocks
+
+
+async def describe_loss(client: Client, job: SubmitJob) -> str | None:
+    """Say so if the payment would not cover a worker's costs."""
+    return (await read_tariff(client)).describe_loss(job.payment)
