@@ -23,7 +23,7 @@ from warnings import warn
 
 import trio
 
-from compute.export.model import TrainedModel
+from compute.export.api import TrainedModel
 from compute.sdk import studies
 from compute.sdk.study_folder import SavedStudy, check_study_place, save_study
 from compute.studies.algorithm import read_settings

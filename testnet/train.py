@@ -13,7 +13,7 @@ from dataclasses import fields, replace
 from pathlib import Path
 from typing import TYPE_CHECKING, Any, Final
 
-from compute.planning.wishes import TaskWishes
+from compute.planning.api import TaskWishes
 from p2p_aios.errors import Invalid
 from p2p_aios.progress import ProgressEvent, ProgressListener
 from p2p_aios.system.terminal import say
@@ -21,7 +21,7 @@ from p2p_aios.tables.options import DEFAULT_OPTIONS
 from testnet.trials.request import TrainingRequest
 
 if TYPE_CHECKING:
-    from compute.export.model import TrainedModel
+    from compute.export.api import TrainedModel
 
 __all__ = ["train", "train_async"]
 

@@ -23,7 +23,7 @@ BY_CODE = {
     "p2p_aios/ledger/contracts/queries.py": "the code of a contract",
     "p2p_aios/ledger/compute/escrow.py": "a job's record says that it is cancelled",
     "p2p_aios/ledger/compute/jobs.py": "a job's record says that it is cancelled",
-    "p2p_aios/cli/job/result.py": "a job's record says that it is cancelled",
+    "compute/sdk/jobs.py": "a job's record says that it is cancelled",
     "compute/sdk/batch_cancelling.py": "a job's record says that it is cancelled",
     "p2p_aios/rpc/http/bodies.py": "the HTTP status that a code is told with",
     "p2p_aios/rpc/jsonrpc/faults.py": "the JSON-RPC number that a code is told with",

@@ -9,4 +9,7 @@ and its `caches`. `opening` makes a model of blobs, and `versions` chooses the r
 
 Validators hold agents to these outputs, byte for byte. So a change of any output is a new
 `types.answers.ANSWER_VERSION`.
+
+Other packages use `api`. Callers need only `skills`, `receipts` and `envelopes`, and `chat` and
+`embedding` load a tokenizer.
 """

@@ -21,7 +21,7 @@ from compute.answers.transformer import TransformerSkill
 from compute.answers.writing import AnswerWriter, GrowingAnswer
 from compute.exact.transformer.decoder import Decoder, shared_length
 from compute.exact.transformer.sampling import TokenSampling
-from compute.pretrained.text import ROLES
+from compute.pretrained.api import ROLES
 from p2p_aios.errors import Invalid
 from p2p_aios.types.answers import CHAT_TOKENS_MAX, LONG_CHAT_TOKENS_MAX, Skill
 

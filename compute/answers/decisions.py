@@ -29,9 +29,9 @@ from compute.answers.skills import (
 )
 from compute.exact.quantize import Int32s, quantize
 from compute.exact.token_rows import CUT
-from compute.export.model import TrainedModel
-from compute.export.odd_values import describe_typical, find_odd_values
+from compute.export.api import TrainedModel, describe_typical, find_odd_values
 from compute.fairness.tally import decide, positive_of
+from compute.features.api import transform
 from compute.features.document import (
     CategoryFeature,
     ClassLabel,
@@ -44,7 +44,6 @@ from compute.features.document import (
     VectorFeature,
     width_of,
 )
-from compute.features.transform import transform
 from compute.models.decision import choose_classes, softmax
 from p2p_aios.errors import Invalid
 from p2p_aios.tables.grammar import spell_number

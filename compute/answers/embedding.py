@@ -2,12 +2,12 @@
 
 from collections.abc import Sequence
 from functools import cached_property
-from typing import Final
 
 import numpy as np
 
 from compute.answers.skills import (
     COUNT,
+    FIRST_RULE,
     TEXT,
     Json,
     ReadQuestion,
@@ -22,11 +22,8 @@ from compute.answers.transformer import TransformerSkill
 from compute.exact.quantize import Float32s
 from compute.exact.transformer.encoder import Encoder
 from p2p_aios.errors import Invalid
-from p2p_aios.types.answers import EMBEDDED_TOKENS_MAX, Skill
-from p2p_aios.types.pretrained import EmbeddingRule, Pooling
-
-FIRST_RULE: Final = EmbeddingRule(Pooling.MEAN, EMBEDDED_TOKENS_MAX, True)
-"""Of a question or a model folder that names none."""
+from p2p_aios.types.answers import Skill
+from p2p_aios.types.pretrained import EmbeddingRule
 
 
 class EmbedSkill(TransformerSkill):

@@ -17,7 +17,7 @@ from compute.answers.skills import (
     canonical,
     parse_object,
 )
-from compute.export.model import TrainedModel
+from compute.export.api import TrainedModel
 from compute.models.registry import load_part
 from p2p_aios.crypto.hashing import sha256
 from p2p_aios.errors import Invalid

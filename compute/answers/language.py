@@ -5,9 +5,9 @@ from compute.answers.completion import CompleteSkill
 from compute.answers.decisions import DecideSkill
 from compute.answers.embedding import EmbedSkill
 from compute.answers.skills import ModelSkill
-from compute.export.model import TrainedModel
+from compute.export.api import TrainedModel
 from compute.models.lora.recipe import LoraRecipe
-from compute.pretrained.bases import find_base
+from compute.pretrained.api import find_base
 from p2p_aios.errors import require
 from p2p_aios.types.pretrained import PretrainedBase
 

@@ -3,10 +3,9 @@
 from collections.abc import Sequence
 
 from compute.exact.parameters import read_model
+from compute.export.api import AllowedFamily, TrainedModel
 from compute.export.manifest import plain_features
-from compute.export.model import AllowedFamily, TrainedModel
-from compute.features.encoding import decode_features
-from compute.features.model_fit import check_features_fit
+from compute.features.api import check_features_fit, decode_features
 from compute.models.recipe import under_learning
 from p2p_aios.types.model import ModelSpec
 

@@ -14,9 +14,9 @@ from compute.answers.skills import (
     record,
 )
 from compute.exact.quantize import Int32s
-from compute.export.model import TrainedModel
+from compute.export.api import TrainedModel
+from compute.features.api import read_pixels
 from compute.features.document import ImageFeature, image_of, width_of
-from compute.features.pixels import read_pixels
 from p2p_aios.errors import Invalid, require
 
 UPLOAD: Final = "image"

@@ -22,8 +22,7 @@ from compute.answers.skills import (
     record,
 )
 from compute.exact.top_items import TOP
-from compute.export.model import TrainedModel
-from compute.export.recommending import Recommender
+from compute.export.api import Recommender, TrainedModel
 from p2p_aios.types.answers import Skill
 
 _TOP: Final = {"type": "integer", "minimum": 1, "maximum": 100, "default": TOP}

@@ -10,7 +10,8 @@ import rfc8785
 from p2p_aios.documents import FileMalformed, parse_json
 from p2p_aios.errors import Invalid
 from p2p_aios.tables.names import listed, quoted
-from p2p_aios.types.answers import LONG_INPUT_BYTES_MAX, ModelQuestion, Skill
+from p2p_aios.types.answers import EMBEDDED_TOKENS_MAX, LONG_INPUT_BYTES_MAX, ModelQuestion, Skill
+from p2p_aios.types.pretrained import EmbeddingRule, Pooling
 
 Json = dict[str, Any]
 DECIMALS: Final = 6
@@ -20,6 +21,8 @@ PROBABILITY: Final = {"type": "number", "minimum": 0, "maximum": 1}
 COUNT: Final = {"type": "integer", "minimum": 0}
 SEED: Final = {"type": "integer", "minimum": 0, "maximum": NUMBER_MAX}
 TEXT: Final = {"type": "string"}
+FIRST_RULE: Final = EmbeddingRule(Pooling.MEAN, EMBEDDED_TOKENS_MAX, True)
+"""Of a question or a model folder that names none."""
 PIXELS: Final = "pixels"
 PIXELS_BYTES_MAX: Final = 3 << 19
 """Of an input that has only an image. Only up to `LONG_INPUT_BYTES_MAX` can it be disputed."""

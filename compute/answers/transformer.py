@@ -5,8 +5,7 @@ from functools import cached_property
 from compute.exact.quantize import Int32s
 from compute.exact.transformer.lora import LoraFactors
 from compute.models.lora.recipe import LoraRecipe
-from compute.pretrained.bases import find_base
-from compute.pretrained.files import Pretrained
+from compute.pretrained.api import Pretrained, find_base
 from p2p_aios.types.pretrained import PretrainedBase
 
 

@@ -10,7 +10,7 @@ from compute.exact.quantize import Float64s
 from compute.exact.transformer.decoder import Decoder, KeyValueCache
 from compute.exact.transformer.layers import Tokens
 from compute.exact.transformer.sampling import TokenSampling, likeliest, log_probabilities
-from compute.pretrained.text import TextCoder
+from compute.pretrained.api import TextCoder
 
 PROMPT_STEP: Final = 128
 """Tokens of prompts in one step. Between two steps, others go on and a caller can leave."""

@@ -2,4 +2,6 @@
 
 Read `parts` (what travels), then `models` and `calculating` (what workers and validators run), then
 `reading` and `writing` (the user's files).
+
+Other packages use `api`. Workers and validators need only `parts` and `calculating`.
 """

@@ -15,9 +15,7 @@ from typing import TYPE_CHECKING, Any, Final, cast
 import numpy as np
 import pyarrow as pa
 
-from compute.answers.engine import Engine, require_skill, skills_of
-from compute.answers.opening import open_blobs
-from compute.answers.pictures import pixel_arguments
+from compute.answers.api import Engine, open_blobs, pixel_arguments, require_skill, skills_of
 from compute.answers.skills import (
     PIXELS,
     SEED,
@@ -32,9 +30,8 @@ from compute.answers.skills import (
 )
 from compute.batch.parts import RowResult
 from compute.exact.quantize import ONE
-from compute.export.model import TrainedModel
-from compute.features.pixels import read_pixels
-from compute.features.transform import inputs_of
+from compute.export.api import TrainedModel
+from compute.features.api import inputs_of, read_pixels
 from compute.models.overtime import check_overtime
 from p2p_aios.codec.cid import matches
 from p2p_aios.errors import Invalid
@@ -45,7 +42,7 @@ from p2p_aios.types.pretrained import AllowedBases, EmbeddingRule, PretrainedBas
 
 if TYPE_CHECKING:
     from compute.answers.embedding import EmbedSkill
-    from compute.pretrained.files import Pretrained
+    from compute.pretrained.api import Pretrained
 
 LOADED_MAX: Final = 2
 """Models that a process keeps."""
@@ -69,7 +66,7 @@ def answer_rows(
     model, and Unavailable as `find_base` and `check_overtime`.
     """
     if model.base is not None:
-        from compute.pretrained.bases import find_base
+        from compute.pretrained.api import find_base
 
         find_base(model.base, allowed)
     with _TURN:
@@ -92,7 +89,7 @@ def _load(model: BatchModel, blobs: tuple[bytes, ...]) -> _Answering:
             _in_slices, partial(_predict, source), TEXTS_TOGETHER if model.base else ROWS_TOGETHER
         )
     if model.task is BatchTask.EMBED and source and model.embedding:
-        from compute.pretrained.bases import find_base
+        from compute.pretrained.api import find_base
 
         if model.pretrained and (pretrained := find_base(model.pretrained)).takes_images:
             sizes = pretrained.image_architecture

@@ -8,8 +8,8 @@ from typing import Any, Final
 import pyarrow as pa
 import pyarrow.compute as pc
 
+from compute.features.api import TableColumns, read_unscaled, read_values
 from compute.features.cells import CellUnfit, as_text, read_numbers, value_key
-from compute.features.columns import TableColumns
 from compute.features.document import (
     DateFeature,
     Feature,
@@ -17,8 +17,6 @@ from compute.features.document import (
     NumberFeature,
     VectorFeature,
 )
-from compute.features.inputs import read_unscaled
-from compute.features.notation import read_values
 from p2p_aios.tables.columns import bare_values, guess_types
 from p2p_aios.tables.names import column_key
 from p2p_aios.tables.notations import TEXT, Notation, matches

@@ -7,8 +7,8 @@ from operator import index
 from pathlib import Path
 from typing import Final
 
+from compute.answers.api import chat_arguments, chat_completion
 from compute.answers.chat import ChatSkill
-from compute.answers.openai_chat import chat_arguments, chat_completion
 from compute.answers.skills import (
     Json,
     ReadQuestion,

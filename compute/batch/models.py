@@ -5,16 +5,15 @@ from dataclasses import dataclass, field
 from pathlib import Path
 from typing import Any, Final
 
-from compute.answers.embedding import FIRST_RULE
-from compute.answers.engine import skills_of
+from compute.answers.api import skills_of
+from compute.answers.skills import FIRST_RULE
 from compute.exact.parameters import write_parameters
 from compute.exact.transformer.architecture import TERMS_MAX
+from compute.export.api import TrainedModel, load_model
 from compute.export.manifest import is_model_folder, read_manifest
-from compute.export.model import TrainedModel, load_model
+from compute.features.api import encode_features
 from compute.features.document import ImageFeature, image_of
-from compute.features.encoding import encode_features
-from compute.pretrained.bases import OnStep, find_base, open_base, quietly
-from compute.pretrained.embedding import embedding_rule
+from compute.pretrained.api import OnStep, embedding_rule, find_base, open_base, quietly
 from p2p_aios.codec.cid import cid_of
 from p2p_aios.errors import Invalid, require
 from p2p_aios.types.answers import EMBEDDED_TOKENS_MAX, Skill

@@ -13,20 +13,18 @@ from typing import Any, Final, cast
 import numpy as np
 import pyarrow as pa
 
+from compute.answers.api import skills_of
 from compute.answers.chat import ChatSkill
-from compute.answers.engine import skills_of
 from compute.answers.skills import PIXELS
 from compute.batch.cells import SentColumn, find_inputs
 from compute.batch.chats import read_chats
 from compute.batch.models import ChosenModel
 from compute.batch.record import ReadingOptions as ReadingOptions
 from compute.batch.table_parts import BROKEN, open_marked
+from compute.export.api import OddValueTally, TrainedModel
 from compute.export.image_rows import FILE_COLUMN, ImageReader, find_paths, named_images
-from compute.export.model import TrainedModel
-from compute.export.odd_values import OddValueTally
+from compute.features.api import TableColumns, inputs_of, naming_cell
 from compute.features.cells import as_text
-from compute.features.columns import TableColumns, naming_cell
-from compute.features.transform import inputs_of
 from p2p_aios.errors import Invalid, require
 from p2p_aios.tables import faults
 from p2p_aios.tables.names import column_key, listed, quoted

@@ -18,8 +18,8 @@ from compute.batch.models import ChosenModel
 from compute.batch.parts import RowResult
 from compute.batch.reading import InputRow, RowError
 from compute.batch.record import ReadingOptions
+from compute.export.api import TrainedModel, kept_cells, prediction_cells, prediction_names
 from compute.export.image_rows import FILE_COLUMN
-from compute.export.model import TrainedModel, kept_cells, prediction_cells, prediction_names
 from p2p_aios.errors import Invalid, require
 from p2p_aios.system.files import open_result
 from p2p_aios.tables.names import quoted

@@ -37,7 +37,7 @@ def check_tunable(kinds: Iterable[JobKind], bases: AllowedBases, device: str) ->
     if JobKind.TRAIN not in kinds or not bases.names:
         return
     from compute.models.lora.family import check_trainable
-    from compute.pretrained.bases import open_base
+    from compute.pretrained.api import open_base
 
     if bases.owners or not all(open_base(name).takes_images for name in bases.models):
         check_trainable(device)

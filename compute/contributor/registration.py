@@ -137,7 +137,7 @@ def _name_models(offer: RegisterWorker) -> NamedBases:
     ids = {id for accepted in (offer.bases, offer.batches) if accepted for id in accepted.ids}
     if not ids:
         return ()
-    from compute.pretrained.bases import named_bases
+    from compute.pretrained.api import named_bases
 
     return named_bases(ids)
 

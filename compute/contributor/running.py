@@ -100,7 +100,7 @@ def _accept(allowed: AllowedBases) -> AcceptedBases | None:
     allowed.check()
     if not allowed.models:
         return allowed.of_owners if allowed.names else None
-    from compute.pretrained.bases import accept_bases
+    from compute.pretrained.api import accept_bases
 
     return accept_bases(allowed)
 

@@ -10,6 +10,7 @@ from compute.export import first_card
 from compute.export.card_scores import describe_decision, write_metadata, write_scores
 from compute.export.descriptions import (
     counted,
+    describe_protection,
     describe_stated,
     describe_updates,
     figures_of,
@@ -25,9 +26,8 @@ from compute.export.preparing import PREPARE_SOURCE
 from compute.export.review import ModelReview
 from compute.export.traits import USUAL_USE
 from compute.fairness import words
+from compute.features.api import describe_column, describe_notation, inputs_of
 from compute.features.document import CategoryFeature, ClassLabel, TextFeature
-from compute.features.transform import inputs_of
-from compute.features.words import describe_column, describe_notation
 from p2p_aios.codec.cid import format_cid
 from p2p_aios.ledger.learning.records import Ending, LearningTask
 
@@ -256,3 +256,13 @@ def _columns(model: TrainedModel, has_onnx: bool, is_first: bool) -> str:
             note += "; convert its notation first"
         rows.append([plain(feature.name), kind, plain(values), onnx_input(feature) + note])
     return table([row if has_onnx else row[:-1] for row in rows])
+
+
+def list_warnings(review: ModelReview) -> tuple[str, ...]:
+    """List the weaknesses of a model, and those of an old card."""
+    manifest, warnings = review.manifest, review.warnings()
+    if manifest.is_first_version:
+        warnings.append("the card is of version 1, which names no weakness of a model")
+        if first_card.protection(manifest) != describe_protection(manifest):
+            warnings.append("the ε on the card is no guarantee: the task gave none")
+    return tuple(warnings)

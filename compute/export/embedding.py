@@ -15,8 +15,7 @@ def inherited_rule(model: TrainedModel) -> EmbeddingRule | None:
     """
     if (base := model.traits.base) is None or model.family.spec.objective is Objective.CHAT:
         return None
-    from compute.pretrained.bases import find_base
-    from compute.pretrained.embedding import embedding_rule
+    from compute.pretrained.api import embedding_rule, find_base
 
     pretrained = find_base(base)
     with suppress(Invalid):

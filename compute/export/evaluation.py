@@ -19,9 +19,8 @@ from compute.exact.shard import read_shard
 from compute.export.manifest import REPORT_FILE, RoundWeights, damaged
 from compute.export.model import BATCH_CELLS_MAX, TrainedModel
 from compute.fairness.tally import positive_of
+from compute.features.api import TextInputs, inputs_of
 from compute.features.document import ClassLabel, FeaturesDocument, NumberLabel
-from compute.features.tokens import TextInputs
-from compute.features.transform import inputs_of
 from compute.models.decision import choose_classes, softmax
 from compute.models.evaluate import paid_rows
 from compute.models.metrics import score_decisions, score_model

@@ -6,6 +6,7 @@ from compute.export.descriptions import counted, describe_protection
 from compute.export.graph import describe_input
 from compute.export.manifest import ModelManifest
 from compute.export.proofs import ProvenModel
+from compute.features.api import inputs_of
 from compute.features.document import (
     CategoryFeature,
     Feature,
@@ -13,7 +14,6 @@ from compute.features.document import (
     NumberLabel,
     TextFeature,
 )
-from compute.features.transform import inputs_of
 from compute.privacy.budget import DELTA, epsilon_for, qualify_epsilon
 from p2p_aios.types.learning import Verdict
 from p2p_aios.units import FIXED_ONE

@@ -5,17 +5,15 @@ from pathlib import Path
 
 from compute.export import manifest as files
 from compute.export.card import write_card
-from compute.export.drafts import FILE_MODE
 from compute.export.evaluation import CardReport, format_report
-from compute.export.figures import draw_calibration, draw_curve
 from compute.export.graph import encode_onnx
 from compute.export.manifest import format_manifest
 from compute.export.model import TrainedModel
 from compute.export.review import ModelReview
 from compute.export.weights import WeightsLayout
-from compute.fairness.plot import draw_report
-from compute.features.encoding import format_features
+from compute.features.api import format_features
 from p2p_aios.codec.cid import cid_of
+from p2p_aios.system.drafts import FILE_MODE
 from p2p_aios.system.files import write_new
 
 
@@ -37,7 +35,7 @@ def write_model(draft: Path, review: ModelReview, best: TrainedModel, last: Trai
         **pictures,
     }
     if traits.base is not None and not traits.base.name:
-        from compute.pretrained.bases import find_opened
+        from compute.pretrained.api import find_opened
 
         base = find_opened(traits.base)
         contents[files.BASE_FILE] = os.fsencode(base.folder) if base else None
@@ -48,6 +46,10 @@ def write_model(draft: Path, review: ModelReview, best: TrainedModel, last: Trai
 
 
 def _draw_pictures(review: ModelReview) -> dict[str, bytes]:
+    # Importing matplotlib takes about a second.
+    from compute.export.figures import draw_calibration, draw_curve
+    from compute.fairness.plot import draw_report
+
     proven, counts = review.proven, review.counts
     pictures = {files.CURVE_FILE: draw_curve(review)} if proven.task else {}
     if course := proven.fairness:

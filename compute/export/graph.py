@@ -1,7 +1,7 @@
 """`model.onnx`: the features and the model as one graph, from raw columns to the prediction.
 
 It follows `compute.features.transform`, but its model calculates in float32. So a row at the border
-between two classes can get the other one.
+between two classes can get the other one. onnx is imported where it is used, because that is slow.
 """
 
 import json
@@ -10,11 +10,11 @@ from itertools import count
 from typing import Any, Final
 
 import numpy as np
-from onnx import TensorProto, helper, numpy_helper
 
 from compute.exact.parameters import write_parameters
 from compute.export.model import TrainedModel
 from compute.fairness.tally import positive_of
+from compute.features.api import inputs_of
 from compute.features.cells import is_number, value_key
 from compute.features.document import (
     CYCLE_STEPS,
@@ -31,7 +31,6 @@ from compute.features.document import (
     VectorFeature,
     width_of,
 )
-from compute.features.transform import inputs_of
 from p2p_aios.codec.cid import cid_of, format_cid
 
 OPSET: Final = 17
@@ -52,12 +51,16 @@ class GraphBuilder:
 
     def add(self, operator: str, *inputs: Any, output: str = "", **attributes: Any) -> str:
         """Add a node. inputs: names of values, or numpy constants. Returns its output's name."""
+        from onnx import helper
+
         names = [value if isinstance(value, str) else self._constant(value) for value in inputs]
         output = output or next(self._names)
         self.nodes.append(helper.make_node(operator, names, [output], **attributes))
         return output
 
     def _constant(self, value: Any) -> str:
+        from onnx import numpy_helper
+
         name = next(self._names)
         self.constants.append(numpy_helper.from_array(np.asarray(value), name))
         return name
@@ -68,6 +71,8 @@ def encode_onnx(model: TrainedModel, *, has_metadata: bool = False) -> bytes | N
 
     has_metadata: whether it describes itself. That of an older folder does not.
     """
+    from onnx import helper
+
     features = model.features
     if not inputs_of(features).has_graph:
         return None
@@ -138,6 +143,8 @@ def describe_input(feature: Feature) -> str:
 
 
 def _input_form(feature: Feature) -> tuple[int, list[str | int]]:
+    from onnx import TensorProto
+
     match feature:
         case NumberFeature() | DateFeature():
             return TensorProto.DOUBLE, ["rows"]
@@ -172,6 +179,8 @@ def _add_feature(
 def _add_number(
     graph: GraphBuilder, feature: NumberFeature | DateFeature, name: str, document: FeaturesDocument
 ) -> Iterator[str]:
+    from onnx import TensorProto
+
     numbers = _add_axis(graph, name)
     is_missing = graph.add("IsNaN", numbers)
     for mark in filter(is_number, document.missing if isinstance(feature, NumberFeature) else ()):
@@ -209,6 +218,8 @@ def _add_axis(graph: GraphBuilder, column: str) -> str:
 
 
 def _add_one_hot(graph: GraphBuilder, numbers: str, width: int) -> str:
+    from onnx import TensorProto
+
     is_hot = graph.add("Equal", numbers, np.arange(width, dtype=np.int64))
     return graph.add("Cast", is_hot, to=TensorProto.FLOAT)
 
@@ -227,6 +238,8 @@ def _add_decision(graph: GraphBuilder, model: TrainedModel, logits: str) -> str:
 
 def _add_answers(graph: GraphBuilder, model: TrainedModel, outputs: str) -> list[Any]:
     """Adds the outputs of the graph, and returns their descriptions."""
+    from onnx import TensorProto, helper
+
     label, (prediction, probabilities) = model.features.label, OUTPUTS
     if isinstance(label, NumberLabel):
         wide = graph.add("Cast", outputs, to=TensorProto.DOUBLE)

@@ -11,9 +11,8 @@ from typing import Any, Final
 
 import pyarrow as pa
 
-from compute.features.columns import TableColumns
+from compute.features.api import ImageInputs, TableColumns
 from compute.features.document import ImageFeature
-from compute.features.pixels import ImageInputs
 from compute.images.decoding import read_image
 from compute.images.folders import (
     SUFFIXES,

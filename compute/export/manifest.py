@@ -7,8 +7,8 @@ from pathlib import Path
 from typing import Annotated, Final
 
 from compute.exact.layout import NamedShape as NamedShape
+from compute.features.api import numbered_features
 from compute.features.document import FeaturesDocument, NumberLabel
-from compute.features.encoding import numbered_features
 from p2p_aios.codec import schema
 from p2p_aios.codec.limits import Range, Size
 from p2p_aios.codec.versions import Since

@@ -39,14 +39,19 @@ from compute.export.odd_values import OddValueWarning, describe_odd_values
 from compute.export.traits import ExportTraits
 from compute.export.weights import WeightsLayout
 from compute.fairness.tally import Decisions, decide, positive_of
+from compute.features.api import (
+    TableColumns,
+    check_features_fit,
+    choose_decision,
+    inputs_of,
+    naming_cell,
+    read_features,
+    read_labels,
+    stamp_features,
+    transform,
+)
 from compute.features.cells import read_texts
-from compute.features.columns import TableColumns, naming_cell
-from compute.features.decision import choose_decision
 from compute.features.document import AnswerLabel, ClassLabel, FeaturesDocument, basket_of, image_of
-from compute.features.encoding import read_features, stamp_features
-from compute.features.inputs import read_labels
-from compute.features.model_fit import check_features_fit
-from compute.features.transform import inputs_of, transform
 from compute.models.decision import softmax
 from compute.models.family import ModelFamily
 from compute.models.opening import family_of
@@ -356,7 +361,7 @@ def load_model(
     if len(parameters) != count_parameters(manifest.model):
         raise damaged(folder / MANIFEST_FILE, "its tensors are not those of its model")
     if traits.base is not None and (folder / BASE_FILE).is_file():
-        from compute.pretrained.bases import find_opened
+        from compute.pretrained.api import find_opened
 
         place = os.fsdecode(read_part(folder / BASE_FILE, DOCUMENT_BYTES_MAX))
         find_opened(traits.base, [place.strip("\r\n")])

@@ -18,11 +18,9 @@ import numpy.typing as npt
 import pyarrow as pa
 
 from compute.exact.quantize import Float64s
+from compute.features.api import LISTED_MAX, TableColumns, read_values
 from compute.features.cells import read_texts, value_key
-from compute.features.columns import TableColumns
 from compute.features.document import CategoryFeature, DateFeature, FeaturesDocument, NumberFeature
-from compute.features.fit import LISTED_MAX
-from compute.features.notation import read_values
 from p2p_aios.tables.names import quoted
 
 FAR_SCALES: Final = 8

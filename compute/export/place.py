@@ -5,10 +5,10 @@ from functools import partial
 from pathlib import Path
 
 from compute.export import manifest as files
-from compute.export.drafts import list_place, open_draft
 from compute.export.manifest import read_manifest
 from compute.export.model import load_model
 from p2p_aios.errors import Invalid
+from p2p_aios.system.drafts import list_place, open_draft
 
 
 def check_place(folder: Path, *, may_replace: bool = False) -> None:

@@ -18,8 +18,8 @@ from compute.export.metric_titles import metric_titles
 from compute.export.model import TrainedModel, as_table
 from compute.export.odd_values import describe_odd_values
 from compute.fairness.tally import positive_of
+from compute.features.api import inputs_of, transform_labelled
 from compute.features.document import ClassLabel, FeaturesDocument, NumberLabel
-from compute.features.transform import inputs_of, transform_labelled
 from compute.models.metrics import HIT_RATE, score_model, score_recommender
 from p2p_aios.codec import schema
 from p2p_aios.tables.names import listed

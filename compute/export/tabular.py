@@ -10,7 +10,7 @@ from compute.exact.margins import clamp_forest
 from compute.exact.quantize import ONE, Float64s
 from compute.exact.tabular import UNSPLIT, Forest, LinearModel, TableModel
 from compute.export.model import AllowedFamily, TrainedModel
-from compute.features.codes import has_columns, name_columns
+from compute.features.api import has_columns, name_columns
 from compute.features.document import FeaturesDocument
 from compute.models.recipe import encode_recipe
 from compute.models.tabular.recipe import TabularRecipe, flatten_model

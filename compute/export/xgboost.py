@@ -18,12 +18,16 @@ from compute.exact.quantize import ONE, Float64s, Int32s, quantize
 from compute.exact.tabular import UNSPLIT, Forest, TableGoal
 from compute.export.model import TrainedModel, as_table
 from compute.export.tabular import weigh_nodes
+from compute.features.api import (
+    ScaledColumn,
+    TableColumns,
+    code_table,
+    name_columns,
+    read_values,
+    scale_numbers,
+)
 from compute.features.cells import value_key
-from compute.features.codes import code_table, name_columns
-from compute.features.columns import TableColumns
 from compute.features.document import CategoryFeature, FeaturesDocument, NumberLabel
-from compute.features.inputs import scale_numbers
-from compute.features.notation import ScaledColumn, read_values
 
 SET_BITS_MAX: Final = 1 << 26
 """The categories of all splits. Splits can share a set, but the file lists it for each."""

@@ -17,8 +17,8 @@ import numpy as np
 import pyarrow as pa
 
 from compute.exact.quantize import Int64s
+from compute.features.api import naming_cell
 from compute.features.cells import TEXT_CHARS_MAX, read_texts
-from compute.features.columns import naming_cell
 from compute.features.document import COLUMNS_MAX, TEXT_BYTES_MAX
 from p2p_aios.codec import schema
 from p2p_aios.codec.limits import Range, Size

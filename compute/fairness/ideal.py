@@ -6,8 +6,8 @@ import numpy as np
 import pyarrow as pa
 
 from compute.exact.quantize import Int64s
+from compute.features.api import TableColumns, naming_cell
 from compute.features.cells import class_key, read_texts, value_key
-from compute.features.columns import TableColumns, naming_cell
 from p2p_aios.errors import Invalid
 from p2p_aios.tables.names import column_key, listed
 from p2p_aios.tables.reader import LoadedTable

@@ -13,8 +13,8 @@ import numpy.typing as npt
 
 from compute.exact.quantize import ONE, Float64s, Int32s, Int64s
 from compute.exact.shard import Shard, join_shards
+from compute.features.api import choose_positive
 from compute.features.document import ClassLabel, FeatureLabel, FeaturesDocument, NumberLabel
-from compute.features.groups import choose_positive
 from compute.models.decision import PositiveClass, choose_classes
 from compute.models.opening import family_of
 from p2p_aios.errors import require

@@ -5,9 +5,9 @@ from typing import Final
 
 from compute.exact.quantize import Float32s
 from compute.features.document import FeaturesDocument, outputs_of
+from compute.planning.api import TaskWishes, wrong_wish
 from compute.planning.defaults import TrainingChoices, find_curvature, step_choices
 from compute.planning.planner import NewModel, Planner, Recipes, usual_training
-from compute.planning.wishes import TaskWishes, wrong_wish
 from p2p_aios.types.model import ModelKind, ModelSpec, check_model, count_parameters
 
 FEW_CLASSES: Final = 4

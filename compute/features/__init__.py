@@ -8,4 +8,6 @@ To make a document: `choices` and a `summary` of the columns go into `fit`, whic
 
 To apply one: `transform` picks the class for its kind, from `inputs`, `tokens`, `pixels` or
 `baskets`.
+
+Other packages use `api`, `cells`, and `document`, which loads no numpy.
 """

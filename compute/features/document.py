@@ -337,3 +337,8 @@ def outputs_of(document: FeaturesDocument) -> tuple[int, Objective]:
     if isinstance(document.label, ClassLabel):
         return len(document.label.classes), Objective.CLASSIFICATION
     return 1, Objective.CHAT if isinstance(document.label, AnswerLabel) else Objective.REGRESSION
+
+
+def is_by_order(features: FeaturesDocument) -> bool:
+    """A contributor never takes the columns of a table by their order. So it gets finished rows."""
+    return any(isinstance(feature, VectorFeature) for feature in features.features)

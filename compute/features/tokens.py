@@ -16,7 +16,7 @@ from compute.features.inputs import ColumnInputs, LabelledRows
 from p2p_aios.errors import Invalid
 
 if TYPE_CHECKING:
-    from compute.pretrained.text import TextCoder
+    from compute.pretrained.api import TextCoder
 
 TOKEN_CHARS_MAX: Final = 64
 """Of a text, only so many characters are read for each token that a row holds."""
@@ -33,12 +33,12 @@ class TextInputs(ColumnInputs):
         self.document, self.feature, self.base = document, feature, feature.base
 
     def find_coder(self) -> "TextCoder":
-        from compute.pretrained.bases import find_coder  # Other inputs need no tokenizer.
+        from compute.pretrained.api import find_coder  # Other inputs need no tokenizer.
 
         return find_coder(self.feature.base)
 
     def describe_base(self) -> list[str]:
-        from compute.pretrained.bases import find_base
+        from compute.pretrained.api import find_base
 
         head = find_base(self.feature.base).head
         return [f"the fine-tuning replaces the base's own head {head!r}"] if head else []

@@ -9,22 +9,23 @@ from typing import Final
 
 import trio
 
-from compute.answers.engine import (
+from compute.answers.api import (
     WRITING,
     EngineStep,
+    PictureSkill,
+    find_addition,
     kind_of,
+    oldest_question,
     require_skill,
     schemas_of,
     skills_of,
 )
 from compute.answers.envelopes import fairness_remark
-from compute.answers.pictures import PictureSkill
 from compute.answers.receipts import AnswerReceipt, sign_claim
 from compute.answers.skills import SEED, Json, ModelSkill, canonical, encode_input, read_number
-from compute.answers.versions import find_addition, oldest_question
+from compute.export.api import TrainedModel
 from compute.export.descriptions import full_name, metrics_of
 from compute.export.manifest import ModelManifest
-from compute.export.model import TrainedModel
 from compute.features.document import ImageFeature
 from compute.hub.batching import Batcher, BatchLimits, OnPiece, naming_input
 from compute.hub.cashier import Cashier

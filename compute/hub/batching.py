@@ -11,7 +11,7 @@ from typing import Any, Final, Protocol
 
 import trio
 
-from compute.answers.engine import WRITING, EngineStep
+from compute.answers.api import WRITING, EngineStep
 from compute.answers.skills import parse_object
 from p2p_aios.errors import Invalid, Trait, Unavailable
 from p2p_aios.types.answers import ModelQuestion

@@ -9,20 +9,19 @@ from typing import Final
 
 import trio
 
-from compute.answers.pictures import check_disputable
+from compute.answers.api import check_disputable
 from compute.export import manifest as files
-from compute.export.embedding import inherited_rule
+from compute.export.api import inherited_rule, load_model
+from compute.export.chain_api import check_proofs, read_proofs
 from compute.export.manifest import ModelSource
-from compute.export.model import load_model
-from compute.export.proofs import check_proofs, read_proofs
 from compute.export.record_proofs import PROOFS_BYTES_MAX
 from compute.hub.agents import HubAgent, ServedModel
 from compute.hub.cashier import Cashier
-from compute.planning.tables import OnWarning
+from compute.planning.api import OnWarning
 from compute.sdk.agents import listing_of, name_after
 from compute.sdk.models import prove_model
 from compute.sdk.naming import OwnKeys, channel_in, find_source
-from compute.verify.folder import compare_manifest
+from compute.verify.api import compare_manifest
 from p2p_aios.crypto.keys import KeyPair
 from p2p_aios.errors import Invalid, Unavailable
 from p2p_aios.ledger.agents.disputes import disputable_bytes
@@ -91,8 +90,7 @@ def open_served_base(
     name: str, on_progress: Callable[[str, float], None] = lambda *_: None
 ) -> ServedModel:
     """A pretrained model: OWNER/NAME, or a folder. Raises as `open_base` and `embedding_rule`."""
-    from compute.pretrained.bases import open_base
-    from compute.pretrained.embedding import embedding_rule
+    from compute.pretrained.api import embedding_rule, open_base
 
     pretrained = open_base(name, on_progress)
     pretrained.check_headless()

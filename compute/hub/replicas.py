@@ -5,9 +5,9 @@ from collections.abc import Collection, Mapping
 from pathlib import Path
 from typing import Any, Final
 
-from compute.answers.engine import Engine, EngineStep
+from compute.answers.api import Engine, EngineStep
 from compute.cluster.joining import join_cluster
-from compute.export.model import TrainedModel
+from compute.export.api import TrainedModel
 from compute.hub.batching import Stepper
 from p2p_aios.types.answers import ModelQuestion
 from p2p_aios.types.pretrained import PretrainedBase
@@ -32,7 +32,7 @@ def open_replica(model: TrainedModel | PretrainedBase) -> Stepper:
 
     folders = []
     if (base := _base_of(model)) is not None:
-        from compute.pretrained.bases import find_base
+        from compute.pretrained.api import find_base
 
         folders.append(str(find_base(base).folder))
     try:
@@ -54,7 +54,7 @@ class _Replica(Engine):
     def __init__(self, model: TrainedModel | PretrainedBase, folders: list[str]) -> None:
         """folders: where the hub has the base. Its machine, or a shared disk, needs no download."""
         if (base := _base_of(model)) is not None:
-            from compute.pretrained.bases import find_opened
+            from compute.pretrained.api import find_opened
 
             find_opened(base, folders)
         super().__init__(model)

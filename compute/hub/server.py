@@ -13,7 +13,7 @@ from typing import Any, Final
 import trio
 from starlette.applications import Starlette
 
-from compute.answers.engine import Engine
+from compute.answers.api import Engine
 from compute.hub.access import ApiKey, HubAccess, parse_origin
 from compute.hub.agents import HubAgent, ServedModel
 from compute.hub.batching import Batcher

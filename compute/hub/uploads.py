@@ -11,7 +11,7 @@ from typing import Final
 
 import trio
 
-from compute.answers.pictures import UPLOAD
+from compute.answers.api import UPLOAD
 from compute.answers.skills import PIXELS, Json, malformed
 from compute.features.document import ImageFeature
 from p2p_aios.errors import Invalid, Trait, Unavailable

@@ -9,8 +9,8 @@ from itertools import combinations
 
 import numpy as np
 
-from compute.features.document import FeaturesDocument, VectorFeature
-from compute.features.transform import inputs_of, transform_labelled
+from compute.features.api import inputs_of, transform_labelled
+from compute.features.document import FeaturesDocument, is_by_order
 from compute.planning.comparison import compare_sites
 from compute.planning.overlap import (
     count_common,
@@ -115,11 +115,6 @@ def count_rows(
         else:
             counts.append(_count_labelled(features, part, warn))
     return [part.table.num_rows for part in parts] if wishes.is_private else counts
-
-
-def is_by_order(features: FeaturesDocument) -> bool:
-    """A contributor never takes the columns of a table by their order. So it gets finished rows."""
-    return any(isinstance(feature, VectorFeature) for feature in features.features)
 
 
 def _count_labelled(features: FeaturesDocument, part: LoadedTable, warn: OnWarning) -> int:

@@ -15,6 +15,7 @@ import numpy.typing as npt
 import pyarrow as pa
 
 from compute.exact.quantize import Float64s
+from compute.features.api import ScaledColumn, TableColumns, inputs_of, spell_plainly
 from compute.features.cells import (
     CellUnfit,
     class_key,
@@ -23,10 +24,7 @@ from compute.features.cells import (
     read_texts,
     value_key,
 )
-from compute.features.columns import TableColumns
 from compute.features.document import CategoryFeature, ClassLabel, FeaturesDocument, NumberFeature
-from compute.features.notation import ScaledColumn, spell_plainly
-from compute.features.transform import inputs_of
 from compute.planning.split import spread_over
 from p2p_aios.tables.names import listed, quoted
 from p2p_aios.tables.reader import LoadedTable

@@ -13,7 +13,7 @@ import numpy as np
 
 from compute.exact.quantize import Float32s
 from compute.exact.shard import ROWS_MAX, SHARD_BYTES_MAX
-from compute.features.inputs import CELLS_MAX
+from compute.features.api import CELLS_MAX
 from compute.planning.protection import ProtectionWish
 from compute.planning.public_start import is_fittable
 from compute.planning.wishes import TaskWishes

@@ -15,9 +15,8 @@ import numpy.typing as npt
 import pyarrow as pa
 
 from compute.exact.quantize import Float64s, Int64s
+from compute.features.api import MISSING_KEYS, find_identifiers
 from compute.features.cells import CellUnfit, class_key, is_number, read_numbers, read_texts
-from compute.features.choices import MISSING_KEYS
-from compute.features.identifiers import find_identifiers
 from compute.planning.wishes import TaskWishes
 from p2p_aios.tables.names import column_key
 from p2p_aios.tables.reader import LoadedTable

@@ -15,8 +15,8 @@ from p2p_aios.tables.options import TableOptions
 from p2p_aios.types.model import ModelSpec
 
 if TYPE_CHECKING:
+    from compute.features.api import FittedFeatures
     from compute.features.document import FeaturesDocument
-    from compute.features.fit import FittedFeatures
 
 
 def write_features(
@@ -29,7 +29,7 @@ def write_features(
     warn: OnWarning,
 ) -> "FittedFeatures":
     """Choose features from a sample, and save them."""
-    from compute.features.encoding import format_features
+    from compute.features.api import format_features
     from compute.planning.steps import fit_sample
 
     tables.refuse_overwriting(out, sample)
@@ -50,7 +50,7 @@ def write_rows(
     out: Path, table: Path, chosen: "FeaturesDocument", reading: TableOptions, warn: OnWarning
 ) -> dict[str, int]:
     """Save the inputs and labels of a table as an .npz file. Returns their sizes."""
-    from compute.features.transform import inputs_of, transform_labelled
+    from compute.features.api import inputs_of, transform_labelled
     from compute.models.local_data import LocalData, write_prepared
     from compute.planning.split import locating
 

@@ -5,9 +5,8 @@ from typing import Final
 
 import numpy as np
 
-from compute.features.columns import TableColumns
+from compute.features.api import TableColumns, find_identifiers
 from compute.features.document import FeaturesDocument, basket_of
-from compute.features.identifiers import find_identifiers
 from compute.planning.split import persons_of
 from compute.planning.wishes import TaskWishes
 from p2p_aios.tables.faults import as_argument

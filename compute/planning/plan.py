@@ -13,12 +13,10 @@ import pyarrow as pa
 from compute.exact.parameters import write_parameters
 from compute.exact.quantize import FRACTION_BITS
 from compute.exact.shard import make_shard, write_shard
-from compute.export.model import TrainedModel
+from compute.export.api import TrainedModel
 from compute.fairness.words import describe_groups, describe_mitigation, describe_selection
+from compute.features.api import FittedFeatures, LabelledRows, inputs_of, transform_labelled
 from compute.features.document import FeaturesDocument, NumberLabel
-from compute.features.fit import FittedFeatures
-from compute.features.inputs import LabelledRows
-from compute.features.transform import inputs_of, transform_labelled
 from compute.models.initial import initial_parameters
 from compute.models.permission import allowing
 from compute.planning import defaults

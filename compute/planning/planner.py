@@ -10,13 +10,15 @@ import pyarrow as pa
 
 from compute.exact.quantize import Float32s
 from compute.exact.shard import Shard
-from compute.export.model import AllowedFamily, TrainedModel
-from compute.features.choices import FitChoices
+from compute.export.api import AllowedFamily, TrainedModel
+from compute.features.api import (
+    FitChoices,
+    FittedFeatures,
+    check_features_learnable,
+    describe_column,
+    inputs_of,
+)
 from compute.features.document import FeaturesDocument, basket_of, tokens_of
-from compute.features.fit import FittedFeatures
-from compute.features.model_fit import check_features_learnable
-from compute.features.transform import inputs_of
-from compute.features.words import describe_column
 from compute.models.registry import FAMILIES, further_family, further_names, load_part
 from compute.planning.defaults import TrainingChoices, find_curvature, step_choices, wished_training
 from compute.planning.wishes import TaskWishes, wrong_wish

@@ -15,8 +15,8 @@ import pyarrow as pa
 from compute.exact.layout import join_layers
 from compute.exact.parameters import write_parameters
 from compute.exact.quantize import Float32s, Float64s, Int64s, quantize
+from compute.features.api import transform_labelled
 from compute.features.document import FeaturesDocument
-from compute.features.transform import transform_labelled
 from compute.models.local_data import Labels
 from compute.planning.split import hold_back, locating, person_in, spread_over
 from p2p_aios.tables.reader import LoadedTable

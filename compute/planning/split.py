@@ -10,6 +10,7 @@ import numpy.typing as npt
 import pyarrow as pa
 
 from compute.exact.quantize import Float64s, Int64s
+from compute.features.api import MISSING_KEYS, TableColumns, naming_cell
 from compute.features.cells import (
     CellUnfit,
     class_key,
@@ -18,8 +19,6 @@ from compute.features.cells import (
     read_texts,
     value_key,
 )
-from compute.features.choices import MISSING_KEYS
-from compute.features.columns import TableColumns, naming_cell
 from compute.planning.wishes import wrong_wish
 from p2p_aios.errors import Invalid
 from p2p_aios.tables.reader import LoadedTable

@@ -16,15 +16,22 @@ from pathlib import Path
 
 import pyarrow as pa
 
-from compute.export.model import TrainedModel, load_model
-from compute.features.choices import CATEGORY_ROWS_MIN, FeatureKind, FitChoices, LearningGoal
-from compute.features.fit import FittedFeatures, choose_features
-from compute.features.summary import summarize
-from compute.features.transform import inputs_of
+from compute.export.api import TrainedModel, load_model
+from compute.features.api import (
+    CATEGORY_ROWS_MIN,
+    FeatureKind,
+    FitChoices,
+    FittedFeatures,
+    LearningGoal,
+    choose_features,
+    inputs_of,
+    summarize,
+)
 from compute.planning.checks import check_copies, count_rows, note_doubts
 from compute.planning.plan import choose_task
 from compute.planning.planner import planner_for
-from compute.planning.reading import DividedRows, divide_rows, read_tables
+from compute.planning.reading import DividedRows as DividedRows
+from compute.planning.reading import divide_rows, read_tables
 from compute.planning.request import TaskRequest
 from compute.planning.split import locating, person_in
 from compute.planning.tables import OnWarning

@@ -38,14 +38,14 @@ def load_rows(
     features: of the model that is to predict these rows (its `purpose`). texts: without them,
     `TablePurpose.texts`.
     """
-    from compute.features.transform import inputs_of
+    from compute.features.api import inputs_of
     from p2p_aios.tables.loading import TableCells
     from p2p_aios.tables.reader import TablePurpose, load_table, type_cells
 
     purpose = inputs_of(features).purpose if features else TablePurpose(texts=frozenset(texts))
     if isinstance(rows, str | os.PathLike):
         return load_table(Path(rows), options, purpose)
-    from compute.export.model import as_table
+    from compute.export.api import as_table
 
     return type_cells(Path(name), TableCells(as_table(rows)), options, [], purpose)
 
@@ -73,7 +73,7 @@ def warn_of_text(
     features: "FeaturesDocument", loaded: "LoadedTable", on_warning: OnWarning
 ) -> None:
     """Tell of columns that look like numbers and are read as text, if the model uses them."""
-    from compute.features.transform import inputs_of
+    from compute.features.api import inputs_of
 
     used = {column_key(column.name) for column in (features.label, *features.features)}
     used -= inputs_of(features).purpose.settled
@@ -111,9 +111,9 @@ def warn_of_unknown(
     features: "FeaturesDocument", loaded: "LoadedTable", on_warning: OnWarning
 ) -> None:
     """A file that writes `F` for `Female` gives worse results, and no error."""
-    from compute.export.odd_values import explain_unknown
+    from compute.export.api import explain_unknown
+    from compute.features.api import count_unknown
     from compute.features.document import CategoryFeature
-    from compute.features.inputs import count_unknown
 
     warn_of_text(features, loaded, on_warning)
     rows = loaded.table.num_rows

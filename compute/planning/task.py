@@ -35,7 +35,7 @@ class TaskContent:
         """By the field of the task that names them."""
         blobs = {"base": self.base, "test_shard": self.shard}
         if self.features is not None:
-            from compute.features.encoding import encode_features
+            from compute.features.api import encode_features
 
             blobs["features"] = encode_features(self.features)
         return {name: blob for name, blob in blobs.items() if blob is not None}
@@ -49,7 +49,7 @@ class TaskContent:
     def check_protection(self, wish: ProtectionWish) -> None:
         """Raises Invalid(`protection_impossible`) if this model cannot clip single rows."""
         if wish.clip and self.features is not None:
-            from compute.features.model_fit import check_features_protectable
+            from compute.features.api import check_features_protectable
 
             check_features_protectable(self.features)
         for recipe in self.recipes if wish.clip else ():

@@ -176,8 +176,8 @@ def _take_model(values: dict[str, Any], folder: Path) -> TaskContent:
     table = {"activation": "relu", "module": "", "size": 0, **values["model"]}
     features = None
     if "features" in values:
+        from compute.features.api import read_features
         from compute.features.document import outputs_of
-        from compute.features.encoding import read_features
         from compute.planning.plan import new_content
         from compute.planning.planner import planner_in_file
 
@@ -193,7 +193,7 @@ def _take_model(values: dict[str, Any], folder: Path) -> TaskContent:
     paths = (str(table["module"]), str(table.pop("function", ""))) if is_module else ()
     content = TaskContent(_convert(ModelSpec, table), features)
     if features is not None:
-        from compute.features.model_fit import check_features_fit
+        from compute.features.api import check_features_fit
 
         check_features_fit(features, content.model)
     if paths:

@@ -14,7 +14,7 @@ from typing import Any
 
 from compute.contributor.data.file_rows import CellSpelling, WrittenTable, as_written, holds_dates
 from compute.contributor.data.tables import TableUse
-from compute.export.model import as_table
+from compute.export.api import as_table
 from p2p_aios.errors import Invalid
 from p2p_aios.system.steady import watch_file
 from p2p_aios.tables.faults import LOADED_BYTES_MAX

@@ -4,4 +4,5 @@
 what `compute.exact.transformer` takes, and `text` turns texts and chats into tokens, with
 their `template`. `bases` finds the model of a task.
 The files may come from anybody: none of them is run as Python.
+Other packages use `api`.
 """

@@ -10,15 +10,17 @@ import pyarrow as pa
 
 from compute.contributor.studies.cells import StudyCells
 from compute.exact.tabular import TableGoal, TableModel
-from compute.export.model import TrainedModel, load_model
-from compute.export.odd_values import describe_odd_values
-from compute.export.place import check_place
-from compute.export.tabular import as_tabular, as_trained
-from compute.features.codes import code_table
-from compute.features.columns import TableColumns
+from compute.export.api import (
+    TrainedModel,
+    as_tabular,
+    as_trained,
+    check_place,
+    describe_odd_values,
+    load_model,
+)
+from compute.features.api import TableColumns, code_table, read_labels
 from compute.features.document import NumberLabel
-from compute.features.inputs import read_labels
-from compute.planning.tables import OnWarning, log, open_table
+from compute.planning.api import OnWarning, log, open_table
 from compute.studies.cohort import Cohort, describe_cohort, read_cohort
 from compute.studies.folder import PresentedStudy
 from compute.studies.model_folder import read_training, write_adapted

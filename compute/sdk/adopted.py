@@ -23,8 +23,8 @@ async def require_features(client: Client, features: Cid | None, uploads: Iterab
     `decode_features`. It is fetched unless it is among the uploads."""
     if features is None or await follows_chapter(client, "learning", 3):
         return
+    from compute.features.api import decode_features
     from compute.features.document import FIRST_VERSION
-    from compute.features.encoding import decode_features
 
     blob = next((blob for blob in uploads if matches(features, blob)), None)
     version = decode_features(blob or await client.get_blob(features)).version
@@ -45,8 +45,7 @@ async def adapt_features(
         return draft
     if await follows_chapter(client, "learning", 3):
         return draft
-    from compute.features.encoding import decode_features, encode_features
-    from compute.features.fallback import fall_back
+    from compute.features.api import decode_features, encode_features, fall_back
 
     older, losses = fall_back(decode_features(own[0])) or (None, [])
     if older is None or not losses:

@@ -11,13 +11,12 @@ from typing import Final
 
 import trio
 
-from compute.answers.engine import kind_of, schemas_of, skills_of
-from compute.answers.pictures import check_disputable
+from compute.answers.api import check_disputable, kind_of, schemas_of, skills_of
 from compute.answers.receipts import AnswerReceipt, parse_receipt, read_receipt
 from compute.answers.skills import canonical, encode_input
+from compute.export.api import TrainedModel
 from compute.export.manifest import is_model_folder, read_manifest
-from compute.export.model import TrainedModel
-from compute.planning.tables import OnWarning, log
+from compute.planning.api import OnWarning, log
 from compute.sdk.answer_checks import recompute_answer, verify_answer, verify_answer_offline
 from compute.sdk.hub_client import HubClient
 from compute.sdk.learning import check_accepted, share_accepting

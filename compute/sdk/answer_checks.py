@@ -11,13 +11,13 @@ from dataclasses import dataclass, replace
 from pathlib import Path
 from typing import Final
 
-from compute.answers.decisions import list_odd_values
-from compute.answers.engine import Engine
+from compute.answers.api import Engine, list_odd_values
 from compute.answers.envelopes import compare_envelope, fairness_remark
 from compute.answers.receipts import AnswerReceipt
 from compute.answers.skills import Json, canonical
 from compute.exact.parameters import write_parameters
-from compute.export.embedding import inherited_rule
+from compute.export.api import TrainedModel, inherited_rule
+from compute.export.chain_api import ProvenModel, check_proofs, fetch_proofs, name_of, read_proofs
 from compute.export.manifest import (
     FEATURES_FILE,
     ModelSource,
@@ -26,13 +26,11 @@ from compute.export.manifest import (
     plain_features,
     read_manifest,
 )
-from compute.export.model import TrainedModel
-from compute.export.proofs import ProvenModel, check_proofs, fetch_proofs, name_of, read_proofs
 from compute.export.record_proofs import PROOFS_BYTES_MAX, ModelProofs, find_anchor
+from compute.features.api import decode_features, read_features
 from compute.features.cells import CellUnfit
 from compute.features.document import FeaturesDocument
-from compute.features.encoding import decode_features, read_features
-from compute.verify.lineage import ModelTrace, TracedDataset, read_datasets
+from compute.verify.api import ModelTrace, TracedDataset, read_datasets
 from p2p_aios.codec import schema
 from p2p_aios.codec.cid import cid_of
 from p2p_aios.errors import Invalid, Unavailable
@@ -225,8 +223,7 @@ def recompute_pretrained(
 
     Raises Invalid(`answer_unrepeatable`), and as `find_base`, `embedding_rule` and `Engine`.
     """
-    from compute.pretrained.bases import find_base, open_base
-    from compute.pretrained.embedding import embedding_rule
+    from compute.pretrained.api import embedding_rule, find_base, open_base
 
     if (base := receipt.claim.base) is None:
         raise Invalid("answer_unrepeatable", "the receipt names a trained model; give it")

@@ -13,7 +13,7 @@ from typing import Final
 
 import trio
 
-from compute.batch.models import ChosenModel
+from compute.batch.api import ChosenModel
 from compute.batch.parts import decode_results, encode_rows
 from compute.sdk.batch_journal import PartEntry, PartJournal, cancel_request
 from compute.sdk.batch_ledger import find_job, is_void

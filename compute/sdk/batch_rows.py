@@ -8,7 +8,7 @@ from contextlib import suppress
 from itertools import islice
 from typing import BinaryIO, Final
 
-from compute.batch.models import ROW_WORK_PER_S, ChosenModel, image_work, result_bytes, row_work
+from compute.batch.api import ROW_WORK_PER_S, ChosenModel, image_work, result_bytes, row_work
 from compute.sdk.batch_journal import PartEntry
 from compute.sdk.batch_prices import PRICE_PER_S
 from p2p_aios.errors import Invalid

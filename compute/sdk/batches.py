@@ -16,23 +16,27 @@ from typing import Final
 
 import trio
 
-from compute.batch.calculating import answer_rows
-from compute.batch.models import ChosenModel, choose_model
-from compute.batch.parts import RowResult, decode_results
-from compute.batch.reading import InputRow, read_rows
-from compute.batch.record import (
+from compute.batch.api import (
     RECORD_SUFFIX,
     BatchRecord,
+    ChosenModel,
+    InputRow,
     ReadingOptions,
     RecordedPart,
+    WrittenOutput,
+    check_output,
+    choose_model,
     identify_batch,
+    read_rows,
+    write_output,
     write_record,
 )
-from compute.batch.writing import WrittenOutput, check_output, write_output
-from compute.export.place import own_paths
+from compute.batch.calculating import answer_rows
+from compute.batch.parts import RowResult, decode_results
+from compute.export.api import own_paths
 from compute.images.folders import endangered, is_image_folder, list_images
-from compute.planning.tables import refuse_overwriting
-from compute.pretrained.bases import OnStep, quietly
+from compute.planning.api import refuse_overwriting
+from compute.pretrained.api import OnStep, quietly
 from compute.sdk.batch_cancelling import Cancellation, cancel_batch, cancel_job
 from compute.sdk.batch_journal import (
     JOURNAL_SUFFIX,

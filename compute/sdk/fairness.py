@@ -13,14 +13,14 @@ from typing import Final
 
 import trio
 
+from compute.export.chain_api import ProvenModel, check_proofs, read_proofs
 from compute.export.manifest import read_manifest
-from compute.export.proofs import ProvenModel, check_proofs, read_proofs
 from compute.fairness.words import Course, describe_mitigation
-from compute.planning.tables import OnWarning, log
+from compute.planning.api import OnWarning, log
 from compute.sdk.measuring import measure_fairness
 from compute.sdk.standards import StandardDraft as StandardDraft
 from compute.sdk.standards import draft_standard
-from compute.verify.audits import tally_audit
+from compute.verify.api import tally_audit
 from p2p_aios.crypto.keys import KeyPair
 from p2p_aios.errors import Invalid, Trait, Unavailable
 from p2p_aios.ledger.fairness import queries

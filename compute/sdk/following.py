@@ -7,7 +7,7 @@ from typing import Any, Final
 
 import trio
 
-from compute.export.descriptions import Described
+from compute.features.document import FeaturesDocument
 from p2p_aios.errors import AiosError, Invalid, Unavailable
 from p2p_aios.ledger.learning.approvals import TaskSites, list_task_sites
 from p2p_aios.ledger.learning.queries import GetTask, RoundView, TaskView
@@ -16,7 +16,7 @@ from p2p_aios.sdk import Client
 from p2p_aios.types.aggregation import MEANS, AggregationRule
 from p2p_aios.types.learning import SubmitTask, TaskId
 from p2p_aios.types.learning_events import RoundSettled, RoundVoided, TaskFinished
-from p2p_aios.types.model import DOCUMENT_BYTES_MAX
+from p2p_aios.types.model import DOCUMENT_BYTES_MAX, ModelSpec
 from p2p_aios.types.transaction import transaction_id
 from p2p_aios.types.views import PAGE_MAX, TransactionStatus
 from p2p_aios.types.workload import is_screened
@@ -101,10 +101,10 @@ async def read_signed(client: Client, id: TaskId) -> TaskView:
     return task
 
 
-async def find_described(client: Client, spec: SubmitTask) -> Described:
+async def find_described(client: Client, spec: SubmitTask) -> FeaturesDocument | ModelSpec:
     """The features, which name the classes. If they are gone or broken, only the model."""
     if spec.features is not None:
-        from compute.features.encoding import decode_features
+        from compute.features.api import decode_features
 
         with suppress(AiosError):
             return decode_features(await client.get_blob(spec.features, DOCUMENT_BYTES_MAX))

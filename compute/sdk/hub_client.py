@@ -82,7 +82,7 @@ class HubClient:
 
         Raises Invalid(`skill_missing`), and as `read_image`.
         """
-        from compute.answers.pictures import pixel_arguments
+        from compute.answers.api import pixel_arguments
         from compute.images.decoding import read_image
 
         match (await self.describe(name)).get("image"):

@@ -10,12 +10,11 @@ import pyarrow as pa
 
 from compute.exact.quantize import ONE, Int32s
 from compute.exact.shard import make_shard
+from compute.export.api import TrainedModel, kept_cells, prediction_cells, prediction_names
 from compute.export.image_rows import FILE_COLUMN, ImageRows
-from compute.export.model import TrainedModel, kept_cells, prediction_cells, prediction_names
 from compute.export.scoring import TableScore, score_parts
-from compute.features.columns import TableColumns
+from compute.features.api import VALUE_MAX, TableColumns, read_labels, scale_numbers
 from compute.features.document import NumberLabel
-from compute.features.inputs import VALUE_MAX, read_labels, scale_numbers
 from p2p_aios.errors import Invalid
 from p2p_aios.tables.names import column_key
 from p2p_aios.tables.writer import CsvWriter

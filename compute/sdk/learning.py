@@ -14,13 +14,30 @@ from typing import TYPE_CHECKING, Any, Final
 
 import trio
 
-from compute.planning import tables
-from compute.planning.request import TaskRequest
-from compute.planning.tables import OnWarning, log
-from compute.planning.task import TaskPlan, make_task
-from compute.planning.taskfile import ParentModel, TaskDraft, read_task, with_request
-from compute.planning.tasktext import format_task
-from compute.planning.wishes import TaskWishes, wrong_wish
+from compute.planning.api import (
+    OnWarning,
+    TaskPlan,
+    TaskRequest,
+    TaskWishes,
+    format_task,
+    log,
+    make_task,
+    refuse_overwriting,
+    refuse_replacing,
+    wrong_wish,
+)
+from compute.planning.taskfile import (
+    ParentModel as ParentModel,
+)
+from compute.planning.taskfile import (
+    TaskDraft,
+)
+from compute.planning.taskfile import (
+    read_task as read_task,
+)
+from compute.planning.taskfile import (
+    with_request as with_request,
+)
 from compute.sdk.adopted import adapt_features, require_features, warn_of_old_rules
 from compute.sdk.following import CLOSED, closed_rounds, list_rounds
 from compute.sdk.sites import check_task_offered
@@ -53,7 +70,7 @@ from p2p_aios.types.views import TransactionStatus
 from p2p_aios.units import Address, Amount
 
 if TYPE_CHECKING:
-    from compute.planning.reading import DividedRows
+    from compute.planning.steps import DividedRows
     from compute.sdk.naming import OwnKeys
     from p2p_aios.tables.reader import LoadedTable
 
@@ -150,7 +167,7 @@ def write_task(
     Without `test`, rows of the sample are held back, and both parts are written, too. No file is
     written if one is refused: Invalid(`file_exists`), Invalid(`output_is_input`).
     """
-    from compute.features.encoding import format_features
+    from compute.features.api import format_features
 
     file = Path(file)
     if file.name in ("", FEATURES_FILE, HELD_FILE, REST_FILE):
@@ -175,9 +192,9 @@ def write_task(
     files[file] = format_task(planned, task, wishes, FEATURES_FILE, *source).encode()
     inputs = [Path(given) for given in (sample, test) if isinstance(given, str | os.PathLike)]
     for path, content in files.items():
-        tables.refuse_overwriting(path, *inputs)
+        refuse_overwriting(path, *inputs)
         if not may_replace:
-            tables.refuse_replacing(path, content)
+            refuse_replacing(path, content)
     for path, content in files.items():
         with open_result(path) as stream:
             stream.write(content)
@@ -388,8 +405,7 @@ async def find_parent(
     client: Client, name: str, owner: "Address | OwnKeys | None", on_warning: OnWarning
 ) -> ParentModel:
     """The model that `start_from` names, and its features."""
-    from compute.features.encoding import decode_features
-    from compute.features.transform import inputs_of
+    from compute.features.api import decode_features, inputs_of
     from compute.sdk.naming import find_model
 
     await require_chapter(client, "learning", 2, "start_from")

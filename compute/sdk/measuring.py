@@ -8,20 +8,23 @@ from typing import Any
 
 import pyarrow as pa
 
+from compute.export.api import TrainedModel, describe_odd_values, load_model
 from compute.export.manifest import is_model_folder
-from compute.export.model import TrainedModel, load_model
-from compute.export.odd_values import describe_odd_values
 from compute.fairness.ideal import look_up
 from compute.fairness.tally import Decisions, tally
 from compute.fairness.words import describe_no_choice
+from compute.features.api import (
+    TableColumns,
+    choose_positive,
+    fit_terms,
+    number_groups,
+    read_labels,
+    summarize,
+)
 from compute.features.cells import value_key
-from compute.features.columns import TableColumns
 from compute.features.document import FeatureLabel, FeaturesDocument
-from compute.features.groups import choose_positive, fit_terms
-from compute.features.inputs import number_groups, read_labels
-from compute.features.summary import summarize
+from compute.planning.api import OnWarning, log, read_noted, warn_of_text
 from compute.planning.split import locating
-from compute.planning.tables import OnWarning, log, read_noted, warn_of_text
 from p2p_aios.ledger.fairness.report import GROUP_ROWS_MIN, FairnessReport, make_report
 from p2p_aios.tables.names import quoted
 from p2p_aios.tables.options import DEFAULT_OPTIONS, TableOptions

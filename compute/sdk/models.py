@@ -17,19 +17,33 @@ import trio
 
 from compute.exact.parameters import read_model, write_parameters
 from compute.export import manifest as files
-from compute.export.embedding import inherited_rule
-from compute.export.evaluation import count_rows, counted_shard, has_scored_start, score_start
+from compute.export.api import (
+    AllowedFamily,
+    TrainedModel,
+    WeightsLayout,
+    count_rows,
+    counted_shard,
+    has_scored_start,
+    inherited_rule,
+    load_model,
+    open_family,
+    open_folder,
+    score_start,
+)
+from compute.export.chain_api import (
+    ModelReview,
+    ProvenModel,
+    check_proofs,
+    fetch_proofs,
+    manifest_of,
+    write_model,
+)
 from compute.export.manifest import ModelManifest, ModelSource, plain_features
-from compute.export.model import AllowedFamily, TrainedModel, load_model, open_family
-from compute.export.proofs import ProvenModel, check_proofs, fetch_proofs, manifest_of
 from compute.export.record_proofs import ModelProofs
-from compute.export.review import ModelReview
 from compute.export.scoring import score_table
-from compute.export.weights import WeightsLayout
+from compute.features.api import check_features_fit, decode_features, encode_features, read_features
 from compute.features.document import FeaturesDocument
-from compute.features.encoding import decode_features, encode_features, read_features
-from compute.features.model_fit import check_features_fit
-from compute.planning.tables import OnWarning, log
+from compute.planning.api import OnWarning, log
 from compute.sdk.adopted import require_features as require_features
 from compute.sdk.naming import find_model, list_models
 from p2p_aios.codec import schema
@@ -44,6 +58,7 @@ from p2p_aios.sdk import Client
 from p2p_aios.sdk.storage import StorageClient
 from p2p_aios.sdk.storage.deals import OnProgress, choose_code, offers_of, own_deal
 from p2p_aios.storage.retention import describe_retention
+from p2p_aios.system.drafts import FILE_MODE
 from p2p_aios.system.files import replace_file, write_new
 from p2p_aios.types.model import DOCUMENT_BYTES_MAX, count_parameters, model_documents
 from p2p_aios.types.model_records import ImportModel, ModelRecord, ModelRecorded
@@ -129,11 +144,7 @@ async def export_model(
     Raises Invalid(`model_folder_taken`), Unavailable(`file_unwritable`), and as `prove_model`.
     """
     model = await prove_model(client, source, features, allow_modules, from_genesis=True)
-    # Imported here: matplotlib and onnx take more than a second, and predictions need neither.
-    from compute.export.drafts import FILE_MODE
-    from compute.export.folder import write_model
-    from compute.export.place import open_folder
-    from compute.verify.rounds import round_blobs
+    from compute.verify.api import round_blobs
 
     with open_folder(Path(folder), may_replace=may_replace) as draft:
         best, last = await model.fetch(client), await model.fetch(client, last=True)

@@ -13,7 +13,7 @@ from typing import Final
 
 from compute.export.descriptions import full_name
 from compute.export.manifest import ModelSource, is_model_folder, read_manifest
-from compute.planning.tables import OnWarning, log
+from compute.planning.api import OnWarning, log
 from p2p_aios.crypto.keys import format_address, parse_address
 from p2p_aios.errors import Invalid, Trait
 from p2p_aios.ledger.learning import models

@@ -6,12 +6,11 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import TYPE_CHECKING, BinaryIO
 
-from compute.export.model import TrainedModel, write_predictions
-from compute.export.place import own_paths
+from compute.export.api import TrainedModel, own_paths, write_predictions
 from compute.export.scoring import TableScore, score_table
 from compute.features.document import ImageFeature, image_of
 from compute.images.folders import endangered
-from compute.planning.tables import OnWarning, open_table, refuse_overwriting, warn_of_text
+from compute.planning.api import OnWarning, open_table, refuse_overwriting, warn_of_text
 from p2p_aios.tables.options import TableOptions
 
 if TYPE_CHECKING:

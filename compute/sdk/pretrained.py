@@ -15,17 +15,20 @@ from compute.exact.transformer.decoder import Decoder, KeyValueCache
 from compute.exact.transformer.encoder import Encoder
 from compute.exact.transformer.sampling import ChosenToken, TokenSampling, generate, repeat
 from compute.models.lora.recipe import LoraRecipe
-from compute.pretrained.bases import find_base
-from compute.pretrained.embedding import embedding_rule
-from compute.pretrained.files import Pretrained, open_pretrained
-from compute.pretrained.template import ChatMessage
+from compute.pretrained.api import (
+    ChatMessage,
+    Pretrained,
+    embedding_rule,
+    find_base,
+    open_pretrained,
+)
 from p2p_aios.codec.cid import cid_of
 from p2p_aios.documents import FileMalformed, parse_json
 from p2p_aios.errors import Invalid, Unavailable
 from p2p_aios.types.pretrained import EmbeddingRule, Pooling
 
 if TYPE_CHECKING:
-    from compute.export.model import TrainedModel
+    from compute.export.api import TrainedModel
 
 __all__ = ["Assistant", "ChatAnswer", "Embedder", "Pretrained", "TokenSampling", "open_pretrained"]
 
@@ -179,8 +182,8 @@ def _tuning_in(model: "TrainedModel | str | Path") -> "TrainedModel | None":
     if not isinstance(model, str | Path):
         return model
     # Imported here: an `Embedder` needs no Arrow.
+    from compute.export.api import load_model
     from compute.export.manifest import is_model_folder
-    from compute.export.model import load_model
 
     return load_model(model) if is_model_folder(str(model)) else None
 

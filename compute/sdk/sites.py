@@ -54,8 +54,7 @@ async def check_offered(
 
 async def check_task_offered(client: Client, task: SubmitTask, uploads: Iterable[bytes]) -> None:
     """Each named contributor must fit, or else some worker. Raises as `check_offered`."""
-    from compute.features.chats import chat_columns_of
-    from compute.features.encoding import decode_features
+    from compute.features.api import chat_columns_of, decode_features
 
     own = (blob for blob in uploads if task.features and matches(task.features, blob))
     document = next(map(decode_features, own), None)

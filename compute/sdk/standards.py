@@ -9,17 +9,20 @@ import numpy as np
 
 from compute.fairness.audit_rows import write_audit_rows
 from compute.fairness.tally import Decisions, tally
+from compute.features.api import (
+    MISSING,
+    LearningGoal,
+    TableColumns,
+    choose_label,
+    find_identifiers,
+    fit_terms,
+    number_groups,
+    summarize,
+)
 from compute.features.cells import value_key
-from compute.features.choices import MISSING, LearningGoal
-from compute.features.columns import TableColumns
 from compute.features.document import ClassLabel, FeatureLabel
-from compute.features.fit import choose_label
-from compute.features.groups import fit_terms
-from compute.features.identifiers import find_identifiers
-from compute.features.inputs import number_groups
-from compute.features.summary import summarize
+from compute.planning.api import OnWarning, log, read_noted
 from compute.planning.split import locating
-from compute.planning.tables import OnWarning, log, read_noted
 from compute.sdk.measuring import find_ideal, read_ideal
 from p2p_aios.codec.cid import cid_of
 from p2p_aios.errors import Invalid

@@ -8,7 +8,6 @@ from pathlib import Path
 from typing import Final
 
 from compute.contributor.signatures import fetch_order
-from compute.export.drafts import FILE_MODE, list_place, open_draft
 from compute.export.manifest import BASE_FILE
 from compute.studies import folder as files
 from compute.studies.evidence import ProvenStudy, check_study, prove_study
@@ -22,6 +21,7 @@ from p2p_aios.codec.cid import format_cid
 from p2p_aios.crypto.keys import KeyPair, format_address
 from p2p_aios.errors import Invalid, Unavailable, require
 from p2p_aios.sdk import Client
+from p2p_aios.system.drafts import FILE_MODE, list_place, open_draft
 from p2p_aios.system.files import write_new
 from p2p_aios.types.studies import StudyId, SubmitStudy
 from p2p_aios.units import Hash
@@ -111,7 +111,7 @@ def _name_base(proven: ProvenStudy) -> dict[str, bytes]:
     base = find_algorithm(proven.agreement.spec.kind).needs(files.settings_of(proven)).base
     if base is None or base.name:
         return {}
-    from compute.pretrained.bases import find_opened
+    from compute.pretrained.api import find_opened
 
     return {BASE_FILE: os.fsencode(opened.folder)} if (opened := find_opened(base)) else {}
 

@@ -3,12 +3,11 @@
 With a client that checks its answers (`Client(url, checked=...)`), the node must prove its inputs.
 """
 
-from compute.verify.audits import verify_audit
+from compute.verify.api import trace_model as verify_model
+from compute.verify.api import verify_audit, verify_folder
+from compute.verify.api import verify_settled_round as verify_round
 from compute.verify.batch import verify_job
 from compute.verify.epochs import verify_epoch
-from compute.verify.folder import verify_folder
-from compute.verify.lineage import trace_model as verify_model
-from compute.verify.rounds import verify_settled_round as verify_round
 from compute.verify.supply import audit_supply as verify_supply
 
 __all__ = [

@@ -8,7 +8,7 @@ from typing import Final
 
 import trio
 
-from compute.batch.record import ReadingOptions
+from compute.batch.api import ReadingOptions
 from compute.sdk.batch_journal import journal_place
 from compute.sdk.batches import FileBatch, cancel_batch, open_batch
 from compute.service.book import BookedJob, JobBook

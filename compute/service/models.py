@@ -9,9 +9,9 @@ from typing import Final
 
 import trio
 
-from compute.batch.models import ChosenModel, choose_model
+from compute.batch.api import ChosenModel, choose_model
 from compute.export.manifest import is_model_folder
-from compute.pretrained.bases import find_base, open_base
+from compute.pretrained.api import find_base, open_base
 from compute.sdk.naming import find_source
 from p2p_aios.errors import Invalid
 from p2p_aios.sdk import Client

@@ -10,9 +10,7 @@ from itertools import accumulate, islice
 from pathlib import Path
 from typing import Final
 
-from compute.batch.models import ChosenModel
-from compute.batch.reading import BROKEN_LINE, read_rows
-from compute.batch.record import ReadingOptions
+from compute.batch.api import BROKEN_LINE, ChosenModel, ReadingOptions, read_rows
 from p2p_aios.errors import Invalid
 from p2p_aios.system.files import replace_file
 from p2p_aios.tables.faults import malformed

@@ -7,13 +7,9 @@ from typing import Any, Final
 
 from compute.exact.parameters import write_parameters
 from compute.export import manifest as files
-from compute.export.drafts import FILE_MODE
-from compute.export.graph import encode_onnx
+from compute.export.api import TrainedModel, WeightsLayout, encode_onnx, load_model, open_folder
 from compute.export.manifest import ModelManifest, RoundWeights, damaged, read_manifest
-from compute.export.model import TrainedModel, load_model
-from compute.export.place import open_folder
-from compute.export.weights import WeightsLayout
-from compute.features.encoding import format_features
+from compute.features.api import format_features
 from compute.studies import folder as study_files
 from compute.studies.evidence import ProvenStudy
 from compute.studies.folder import PresentedStudy, present_report, presenting
@@ -24,6 +20,7 @@ from compute.studies.result import ResultTable, StudyResult, decode_result, enco
 from compute.studies.training.outcome import unpack_outcome
 from p2p_aios.codec.cid import cid_of, format_cid
 from p2p_aios.errors import Invalid, require
+from p2p_aios.system.drafts import FILE_MODE
 from p2p_aios.system.files import write_new
 from p2p_aios.types.studies import StudyId
 from p2p_aios.units import Cid, Hash

@@ -5,7 +5,7 @@ from math import ceil
 from typing import Final
 
 from compute.exact.parameters import write_parameters
-from compute.features.encoding import encode_features
+from compute.features.api import encode_features
 from compute.studies.result import StudyResult
 from compute.studies.training.outcome import unpack_outcome
 from p2p_aios.codec.cid import cid_of

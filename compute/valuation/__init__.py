@@ -2,4 +2,5 @@
 
 Read in this order: `values` (of a model), `novelty` (what is new in an update), `shapley`, `noise`,
 `measure` (puts them together), `screening` (leaves harmful updates out).
+Other packages use `api`.
 """

@@ -3,8 +3,7 @@
 from collections.abc import Sequence
 from dataclasses import replace
 
-from compute.answers.engine import Engine
-from compute.answers.opening import open_blobs
+from compute.answers.api import Engine, open_blobs
 from p2p_aios.types.answers import AnswerFinding, AnswerRepeated, RepeatAnswer
 from p2p_aios.types.gateway import Answered
 from p2p_aios.types.model import model_documents, pretrained_of
@@ -17,7 +16,7 @@ def repeat_answer(asked: RepeatAnswer, inputs: Sequence[bytes]) -> Answered[Answ
     """
     blobs, spec = dict(zip(asked.blobs, inputs, strict=True)), asked.model
     if (base := pretrained_of(spec)) is not None:
-        from compute.pretrained.bases import find_base
+        from compute.pretrained.api import find_base
 
         find_base(base, asked.bases)
     features = blobs[asked.features] if asked.features else None

@@ -4,13 +4,16 @@ from collections.abc import Sequence
 from dataclasses import dataclass
 
 from compute.exact.parameters import read_model
-from compute.export.model import AllowedFamily, TrainedModel
+from compute.export.api import AllowedFamily, TrainedModel
 from compute.fairness.audit_rows import read_audit_rows
 from compute.fairness.tally import tally
-from compute.features.columns import TableColumns
-from compute.features.encoding import decode_features
-from compute.features.inputs import number_groups, read_labels
-from compute.features.model_fit import check_features_fit
+from compute.features.api import (
+    TableColumns,
+    check_features_fit,
+    decode_features,
+    number_groups,
+    read_labels,
+)
 from compute.models.recipe import under_learning
 from compute.verify.rounds import differing
 from p2p_aios.errors import Invalid

@@ -16,19 +16,23 @@ from typing import Any, Final, Literal
 
 import trio
 
-from compute.batch.calculating import answer_rows
-from compute.batch.entries import read_entries, rebuild_results, without_message
-from compute.batch.models import ChosenModel, choose_model
-from compute.batch.parts import RowResult, decode_results, encode_results, encode_rows
-from compute.batch.reading import InputRow, read_rows
-from compute.batch.record import (
+from compute.batch.api import (
     BatchRecord,
+    ChosenModel,
+    InputRow,
     ReadingOptions,
     RecordedPart,
+    choose_model,
     identify_batch,
+    read_entries,
     read_record,
+    read_rows,
+    rebuild_results,
+    without_message,
+    write_output,
 )
-from compute.batch.writing import write_output
+from compute.batch.calculating import answer_rows
+from compute.batch.parts import RowResult, decode_results, encode_results, encode_rows
 from p2p_aios.codec.cid import format_cid, matches
 from p2p_aios.crypto.keys import format_address
 from p2p_aios.errors import Invalid, Unavailable, require

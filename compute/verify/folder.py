@@ -12,22 +12,35 @@ from functools import partial
 from pathlib import Path
 from typing import Annotated, Any, TypeVar, cast
 
-from compute.export import first_card
 from compute.export import manifest as files
+from compute.export.api import (
+    TrainedModel,
+    count_rows,
+    counted_shard,
+    has_scored_start,
+    inherited_rule,
+    load_model,
+    open_family,
+    score_start,
+)
+from compute.export.chain_api import (
+    ModelReview,
+    ProvenModel,
+    check_proofs,
+    fetch_proofs,
+    list_warnings,
+    manifest_of,
+    read_counts,
+    read_proofs,
+)
 from compute.export.descriptions import (
-    describe_protection,
     describe_stated,
     describe_updates,
     describe_weights,
     full_name,
 )
-from compute.export.embedding import inherited_rule
-from compute.export.evaluation import count_rows, counted_shard, has_scored_start, score_start
 from compute.export.manifest import ModelManifest, ModelSource, RecordName, damaged, read_manifest
-from compute.export.model import TrainedModel, load_model, open_family
-from compute.export.proofs import ProvenModel, check_proofs, fetch_proofs, manifest_of, read_proofs
 from compute.export.record_proofs import ModelProofs, confirm_anchor
-from compute.export.review import ModelReview, read_counts
 from compute.verify.findings import FolderFindings
 from compute.verify.folder_files import compare_files
 from compute.verify.lineage import Texts, repeat_rounds
@@ -145,7 +158,10 @@ def verify_folder(
         _compare_rule(manifest, best, findings)
         findings.add_doubts(_doubts(manifest))
         outcome = replace(
-            outcome, has_proven_features=has_proven_features, rounds=rounds, warnings=_warn(review)
+            outcome,
+            has_proven_features=has_proven_features,
+            rounds=rounds,
+            warnings=list_warnings(review),
         )
     except Invalid as fault:
         findings.end_at(fault.message)
@@ -243,15 +259,6 @@ def _doubts(manifest: ModelManifest) -> dict[str, object]:
         "the features: the chain names none for this model": not manifest.has_proven_features,
         "which rows the contributors have used, and how they have protected them": manifest.task,
     }
-
-
-def _warn(review: ModelReview) -> tuple[str, ...]:
-    manifest, warnings = review.manifest, review.warnings()
-    if manifest.is_first_version:
-        warnings.append("the card is of version 1, which names no weakness of a model")
-        if first_card.protection(manifest) != describe_protection(manifest):
-            warnings.append("the ε on the card is no guarantee: the task gave none")
-    return tuple(warnings)
 
 
 def _compare_records(proven: ProvenModel, source: ModelSource, prove_again: ProveAgain) -> str:

@@ -10,11 +10,8 @@ from pathlib import Path
 from typing import Final
 
 from compute.export import manifest as files
-from compute.export.card import write_card
-from compute.export.evaluation import read_report
-from compute.export.graph import encode_onnx
-from compute.export.model import TrainedModel
-from compute.export.review import ModelReview
+from compute.export.api import TrainedModel, encode_onnx, read_report
+from compute.export.chain_api import ModelReview, write_card
 from compute.export.scoring import is_added_score
 from compute.features.document import FIRST_VERSION
 from compute.verify.findings import FolderFindings

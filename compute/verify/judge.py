@@ -17,15 +17,12 @@ from compute.exact.parameters import read_masked, read_model, read_update, write
 from compute.exact.quantize import Int32s
 from compute.exact.shard import Shard, read_shard
 from compute.fairness.tally import positive_of, tally_rows
+from compute.features.api import check_features_fit, check_features_learnable, decode_features
 from compute.features.document import ClassLabel, FeaturesDocument, NumberLabel, basket_of
-from compute.features.encoding import decode_features
-from compute.features.model_fit import check_features_fit, check_features_learnable
 from compute.models.evaluate import evaluate, paid_rows
 from compute.models.metrics import add_scores, score_model, score_recommender
 from compute.privacy.sums import with_momentum
-from compute.valuation.measure import measure, reason_of
-from compute.valuation.noise import noise_margin
-from compute.valuation.screening import RoundUpdates, combine_updates
+from compute.valuation.api import RoundUpdates, combine_updates, measure, noise_margin, reason_of
 from compute.verify.sums import GroupUpdates, fit_rule, spread_over_members, sum_groups
 from p2p_aios.codec.cid import cid_of, format_cid
 from p2p_aios.errors import Invalid, Trait, marking

@@ -55,7 +55,7 @@ def judge_round(asked: JudgeRound, inputs: Sequence[bytes]) -> Answered[Judged]:
 def open_bases(asked: OpenBases, _: Sequence[bytes]) -> Answered[BasesOpened]:
     """Raises as `accept_bases` and `checked_kernels`."""
     from compute.exact.transformer.known import checked_kernels
-    from compute.pretrained.bases import accept_bases
+    from compute.pretrained.api import accept_bases
 
     checked_kernels()
     return Answered(BasesOpened(accept_bases(asked.allowed)))

@@ -3,7 +3,7 @@
 from pathlib import Path
 
 from compute.export import manifest as files
-from compute.export.model import load_model
+from compute.export.api import load_model
 from compute.studies.evidence import ProvenStudy
 from compute.studies.folder import STEPS_FOLDER
 from compute.studies.model_folder import check_signed, describe_model, present_folder

@@ -1,6 +1,7 @@
 """The operating system: files, locks, signals, child processes, and its errors.
 
-Files are in `files`, `steady`, `memory_file` and `paths`; processes in `process`, `children` and
-`sandbox`. `terminal`, `refusal` and `pictures` are for people; `support` refuses unfit systems,
-and `clashes` finds modules that hide ours. `background` runs Trio for callers without it.
+Files are in `files`, `drafts`, `steady`, `memory_file` and `paths`; processes in `process`,
+`children` and `sandbox`. `terminal`, `refusal` and `pictures` are for people; `support` refuses
+unfit systems, and `clashes` finds modules that hide ours. `background` runs Trio for callers
+without it.
 """

@@ -15,7 +15,7 @@ import trio
 from rich.console import Console
 
 from compute.contributor.api import SiteData
-from compute.verify.lineage import ModelTrace, draw_trace
+from compute.verify.api import ModelTrace, draw_trace
 from p2p_aios.codec import schema
 from p2p_aios.codec.cid import format_cid, parse_cid
 from p2p_aios.crypto.keys import KeyPair

@@ -17,9 +17,9 @@ from pyarrow.csv import write_csv
 from rich.console import Console
 
 from compute.contributor.api import SiteData
-from compute.planning.wishes import TaskWishes
+from compute.planning.api import TaskWishes
 from compute.sdk.standards import StandardDraft
-from compute.verify.lineage import draw_trace
+from compute.verify.api import draw_trace
 from p2p_aios.codec.cid import parse_cid
 from p2p_aios.crypto.keys import KeyPair
 from p2p_aios.crypto.keystore import generate_key, load_keystore, save_keystore

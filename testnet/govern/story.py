@@ -13,7 +13,7 @@ from typing import Final
 import trio
 from rich.console import Console
 
-from compute.planning.wishes import TaskWishes
+from compute.planning.api import TaskWishes
 from compute.sdk import fairness
 from compute.sdk.standards import StandardDraft
 from p2p_aios.errors import Invalid, Unavailable, require

@@ -7,12 +7,10 @@ from typing import Final
 
 from compute.exact.parameters import read_model
 from compute.export import manifest as files
+from compute.export.api import AllowedFamily, TrainedModel, WeightsLayout, encode_onnx
 from compute.export.descriptions import describe_figures
-from compute.export.graph import encode_onnx
 from compute.export.manifest import ModelManifest, RoundWeights, format_manifest, plain_features
-from compute.export.model import AllowedFamily, TrainedModel
-from compute.export.weights import WeightsLayout
-from compute.features.encoding import format_features
+from compute.features.api import format_features
 from p2p_aios.codec.cid import parse_cid
 from p2p_aios.types.learning import Score
 from p2p_aios.types.model import Activation, ModelKind, ModelSpec

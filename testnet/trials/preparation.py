@@ -7,10 +7,9 @@ from pathlib import Path
 
 import pyarrow as pa
 
-from compute.export.model import AllowedFamily
-from compute.export.place import check_place
+from compute.export.api import AllowedFamily, check_place
+from compute.planning.api import TaskPlan
 from compute.planning.steps import plan_request
-from compute.planning.task import TaskPlan
 from p2p_aios.progress import ProgressEvent, ProgressListener
 from p2p_aios.tables.reader import LoadedTable
 from testnet.trials.network import (

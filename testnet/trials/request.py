@@ -4,7 +4,7 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import Final
 
-from compute.planning.request import TaskRequest
+from compute.planning.api import TaskRequest
 from p2p_aios.errors import Invalid
 
 CONTRIBUTORS_MAX: Final = 32

@@ -23,7 +23,7 @@ import trio
 from compute.contributor.data.origin import has_images
 from compute.contributor.studies.journal import StudyJournal, read_study_key
 from compute.contributor.studies.snapshot import check_table
-from compute.export.model import as_table
+from compute.export.api import as_table
 from compute.sdk import studies
 from compute.sdk.studies import StudyOrder
 from compute.sdk.study_folder import SavedStudy, check_study_place, save_study

@@ -16,6 +16,8 @@ from typing import Any, Final
 import trio
 
 from compute.contributor.refusals import LOGGED, NEUTRAL
+from compute.export.api import TrainedModel
+from compute.export.chain_api import describe_outcome, outcome_figures
 from compute.export.descriptions import (
     REASONS,
     ending_text,
@@ -25,8 +27,6 @@ from compute.export.descriptions import (
     metrics_text,
     refusal_text,
 )
-from compute.export.model import TrainedModel
-from compute.export.outcome import describe_outcome, outcome_figures
 from compute.export.scoring import add_score, score_table
 from compute.fairness.words import describe_gaps, report_round
 from compute.features.document import FeaturesDocument
@@ -172,7 +172,8 @@ class TrainingRun:
                 self.follower.tell(note("the first round takes longest: it reads all texts"))
             if self.prepared.request.out is not None:
                 # ONNX and Matplotlib take a second to load, and the rounds leave time for it.
-                nursery.start_soon(trio.to_thread.run_sync, import_module, "compute.export.folder")
+                for module in ("onnx", "compute.export.figures"):
+                    nursery.start_soon(trio.to_thread.run_sync, import_module, module)
             await self.follower.follow(self.client, self.task)
             nursery.cancel_scope.cancel()
 

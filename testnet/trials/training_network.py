@@ -9,11 +9,10 @@ from typing import Final
 import pyarrow as pa
 import pyarrow.parquet as pq
 
-from compute.features.document import FeaturesDocument
-from compute.features.transform import inputs_of, transform_labelled
+from compute.features.api import inputs_of, transform_labelled
+from compute.features.document import FeaturesDocument, is_by_order
 from compute.models.local_data import LocalData, write_prepared
-from compute.planning.checks import is_by_order
-from compute.planning.task import make_task
+from compute.planning.api import make_task
 from p2p_aios.params import Params
 from p2p_aios.types.learning import SubmitTask
 from p2p_aios.types.workload import evaluation_work
@@ -91,7 +90,7 @@ def local_task(prepared: PreparedTraining, addresses: tuple[Address, ...]) -> Su
 def _bases_of(features: FeaturesDocument) -> tuple[str, ...]:
     if (base := inputs_of(features).base) is None:
         return ()
-    from compute.pretrained.bases import find_base
+    from compute.pretrained.api import find_base
 
     return (base.name or str(find_base(base).folder),)
 

@@ -14,11 +14,14 @@ import pyarrow as pa
 from compute.contributor.data.tables import TableUse
 from compute.contributor.studies.written import read_written_file
 from compute.features import document as d
+from compute.features.api import (
+    MISSING_KEYS,
+    ScaledColumn,
+    TableColumns,
+    decode_features,
+    without_unfit,
+)
 from compute.features.cells import class_key, map_cells, read_texts, value_key
-from compute.features.choices import MISSING_KEYS
-from compute.features.columns import TableColumns
-from compute.features.encoding import decode_features
-from compute.features.notation import ScaledColumn, without_unfit
 from compute.sdk.studies import StudyOrder
 from compute.studies.kinds.train_private.settings import START_BYTES_MAX, AttachedStart
 from compute.studies.training.table import CLASSES_MAX

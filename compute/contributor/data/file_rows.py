@@ -15,9 +15,8 @@ from compute.contributor.data.row_memory import check_size
 from compute.contributor.data.row_names import name_rows
 from compute.contributor.data.tables import TableUse, number_classes
 from compute.features import cells as values
+from compute.features.api import inputs_of, spell_plainly
 from compute.features.document import FIRST_VERSION, DateNotation, FeaturesDocument
-from compute.features.notation import spell_plainly
-from compute.features.transform import inputs_of
 from compute.models.local_data import FEATURE_MAX, LocalData
 from compute.privacy.accounts import DataNames
 from p2p_aios.errors import Invalid

@@ -191,16 +191,15 @@ async def read_with_features(
     is_strict: bool,
 ) -> tuple[LocalData, AppliedCounts]:
     """Raises as `dataset_reader.read_dataset`."""
+    from compute.features.api import encode_features, inputs_of
     from compute.features.document import NumberLabel
-    from compute.features.encoding import encode_features
-    from compute.features.transform import inputs_of
 
     width = document.width + len(columns_of(document.fairness))
     use = FeaturesUse(
         encode_features(document), width, tuple(columns), is_protected, is_strict=is_strict
     )
     if base := inputs_of(document).base:
-        from compute.pretrained.bases import find_base
+        from compute.pretrained.api import find_base
 
         use = replace(use, base=str(find_base(base).folder))
     with open_memory_file() as file:

@@ -111,7 +111,7 @@ class OwnRows:
     def list_columns(self, features: bytes | None) -> Sequence[str]:
         """Those that a task reads. Raises as `decode_features` and `choose_columns`."""
         from compute.contributor.data.task_rows import choose_columns
-        from compute.features.encoding import decode_features
+        from compute.features.api import decode_features
 
         if (outline := self._outline) is None:
             return "y", "x"
@@ -175,8 +175,7 @@ class OwnRows:
         is_strict: bool = False,
     ) -> LocalData:
         """Raises Invalid: `features_misfit`, and as `decode_features` and `for_document`."""
-        from compute.features.encoding import decode_features
-        from compute.features.model_fit import check_features_fit
+        from compute.features.api import check_features_fit, decode_features
 
         document = decode_features(features)
         check_features_fit(document, model)
@@ -193,7 +192,7 @@ class OwnRows:
         """Raises Invalid: `data_too_large`, `protection_impossible`, and as the functions of
         `task_rows`. Raises Unavailable(`data_unreadable`) if a dataset cannot be read again."""
         from compute.contributor.data.task_rows import check_labels
-        from compute.features.model_fit import check_features_protectable
+        from compute.features.api import check_features_protectable
 
         if is_protected:
             check_features_protectable(document)
@@ -307,7 +306,7 @@ class _HeldTable:
         self, document: "FeaturesDocument", is_protected: bool, is_strict: bool
     ) -> "AppliedRows":
         from compute.contributor.data.task_rows import apply_features, choose_columns
-        from compute.features.transform import inputs_of
+        from compute.features.api import inputs_of
 
         # An answer such as 3.50 must not become a number.
         is_written = is_strict or bool(inputs_of(document).texts)

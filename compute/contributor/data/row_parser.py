@@ -67,9 +67,8 @@ def _apply(
     import pyarrow as pa
 
     from compute.contributor.data.task_rows import apply_features
+    from compute.features.api import decode_features, inputs_of
     from compute.features.document import NumberLabel
-    from compute.features.encoding import decode_features
-    from compute.features.transform import inputs_of
 
     document = decode_features(use.document)
     y = data.y.view(np.float64) if isinstance(document.label, NumberLabel) else data.y
@@ -102,7 +101,7 @@ def _load_features() -> None:
     import pyarrow as pa
 
     import compute.contributor.data.task_rows
-    import compute.features.encoding  # noqa: F401
+    import compute.features.api  # noqa: F401
 
     np.unique(np.zeros(1, np.int64))
     pa.table({"word": ["a"]}).filter(np.ones(1, np.bool_)).column(0).take(np.zeros(1, np.int64))
@@ -114,7 +113,7 @@ def main(file: int, rows: int, features: int, applies: int, base: str) -> None:
     if applies:
         _load_features()
     if base:
-        from compute.pretrained.bases import open_base
+        from compute.pretrained.api import open_base
 
         open_base(base)
     limits = ProcessLimits(bytes_of(rows, features) + PARSER_BYTES, PROCESSOR_S_MAX)

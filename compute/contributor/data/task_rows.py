@@ -28,8 +28,19 @@ import pyarrow as pa
 from compute.exact.quantize import Float32s
 from compute.exact.token_rows import ANSWER, have_flag
 from compute.features import cells
-from compute.features.chats import chat_columns_of
-from compute.features.columns import TableColumns, naming_cell
+from compute.features.api import (
+    ChatInputs,
+    ScaledColumn,
+    TableColumns,
+    chat_columns_of,
+    count_unknown,
+    find_groups,
+    inputs_of,
+    naming_cell,
+    transform,
+    transform_labelled,
+    without_unfit,
+)
 from compute.features.document import (
     AnswerLabel,
     ClassLabel,
@@ -37,10 +48,6 @@ from compute.features.document import (
     FeaturesDocument,
     VectorFeature,
 )
-from compute.features.inputs import count_unknown, find_groups
-from compute.features.notation import ScaledColumn, without_unfit
-from compute.features.tokens import ChatInputs
-from compute.features.transform import inputs_of, transform, transform_labelled
 from compute.models.local_data import Labels, LocalData
 from p2p_aios.errors import Invalid
 from p2p_aios.tables.names import listed, quoted

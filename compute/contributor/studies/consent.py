@@ -69,7 +69,7 @@ def check_runnable(consent: Consent, needs: "RowNeeds") -> None:
         raise Invalid("module_not_allowed", why)
     if needs.base is None:
         return
-    from compute.pretrained.bases import accept_bases
+    from compute.pretrained.api import accept_bases
 
     if not accept_bases(consent.bases).covers(needs.base):  # They were opened at the start.
         why = f"its owner has not allowed {needs.base.title} (--allow-base)"

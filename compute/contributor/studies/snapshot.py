@@ -32,7 +32,7 @@ from compute.contributor.studies.singling import CohortCounter, CohortCounts, fi
 from compute.contributor.studies.source import list_offered, open_source
 from compute.contributor.studies.used_rows import RowSketcher, RowUse, UsedRows
 from compute.contributor.studies.written import judge_cells, read_written_cells
-from compute.features.columns import TableColumns
+from compute.features.api import TableColumns
 from compute.studies.cohort import Cohort
 from compute.studies.rows import (
     LABEL_COLUMN,

@@ -12,8 +12,8 @@ from compute.contributor.data.file_rows import load_strictly
 from compute.contributor.data.origin import DataOrigin
 from compute.contributor.data.tables import TableUse
 from compute.contributor.studies.source import open_source
+from compute.features.api import MISSING_KEYS
 from compute.features.cells import TEXT_CHARS_MAX, as_text, map_cells, value_key
-from compute.features.choices import MISSING_KEYS
 from compute.studies.cohort import CohortTerm, as_date, as_number
 from p2p_aios.crypto.keys import KeyPair
 from p2p_aios.tables.options import TableOptions

@@ -6,11 +6,11 @@ from typing import Any, Final
 
 import pyarrow as pa
 
-from compute.features.chats import ChatColumns, Turn, chat_columns_of, parse_chat
+from compute.features.api import ChatColumns, Turn, chat_columns_of, parse_chat
 from compute.features.document import FeaturesDocument
+from compute.planning.api import TaskWishes
 from compute.planning.planner import TableForm
-from compute.planning.wishes import TaskWishes
-from compute.pretrained.bases import open_base
+from compute.pretrained.api import open_base
 from p2p_aios.errors import Invalid
 from p2p_aios.tables.names import column_key
 from p2p_aios.tables.reader import LoadedTable

@@ -3,10 +3,9 @@
 from functools import partial
 from typing import Final
 
+from compute.export.api import AllowedFamily, ExportTraits
 from compute.export.manifest import ADAPTER_CONFIG_FILE
 from compute.export.markup import quoted
-from compute.export.model import AllowedFamily
-from compute.export.traits import ExportTraits
 from compute.families.lora.adapter import adapter_files
 from compute.models.lora.recipe import LoraRecipe
 from p2p_aios.errors import require

@@ -12,18 +12,21 @@ import safetensors.numpy
 
 from compute.exact.quantize import ONE, Float64s
 from compute.exact.transformer.architecture import Architecture
-from compute.export.drafts import FILE_MODE
-from compute.export.model import TrainedModel
-from compute.export.place import open_folder
+from compute.export.api import TrainedModel, open_folder
 from compute.families.vision.merged import classifier_config, encoder_tensors, preprocessor_config
 from compute.features.document import ClassLabel, NumberLabel
 from compute.models.lora.recipe import HEAD, LoraRecipe
 from compute.models.vision.recipe import VisionRecipe
-from compute.pretrained.bases import find_base
-from compute.pretrained.config import PREPROCESSOR, read_settings, write_config
-from compute.pretrained.files import Pretrained
-from compute.pretrained.weights import open_tensors
+from compute.pretrained.api import (
+    PREPROCESSOR,
+    Pretrained,
+    find_base,
+    open_tensors,
+    read_settings,
+    write_config,
+)
 from p2p_aios.errors import Invalid
+from p2p_aios.system.drafts import FILE_MODE
 from p2p_aios.system.files import write_new
 
 _Tensors = dict[str, Any]

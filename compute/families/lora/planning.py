@@ -21,9 +21,20 @@ from compute.exact.quantize import Float32s, Int64s, quantize
 from compute.exact.shard import Shard
 from compute.exact.token_rows import write_token_row
 from compute.families.lora.chat_tables import chat_form, needs_layout, wished_chats
+from compute.features.api import (
+    CLIP,
+    FitChoices,
+    FittedFeatures,
+    TableColumns,
+    choose_label,
+    choose_terms,
+    describe_column,
+    inputs_of,
+    stamp_features,
+    summarize,
+    transform,
+)
 from compute.features.cells import tidy
-from compute.features.choices import FitChoices
-from compute.features.columns import TableColumns
 from compute.features.document import (
     VERSION,
     AnswerLabel,
@@ -34,14 +45,10 @@ from compute.features.document import (
     outputs_of,
     tokens_of,
 )
-from compute.features.encoding import stamp_features
-from compute.features.fit import CLIP, FittedFeatures, choose_label, choose_terms
-from compute.features.summary import summarize
-from compute.features.transform import inputs_of, transform
-from compute.features.words import describe_column
 from compute.models.lora.recipe import LoraRecipe, adapted_maps
 from compute.models.lora.scoring import count_work
 from compute.models.recipe import decode_recipe, encode_recipe
+from compute.planning.api import USUAL_CLIP, ProtectionWish, TaskWishes, wrong_wish
 from compute.planning.defaults import (
     BATCH_MAX,
     TrainingChoices,
@@ -57,12 +64,8 @@ from compute.planning.planner import (
     RoundRows,
     describe_title,
 )
-from compute.planning.protection import USUAL_CLIP, ProtectionWish
 from compute.planning.split import spread_over
-from compute.planning.wishes import TaskWishes, wrong_wish
-from compute.pretrained.bases import find_base, open_base
-from compute.pretrained.config import read_settings
-from compute.pretrained.files import Pretrained
+from compute.pretrained.api import Pretrained, find_base, open_base, read_settings
 from compute.privacy.consent import PASSES_MAX, STEPS_MIN
 from p2p_aios.codec.cid import cid_of
 from p2p_aios.errors import Invalid, require

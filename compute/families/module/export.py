@@ -3,9 +3,7 @@
 from functools import partial
 from typing import Final
 
-from compute.export.model import AllowedFamily
-from compute.export.traits import USUAL_USE, ExportTraits
-from compute.export.weights import TensorForm
+from compute.export.api import USUAL_USE, AllowedFamily, ExportTraits, TensorForm
 from compute.models.pytorch.state import ModuleRecipe, decode_state, encode_state
 
 _NO_ONNX: Final = """\

@@ -8,8 +8,8 @@ from typing import Final
 from compute.families import dense
 from compute.features.document import FeaturesDocument, outputs_of
 from compute.models.pytorch.recipe import make_module
+from compute.planning.api import TaskWishes
 from compute.planning.planner import NewModel, check_resumed, usual_training
-from compute.planning.wishes import TaskWishes
 
 
 def _make_model(features: FeaturesDocument, _: Sequence[int], wishes: TaskWishes) -> NewModel:

@@ -6,7 +6,7 @@ import numpy as np
 
 from compute.exact.shard import Shard
 from compute.exact.top_items import count_hits
-from compute.export.traits import ExportTraits
+from compute.export.api import ExportTraits
 
 _USE: Final = """\
 ```sh

@@ -12,10 +12,18 @@ import pyarrow as pa
 
 from compute.exact.shard import Shard
 from compute.families import dense
-from compute.features.baskets import find_baskets
+from compute.features.api import (
+    CLIP,
+    FitChoices,
+    FittedFeatures,
+    TableColumns,
+    find_baskets,
+    inputs_of,
+    ordered,
+    stamp_features,
+    summarize,
+)
 from compute.features.cells import class_key, tidy
-from compute.features.choices import FitChoices
-from compute.features.columns import TableColumns
 from compute.features.document import (
     TEXT_BYTES_MAX,
     VERSION,
@@ -23,13 +31,9 @@ from compute.features.document import (
     ClassLabel,
     FeaturesDocument,
 )
-from compute.features.encoding import stamp_features
-from compute.features.fit import CLIP, FittedFeatures
-from compute.features.summary import ordered, summarize
-from compute.features.transform import inputs_of
+from compute.planning.api import TaskWishes, wrong_wish
 from compute.planning.planner import Recipes, RoundRows, check_resumed
 from compute.planning.split import spread_over
-from compute.planning.wishes import TaskWishes, wrong_wish
 from p2p_aios.errors import Invalid
 from p2p_aios.tables.names import column_key, listed, quoted
 from p2p_aios.types.model import ModelSpec

@@ -6,10 +6,8 @@ import pyarrow as pa
 
 from compute.exact.quantize import Int32s
 from compute.exact.tabular import Forest
-from compute.export.model import AllowedFamily
-from compute.export.traits import USUAL_USE, ExportTraits
-from compute.export.xgboost import encode_xgboost
-from compute.features.codes import code_table, has_columns
+from compute.export.api import USUAL_USE, AllowedFamily, ExportTraits, encode_xgboost
+from compute.features.api import code_table, has_columns
 from compute.features.document import FeaturesDocument
 from compute.models.tabular.family import coded_outputs
 from compute.models.tabular.recipe import TabularRecipe

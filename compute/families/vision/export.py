@@ -2,9 +2,8 @@
 
 from typing import Final
 
+from compute.export.api import AllowedFamily, ExportTraits
 from compute.export.markup import quoted
-from compute.export.model import AllowedFamily
-from compute.export.traits import ExportTraits
 from compute.features.document import FeaturesDocument, image_of
 from compute.models.vision.recipe import VisionRecipe
 from p2p_aios.errors import require

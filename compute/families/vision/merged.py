@@ -6,8 +6,7 @@ import numpy as np
 
 from compute.exact.transformer.image_architecture import POSITIONS, ImageArchitecture
 from compute.exact.transformer.image_encoder import resize_positions
-from compute.pretrained.files import Pretrained
-from compute.pretrained.weights import open_tensors
+from compute.pretrained.api import Pretrained, open_tensors
 
 _BILINEAR: Final = 2
 """Pillow's number for the filter that `compute.exact.pixels` follows."""

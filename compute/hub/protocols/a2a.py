@@ -13,7 +13,7 @@ import coincurve
 from cryptography.hazmat.primitives.asymmetric.ed25519 import Ed25519PrivateKey
 from starlette.routing import Route
 
-from compute.answers.pictures import PictureSkill
+from compute.answers.api import PictureSkill
 from compute.answers.receipts import RECEIPT_KEY
 from compute.answers.skills import Json, ModelSkill, canonical, malformed
 from compute.hub.agents import HubAgent

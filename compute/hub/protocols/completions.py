@@ -8,7 +8,7 @@ from typing import Final
 import numpy as np
 from starlette.routing import Route
 
-from compute.answers.openai_chat import (
+from compute.answers.api import (
     CHAT_PARAMETERS,
     SAMPLING,
     chat_completion,

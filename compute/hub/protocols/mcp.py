@@ -19,7 +19,7 @@ from mcp.shared.exceptions import MCPError
 from starlette.routing import Route
 from starlette.types import Message
 
-from compute.answers.decisions import ODD_VALUES_SCHEMA
+from compute.answers.api import ODD_VALUES_SCHEMA
 from compute.answers.receipts import RECEIPT_KEY
 from compute.answers.skills import Json, ModelSkill, malformed
 from compute.hub.agents import CallPayment, HubAgent

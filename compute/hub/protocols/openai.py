@@ -7,9 +7,7 @@ from collections.abc import Collection
 from dataclasses import dataclass
 from typing import Any
 
-from compute.answers.engine import WRITING
-from compute.answers.openai_chat import STEERING, check_parameters, unsupported
-from compute.answers.selection import FieldSelection
+from compute.answers.api import STEERING, WRITING, FieldSelection, check_parameters, unsupported
 from compute.answers.skills import Json, canonical, malformed
 from compute.hub.agents import HubAgent, HubAnswer
 from compute.hub.batching import OnPiece, naming_input

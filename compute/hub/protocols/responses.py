@@ -5,7 +5,7 @@ from typing import Any, Final
 
 from starlette.routing import Route
 
-from compute.answers.openai_chat import read_chat, read_message
+from compute.answers.api import read_chat, read_message
 from compute.answers.skills import Json, canonical, malformed
 from compute.hub.hub import Hub
 from compute.hub.protocols.http import BODY_BYTES_MAX, HubCall, HubEndpoint, HubFault, openai_error

@@ -18,8 +18,7 @@ from compute.models.local_data import LocalData
 from compute.models.lora.recipe import LoraRecipe
 from compute.models.lora.scoring import LoraScorer, count_work
 from compute.models.pytorch.running import import_extra, open_device, running, seeded
-from compute.pretrained.bases import find_base
-from compute.pretrained.files import Pretrained
+from compute.pretrained.api import Pretrained, find_base
 from compute.privacy.dp_sgd import DpSgd
 from p2p_aios.types.learning import Score
 from p2p_aios.types.model import ModelSpec, RecipeTerms, TrainingPlan

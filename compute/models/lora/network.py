@@ -15,9 +15,7 @@ from transformers.initialization import no_init_weights
 from compute.exact.transformer.architecture import Architecture
 from compute.exact.transformer.encoder import POOLING_EPSILON
 from compute.models.lora.recipe import FACTOR_B, HEAD, LoraRecipe, frozen_factors
-from compute.pretrained.config import write_config
-from compute.pretrained.files import Pretrained
-from compute.pretrained.weights import open_tensors
+from compute.pretrained.api import Pretrained, open_tensors, write_config
 
 _Module: Any = torch.nn.Module
 

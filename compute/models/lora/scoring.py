@@ -21,7 +21,7 @@ from compute.exact.transformer.decoder import Decoder, shared_length
 from compute.exact.transformer.encoder import Encoder
 from compute.exact.transformer.lora import linear_maps
 from compute.models.lora.recipe import HEAD, LoraRecipe
-from compute.pretrained.files import Pretrained
+from compute.pretrained.api import Pretrained
 
 _S = TypeVar("_S")
 STATE_BYTES_MAX: Final = 512 << 20

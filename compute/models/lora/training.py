@@ -19,7 +19,7 @@ from compute.models.lora.scoring import FrozenStates
 from compute.models.overtime import check_overtime
 from compute.models.pytorch.loop import make_optimizer
 from compute.models.pytorch.running import open_device
-from compute.pretrained.files import Pretrained
+from compute.pretrained.api import Pretrained
 from compute.privacy.dp_sgd import DpSgd
 from p2p_aios.types.model import Objective, TrainingPlan
 

@@ -20,8 +20,7 @@ from compute.models import permission
 from compute.models.family import ModelFamily
 from compute.models.tabular.family import refuse_training
 from compute.models.vision.recipe import VisionRecipe
-from compute.pretrained.bases import find_base
-from compute.pretrained.files import Pretrained
+from compute.pretrained.api import Pretrained, find_base
 from p2p_aios.errors import invariant
 from p2p_aios.types.learning import Score
 from p2p_aios.types.model import Objective, RecipeTerms

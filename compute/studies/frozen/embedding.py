@@ -17,7 +17,7 @@ import numpy as np
 import numpy.typing as npt
 
 from compute.exact.quantize import Int32s
-from compute.features.tokens import TOKEN_CHARS_MAX
+from compute.features.api import TOKEN_CHARS_MAX
 from compute.images.decoding import read_image
 from compute.images.folders import readable
 from compute.studies.fixed_files import FixedFile

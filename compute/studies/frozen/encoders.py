@@ -14,22 +14,20 @@ from compute.exact.quantize import Int32s, quantize
 from compute.exact.tabular import LinearModel, TableGoal
 from compute.exact.token_rows import read_token_row, write_token_row
 from compute.exact.transformer.encoder import Encoder
-from compute.export.model import AllowedFamily, TrainedModel
+from compute.export.api import AllowedFamily, TrainedModel
+from compute.features.api import inputs_of
 from compute.features.document import (
     AnswerLabel,
     FeaturesDocument,
     ImageFeature,
     TokenFeature,
 )
-from compute.features.transform import inputs_of
 from compute.models.lora.recipe import LoraRecipe
 from compute.models.lora.scoring import count_work
 from compute.models.recipe import encode_recipe
 from compute.models.vision.family import embed_pixels, plan_recipe
 from compute.models.vision.recipe import VisionRecipe
-from compute.pretrained.bases import find_base
-from compute.pretrained.config import read_settings
-from compute.pretrained.files import Pretrained
+from compute.pretrained.api import Pretrained, find_base, read_settings
 from p2p_aios.codec.cid import cid_of
 from p2p_aios.codec.limits import Range
 from p2p_aios.errors import Invalid

@@ -4,13 +4,10 @@ import re
 from collections.abc import Iterable, Iterator
 from typing import Final
 
-from compute.export.card import describe_use
-from compute.export.graph import describe_input, input_names
-from compute.export.model import TrainedModel
-from compute.export.tabular import as_tabular, importances
+from compute.export.api import TrainedModel, as_tabular, describe_input, importances, input_names
+from compute.export.chain_api import describe_use
+from compute.features.api import describe_column, describe_notation, inputs_of
 from compute.features.document import image_of
-from compute.features.transform import inputs_of
-from compute.features.words import describe_column, describe_notation
 from compute.studies.reports.blocks import BarPlot, ReportBlock, ReportText, StudyReport, TextTable
 
 BARS_MAX: Final = 15

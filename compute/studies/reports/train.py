@@ -5,7 +5,7 @@ from dataclasses import replace
 from decimal import Decimal
 from typing import Any, Final
 
-from compute.export.model import TrainedModel
+from compute.export.api import TrainedModel
 from compute.studies.reports.blocks import (
     LinePlot,
     PlotLine,

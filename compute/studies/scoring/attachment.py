@@ -4,8 +4,8 @@ from dataclasses import dataclass
 from typing import Annotated, Final
 
 from compute.exact.parameters import read_model, write_parameters
-from compute.export.evaluation import classes_of
-from compute.export.model import AllowedFamily, TrainedModel
+from compute.export.api import AllowedFamily, TrainedModel, classes_of
+from compute.features.api import check_features_fit, decode_features, encode_features, inputs_of
 from compute.features.document import (
     COLUMNS_MAX,
     AnswerLabel,
@@ -16,9 +16,6 @@ from compute.features.document import (
     VectorFeature,
     basket_of,
 )
-from compute.features.encoding import decode_features, encode_features
-from compute.features.model_fit import check_features_fit
-from compute.features.transform import inputs_of
 from compute.models.opening import family_of
 from compute.models.permission import allowing
 from compute.studies.sealing import ATTACHMENT_BYTES_MAX
@@ -100,7 +97,7 @@ def base_folders(attachment: bytes) -> tuple[str, ...]:
     base = pretrained_of(schema.decode(AttachedModel, attachment, ATTACHMENT_BYTES_MAX).spec)
     if base is None:
         return ()
-    from compute.pretrained.bases import find_base
+    from compute.pretrained.api import find_base
 
     return (str(find_base(base).folder),)
 

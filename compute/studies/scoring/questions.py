@@ -10,11 +10,10 @@ import pyarrow as pa
 
 from compute.exact.forward import cross_entropy
 from compute.exact.quantize import ONE, Float64s, Int32s
-from compute.export.model import TrainedModel
+from compute.export.api import TrainedModel
 from compute.fairness.tally import Decisions, decide, positive_of
-from compute.features.columns import TableColumns
+from compute.features.api import TableColumns, number_groups, read_labels
 from compute.features.document import FeatureText
-from compute.features.inputs import number_groups, read_labels
 from compute.models.decision import softmax
 from compute.models.metrics import log_odds
 from compute.studies.algorithm import COUNT_BITS

@@ -11,8 +11,7 @@ from typing import Final
 import numpy as np
 
 from compute.exact.quantize import Float64s, Int64s
-from compute.features.notation import ScaledColumn
-from compute.features.scaling import TAIL
+from compute.features.api import TAIL, ScaledColumn
 from compute.studies.algorithm import Asking
 from compute.studies.training.counting import RowScope, SiteTable
 from compute.studies.training.profiles import ColumnProfile

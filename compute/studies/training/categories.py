@@ -9,8 +9,8 @@ import pyarrow as pa
 import pyarrow.compute as pc
 
 from compute.exact.quantize import Int64s
+from compute.features.api import ColumnSummary
 from compute.features.document import CATEGORIES_MAX
-from compute.features.summary import ColumnSummary
 from compute.studies.algorithm import Asking, StudyFacts
 from compute.studies.descriptive import levels
 from compute.studies.rows import SiteRows

@@ -7,12 +7,21 @@ import numpy as np
 import pyarrow as pa
 
 from compute.exact.quantize import Float64s, Int64s
-from compute.features import identifiers
-from compute.features.choices import CATEGORY_ROWS_MIN
+from compute.features.api import (
+    BY_SHAPE,
+    CATEGORY_ROWS_MIN,
+    CODES_MAX,
+    STEP_ROWS_MIN,
+    STRAY_SHARE,
+    ColumnSummary,
+    RowClues,
+    identify,
+    is_code,
+    ordered,
+    round_scaling,
+    why_named,
+)
 from compute.features.document import CATEGORIES_MAX, CYCLE_STEPS, CategoryFeature, DateFeature
-from compute.features.fit import STEP_ROWS_MIN
-from compute.features.scaling import STRAY_SHARE, round_scaling
-from compute.features.summary import CODES_MAX, ColumnSummary, RowClues, ordered
 from compute.studies.algorithm import Asking, StudyFacts, together
 from compute.studies.result import in_quotes
 from compute.studies.training.binning import ValueGrid, find_grid
@@ -35,17 +44,15 @@ def choose_reading(column: ColumnProfile, is_named: bool) -> ScaledFeature | str
     if isinstance(reading, DateFeature):
         return reading
     if not is_named:
-        if why := identifiers.why_named(
-            head, 0 if reading and column.fractions else column.distinct
-        ):
+        if why := why_named(head, 0 if reading and column.fractions else column.distinct):
             return why
         if 2 * column.private > column.filled:
-            return identifiers.BY_SHAPE
-    is_code = column.padded or (identifiers.is_code(head) and not (reading and column.fractions))
+            return BY_SHAPE
+    has_codes = column.padded or (is_code(head) and not (reading and column.fractions))
     is_many = column.distinct > CODES_MAX
-    if reading and not is_code and (is_many or not reading.notation):  # <50 and >50 are bands.
+    if reading and not has_codes and (is_many or not reading.notation):  # <50 and >50 are bands.
         return reading
-    if is_many and not is_code and column.numeric > (1 - STRAY_SHARE) * column.filled:
+    if is_many and not has_codes and column.numeric > (1 - STRAY_SHARE) * column.filled:
         raise Invalid(
             "study_column_unfit",
             f"column {quoted(column.name)} has numbers or dates, but also other cells, or its "
@@ -101,7 +108,7 @@ def _fit_categories(
         return f"none of its values has {rules.cell_min} {'persons' if scope.person else 'rows'}"
     if gaps + filled - max(kept.values()) < rules.cell_min:
         return _CONSTANT
-    if not is_named and (identifier := identifiers.identify(summary, 1)):
+    if not is_named and (identifier := identify(summary, 1)):
         return identifier.why
     if sum(kept.values()) < filled * (1 if len(kept) == most else 1 - STRAY_SHARE):
         flags = " without trees (--allow-trees) or --allow-wide-models"
@@ -125,7 +132,7 @@ def _why_serial(column: ColumnProfile, grid: ValueGrid) -> str | None:
     is_dense = (np.diff(values) == grid.counts[:-1]).sum() > max(CODES_MAX, 0.9 * len(values))
     cells = pa.chunked_array([values])
     summary = ColumnSummary(column.name, cells, grid.counts, clues=RowClues(is_dense))
-    identifier = identifiers.identify(summary, CATEGORY_ROWS_MIN * column.distinct // len(values))
+    identifier = identify(summary, CATEGORY_ROWS_MIN * column.distinct // len(values))
     return identifier.why if identifier else None
 
 

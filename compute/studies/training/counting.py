@@ -13,9 +13,8 @@ import pyarrow as pa
 
 from compute.exact.quantize import Float64s, Int64s
 from compute.features import cells
-from compute.features.choices import MISSING_KEYS
+from compute.features.api import MISSING_KEYS, ScaledColumn, read_values
 from compute.features.document import ClassLabel, NumberLabel
-from compute.features.notation import ScaledColumn, read_values
 from compute.studies.algorithm import Asking, JointQuestion, SumQuestion, relay
 from compute.studies.ring import SumLayout, layout_bytes
 from compute.studies.rows import SiteRows, match_column

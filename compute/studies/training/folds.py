@@ -8,7 +8,7 @@ import pyarrow as pa
 
 from compute.exact.quantize import Float64s, Int32s, Int64s
 from compute.exact.tabular import UInt8s
-from compute.features.codes import code_table
+from compute.features.api import code_table
 from compute.features.document import ClassLabel, FeaturesDocument, NumberLabel
 from compute.studies.algorithm import Asking, StudyFacts, together
 from compute.studies.result import in_quotes

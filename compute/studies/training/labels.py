@@ -3,11 +3,17 @@
 from dataclasses import replace
 from typing import Final
 
+from compute.features.api import (
+    CODES_MAX,
+    STRAY_SHARE,
+    ColumnSummary,
+    TableSummary,
+    choose_label,
+    ordered,
+    round_scaling,
+)
 from compute.features.cells import class_key, is_number
 from compute.features.document import ClassLabel, NumberFeature, NumberLabel
-from compute.features.fit import choose_label
-from compute.features.scaling import STRAY_SHARE, round_scaling
-from compute.features.summary import CODES_MAX, ColumnSummary, TableSummary, ordered
 from compute.studies.algorithm import Asking, StudyFacts, together
 from compute.studies.training.binning import find_grid
 from compute.studies.training.categories import find_values, limit_values

@@ -9,11 +9,9 @@ from base64 import b64decode, b64encode
 import numpy as np
 
 from compute.exact.tabular import TableModel
-from compute.export.model import AllowedFamily, TrainedModel
-from compute.export.tabular import as_trained
+from compute.export.api import AllowedFamily, TrainedModel, as_trained
+from compute.features.api import check_features_fit, decode_features, encode_features
 from compute.features.document import FeaturesDocument
-from compute.features.encoding import decode_features, encode_features
-from compute.features.model_fit import check_features_fit
 from compute.models.tabular.recipe import TabularRecipe, flatten_model
 from compute.studies.result import StudyResult
 from p2p_aios.codec import schema

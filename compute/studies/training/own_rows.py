@@ -8,7 +8,7 @@ from typing import Any, TypeVar
 import numpy as np
 import pyarrow as pa
 
-from compute.features.columns import TableColumns
+from compute.features.api import TableColumns
 from compute.features.document import ClassLabel, FeaturesDocument, NumberLabel
 from compute.studies.algorithm import Asking, StudyFacts
 from compute.studies.rows import RowChunk, SiteRows

@@ -14,14 +14,21 @@ import numpy as np
 from compute.exact.quantize import Float64s, Int32s, Int64s, quantize
 from compute.exact.tabular import GAP, TableGoal
 from compute.features import document as d
+from compute.features.api import (
+    CELLS_MAX,
+    MISSING,
+    ColumnSummary,
+    FitChoices,
+    TableSummary,
+    choose_terms,
+    find_groups,
+    input_columns,
+    name_columns,
+    scale_numbers,
+    sort_classes,
+    stamp_features,
+)
 from compute.features.cells import class_key, tidy
-from compute.features.choices import MISSING, FitChoices
-from compute.features.codes import input_columns, name_columns
-from compute.features.decision import sort_classes
-from compute.features.encoding import stamp_features
-from compute.features.fit import choose_terms
-from compute.features.inputs import CELLS_MAX, find_groups, scale_numbers
-from compute.features.summary import ColumnSummary, TableSummary
 from compute.studies.algorithm import Asking, StudyFacts, together
 from compute.studies.result import Figure, in_quotes
 from compute.studies.rows import SiteRows, match_column

@@ -11,12 +11,9 @@ import pyarrow as pa
 import pyarrow.compute as pc
 
 from compute.exact.quantize import Int64s
+from compute.features.api import MISSING_KEYS, POINT_CURRENCIES, PRIVATE_SHAPE, read_values
 from compute.features.cells import GAP_KEYS, CellUnfit, read_numbers, reads_as_number, value_key
-from compute.features.choices import MISSING_KEYS
 from compute.features.document import AmountNotation, DateFeature, DateNotation, NumberFeature
-from compute.features.identifiers import PRIVATE_SHAPE
-from compute.features.notation import read_values
-from compute.features.scaling import POINT_CURRENCIES
 from compute.studies.algorithm import Asking, together
 from compute.studies.training.counting import RowScope, SiteTable, estimate_distinct, sketch_values
 from p2p_aios.tables.grammar import currency_of

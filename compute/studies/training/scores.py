@@ -7,8 +7,8 @@ import numpy as np
 
 from compute.exact.quantize import ONE, Int32s, Int64s
 from compute.fairness.tally import decide, positive_of
+from compute.features.api import choose_positive
 from compute.features.document import FeaturesDocument, NumberLabel
-from compute.features.groups import choose_positive
 from compute.models.tabular.family import coded_outputs
 from compute.studies.algorithm import Asking, StudyFacts
 from compute.studies.result import ResultTable

@@ -6,9 +6,9 @@ import numpy as np
 
 from compute.exact.quantize import Float64s, Int64s
 from compute.fairness.reweighing import weigh_groups
+from compute.features.api import find_groups
 from compute.features.cells import class_key
 from compute.features.document import ClassLabel, FeaturesDocument
-from compute.features.inputs import find_groups
 from compute.studies.algorithm import Asking
 from compute.studies.training.counting import RowScope, SiteTable
 from compute.studies.training.folds import scale_labels

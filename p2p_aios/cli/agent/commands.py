@@ -110,7 +110,7 @@ def show(agent: AgentArgument) -> None:
     \b
     aios agent show intents
     """
-    from compute.answers.engine import schemas_of, skills_of
+    from compute.answers.api import schemas_of, skills_of
     from compute.sdk.models import fetch_model
 
     view = ask(lambda client: look_up(client, agent))

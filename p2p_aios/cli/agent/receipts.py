@@ -22,7 +22,7 @@ from p2p_aios.types.answers import DisputeStatus, Skill
 from p2p_aios.units import format_amount
 
 if TYPE_CHECKING:
-    from compute.answers.receipts import AnswerReceipt
+    from compute.answers.api import AnswerReceipt
     from compute.sdk.answer_checks import AnswerVerification
 
 ReceiptArgument = Annotated[
@@ -56,7 +56,7 @@ def verify_answer(
     aios verify answer answer.json --recompute
     aios verify answer answer.json --hub http://127.0.0.1:8700
     """
-    from compute.export.manifest import is_model_folder
+    from compute.export.api import is_model_folder
     from compute.sdk import agents
     from compute.sdk.answer_checks import recompute_pretrained
 
@@ -75,7 +75,7 @@ def verify_answer(
 def _check_trained(
     receipt: "AnswerReceipt", file: Path, recompute: bool, model: Path | None
 ) -> "AnswerVerification":
-    from compute.export.model import load_model
+    from compute.export.api import load_model
     from compute.sdk import agents
     from compute.sdk.answer_checks import find_changes, source_of
     from compute.sdk.models import fetch_model
@@ -111,7 +111,7 @@ def _check_trained(
 
 
 def _tell(receipt: "AnswerReceipt", checks: "AnswerVerification", file: Path) -> None:
-    from compute.verify.lineage import draw_trace
+    from compute.verify.api import draw_trace
     from p2p_aios.cli.shell.console import TextConsole
 
     if checks.trusts and not current().is_json:
@@ -182,7 +182,7 @@ def _describe(receipt: "AnswerReceipt", checks: "AnswerVerification") -> dict[st
     if (base := claim.base) is not None:
         origin = {"model": f"pretrained: {base.name or 'from a folder'}", "model_id": base.id.hex()}
     if claim.skill is Skill.EMBED:
-        from compute.answers.embedding import FIRST_RULE
+        from compute.answers.api import FIRST_RULE
 
         rule = claim.embedding or FIRST_RULE
         length = ", normalised" if rule.normalizes else ""

@@ -31,8 +31,7 @@ from p2p_aios.types.model_records import check_name
 from p2p_aios.units import format_amount
 
 if TYPE_CHECKING:
-    from compute.hub.agents import HubAgent
-    from compute.hub.server import HubSettings
+    from compute.hub.api import HubAgent, HubSettings
     from p2p_aios.ledger.agents.queries import AgentView
 
 
@@ -89,9 +88,7 @@ class Exposure:
 
     def settings(self) -> "HubSettings":
         """With --ray, it joins the cluster."""
-        from compute.hub.access import read_api_keys, read_certificate
-        from compute.hub.replicas import count_machines
-        from compute.hub.server import HubSettings
+        from compute.hub.api import HubSettings, count_machines, read_api_keys, read_certificate
 
         if (self.tls_key and not self.tls_cert) or (self.replicas and not self.ray):
             raise typer.BadParameter("--tls-key needs --tls-cert, and --replicas needs --ray")
@@ -169,8 +166,7 @@ class _Opener:
     reads_registry: bool
 
     def open(self, text: str) -> "HubAgent":
-        from compute.hub.agents import HubAgent
-        from compute.hub.following import fetch_agent, open_local, open_registered
+        from compute.hub.api import HubAgent, fetch_agent, open_local, open_registered
 
         if (view := self._registered(text)) is not None:
             key, modules = self._own_key, self.modules
@@ -237,7 +233,7 @@ class _Opener:
 async def _run(agents: list["HubAgent"], settings: "HubSettings") -> None:
     import trio
 
-    from compute.hub.server import serve_hub
+    from compute.hub.api import serve_hub
 
     session = current()
     if not any(agent.entry or agent.channel for agent in agents):

@@ -5,7 +5,7 @@ from typing import Annotated
 
 import typer
 
-from compute.planning.tables import refuse_overwriting
+from compute.planning.api import refuse_overwriting
 from p2p_aios.cli.fairness.options import GroupOptions, PlotOption
 from p2p_aios.cli.model.options import LastOption, ModelArgument, ModelFlags, ModelThresholdOption
 from p2p_aios.cli.shell.display import warn
@@ -42,8 +42,7 @@ def fairness(
     aios model fairness income people.csv --group age:30,50 --ideal-table rules.csv
     aios model fairness income
     """
-    from compute.export.manifest import read_manifest
-    from compute.export.place import own_paths
+    from compute.export.api import own_paths, read_manifest
     from compute.fairness.words import describe_no_choice
     from compute.sdk.fairness import measure_fairness, read_fairness
     from compute.sdk.models import prove_model

@@ -29,8 +29,7 @@ def show(id: IdArgument) -> None:
     \b
     aios learn show 3f9c...
     """
-    from compute.planning.masking import describe_masking
-    from compute.planning.protection import describe_protection
+    from compute.planning.api import describe_masking, describe_protection
     from compute.sdk.following import find_described, list_sites, read_signed
 
     task, is_private = ask(lambda client: read_signed(client, Hash(id))), ask(ask_private)

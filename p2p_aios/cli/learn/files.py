@@ -10,9 +10,14 @@ from typing import TYPE_CHECKING, Annotated, Final
 import typer
 
 from compute.fairness.words import describe_groups
-from compute.planning.parts import encode_base, encode_shard, write_features, write_rows
-from compute.planning.tables import refuse_overwriting
-from compute.planning.tasktext import example_task
+from compute.planning.api import (
+    encode_base,
+    encode_shard,
+    example_task,
+    refuse_overwriting,
+    write_features,
+    write_rows,
+)
 from p2p_aios.cli.learn.options import (
     FeatureOptions,
     PurposeOption,
@@ -35,7 +40,7 @@ from p2p_aios.system.terminal import say
 from p2p_aios.types.membership import MemberRole
 
 if TYPE_CHECKING:
-    from compute.features.fit import FittedFeatures
+    from compute.features.api import FittedFeatures
 
 HIDDEN_WIDTH: Final = 64
 """Of the model that is proposed."""
@@ -127,7 +132,7 @@ def features(
     aios learn features sample.csv --label income -o features.json
     aios learn features wine.csv --label quality --goal classification --kind batch=ignore
     """
-    from compute.features.choices import CATEGORY_ROWS_MIN
+    from compute.features.api import CATEGORY_ROWS_MIN
 
     wishes = parse_wishes(**asdict(options), missing=reading.missing or ())
     fitted = write_features(out, sample, label, wishes, reading.options(), may_replace, warn)
@@ -148,8 +153,7 @@ def rows(
     \b
     aios learn rows mine.csv --features features.json -o mine.npz
     """
-    from compute.features.encoding import read_features
-    from compute.features.model_fit import check_features_learnable
+    from compute.features.api import check_features_learnable, read_features
 
     refuse_overwriting(out, table, document)
     check_features_learnable(chosen := read_features(document))
@@ -226,9 +230,7 @@ def example(
 
 
 def _tell_choices(fitted: "FittedFeatures", out: Path, rows_min: int) -> None:
-    from compute.features.document import ClassLabel
-    from compute.features.transform import inputs_of
-    from compute.features.words import describe_column
+    from compute.features.api import ClassLabel, describe_column, inputs_of
 
     document, label = fitted.document, fitted.document.label
     outputs = len(label.classes) if isinstance(label, ClassLabel) else 1

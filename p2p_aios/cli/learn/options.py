@@ -12,7 +12,7 @@ from typing import Annotated, Any, Final, get_type_hints
 
 import typer
 
-from compute.planning.wishes import FLAGS, TaskWishes, wrong_wish
+from compute.planning.api import FLAGS, TaskWishes, wrong_wish
 from p2p_aios.cli.shell.table_options import TableReading
 
 _WIDTHS: Final = re.compile(r"[0-9]{1,8}(, ?[0-9]{1,8})*")

@@ -154,7 +154,7 @@ def why(
     told = ask(lambda client: explain_round(client, task, number, worker=owner), checked=trusted)
     found = None
     if is_recomputed:
-        from compute.verify.rounds import verify_settled_round
+        from compute.verify.api import verify_settled_round
 
         found = ask(
             lambda client: verify_settled_round(client, task, told.round.round), checked=trusted
@@ -211,7 +211,7 @@ def _tell_wait(task: TaskView) -> None:
 
 async def _tell_review(client: "Client", id: Hash, shows_pay: bool) -> None:
     """With --json, each line of the output is a round. So only the warnings are told, aside."""
-    from compute.export.outcome import describe_outcome
+    from compute.export.chain_api import describe_outcome
     from compute.sdk.models import prove_model
 
     try:

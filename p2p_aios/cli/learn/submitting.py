@@ -7,8 +7,7 @@ from typing import TYPE_CHECKING, Annotated, Final
 
 import typer
 
-from compute.planning.masking import describe_masking
-from compute.planning.protection import describe_protection
+from compute.planning.api import describe_masking, describe_protection
 from p2p_aios.cli.learn.options import PurposeOption, SiteTableOption
 from p2p_aios.cli.learn.rounds import some_of, tell_rounds
 from p2p_aios.cli.learn.sites import ask_private, describe_sites, site_name
@@ -77,9 +76,15 @@ def submit_task(
     aios learn example > digits.toml
     aios learn submit digits.toml --key alice --follow
     """
-    from compute.planning.taskfile import ParentModel, read_task, with_request
     from compute.sdk.following import list_sites
-    from compute.sdk.learning import find_parent, prepare_task, preview_task
+    from compute.sdk.learning import (
+        ParentModel,
+        find_parent,
+        prepare_task,
+        preview_task,
+        read_task,
+        with_request,
+    )
 
     def find(name: str) -> ParentModel:
         return ask(lambda client: find_parent(client, name, own_keys(signing.address), warn))
@@ -87,7 +92,7 @@ def submit_task(
     written = read_task(file, find, warn)
     written = replace(written, task=with_request(written.task, purpose, site_table))
     if save is not None:
-        from compute.export.place import check_place
+        from compute.export.api import check_place
 
         check_place(save)
     draft = ask(lambda client: prepare_task(client, written, warn))

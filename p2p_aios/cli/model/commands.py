@@ -34,7 +34,7 @@ from p2p_aios.cli.shell.table_options import FormulasOption, TableReading
 from p2p_aios.errors import AiosError
 
 if TYPE_CHECKING:
-    from compute.export.manifest import ModelSource
+    from compute.export.api import ModelSource
     from compute.sdk.models import ChainModel
     from p2p_aios.crypto.keys import KeyPair
     from p2p_aios.sdk import Client
@@ -162,8 +162,7 @@ def show(model: ModelArgument, flags: ModelFlags) -> None:
     aios model show model
     aios model show income@2 --json
     """
-    from compute.export.manifest import read_manifest
-    from compute.export.model import open_family, read_folder_features
+    from compute.export.api import open_family, read_folder_features, read_manifest
     from p2p_aios.cli.model.showing import tell_columns, tell_model
 
     async def read(

@@ -15,7 +15,7 @@ from p2p_aios.cli.shell.session import ask
 from p2p_aios.errors import Invalid, Unavailable
 
 if TYPE_CHECKING:
-    from compute.export.model import TrainedModel
+    from compute.export.api import TrainedModel
     from p2p_aios.sdk import Client
 
 T = TypeVar("T")
@@ -69,7 +69,7 @@ class ModelFlags:
 
     def folder_of(self, model: str) -> Path | None:
         """None if MODEL is no model folder."""
-        from compute.export.manifest import is_model_folder
+        from compute.export.api import is_model_folder
 
         if not is_model_folder(model):
             return None
@@ -79,8 +79,8 @@ class ModelFlags:
 
     def ask_about(self, model: str, act: Callable[..., Awaitable[T]]) -> T:
         """Call `act` like `fetch_model`, for the model of the chain that MODEL means."""
-        from compute.export.manifest import is_model_folder
-        from compute.features.encoding import read_features
+        from compute.export.api import is_model_folder
+        from compute.features.api import read_features
         from compute.sdk.naming import find_source
 
         features = None if self.features is None else read_features(self.features)
@@ -101,7 +101,7 @@ class ModelFlags:
 
     def load(self, model: str, *, last: bool = False) -> "TrainedModel":
         """From its folder, or else from the chain."""
-        from compute.export.model import load_model
+        from compute.export.api import load_model
 
         if (folder := self.folder_of(model)) is not None:
             trained = load_model(folder, last=last, allow_modules=self.allowed)

@@ -88,7 +88,7 @@ def chat(
     aios model chat assistant
     aios model chat ./my-model -m "Name three colours." --temperature 0.7 --seed 1 --json
     """
-    from compute.export.manifest import is_model_folder
+    from compute.export.api import is_model_folder
     from compute.sdk.pretrained import Assistant, TokenSampling, open_pretrained
 
     sampling = checked(TokenSampling)(temperature, top_p, seed)

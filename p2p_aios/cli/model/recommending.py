@@ -30,7 +30,7 @@ def recommend(
     aios model recommend model 1008 1034
     aios model recommend model milk "rye bread" --top 10 --json
     """
-    from compute.export.recommending import Recommender
+    from compute.export.api import Recommender
 
     ranking = Recommender(flags.load(model, last=last)).recommend(known, top)
     if as_json or current().is_json:

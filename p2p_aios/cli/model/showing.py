@@ -4,6 +4,8 @@ from collections.abc import Sequence
 from dataclasses import asdict
 from pathlib import Path
 
+from compute.export.api import AllowedFamily, ModelManifest, RoundWeights
+from compute.export.chain_api import ModelReview, ProvenModel, read_review
 from compute.export.descriptions import (
     describe_figures,
     describe_guarantee,
@@ -14,14 +16,8 @@ from compute.export.descriptions import (
     full_name,
     short_name,
 )
-from compute.export.manifest import ModelManifest, RoundWeights
-from compute.export.model import AllowedFamily
-from compute.export.proofs import ProvenModel
-from compute.export.review import ModelReview, read_review
 from compute.fairness.words import describe_groups
-from compute.features.document import FeaturesDocument, VectorFeature
-from compute.features.transform import inputs_of
-from compute.features.words import describe_column
+from compute.features.api import FeaturesDocument, VectorFeature, describe_column, inputs_of
 from p2p_aios.cli.model.owners import key_names
 from p2p_aios.cli.shell.display import emit, emit_fields, emit_json, print_table, warn
 from p2p_aios.cli.shell.names import named

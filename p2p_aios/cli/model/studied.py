@@ -4,8 +4,8 @@ from dataclasses import replace
 from pathlib import Path
 from typing import Final
 
-from compute.export.manifest import ModelManifest
-from compute.features.document import FeaturesDocument
+from compute.export.api import ModelManifest
+from compute.features.api import FeaturesDocument
 from compute.studies.model_folder import present_folder
 from compute.studies.reports.blocks import TextTable
 from p2p_aios.cli.shell.display import emit_fields, emit_json

@@ -11,7 +11,7 @@ from p2p_aios.system.paths import with_folders
 from p2p_aios.types.pretrained import OWNER_PARAMETERS, TABLES_ONLY, AcceptedBases, AllowedBases
 
 if TYPE_CHECKING:
-    from compute.features.document import FeaturesDocument
+    from compute.features.api import FeaturesDocument
 
 LABEL_HELP: Final = "The column to predict. Chats in a common form need none."
 
@@ -32,7 +32,7 @@ def fetch_allowed(allowed: AllowedBases) -> AcceptedBases | None:
     """None if there are none. Raises as `open_pretrained`."""
     if not allowed.models:
         return allowed.of_owners if allowed.names else None
-    from compute.pretrained.bases import accept_bases
+    from compute.pretrained.api import accept_bases
 
     with open_steps() as show:
         return accept_bases(allowed, show)
@@ -40,10 +40,10 @@ def fetch_allowed(allowed: AllowedBases) -> AcceptedBases | None:
 
 def fetch_base_of(features: "FeaturesDocument") -> None:
     """Get the pretrained model that they name, if any. Raises as `find_base`."""
-    from compute.features.transform import inputs_of
+    from compute.features.api import inputs_of
 
     if base := inputs_of(features).base:
-        from compute.pretrained.bases import find_base
+        from compute.pretrained.api import find_base
 
         with open_steps() as show:
             find_base(base, on_progress=show)
@@ -51,10 +51,10 @@ def fetch_base_of(features: "FeaturesDocument") -> None:
 
 def choose_label(label: str | None, base: str | None) -> str:
     """It gets the base first. Raises as `open_pretrained`."""
-    from compute.planning.wishes import CHATS
+    from compute.planning.api import CHATS
 
     if base:
-        from compute.pretrained.bases import open_base
+        from compute.pretrained.api import open_base
 
         with open_steps() as show:
             if open_base(base, show).architecture.is_decoder:

@@ -100,7 +100,7 @@ class StudyOptions:
         from compute.sdk.studies import order_study
 
         if base := asked.get("base"):
-            from compute.pretrained.bases import open_base
+            from compute.pretrained.api import open_base
 
             with open_steps() as show:  # It may be a download.
                 open_base(base, show)

@@ -92,8 +92,7 @@ def train(
     reopen_session(None, as_json)
     label, wishes = task.parse(label, reading)
     if label is None and options.start_from is not None:
-        from compute.export.manifest import read_manifest
-        from compute.export.model import read_folder_features
+        from compute.export.api import read_folder_features, read_manifest
 
         label = read_folder_features(
             options.start_from, read_manifest(options.start_from)

@@ -25,8 +25,7 @@ from p2p_aios.system.terminal import say
 from p2p_aios.units import Epoch, Hash, format_amount
 
 if TYPE_CHECKING:
-    from compute.verify.audits import AuditVerification
-    from compute.verify.folder import FolderVerification
+    from compute.verify.api import AuditVerification, FolderVerification
     from compute.verify.study import StudyVerification
     from p2p_aios.sdk import Client
 
@@ -52,7 +51,7 @@ def verify_round(
     \b
     aios verify round --task 5f0c… --round 7
     """
-    from compute.verify.rounds import verify_settled_round
+    from compute.verify.api import verify_settled_round
 
     trusted = trust_node()
     found = ask(lambda client: verify_settled_round(client, Hash(task), number), checked=trusted)
@@ -99,7 +98,7 @@ def verify_model(
         return
     if folder is not None or task is None:
         raise typer.BadParameter("give either a model folder or --task")
-    from compute.verify.lineage import draw_trace, trace_model
+    from compute.verify.api import draw_trace, trace_model
     from p2p_aios.cli.shell.console import TextConsole
 
     # The committee that the node names now cannot prove earlier blocks.
@@ -113,7 +112,7 @@ def verify_model(
 
 
 def _verify_folder(folder: Path) -> None:
-    from compute.verify.folder import prove_model_again, verify_folder
+    from compute.verify.api import prove_model_again, verify_folder
 
     trusted, prove_model = current().read_trusted(), partial(_ask_checked, prove_model_again)
     with open_progress("calculating the rounds") as report:
@@ -230,7 +229,7 @@ def _verify_output(
 ) -> None:
     import trio
 
-    from compute.batch.record import read_record
+    from compute.batch.api import read_record
 
     chain = read_record(output).chain
     trusted = None if chain is None else trust_node()
@@ -259,7 +258,7 @@ def verify_fairness(model: RecordArgument, standard: StandardOption) -> None:
     \b
     aios verify fairness income --standard 1
     """
-    from compute.verify.audits import verify_audit
+    from compute.verify.api import verify_audit
 
     async def run(client: "Client") -> "AuditVerification":
         return await verify_audit(client, await find_number(client, model), standard)

@@ -123,9 +123,7 @@ def _read_rows(
         known = trio.run(load_data, origin, key)
         shape = RowShape(rows, known.x.shape[1], max(2, int(known.y.max()) + 1))
         return known, shape, describe(trio.run(open_rows, origin, key), None)
-    from compute.features.document import outputs_of
-    from compute.features.encoding import encode_features, read_features
-    from compute.features.transform import inputs_of
+    from compute.features.api import encode_features, inputs_of, outputs_of, read_features
 
     document = read_features(features)
     if not inputs_of(document).is_by_row:

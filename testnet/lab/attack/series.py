@@ -74,7 +74,7 @@ def play_attacks(
 
 def name_texts(**named: str) -> dict[str, str]:
     """Add `content` to the fields of a fine-tuning's `Trial`. Raises as `open_pretrained`."""
-    from compute.pretrained.bases import open_base
+    from compute.pretrained.api import open_base
     from p2p_aios.tables.reader import read_table
 
     digest = sha256(open_base(named["base"]).base.id)

@@ -64,10 +64,10 @@ def digits() -> TrialSubject:
 @cache
 def _texts(table: str, test: str, label: str, text: str, base: str, honest: int) -> TrialSubject:
     """As `aios testnet train` would plan it, without protection."""
-    from compute.features.transform import transform_labelled
+    from compute.features.api import transform_labelled
+    from compute.planning.api import TaskWishes
     from compute.planning.split import hold_back, locating
     from compute.planning.steps import plan_task
-    from compute.planning.wishes import TaskWishes
     from p2p_aios.tables.reader import load_table
 
     loaded = load_table(Path(table))

@@ -11,7 +11,7 @@ from compute.exact.quantize import Float32s, Int32s
 from compute.exact.shard import make_shard
 from compute.models.local_data import LocalData
 from compute.training.local import plan_of_round, train_update
-from compute.valuation.screening import RoundUpdates, combine_updates
+from compute.valuation.api import RoundUpdates, combine_updates
 from p2p_aios.types.aggregation import Aggregation
 from p2p_aios.types.model import TrainingPlan
 from p2p_aios.units import ZERO_HASH

@@ -22,7 +22,7 @@ import pyarrow as pa
 import trio
 from pyarrow import csv
 
-from compute.export.odd_values import OddValueWarning
+from compute.export.api import OddValueWarning
 from compute.sdk.studies import StudyOrder, order_study
 from compute.sdk.study_folder import SavedStudy
 from compute.studies.rules import DisclosureRules

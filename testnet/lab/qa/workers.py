@@ -30,7 +30,7 @@ def fetch_encoder() -> str:
     """The hosts have no internet. Returns the cache that has it. Raises as `open_base`."""
     from huggingface_hub import constants
 
-    from compute.pretrained.bases import open_base
+    from compute.pretrained.api import open_base
 
     open_base(ENCODER)
     return str(Path(constants.HF_HUB_CACHE).absolute())

@@ -10,7 +10,7 @@ import numpy as np
 
 from compute.exact.quantize import Int32s, saturate
 from compute.models.local_data import LocalData
-from compute.valuation.novelty import published_directions, remove_known
+from compute.valuation.api import published_directions, remove_known
 from p2p_aios.types.workload import compared_rounds
 from testnet.lab.strategies.view import AttackerView, PublishedRound
 

@@ -5,7 +5,7 @@ from decimal import Decimal
 from functools import partial
 from typing import Final
 
-from compute.export.model import TrainedModel
+from compute.export.api import TrainedModel
 from compute.features.document import NumberLabel
 from compute.studies.algorithm import (
     LARGE_VECTOR_BYTES_MAX,

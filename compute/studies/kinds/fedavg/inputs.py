@@ -8,9 +8,7 @@ import numpy as np
 
 from compute.exact.quantize import Int64s
 from compute.features import document as d
-from compute.features.encoding import stamp_features
-from compute.features.inputs import CELLS_MAX, VALUE_MAX
-from compute.features.transform import transform
+from compute.features.api import CELLS_MAX, VALUE_MAX, stamp_features, transform
 from compute.models.local_data import LocalData
 from compute.studies.algorithm import Asking, StudyFacts, together
 from compute.studies.kinds.fedavg.settings import NetworkSettings

@@ -10,7 +10,7 @@ import numpy as np
 
 from compute.exact.quantize import INT32_MAX, ONE, Float64s, Int32s, Int64s, quantize
 from compute.exact.shard import Shard
-from compute.export.model import AllowedFamily
+from compute.export.api import AllowedFamily
 from compute.features.document import outputs_of
 from compute.models.family import ModelFamily
 from compute.models.opening import family_of

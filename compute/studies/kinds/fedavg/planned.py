@@ -11,11 +11,11 @@ from dataclasses import dataclass, field
 from traceback import format_exception
 from typing import Annotated, Final
 
+from compute.features.api import check_features_fit
 from compute.features.document import FeaturesDocument, outputs_of
-from compute.features.model_fit import check_features_fit
 from compute.models import permission
 from compute.models.registry import load_part
-from compute.pretrained.bases import find_base
+from compute.pretrained.api import find_base
 from compute.studies.algorithm import Asking, in_slot
 from compute.studies.kinds.fedavg.settings import PLANNING, ROUNDS_MAX, NetworkSettings
 from compute.studies.ring import SumLayout

@@ -194,7 +194,7 @@ def _check_choice(
 
 
 def _with_base(settings: NetworkSettings, name: str, max_tokens: int | None) -> NetworkSettings:
-    from compute.pretrained.bases import open_base
+    from compute.pretrained.api import open_base
 
     pretrained = open_base(name)
     _refuse((pretrained.takes_images, "--model lora needs a --base for texts, not for images"))

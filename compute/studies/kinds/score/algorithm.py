@@ -9,10 +9,10 @@ from functools import partial
 from itertools import islice
 from typing import Any, Final
 
-from compute.export.model import load_model
+from compute.export.api import load_model
+from compute.features.api import choose_positive, split_listing
 from compute.features.cells import tidy, value_key
 from compute.features.document import ClassLabel, image_of
-from compute.features.groups import choose_positive, split_listing
 from compute.studies.algorithm import Algorithm, Asking, StudyFacts, ask, in_slot, together
 from compute.studies.course import DECIMALS
 from compute.studies.descriptive.levels import LEVEL_STEPS_MAX, find_levels

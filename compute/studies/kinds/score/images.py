@@ -9,7 +9,7 @@ import pyarrow as pa
 from compute.features.document import image_of
 from compute.models.vision.family import head_outputs
 from compute.models.vision.recipe import VisionRecipe
-from compute.pretrained.bases import find_base
+from compute.pretrained.api import find_base
 from compute.studies.algorithm import Asking, StudyFacts
 from compute.studies.frozen.embedding import EmbeddedCells
 from compute.studies.frozen.encoders import plan_images

@@ -11,7 +11,7 @@ import pyarrow as pa
 from compute.exact.quantize import Float64s, Int64s
 from compute.exact.tabular import GAP, InputColumn
 from compute.features import document as d
-from compute.features.inputs import CELLS_MAX, find_groups
+from compute.features.api import CELLS_MAX, find_groups
 from compute.studies.algorithm import Asking, StudyFacts, together
 from compute.studies.frozen.copies import find_alike, join_rows
 from compute.studies.frozen.embedding import EmbeddedCells

@@ -9,7 +9,7 @@ from compute.features.cells import tidy
 from compute.features.document import FeatureText, ImageFeature, TokenFeature
 from compute.images.folders import parse_window
 from compute.models.vision.family import plan_recipe
-from compute.pretrained.bases import open_base
+from compute.pretrained.api import open_base
 from compute.studies.frozen.encoders import (
     USUAL_TOKENS,
     FrozenEncoder,

@@ -11,9 +11,8 @@ import numpy as np
 from compute.exact.margins import margins_of
 from compute.exact.quantize import ONE, Float64s, Int32s
 from compute.exact.tabular import GAP, LinearModel, TableGoal
+from compute.features.api import ScaledColumn, input_columns
 from compute.features.cells import value_key
-from compute.features.codes import input_columns
-from compute.features.notation import ScaledColumn
 from compute.studies.algorithm import Asking, together
 from compute.studies.kinds.train_private.settings import shape_of
 from compute.studies.kinds.train_private.sums import NoisyRows, RowFactor, alone

@@ -9,11 +9,9 @@ import pyarrow as pa
 
 from compute.exact.quantize import Float64s
 from compute.exact.tabular import UInt8s
+from compute.features.api import ScaledColumn, code_table, scale_numbers, without_unfit
 from compute.features.cells import class_key, map_cells, read_numbers, read_texts, value_key
-from compute.features.codes import code_table
 from compute.features.document import ClassLabel, FeaturesDocument, NumberLabel
-from compute.features.inputs import scale_numbers
-from compute.features.notation import ScaledColumn, without_unfit
 from compute.studies.kinds.train_private.settings import PrivateSettings
 from compute.studies.rows import SiteRows
 from compute.studies.training.table import FOLDS, LABEL_MAX, CodedRows

@@ -7,9 +7,8 @@ import numpy as np
 
 from compute.exact.quantize import ONE, Float64s
 from compute.exact.tabular import TableGoal
-from compute.features.codes import input_columns
+from compute.features.api import decode_features, input_columns
 from compute.features.document import FeaturesDocument, FeatureText, outputs_of
-from compute.features.encoding import decode_features
 from compute.privacy.budget import MEANINGFUL_MAX, is_meaningful
 from compute.privacy.study_noise import StudyPrivacy
 from compute.studies.algorithm import Asking

@@ -12,16 +12,25 @@ import numpy as np
 import pyarrow as pa
 
 from compute.exact.tabular import LinearModel
-from compute.export.model import as_table
+from compute.export.api import as_table
 from compute.features import document as d
+from compute.features.api import (
+    CLIP,
+    MISSING,
+    FeatureKind,
+    FitChoices,
+    LearningGoal,
+    TableColumns,
+    choose_decision,
+    choose_features,
+    encode_features,
+    input_columns,
+    ordered,
+    sort_classes,
+    stamp_features,
+    summarize,
+)
 from compute.features.cells import value_key
-from compute.features.choices import MISSING, FeatureKind, FitChoices, LearningGoal
-from compute.features.codes import input_columns
-from compute.features.columns import TableColumns
-from compute.features.decision import choose_decision, sort_classes
-from compute.features.encoding import encode_features, stamp_features
-from compute.features.fit import CLIP, choose_features
-from compute.features.summary import ordered, summarize
 from compute.privacy.budget import DELTA, limit_of
 from compute.privacy.study_noise import StudyPrivacy
 from compute.studies.kinds.train_private.descent import WINDOW

@@ -20,7 +20,7 @@ import trio
 
 from compute.answers.receipts import AnswerReceipt
 from compute.answers.skills import Json
-from compute.planning.wishes import TaskWishes
+from compute.planning.api import TaskWishes
 from compute.sdk import agents
 from p2p_aios.errors import Unavailable, require
 from p2p_aios.node.identity import load_genesis

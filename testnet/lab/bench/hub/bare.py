@@ -14,10 +14,10 @@ from starlette.requests import Request
 from starlette.responses import JSONResponse
 from starlette.routing import Route
 
-from compute.answers.decisions import DecideSkill
+from compute.answers.api import DecideSkill
 from compute.answers.skills import ReadQuestion
-from compute.export.model import load_model
-from compute.hub.agents import THRESHOLD
+from compute.export.api import load_model
+from compute.hub.api import THRESHOLD
 from p2p_aios.types.answers import ModelQuestion
 from p2p_aios.types.learning import METRIC_ONE
 

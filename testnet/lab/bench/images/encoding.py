@@ -24,7 +24,7 @@ from compute.images.decoding import read_image
 from compute.images.folders import list_images
 from compute.models.pytorch.running import import_extra
 from compute.models.vision.family import embed_pixels
-from compute.pretrained.files import Pretrained, open_pretrained
+from compute.pretrained.api import Pretrained, open_pretrained
 from p2p_aios.system.children import child_environment, python_command
 from p2p_aios.system.terminal import say
 from testnet.lab.bench import Measured

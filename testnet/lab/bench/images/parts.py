@@ -15,11 +15,11 @@ from typing import Final
 
 import numpy as np
 
-from compute.export.model import load_model
+from compute.export.api import load_model
 from compute.images.decoding import read_image
 from compute.images.folders import list_images
 from compute.models.pytorch.running import import_extra
-from compute.pretrained.bases import open_base
+from compute.pretrained.api import open_base
 from p2p_aios.errors import Invalid
 from p2p_aios.system.children import child_environment, python_command
 from testnet.lab.bench import ImagesPart, Measured

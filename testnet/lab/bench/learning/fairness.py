@@ -12,11 +12,11 @@ from importlib.util import find_spec
 from pathlib import Path
 from typing import Final
 
-from compute.export.model import TrainedModel
+from compute.export.api import TrainedModel
+from compute.features.api import transform_labelled
 from compute.features.document import FeaturesDocument
-from compute.features.transform import transform_labelled
+from compute.planning.api import TaskWishes
 from compute.planning.split import hold_back
-from compute.planning.wishes import TaskWishes
 from compute.sdk.fairness import measure_fairness
 from p2p_aios.errors import require
 from p2p_aios.progress import ProgressEvent

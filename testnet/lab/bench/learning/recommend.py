@@ -20,13 +20,10 @@ from compute.exact.top_items import count_hits
 from compute.export.descriptions import metric_values
 from compute.export.scoring import score_table
 from compute.families.recommender.planning import fit_baskets
-from compute.features.baskets import find_baskets
-from compute.features.choices import FitChoices
-from compute.features.columns import TableColumns
+from compute.features.api import FitChoices, TableColumns, find_baskets, transform_labelled
 from compute.features.document import ClassLabel
-from compute.features.transform import transform_labelled
 from compute.models.metrics import HIT_RATE
-from compute.planning.wishes import TaskWishes
+from compute.planning.api import TaskWishes
 from p2p_aios.tables.reader import read_table
 from testnet.trials.request import TrainingRequest
 from testnet.trials.training import train_blocking

@@ -11,8 +11,8 @@ import numpy as np
 import pyarrow as pa
 
 from compute.exact.quantize import ONE, Float64s, Int32s, quantize
+from compute.features.api import transform_labelled
 from compute.features.document import FeaturesDocument, NumberLabel
-from compute.features.transform import transform_labelled
 from compute.models.dense import DenseFamily
 from compute.models.local_data import Labels
 from compute.planning.split import hold_back

@@ -12,9 +12,9 @@ from importlib.util import find_spec
 from pathlib import Path
 from tempfile import TemporaryDirectory
 
-from compute.export.model import load_model
+from compute.export.api import load_model
+from compute.planning.api import TaskWishes
 from compute.planning.split import TEST_SHARE
-from compute.planning.wishes import TaskWishes
 from p2p_aios.progress import ProgressEvent
 from p2p_aios.types.aggregation import DEFAULT_AGGREGATION
 from p2p_aios.types.learning import Reason

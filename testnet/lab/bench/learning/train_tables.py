@@ -11,7 +11,8 @@ import numpy as np
 import numpy.typing as npt
 import pyarrow as pa
 
-from compute.export.model import TrainedModel, load_model
+from compute.export.api import TrainedModel, load_model
+from compute.features.api import read_values, transform, transform_labelled
 from compute.features.cells import read_texts, value_key
 from compute.features.document import (
     CategoryFeature,
@@ -22,10 +23,8 @@ from compute.features.document import (
     NumberFeature,
     NumberLabel,
 )
-from compute.features.notation import read_values
-from compute.features.transform import transform, transform_labelled
 from compute.models.local_data import LocalData
-from compute.planning.wishes import TaskWishes
+from compute.planning.api import TaskWishes
 from p2p_aios.tables.options import TableOptions
 from p2p_aios.tables.reader import load_table
 from testnet.data.census import LABEL, load_adult

@@ -25,8 +25,8 @@ from compute.exact.transformer.encoder import Encoder
 from compute.exact.transformer.known import checked_kernels
 from compute.exact.transformer.sampling import TokenSampling, canonical, generate, repeat
 from compute.models.pytorch.running import import_extra
-from compute.planning.tables import open_table
-from compute.pretrained.files import Pretrained, open_pretrained
+from compute.planning.api import open_table
+from compute.pretrained.api import Pretrained, open_pretrained
 from p2p_aios.system.children import child_environment, python_command
 from p2p_aios.system.terminal import say
 from p2p_aios.tables.options import TableOptions

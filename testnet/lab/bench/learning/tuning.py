@@ -17,15 +17,13 @@ from compute.exact.aggregation.aggregate import aggregate, next_model
 from compute.exact.parameters import read_model
 from compute.exact.quantize import ONE, Float64s, Int32s, quantize
 from compute.exact.shard import make_shard
-from compute.export.model import AllowedFamily
-from compute.features.inputs import LabelledRows
-from compute.features.transform import transform_labelled
+from compute.export.api import AllowedFamily
+from compute.features.api import LabelledRows, transform_labelled
 from compute.models.evaluate import evaluate
 from compute.models.local_data import Labels, LocalData
 from compute.models.opening import family_of
+from compute.planning.api import TaskPlan, TaskWishes
 from compute.planning.steps import plan_task
-from compute.planning.task import TaskPlan
-from compute.planning.wishes import TaskWishes
 from compute.sdk.pretrained import Embedder
 from compute.training.local import plan_of_round, train_update
 from p2p_aios.errors import Invalid

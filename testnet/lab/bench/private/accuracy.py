@@ -10,7 +10,7 @@ import numpy as np
 from matplotlib import rc_context
 from matplotlib.figure import Figure
 
-from compute.planning.wishes import TaskWishes
+from compute.planning.api import TaskWishes
 from p2p_aios.errors import invariant
 from p2p_aios.system.pictures import STYLE, encode_figure
 from testnet.lab.bench.private.protocol import mask_group

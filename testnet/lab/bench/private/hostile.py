@@ -11,7 +11,7 @@ from typing import Final
 import numpy as np
 
 from compute.exact.quantize import Float64s, Int32s
-from compute.planning.wishes import TaskWishes
+from compute.planning.api import TaskWishes
 from compute.privacy.sums import update_of_sum
 from p2p_aios.types.aggregation import Aggregation, AggregationRule
 from p2p_aios.types.masking import MaskedMember

@@ -7,7 +7,7 @@ from typing import Final
 
 import numpy as np
 
-from compute.planning.wishes import TaskWishes
+from compute.planning.api import TaskWishes
 from p2p_aios.progress import ProgressEvent
 from testnet.lab.bench.private.simulation import PrivateTables
 from testnet.trials.request import TrainingRequest

@@ -11,7 +11,7 @@ import numpy as np
 
 import testnet.lab.bench.peers
 from compute.exact.quantize import Int32s
-from compute.planning.masking import choose_masking
+from compute.planning.api import choose_masking
 from compute.privacy.masks import GroupMember, round_context, unmask_sum
 from p2p_aios.crypto.shamir import join_secrets
 from p2p_aios.errors import Unavailable, invariant

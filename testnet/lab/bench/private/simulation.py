@@ -16,13 +16,11 @@ import pyarrow as pa
 from compute.exact.parameters import read_model, write_parameters
 from compute.exact.quantize import Float64s, Int32s
 from compute.exact.shard import Shard, make_shard
-from compute.features.transform import transform_labelled
+from compute.features.api import transform_labelled
 from compute.models.evaluate import evaluate
 from compute.models.local_data import LocalData
-from compute.planning.masking import round_rows
+from compute.planning.api import TaskPlan, TaskWishes, make_task, round_rows
 from compute.planning.steps import plan_task
-from compute.planning.task import TaskPlan, make_task
-from compute.planning.wishes import TaskWishes
 from compute.privacy.budget import PrivacyBudget
 from compute.privacy.consent import Consent
 from compute.privacy.masks import round_context

@@ -4,7 +4,7 @@ from collections.abc import Callable, Iterator
 from pathlib import Path
 from typing import Final
 
-from compute.planning.wishes import TaskWishes
+from compute.planning.api import TaskWishes
 from testnet.data.census import LABEL, load_adult
 from testnet.lab.bench import Measured, TrainWork
 from testnet.lab.bench.learning.sites import (

@@ -14,7 +14,7 @@ from compute.contributor.data.tables import TableUse
 from compute.contributor.studies.snapshot import take_snapshot
 from compute.contributor.studies.used_rows import UsedRows
 from compute.exact.quantize import Float64s
-from compute.export.model import TrainedModel
+from compute.export.api import TrainedModel
 from compute.sdk.studies import order_study
 from compute.studies.algorithm import read_settings
 from compute.studies.cohort import read_cohort

@@ -15,9 +15,7 @@ from typing import Any, Final
 import numpy as np
 
 from compute.exact.tabular import Forest
-from compute.export.model import as_table, load_model
-from compute.export.odd_values import OddValueWarning
-from compute.export.tabular import as_tabular
+from compute.export.api import OddValueWarning, as_table, as_tabular, load_model
 from compute.sdk.adapting import adapt_table
 from p2p_aios.errors import Invalid
 from p2p_aios.system.children import child_environment, python_command

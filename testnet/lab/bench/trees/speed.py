@@ -10,8 +10,7 @@ import numpy as np
 
 from compute.exact.margins import margins_of
 from compute.exact.tabular import Forest
-from compute.export.tabular import as_trained
-from compute.export.xgboost import encode_xgboost, xgboost_frame
+from compute.export.api import as_trained, encode_xgboost, xgboost_frame
 from compute.studies.algorithm import Asking, StudyFacts
 from compute.studies.result import StudyResult
 from compute.studies.training.boosting import fit_trees

@@ -1,0 +1,22 @@
+"""The front door for the files and the model of a batch."""
+
+from compute.batch.entries import read_entries, rebuild_results, without_message
+from compute.batch.models import (
+    ROW_WORK_PER_S,
+    ChosenModel,
+    choose_model,
+    image_work,
+    result_bytes,
+    row_work,
+)
+from compute.batch.reading import BROKEN_LINE, InputRow, read_rows
+from compute.batch.record import (
+    RECORD_SUFFIX,
+    BatchRecord,
+    ReadingOptions,
+    RecordedPart,
+    identify_batch,
+    read_record,
+    write_record,
+)
+from compute.batch.writing import WrittenOutput, check_output, write_output
