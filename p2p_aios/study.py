@@ -26,8 +26,6 @@ import trio
 from compute.export.api import TrainedModel
 from compute.sdk import studies
 from compute.sdk.study_folder import SavedStudy, check_study_place, save_study
-from compute.studies.algorithm import read_settings
-from compute.studies.registry import find_algorithm
 from compute.studies.result import Figure, StudyResult
 from compute.studies.rows import spell_level
 from compute.studies.rules import DisclosureRules
@@ -152,7 +150,7 @@ def train(tables: Any = None, *, label: str | None = None, **options: Any) -> Jo
 
     given = {f.name: options.pop(f.name) for f in fields(StudyWishes) if f.name in options}
     reading = given.get("reading", DEFAULT_OPTIONS)
-    kind, options = studies.choose_training({"label": label, **options}, reading)
+    kind, options = studies.choose_kind("train", {"label": label, **options}, reading)
     result = _run(kind, tables, options | given)
     for text in result.warnings:
         warn(text, stacklevel=2)
@@ -237,8 +235,7 @@ def _run(kind: str, tables: Any, options: dict[str, Any]) -> StudyFrames:
 
 def _ignored_categories(tables: Any, order: studies.StudyOrder, references: Figure) -> list[str]:
     """A warning for each Categorical of a model whose first category is not its reference."""
-    settings = read_settings(find_algorithm(order.kind).settings, order.settings)
-    terms = getattr(getattr(settings, "formula", settings), "terms", ())
+    terms = order.algorithm.terms(order.asked)
     used = {column_key(f.column): f.column for term in terms for f in term if not f.reference}
     firsts = {
         used[key]: spell_level(first if isinstance(first, int | float) else str(first))

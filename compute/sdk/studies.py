@@ -6,7 +6,6 @@ await follow_study(client, id, key)
 saved = await save_study(client, id, key, "odds")      # in `study_folder`
 """
 
-import inspect
 import math
 import os
 import re
@@ -20,12 +19,12 @@ from typing import Any, Final
 import trio
 
 from compute.sdk.sites import check_offered
-from compute.studies.algorithm import write_settings
+from compute.studies.algorithm import Algorithm, read_settings, write_settings
 from compute.studies.cohort import parse_where, read_cohort
+from compute.studies.options import check_given
 from compute.studies.protocol import message_bytes_needed, steps_needed
 from compute.studies.registry import find_algorithm, find_kind
 from compute.studies.rows import RowNeeds
-from compute.studies.rules import TABLE_TRAININGS
 from compute.studies.sealing import SHARED_REASON, box_key, open_reason, result_secret, seal_box
 from p2p_aios.codec import schema
 from p2p_aios.codec.durations import parse_duration
@@ -70,13 +69,6 @@ PATIENCE_S: Final = 1.5
 PATIENCE_S_MAX: Final = 120.0
 PAGES_MAX: Final = 100
 """The beginning of an id is searched in this many pages of the newest studies."""
-_ONLY_EXACT: Final = {"depth", "time", "class_weight", "group", "reweigh"}
-_ONLY_BASE: Final = {"text", "image", "pixels", "window", "max_tokens"}
-_ONLY_NETWORK: Final = {
-    *("function", "optimizer", "rate", "momentum", "weight_decay", "schedule", "batch", "epochs"),
-    *("patience", "server_momentum", "lora_layers", "lora_rank"),
-}
-_ONLY_PRIVATE: Final = {"delta", "schema", "public", "colluders"}
 _CAUSES: Final = {
     StopCause.DECLINED: "its owner does not allow it",
     StopCause.REFUSED: "the data, a disclosure rule or a limit allows no result",
@@ -95,9 +87,29 @@ class StudyOrder:
     attachment: bytes = field(repr=False)
     purpose: str = ""
     table: str = ""
-    bases: tuple[str, ...] = ()
-    modules: tuple[str, ...] = ()
-    """What the sites must allow, as the submitter's machine names it."""
+    options: Mapping[str, Any] = field(default_factory=dict, repr=False, compare=False)
+    """As the user has given them. They stay on this machine."""
+
+    @property
+    def algorithm(self) -> Algorithm[Any]:
+        return find_algorithm(self.kind)
+
+    @property
+    def asked(self) -> Any:
+        """The settings, as a site reads them."""
+        return read_settings(self.algorithm.settings, self.settings)
+
+    @property
+    def modules(self) -> tuple[str, ...]:
+        """The code that the sites must allow."""
+        return (*self.options.get("allow_modules", ()), *self.needs.modules)
+
+    @property
+    def bases(self) -> tuple[str, ...]:
+        """The pretrained bases that the sites must allow, as the submitter's machine names them."""
+        if base := self.options.get("base"):
+            return (os.path.abspath(base) if os.path.isdir(base) else base,)
+        return self.algorithm.attached_bases(self.attachment)
 
 
 StudyNews = ProgressEvent
@@ -108,78 +120,41 @@ StudyListener = ProgressListener
 def order_study(
     name: str, where: str | None = None, *, purpose: str = "", table: str = "", **options: Any
 ) -> StudyOrder:
-    """An order for the newest version of an algorithm. options: those of `Algorithm.make`.
+    """An order for the newest version of an algorithm. options: those of its kind.
 
     Raises Invalid for all that can be refused without rows or a node.
     """
     algorithm = find_algorithm(find_kind(name).versions[-1])
-    known = inspect.signature(algorithm.make).parameters
-    if unknown := sorted(options.keys() - known.keys()):
-        raise Invalid("wish_malformed", f"{name} has no option {listed(unknown)}")
-    for option in known.values():
-        if option.default is option.empty and option.name not in options:
-            other = ", or for folders of images --base" * (option.name == "label")
-            raise Invalid("wish_malformed", f"give {_flag(option.name)}{other}")
+    check_given(name, algorithm.options, options)
     made = algorithm.make(**options)
     settings, attachment = made if isinstance(made, tuple) else (made, b"")
     texts = write_settings(settings), write_settings(parse_where(where)) if where else ""
     order = StudyOrder(
-        algorithm.kind, *texts, algorithm.needs(settings), attachment, purpose, table
+        algorithm.kind, *texts, algorithm.needs(settings), attachment, purpose, table, options
     )
-    order = replace(order, modules=order.needs.modules)
-    if base := options.get("base"):
-        order = replace(order, bases=(os.path.abspath(base) if os.path.isdir(base) else base,))
     _draft(order, [StudySite(Address(bytes(20)), "any")] * 2, 1, Amount(0))
     return order
 
 
-def choose_training(
-    options: Mapping[str, Any], reading: TableOptions = DEFAULT_OPTIONS
+def choose_kind(
+    command: str, options: Mapping[str, Any], reading: TableOptions = DEFAULT_OPTIONS
 ) -> tuple[str, dict[str, Any]]:
-    """The kind of study and its options, for `order_study`. reading: for a file of public rows.
+    """Turn the options of `aios study COMMAND` into a kind and its options, for `order_study`.
 
     Raises Invalid(`wish_malformed`), and as `read_table`.
     """
-    given = {name: it for name, it in options.items() if it is not None}
-    if not given.get("reweigh"):
-        given.pop("reweigh", None)
-    if given.get("model") in ("mlp", "lora") or given.keys() & {"module", "hidden"}:
-        return "fedavg", _check_options("fedavg", given, "a neural network")
-    if unfit := given.keys() & _ONLY_NETWORK:
-        why = "is for a neural network: --model mlp, --module, or --base with --model lora"
-        raise Invalid("wish_malformed", f"{_flag(min(unfit))} {why}")
-    if "base" in given:
-        return "train-head", _check_head_options(given)
-    if unfit := given.keys() & _ONLY_BASE:
-        raise Invalid("wish_malformed", f"{_flag(min(unfit))} needs --base, a pretrained encoder")
-    is_private = "epsilon" in given
-    if unfit := given.keys() & (_ONLY_EXACT if is_private else _ONLY_PRIVATE):
-        why = "cannot be combined with" if is_private else "needs"
-        why += " --epsilon, which fits a linear model from noisy sums"
-        raise Invalid("wish_malformed", f"{_flag(min(unfit))} {why}")
-    if isinstance(public := given.get("public"), str | os.PathLike):
-        from p2p_aios.tables.reader import read_table
+    usual = find_kind(command)
+    given = {name: value for name, value in options.items() if value is not None}
+    for name, option in usual.command_options.items():
+        if option.type is bool and not given.get(name):
+            given.pop(name, None)
+    kind = usual.choose_variant(given)
+    for name, option in kind.options.items():
+        if option.flag and option.flag.is_table and isinstance(given.get(name), str | os.PathLike):
+            from p2p_aios.tables.reader import read_table
 
-        given["public"] = read_table(Path(public), reading)
-    return TABLE_TRAININGS[is_private], given
-
-
-def _check_head_options(given: dict[str, Any]) -> dict[str, Any]:
-    if given.get("model") == "linear":
-        del given["model"]
-    why = "--base, which fits a linear head to a frozen encoder"
-    return _check_options("train-head", given, why)
-
-
-def _check_options(kind: str, given: dict[str, Any], what: str) -> dict[str, Any]:
-    make = find_algorithm(studies.StudyKind(kind, 1)).make
-    if unfit := given.keys() - inspect.signature(make).parameters.keys():
-        raise Invalid("wish_malformed", f"{_flag(min(unfit))} cannot be combined with {what}")
-    return given
-
-
-def _flag(option: str) -> str:
-    return f"--{option.replace('_', '-')}"
+            given[name] = read_table(Path(given[name]), reading)
+    return kind.name, given
 
 
 def parse_sites(texts: Iterable[str]) -> tuple[StudySite, ...]:
@@ -260,7 +235,8 @@ async def submit_study(
         spec = replace(spec, attachment=await client.put_blob(box))
     id = await client.send(key, replace(spec, result_key=box_key(result_secret(key, spec))))
     text = f"submitted study {id.hex()}"
-    text += f", with a budget of {format_amount(budget)} AIOS" * bool(budget)
+    if budget:
+        text += f", with a budget of {format_amount(budget)} AIOS"
     tell(ProgressEvent("submitted", text, {"study": id.hex()}))
     require_success(await client.wait(id, FINAL_S_MAX))
     return id
@@ -346,7 +322,8 @@ def describe_progress(view: StudyView, *, is_late: bool = True) -> ProgressEvent
         text += "site is off, or still reads its table"
     else:
         text += f": waiting for {listed(names)}; such a site is off, or is still at work"
-        text += ", or must approve again because its table has changed" * (step <= 1)
+        if step <= 1:
+            text += ", or must approve again because its table has changed"
     return ProgressEvent("waiting", text, {**figures, "awaited": names})
 
 
@@ -392,7 +369,7 @@ def _draft(
 ) -> studies.SubmitStudy:
     """Without attachment and result key. Raises Invalid(`study_malformed`) beyond its limits."""
     asked = tuple(sites), order.kind, order.settings, order.cohort
-    algorithm = find_algorithm(order.kind)
+    algorithm = order.algorithm
     salt, steps = Hash(secrets.token_bytes(32)), steps_needed(algorithm)
     spec = studies.SubmitStudy(*asked, None, salt, bytes(32), steps, blocks, budget)
     size = message_bytes_needed(algorithm)

@@ -26,9 +26,11 @@ single operations that IEEE 754 fixes: no BLAS, exp, ln, or sum in an order of a
 import json
 from collections.abc import Callable, Generator, Mapping, Sequence
 from dataclasses import dataclass, field
+from enum import Enum, auto
 from itertools import islice
 from typing import Any, Final, Generic, Protocol, TypeVar
 
+from compute.studies.regression.terms import ModelTerms
 from compute.studies.result import StudyResult
 from compute.studies.ring import SumLayout, layout_values
 from compute.studies.rows import CellKind, RowNeeds, SiteRows
@@ -100,13 +102,27 @@ class StudyFacts:
             )
 
 
+class Repeatability(Enum):
+    """Whether the same rows and the same question give the same vector again."""
+
+    ALWAYS = auto()
+    """Sums over fixed rows, with noise that follows from the stored secret. Another machine can
+    change only the rounding of a floating-point sum."""
+    ON_THIS_MACHINE = auto()
+    """A seeded training in floating point. Other rounding can switch a unit on for one row."""
+    NEVER = auto()
+    """PyTorch, or the owner's own code."""
+
+
 @dataclass(frozen=True, slots=True)
 class Algorithm(Generic[Settings]):
+    """One version of a kind. Sites, commands and the harness ask it, and never its name."""
+
     kind: StudyKind
     settings: type[Settings]
     """A dataclass for `codec.schema`, with limits. It is data, never code or a formula's text."""
-    make: Callable[..., Settings | tuple[Settings, bytes]]
-    """At the submitter, makes the settings from a user's options, and perhaps an attachment."""
+    settle: Callable[[Any], Settings | tuple[Settings, bytes]]
+    """At the submitter, makes the settings from the user's `options`, and perhaps an attachment."""
     needs: Callable[[Settings], RowNeeds]
     """Raises Invalid for settings that cannot work. The submitter calls it before it pays."""
     conduct: Callable[[Settings, StudyFacts], Asking[StudyResult]]
@@ -117,6 +133,26 @@ class Algorithm(Generic[Settings]):
     """For the owner of a site: the most that this kind discloses under these rules."""
     vector_bytes_max: int = VECTOR_BYTES_MAX
     """Of one site in one step, and at most `LARGE_VECTOR_BYTES_MAX`."""
+    options: type = object
+    """See `compute.studies.options`. A simple kind takes the class of its settings."""
+    title: str = ""
+    """For the owner of a site: what is asked, such as "a regression"."""
+    repeats: Repeatability | Callable[[Settings, bytes], Repeatability] = Repeatability.NEVER
+    """Decides whether a site may go on from a backup. A function also gets the attachment."""
+    has_model: bool = False
+    """Whether its result is a model folder."""
+    reads_images: bool = False
+    """Whether it takes the files of a folder as images, so that their names never leave."""
+    terms: Callable[[Settings], ModelTerms] = lambda _: ()
+    """Those of its regression, if it fits one."""
+    attached_bases: Callable[[bytes], tuple[str, ...]] = lambda _: ()
+    """At the submitter: the folders of the pretrained bases that its attachment needs."""
+    own_consent: Callable[[Settings], str] = lambda _: ""
+    """For a study of the user's own files: what their sites allow, and real ones may not."""
+
+    def make(self, *values: Any, **named: Any) -> Settings | tuple[Settings, bytes]:
+        """Make the settings from the fields of `options`. Raises as `settle`."""
+        return self.settle(self.options(*values, **named))
 
 
 def together(*parts: Asking[Any]) -> Asking[list[Any]]:

@@ -220,7 +220,7 @@ def _methods(proven: ProvenStudy, result: StudyResult) -> str:
         f"The {len(spec.sites)} sites sent masked sums, and combined them by secure aggregation "
         f"(AIOS, algorithm {spec.kind.name}, version {spec.kind.version})."
     )
-    if spec.kind.name == "flower":
+    if find_kind(spec.kind.name).runs_app:
         return f"{sums} The least cohort was {rules.cohort_min} examples. No ε holds."
     if guarantee := _guarantee(result):
         return f"{sums} Each added a share of the noise, so no count is exact. {guarantee}"

@@ -9,10 +9,12 @@ The folder of a kind is `kinds/NAME`. Each of its modules is imported when it is
 - `checks`, if there is one, has `check(study)` (see `compute.studies.own_tables`).
 """
 
+from collections.abc import Mapping
 from dataclasses import dataclass
 from importlib import import_module
 from typing import TYPE_CHECKING, Any, Final
 
+from compute.studies.options import DeclaredOption, Variant, list_options, spell_flag
 from p2p_aios.errors import Invalid
 from p2p_aios.types.studies import StudyKind
 
@@ -28,7 +30,7 @@ class Kind:
     newest: int = 1
     """New studies get this version. Sites also serve all earlier ones."""
     variant_of: str = ""
-    """The kind whose command it shares."""
+    """The kind whose command it shares. Its module `options` then has a `VARIANT`."""
     is_private: bool = False
     """Whether only sums with noise leave a site."""
     runs_app: bool = False
@@ -43,6 +45,38 @@ class Kind:
 
     def load(self, part: str) -> Any:
         return import_module(self.module(part))
+
+    @property
+    def options(self) -> dict[str, DeclaredOption]:
+        return list_options(self.load("options").OPTIONS)
+
+    @property
+    def variants(self) -> list["Kind"]:
+        return [kind for kind in KINDS if kind.variant_of == self.name]
+
+    @property
+    def command_options(self) -> dict[str, DeclaredOption]:
+        """Its own options, and those that its variants add."""
+        options = self.options
+        for variant in self.variants:
+            for name, option in variant.options.items():
+                options.setdefault(name, option._replace(is_required=False))
+        return options
+
+    def choose_variant(self, given: Mapping[str, Any]) -> "Kind":
+        """Find the last variant that these options ask for, or else take this kind.
+
+        Raises Invalid(`wish_malformed`) for an option of another one.
+        """
+        remaining = [self, *self.variants]
+        while (kind := remaining.pop()) is not self:
+            variant: Variant = kind.load("options").VARIANT
+            if variant.is_chosen(given):
+                _refuse(given.keys() - kind.options, f"cannot be combined with {variant.title}")
+                return kind
+            others = {name for other in remaining for name in other.options}
+            _refuse((given.keys() & kind.options) - others, variant.unless_chosen)
+        return self
 
 
 KINDS: Final = [
@@ -76,3 +110,8 @@ def find_algorithm(kind: StudyKind) -> "Algorithm[Any]":
 
 def all_versions() -> list[StudyKind]:
     return [version for kind in KINDS for version in kind.versions]
+
+
+def _refuse(names: set[str], why: str) -> None:
+    if names:
+        raise Invalid("wish_malformed", f"{spell_flag(min(names))} {why}")

@@ -5,14 +5,8 @@ from typing import Any
 
 from compute.studies.algorithm import read_settings
 from compute.studies.cohort import describe_cohort, read_cohort
-from compute.studies.kinds.describe.population import PopulationShare
-from compute.studies.registry import find_algorithm
-from compute.studies.regression.formula import ModelFormula
-from compute.studies.regression.terms import Factor
-from compute.studies.rules import TRAININGS, DisclosureRules
-from compute.studies.scoring.attachment import ModelOutline
-from compute.studies.scoring.questions import GroupWish
-from p2p_aios.codec.cid import format_cid
+from compute.studies.registry import find_algorithm, find_kind
+from compute.studies.rules import DisclosureRules
 from p2p_aios.errors import Invalid
 from p2p_aios.types.pretrained import PretrainedBase
 from p2p_aios.types.studies import SubmitStudy
@@ -34,7 +28,7 @@ def describe_disclosure(spec: SubmitStudy, rules: DisclosureRules) -> str:
     algorithm = find_algorithm(spec.kind)
     asked = read_settings(algorithm.settings, spec.settings)
     said = algorithm.discloses(asked, rules)
-    if spec.kind.name not in (*TRAININGS, "flower"):
+    if not (algorithm.has_model or find_kind(spec.kind.name).runs_app):
         return said
     publishes = getattr(asked, "publishes", False)
     record = "It gets no record on the chain, but they can pass it on."
@@ -50,22 +44,12 @@ def _spell_fields(asked: Any) -> dict[str, str]:
 
 
 def _spell(value: object) -> str:
+    """A part of the settings can word itself, with `__str__`."""
     match value:
-        case ModelFormula(outcome, terms, has_intercept, offsets):
-            parts = [*map(_spell, terms), *(f"offset({factor.name})" for factor in offsets)]
-            return f"{outcome.name} ~ {' + '.join(parts) or 1}{'' if has_intercept else ' - 1'}"
         case tuple():
-            return (":" if isinstance(value[0], Factor) else ", ").join(map(_spell, value))
-        case Factor(name=name) | GroupWish(name, ()):
-            return name
-        case GroupWish(name, values, has_bands):
-            return f"{name} ({'cut at ' * has_bands}{_spell(values)})"
-        case PopulationShare(column, level):
-            return f"{column} = {level}"
+            return str(getattr(value[0], "JOINED_BY", ", ")).join(map(_spell, value))
         case PretrainedBase():
             return value.title
-        case ModelOutline():
-            return f"weights {format_cid(value.weights)}, threshold {value.threshold or 'default'}"
         case _ if is_dataclass(value) and str(value) == repr(value):
             return ", ".join(map(" ".join, _spell_fields(value).items()))
         case _:

@@ -18,7 +18,8 @@ def helps(group):
     commands = [root.get_command(None, group)]
     while commands:
         command = commands.pop()
-        commands += getattr(command, "commands", {}).values()
+        if hasattr(command, "commands"):
+            commands += (command.get_command(None, name) for name in command.list_commands(None))
         yield command, command.get_help(typer.Context(command, terminal_width=80))
 
 

@@ -7,7 +7,7 @@ import pandas as pd
 import pytest
 from scipy.optimize import LinearConstraint, milp
 
-from compute.studies.kinds.describe.algorithm import ALGORITHM, make_settings
+from compute.studies.kinds.describe.algorithm import ALGORITHM
 from compute.studies.kinds.describe.report import present
 from compute.studies.kinds.describe.summaries import ALL, OTHER
 from compute.studies.result import encode_result
@@ -34,7 +34,7 @@ def divide(frame):
 
 
 def describe(frames, rules=OPEN, **options):
-    settings = make_settings(**options)
+    settings = ALGORITHM.make(**options)
     result = run(
         ALGORITHM, settings, frames if isinstance(frames, list) else divide(frames), rules=rules
     )
@@ -178,8 +178,8 @@ def test_ids_text_and_dates_are_only_counted():
     n = pd.Series(range(300))
     frame = pd.DataFrame({"number": n + 777000, "PatientID": "P777" + (n // 10).astype(str)})
     frame = frame.assign(note="777 " + n.astype(str), born="1777-01-01", nothing=np.nan)
-    course = begin(ALGORITHM, make_settings(), 3)
-    sites = [rows_of(part, ALGORITHM.needs(make_settings())) for part in divide(frame)]
+    course = begin(ALGORITHM, ALGORITHM.make(), 3)
+    sites = [rows_of(part, ALGORITHM.needs(ALGORITHM.make())) for part in divide(frame)]
     list(course.run_locally([replace(s, kinds={**s.kinds, "born": "date"}) for s in sites]))
     assert list(summary_of(course.result).kind) == ["id", "id", "text", "date", "empty"]
     assert list(summary_of(course.result).missing) == [0, 0, 0, 0, 300]
@@ -235,14 +235,14 @@ def test_the_level_that_covers_rare_ones_is_named_unless_that_counts_them(by, si
 
 def test_the_table_has_enough_digits_for_the_spread():
     result = describe(pd.DataFrame({"ph": 7.4 + np.arange(21) / 2500}))
-    _, mean, median = present(make_settings(), result).blocks[0].rows
+    _, mean, median = present(ALGORITHM.make(), result).blocks[0].rows
     assert (mean[1], median[1]) == ("7.4040 (0.00248)", "7.4040 (7.4020 to 7.4060)")
 
 
 def test_groups_and_merged_bins_are_labelled():
     options = {"by": "stage", "columns": ["days"]}
     frame = patients(400).query("not 200 <= days < 400")
-    table, _, plot = present(make_settings(**options), describe(frame, **options)).blocks
+    table, _, plot = present(ALGORITHM.make(**options), describe(frame, **options)).blocks
     assert table.head[2:] == [name for name, _ in plot.series] == ["stage = 1", "stage = 2"]
     assert plot.y_axis == "Rows (bins differ in width)"
 
@@ -276,11 +276,11 @@ def test_shares_are_compared_with_a_population(tmp_path):
 @pytest.mark.parametrize("rows", ["a,f,51", "a,f,-1", "a,f,", "a,,1", "a,f,x", "a,f,0\na,f,1"])
 def test_a_wrong_reference_is_refused(tmp_path, rows):
     (tmp_path / "census.csv").write_text(f"column,level,share\n{rows}\n")
-    assert refusal(make_settings, reference=tmp_path / "census.csv") == "value_unfit"
+    assert refusal(ALGORITHM.make, reference=tmp_path / "census.csv") == "value_unfit"
 
 
 def test_limits_and_unfit_columns_are_refused():
-    wide = make_settings(columns=[f"x{n}" for n in range(301)])
+    wide = ALGORITHM.make(columns=[f"x{n}" for n in range(301)])
     assert refusal(ALGORITHM.needs, wide) == "study_too_large"
     assert refusal(describe, patients(30), by="nothing") == "unknown_column"
     assert refusal(describe, patients(30), by="days") == "study_column_unfit"
@@ -290,13 +290,13 @@ def test_limits_and_unfit_columns_are_refused():
 def test_a_hundred_columns_fit_with_four_groups():
     frame = pd.DataFrame(np.random.default_rng(0).integers(0, 30, (400, 100))).add_prefix("x")
     frames = [frame.assign(g=frame.index % 4)] * 2
-    course, steps = trace(ALGORITHM, make_settings(by="g"), frames)
+    course, steps = trace(ALGORITHM, ALGORITHM.make(by="g"), frames)
     assert summary_of(course.result).q3.count() == 500
     assert len(steps) <= 13
 
 
 def test_salt_chunks_and_division_do_not_change_the_result():
-    frame, settings = patients(150), make_settings(by="sex")
+    frame, settings = patients(150), ALGORITHM.make(by="sex")
     other = run(ALGORITHM, settings, [frame[:70], frame[70:], frame[:0]], chunk_rows=32, salt=b"x")
     for name in ("summary", "categories", "histograms"):
         assert other.tables[name] == describe(frame, by="sex").tables[name]
@@ -307,4 +307,4 @@ def test_golden_vectors():
     frames[0].loc[:3, "stage"] = 3
     frames[1]["weight"] *= 2.2
     reference = {"column": ["sex"], "level": ["f"], "share": [0.5]}
-    check_golden("describe", ALGORITHM, make_settings(by="sex", reference=reference), frames)
+    check_golden("describe", ALGORITHM, ALGORITHM.make(by="sex", reference=reference), frames)

@@ -13,7 +13,7 @@ import pytest
 
 from compute.export.model import load_model
 from compute.sdk.publishing import read_statement
-from compute.sdk.studies import choose_training, order_study
+from compute.sdk.studies import choose_kind, order_study
 from compute.studies.course import StudyCourse
 from compute.studies.kinds.fedavg import planned
 from compute.studies.kinds.fedavg.algorithm import ALGORITHM
@@ -185,7 +185,7 @@ def test_the_python_function_keeps_its_own_options_apart():
 
 
 def order_options(options):
-    kind, asked = choose_training({"label": "ill", **options})
+    kind, asked = choose_kind("train", {"label": "ill", **options})
     return order_study(kind, **asked)
 
 

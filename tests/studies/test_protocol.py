@@ -9,7 +9,7 @@ import pandas as pd
 import pytest
 
 from compute.studies.algorithm import write_settings
-from compute.studies.kinds.regress.algorithm import ALGORITHM, make_settings
+from compute.studies.kinds.regress.algorithm import ALGORITHM
 from compute.studies.protocol import SALT_BYTES, StudyMember, join_study, steps_needed
 from compute.studies.result import decode_result
 from compute.studies.ring import add_vectors, layout_bytes, pack_vector, unpack_vector
@@ -31,7 +31,7 @@ from tests.studies.local import OPEN, rows_of, run
 
 CHAIN, STUDY, SALT = (sha256(name) for name in (b"chain", b"study", b"salt"))
 SUBMITTER, *KEYS = (KeyPair.from_secret(bytes([n]) * 32) for n in range(1, 5))
-SETTINGS = make_settings(formula="y ~ x + ward", family="linear")
+SETTINGS = ALGORITHM.make(formula="y ~ x + ward", family="linear")
 RULES = DisclosureRules()
 WARDS = ["<script>alert(1)</script>", "=1+1", "a\u202eb", "0"]
 FRAMES = [

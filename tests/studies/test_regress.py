@@ -8,7 +8,7 @@ import pytest
 import statsmodels.formula.api as smf
 from statsmodels.genmod.families import Binomial, Poisson
 
-from compute.studies.kinds.regress.algorithm import ALGORITHM, FAMILIES, make_settings
+from compute.studies.kinds.regress.algorithm import ALGORITHM, FAMILIES
 from compute.studies.kinds.regress.report import present
 from compute.studies.regression.terms import Factor
 from compute.studies.rules import DisclosureRules
@@ -37,7 +37,7 @@ def thirds(frame):
 
 def fit(sites, formula, family="linear", rules=OPEN, steps_max=16, chunk_rows=4096, **options):
     sites = sites if isinstance(sites, list) else thirds(sites)
-    settings = make_settings(formula, family, **options)
+    settings = ALGORITHM.make(formula, family, **options)
     course, steps = trace(ALGORITHM, settings, sites, rules=rules, chunk_rows=chunk_rows)
     assert len(steps) <= steps_max
     assert present(settings, course.result).blocks
@@ -200,7 +200,7 @@ def test_any_two_values_are_an_outcome(values, positive):
     check(table, pooled(frame, "y ~ x", "logistic"))
     other, _ = fit(frame, "z ~ x", "logistic", positive=positive)
     np.testing.assert_allclose(other.estimate, -table.estimate)
-    report = present(make_settings("z ~ x", "logistic"), result)
+    report = present(ALGORITHM.make("z ~ x", "logistic"), result)
     assert report.title == f"Logistic regression of z = {values[1]}"
     assert report.blocks[0].rows[1][1].startswith(f"{np.exp(table.estimate['x']):.2f} (")
 
@@ -241,7 +241,7 @@ def test_a_cell_needs_three_rows(formula, family, named):
 
 def test_the_report_names_the_reference_levels():
     _, result = fit(people(), formula := "y ~ g + C(sex, Treatment(2))")
-    assert "reference: g = a, sex = 2." in present(make_settings(formula), result).blocks[0].note
+    assert "reference: g = a, sex = 2." in present(ALGORITHM.make(formula), result).blocks[0].note
 
 
 def test_a_refusal_names_the_levels_to_select():
@@ -284,7 +284,7 @@ def test_refusals_say_why(formula, options, message):
 
 
 def test_a_site_knows_only_the_listed_transforms():
-    settings = make_settings("y ~ x")
+    settings = ALGORITHM.make("y ~ x")
     formula = replace(settings.formula, terms=((Factor("x", "{0.__class__}"),),))
     with pytest.raises(Invalid, match="unknown transform"):
         ALGORITHM.needs(replace(settings, formula=formula))
@@ -300,5 +300,5 @@ def test_128_terms():
 def test_golden_vectors(family):
     frame = people(family).assign(y=lambda f: f.y * (f.g != "c"), twice=lambda f: 2 * f.x)
     formula = "y ~ g * sex + x + twice + offset(log(t))"
-    settings = make_settings(formula, family, site_intercepts=family == "poisson")
+    settings = ALGORITHM.make(formula, family, site_intercepts=family == "poisson")
     check_golden(f"regress-1-{family}", ALGORITHM, settings, thirds(frame))

@@ -16,7 +16,7 @@ from compute.exact.quantize import quantize
 from compute.export.model import AllowedFamily, TrainedModel, as_table, load_model
 from compute.export.scoring import score_table
 from compute.features.document import ClassLabel, FeaturesDocument, NumberFeature, NumberLabel
-from compute.studies.kinds.score.algorithm import ALGORITHM, AssessSites, make_request
+from compute.studies.kinds.score.algorithm import ALGORITHM, AssessSites
 from compute.studies.reports.score import present
 from compute.studies.rows import RowChunk
 from compute.studies.rules import DisclosureRules
@@ -207,7 +207,10 @@ def test_a_released_folder_scores_as_with_aios_model_score(stored, name):
     if name == "module":
         pytest.importorskip("torch")
     model = load_model(f"models/{name}", allow_modules=[MODULE])
-    request, table = make_request(f"models/{name}"), as_table(stored[name]["table"], model.features)
+    request, table = (
+        ALGORITHM.make(f"models/{name}"),
+        as_table(stored[name]["table"], model.features),
+    )
     assert bytes(Path.cwd()) not in request[1]
     bases = AllowedBases(base_folders(request[1]))
     result = validate_table(request, table, modules=frozenset([MODULE]), bases=bases)
@@ -225,7 +228,7 @@ def test_eq_9_and_the_gaps_are_those_of_aios_model_fairness(stored, name):
     folder, path, positive = f"models/{name}", stored[name]["table"], {"grouped": "a"}.get(name)
     options = "--group sex --group age:40" + " --positive a" * bool(positive)
     report = run_command(f"model fairness {folder} {path} {options}")["said"]
-    request = make_request(folder, group=["sex", "age:40.0"], positive=positive, label="truth")
+    request = ALGORITHM.make(folder, group=["sex", "age:40.0"], positive=positive, label="truth")
     table = as_table(path).rename_columns({load_model(folder).features.label.name: "truth"})
     columns = {column["name"]: report | column for column in report["columns"]}
     for column, metric, *values in validate_table(request, table).tables["gaps"].rows:
@@ -249,13 +252,13 @@ def test_eq_9_and_the_gaps_are_those_of_aios_model_fairness(stored, name):
 )
 @pytest.mark.usefixtures("stored")
 def test_what_cannot_work_is_refused_before_payment(name, options, code):
-    assert refusal(make_request, f"models/{name}", **options).code == code
+    assert refusal(ALGORITHM.make, f"models/{name}", **options).code == code
 
 
 @pytest.mark.parametrize(("name", "kind"), [("module", "module"), ("intents", "base")])
 def test_code_and_bases_need_the_consent_of_the_owner(stored, name, kind, monkeypatch):
     monkeypatch.delitem(sys.modules, "stored_nets", raising=False)
-    request, table = make_request(f"models/{name}"), as_table(stored[name]["table"])
+    request, table = ALGORITHM.make(f"models/{name}"), as_table(stored[name]["table"])
     assert refusal(validate_table, request, table).code == f"{kind}_not_allowed"
     assert "stored_nets" not in sys.modules
 

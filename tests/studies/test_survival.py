@@ -12,7 +12,7 @@ from statsmodels.duration.hazard_regression import PHReg
 
 from compute.studies.kinds.survival import algorithm as survival
 from compute.studies.kinds.survival import cox
-from compute.studies.kinds.survival.algorithm import ALGORITHM, make_settings
+from compute.studies.kinds.survival.algorithm import ALGORITHM
 from compute.studies.kinds.survival.report import present
 from compute.studies.rules import DisclosureRules
 from p2p_aios.errors import Invalid
@@ -35,7 +35,7 @@ def sites_of(frame):
 
 
 def study(frame, chunk_rows=65536, cell_min=3, **options):
-    settings, rules = make_settings("time", "status", **options), replace(OPEN, cell_min=cell_min)
+    settings, rules = ALGORITHM.make("time", "status", **options), replace(OPEN, cell_min=cell_min)
     result = run(ALGORITHM, settings, sites_of(frame), chunk_rows=chunk_rows, rules=rules)
     present(settings, result)
     return result
@@ -183,7 +183,7 @@ def test_a_single_censored_row_ends_the_counts_and_hides_the_total():
     result = study(frame, times="0, 20,30,40,50")
     assert result.tables["groups"].rows == [["all", 60, None, 20, 30]]
     assert result.tables["curves"].rows[-1] == ["all", 50, None, None, None, 0.18, 0.09, 0.29]
-    assert "rounded" in present(make_settings("time", "status"), result).blocks[2].note
+    assert "rounded" in present(ALGORITHM.make("time", "status"), result).blocks[2].note
     assert "only 1 of the times" in study(frame, times="20,21").warnings[-1]
 
 
@@ -195,7 +195,7 @@ def test_few_censored_rows_leave_a_whole_curve():
 
 
 def test_the_curve_of_a_site_needs_its_consent():
-    settings, rules = make_settings("time", "status", "site"), DisclosureRules()
+    settings, rules = ALGORITHM.make("time", "status", by="site"), DisclosureRules()
     with pytest.raises(Invalid, match="marks the rows of one site"):
         run(ALGORITHM, settings, sites_of(patients()), rules=rules)
 
@@ -254,7 +254,7 @@ def test_unfit_rows_are_refused():
 )
 def test_unfit_options_are_refused_before_payment(options):
     with pytest.raises(Invalid, match="time"):
-        make_settings("time", "status", **options)
+        ALGORITHM.make("time", "status", **options)
 
 
 def test_curves_do_not_depend_on_the_division_of_the_rows():
@@ -263,6 +263,9 @@ def test_curves_do_not_depend_on_the_division_of_the_rows():
 
 
 def test_golden_vectors():
-    settings, sites = make_settings("time", "status", "arm", "age"), sites_of(patients(90))
+    settings, sites = (
+        ALGORITHM.make("time", "status", by="arm", adjust="age"),
+        sites_of(patients(90)),
+    )
     assert len(trace(ALGORITHM, settings, sites)[1]) <= 12
     check_golden("survival", ALGORITHM, settings, sites)

@@ -19,7 +19,7 @@ from compute.contributor.studies.snapshot import check_table
 from compute.export.model import load_model
 from compute.images.decoding import read_image
 from compute.sdk.adapting import adapt_model
-from compute.sdk.studies import choose_training, order_study
+from compute.sdk.studies import choose_kind, order_study
 from compute.studies.algorithm import read_settings
 from compute.studies.cohort import parse_where
 from compute.studies.frozen import embedding
@@ -337,7 +337,7 @@ def test_texts_get_the_head_that_their_model_applies(bert, tmp_path):
 def test_wrong_options_are_refused_by_name(base, bert, options, said):
     options = options | {"base": {"images": base, "texts": bert}.get(options.get("base"))}
     with pytest.raises(Invalid, match=said):  # noqa: PT012
-        kind, asked = choose_training(options)
+        kind, asked = choose_kind("train", options)
         order_study(kind, **asked)
 
 

@@ -45,7 +45,7 @@ def patients(count, seed=0):
 
 def order(label="ill", epsilon=1, **options):
     usual = {"schema": SCHEMA, "columns": ["age", "day", "ward"], "rounds": 2}
-    return ALGORITHM.make(label, epsilon, **usual | options)
+    return ALGORITHM.make(label, epsilon=epsilon, **usual | options)
 
 
 def seeded(rows, seed=0):

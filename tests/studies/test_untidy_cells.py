@@ -31,7 +31,7 @@ def test_where_ignores_case_and_blanks_unless_the_column_is_kept_as_text(tmp_pat
 
 
 def test_sites_without_rows_are_counted_but_not_named():
-    result = local.run(regress.ALGORITHM, regress.make_settings("t ~ g"), [SITE, SITE[:0], SITE])
+    result = local.run(regress.ALGORITHM, regress.ALGORITHM.make("t ~ g"), [SITE, SITE[:0], SITE])
     (warning,) = result.warnings
     assert warning.startswith("Only 2 of the 3 sites")
     assert "site-1" not in warning
@@ -49,12 +49,12 @@ def test_sites_without_rows_are_counted_but_not_named():
 )
 def test_levels_that_differ_only_in_case_get_one_warning(module, options):
     sites = [SITE, SITE, SITE.assign(g=SITE.g.str.title())]
-    result = local.run(module.ALGORITHM, module.make_settings(**options), sites)
+    result = local.run(module.ALGORITHM, module.ALGORITHM.make(**options), sites)
     assert sum("'g' has levels that differ only in case" in text for text in result.warnings) == 1
 
 
 def test_the_median_does_not_read_as_a_confidence_interval():
-    settings = survival.make_settings("t", "e")
+    settings = survival.ALGORITHM.make("t", "e")
     groups = present(settings, local.run(survival.ALGORITHM, settings, [SITE] * 3)).blocks[0]
     assert groups.rows[0][-1].startswith("between")
     assert "no confidence interval" in groups.note

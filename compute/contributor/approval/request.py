@@ -17,8 +17,7 @@ from p2p_aios.types.sites import RequestPurpose, TableName
 from p2p_aios.units import Address, Hash
 
 Sentences = Annotated[str, Size(0, 1 << 20)]
-STUDY_TRAIN: Final = "study-train"
-"""The study `train`. A standing rule for learning tasks must not approve it."""
+TASK_REQUEST: Final = "train"
 APP_TABLE: Final = "(Flower app)"
 """Stands for what an app reads. No table can have this name."""
 
@@ -57,7 +56,7 @@ class SiteRequest:
     work: Hash
     """The id of the task or study. It is the hash of what the submitter has signed."""
     kind: Annotated[str, Size(1, 32)]
-    """`train` for a task, `STUDY_TRAIN`, or another kind of study."""
+    """`TASK_REQUEST`, or what `name_study_request` gives."""
     submitter: RequestParty
     purpose: RequestPurpose
     sites: Annotated[tuple[RequestParty, ...], Size(0, 256)]
@@ -85,3 +84,8 @@ class SiteRequest:
         """Whether these are the accounts that it shows to the owner."""
         shown = [site.address for site in self.sites]
         return self.submitter.address == submitter and shown == list(sites)
+
+
+def name_study_request(kind: str) -> str:
+    """Name a kind of study in requests and rules, so that no rule for tasks approves a study."""
+    return f"study-{kind}" if kind == TASK_REQUEST else kind

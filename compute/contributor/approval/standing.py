@@ -4,7 +4,8 @@ from dataclasses import dataclass
 from typing import Annotated, Final
 
 from compute.contributor.approval.parties import Parties
-from compute.contributor.approval.request import RequestParty, SiteRequest
+from compute.contributor.approval.request import TASK_REQUEST, RequestParty, SiteRequest
+from compute.studies.registry import KINDS
 from p2p_aios.codec import schema
 from p2p_aios.codec.limits import Range, Size
 from p2p_aios.codec.versions import Since
@@ -17,8 +18,8 @@ from p2p_aios.types.privacy import Guarantee
 from p2p_aios.units import FIXED_ONE, Address, Hash
 
 USES_MAX: Final = 10_000
-_WITHOUT_EXACT_SUMS: Final = {"train", "train-private"}
-"""Kinds of request: learning tasks, and the study with an ε."""
+_WITHOUT_EXACT_SUMS: Final = {TASK_REQUEST, *(kind.name for kind in KINDS if kind.is_private)}
+"""Kinds of request: learning tasks, and the studies with an ε."""
 
 
 @dataclass(frozen=True, slots=True)

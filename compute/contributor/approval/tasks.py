@@ -10,7 +10,7 @@ import trio
 from compute.contributor.agent import Agent
 from compute.contributor.approval.desk import RequestState
 from compute.contributor.approval.parties import RequestCircle, prove_circle
-from compute.contributor.approval.request import SiteRequest, UsedData
+from compute.contributor.approval.request import TASK_REQUEST, SiteRequest, UsedData
 from compute.contributor.approval.task_gate import TaskGate
 from compute.contributor.refusals import NEUTRAL, refusal_for
 from compute.contributor.signatures import check_task_signed, check_task_terms
@@ -56,7 +56,7 @@ class TaskRequests:
         self._unclosed = {
             filed.request.work
             for filed in gate.desk.list_requests()
-            if filed.is_open and filed.request.kind == "train"
+            if filed.is_open and filed.request.kind == TASK_REQUEST
         }
 
     async def attend(self, visit: NodeVisit) -> None:
@@ -190,7 +190,7 @@ class RequestedTask:
             agent.chain_id,
             agent.address,
             self._task.id,
-            "train",
+            TASK_REQUEST,
             circle.submitter,
             self._purpose,
             circle.sites,

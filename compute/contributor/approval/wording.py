@@ -6,6 +6,7 @@ import time
 from compute.contributor.approval.desk import ID_DIGITS, FiledRequest
 from compute.contributor.approval.fingerprints import fingerprint_of_key
 from compute.contributor.approval.parties import KnownParties, fingerprint_of
+from compute.contributor.approval.request import TASK_REQUEST
 from p2p_aios.system.terminal import escape
 from p2p_aios.types.privacy import DELTA_ONE
 from p2p_aios.units import FIXED_ONE
@@ -31,7 +32,7 @@ def describe_filed(filed: FiledRequest, known: KnownParties) -> list[tuple[str, 
         *(("CONCERN", concern) for concern in _list_concerns(request.concerns)),
         ("who asks", _describe_submitter(filed, known)),
         ("purpose", said),
-        ("task" if request.kind == "train" else "study", request.work.hex()[:ID_DIGITS]),
+        ("task" if request.kind == TASK_REQUEST else "study", request.work.hex()[:ID_DIGITS]),
         ("question", request.question),
         ("table", f"{data.table} (version {data.version.hex()[:ID_DIGITS]})"),
         ("images", data.folder),

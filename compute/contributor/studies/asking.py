@@ -4,27 +4,14 @@ Each function writes one line of the request. What only one kind of study disclo
 `discloses` of its algorithm, in `compute.studies.kinds`.
 """
 
-from typing import Final
-
 from compute.contributor.approval.parties import RequestCircle
-from compute.contributor.approval.request import STUDY_TRAIN, SiteRequest, UsedData
+from compute.contributor.approval.request import SiteRequest, UsedData, name_study_request
 from compute.contributor.studies.holdings import SiteHoldings
 from compute.studies.protocol import privacy_of
+from compute.studies.registry import find_algorithm, find_kind
 from compute.studies.rules import DisclosureRules
 from compute.studies.wording import describe_disclosure, describe_request
 from p2p_aios.types.studies import StudyId, SubmitStudy
-
-QUESTIONS: Final = {
-    "describe": "descriptive statistics",
-    "regress": "a regression",
-    "survival": "a survival analysis",
-    "score": "how well the submitter's model predicts",
-    "train": "a model, trained from exact sums",
-    "train-private": "a linear model, trained from noisy sums",
-    "train-head": "a linear head on a pretrained encoder, trained from exact sums",
-    "fedavg": "a neural network, trained by federated averaging",
-    "flower": "a Flower app that you have installed, with federated averaging",
-}
 
 
 def word_study(
@@ -40,12 +27,12 @@ def word_study(
         chain_id=site.chain_id,
         site=site.key.address,
         work=id,
-        kind=STUDY_TRAIN if spec.kind.name == "train" else spec.kind.name,
+        kind=name_study_request(spec.kind.name),
         submitter=circle.submitter,
         purpose=spec.purpose,
         sites=circle.sites,
         data=data,
-        question=_say_question(spec.kind.name, words),
+        question=_say_question(find_algorithm(spec.kind).title, words),
         leaves=" ".join(_say_what_leaves(spec, site.studies.rules, data)),
         readers=" ".join(_say_who_sees_it(spec, site.studies.rules, circle)),
         is_masked=len(spec.sites) > 2,
@@ -55,8 +42,8 @@ def word_study(
     )
 
 
-def _say_question(kind: str, words: dict[str, str]) -> str:
-    parts = [QUESTIONS.get(kind, kind)]
+def _say_question(title: str, words: dict[str, str]) -> str:
+    parts = [title]
     for name, text in words.items():
         if name not in ("cohort", "columns_read"):  # They have lines of their own.
             parts.append(f"{name.replace('_', ' ')}: {text}")
@@ -65,7 +52,7 @@ def _say_question(kind: str, words: dict[str, str]) -> str:
 
 def _say_what_leaves(spec: SubmitStudy, rules: DisclosureRules, data: UsedData) -> list[str]:
     of_this_kind = describe_disclosure(spec, rules)
-    if spec.kind.name == "flower":  # The app reads the data, so no rule for tables holds.
+    if find_kind(spec.kind.name).runs_app:
         return [of_this_kind, "The site cannot count or check the rows that the app reads."]
     if privacy_of(spec):
         return [
@@ -79,7 +66,7 @@ def _say_what_leaves(spec: SubmitStudy, rules: DisclosureRules, data: UsedData) 
         "names, types and categories of the columns.",
         of_this_kind,
     ]
-    if data.folder and spec.kind.name not in ("train-head", "score"):  # These read the images.
+    if data.folder and not find_algorithm(spec.kind).reads_images:
         said.append("If it uses the names of files, one that several sites share can leave, too.")
     said.append("After exact sums, this table can never get a privacy budget.")
     return said
@@ -88,7 +75,7 @@ def _say_what_leaves(spec: SubmitStudy, rules: DisclosureRules, data: UsedData) 
 def _say_who_sees_it(spec: SubmitStudy, rules: DisclosureRules, circle: RequestCircle) -> list[str]:
     if privacy_of(spec):
         said = ["The sites see the noisy totals.", f"{circle.submitter} sees the result."]
-    elif spec.kind.name == "flower":
+    elif find_kind(spec.kind.name).runs_app:
         said = [_say_what_sites_see(spec), f"{circle.submitter} sees the result."]
     else:
         said = [_say_what_sites_see(spec), *_say_what_the_submitter_sees(spec, rules, circle)]

@@ -5,7 +5,7 @@ from typing import TYPE_CHECKING
 
 from compute.flower.child import InstalledApp
 from compute.privacy.consent import Consent
-from compute.studies.registry import all_versions
+from compute.studies.registry import KINDS
 from compute.studies.rules import DisclosureRules
 from p2p_aios.codec import schema
 from p2p_aios.crypto.keys import format_address
@@ -30,12 +30,13 @@ class StudyConsent:
 
     @property
     def offered(self) -> tuple[StudyKind, ...]:
-        named = (kind for kind in all_versions() if {kind.name, "all"} & set(self.kinds))
-        return tuple(kind for kind in named if self.app or kind.name != "flower")
+        named = (kind for kind in KINDS if {kind.name, "all"} & set(self.kinds))
+        served = (kind for kind in named if self.app or not kind.runs_app)
+        return tuple(version for kind in served for version in kind.versions)
 
     def validate(self, consent: Consent, *, needs_approval: bool = False) -> None:
         """Raises Invalid: `kinds_malformed`, `unknown_partner`, and for rules out of range."""
-        names = ["all", *dict.fromkeys(kind.name for kind in all_versions())]
+        names = ["all", *(kind.name for kind in KINDS)]
         if unknown := set(self.kinds).difference(names):
             why = f"{min(unknown)!r} is no kind of study; choose from {', '.join(names)}"
             raise Invalid("kinds_malformed", why)

@@ -20,6 +20,7 @@ from compute.contributor.studies.written import read_written_cells
 from compute.contributor.training_table import BUDGET
 from compute.privacy.accounts import find_accounts
 from compute.privacy.budget import PrivacyBudget, PrivacyCharge
+from compute.studies.registry import KINDS
 from p2p_aios.crypto.keys import KeyPair
 from p2p_aios.errors import Invalid, Trait, Unavailable
 from p2p_aios.ledger.studies.records import StudyRecord
@@ -80,9 +81,11 @@ class SiteHoldings:
 
     def check_data(self) -> None:
         """Try to read the data. Raises as the reader and `find_charge`, unless a grant may come."""
+        private = {kind.name for kind in KINDS if kind.is_private}
+        is_private = bool(self.studies.kinds) and private.issuperset(self.studies.kinds)
         for name, origin in self._origins.items():
             try:
-                if self._budgets[name].limit or self.studies.kinds == {"train-private"}:
+                if self._budgets[name].limit or is_private:
                     read_written_cells(origin, self.key, self.folder)
                 else:
                     with open_source(origin, self.key, self.folder) as source:

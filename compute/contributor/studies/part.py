@@ -34,7 +34,7 @@ from compute.privacy.study_noise import StudyPrivacy
 from compute.studies.algorithm import read_settings
 from compute.studies.cohort import read_cohort
 from compute.studies.protocol import StudyMember, join_study, privacy_of, steps_needed
-from compute.studies.registry import find_algorithm
+from compute.studies.registry import find_algorithm, find_kind
 from compute.studies.rules import DisclosureRules, strictest
 from compute.studies.sealing import (
     ATTACHMENT_BYTES_MAX,
@@ -405,7 +405,7 @@ class SitePart:
 
     @cached_property
     def _input(self) -> StudyInput:
-        if (spec := self.spec).kind.name == "flower":
+        if find_kind((spec := self.spec).kind.name).runs_app:
             return SiteApp(self._site, self._journal, spec, self._check_not_withdrawn)
         return TableInput(self._site, self._journal, spec)
 

@@ -17,7 +17,6 @@ import secrets
 import shutil
 import struct
 from dataclasses import dataclass
-from enum import Enum, auto
 from itertools import count, pairwise, takewhile
 from pathlib import Path
 from typing import Annotated, Final
@@ -26,16 +25,12 @@ import numpy as np
 from threadpoolctl import threadpool_info
 
 from compute.contributor.studies.journal import PLAIN_RESULT, StudyJournal, state_lost
-from compute.studies.algorithm import read_settings
+from compute.studies.algorithm import Repeatability, read_settings
 from compute.studies.registry import find_algorithm
-from compute.studies.scoring.attachment import AttachedModel
-from compute.studies.sealing import ATTACHMENT_BYTES_MAX
-from p2p_aios.codec import schema
 from p2p_aios.codec.limits import Size
 from p2p_aios.crypto.hashing import sha256
 from p2p_aios.errors import Invalid
 from p2p_aios.system.files import sync_folder
-from p2p_aios.types.model import is_exact
 from p2p_aios.types.studies import SubmitStudy
 from p2p_aios.units import Hash
 
@@ -49,18 +44,6 @@ _STATX_BIRTH: Final = 0x800
 _STATX_BYTES: Final = 256
 _STATX: Final = struct.Struct("=I76xqI")
 """The mask, and the seconds and nanoseconds of the birth (Linux, `stat.h`)."""
-
-
-class Repeatability(Enum):
-    """Whether the same rows and the same question give the same vector again."""
-
-    ALWAYS = auto()
-    """Sums over fixed rows, with noise that follows from the stored secret. Another machine can
-    change only the rounding of a floating-point sum."""
-    ON_THIS_MACHINE = auto()
-    """A seeded training in floating point. Other rounding can switch a unit on for one row."""
-    NEVER = auto()
-    """PyTorch, or the owner's own code."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -122,25 +105,11 @@ class RestoreGuard:
 
 
 def find_repeatability(spec: SubmitStudy, attachment: bytes) -> Repeatability:
-    """Of a study that the site has begun. A kind that is not named here counts as random."""
-    match spec.kind.name:
-        case "describe" | "regress" | "survival" | "train" | "train-private" | "train-head":
-            return Repeatability.ALWAYS
-        case "score" if not _is_module(attachment):
-            return Repeatability.ALWAYS
-        case "fedavg":
-            algorithm = find_algorithm(spec.kind)
-            needs = algorithm.needs(read_settings(algorithm.settings, spec.settings))
-            if not needs.modules and needs.base is None:
-                return Repeatability.ON_THIS_MACHINE
-    return Repeatability.NEVER
-
-
-def _is_module(attachment: bytes) -> bool:
-    try:
-        return not is_exact(schema.decode(AttachedModel, attachment, ATTACHMENT_BYTES_MAX).spec)
-    except Invalid:
-        return False  # The algorithm refuses it, and says why.
+    """Of a study that the site has begun."""
+    algorithm = find_algorithm(spec.kind)
+    if isinstance(algorithm.repeats, Repeatability):
+        return algorithm.repeats
+    return algorithm.repeats(read_settings(algorithm.settings, spec.settings), attachment)
 
 
 def _looks_original(journal: StudyJournal) -> bool:

@@ -43,6 +43,11 @@ class ModelFormula:
     has_intercept: bool
     offsets: Annotated[tuple[Factor, ...], Size(0, 8)]
 
+    def __str__(self) -> str:
+        parts = [":".join(map(str, term)) for term in self.terms]
+        parts += (f"offset({factor})" for factor in self.offsets)
+        return f"{self.outcome} ~ {' + '.join(parts) or 1}{'' if self.has_intercept else ' - 1'}"
+
 
 def parse_formula(text: str) -> ModelFormula:
     """Raises Invalid: `formula_malformed`, `study_too_large`."""

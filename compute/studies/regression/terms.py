@@ -37,6 +37,7 @@ NUMERAL: Final = re.compile(r"-?[0-9]+(\.[0-9]*)?")
 @dataclass(frozen=True, slots=True)
 class Factor:
     TAG = "Factor"
+    JOINED_BY = ":"
 
     column: Annotated[str, Size(1, 256)]
     form: Annotated[str, Size(1, 32)] = PLAIN
@@ -47,6 +48,9 @@ class Factor:
     def name(self) -> str:
         level = self.reference if NUMERAL.fullmatch(self.reference) else f"'{self.reference}'"
         return self.form.format(self.column, level)
+
+    def __str__(self) -> str:
+        return self.name
 
     def numbers(self, chunk: RowChunk) -> Float64s:
         with np.errstate(all="ignore"):

@@ -20,7 +20,7 @@ from compute.models.opening import family_of
 from compute.models.permission import allowing
 from compute.studies.sealing import ATTACHMENT_BYTES_MAX
 from p2p_aios.codec import schema
-from p2p_aios.codec.cid import cid_of
+from p2p_aios.codec.cid import cid_of, format_cid
 from p2p_aios.codec.limits import Size
 from p2p_aios.errors import Invalid
 from p2p_aios.types.model import DOCUMENT_BYTES_MAX, ModelSpec, check_model, pretrained_of
@@ -59,6 +59,9 @@ class ModelOutline:
     threshold: DecimalText | None
     scale: DecimalText
     """The scale of the label of a regression."""
+
+    def __str__(self) -> str:
+        return f"weights {format_cid(self.weights)}, threshold {self.threshold or 'default'}"
 
 
 def pack_model(model: TrainedModel) -> tuple[ModelOutline, bytes]:

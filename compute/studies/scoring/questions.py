@@ -53,6 +53,11 @@ class GroupWish:
     values: Annotated[tuple[FeatureText, ...], Size(0, LEVELS_MAX)]
     has_bands: bool
 
+    def __str__(self) -> str:
+        if not self.values:
+            return self.name
+        return f"{self.name} ({'cut at ' if self.has_bands else ''}{', '.join(self.values)})"
+
 
 @dataclass(frozen=True, slots=True)
 class ScoreSettings:

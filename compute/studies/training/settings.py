@@ -1,7 +1,7 @@
 """What a submitter asks of a training."""
 
 import re
-from collections.abc import Iterable, Mapping
+from collections.abc import Mapping
 from dataclasses import dataclass
 from typing import Annotated, Final
 
@@ -9,7 +9,9 @@ from compute.exact.tabular import DEPTH_MAX
 from compute.features.cells import class_key, is_number, tidy, value_key
 from compute.features.document import FeatureText
 from compute.studies.algorithm import write_settings
+from compute.studies.options import as_tuple
 from compute.studies.rows import RowNeeds, distinct_columns
+from compute.studies.training.options import TableTraining
 from p2p_aios.codec.limits import Range, Size
 from p2p_aios.errors import Invalid
 from p2p_aios.tables.names import column_key
@@ -21,7 +23,6 @@ MODELS: Final = ("auto", "trees", "linear")
 GOALS: Final = ("classification", "regression", "poisson")
 BALANCED: Final = ("balanced",)
 TrainTexts = Annotated[tuple[FeatureText, ...], Size(0, COLUMNS_MAX)]
-Several = str | Iterable[str] | None
 
 
 @dataclass(frozen=True, slots=True)
@@ -75,49 +76,31 @@ class TrainSettings:
         return weights
 
 
-def make_settings(
-    label: str,
-    *,
-    goal: str | None = None,
-    model: str | None = None,
-    depth: int | None = None,
-    rounds: int | None = None,
-    columns: Several = (),
-    ignore: Several = (),
-    categorical: Several = (),
-    person: str | None = None,
-    time: str | None = None,
-    seed: int = 0,
-    positive: str | int | None = None,
-    threshold: float | str | None = None,
-    class_weight: Several | Mapping[object, float] = None,
-    group: Several = (),
-    reweigh: bool = False,
-    publish: bool = False,
-) -> TrainSettings:
+def make_settings(options: TableTraining) -> TrainSettings:
     """Raises as `needs`."""
+    depth, rounds, class_weight = options.depth, options.rounds, options.class_weight
     for name, number, most in (("depth", depth, DEPTH_MAX), ("rounds", rounds, ROUNDS_MAX)):
         if number is not None and number not in range(1, most + 1):
             raise Invalid("study_malformed", f"--{name} takes a whole number from 1 to {most}")
     if isinstance(class_weight, Mapping):
         class_weight = [f"{name}={weight}" for name, weight in class_weight.items()]
     settings = TrainSettings(
-        label,
-        model or "auto",
+        options.require_label(),
+        options.model or "auto",
         TreeSettings(depth) if rounds is None else TreeSettings(depth, rounds),
-        person,
-        time,
-        seed,
-        publish,
-        goal,
-        _several(columns),
-        _several(ignore),
-        _several(categorical),
-        None if positive is None else str(positive),
-        None if threshold is None else value_key(str(threshold)),
-        _several(class_weight),
-        _several(group),
-        reweigh,
+        options.person,
+        options.time,
+        options.seed,
+        options.publish,
+        options.goal,
+        as_tuple(options.columns),
+        as_tuple(options.ignore),
+        as_tuple(options.categorical),
+        None if options.positive is None else str(options.positive),
+        None if options.threshold is None else value_key(str(options.threshold)),
+        as_tuple(class_weight),
+        as_tuple(options.group),
+        options.reweigh,
     )
     write_settings(settings)
     needs(settings)
@@ -144,7 +127,3 @@ def needs(settings: TrainSettings) -> RowNeeds:
     settings.named_weights()
     read, ignore = named if settings.columns else None, settings.ignore
     return RowNeeds(read, settings.complete, verbatim=True, settled=ignore, named=named + ignore)
-
-
-def _several(texts: Several) -> tuple[str, ...]:
-    return () if texts is None else (texts,) if isinstance(texts, str) else tuple(texts)

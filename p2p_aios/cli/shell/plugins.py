@@ -82,7 +82,7 @@ class RootGroup(TyperGroup):
 
     def get_command(self, _ctx: Any, cmd_name: str) -> Any:
         if cmd_name in self._own():
-            return _command(import_module(f"p2p_aios.cli.{cmd_name}.commands").app, cmd_name)
+            return make_command(import_module(f"p2p_aios.cli.{cmd_name}.commands").app, cmd_name)
         plugin = find_plugin(cmd_name)
         if plugin is None or "." in cmd_name:
             return None
@@ -128,7 +128,7 @@ def load_or_explain(plugin: "EntryPoint") -> Any:
     try:
         return load_plugin(plugin)
     except Invalid as fault:
-        return _command(_broken(fault), plugin.name.rpartition(".")[2])
+        return make_command(_broken(fault), plugin.name.rpartition(".")[2])
 
 
 def load_plugin(plugin: "EntryPoint") -> Any:
@@ -138,7 +138,7 @@ def load_plugin(plugin: "EntryPoint") -> Any:
         app = found if isinstance(found, typer.Typer) else found()
         if not isinstance(app, typer.Typer):
             raise TypeError(f"{plugin.value} gives {type(app).__name__}, no typer.Typer")
-        return _command(app, plugin.name.rpartition(".")[2])
+        return make_command(app, plugin.name.rpartition(".")[2])
     except Exception as error:
         # The code of another package can fail in any way. The user must learn which package it is.
         owner = plugin.dist.name if plugin.dist else "an unknown package"
@@ -149,7 +149,7 @@ def load_plugin(plugin: "EntryPoint") -> Any:
         ) from error
 
 
-def _command(app: typer.Typer, name: str) -> Any:
+def make_command(app: typer.Typer, name: str) -> Any:
     # Plain help: it wraps text to the terminal, keeps options whole, and imports nothing large.
     app.rich_markup_mode = None
     command = arrange_help(refuse_repeats(typer.main.get_command(app)))

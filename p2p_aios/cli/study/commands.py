@@ -1,4 +1,4 @@
-"""`aios study`: the kinds of study, and the commands for those that were submitted."""
+"""`aios study`: the commands for submitted studies. `kinds` adds those that submit one."""
 
 from pathlib import Path
 from typing import Annotated
@@ -6,144 +6,31 @@ from typing import Annotated
 import typer
 
 from compute.contributor.studies.journal import PLAIN_RESULT, StudyJournal
-from p2p_aios.cli.model.options import ModelPositiveOption, ModelThresholdOption
 from p2p_aios.cli.shell.arguments import KeyOption, PassphraseOption, parse_owner, unlock
 from p2p_aios.cli.shell.display import emit, emit_fields, emit_table, print_table
 from p2p_aios.cli.shell.optiongroup import spread
 from p2p_aios.cli.shell.plugins import new_group
 from p2p_aios.cli.shell.session import ask, current
 from p2p_aios.cli.shell.signing import Signing, send, show_amount
-from p2p_aios.cli.shell.table_options import TableReading
-from p2p_aios.cli.study.flower import flower
+from p2p_aios.cli.study.kinds import KindGroup
 from p2p_aios.cli.study.printing import print_comparison
 from p2p_aios.cli.study.running import (
-    CategoricalOption,
-    ColumnsOption,
-    GroupsOption,
-    StudyOptions,
     collect,
     option,
     print_saved,
-    split_names,
 )
-from p2p_aios.cli.study.training import train
-from p2p_aios.cli.worker.studies import DisclosureOptions, SiteFolder, StudyArgument, study_key
+from p2p_aios.cli.worker.studies import SiteFolder, StudyArgument, study_key
 from p2p_aios.crypto.keys import format_address
 from p2p_aios.errors import Invalid
 from p2p_aios.ledger.studies.queries import ListStudies, NumberedStudies, list_studies
 from p2p_aios.ledger.studies.records import NAME
 from p2p_aios.types.studies import CancelStudy, StudyId
 
-app = new_group("Calculate statistics and models of several sites, without copying their tables.")
+app = new_group(
+    "Calculate statistics and models of several sites, without copying their tables.", KindGroup
+)
 
 ResultOption = Annotated[Path | None, option("FOLDER", "Save the result here.", "--out", "-o")]
-ByOption = Annotated[str | None, option("COLUMN", "Compare the groups of this column.")]
-
-
-@app.command()
-@spread
-def describe(
-    study: StudyOptions,
-    rules: DisclosureOptions,
-    reading: TableReading,
-    by: ByOption = None,
-    columns: ColumnsOption = None,
-    categorical: CategoricalOption = None,
-    reference: Annotated[
-        Path | None, option("TABLE", "A population to compare with: column, level, share or count.")
-    ] = None,
-) -> None:
-    """Describe a cohort: counts, missing values, means, quartiles, categories and histograms.
-
-    \b
-    aios study describe site-*.csv --by disease -o cohort
-    """
-    chosen = {"columns": split_names(columns), "categorical": split_names(categorical)}
-    study.run("describe", rules, reading, by=by, reference=reference, **chosen)
-
-
-@app.command()
-@spread
-def regress(
-    study: StudyOptions,
-    rules: DisclosureOptions,
-    reading: TableReading,
-    formula: Annotated[str, option("TEXT", 'Such as "disease ~ age * sex + C(cp)".')],
-    family: Annotated[str, option("NAME", "linear (default), logistic or poisson.")] = "linear",
-    offset: Annotated[str | None, option("TERM", "COLUMN or log(COLUMN), with factor 1.")] = None,
-    positive: Annotated[
-        str | None, option("VALUE", "The outcome whose odds are modelled. Default: 1, or yes.")
-    ] = None,
-    site_intercepts: Annotated[
-        bool, option("", "Give each site its own intercept.", "--site-intercepts")
-    ] = False,
-) -> None:
-    """Fit a linear, logistic or Poisson regression, as on the pooled rows.
-
-    \b
-    aios study regress site-*.csv --formula "disease ~ age + sex + C(cp)" --family logistic -o odds
-    aios study regress --site north=aios1... --site south=aios1... --formula "cost ~ age" --detach
-    """
-    model = {"formula": formula, "family": family, "site_intercepts": site_intercepts}
-    study.run("regress", rules, reading, offset=offset, positive=positive, **model)
-
-
-@app.command()
-@spread
-def survival(
-    study: StudyOptions,
-    rules: DisclosureOptions,
-    reading: TableReading,
-    time: Annotated[str, option("COLUMN", "The time until the event or censoring.")],
-    event: Annotated[str, option("COLUMN", "Whether it happened: 0/1, no/yes, or 1/2 as in R.")],
-    event_value: Annotated[
-        str | None, option("VALUE", "This means an event, and all other values mean censored.")
-    ] = None,
-    by: ByOption = None,
-    adjust: Annotated[
-        list[str] | None, option("TERMS", 'Further terms of the Cox model: "age + C(stage)".')
-    ] = None,
-    times: Annotated[str | None, option("T,T,…", "Times of the curves, such as 12,24,60.")] = None,
-) -> None:
-    """Calculate Kaplan-Meier curves, the log-rank test, and a Cox model stratified by site.
-
-    The sites see the exact time and the group of every event.
-
-    \b
-    aios study survival site-*.csv --time time --event status --by sex --adjust age -o survival
-    """
-    outcome = {"time": time, "event": event, "event_value": event_value}
-    study.run("survival", rules, reading, by=by, adjust=adjust, times=times, **outcome)
-
-
-@app.command()
-@spread
-def score(
-    study: StudyOptions,
-    rules: DisclosureOptions,
-    reading: TableReading,
-    model: Annotated[Path, option("FOLDER", "A model folder. Only the sites get its weights.")],
-    group: GroupsOption = None,
-    label: Annotated[str | None, option("COLUMN", "The true values. Default: as trained.")] = None,
-    positive: ModelPositiveOption = None,
-    threshold: ModelThresholdOption = None,
-    allow_module: Annotated[
-        list[str] | None, option("PATH", "Let the code of this PyTorch module run on your machine.")
-    ] = None,
-) -> None:
-    """Validate a model on the sites' rows: AUC, calibration, errors and fairness.
-
-    The sites see fine histograms of a classifier's scores, which can show single labels.
-
-    \b
-    aios study score site-*.csv --model model --group sex -o validation
-    """
-    asked = {"group": group or (), "label": label, "positive": positive, "threshold": threshold}
-    study.run("score", rules, reading, model=model, allow_modules=allow_module or (), **asked)
-
-
-app.command()(train)
-app.command()(flower)
 
 
 @app.command("list")

@@ -6,7 +6,6 @@ from typing import TYPE_CHECKING, Annotated, Any, ClassVar
 
 import typer
 
-from p2p_aios.cli.shell.optiongroup import spread
 from p2p_aios.cli.study.running import StudyOptions, option, print_saved, showing_whole_error, tell
 from p2p_aios.cli.worker.app import AppArgument, refuse_epsilon
 from p2p_aios.errors import Invalid
@@ -29,65 +28,60 @@ class AppStudyOptions(StudyOptions):
         self._submit(order, out)
 
 
-@spread
-def flower(
-    folder: AppArgument,
-    study: AppStudyOptions,
+@dataclass(frozen=True)
+class AppSites:
+    folder: AppArgument
     contributors: Annotated[
         int | None, typer.Option(min=2, max=64, help="Sites on this machine. Default: 3.")
-    ] = None,
-    rounds: Annotated[int | None, typer.Option(min=1, help="Default: the ServerApp's.")] = None,
+    ] = None
     run_config: Annotated[
         list[str] | None,
         option("PAIRS", "As in Flower: 'lr=0.1 epochs=2', or FILE.toml.", "--run-config", "-c"),
-    ] = None,
+    ] = None
     node_config: Annotated[
         list[str] | None, option("PAIRS", "Once for all sites on this machine, or once for each.")
-    ] = None,
+    ] = None
     python: Annotated[
         Path | None, option("PATH", "The app's environment or Python. Default: its .venv.")
-    ] = None,
-    epsilon: Annotated[float | None, typer.Option(hidden=True)] = None,
-) -> None:
-    """Run a Flower app, unchanged, with masks and without a server. Its code has your rights.
+    ] = None
+    epsilon: Annotated[float | None, typer.Option(hidden=True)] = None
 
-    \b
-    aios study flower ./my-app --contributors 3 --rounds 5 -o result
-    aios study flower ./my-app --site north --site south --site east --run-config lr=0.05
-    """
+
+def run_app(kind: str, own: dict[str, Any], local: AppSites, study: AppStudyOptions) -> None:
+    """Run a kind of study whose sites have an app. own: the options that the kind declares."""
     from compute.flower.project import parse_config
     from compute.sdk.studies import order_study
     from compute.sdk.study_folder import check_study_place
     from testnet.trials.flower import install_apps, study_apps
 
-    if epsilon is not None:
+    if local.epsilon is not None:
         raise refuse_epsilon()
-    if study.site and (contributors or study.save_key or study.keep):
+    if study.site and (local.contributors or study.save_key or study.keep):
         raise typer.BadParameter("--contributors, --save-key and --keep do not go with --site")
     if not study.site and (study.budget or study.deadline or study.detach):
         raise typer.BadParameter("--budget, --deadline and --detach need --site")
     configs, out = (
-        [parse_config([text]) for text in node_config or [""]],
+        [parse_config([text]) for text in local.node_config or [""]],
         study.out or Path("study"),
     )
-    sites = len(study.site or ()) or contributors or (len(configs) if configs[1:] else 3)
+    sites = len(study.site or ()) or local.contributors or (len(configs) if configs[1:] else 3)
     if len(configs) not in (1, sites):
         raise typer.BadParameter(f"give --node-config once, or for each of the {sites} sites")
     asked: dict[str, Any] = {
-        "rounds": rounds,
-        "run_config": parse_config(run_config or ()),
+        **own,
+        "run_config": parse_config(local.run_config or ()),
         "sites": sites,
     }
-    apps = install_apps(folder, python, configs * (sites // len(configs)))
+    apps = install_apps(local.folder, local.python, configs * (sites // len(configs)))
     if not study.detach:
         check_study_place(out)
     try:
         with ending_as_interrupt(), showing_whole_error():
-            order = order_study("flower", purpose=study.purpose, app=apps[0], **asked)
+            order = order_study(kind, purpose=study.purpose, app=apps[0], **asked)
             if not study.site:
                 return print_saved(study_apps(apps, order, out, tell, study.save_key, study.keep))
     except Invalid as fault:
         if fault.details.get("whole", "").rpartition("\n")[2].startswith("ModuleNotFoundError"):
-            warn(f"install the app's libraries: {apps[0].python} -m pip install -e {folder}")
+            warn(f"install the app's libraries: {apps[0].python} -m pip install -e {local.folder}")
         raise
     return study.submit(order, out)

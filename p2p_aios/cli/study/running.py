@@ -1,6 +1,5 @@
 """What all kinds of study share: their options, and the way from an order to a folder."""
 
-import csv
 import shlex
 from collections.abc import Iterator, Sequence
 from contextlib import contextmanager
@@ -11,7 +10,6 @@ from typing import TYPE_CHECKING, Annotated, Any
 
 import typer
 
-from compute.studies.rules import TRAININGS
 from p2p_aios.cli.shell.arguments import KeyOption, PassphraseOption, checked, unlock
 from p2p_aios.cli.shell.display import emit_json
 from p2p_aios.cli.shell.progress import open_steps
@@ -33,20 +31,6 @@ if TYPE_CHECKING:
 
 def option(metavar: str, text: str, *flags: str) -> Any:
     return typer.Option(*flags, metavar=metavar, help=text, show_default=False)
-
-
-def split_names(lists: list[str] | None) -> list[str]:
-    """A name with a comma stands in quotes, as in CSV."""
-    return [name.strip() for row in csv.reader("\n".join(lists or ()).splitlines()) for name in row]
-
-
-ColumnsOption = Annotated[list[str] | None, option("A,B,…", "Only these. Default: all.")]
-CategoricalOption = Annotated[
-    list[str] | None, option("A,B,…", "Columns of numbers to count as categories.")
-]
-GroupsOption = Annotated[
-    list[str] | None, option("COLUMN", "For the fairness report: sex, race=A,B or age:30,50.")
-]
 
 
 @dataclass(frozen=True, slots=True)
@@ -105,7 +89,7 @@ class StudyOptions:
             with open_steps() as show:  # It may be a download.
                 open_base(base, show)
         order = order_study(kind, self.where, purpose=self.purpose, table=self.table, **asked)
-        out = self.out or Path("model" if kind in TRAININGS else "study")
+        out = self.out or Path("model" if order.algorithm.has_model else "study")
         if not self.tables:
             return self._submit(order, out)
         from testnet.trials.study import LocalSites, study_tables

@@ -16,7 +16,7 @@ import typer
 from compute.contributor.approval.desk import FiledRequest, RequestDesk
 from compute.contributor.approval.fingerprints import fingerprint_of_key
 from compute.contributor.approval.parties import fingerprint_of
-from compute.contributor.approval.request import STUDY_TRAIN, RequestParty
+from compute.contributor.approval.request import TASK_REQUEST, RequestParty, name_study_request
 from compute.contributor.approval.standing import USES_MAX, StandingRule
 from compute.contributor.approval.wording import describe_filed
 from p2p_aios.cli.shell.arguments import checked, is_confirmed, parse_account, parse_owner
@@ -156,13 +156,12 @@ def allow(
     aios worker allow --submitter University --kind describe --cohort "all rows" --uses 20
     """
     from compute.studies.cohort import describe_cohort
-    from compute.studies.registry import all_versions
+    from compute.studies.registry import KINDS
 
     if not submitters and not policy:
         raise typer.BadParameter("say whose requests you allow, with --submitter or --policy")
-    if set(kinds or ()) - (
-        names := {"train", STUDY_TRAIN, *(kind.name for kind in all_versions())}
-    ):
+    names = {TASK_REQUEST, *(name_study_request(kind.name) for kind in KINDS)}
+    if set(kinds or ()) - names:
         raise typer.BadParameter(f"choose --kind from {', '.join(sorted(names))}")
     if any(not name or name != escape(name) for name in (*(tables or ()), *(columns or ()))):
         raise typer.BadParameter("--table and --column need names of visible text")

@@ -25,6 +25,7 @@ def lines_of(site, attempt):
 def test_each_kind_has_its_own_words(kind):
     silent = Algorithm(kind, None, None, None, None, 0)
     assert find_algorithm(kind).discloses is not silent.discloses
+    assert find_algorithm(kind).title
 
 
 @pytest.mark.parametrize(

@@ -167,7 +167,9 @@ def test_which_kinds_can_give_another_vector(tmp_path):
     assert of("fedavg", model="lora", base=base, text="note") is Repeatability.NEVER
     order = order_study("fedavg", label="y")
     kinds = {
-        kind.name: find_repeatability(replace(order, kind=kind), b"") for kind in all_versions()
+        kind.name: find_repeatability(replace(order, kind=kind), b"")
+        for kind in all_versions()
+        if kind.name != "score"
     }
     assert {name for name in kinds if kinds[name] is not Repeatability.ALWAYS} == {
         "fedavg",

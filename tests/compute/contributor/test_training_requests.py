@@ -12,7 +12,7 @@ from compute.contributor.studies.asking import word_study
 from compute.contributor.studies.consent import StudyConsent
 from compute.contributor.studies.journal import StudyJournal
 from compute.contributor.studies.part import KeptAnswer
-from compute.sdk.studies import choose_training, order_study
+from compute.sdk.studies import choose_kind, order_study
 from compute.studies.registry import all_versions
 from compute.studies.rules import PERMISSIONS, DisclosureRules
 from p2p_aios.codec.cid import cid_of
@@ -27,7 +27,7 @@ USUAL, WILLING = DisclosureRules(), DisclosureRules(**dict.fromkeys(PERMISSIONS,
 
 
 def request_of(rules, **options):
-    kind, options = choose_training(options)
+    kind, options = choose_kind("train", options)
     order = order_study(kind, label="y", **options)
     spec = replace(request([ALICE, BOB]), kind=order.kind, settings=order.settings, cohort="")
     site = SimpleNamespace(chain_id=ZERO_HASH, key=BOB, studies=StudyConsent(rules=rules))

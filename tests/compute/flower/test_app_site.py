@@ -194,9 +194,9 @@ async def test_stopping_the_site_or_the_study_ends_the_app_and_its_descendants(s
 
 
 def test_the_app_ends_when_its_site_is_killed(tmp_path):
-    hang = "from compute.studies.kinds.flower.algorithm import make\n"
+    hang = "from compute.studies.kinds.flower.algorithm import ALGORITHM\n"
     hang += "from tests.compute.flower.apps import *\n"
-    hang += f"make(install(write_app(Path({str(tmp_path)!r}), MESSAGES + {HANG!r})))"
+    hang += f"ALGORITHM.make(install(write_app(Path({str(tmp_path)!r}), MESSAGES + {HANG!r})))"
     variables = os.environ | {"TMPDIR": str(tmp_path.parent)}
     with subprocess.Popen([sys.executable, "-c", hang], env=variables) as site:
         while not (tmp_path / "pids").exists():

@@ -8,7 +8,7 @@ import pytest
 import safetensors.numpy
 
 from compute.flower.child import HostReply
-from compute.studies.kinds.flower.algorithm import ALGORITHM, CallApp, make
+from compute.studies.kinds.flower.algorithm import ALGORITHM, CallApp
 from compute.studies.kinds.flower.report import WEIGHTS_FILE, present
 from compute.studies.rows import SiteRows
 from p2p_aios.errors import Invalid
@@ -33,7 +33,7 @@ def site_of(app, attachment=b""):
 
 
 def run(folder, rules=RULES, **options):
-    settings, attachment = make(install(folder), **options)
+    settings, attachment = ALGORITHM.make(install(folder), **options)
     course = begin(ALGORITHM, settings, 2, rules)
     list(course.run_locally([site_of(install(folder, site), attachment) for site in range(2)]))
     weights = safetensors.numpy.load(present(settings, course.result).files[WEIGHTS_FILE])
@@ -64,7 +64,7 @@ def test_a_numpy_client_gets_the_config_of_each_round_and_its_arrays_in_order(tm
 
 def test_too_few_examples_end_the_study_before_weights_leave(tmp_path):
     app = install(write_app(tmp_path))
-    settings, attachment = make(app)
+    settings, attachment = ALGORITHM.make(app)
     course, asked = begin(ALGORITHM, settings, 2, replace(RULES, cohort_min=21)), []
     with pytest.raises(Invalid, match="cohort_too_small"):
         asked.extend(course.run_locally([site_of(app, attachment)] * 2))
@@ -99,13 +99,13 @@ def test_too_few_examples_end_the_study_before_weights_leave(tmp_path):
 )
 def test_what_needs_a_server_is_refused_by_name(tmp_path, code, named):
     with pytest.raises(Invalid, match=f"flower_unsupported: .*{named}"):
-        make(install(write_app(tmp_path, MESSAGES + code)))
+        ALGORITHM.make(install(write_app(tmp_path, MESSAGES + code)))
 
 
 @pytest.fixture(scope="module")
 def train_once(tmp_path_factory):
     app = install(write_app(tmp_path_factory.mktemp("app")))
-    settings, _ = make(app)
+    settings, _ = ALGORITHM.make(app)
 
     def train(fault, arrays=START):
         step = CallApp(replace(settings, run_config=json.dumps({"fault": fault})), 1, arrays)

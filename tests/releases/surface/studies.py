@@ -24,7 +24,7 @@ def describe_studies(shapes: Shapes) -> dict[str, Section]:
     for kind in sorted(kinds, key=lambda kind: (kind.name, kind.version)):
         algorithm = find_algorithm(kind)
         versions[f"{kind.name} {kind.version}"] = Entry(shapes.name(algorithm.settings))
-        given = inspect.signature(algorithm.make).parameters.values()
+        given = inspect.signature(getattr(algorithm, "options", algorithm.make)).parameters.values()
         names = sorted(option.name for option in given if option.kind is not option.VAR_KEYWORD)
         sections[f"python options of the study {kind.name}"] = listing(names)
     return sections | {"stored algorithms of studies": versions}

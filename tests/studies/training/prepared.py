@@ -5,6 +5,7 @@ from pathlib import Path
 from types import SimpleNamespace
 
 from compute.studies.algorithm import Algorithm
+from compute.studies.kinds.train.algorithm import ALGORITHM
 from compute.studies.result import StudyResult
 from compute.studies.ring import layout_bytes
 from compute.studies.training.preparing import prepare_table
@@ -17,7 +18,7 @@ TREES = replace(OPEN, allows_trees=True)
 
 
 def prepare(parts, label="y", rules=TREES, salt=bytes(32), **options):
-    seen, settings = SimpleNamespace(sizes=[]), make_settings(label, **options)
+    seen, settings = SimpleNamespace(sizes=[]), ALGORITHM.make(label, **options)
 
     def conduct(settings, study):
         seen.prepared = yield from prepare_table(settings, study)

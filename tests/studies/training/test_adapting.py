@@ -23,13 +23,13 @@ from compute.studies.training.comparison import compare_at_home
 from compute.studies.training.linear import fit_linear
 from compute.studies.training.losses import row_losses
 from compute.studies.training.own_rows import code_own_rows
-from compute.studies.training.settings import TreeSettings, make_settings
+from compute.studies.training.settings import TreeSettings
 from compute.studies.training.summing import at_home
 from tests.studies.local import OPEN, begin, frame_of, rows_of
 from tests.studies.training.coded import code_frame, code_rows, take
 from tests.studies.training.prepared import prepare
 
-QUICK = make_settings("y", rounds=6)
+QUICK = ALGORITHM.make("y", rounds=6)
 
 
 def cases(goal, rows, seed=0, slope=1.0):
@@ -131,7 +131,7 @@ def test_the_scores_are_those_of_models_that_never_saw_the_fold(goal):
     ],
 )
 def test_all_sites_keep_their_figures_and_few_leave(last, rows, shown, metrics):
-    settings, kept = make_settings("y", rounds=1, time="a"), []
+    settings, kept = ALGORITHM.make("y", rounds=1, time="a"), []
     frames = [
         cases(TableGoal.BINARY, size, size).assign(a=np.linspace(0, 1, size))
         for size in (101, 102, rows)
@@ -156,7 +156,7 @@ def test_all_sites_keep_their_figures_and_few_leave(last, rows, shown, metrics):
 )
 def test_at_home_rows_get_the_folds_and_weights_of_a_study(options):
     frame = cases(TableGoal.BINARY, 300).assign(who=np.arange(300) // 3, a=np.arange(300) % 10)
-    seen, settings = prepare([frame], **options), make_settings("y", **options)
+    seen, settings = prepare([frame], **options), ALGORITHM.make("y", **options)
     rows, held = code_own_rows(seen.features, settings, pa.Table.from_pandas(frame))
     assert held == seen.table.held
     for part in ("codes", "labels", "folds", "weights"):

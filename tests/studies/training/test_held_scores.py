@@ -9,6 +9,7 @@ from sklearn import metrics as reference
 
 from compute.exact.margins import margins_of
 from compute.studies.algorithm import Algorithm
+from compute.studies.kinds.train.algorithm import ALGORITHM
 from compute.studies.result import StudyResult
 from compute.studies.rules import DisclosureRules
 from compute.studies.training.linear import fit_linear
@@ -32,7 +33,7 @@ def people(classes):
 
 def scored(frame, rules=CLOSED, **options):
     """The result, its metrics, the held-back rows, and what their own fits predict."""
-    made, settings = [], make_settings("y", columns=["x"], **options)
+    made, settings = [], ALGORITHM.make("y", columns=["x"], **options)
 
     def conduct(settings, study):
         prepared = yield from prepare_table(settings, study)

@@ -11,9 +11,9 @@ from compute.features import document as d
 from compute.features.codes import code_table
 from compute.features.inputs import ColumnInputs
 from compute.studies.algorithm import StudyFacts
+from compute.studies.kinds.train.algorithm import ALGORITHM
 from compute.studies.training import counting
 from compute.studies.training.preparing import prepare_table
-from compute.studies.training.settings import make_settings
 from p2p_aios.errors import Invalid
 from p2p_aios.tables.reader import load_table
 from tests.studies.local import OPEN
@@ -264,7 +264,7 @@ def test_limits_are_refused_before_the_first_step(rows, columns):
     kinds = dict.fromkeys(["y", *words(range(columns))], ("number",))
     study = StudyFacts(("a",), (OPEN,), OPEN, b"", rows, 0, kinds)
     with pytest.raises(Invalid, match="a training takes at most"):
-        next(prepare_table(make_settings("y"), study))
+        next(prepare_table(ALGORITHM.make("y"), study))
 
 
 def test_an_extreme_label_is_clipped_with_a_warning():

@@ -7,12 +7,20 @@ from typing import Annotated, Any, Final
 
 import numpy as np
 
-from compute.studies.algorithm import COUNT_BITS, Algorithm, Asking, StudyFacts, together
+from compute.studies.algorithm import (
+    COUNT_BITS,
+    Algorithm,
+    Asking,
+    Repeatability,
+    StudyFacts,
+    together,
+)
 from compute.studies.descriptive.differences import DIFFERENCES, compare_types, compare_values
 from compute.studies.descriptive.levels import LEVEL_STEPS_MAX, Levels, find_levels, levels_allowed
 from compute.studies.descriptive.moments import EVERYBODY, Grouping, find_moments
 from compute.studies.descriptive.quantiles import QUANTILE_STEPS_MAX, GroupSet
 from compute.studies.descriptive.suppression import is_small, pool_small
+from compute.studies.kinds.describe.options import DescribeOptions
 from compute.studies.kinds.describe.population import (
     WHOLE,
     ColumnName,
@@ -27,6 +35,7 @@ from compute.studies.kinds.describe.summaries import (
     GroupedColumn,
     printed_name,
 )
+from compute.studies.options import as_tuple
 from compute.studies.result import ResultTable, StudyResult, in_quotes
 from compute.studies.ring import SumLayout
 from compute.studies.rows import RowChunk, RowNeeds, SiteRows, distinct_columns
@@ -78,17 +87,11 @@ class CohortGroups:
     rows: dict[str, int]
 
 
-def make_settings(
-    *,
-    columns: Sequence[str] | None = (),
-    by: str | None = None,
-    categorical: Sequence[str] | None = (),
-    reference: Any = None,
-) -> DescribeSettings:
+def make_settings(options: DescribeOptions) -> DescribeSettings:
     """Raises as `read_population`."""
-    chosen, coded = ((n,) if isinstance(n, str) else tuple(n or ()) for n in (columns, categorical))
-    shares = () if reference is None else read_population(reference)
-    return DescribeSettings(chosen, by, coded, shares)
+    chosen, coded = as_tuple(options.columns), as_tuple(options.categorical)
+    shares = () if options.reference is None else read_population(options.reference)
+    return DescribeSettings(chosen, options.by, coded, shares)
 
 
 def needs(settings: DescribeSettings) -> RowNeeds:
@@ -368,4 +371,7 @@ ALGORITHM: Final = Algorithm(
     conduct,
     LEVEL_STEPS_MAX + QUANTILE_STEPS_MAX + 3,
     discloses=_discloses,
+    options=DescribeOptions,
+    title="descriptive statistics",
+    repeats=Repeatability.ALWAYS,
 )

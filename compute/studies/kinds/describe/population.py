@@ -27,6 +27,9 @@ class PopulationShare:
     level: Annotated[str, Size(1, LABEL_BYTES_MAX)]
     share: Annotated[int, Range(0, WHOLE)]
 
+    def __str__(self) -> str:
+        return f"{self.column} = {self.level}"
+
 
 def read_population(source: Any) -> tuple[PopulationShare, ...]:
     """source: a file or a data frame. Raises Invalid(`value_unfit`), and as `load_table`."""

@@ -11,6 +11,7 @@ from compute.studies.algorithm import (
     LARGE_VECTOR_BYTES_MAX,
     Algorithm,
     Asking,
+    Repeatability,
     StudyFacts,
     together,
 )
@@ -22,6 +23,7 @@ from compute.studies.kinds.fedavg.network import (
     find_trivial_loss,
     train_network,
 )
+from compute.studies.kinds.fedavg.options import NetworkOptions
 from compute.studies.kinds.fedavg.planned import agree_on_network
 from compute.studies.kinds.fedavg.settings import NetworkSettings, make_settings, needs
 from compute.studies.result import Figure, ResultTable, StudyResult
@@ -108,6 +110,12 @@ def _discloses(settings: NetworkSettings, rules: DisclosureRules) -> str:
     )
 
 
+def _repeats(settings: NetworkSettings, _attachment: bytes) -> Repeatability:
+    if settings.modules or settings.base:
+        return Repeatability.NEVER
+    return Repeatability.ON_THIS_MACHINE
+
+
 ALGORITHM: Final = Algorithm(
     StudyKind("fedavg", 1),
     NetworkSettings,
@@ -117,4 +125,8 @@ ALGORITHM: Final = Algorithm(
     steps_max=STEPS_MAX - 1 - CENSUS_STEPS_MAX,
     discloses=_discloses,
     vector_bytes_max=LARGE_VECTOR_BYTES_MAX,
+    options=NetworkOptions,
+    title="a neural network, trained by federated averaging",
+    repeats=_repeats,
+    has_model=True,
 )

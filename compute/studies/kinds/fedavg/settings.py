@@ -1,7 +1,6 @@
 """What a submitter asks of a neural network. The options are those of a learning task."""
 
 import os
-from collections.abc import Sequence
 from dataclasses import dataclass, fields, replace
 from typing import Annotated, Any, Final
 
@@ -9,9 +8,11 @@ from compute.features.cells import is_number, tidy, value_key
 from compute.features.document import FeatureText
 from compute.models.pytorch.state import is_import_path
 from compute.models.registry import load_part
+from compute.studies.kinds.fedavg.options import NetworkOptions
 from compute.studies.rows import RowNeeds
 from compute.studies.training import settings as tables
-from compute.studies.training.settings import Several, TrainSettings, TrainTexts
+from compute.studies.training.options import as_table_training
+from compute.studies.training.settings import TrainSettings, TrainTexts
 from p2p_aios.codec.limits import Range, Size
 from p2p_aios.errors import Invalid
 from p2p_aios.types.model import ModulePath
@@ -21,6 +22,11 @@ ROUNDS_MAX: Final = 100
 TOKENS: Final = 256
 PLANNING: Final = "compute.planning.study_network"
 """It stands above the studies, as the planners of the families do."""
+_PLAIN: Final = (
+    *("module", "function", "lora_layers", "lora_rank", "rounds", "patience"),
+    *("optimizer", "schedule", "batch", "epochs"),
+)
+"""Options, settings and `TaskWishes` have these in one form. Settings have `_DECIMALS` as text."""
 _DECIMALS: Final = ("rate", "momentum", "weight_decay")
 _OTHER_MODEL: Final = "--model is not the one that the other options give"
 _Word = Annotated[str, Size(1, 32)]
@@ -76,10 +82,9 @@ class NetworkSettings:
     @property
     def wishes(self) -> dict[str, Any]:
         """For `TaskWishes`."""
-        names = ("hidden", "module", "function", "lora_layers", "lora_rank", "rounds", "patience")
-        asked = {name: getattr(self, name) for name in (*names, "optimizer", "schedule")}
+        asked = {name: getattr(self, name) for name in ("hidden", *_PLAIN)}
         asked |= {name: float(text) for name in _DECIMALS if (text := getattr(self, name))}
-        asked |= {"batch": self.batch, "epochs": self.epochs, "base": self.base and self.base.title}
+        asked["base"] = self.base and self.base.title
         if self.patience is None and float(self.server_momentum or 0):
             asked["patience"] = 0  # With momentum, the loss goes up and down for a while.
         return {name: value for name, value in asked.items() if value not in (None, "", ())}
@@ -90,67 +95,25 @@ _SHARED: Final = ({f.name for f in fields(TrainSettings)} - {"model"}) & {
 }
 
 
-def make_settings(
-    label: str | None = None,
-    *,
-    model: str | None = None,
-    hidden: Sequence[int] | None = None,
-    module: str | None = None,
-    function: str | None = None,
-    base: str | os.PathLike[str] | None = None,
-    text: str | None = None,
-    max_tokens: int | None = None,
-    lora_layers: int | None = None,
-    lora_rank: int | None = None,
-    rounds: int | None = None,
-    patience: int | None = None,
-    server_momentum: float | None = None,
-    optimizer: str | None = None,
-    rate: float | None = None,
-    momentum: float | None = None,
-    weight_decay: float | None = None,
-    schedule: str | None = None,
-    batch: int | None = None,
-    epochs: int | None = None,
-    goal: str | None = None,
-    columns: Several = (),
-    ignore: Several = (),
-    categorical: Several = (),
-    person: str | None = None,
-    time: str | None = None,
-    seed: int = 0,
-    positive: str | int | None = None,
-    threshold: float | str | None = None,
-    group: Several = (),
-    publish: bool = False,
-) -> NetworkSettings:
+def make_settings(options: NetworkOptions) -> NetworkSettings:
     """Raises Invalid: `wish_malformed`, and as `needs` and `open_base`."""
-    counts: dict[str, Any] = {"lora_layers": lora_layers, "lora_rank": lora_rank, "batch": batch}
-    counts |= {"rounds": rounds, "patience": patience, "epochs": epochs}
-    counts |= {"optimizer": optimizer, "schedule": schedule}
-    numbers: dict[str, Any] = {"rate": rate, "momentum": momentum, "weight_decay": weight_decay}
-    base = None if base is None else os.fspath(base)
-    _check_choice(model, module, base, label, text)
-    _refuse((rounds not in (None, *range(1, ROUNDS_MAX + 1)), f"--rounds takes 1 to {ROUNDS_MAX}"))
-    code = {"hidden": hidden, "module": module, "function": function, "base": base, "text": text}
-    load_part(f"{PLANNING}:check_wishes")(**counts, **numbers, **code, max_tokens=max_tokens)
-    table = tables.make_settings(
-        str(label), goal=goal, columns=columns, ignore=ignore, categorical=categorical,
-        person=person, time=time, seed=seed, positive=positive, threshold=threshold, group=group,
-        publish=publish,
-    )  # fmt: skip
-    numbers["server_momentum"] = server_momentum
-    counts |= {name: str(value) for name, value in numbers.items() if value is not None}
-    settings = NetworkSettings(
-        model="module" if module else model or "mlp",
-        hidden=tuple(hidden or ()),
-        module=module or "",
-        function=function or "",
-        **counts,
-        **{name: getattr(table, name) for name in _SHARED},
-    )
-    if base and text:
-        settings = _with_base(replace(settings, text=tidy(text)), base, max_tokens)
+    given = {name: value for name, value in vars(options).items() if value is not None}
+    base = None if options.base is None else os.fspath(options.base)
+    _check_choice(options.model, options.module, base, options.label, options.text)
+    if options.rounds not in (None, *range(1, ROUNDS_MAX + 1)):
+        raise Invalid("wish_malformed", f"--rounds takes 1 to {ROUNDS_MAX}")
+    wishes = {
+        name: given.get(name) for name in (*_PLAIN, *_DECIMALS, "hidden", "text", "max_tokens")
+    }
+    load_part(f"{PLANNING}:check_wishes")(**wishes, base=base)
+    table = tables.make_settings(replace(as_table_training(options), label=str(options.label)))
+    stored = {name: getattr(table, name) for name in _SHARED}
+    stored |= {name: given[name] for name in _PLAIN if name in given}
+    stored |= {name: str(given[name]) for name in (*_DECIMALS, "server_momentum") if name in given}
+    model = "module" if options.module else options.model or "mlp"
+    settings = NetworkSettings(model=model, hidden=tuple(options.hidden or ()), **stored)
+    if base and options.text:
+        settings = _with_base(replace(settings, text=tidy(options.text)), base, options.max_tokens)
     needs(settings)
     return settings
 

@@ -11,16 +11,22 @@ from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field
 from pathlib import Path
 from tempfile import TemporaryDirectory
-from typing import Annotated, Any, Final
+from typing import Annotated, Final
 
 import numpy as np
 
 from compute.exact.quantize import Float64s
-from compute.flower.child import HostReply, InstalledApp
+from compute.flower.child import HostReply
 from compute.flower.host import STRATEGIES, NamedArrays, pack_arrays, unpack_arrays
 from compute.flower.metrics import METRIC_LAYOUT, MetricMeans, average_metrics, measure_metrics
-from compute.studies.algorithm import LARGE_VECTOR_BYTES_MAX, Algorithm, Asking, StudyFacts
+from compute.studies.algorithm import (
+    LARGE_VECTOR_BYTES_MAX,
+    Algorithm,
+    Asking,
+    StudyFacts,
+)
 from compute.studies.averaging import ROUND_STEPS, JointWeights, LocalUpdate
+from compute.studies.kinds.flower.options import FlowerOptions
 from compute.studies.result import Figure, ResultTable, StudyResult
 from compute.studies.ring import SumLayout
 from compute.studies.rows import RowNeeds, SiteRows
@@ -56,17 +62,13 @@ class FlowerSettings:
     """Options of the strategy that have no effect."""
 
 
-def make(
-    app: InstalledApp,
-    rounds: int | None = None,
-    run_config: Mapping[str, Any] | None = None,
-    sites: int = 3,
-) -> tuple[FlowerSettings, bytes]:
+def make_request(options: FlowerOptions) -> tuple[FlowerSettings, bytes]:
     """Raises Invalid(`flower_unsupported`), and as `InstalledApp.call`."""
-    changes = dict(run_config or {})
+    app, rounds = options.app, options.rounds
+    changes = dict(options.run_config or {})
     if rounds and ROUNDS_KEY in app.read().defaults:
         changes[ROUNDS_KEY] = rounds
-    order = {"action": "record", "run": 1, "site": 0, "sites": sites, "run_config": changes}
+    order = {"action": "record", "run": 1, "site": 0, "sites": options.sites, "run_config": changes}
     order |= {"rounds": rounds, "rounds_max": ROUNDS_MAX}
     with TemporaryDirectory(prefix="aios-flower-") as scratch:
         places = Path(scratch), Path(scratch, "output")
@@ -243,10 +245,12 @@ def _unflatten(weights: Float64s, like: NamedArrays) -> NamedArrays:
 ALGORITHM: Final = Algorithm(
     StudyKind("flower", 1),
     FlowerSettings,
-    make,
+    make_request,
     needs,
     conduct,
     steps_max=3 + ROUND_STEPS * ROUNDS_MAX,
     discloses=discloses,
     vector_bytes_max=LARGE_VECTOR_BYTES_MAX,
+    options=FlowerOptions,
+    title="a Flower app that you have installed, with federated averaging",
 )

@@ -14,6 +14,7 @@ from compute.studies.algorithm import (
     COUNT_BITS,
     Algorithm,
     Asking,
+    Repeatability,
     StudyFacts,
     ask,
     in_slot,
@@ -21,6 +22,7 @@ from compute.studies.algorithm import (
 )
 from compute.studies.descriptive.levels import find_levels
 from compute.studies.distributions import LN_2_PI, chi2_p
+from compute.studies.kinds.regress.options import RegressOptions
 from compute.studies.regression import newton
 from compute.studies.regression.design import (
     DESIGN_STEPS_MAX,
@@ -59,19 +61,13 @@ class RegressSettings:
     site_intercepts: bool
 
 
-def make_settings(
-    formula: str,
-    family: str = "linear",
-    offset: str | None = None,
-    positive: str | float | None = None,
-    site_intercepts: bool = False,
-) -> RegressSettings:
+def make_settings(options: RegressOptions) -> RegressSettings:
     """Raises Invalid: `formula_malformed`, `study_malformed`, `study_too_large`."""
-    model = parse_formula(formula)
-    if offset and (factor := parse_factor(offset)) not in model.offsets:
+    model = parse_formula(options.formula)
+    if options.offset and (factor := parse_factor(options.offset)) not in model.offsets:
         model = replace(model, offsets=(*model.offsets, factor))
-    level = None if positive is None else str(positive)
-    needs(settings := RegressSettings(family, model, level, site_intercepts))
+    level = None if options.positive is None else str(options.positive)
+    needs(settings := RegressSettings(options.family, model, level, options.site_intercepts))
     return settings
 
 
@@ -375,4 +371,8 @@ ALGORITHM: Final = Algorithm(
     conduct,
     steps_max=1 + DESIGN_STEPS_MAX + newton.NEWTON_STEPS_MAX,
     discloses=_discloses,
+    options=RegressOptions,
+    title="a regression",
+    repeats=Repeatability.ALWAYS,
+    terms=lambda settings: settings.formula.terms,
 )

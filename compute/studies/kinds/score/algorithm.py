@@ -1,8 +1,7 @@
 """External validation: a trained model on the sites' rows. `scoring` has the parts."""
 
-import os
 import re
-from collections.abc import Iterable, Sequence
+from collections.abc import Sequence
 from dataclasses import dataclass, replace
 from decimal import localcontext
 from functools import partial
@@ -13,9 +12,19 @@ from compute.export.api import load_model
 from compute.features.api import choose_positive, split_listing
 from compute.features.cells import tidy, value_key
 from compute.features.document import ClassLabel, image_of
-from compute.studies.algorithm import Algorithm, Asking, StudyFacts, ask, in_slot, together
+from compute.studies.algorithm import (
+    Algorithm,
+    Asking,
+    Repeatability,
+    StudyFacts,
+    ask,
+    in_slot,
+    together,
+)
 from compute.studies.course import DECIMALS
 from compute.studies.descriptive.levels import LEVEL_STEPS_MAX, find_levels
+from compute.studies.kinds.score.options import ScoreOptions
+from compute.studies.options import as_tuple
 from compute.studies.result import ResultTable, StudyResult
 from compute.studies.ring import SumLayout
 from compute.studies.rows import RowNeeds, SiteRows, match_column
@@ -28,7 +37,7 @@ from compute.studies.scoring.assessing import (
     fairness_tables,
     has_lone_group,
 )
-from compute.studies.scoring.attachment import pack_model
+from compute.studies.scoring.attachment import AttachedModel, base_folders, pack_model
 from compute.studies.scoring.questions import (
     SUM_BITS,
     UNIT,
@@ -37,10 +46,13 @@ from compute.studies.scoring.questions import (
     GroupWish,
     ScoreSettings,
 )
+from compute.studies.sealing import ATTACHMENT_BYTES_MAX
+from p2p_aios.codec import schema
 from p2p_aios.errors import Invalid
 from p2p_aios.tables.names import column_key, listed, quoted
 from p2p_aios.types import fairness
 from p2p_aios.types.fairness import REST, FairnessTerms, SensitiveColumn
+from p2p_aios.types.model import is_exact
 from p2p_aios.types.studies import StudyKind
 
 _SITE_METRICS: Final = 3
@@ -48,25 +60,16 @@ _SITE_METRICS: Final = 3
 _SLOT_SIZE: Final = c.CELLS + 3 * _SITE_METRICS
 
 
-def make_request(
-    model: str | os.PathLike[str],
-    *,
-    group: str | Sequence[str] = (),
-    label: str | None = None,
-    positive: str | int | None = None,
-    threshold: float | None = None,
-    allow_modules: Iterable[str] = (),
-) -> tuple[ScoreSettings, bytes]:
+def make_request(options: ScoreOptions) -> tuple[ScoreSettings, bytes]:
     """Settings and attachment. Raises Invalid as `load_model`, `pack_model` and `needs`."""
-    trained = load_model(model, allow_modules=allow_modules)
-    if isinstance(trained.features.label, ClassLabel) or threshold is not None:
-        trained = trained.with_decision(positive, threshold)
+    trained = load_model(options.model, allow_modules=options.allow_modules)
+    if isinstance(trained.features.label, ClassLabel) or options.threshold is not None:
+        trained = trained.with_decision(options.positive, options.threshold)
     (outline, attachment), features = pack_model(trained), trained.features
-    label = features.label.name if label is None else tidy(label)
-    wishes = [group] if isinstance(group, str) else group
-    groups = tuple(_read_wish(wish, outline.columns) for wish in wishes)
+    label = features.label.name if options.label is None else tidy(options.label)
+    groups = tuple(_read_wish(wish, outline.columns) for wish in as_tuple(options.group))
     own = features.decision or features.fairness
-    named = str(positive) if positive is not None else own.positive if own else None
+    named = str(options.positive) if options.positive is not None else own.positive if own else None
     if named or groups or len(outline.classes) <= 2:
         named = choose_positive(features.label, named)
     needs(settings := ScoreSettings(outline, label, named, groups, bool(image_of(features))))
@@ -255,6 +258,14 @@ def _discloses(_settings: ScoreSettings, _rules: DisclosureRules) -> str:
     )
 
 
+def _repeats(_settings: ScoreSettings, attachment: bytes) -> Repeatability:
+    try:
+        spec = schema.decode(AttachedModel, attachment, ATTACHMENT_BYTES_MAX).spec
+    except Invalid:
+        return Repeatability.ALWAYS  # The first step refuses it, and says why.
+    return Repeatability.ALWAYS if is_exact(spec) else Repeatability.NEVER
+
+
 ALGORITHM: Final = Algorithm(
     StudyKind("score", 1),
     ScoreSettings,
@@ -263,4 +274,9 @@ ALGORITHM: Final = Algorithm(
     conduct,
     steps_max=LEVEL_STEPS_MAX + ranking.RANKING_STEPS_MAX + 1,
     discloses=_discloses,
+    options=ScoreOptions,
+    title="how well the submitter's model predicts",
+    repeats=_repeats,
+    reads_images=True,
+    attached_bases=base_folders,
 )

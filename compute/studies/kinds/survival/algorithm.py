@@ -1,13 +1,13 @@
 """Kaplan–Meier curves and the log-rank test of the pooled rows, and Cox stratified by site."""
 
-from collections.abc import Iterable, Mapping, Sequence
+from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
 from decimal import Decimal
 from itertools import accumulate, pairwise
 from math import inf
 from typing import Annotated, Final
 
-from compute.studies.algorithm import Algorithm, Asking, StudyFacts, together
+from compute.studies.algorithm import Algorithm, Asking, Repeatability, StudyFacts, together
 from compute.studies.distributions import round_step
 from compute.studies.kinds.survival import life_table
 from compute.studies.kinds.survival.cox import SumCox
@@ -20,6 +20,8 @@ from compute.studies.kinds.survival.kaplan_meier import (
     merge_intervals,
     trace_curve,
 )
+from compute.studies.kinds.survival.options import SurvivalOptions
+from compute.studies.options import as_tuple
 from compute.studies.regression import newton
 from compute.studies.regression.design import DESIGN_STEPS_MAX, Design, plan_design
 from compute.studies.regression.formula import parse_terms
@@ -58,16 +60,9 @@ class SurvivalSettings:
     times: Annotated[tuple[_Text, ...], Size(0, GRID_MAX)]
 
 
-def make_settings(
-    time: str,
-    event: str,
-    by: str | None = None,
-    adjust: str | Sequence[str] | None = None,
-    times: str | Iterable[float] | None = None,
-    event_value: str | float | None = None,
-) -> SurvivalSettings:
+def make_settings(options: SurvivalOptions) -> SurvivalSettings:
     """Raises Invalid: `formula_malformed`, `study_malformed`, `study_too_large`."""
-    text = adjust if isinstance(adjust, str) else " + ".join(adjust or ())
+    by, times, text = options.by, options.times, " + ".join(as_tuple(options.adjust))
     terms, group = parse_terms(text) if text else (), None
     if by:
         coded = (f for term in terms for f in term if f.column == by and f.form not in TRANSFORMS)
@@ -76,8 +71,8 @@ def make_settings(
         terms = tuple(dict.fromkeys([(group,), *recoded]))
     listed = times.replace(",", " ").split() if isinstance(times, str) else times
     grid = () if listed is None else tuple(map(str, listed))
-    value = None if event_value is None else str(event_value)
-    needs(settings := SurvivalSettings(time, event, value, group, terms, grid))
+    value = None if options.event_value is None else str(options.event_value)
+    needs(settings := SurvivalSettings(options.time, options.event, value, group, terms, grid))
     return settings
 
 
@@ -237,4 +232,8 @@ ALGORITHM: Final = Algorithm(
     conduct,
     steps_max=DESIGN_STEPS_MAX + max(newton.NEWTON_STEPS_MAX, life_table.SEARCH_STEPS_MAX + 1),
     discloses=_discloses,
+    options=SurvivalOptions,
+    title="a survival analysis",
+    repeats=Repeatability.ALWAYS,
+    terms=lambda settings: settings.terms,
 )

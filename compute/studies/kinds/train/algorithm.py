@@ -3,8 +3,9 @@
 from dataclasses import replace
 from typing import Final
 
-from compute.studies.algorithm import Algorithm, Asking, StudyFacts, together
+from compute.studies.algorithm import Algorithm, Asking, Repeatability, StudyFacts, together
 from compute.studies.census import CENSUS_STEPS_MAX
+from compute.studies.kinds.train.options import TrainOptions
 from compute.studies.result import Figure, ResultTable, StudyResult
 from compute.studies.rules import DisclosureRules
 from compute.studies.training.boosting import fit_trees
@@ -118,6 +119,16 @@ def _discloses(settings: TrainSettings, rules: DisclosureRules) -> str:
     return " ".join(said)
 
 
+def _own_consent(settings: TrainSettings) -> str:
+    if settings.model == "linear":
+        return ""
+    return (
+        "they also allow trees and wide models. Real sites must agree with --allow-trees and "
+        "--allow-wide-models: exact histograms show single rows, labels included, to the other "
+        "sites"
+    )
+
+
 ALGORITHM: Final = Algorithm(
     StudyKind("train", 1),
     TrainSettings,
@@ -126,4 +137,9 @@ ALGORITHM: Final = Algorithm(
     conduct,
     steps_max=STEPS_MAX - 1 - CENSUS_STEPS_MAX,
     discloses=_discloses,
+    options=TrainOptions,
+    title="a model, trained from exact sums",
+    repeats=Repeatability.ALWAYS,
+    has_model=True,
+    own_consent=_own_consent,
 )

@@ -4,10 +4,11 @@ from functools import partial
 from typing import Final
 
 from compute.exact.tabular import LinearModel
-from compute.studies.algorithm import Algorithm, Asking, StudyFacts
+from compute.studies.algorithm import Algorithm, Asking, Repeatability, StudyFacts
 from compute.studies.census import CENSUS_STEPS_MAX
 from compute.studies.frozen.encoders import with_head
 from compute.studies.frozen.usable import on_embedded
+from compute.studies.kinds.train_head.options import HeadOptions
 from compute.studies.kinds.train_head.preparing import VALUES_MAX, embed_rows, prepare_embedded
 from compute.studies.kinds.train_head.settings import HeadSettings, make_settings, needs
 from compute.studies.result import ResultTable, StudyResult
@@ -66,4 +67,9 @@ ALGORITHM: Final = Algorithm(
     conduct,
     steps_max=STEPS_MAX - 1 - CENSUS_STEPS_MAX,
     discloses=_discloses,
+    options=HeadOptions,
+    title="a linear head on a pretrained encoder, trained from exact sums",
+    repeats=Repeatability.ALWAYS,
+    has_model=True,
+    reads_images=True,
 )

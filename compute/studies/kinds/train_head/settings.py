@@ -1,8 +1,7 @@
 """What a submitter asks of a head."""
 
 import os
-from collections.abc import Mapping
-from dataclasses import dataclass, fields
+from dataclasses import dataclass, fields, replace
 from typing import Annotated, Final
 
 from compute.features.cells import tidy
@@ -18,9 +17,11 @@ from compute.studies.frozen.encoders import (
     plan_images,
     plan_texts,
 )
+from compute.studies.kinds.train_head.options import VARIANT, HeadOptions
 from compute.studies.rows import FILE_COLUMN, LABEL_COLUMN, RowNeeds, distinct_columns
 from compute.studies.training import settings as training
-from compute.studies.training.settings import Several, TrainSettings, TrainTexts
+from compute.studies.training.options import as_table_training
+from compute.studies.training.settings import TrainSettings, TrainTexts
 from p2p_aios.codec.limits import Range, Size
 from p2p_aios.errors import Invalid
 from p2p_aios.types.fairness import SENSITIVE_MAX
@@ -60,29 +61,15 @@ class HeadSettings:
 _SHARED: Final = tuple(own.name for own in fields(HeadSettings)[2:])
 
 
-def make_settings(
-    base: str | os.PathLike[str],
-    label: str | None = None,
-    *,
-    text: str | None = None,
-    image: str | None = None,
-    pixels: int | None = None,
-    window: str | tuple[int, int] | None = None,
-    max_tokens: int | None = None,
-    goal: str | None = None,
-    person: str | None = None,
-    seed: int = 0,
-    positive: str | int | None = None,
-    threshold: float | str | None = None,
-    class_weight: Several | Mapping[object, float] = None,
-    group: Several = (),
-    reweigh: bool = False,
-    publish: bool = False,
-) -> HeadSettings:
+def make_settings(options: HeadOptions) -> HeadSettings:
     """Raises Invalid(`wish_malformed`), and as `open_base`, `parse_window` and `needs`."""
-    pretrained, images, texts = open_base(os.fspath(base)), None, None
+    if options.model not in (None, "linear"):
+        raise Invalid("wish_malformed", f"--model cannot be combined with {VARIANT.title}")
+    label, goal, text = options.label, options.goal, options.text
+    image, pixels, window = options.image, options.pixels, options.window
+    pretrained, images, texts = open_base(os.fspath(options.base or "")), None, None
     if pretrained.takes_images:
-        _refuse("reads images, and takes no --max-tokens", max_tokens)
+        _refuse("reads images, and takes no --max-tokens", options.max_tokens)
         spelled = ",".join(map(str, window)) if isinstance(window, tuple | list) else window
         ends = None if spelled is None else parse_window(spelled)
         name, side = tidy(image or FILE_COLUMN), plan_recipe(pretrained, pixels).side
@@ -94,12 +81,9 @@ def make_settings(
         if not text or not label:
             raise Invalid("wish_malformed", "this base reads texts; give --text and --label")
         length = min(USUAL_TOKENS, pretrained.architecture.context)
-        length = length if max_tokens is None else max_tokens
+        length = length if options.max_tokens is None else options.max_tokens
         texts = plan_texts(pretrained, TokenFeature(tidy(text), pretrained.base, length, False))
-    asked = training.make_settings(
-        label, goal=goal, person=person, seed=seed, positive=positive, threshold=threshold,
-        class_weight=class_weight, group=group, reweigh=reweigh, publish=publish,
-    )  # fmt: skip
+    asked = training.make_settings(replace(as_table_training(options), label=label, goal=goal))
     settings = HeadSettings(images, texts, *(getattr(asked, name) for name in _SHARED))
     needs(settings)
     return settings

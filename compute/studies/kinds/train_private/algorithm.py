@@ -6,13 +6,14 @@ from typing import Final
 import numpy as np
 
 from compute.exact.tabular import LinearModel
-from compute.studies.algorithm import Algorithm, Asking, StudyFacts, ask, together
+from compute.studies.algorithm import Algorithm, Asking, Repeatability, StudyFacts, ask, together
 from compute.studies.kinds.train_private.descent import (
     PERCENT,
     SCALING_STEPS,
     NoisyDescent,
     refine_scales,
 )
+from compute.studies.kinds.train_private.options import PrivateOptions
 from compute.studies.kinds.train_private.reading import PrivateReader
 from compute.studies.kinds.train_private.scores import ERROR_MAX, is_worse, score_noisily
 from compute.studies.kinds.train_private.settings import (
@@ -109,4 +110,8 @@ ALGORITHM: Final = Algorithm(
     conduct,
     steps_max=NOISY_ROUNDS_MAX + SCALING_STEPS + 6,
     discloses=lambda settings, _: f"Differential privacy holds, with {settings.privacy}.",
+    options=PrivateOptions,
+    title="a linear model, trained from noisy sums",
+    repeats=Repeatability.ALWAYS,
+    has_model=True,
 )

@@ -2,7 +2,7 @@
 
 import os
 from calendar import timegm
-from collections.abc import Mapping, Sequence
+from collections.abc import Mapping
 from dataclasses import replace
 from datetime import date
 from pathlib import Path
@@ -34,6 +34,7 @@ from compute.features.cells import value_key
 from compute.privacy.budget import DELTA, limit_of
 from compute.privacy.study_noise import StudyPrivacy
 from compute.studies.kinds.train_private.descent import WINDOW
+from compute.studies.kinds.train_private.options import PrivateOptions
 from compute.studies.kinds.train_private.reading import PrivateReader
 from compute.studies.kinds.train_private.settings import (
     START_BYTES_MAX,
@@ -42,6 +43,7 @@ from compute.studies.kinds.train_private.settings import (
     StartOutline,
     shape_of,
 )
+from compute.studies.options import as_tuple
 from compute.studies.training.linear import fit_linear
 from compute.studies.training.summing import at_home
 from compute.studies.training.table import FOLDS, PooledTable
@@ -51,57 +53,53 @@ from p2p_aios.documents import FileMalformed, FileMissing, FileUnreadable, read_
 from p2p_aios.errors import Invalid
 from p2p_aios.tables.names import column_key, find_columns, quoted
 
+ROUNDS: Final = 40
 PUBLIC_ROWS_MIN: Final = 40
 _GOALS: Final = {None: None, "poisson": LearningGoal.REGRESSION} | {
     goal.value: goal for goal in LearningGoal
 }
 
 
-def make_private(
-    label: str,
-    epsilon: float,
-    *,
-    delta: float = DELTA,
-    schema: str | os.PathLike[str] | Mapping[str, Any] | None = None,
-    public: Any = None,
-    colluders: int = 1,
-    goal: str | None = None,
-    model: str = "auto",
-    rounds: int = 40,
-    columns: Sequence[str] = (),
-    ignore: Sequence[str] = (),
-    categorical: Sequence[str] = (),
-    person: str | None = None,
-    seed: int = 0,
-    positive: str | None = None,
-    threshold: float | str | None = None,
-    publish: bool = False,
-) -> tuple[PrivateSettings, bytes]:
+def make_private(options: PrivateOptions) -> tuple[PrivateSettings, bytes]:
     """Raises Invalid: `wish_malformed`, `budget_malformed`, and as `choose_features`."""
-    if (guarantee := limit_of(epsilon, delta)) is None:
+    label, goal = options.require_label(), options.goal
+    schema, public = options.schema, options.public
+    delta = DELTA if options.delta is None else options.delta
+    rounds = ROUNDS if options.rounds is None else options.rounds
+    if (guarantee := limit_of(options.epsilon, delta)) is None:
         raise Invalid("budget_malformed", "--epsilon must be a finite number")
     if (schema is None) == (public is None):
         raise _wrong("--epsilon takes ranges and categories from either --schema or --public")
-    if model not in ("auto", "linear") or goal not in _GOALS:
+    if options.model not in (None, "auto", "linear") or goal not in _GOALS:
         raise _wrong("--epsilon fits a linear model, for classification, regression or poisson")
     source = as_table(public) if schema is None else _read_schema(schema)
     names = source.column_names if schema is None else list(source)
     (label,), wanted, ignored, coded = (
-        find_columns(names, [own] if isinstance(own, str) else own, "--schema or --public")
-        for own in (label, columns or names, ignore, categorical)
+        find_columns(names, as_tuple(own), "--schema or --public")
+        for own in (label, options.columns or names, options.ignore, options.categorical)
     )
-    unused = {*map(column_key, (label, person or "", *ignored))}
+    unused = {*map(column_key, (label, options.person or "", *ignored))}
     names = [label, *dict.fromkeys(name for name in wanted if column_key(name) not in unused)]
     kinds, counts = dict.fromkeys(coded, FeatureKind.CATEGORY), goal == "poisson"
-    choices = FitChoices(_GOALS[goal], kinds, positive=positive, threshold=threshold)
+    choices = FitChoices(
+        _GOALS[goal], kinds, positive=options.positive, threshold=options.threshold
+    )
     features = (_fit_public if schema is None else _declare)(source, names, choices, counts)
     # Poisson's link would blow up far inputs, whose clipped gradients can hardly object.
     features = stamp_features(replace(sort_classes(features), clip=WINDOW if counts else CLIP))
     shape_of(features, counts)
     label, *names = features.column_names
-    privacy, unknown = StudyPrivacy(guarantee, colluders), StartOutline(cid_of(b""), 1)
+    privacy, unknown = StudyPrivacy(guarantee, options.colluders), StartOutline(cid_of(b""), 1)
     settings = PrivateSettings(
-        label, tuple(names), privacy, unknown, counts, rounds, person, seed, publish
+        label,
+        tuple(names),
+        privacy,
+        unknown,
+        counts,
+        rounds,
+        options.person,
+        options.seed,
+        options.publish,
     )
     weights = _fit_start(PrivateReader(settings, features), source) if schema is None else b""
     start = encode(AttachedStart(encode_features(features), weights))

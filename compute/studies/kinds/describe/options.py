@@ -1,0 +1,26 @@
+"""The options of `aios study describe`."""
+
+from dataclasses import dataclass
+from pathlib import Path
+from typing import Annotated, Any, Final
+
+from compute.studies.options import ByOption, CategoricalOption, ColumnsOption, Flag
+
+
+@dataclass(frozen=True)
+class DescribeOptions:
+    """Describe a cohort: counts, missing values, means, quartiles, categories and histograms.
+
+    \b
+    aios study describe site-*.csv --by disease -o cohort
+    """
+
+    by: ByOption = None
+    columns: ColumnsOption = ()
+    categorical: CategoricalOption = ()
+    reference: Annotated[
+        Path | Any, Flag("TABLE", "A population to compare with: column, level, share or count.")
+    ] = None
+
+
+OPTIONS: Final = DescribeOptions

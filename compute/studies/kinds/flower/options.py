@@ -1,0 +1,28 @@
+"""The options of `aios study flower`. The command makes `app`, `run_config` and `sites`."""
+
+from collections.abc import Mapping
+from dataclasses import dataclass
+from typing import TYPE_CHECKING, Annotated, Any, Final
+
+from compute.studies.options import Flag
+
+if TYPE_CHECKING:
+    from compute.flower.child import InstalledApp
+
+
+@dataclass(frozen=True)
+class FlowerOptions:
+    """Run a Flower app, unchanged, with masks and without a server. Its code has your rights.
+
+    \b
+    aios study flower ./my-app --contributors 3 --rounds 5 -o result
+    aios study flower ./my-app --site north --site south --site east --run-config lr=0.05
+    """
+
+    app: "InstalledApp"
+    rounds: Annotated[int | None, Flag("", "Default: the ServerApp's.", least=1)] = None
+    run_config: Mapping[str, Any] | None = None
+    sites: int = 3
+
+
+OPTIONS: Final = FlowerOptions
