@@ -260,10 +260,8 @@ def _ask_tables(
 
     limits = wishes.min_cell, wishes.min_cohort, wishes.max_parameters, wishes.max_levels
     keep, key_file = (Path(path) if path else None for path in (wishes.keep, wishes.save_key))
-    modules, public = tuple(options.get("allow_modules", ())), options.get("public")
-    sites = LocalSites(
-        tables, wishes.reading, DisclosureRules(*limits), modules, keep, public=public
-    )
+    modules = tuple(options.get("allow_modules", ()))
+    sites = LocalSites(tables, wishes.reading, DisclosureRules(*limits), modules, keep)
     return study_tables(sites, order, out, key_file, wishes.tell)
 
 

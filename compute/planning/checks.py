@@ -11,20 +11,16 @@ import numpy as np
 
 from compute.features.api import inputs_of, transform_labelled
 from compute.features.document import FeaturesDocument, is_by_order
+from compute.features.identifiers import find_identifiers
+from compute.features.overlap import RowHashes, count_common, has_copies, hash_rows, share_repeated
 from compute.planning.comparison import compare_sites
-from compute.planning.overlap import (
-    count_common,
-    has_copies,
-    hash_contents,
-    hash_rows,
-    share_repeated,
-)
 from compute.planning.persons import ROW_GUARANTEE, note_persons
 from compute.planning.request import TaskRequest
 from compute.planning.split import locating
 from compute.planning.tables import OnWarning, warn_of_text, warn_of_unknown
-from compute.planning.wishes import wrong_wish
+from compute.planning.wishes import TaskWishes, wrong_wish
 from p2p_aios.errors import Invalid
+from p2p_aios.tables.names import column_key
 from p2p_aios.tables.reader import LoadedTable
 
 
@@ -168,3 +164,17 @@ def _are_equal(one: LoadedTable, other: LoadedTable) -> bool:
         return False
     left, right = hash_rows([one.table, other.table])
     return np.array_equal(np.sort(left), np.sort(right))
+
+
+def hash_contents(tables: Sequence[LoadedTable], label: str, wishes: TaskWishes) -> list[RowHashes]:
+    """As `hash_rows` without identifiers: a copy is still one when it gets new numbers.
+
+    The rows of a recommendation have no hashes, since each table numbers its own users.
+    """
+    if wishes.per:
+        return [np.zeros(0, np.uint64) for _ in tables]
+    ignored = {*find_identifiers(tables[-1].table), *wishes.identifiers, wishes.person or label}
+    ignored.update(*(loaded.key for loaded in tables), wishes.kinds)
+    used = {label, *(name for name, kind in wishes.kinds.items() if kind != "ignore")}
+    cells = [loaded.table for loaded in tables]
+    return hash_rows(cells, {*map(column_key, ignored)} - {*map(column_key, used)})

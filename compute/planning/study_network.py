@@ -9,7 +9,7 @@ from compute.features.document import ClassLabel, FeaturesDocument
 from compute.planning.defaults import PATIENCE, ROUNDS, choose_plan
 from compute.planning.planner import planner_for
 from compute.planning.wishes import TaskWishes
-from compute.studies.kinds.fedavg.planned import PlannedNetwork
+from p2p_aios.types.model import ModelSpec, TrainingPlan
 
 NARROW_WIDTH: Final = 128
 """A wider layer curves the loss more, so SGD takes shorter steps."""
@@ -20,9 +20,12 @@ def check_wishes(**asked: Any) -> TaskWishes:
     return TaskWishes(protection="none", **asked)
 
 
-def plan_network(features: FeaturesDocument, rows: int, asked: dict[str, Any]) -> PlannedNetwork:
-    """rows: of the average site. It runs a module that is asked for, and opens a base.
+def plan_network(
+    features: FeaturesDocument, rows: int, asked: dict[str, Any]
+) -> tuple[ModelSpec, tuple[bytes, ...], TrainingPlan, int, int]:
+    """Choose the model, its recipes, the plan of a round, the rounds and the patience.
 
+    rows: of the average site. It runs a module that is asked for, and opens a base.
     Raises Invalid, as the planner of the family does.
     """
     # Adam enlarges the tiny gradients of classes that a site lacks. A module may need it, though.
@@ -38,4 +41,4 @@ def plan_network(features: FeaturesDocument, rows: int, asked: dict[str, Any]) -
         share = min(1, NARROW_WIDTH / max(model.layers[1:]))
         plan = replace(plan, learning_rate=max(1, round(plan.learning_rate * share)))
     patience = PATIENCE if chosen.patience is None else chosen.patience
-    return PlannedNetwork(model, recipes, plan, chosen.rounds or ROUNDS, patience)
+    return model, recipes, plan, chosen.rounds or ROUNDS, patience

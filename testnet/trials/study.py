@@ -12,6 +12,7 @@ import shutil
 from collections.abc import AsyncIterator, Iterator, Mapping, Sequence
 from contextlib import asynccontextmanager, suppress
 from dataclasses import asdict, dataclass, field, replace
+from functools import partial
 from itertools import combinations
 from pathlib import Path
 from typing import Any, Final
@@ -30,7 +31,7 @@ from compute.sdk.study_folder import SavedStudy, check_study_place, save_study
 from compute.studies.algorithm import write_settings
 from compute.studies.cohort import read_cohort
 from compute.studies.rows import ERROR_FILE, RowNeeds, match_column
-from compute.studies.rules import TABLE_TRAININGS, TRAININGS, DisclosureRules
+from compute.studies.rules import DisclosureRules
 from p2p_aios.crypto.keys import KeyPair, format_address
 from p2p_aios.crypto.keystore import load_keystore
 from p2p_aios.errors import AiosError, Invalid, first_error
@@ -51,8 +52,9 @@ from testnet.folder.creation import Wish, create
 from testnet.folder.layout import Layout, Plan, invite, layout_at, page_of, write_plan
 from testnet.network import NetworkSpec, addresses_of, open_local_network
 from testnet.trials import network
+from testnet.trials.checks import run_checks
 from testnet.trials.network import check_kept_folder
-from testnet.trials.study_training import add_comparisons, check_public, preparing_training
+from testnet.trials.study_training import add_comparisons, preparing_training
 
 CONSENT: Final = (ALL_STUDIES, "--allow-two-sites", "--allow-site-figures", "--approve-all")
 _ENDINGS: Final = re.compile(r"\.[a-z]+(\.(gz|bz2|xz|zst|zip))?$", re.IGNORECASE)
@@ -75,8 +77,6 @@ class LocalSites:
     validators: int = 1
     block_ms: int | None = None
     """Default: as fast as the number of validators allows."""
-    public: Any = None
-    """Rows that a training with an ε takes as public. No site may have them."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -175,21 +175,21 @@ async def open_sites(
             notes = trio.to_thread.run_sync(_check_files, files, order, abandon_on_cancel=True)  # type: ignore[call-arg]
             for note in await notes:
                 tell(ProgressEvent("note", note))
-            for name, file in files.items() if order.kind.name == "train-head" else ():
-                from testnet.trials.embedding import embed_ahead
-
-                await embed_ahead(name, file.path, file.reading, order, scratch.root, tell)
-            for name, file in files.items() if sites.public is not None else ():
-                own = read_table(file.path, file.reading)
-                check_public(as_table(sites.public), name, own, order.needs.complete)
+            own = {name: (file.path, file.reading) for name, file in files.items()}
+            checks = partial(
+                run_checks, order, own, scratch.root, partial(trio.from_thread.run_sync, tell)
+            )
+            await trio.to_thread.run_sync(checks, abandon_on_cancel=True)  # type: ignore[call-arg]
         tell(ProgressEvent("note", CONSENT_TEXT))
+        for text in filter(None, (order.algorithm.own_consent(order.asked) for order in orders)):
+            tell(ProgressEvent("note", text))
         layout = scratch if keep is None else layout_at(keep)
         plan = _create_network(layout, sites, [files.get(n, tables[n]) for n in tables], orders)
         named = tuple(map(StudySite, addresses_of(layout, plan), tables))
         key = load_keystore(layout.wallet("alice"), None)
         try:
             async with (
-                preparing_training(orders, tell) as prepared,
+                preparing_training(orders) as prepared,
                 open_local_network(NetworkSpec(root=layout.root, is_kept=keep is not None)),
                 Client(plan.nodes[0].url) as client,
                 trio.open_nursery() as nursery,
@@ -277,7 +277,7 @@ def _check_files(files: Mapping[str, _SiteFile], order: StudyOrder) -> list[str]
     present, notes, cohort = {}, [], read_cohort(order.cohort)
     for name, file in files.items():
         place = quoted(name) if file.is_copy else str(file.path)
-        if file.path.is_dir() and order.kind.name in TRAININGS and not order.needs.images:
+        if file.path.is_dir() and order.algorithm.has_model and not order.needs.images:
             why = (
                 f"{place} has images, so name an image encoder, as in --base facebook/dinov2-small"
             )
@@ -298,10 +298,6 @@ def _check_files(files: Mapping[str, _SiteFile], order: StudyOrder) -> list[str]
                 why += f"; {quoted(lacking[0])} has {listed(list(kinds))}"
                 why += "; if its first row has the names, say --header" * (default_name(0) in kinds)
             raise Invalid("unknown_column", why)
-    if order.kind.name in TABLE_TRAININGS:
-        from testnet.trials.values import check_values
-
-        notes += check_values(order, {name: (f.path, f.reading) for name, f in files.items()})
     return notes
 
 
@@ -330,17 +326,13 @@ def _create_network(
     plan = create(layout, wish)
     shared = [
         *CONSENT,
-        *ALL_MODELS * any(order.kind.name in TRAININGS for order in orders),
+        *ALL_MODELS * any(order.algorithm.has_model for order in orders),
         *(f"--min-cell={rules.cell_min}", f"--max-parameters={rules.parameters_percent}"),
         *(f"--min-cohort={rules.cohort_min}", f"--max-levels={rules.levels_max}"),
         *(f"--partner={format_address(site)}" for site in addresses_of(layout, plan)),
         *(f"--allow-module={module}" for module in modules),
         *(f"--allow-base={base}" for base in bases),
     ]
-    for attachment in (order.attachment for order in orders if order.kind.name == "score"):
-        from compute.studies.scoring.attachment import base_folders
-
-        shared += (f"--allow-base={base}" for base in base_folders(attachment))
     options = []
     for worker, file in zip(plan.workers, files, strict=True):
         if isinstance(file, SiteOptions):

@@ -8,8 +8,6 @@ from functools import partial
 from pathlib import Path
 from typing import Final
 
-import numpy as np
-import pyarrow as pa
 import trio
 
 from compute.contributor.studies.journal import StudyJournal
@@ -17,29 +15,18 @@ from compute.sdk.studies import StudyOrder
 from compute.sdk.study_folder import SavedStudy
 from compute.studies.result import ResultTable
 from compute.studies.rules import TABLE_TRAININGS
-from p2p_aios.errors import Invalid
-from p2p_aios.progress import ProgressEvent, ProgressListener
-from p2p_aios.tables.names import column_key, quoted
 from p2p_aios.types.studies import StudySite
 
-MODELS_TEXT: Final = (
-    "they also allow trees and wide models. Real sites must agree with --allow-trees and "
-    "--allow-wide-models: exact histograms show single rows, labels included, to the other sites"
-)
 _COMPILED: Final = (*TABLE_TRAININGS, "train-head")
 _AT_HOME: Final = "No ε holds for this table, so the folder lacks it. A real site keeps it at home."
 
 
 @asynccontextmanager
-async def preparing_training(
-    orders: Sequence[StudyOrder], tell: ProgressListener
-) -> AsyncIterator[trio.Event]:
+async def preparing_training(orders: Sequence[StudyOrder]) -> AsyncIterator[trio.Event]:
     """Compile while the network starts. The event says that its sites will find the code."""
     asked = [json.loads(order.settings) for order in orders if order.kind.name in _COMPILED]
     prepared = trio.Event()
     has_trees = any(settings.get("model") in ("auto", "trees") for settings in asked)
-    if has_trees:
-        tell(ProgressEvent("note", MODELS_TEXT))
 
     async def rehearse() -> None:
         if asked:
@@ -52,17 +39,6 @@ async def preparing_training(
     async with trio.open_nursery() as nursery:
         nursery.start_soon(rehearse)
         yield prepared
-
-
-def check_public(public: pa.Table, site: str, own: pa.Table, used: Sequence[str]) -> None:
-    """Raises Invalid(`wish_malformed`) if they share more rows than chance explains."""
-    from compute.planning.overlap import count_common, has_copies, hash_rows
-
-    unused = {*map(column_key, public.column_names)} - {*map(column_key, used)}
-    rows, private = hash_rows([public, own], unused)
-    if has_copies(private, rows) or np.array_equal(np.sort(rows), np.sort(private)):
-        why = f"{count_common(rows, private):,} of the {len(rows):,} rows of --public are rows of "
-        raise Invalid("wish_malformed", f"{why}{quoted(site)}; no ε would protect them")
 
 
 def add_comparisons(saved: SavedStudy, homes: Iterable[tuple[StudySite, Path]]) -> SavedStudy:

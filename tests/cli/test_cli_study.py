@@ -22,8 +22,8 @@ from p2p_aios.errors import Invalid
 from p2p_aios.tables.options import TableOptions
 from p2p_aios.tables.reader import read_table
 from p2p_aios.types.studies import StopCause, StopStudy, StudyStatus
+from testnet.trials.checks import run_checks
 from testnet.trials.study import name_sites, spell_reading
-from testnet.trials.values import check_values
 from tests.ledger.studies.sites import request
 from tests.live.aios_here import AiosHere
 from tests.releases.trained.tables import people
@@ -139,9 +139,12 @@ def test_cells_that_a_private_training_would_lose_get_a_note():
     schema = {"y": [1, 2], "x": {"min": 0, "max": 9}}
     order = order_study("train-private", label="y", epsilon=1, schema=schema)
     own = {name: (Path(f"{name}.csv"), TableOptions()) for name in "ab"}
-    (note,) = check_values(order, own)
-    assert note.startswith("10 of 20 values of 'x' in 'b' cannot be read")
-    assert not check_values(order, own | {"b": (Path("b.csv"), TableOptions(decimal=","))})
+    notes = []
+    run_checks(order, own, Path(), notes.append)
+    assert notes.pop().text.startswith("10 of 20 values of 'x' in 'b' cannot be read")
+    own["b"] = Path("b.csv"), TableOptions(decimal=",")
+    run_checks(order, own, Path(), notes.append)
+    assert not notes
 
 
 def test_python_says_that_it_needs_pandas(monkeypatch):

@@ -62,7 +62,7 @@ ALLOWED = {
         "compute.planning.trials": 1,
     },
     "they check options, or keep the rows of a user together": {
-        "compute.planning.overlap": 1,
+        "compute.planning.checks": 1,
         "compute.planning.persons": 1,
         "compute.planning.plan": 1,
         "compute.planning.reading": 5,

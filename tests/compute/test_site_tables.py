@@ -7,9 +7,9 @@ import pandas as pd
 import pyarrow as pa
 import pytest
 
+from compute.features.overlap import has_copies, hash_rows
 from compute.planning.checks import check_copies
 from compute.planning.comparison import compare_sites
-from compute.planning.overlap import has_copies, hash_rows
 from compute.planning.reading import read_tables
 from compute.planning.tables import load_rows
 from compute.planning.wishes import TaskWishes

@@ -46,7 +46,7 @@ def command_pages() -> dict[str, list[str]]:
 def _describe(command: Any, name: str, parent: Any) -> Iterator[str]:
     """The title, the help and the options of a command, and those of the commands below it."""
     context = typer.Context(command, info_name=name, parent=parent)
-    below = getattr(command, "commands", {})
+    below = command.list_commands(context) if hasattr(command, "commands") else []
     yield f"## {context.command_path}"
     if not below and (arguments := _arguments(command, context)):
         yield f"`{context.command_path} {arguments}`"
@@ -58,8 +58,8 @@ def _describe(command: Any, name: str, parent: Any) -> Iterator[str]:
     own = [given for given in command.params if given.name not in shared]
     yield _parameters([given for given in own if given.opts != ["--json"]], context)
     yield READS * bool(shared)
-    for word, subcommand in below.items():
-        if not subcommand.hidden:
+    for word in below:
+        if not (subcommand := command.get_command(context, word)).hidden:
             yield from _describe(subcommand, word, context)
 
 

@@ -27,7 +27,7 @@ class KindGroup(TyperGroup):
     """Imports the options of a kind only when its command is used."""
 
     def list_commands(self, _ctx: Any) -> list[str]:
-        return list(_by_command() | self.commands)
+        return list(dict.fromkeys([*_by_command(), *self.commands]))
 
     def get_command(self, _ctx: Any, cmd_name: str) -> Any:
         if cmd_name not in self.commands:

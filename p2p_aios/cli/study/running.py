@@ -95,7 +95,7 @@ class StudyOptions:
         from testnet.trials.study import LocalSites, study_tables
 
         own = self.tables, reading.options(), rules.rules(), tuple(asked.get("allow_modules", ()))
-        sites = LocalSites(*own, self.keep, public=asked.get("public"))
+        sites = LocalSites(*own, self.keep)
         with ending_as_interrupt(), showing_whole_error():
             return print_saved(
                 study_tables(sites, order, out, self.save_key, tell), order.modules[:1]

@@ -97,7 +97,7 @@ class MarkNetwork:
         if MarkNetwork not in rows.memo:
             with as_allowed(rows, self.settings, self.features):
                 plan = load_part(f"{PLANNING}:plan_network")
-                network = plan(self.features, self.rows, self.settings.wishes)
+                network = PlannedNetwork(*plan(self.features, self.rows, self.settings.wishes))
             rows.memo[MarkNetwork] = schema.encode(network)
         return bytes(rows.memo[MarkNetwork])
 

@@ -15,11 +15,9 @@ import numpy.typing as npt
 import pyarrow as pa
 
 from compute.exact.quantize import Float64s, Int64s
-from compute.features.api import MISSING_KEYS, find_identifiers
+from compute.features.api import MISSING_KEYS
 from compute.features.cells import CellUnfit, class_key, is_number, read_numbers, read_texts
-from compute.planning.wishes import TaskWishes
 from p2p_aios.tables.names import column_key
-from p2p_aios.tables.reader import LoadedTable
 
 CHANCE_MAX: Final = 1e-5
 """An overlap that is less likely than this is no coincidence."""
@@ -27,20 +25,6 @@ RARE_ROWS_MAX: Final = 8
 RowHashes = npt.NDArray[np.uint64]
 _MIXER: Final = np.uint64(0x9E3779B97F4A7C15)
 _TILTS: Final = np.geomspace(0.01, 20, 32)
-
-
-def hash_contents(tables: Sequence[LoadedTable], label: str, wishes: TaskWishes) -> list[RowHashes]:
-    """As `hash_rows` without identifiers: a copy is still one when it gets new numbers.
-
-    The rows of a recommendation have no hashes, since each table numbers its own users.
-    """
-    if wishes.per:
-        return [np.zeros(0, np.uint64) for _ in tables]
-    ignored = {*find_identifiers(tables[-1].table), *wishes.identifiers, wishes.person or label}
-    ignored.update(*(loaded.key for loaded in tables), wishes.kinds)
-    used = {label, *(name for name, kind in wishes.kinds.items() if kind != "ignore")}
-    cells = [loaded.table for loaded in tables]
-    return hash_rows(cells, {*map(column_key, ignored)} - {*map(column_key, used)})
 
 
 def hash_rows(tables: Sequence[pa.Table], ignored: Collection[str] = ()) -> list[RowHashes]:

@@ -1,0 +1,87 @@
+"""Compares the schema or the public rows with the user's own files. Real sites report no misfit."""
+
+from collections.abc import Iterator, Sequence
+from typing import Final
+
+import numpy as np
+import pyarrow as pa
+
+from compute.export.model import as_table
+from compute.features import document as d
+from compute.features.cells import class_key, map_cells, value_key
+from compute.features.choices import MISSING_KEYS
+from compute.features.columns import TableColumns
+from compute.features.encoding import decode_features
+from compute.features.notation import ScaledColumn, without_unfit
+from compute.features.overlap import count_common, has_copies, hash_rows
+from compute.studies.kinds.train_private.settings import (
+    START_BYTES_MAX,
+    AttachedStart,
+    PrivateSettings,
+    needs,
+)
+from compute.studies.own_tables import OwnStudy, OwnTable
+from p2p_aios.codec.schema import decode
+from p2p_aios.errors import Invalid
+from p2p_aios.progress import ProgressEvent
+from p2p_aios.tables.names import column_key, listed, quoted
+
+UNFIT_SHARE: Final = 0.1
+"""Public rows usually lack some rare categories, which needs no note."""
+
+
+def check(study: OwnStudy[PrivateSettings]) -> None:
+    """Raises Invalid(`wish_malformed`)."""
+    start = decode(AttachedStart, study.attachment, START_BYTES_MAX)
+    option = "--public" if start.weights else "--schema"
+    for note in list(_check_declared(decode_features(start.features), option, study.tables)):
+        study.tell(ProgressEvent("note", note))
+    if (public := study.options.get("public")) is not None:
+        for table in study.tables:
+            _check_public(
+                as_table(public), table.site, table.read(), needs(study.settings).complete
+            )
+
+
+def _check_public(public: pa.Table, site: str, own: pa.Table, used: Sequence[str]) -> None:
+    """Raises Invalid(`wish_malformed`) if they share more rows than chance explains."""
+    unused = {*map(column_key, public.column_names)} - {*map(column_key, used)}
+    rows, private = hash_rows([public, own], unused)
+    if has_copies(private, rows) or np.array_equal(np.sort(rows), np.sort(private)):
+        why = f"{count_common(rows, private):,} of the {len(rows):,} rows of --public are rows of "
+        raise Invalid("wish_malformed", f"{why}{quoted(site)}; no ε would protect them")
+
+
+def _check_declared(
+    features: d.FeaturesDocument, option: str, files: Sequence[OwnTable]
+) -> Iterator[str]:
+    tables = {file.site: TableColumns(file.read_written()) for file in files}
+    for use in (features.label, *features.features):
+        counts = {site: _count_unfit(use, *own.require([use.name])) for site, own in tables.items()}
+        sites = [site for site, (unfit, filled) in counts.items() if unfit > UNFIT_SHARE * filled]
+        if not sites:
+            continue
+        unfit, filled = np.sum([counts[site] for site in sites], 0)
+        why = f"{unfit:,} of {filled:,} values of {quoted(use.name)} in {listed(sites)} "
+        if isinstance(use, ScaledColumn):
+            why += "cannot be read (--epsilon guesses no format: see --decimal and --day-first)"
+        else:
+            why += f"are not among those of {option} ({listed(_values_of(use))})"
+        if all(unfit == filled for unfit, filled in counts.values()):
+            raise Invalid("wish_malformed", why)
+        yield f"{why}; the training goes on without these values"
+
+
+def _count_unfit(use: object, cells: pa.ChunkedArray) -> tuple[int, int]:
+    """The filled cells that a site would not recognise, and all filled cells."""
+    filled = cells.filter(map_cells(cells, lambda text: value_key(text) in MISSING_KEYS) == 0)
+    if isinstance(use, ScaledColumn):
+        return without_unfit(use, filled, ())[0].null_count, len(filled)
+    key = class_key if isinstance(use, d.ClassLabel) else value_key
+    known = {*map(key, _values_of(use))}
+    return int(map_cells(filled, lambda text: key(text) not in known).sum()), len(filled)
+
+
+def _values_of(use: object) -> tuple[str, ...]:
+    assert isinstance(use, d.ClassLabel | d.CategoryFeature)
+    return use.classes if isinstance(use, d.ClassLabel) else use.categories

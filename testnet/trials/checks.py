@@ -1,0 +1,68 @@
+"""Gives the user's own files to the checks of a kind of study, before a network starts."""
+
+import shutil
+from collections.abc import Iterator, Mapping
+from contextlib import contextmanager
+from dataclasses import dataclass, replace
+from importlib.util import find_spec
+from pathlib import Path
+
+import pyarrow as pa
+
+from compute.contributor.data.origin import DataOrigin
+from compute.contributor.data.tables import TableUse
+from compute.contributor.studies.snapshot import take_snapshot
+from compute.contributor.studies.used_rows import UsedRows
+from compute.contributor.studies.written import read_written_file
+from compute.sdk.studies import StudyOrder
+from compute.studies.cohort import read_cohort
+from compute.studies.own_tables import OwnStudy
+from compute.studies.registry import find_kind
+from compute.studies.rows import SiteRows
+from p2p_aios.crypto.hashing import sha256
+from p2p_aios.crypto.keys import KeyPair
+from p2p_aios.progress import ProgressListener
+from p2p_aios.tables.options import TableOptions
+from p2p_aios.tables.reader import read_table
+from p2p_aios.types.pretrained import AllowedBases
+
+
+def run_checks(
+    order: StudyOrder,
+    files: Mapping[str, tuple[Path, TableOptions]],
+    home: Path,
+    tell: ProgressListener,
+) -> None:
+    """It blocks. home: where the sites will have their caches. Raises what the checks refuse."""
+    kind = find_kind(order.kind.name)
+    if find_spec(kind.module("checks")):
+        tables = [_OwnFile(site, *file, order, home) for site, file in files.items()]
+        study = OwnStudy(order.asked, order.options, order.attachment, tables, tell)
+        kind.load("checks").check(study)
+
+
+@dataclass(frozen=True, slots=True)
+class _OwnFile:
+    site: str
+    path: Path
+    reading: TableOptions
+    order: StudyOrder
+    home: Path
+
+    def read(self) -> pa.Table:
+        return read_table(self.path, self.reading)
+
+    def read_written(self) -> pa.Table:
+        return read_written_file(self.path, TableUse(), self.reading)
+
+    @contextmanager
+    def open_rows(self) -> Iterator[SiteRows]:
+        folder, memory = self.home / ".checking", UsedRows(self.home / ".used")
+        origin = DataOrigin(self.path, TableUse(), "", reading=self.reading)
+        reader = KeyPair.from_secret(sha256(b"only datasets need a key"))
+        asked = folder, origin, reader, self.order.needs, read_cohort(self.order.cohort), memory
+        rows = take_snapshot(*asked, on_note=lambda _: None).rows()  # They were told before.
+        try:
+            yield replace(rows, home=self.home, bases=AllowedBases(self.order.bases))
+        finally:
+            shutil.rmtree(folder)
