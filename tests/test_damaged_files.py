@@ -13,7 +13,6 @@ from compute.planning.taskfile import read_task
 from compute.privacy.budget import PrivacyBudget
 from p2p_aios import documents
 from p2p_aios.cli.shell.arguments import read_passphrase
-from p2p_aios.cli.tx.transferfile import read_transfers
 from p2p_aios.crypto.keystore import load_keystore
 from p2p_aios.crypto.publichalf import read_public_half
 from p2p_aios.errors import AiosError
@@ -21,6 +20,7 @@ from p2p_aios.node.config import load_config
 from p2p_aios.node.identity import load_genesis
 from p2p_aios.sdk.blobs import read_blob_file
 from p2p_aios.sdk.checkpoint import read_checkpoint
+from p2p_aios.sdk.transfer_file import read_transfers
 from p2p_aios.system.settings import FILE, read_settings
 
 Load = Callable[[Path], object]

@@ -13,14 +13,12 @@ from collections.abc import Callable, Iterator
 from contextlib import contextmanager
 from dataclasses import asdict
 from pathlib import Path
-from tempfile import TemporaryDirectory
 from typing import Any, Final
 
-from p2p_aios.bitcoin.chain import find_chain, find_network, find_tip
+from p2p_aios.bitcoin.chain import find_network
 from p2p_aios.bitcoin.core import is_dumping, write_snapshot
 from p2p_aios.bitcoin.order import BitcoinReport, ReportOrder
-from p2p_aios.bitcoin.pool import local_pool
-from p2p_aios.bitcoin.scan import BitcoinScan, list_all_blocks, scan_dormant
+from p2p_aios.bitcoin.scan import BitcoinScan, read_chain, scan_dormant
 from p2p_aios.errors import AiosError, Invalid, Trait, Unavailable
 from p2p_aios.system.files import replace_file
 from p2p_aios.system.refusal import tell_refusal
@@ -52,10 +50,7 @@ def _remember(path: Path, find: Callable[[], Any]) -> Any:
 
 
 def _find_target(order: ReportOrder) -> int:
-    with TemporaryDirectory(dir=order.folder) as tables:
-        source = order.blocks or order.core
-        blocks = list_all_blocks(source, Path(tables), local_pool(order.processes), lambda _: None)
-    chain = find_chain(blocks, find_tip(blocks))
+    chain = read_chain(order.blocks or order.core, order.processes, lambda _: None, order.folder)
     _check_network(order, find_network(chain.blocks))
     height = chain.first_after(order.date_s)
     if height is None or height + order.depth_blocks > chain.height:

@@ -22,6 +22,7 @@ from contextlib import AbstractContextManager
 from dataclasses import dataclass, replace
 from itertools import pairwise
 from pathlib import Path
+from tempfile import TemporaryDirectory
 from typing import TYPE_CHECKING, Final, TypeAlias
 
 import numpy as np
@@ -32,6 +33,7 @@ from p2p_aios.bitcoin.chain import (
     Blocks,
     find_chain,
     find_network,
+    find_tip,
     shown_hash,
 )
 from p2p_aios.bitcoin.folder import BlockFolder
@@ -202,6 +204,15 @@ def _check_network(snapshot: CoinSnapshot, blocks: Blocks) -> None:
             f"the snapshot is of the network {snapshot.network}, and the blocks are of {network}: "
             "take both from the same Bitcoin Core",
         )
+
+
+def read_chain(
+    source: str, processes: int, report: Callable[[float], None], work: str | None = None
+) -> BitcoinChain:
+    """The best chain of a source. work: folder for temporary tables. Raises as `scan_dormant`."""
+    with TemporaryDirectory(dir=work) as tables:
+        blocks = list_all_blocks(source, Path(tables), local_pool(processes), report)
+    return find_chain(blocks, find_tip(blocks))
 
 
 def list_all_blocks(

@@ -62,7 +62,7 @@ from pathlib import Path
 from typing import Annotated, Any, Final, NewType, TypeVar
 
 from p2p_aios.codec.limits import Range, Size
-from p2p_aios.codec.url import check_token, parse_url
+from p2p_aios.codec.url import check_token, format_url, parse_url
 from p2p_aios.crypto.keys import parse_address
 from p2p_aios.documents import FileMalformed, FileMissing, FileUnreadable, read_toml, shown_name
 from p2p_aios.errors import Invalid, Unavailable
@@ -152,6 +152,12 @@ class RpcSection:
                 f"rpc.listen is {self.listen!r}; it must be host:port, as in 127.0.0.1:8645",
             )
         return host.removeprefix("[").removesuffix("]"), int(port)
+
+    @property
+    def local_url(self) -> str:
+        """Where programs on its own machine reach it. They need no TLS."""
+        host, port = self.address
+        return format_url({"0.0.0.0": "127.0.0.1", "::": "::1"}.get(host, host), port)
 
 
 @dataclass(frozen=True, slots=True)

@@ -17,11 +17,18 @@ from p2p_aios.ledger.membership.queries import list_members
 from p2p_aios.ledger.query import NoParameters
 from p2p_aios.ledger.state import State
 from p2p_aios.network.topics import Topic
-from p2p_aios.node.assembly import open_parts
+from p2p_aios.node.assembly import make_folder, network_config, open_parts
 from p2p_aios.node.chain.candidate import Candidate
-from p2p_aios.node.config import NodeConfig, load_config
+from p2p_aios.node.config import LogSection, NodeConfig, load_config
 from p2p_aios.node.diagnosis.checkup import Checkup
-from p2p_aios.node.identity import ENTRY_FILE, NodeKeys, load_genesis, load_identity
+from p2p_aios.node.identity import (
+    ENTRY_FILE,
+    NodeKeys,
+    load_checkpoint,
+    load_genesis,
+    load_identity,
+)
+from p2p_aios.node.joining.join import Joined, join_chain
 from p2p_aios.node.logs import configure_logging
 from p2p_aios.node.metrics import Metrics
 from p2p_aios.node.parts import Parts
@@ -64,6 +71,17 @@ def run_node(config_path: Path, program: NodeProgram = PROGRAM) -> None:
         trio.run(_run_until_signal, config, genesis, identity, program)
     except BaseExceptionGroup as group:
         raise gravest(group) from group
+
+
+def fetch_snapshot(config_file: Path, checkpoint: Path, report: Callable[[int], None]) -> Joined:
+    """Let a stopped node skip to the current state. Raises as `join_chain`."""
+    config = load_config(config_file)
+    genesis = load_genesis(config.node.genesis)
+    trusted = load_checkpoint(checkpoint, genesis)
+    network = network_config(config, trusted.chain_id, load_identity(config))
+    make_folder(config.node.data)
+    configure_logging(LogSection("WARNING"))
+    return trio.run(join_chain, config.node.data, genesis, trusted, network, report)
 
 
 def gravest(group: BaseExceptionGroup[BaseException]) -> BaseException:

@@ -17,8 +17,10 @@ from p2p_aios.pump.intake import is_busy
 from p2p_aios.pump.journal import JOURNAL, open_journal
 from p2p_aios.pump.order import PumpOrder
 from p2p_aios.pump.parts import encode_rows
+from p2p_aios.pump.s3_store import journal_folder, open_prefix
 from p2p_aios.pump.source import DataSource, open_source
 from p2p_aios.tables.dataset import CHUNKS, DataChunk, Dataset, read_manifest
+from p2p_aios.tables.s3 import is_s3
 
 STOP_POLL_S: Final = 0.1
 STOP_S_MAX: Final = 600.0
@@ -42,6 +44,15 @@ def look_at(folder: Path) -> PumpStatus:
     journal = open_journal(folder, is_read_only=True)
     journal.close()
     return PumpStatus(progress, describe(journal))
+
+
+def look_anywhere(dataset: Path, work: Path) -> PumpStatus:
+    """As `look_at`, also for a prefix in S3. work: as for `journal_folder`."""
+    folder = journal_folder(dataset, work)
+    if not is_s3(dataset) or (folder / JOURNAL).exists():
+        return look_at(folder)
+    with open_prefix(dataset) as (folder, _):
+        return look_at(folder)
 
 
 def stop_pump(folder: Path) -> bool:

@@ -61,6 +61,15 @@ def journal_folder(dataset: Path, work: Path) -> Path:
     return work / hashlib.sha256(s3.object_key(dataset).encode()).hexdigest()[:16] / "dataset"
 
 
+def find_unfinished(dataset: Path, work: Path) -> Path:
+    """As `journal_folder`. Raises Invalid(`dataset_missing`) for a prefix without a journal."""
+    folder = journal_folder(dataset, work)
+    if s3.is_s3(dataset) and not (folder / JOURNAL).exists():
+        name = f"s3://{s3.object_key(dataset)}"
+        raise Invalid("dataset_missing", f"this machine has no unfinished pump for {name}")
+    return folder
+
+
 @contextmanager
 def open_prefix(dataset: Path, work: Path | None = None) -> Iterator[tuple[Path, S3Store]]:
     """A folder with the manifest, and the chunks. With `work`, a pump can fill them.

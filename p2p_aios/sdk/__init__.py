@@ -8,6 +8,9 @@ Read `client` first, then what it is made of:
 - `reading`, `checking`, `light`, `proofs`: answers that are trusted, or proven.
   `checkpoint` is where the trust begins, and `ranges` reads a whole state.
 - `following`, `subscription`, `socket`: notices of new blocks and events.
+- `payments`, `payment_journal`, `transfer_file`: many transfers, each paid exactly once.
+- `invitation`, `joining`, `profiles`: how a guest becomes a member.
+- `explorer`: serves the explorer on this machine, for a node elsewhere.
 
 `storage` and `datasets` build on a client, and are loaded only by those who import them.
 """

@@ -1,9 +1,10 @@
-"""Votes of a validator for all chapters that its program has and the chain lacks.
+"""Votes of a validator for chapters: for one, for privacy, or for all that the chain lacks.
 
 The chain keeps one vote for each validator. So all vote for the chapters in the same order, and
 each goes on to the next one when the chain has adopted the last.
 """
 
+from collections import Counter
 from collections.abc import Callable, Sequence
 from contextlib import suppress
 from dataclasses import replace
@@ -11,14 +12,18 @@ from typing import Final
 
 import trio
 
+from p2p_aios.codec import schema
 from p2p_aios.crypto.keys import KeyPair
-from p2p_aios.errors import Invalid, Trait, Unavailable
+from p2p_aios.errors import Invalid, Outdated, Trait, Unavailable
 from p2p_aios.ledger.activation.chapter import ACTIVATION
 from p2p_aios.ledger.activation.queries import ChaptersView, ChapterVote, list_chapters
-from p2p_aios.ledger.chapters import CHAPTERS, FIRST_EDITIONS
+from p2p_aios.ledger.chapters import CHAPTERS, FIRST_EDITIONS, RULEBOOK
+from p2p_aios.ledger.membership.chapter import MEMBERSHIP
 from p2p_aios.ledger.query import NoParameters
+from p2p_aios.params import Params
 from p2p_aios.sdk.client import Client
 from p2p_aios.types.activation import AdoptChapter, DatedEdition, Edition
+from p2p_aios.types.membership import MembershipParameters
 from p2p_aios.units import Address, Amount, Epoch
 
 POLL_S: Final = 0.5
@@ -27,6 +32,8 @@ ATTEMPTS_MAX: Final = 6
 RESEND_S: Final = 5
 SILENCE_S_MAX: Final = 120
 """So long may the node be away, for example because it restarts."""
+VOTING_MS: Final = 86_400_000
+"""Time that the other validators get by default to join a vote for privacy."""
 
 
 async def vote_for_newest(
@@ -147,3 +154,81 @@ def is_free_vote(chapters: ChaptersView, validator: Address) -> bool:
     """Whether the chain waives the fee: the vote replaces none that can still count."""
     former = (vote for vote in chapters.votes if vote.validator == validator)
     return all(vote.epoch < chapters.epoch_min for vote in former)
+
+
+def choose_epoch(chapters: ChaptersView, edition: Edition, wanted: int | None) -> Epoch:
+    """The wanted epoch, else the earliest possible.
+
+    Raises Invalid(`epoch_ambiguous`) if no epoch is wanted, and there are votes for a later one:
+    votes for different epochs do not add up.
+    """
+    if wanted is not None:
+        return Epoch(wanted)
+    earliest = chapters.epoch_min
+    votes = [vote for vote in chapters.votes if vote.edition == edition]
+    named = {vote.epoch for vote in votes if vote.epoch >= earliest}
+    if named and earliest not in named:
+        raise Invalid(
+            "epoch_ambiguous",
+            f"there are votes for this from epoch {min(named)} on, and the earliest possible epoch "
+            f"is {earliest}. Only votes for the same epoch add up: choose one with --epoch",
+        )
+    return earliest
+
+
+def find_objection(edition: Edition, chapters: ChaptersView, params: Params) -> str | None:
+    """Why the vote may be a mistake."""
+    called = f"version {edition.version} of the chapter {edition.chapter!r}"
+    if not is_known(edition):
+        return (
+            f"this program does not know {called}. A node that does not know it stops when the "
+            "chain begins to follow it: install a version of AIOS that does"
+        )
+    active = {dated.edition.chapter: dated.edition for dated in chapters.active}
+    if RULEBOOK.complete(edition, active.get(edition.chapter), params) is None:
+        return f"{called} refuses these parameters. The chain will never follow it with them"
+    return None
+
+
+def is_known(edition: Edition) -> bool:
+    try:
+        RULEBOOK.chapter(edition)
+    except Outdated:
+        return False
+    return True
+
+
+def choose_private_vote(
+    chapters: ChaptersView, params: Params, one_invites: bool, epoch: int | None = None
+) -> AdoptChapter:
+    """Only equal votes add up, so join that of most others. Raises Invalid(`founders_disagree`)."""
+    active = next(
+        it.edition for it in chapters.active if it.edition.chapter == MEMBERSHIP.name
+    ).parameters
+    terms = schema.decode(MembershipParameters, active) if active else MembershipParameters()
+    wanted, other = (
+        Edition(
+            MEMBERSHIP.name, 2, schema.encode(replace(terms, is_private=True, one_invites=choice))
+        )
+        for choice in (one_invites, not one_invites)
+    )
+    if epoch is not None:
+        return AdoptChapter(wanted, Epoch(epoch))
+    votes = [(it.edition, it.epoch) for it in chapters.coming if it.edition in (wanted, other)]
+    votes = votes or [(v.edition, v.epoch) for v in chapters.votes if v.epoch >= chapters.epoch_min]
+    epochs = Counter(first for edition, first in votes if edition == wanted)
+    if not epochs and other in dict(votes):
+        why = f"there are votes {'without' if one_invites else 'with'} --one-invites"
+        raise Invalid("founders_disagree", f"{why}; vote likewise, or begin anew with --epoch")
+    later = Epoch(chapters.epoch_min + VOTING_MS // epoch_ms(params))
+    return AdoptChapter(wanted, max(sorted(epochs), key=epochs.__getitem__, default=later))
+
+
+def count_votes(chapters: ChaptersView, vote: AdoptChapter) -> tuple[str, list[ChapterVote]]:
+    if any(AdoptChapter(it.edition, it.epoch) == vote for it in chapters.coming + chapters.active):
+        return "adopted", []
+    return "proposed", [it for it in chapters.votes if AdoptChapter(it.edition, it.epoch) == vote]
+
+
+def epoch_ms(params: Params) -> int:
+    return max(1, params.epoch_blocks * params.block_interval_ms)

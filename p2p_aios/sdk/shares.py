@@ -10,8 +10,10 @@ trie nodes can repeat the check.
 
 from p2p_aios.errors import Trait, marking
 from p2p_aios.ledger.shares.proof import ProvenShare, check_share, cursor_of
-from p2p_aios.ledger.shares.records import CONTRIBUTIONS
+from p2p_aios.ledger.shares.records import CONTRIBUTIONS, Contribution
 from p2p_aios.sdk.client import Client
+from p2p_aios.sdk.ranges import read_range
+from p2p_aios.trie.ranges import FIRST_PATH
 from p2p_aios.types.block import Header
 from p2p_aios.units import Address, Height
 
@@ -35,3 +37,15 @@ async def read_share(
     at_cursor = () if cursor is None else await nodes_for(cursor)
     with marking(Trait.UNPROVEN):
         return check_share(header.pash_root, address, nodes, at_cursor), header
+
+
+async def read_contributions(client: Client) -> dict[Address, Contribution]:
+    """The contributions of all accounts, with proofs that none is left out."""
+    header = (await client.block()).header
+    people: dict[Address, Contribution] = {}
+    following: bytes | None = FIRST_PATH
+    while following is not None:
+        records, following = await read_range(client, header, following, contributions=True)
+        for key, value in records:
+            people[Address(key[1:])] = CONTRIBUTIONS.decode(value)
+    return people

@@ -31,6 +31,13 @@ def replace_file(path: Path, data: bytes, mode: int = 0o600) -> None:
     _write(path, data, mode, lambda draft: os.replace(draft, path))
 
 
+def write_file(file: Path, data: bytes) -> None:
+    """Write or replace a file that the user named. Raises Unavailable(`file_unwritable`)."""
+    with attempting("file_unwritable", f"write {file}"):
+        make_parents(file)
+        file.write_bytes(data)
+
+
 def flush_path(path: Path) -> None:
     """Sync the content of a file, or the entries of a folder, to disk."""
     handle = os.open(path, os.O_RDONLY | os.O_CLOEXEC)

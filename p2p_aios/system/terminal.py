@@ -69,11 +69,6 @@ def say_piece(text: str) -> None:
     print(shown, end="", flush=True)
 
 
-def say_in_passing(text: str) -> None:
-    """Show a line on standard error, which must be a terminal. The next one replaces it."""
-    print(f"\r\x1b[K{escape(text)}", end="\r", file=sys.stderr, flush=True)
-
-
 def json_line(value: Any, **style: Any) -> str:
     """Valid JSON in which a terminal obeys nothing. JSON has no NaN and no infinity: they are null.
 

@@ -7,21 +7,18 @@ come back when the testnet is opened there again.
 import secrets
 import socket
 from dataclasses import dataclass
-from datetime import UTC, datetime, timedelta
 from ipaddress import ip_address
 from pathlib import Path
-from typing import Any, Final
+from typing import Any
 
 import tomlkit
 
 from p2p_aios.codec.url import format_url, is_loopback
 from p2p_aios.errors import Invalid
+from p2p_aios.node.certificate import write_certificate
 from p2p_aios.node.config import load_config
 from p2p_aios.system.refusal import reason
 from testnet.folder.layout import Layout, Plan, write_text
-
-CLOCK_SKEW: Final = timedelta(days=1)
-VALIDITY: Final = timedelta(days=3650)
 
 
 @dataclass(frozen=True, slots=True)
@@ -59,7 +56,7 @@ def set_host(layout: Layout, plan: Plan, host: str) -> None:
     else:
         certificate, key = f"tls/{host}.crt", f"tls/{host}.key"
         if not (file.parent / certificate).exists():
-            _certify(host, file.parent / certificate, file.parent / key)
+            write_certificate([host], file.parent / certificate, file.parent / key)
         rpc["listen"] = format_url(host, port).removeprefix("http://")
         rpc.update(tls_certificate=certificate, tls_key=key, trusts_loopback=True)
         if not has_token:
@@ -74,15 +71,6 @@ def find_open_rpc(layout: Layout, plan: Plan) -> ReachableRpc | None:
     if rpc.tls_certificate is None or rpc.tls_certificate.name != f"{host}.crt":
         return None
     return ReachableRpc(host, format_url(host, port, is_secure=True), rpc.tls_certificate)
-
-
-def _certify(host: str, certificate: Path, key: Path) -> None:
-    from p2p_aios.crypto.certificate import make_certificate
-
-    now = datetime.now(UTC)
-    public, secret = make_certificate([host], now - CLOCK_SKEW, now + VALIDITY)
-    write_text(key, secret.decode(), mode=0o600)
-    write_text(certificate, public.decode())
 
 
 def _config_file(layout: Layout, plan: Plan) -> Path:

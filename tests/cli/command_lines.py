@@ -14,13 +14,13 @@ from compute.features.encoding import format_features, numbered_features
 from compute.models.local_data import save_local_data
 from compute.planning.tasktext import example_task
 from p2p_aios.cli.main import app
-from p2p_aios.cli.node.folder import NodeFolder, write_node_folder
 from p2p_aios.codec import schema
 from p2p_aios.codec.cid import cid_of, format_cid
 from p2p_aios.crypto.keys import format_address
 from p2p_aios.crypto.pkcs8 import encode_pem
 from p2p_aios.node.backup.writing import write_backup
 from p2p_aios.node.chain.local_chain import open_chain
+from p2p_aios.node.folder import NodeFolder, write_node_folder
 from p2p_aios.node.founding import encode_document
 from p2p_aios.sdk.contracts import create_contract
 from p2p_aios.store.chain import ChainStore

@@ -11,12 +11,13 @@ import pyarrow as pa
 import pytest
 import trio
 
-from p2p_aios.cli.tx.journal import BatchJournal, open_journal
-from p2p_aios.cli.tx.paying import IN_FLIGHT_MAX
-from p2p_aios.cli.tx.transferfile import read_transfers
+from p2p_aios.cli.shell.arguments import parse_owner
 from p2p_aios.crypto.keys import KeyPair, format_address
 from p2p_aios.errors import Corrupt, Invalid, Unavailable
 from p2p_aios.sdk import Client, sign_action
+from p2p_aios.sdk.payment_journal import BatchJournal, open_journal
+from p2p_aios.sdk.payments import IN_FLIGHT_MAX
+from p2p_aios.sdk.transfer_file import read_transfers
 from p2p_aios.tables.options import TableOptions
 from p2p_aios.types.money import Transfer
 from p2p_aios.types.transaction import TransactionBody, sign_transaction
@@ -222,7 +223,7 @@ def test_a_refused_line_is_named(
 )
 def test_a_malformed_file_sends_nothing(tmp_path: Path, text: str, why: str) -> None:
     with pytest.raises(Invalid, match="transfer_malformed") as caught:
-        read_transfers(write(tmp_path, text))
+        read_transfers(write(tmp_path, text), find_recipient=parse_owner)
     assert why in caught.value.message
 
 
@@ -242,7 +243,9 @@ def test_a_malformed_file_sends_nothing(tmp_path: Path, text: str, why: str) -> 
     ids=range(9),
 )
 def test_each_way_to_save_pays_the_same(keys, tmp_path, content, options):
-    ((_, transfer),) = read_transfers(save(tmp_path, content), TableOptions(**options))
+    ((_, transfer),) = read_transfers(
+        save(tmp_path, content), TableOptions(**options), find_recipient=parse_owner
+    )
     assert transfer == Transfer(keys["bob"].address, 12345678901 * AIOS + 1)
 
 
@@ -251,7 +254,7 @@ def test_a_pipe_is_read(keys):
     os.write(sink, b"to,amount\nbob,1\n")
     os.close(sink)
     with open(source):
-        transfers = read_transfers(Path(f"/dev/fd/{source}"))
+        transfers = read_transfers(Path(f"/dev/fd/{source}"), find_recipient=parse_owner)
     assert transfers == [(2, Transfer(keys["bob"].address, AIOS))]
 
 

@@ -10,7 +10,6 @@ from p2p_aios.cli.chapter.commands import (
     ChapterRow,
     ChapterState,
     _parse_edition,
-    choose_epoch,
     list_rows,
 )
 from p2p_aios.cli.shell.keyring import add_key
@@ -21,7 +20,7 @@ from p2p_aios.ledger.activation.queries import ChaptersView, list_chapters
 from p2p_aios.ledger.compute.records import ComputeParameters
 from p2p_aios.ledger.oracle.records import OracleParameters
 from p2p_aios.ledger.query import NoParameters
-from p2p_aios.sdk.adoption import is_free_vote
+from p2p_aios.sdk.adoption import choose_epoch, is_free_vote
 from p2p_aios.types.activation import AdoptChapter, Edition
 from p2p_aios.units import AIOS, Amount, Epoch
 from tests.cli.conftest import Node, Run

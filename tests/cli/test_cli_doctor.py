@@ -13,13 +13,13 @@ from typing import Any
 
 import pytest
 
-from p2p_aios.cli.doctor import commands as doctor
-from p2p_aios.cli.doctor import diagnosis
-from p2p_aios.cli.doctor.commands import judge
-from p2p_aios.cli.doctor.diagnosis import Finding
-from p2p_aios.cli.doctor.judging import judge_work
 from p2p_aios.codec.url import parse_url
 from p2p_aios.crypto.certificate import make_certificate
+from p2p_aios.node.doctor import examination as doctor
+from p2p_aios.node.doctor import machine
+from p2p_aios.node.doctor.examination import judge
+from p2p_aios.node.doctor.judging import judge_work
+from p2p_aios.node.doctor.machine import Finding
 from p2p_aios.system.sandbox import callfilter
 from p2p_aios.types.views import GatewayState, NodeProblem, SeatState, WorkView
 from p2p_aios.units import Millis
@@ -155,11 +155,11 @@ def test_the_ray_head_and_its_token(
         head.bind(("127.0.0.1", 0))
         head.listen()
         address = f"127.0.0.1:{head.getsockname()[1]}"
-        assert states(diagnosis.check_ray_head(address, token)) == ["ok"]
-        assert states(diagnosis.check_ray_head(address, None)) == ["ok", "fault"]
+        assert states(machine.check_ray_head(address, token)) == ["ok"]
+        assert states(machine.check_ray_head(address, None)) == ["ok", "fault"]
         token.unlink()
-        assert states(diagnosis.check_ray_head(address, token)) == ["ok", "fault"]
-    assert states(diagnosis.check_ray_head("nowhere", None)) == ["fault"]
+        assert states(machine.check_ray_head(address, token)) == ["ok", "fault"]
+    assert states(machine.check_ray_head("nowhere", None)) == ["fault"]
     monkeypatch.setenv("AIOS_RAY_ADDRESS", address)
     found = of(run("doctor", "--rpc", "127.0.0.1:9", "--json").json, "ray head")
     assert [each["state"] for each in found] == ["warning", "fault"]
@@ -168,10 +168,10 @@ def test_the_ray_head_and_its_token(
 @pytest.mark.parametrize(("days", "state"), [(90, "ok"), (3, "warning"), (-1, "fault")])
 def test_a_certificate_that_ends_is_told(tmp_path: Path, days: int, state: str) -> None:
     now, file = datetime.now(UTC), tmp_path / "both.pem"
-    assert states([diagnosis.check_certificate(file, None)]) == ["fault"]
+    assert states([machine.check_certificate(file, None)]) == ["fault"]
     times = now - timedelta(days=9), now + timedelta(days=days)
     file.write_bytes(b"".join(make_certificate(["localhost"], *times)))
-    assert states([diagnosis.check_certificate(file, None)]) == [state]
+    assert states([machine.check_certificate(file, None)]) == [state]
 
 
 def set_library(monkeypatch: pytest.MonkeyPatch, **functions: Any) -> None:
@@ -179,21 +179,21 @@ def set_library(monkeypatch: pytest.MonkeyPatch, **functions: Any) -> None:
     stand_in = SimpleNamespace(
         CDLL=lambda _: library, create_string_buffer=ctypes.create_string_buffer
     )
-    monkeypatch.setattr(diagnosis, "ctypes", stand_in)
+    monkeypatch.setattr(machine, "ctypes", stand_in)
 
 
 def test_a_machine_without_a_sandbox_is_told(monkeypatch: pytest.MonkeyPatch) -> None:
-    assert states([diagnosis.check_sandbox()]) == ["ok"]
+    assert states([machine.check_sandbox()]) == ["ok"]
     monkeypatch.setattr(callfilter, "_MACHINES", {})
-    assert states([diagnosis.check_sandbox()]) == ["warning"]
+    assert states([machine.check_sandbox()]) == ["warning"]
 
 
 def test_a_clock_that_nothing_keeps_right_is_told(monkeypatch: pytest.MonkeyPatch) -> None:
     for answer, expected in ((0, ["ok"]), (5, ["warning"]), (-1, [])):
         set_library(monkeypatch, adjtimex=lambda _, answer=answer: answer)
-        assert states(diagnosis.check_clock()) == expected
+        assert states(machine.check_clock()) == expected
     set_library(monkeypatch)
-    assert states(diagnosis.check_clock()) == [], "other systems have no adjtimex"
+    assert states(machine.check_clock()) == [], "other systems have no adjtimex"
 
 
 def test_keys_that_others_can_read_are_a_fault(run: Run, home: Path) -> None:
@@ -215,13 +215,13 @@ def test_keys_that_others_can_read_are_a_fault(run: Run, home: Path) -> None:
     (home / "keys" / "mine.pub").write_text("x")
     (home / "keys" / "mine.pem").write_text("no key")
     (home / "keys" / "mine.pem").chmod(0o600)
-    assert states(diagnosis.check_keys(home / "keys")) == ["fault"]
+    assert states(machine.check_keys(home / "keys")) == ["fault"]
 
 
 def test_an_encrypted_key_is_well(run: Run, home: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setenv("AIOS_PASSPHRASE", "pass phrase")
     assert run("key", "new", "mine").code == 0
-    assert states(diagnosis.check_keys(home / "keys")) == ["ok"]
+    assert states(machine.check_keys(home / "keys")) == ["ok"]
 
 
 def test_ports_that_are_taken_are_a_fault(
@@ -241,7 +241,7 @@ def test_ports_that_are_taken_are_a_fault(
         assert [each["state"] for each in ports] == ["fault", "ok"]
         assert f"rpc port {port}" in ports[0]["detail"]
         assert "peer.pem is missing" in of(ran.json, "keys")[-1]["detail"]
-    assert diagnosis.check_port("rpc", "127.0.0.1", port).state == "ok"
+    assert machine.check_port("rpc", "127.0.0.1", port).state == "ok"
     file.write_text("typo = 1")
     broken = run("doctor", "--config", str(file), "--json")
     (about,) = of(broken.json, "configuration")
@@ -252,7 +252,7 @@ def test_a_node_at_an_ipv6_address_is_asked_there(
     run: Run, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     asked: list[str] = []
-    monkeypatch.setattr(doctor, "_check_node", lambda place, *_: asked.append(place) or ())
+    monkeypatch.setattr(doctor, "_check_node", lambda reach, _: asked.append(reach.url) or ())
     file = tmp_path / "node.toml"
     file.write_text(NODE.format(network=0, rpc=8645).replace("127.0.0.1:8645", "[::1]:8645"))
     run("doctor", "--config", str(file))
@@ -267,14 +267,14 @@ def test_packages_of_other_versions_are_told(monkeypatch: pytest.MonkeyPatch) ->
         "numpy>=1",
         "torch==2; extra == 'torch'",
     ]
-    monkeypatch.setattr(diagnosis.metadata, "requires", lambda _: pins)
-    (found,) = diagnosis.check_packages()
+    monkeypatch.setattr(machine.metadata, "requires", lambda _: pins)
+    (found,) = machine.check_packages()
     assert found.state == "fault"
     assert "nowhere missing, not 1; ray " in found.detail
-    monkeypatch.setattr(diagnosis.metadata, "requires", lambda _: ["ray==1.0"])
-    assert states(diagnosis.check_packages()) == ["warning"]
+    monkeypatch.setattr(machine.metadata, "requires", lambda _: ["ray==1.0"])
+    assert states(machine.check_packages()) == ["warning"]
     monkeypatch.undo()
-    assert states(diagnosis.check_packages("no-such-package-of-ours")) == ["fault"]
+    assert states(machine.check_packages("no-such-package-of-ours")) == ["fault"]
 
 
 @pytest.mark.parametrize(
@@ -284,15 +284,15 @@ def test_a_full_disk_is_told(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch, free: int, state: str
 ) -> None:
     usage = shutil.disk_usage(tmp_path)._replace(free=free)
-    monkeypatch.setattr(diagnosis.shutil, "disk_usage", lambda _: usage)
-    assert states([diagnosis.check_disk(tmp_path / "not" / "yet")]) == [state]
+    monkeypatch.setattr(machine.shutil, "disk_usage", lambda _: usage)
+    assert states([machine.check_disk(tmp_path / "not" / "yet")]) == [state]
 
 
 def test_few_files_and_no_compiler_are_told(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(diagnosis.resource, "getrlimit", lambda _: (256, 256))
-    assert states([diagnosis.check_files()]) == ["warning"]
+    monkeypatch.setattr(machine.resource, "getrlimit", lambda _: (256, 256))
+    assert states([machine.check_files()]) == ["warning"]
     monkeypatch.setenv("PATH", "/nonexistent")
-    assert states([diagnosis.check_compiler()]) == ["warning"]
+    assert states([machine.check_compiler()]) == ["warning"]
 
 
 def test_orphaned_ray_processes_are_told(tmp_path: Path) -> None:
@@ -302,12 +302,12 @@ def test_orphaned_ray_processes_are_told(tmp_path: Path) -> None:
         (folder / "status").write_text(f"Name:\t{program}\nPPid:\t{parent}\n")
         (folder / "cmdline").write_bytes(f"/opt/ray/{program}\0--x".encode())
     (tmp_path / "10").mkdir()
-    (found,) = diagnosis.check_leftovers(tmp_path)
+    (found,) = machine.check_leftovers(tmp_path)
     assert found.state == "warning"
     assert "raylet (process 7)" in found.detail
     assert str(found.remedy).endswith("kill 7")
     shutil.rmtree(tmp_path / "7")
-    assert states(diagnosis.check_leftovers(tmp_path)) == ["ok"]
+    assert states(machine.check_leftovers(tmp_path)) == ["ok"]
 
 
 def test_a_validator_that_cannot_judge_is_told(run: Run, tmp_path: Path) -> None:

@@ -12,8 +12,8 @@ from pathlib import Path
 import httpx
 import pytest
 
-from p2p_aios.cli.explorer.commands import page_path
 from p2p_aios.codec import schema
+from p2p_aios.sdk.explorer import page_path
 from p2p_aios.sdk.proofs import Trusted, trust_genesis
 from tests.cli.conftest import Node, Run
 from tests.rpc.world import GENESIS

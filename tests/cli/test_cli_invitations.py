@@ -11,7 +11,6 @@ import pytest
 import trio
 
 from compute.contributor.config import OwnHead
-from p2p_aios.cli.network import guests
 from p2p_aios.cli.shell.keyring import add_key
 from p2p_aios.cli.shell.session import current, open_session
 from p2p_aios.cli.worker import joining
@@ -214,8 +213,8 @@ def test_a_guest_waits_for_votes_also_while_its_node_is_off(aios, monkeypatch):
     async def redeem(*_):
         raise faults.pop() if faults else Invalid("invitation_expired", "")
 
-    monkeypatch.setattr(guests, "redeem", redeem)
-    monkeypatch.setattr(guests, "VOTES_PAUSE_S", 0)
+    monkeypatch.setattr("p2p_aios.sdk.joining.redeem", redeem)
+    monkeypatch.setattr("p2p_aios.sdk.joining.VOTES_PAUSE_S", 0)
     Path("i").write_bytes(encode_invitation(replace(SAMPLE, roles=(MemberRole.AUDITOR,))))
     assert aios("init --invite i", "invitation_expired").err.count("waiting until") == 1
 

@@ -8,13 +8,13 @@ from pathlib import Path
 import ecdsa
 import pytest
 
-from p2p_aios.cli.doctor.diagnosis import Finding, check_keys
 from p2p_aios.cli.main import hoist
 from p2p_aios.cli.shell.arguments import unlock
 from p2p_aios.cli.shell.session import open_session
 from p2p_aios.crypto.keys import format_address, parse_address
 from p2p_aios.crypto.keystore import generate_key, load_keystore, save_keystore
 from p2p_aios.crypto.pkcs8 import encode_pem
+from p2p_aios.node.doctor.machine import Finding, check_keys
 from p2p_aios.system.settings import Profile, write_profile
 from tests.cli.conftest import Node, Run
 

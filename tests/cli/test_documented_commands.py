@@ -14,10 +14,10 @@ import pytest
 import typer
 
 from p2p_aios.cli.main import app, hoist
-from p2p_aios.cli.node.folder import NodeFolder, render_config
 from p2p_aios.crypto.keys import format_address
 from p2p_aios.explorer.files import read_files
 from p2p_aios.node.config import NodeConfig
+from p2p_aios.node.folder import NodeFolder, render_config
 from p2p_aios.rpc.methods import METHODS
 from p2p_aios.system.settings import Profile
 from tests.rpc.world import ALICE

@@ -199,7 +199,7 @@ def prepare(group: str) -> None:
     with redirect_stdout(io.StringIO()):
         main([group, "--help"])
     if group == "doctor":  # It would wait for a new block, and race with it.
-        import_module("p2p_aios.cli.doctor.commands").CLOCK_BEHIND_S_MAX = math.inf
+        import_module("p2p_aios.node.doctor.examination").CLOCK_BEHIND_S_MAX = math.inf
     if group == "model":
         import_module("compute.exact.transformer.known").checked_kernels()
 

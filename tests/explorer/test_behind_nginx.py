@@ -13,11 +13,11 @@ from pathlib import Path
 import pytest
 import trio
 
-from p2p_aios.cli.explorer.remote import serve_explorer
 from p2p_aios.codec.cid import format_cid
 from p2p_aios.errors import Invalid, Unavailable
 from p2p_aios.rpc.http.local import open_in_browser
 from p2p_aios.sdk import Client
+from p2p_aios.sdk.explorer import serve_explorer
 from p2p_aios.sdk.socket import open_socket
 from p2p_aios.solo.chain import Solo
 from tests.explorer.visiting import browsing, needs_chromium, visit

@@ -6,10 +6,10 @@ from pathlib import Path
 import pytest
 import trio
 
-from p2p_aios.cli.explorer.remote import serve_explorer
 from p2p_aios.crypto.keys import format_address
 from p2p_aios.explorer.files import explorer_routes, read_files
 from p2p_aios.rpc.config import RpcConfig
+from p2p_aios.sdk.explorer import serve_explorer
 from p2p_aios.types.money import Transfer
 from p2p_aios.units import AIOS, Amount
 from tests.compute.lesson import CAST, Lesson, open_lesson, teach

@@ -9,10 +9,10 @@ import pytest
 import trio
 from trio_websocket import HandshakeError, open_websocket_url
 
-from p2p_aios.cli.explorer.remote import serve_explorer
 from p2p_aios.errors import Invalid, Unavailable
 from p2p_aios.explorer.files import read_files
 from p2p_aios.rpc.config import RpcConfig
+from p2p_aios.sdk.explorer import serve_explorer
 from p2p_aios.sdk.socket import open_socket
 from tests.rpc.serving import DEFAULT, Served, serving
 from tests.rpc.world import make_blocks

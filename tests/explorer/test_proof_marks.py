@@ -12,7 +12,6 @@ from typing import Any
 import pytest
 import trio
 
-from p2p_aios.cli.explorer.remote import serve_explorer
 from p2p_aios.codec import schema
 from p2p_aios.crypto.keys import format_address
 from p2p_aios.explorer.files import explorer_routes
@@ -23,6 +22,7 @@ from p2p_aios.ledger.storage.records import DEALS
 from p2p_aios.node.chain.local_chain import Chain
 from p2p_aios.rpc.config import RpcConfig
 from p2p_aios.sdk import trust_genesis
+from p2p_aios.sdk.explorer import serve_explorer
 from p2p_aios.types.block import FinalizedBlock
 from p2p_aios.types.committee import Committee
 from p2p_aios.types.grants import WRAPPED_BYTES, Grant

@@ -3,7 +3,7 @@
 import pytest
 import trio
 
-from p2p_aios.cli.explorer.remote import serve_explorer
+from p2p_aios.sdk.explorer import serve_explorer
 from tests.explorer.test_dao_pages import see
 from tests.explorer.visiting import browsing, needs_chromium
 from tests.rpc.private_world import remove, serving_members

@@ -18,10 +18,10 @@ import httpx
 import pytest
 import trio
 
-from p2p_aios.cli.doctor.commands import judge
 from p2p_aios.crypto.keystore import generate_key, load_keystore
 from p2p_aios.errors import AiosError, Unavailable
 from p2p_aios.network.swarm import HANDSHAKES_MAX
+from p2p_aios.node.doctor.examination import judge
 from p2p_aios.types.money import Transfer
 from p2p_aios.types.views import SeatState
 from p2p_aios.units import Amount

@@ -11,9 +11,10 @@ import trio
 
 from compute.verify.rounds import verify_settled_round
 from compute.verify.supply import audit_supply
-from p2p_aios.cli.doctor.judging import judge_work, read_metrics
 from p2p_aios.errors import Invalid
+from p2p_aios.node.doctor.judging import judge_work, read_metrics
 from p2p_aios.sdk import Client
+from p2p_aios.sdk.credentials import ClientAccess
 from p2p_aios.types.views import GatewayState
 from testnet import faults
 from testnet.demo.progress import Progress, follow
@@ -104,7 +105,7 @@ async def _check_claims(client: Client, plan: Plan, progress: Progress) -> None:
             with trio.fail_after(60):
                 while (await each.status()).gateway is not state:
                     await trio.sleep(0.5)
-            metrics = await trio.to_thread.run_sync(read_metrics, node.url)
+            metrics = await read_metrics(node.url, None, ClientAccess())
             assert "aios_local_gateway_restarts_total 0" in metrics
             (finding,) = judge_work(await each.status(), metrics)
             assert ("child process" in finding.detail) == (node.name in WITHOUT_RAY)

@@ -11,7 +11,6 @@ from zipfile import ZIP_DEFLATED, ZipFile, ZipInfo
 import pytest
 import trio
 
-from p2p_aios.cli.node.folder import NodeFolder, write_node_folder
 from p2p_aios.codec import schema
 from p2p_aios.consensus.records import Forgotten, Restored, Resumed
 from p2p_aios.errors import AiosError, Invalid
@@ -20,6 +19,7 @@ from p2p_aios.node.backup.reading import restore_backup
 from p2p_aios.node.backup.writing import write_backup
 from p2p_aios.node.chain.local_chain import open_chain
 from p2p_aios.node.config import load_config
+from p2p_aios.node.folder import NodeFolder, write_node_folder
 from p2p_aios.node.identity import load_identity
 from p2p_aios.storage.blobs import BlobStore
 from p2p_aios.store.chain import ChainStore

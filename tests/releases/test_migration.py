@@ -358,9 +358,9 @@ def test_commands_send_the_user_to_the_migration(old: Path, command: str, monkey
 
 
 def test_the_doctor_sends_the_user_to_the_migration(old: Path) -> None:
-    from p2p_aios.cli.doctor.commands import _check_config
+    from p2p_aios.node.doctor.examination import _check_config
 
-    findings = _check_config(old / "observer/node.toml")
+    findings = _check_config(old / "observer/node.toml", reach=None)
     finding = next(finding for finding in findings if finding.subject == "migration")
     assert (finding.state, "aios db migrate" in finding.remedy) == ("fault", True)
 

@@ -8,13 +8,13 @@ from datetime import UTC, datetime, timedelta
 import pytest
 import trio
 
-from p2p_aios.cli.explorer.remote import serve_explorer
 from p2p_aios.crypto.certificate import make_certificate
 from p2p_aios.errors import Invalid, Unavailable
 from p2p_aios.rpc import server
 from p2p_aios.rpc.config import RpcConfig
 from p2p_aios.rpc.http.listening import open_listeners
 from p2p_aios.sdk import Client
+from p2p_aios.sdk.explorer import serve_explorer
 from p2p_aios.sdk.socket import open_socket
 from tests.rpc.serving import serving
 from tests.rpc.test_rpc_sign_in import GIFT, public

@@ -3,7 +3,6 @@
 from dataclasses import asdict
 from datetime import UTC, datetime
 from pathlib import Path
-from tempfile import TemporaryDirectory
 from typing import TYPE_CHECKING, Annotated, Final
 
 import typer
@@ -25,8 +24,7 @@ from p2p_aios.system.terminal import say, warn
 from p2p_aios.types.oracle import DormantReport
 
 if TYPE_CHECKING:
-    from p2p_aios.bitcoin.pool import StepPool
-    from p2p_aios.bitcoin.scan import DormantBitcoin
+    from p2p_aios.bitcoin.api import DormantBitcoin, StepPool
 
 SATOSHIS: Final = 100_000_000
 """In a bitcoin."""
@@ -112,15 +110,12 @@ def height(
     aios btc height --blocks ~/.bitcoin/blocks
     aios btc height 2026-01-03 --blocks ~/.bitcoin/blocks
     """
-    from p2p_aios.bitcoin.chain import find_chain, find_network, find_tip, shown_hash
-    from p2p_aios.bitcoin.pool import local_pool
-    from p2p_aios.bitcoin.scan import list_all_blocks
+    from p2p_aios.bitcoin.api import find_network, read_chain, shown_hash
 
     source = _source(blocks, core)
     start = _read_oracle().date_s if date is None else int(_parse_day(date).timestamp())
-    with TemporaryDirectory() as folder, open_progress("Reading headers") as report:
-        known = list_all_blocks(source, Path(folder), local_pool(jobs), report)
-    chain = find_chain(known, find_tip(known))
+    with open_progress("Reading headers") as report:
+        chain = read_chain(source, jobs, report)
     found = chain.first_after(start)
     if found is None:
         raise Unavailable("bitcoin_block_early", "there is no bitcoin block of this date yet")
@@ -130,7 +125,7 @@ def height(
             "height": found,
             "block hash": shown_hash(bytes(chain.blocks["hash"][found])),
             "later blocks": depth,
-            "network": find_network(known),
+            "network": find_network(chain.blocks),
         }
     )
 
@@ -191,10 +186,10 @@ def scan(
         --ray 192.168.1.5:6379 --ray-token-file ray.token
     """
     # Imported here, because numpy is large.
-    from p2p_aios.bitcoin import scan as scanning
+    from p2p_aios.bitcoin.api import BitcoinScan, scan_dormant
 
     file_format = picture_format(plot) if plot else ""
-    wanted = scanning.BitcoinScan(
+    wanted = BitcoinScan(
         snapshot.absolute(),
         _source(blocks, core),
         (work or current().home / "btc").absolute(),
@@ -204,7 +199,7 @@ def scan(
         jobs,
     )
     pool = None if ray is None else _open_ray(ray, ray_token_file)
-    found = scanning.scan_dormant(wanted, open_progress, warn, pool)
+    found = scan_dormant(wanted, open_progress, warn, pool)
     if plot is not None:
         from p2p_aios.cli.btc.figure import draw_dormant
 
@@ -257,7 +252,7 @@ def _told(report: DormantReport) -> str:
 
 def _state(reporter: Reporter) -> str:
     if reporter.report is not None:
-        return _told(reporter.report) + " (late)" * reporter.is_late
+        return _told(reporter.report) + (" (late)" if reporter.is_late else "")
     return "none" if reporter.seal is None else "sealed"
 
 

@@ -5,7 +5,7 @@ from typing import Any, Final
 import matplotlib as mpl
 from matplotlib.figure import Figure
 
-from p2p_aios.bitcoin.scan import DormantBitcoin, DormantPart
+from p2p_aios.bitcoin.api import DormantBitcoin, DormantPart
 from p2p_aios.system.pictures import INK, STYLE, encode_figure
 
 SATOSHIS: Final = 100_000_000

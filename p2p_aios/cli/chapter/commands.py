@@ -5,7 +5,7 @@ from collections.abc import Iterator
 from dataclasses import dataclass, replace
 from enum import IntEnum
 from pathlib import Path
-from typing import TYPE_CHECKING, Annotated, Final
+from typing import Annotated, Final
 
 import typer
 
@@ -25,11 +25,17 @@ from p2p_aios.documents import (
     parse_json,
     read_file,
 )
-from p2p_aios.errors import Invalid, Outdated
-from p2p_aios.ledger.activation.queries import ChaptersView, list_chapters
+from p2p_aios.errors import Invalid
+from p2p_aios.ledger.activation.queries import ChaptersView
 from p2p_aios.ledger.chapters import RULEBOOK
-from p2p_aios.ledger.query import NoParameters
-from p2p_aios.params import Params
+from p2p_aios.sdk.adoption import (
+    choose_epoch,
+    find_objection,
+    is_free_vote,
+    is_known,
+    read_chapters,
+    vote_for_newest,
+)
 from p2p_aios.system.terminal import say, warn
 from p2p_aios.types.activation import (
     CHAPTERS_MAX,
@@ -41,9 +47,6 @@ from p2p_aios.types.activation import (
 from p2p_aios.types.views import Natural
 from p2p_aios.types.vote import SEATS_MAX
 from p2p_aios.units import Epoch
-
-if TYPE_CHECKING:
-    from p2p_aios.sdk.client import Client
 
 app = new_group("Show the rules of the chain, and vote for new ones.")
 COLUMNS: Final = ("edition.chapter", "edition.version", "state", "epoch", "votes", "is_known")
@@ -87,7 +90,7 @@ def show_list() -> None:
     \b
     aios chapter list
     """
-    chapters, _ = ask(_read_chapters)
+    chapters = ask(read_chapters)
     emit_table(tuple(list_rows(chapters)), ChapterRows, COLUMNS)
 
 
@@ -121,13 +124,11 @@ def adopt(
     aios chapter adopt learning --version 2 --key validator.pem
     aios chapter adopt learning --version 2 --epoch 40 --key validator.pem
     """
-    from p2p_aios.sdk.adoption import is_free_vote
-
     edition = checked(_parse_edition)(name, version, parameters)
     key = signing.unlock()
-    chapters, params = ask(_read_chapters)
+    chapters, params = ask(read_chapters), ask(lambda client: client.chain())[1].params
     vote = AdoptChapter(edition, choose_epoch(chapters, edition, epoch))
-    if (objection := _objection(edition, chapters, params)) is not None:
+    if (objection := find_objection(edition, chapters, params)) is not None:
         warn(f"warning: {objection}")
     if signing.fee is None and is_free_vote(chapters, key.address):
         signing = replace(signing, fee=0)
@@ -159,23 +160,15 @@ def upgrade(
     \b
     aios chapter upgrade --epoch 40 --key validator.pem
     """
-    from p2p_aios.sdk.adoption import vote_for_newest
-
     signer = unlock(key, passphrase_file)
     editions = ask(lambda it: vote_for_newest(it, signer, Epoch(epoch), warn, waits=not no_wait))
-    chapters, _ = ask(_read_chapters)
+    chapters = ask(read_chapters)
     new = {(edition.chapter, edition.version) for edition in editions}
     rows = [row for row in list_rows(chapters) if (row.edition.chapter, row.edition.version) in new]
     if rows or current().is_json:
         emit_table(tuple(rows), ChapterRows, COLUMNS)
     else:
         say("the chain already follows the newest rules")
-
-
-async def _read_chapters(client: "Client") -> tuple[ChaptersView, Params]:
-    """Also the parameters in the genesis, with which chapters check their own."""
-    _, genesis = await client.chain()
-    return await client.read(list_chapters, NoParameters()), genesis.params
 
 
 def list_rows(chapters: ChaptersView) -> Iterator[ChapterRow]:
@@ -192,49 +185,7 @@ def list_rows(chapters: ChaptersView) -> Iterator[ChapterRow]:
 
 
 def _row(dated: DatedEdition, state: ChapterState, votes: int | None = None) -> ChapterRow:
-    return ChapterRow(dated.edition, state, dated.epoch, votes, _is_known(dated.edition))
-
-
-def _is_known(edition: Edition) -> bool:
-    try:
-        RULEBOOK.chapter(edition)
-    except Outdated:
-        return False
-    return True
-
-
-def _objection(edition: Edition, chapters: ChaptersView, params: Params) -> str | None:
-    """Why the vote may be a mistake."""
-    called = f"version {edition.version} of the chapter {edition.chapter!r}"
-    if not _is_known(edition):
-        return (
-            f"this program does not know {called}. A node that does not know it stops when the "
-            "chain begins to follow it: install a version of AIOS that does"
-        )
-    active = {dated.edition.chapter: dated.edition for dated in chapters.active}
-    if RULEBOOK.complete(edition, active.get(edition.chapter), params) is None:
-        return f"{called} refuses these parameters. The chain will never follow it with them"
-    return None
-
-
-def choose_epoch(chapters: ChaptersView, edition: Edition, wanted: int | None) -> Epoch:
-    """The wanted epoch, else the earliest possible.
-
-    Raises Invalid(`epoch_ambiguous`) if no epoch is wanted, and there are votes for a later one:
-    votes for different epochs do not add up.
-    """
-    if wanted is not None:
-        return Epoch(wanted)
-    earliest = chapters.epoch_min
-    votes = [vote for vote in chapters.votes if vote.edition == edition]
-    named = {vote.epoch for vote in votes if vote.epoch >= earliest}
-    if named and earliest not in named:
-        raise Invalid(
-            "epoch_ambiguous",
-            f"there are votes for this from epoch {min(named)} on, and the earliest possible epoch "
-            f"is {earliest}. Only votes for the same epoch add up: choose one with --epoch",
-        )
-    return earliest
+    return ChapterRow(dated.edition, state, dated.epoch, votes, is_known(dated.edition))
 
 
 def _parse_edition(name: str, version: int, parameters: str) -> Edition:

@@ -23,11 +23,15 @@ from p2p_aios.codec.cid import parse_cid
 from p2p_aios.crypto.keys import KeyPair, format_address
 from p2p_aios.errors import Invalid
 from p2p_aios.ledger.datasets.checks import CardChecker, CardCheckers
-from p2p_aios.provenance.card import DataCard
-from p2p_aios.provenance.croissant import format_document, parse_document
-from p2p_aios.provenance.licences import find_contradiction
-from p2p_aios.provenance.lineage import draw_lineage, write_lineage
-from p2p_aios.pump.network_store import is_on_network
+from p2p_aios.provenance.api import (
+    DataCard,
+    draw_lineage,
+    find_contradiction,
+    format_document,
+    parse_document,
+    write_lineage,
+)
+from p2p_aios.pump.api import is_on_network
 from p2p_aios.system.terminal import join_lines, say, warn
 from p2p_aios.tables.dataset import read_manifest
 from p2p_aios.types.cardchecks import CardFinding

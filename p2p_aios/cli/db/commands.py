@@ -1,7 +1,6 @@
 """`aios db`: checks, replays, archives, compacts and migrates the chain on disk."""
 
 import shlex
-import sys
 from collections.abc import Iterator
 from dataclasses import asdict
 from pathlib import Path
@@ -13,15 +12,13 @@ from p2p_aios.cli.db import archives
 from p2p_aios.cli.shell.arguments import ConfigOption, checked, parse_owner
 from p2p_aios.cli.shell.display import emit, emit_fields
 from p2p_aios.cli.shell.plugins import new_group
-from p2p_aios.cli.shell.progress import open_progress
-from p2p_aios.cli.shell.session import current
-from p2p_aios.errors import Corrupt, Invalid, Unavailable
-from p2p_aios.system.refusal import reason
-from p2p_aios.system.terminal import say, say_in_passing
+from p2p_aios.cli.shell.progress import open_progress, open_steps
+from p2p_aios.cli.shell.session import ask, current
+from p2p_aios.errors import Corrupt
+from p2p_aios.system.terminal import say
 from p2p_aios.units import format_amount
 
 if TYPE_CHECKING:
-    from p2p_aios.ledger.rulebook import Rulebook
     from testnet.migration.migrate import MigrationReport
 
 app = new_group("Check, replay, archive, compact and migrate a chain.")
@@ -38,20 +35,15 @@ def check(config: ConfigOption = Path("node.toml")) -> None:
     aios db check --config mynode/node.toml
     """
     from p2p_aios.node.config import load_config
-    from p2p_aios.node.identity import load_genesis
-    from p2p_aios.store.chain import ChainStore
-    from p2p_aios.store.check import check_chain
-    from p2p_aios.store.compact import require_chain
-    from p2p_aios.types.genesis import chain_id
+    from p2p_aios.node.maintenance import check_node
 
-    node = load_config(config).node
-    folder = node.data / "chain"
-    require_chain(folder)
-    with ChainStore.open(folder, chain_id(load_genesis(node.genesis)), may_upgrade=False) as store:
-        report = check_chain(store, _tell_progress())
+    settings = load_config(config)
+    with open_steps() as show:
+        report = check_node(settings, lambda step, done, total: show(step, done / max(1, total)))
     told: dict[str, Any] = asdict(report)
     problems = told.pop("problems")
     if problems:
+        folder = settings.node.data / "chain"
         if not current().is_json:
             emit_fields(told)
             say(*(f"- {problem}" for problem in problems))
@@ -102,34 +94,11 @@ def replay(
     aios db replay --config mynode/node.toml
     aios db replay --config mynode/node.toml --archive bafy...
     """
-    from contextlib import ExitStack, closing
-    from tempfile import TemporaryDirectory
-
-    from p2p_aios.node.chain.replay import replay_chain
+    from p2p_aios.node.archive.api import replay_node
     from p2p_aios.node.config import load_config
-    from p2p_aios.node.identity import load_genesis
-    from p2p_aios.store.compact import require_chain
-    from p2p_aios.store.lmdb import DATA_FILE
-    from p2p_aios.store.reading import open_reading
-    from p2p_aios.types.genesis import chain_id
 
-    node, rulebook = load_config(config).node, _load_rulebook(program)
-    genesis, folder = load_genesis(node.genesis), node.data / "chain"
-    if archive is None:
-        require_chain(folder)
-    try:
-        temporary = TemporaryDirectory(prefix="aios-replay-", dir=scratch)
-    except OSError as error:
-        place = scratch or "the folder for temporary files"
-        raise Unavailable("folder_unwritable", f"cannot write {place}: {reason(error)}") from None
-    with temporary as name, ExitStack() as stack:
-        own, place = None, Path(name)
-        if (folder / DATA_FILE).is_file():
-            own = stack.enter_context(closing(open_reading(folder))).snapshot
-        old = None if archive is None else archives.find_archive(archive, chain_id(genesis), place)
-        blocks, height = ((), 0) if old is None else (old.blocks(), old.index.height)
-        show = stack.enter_context(open_progress("blocks"))
-        done = replay_chain(genesis, own, rulebook, place, show, blocks, height)
+    with open_progress("blocks") as show:
+        done = replay_node(load_config(config), program, scratch, archive, ask, show)
     emit_fields({**asdict(done), "block": done.block.hex(), "verdict": "same"})
 
 
@@ -144,10 +113,9 @@ def compact(config: ConfigOption = Path("node.toml")) -> None:
     aios db compact --config mynode/node.toml
     """
     from p2p_aios.node.config import load_config
-    from p2p_aios.store.compact import compact_chain
+    from p2p_aios.node.maintenance import compact_node
 
-    done = compact_chain(load_config(config).node.data / "chain")
-    emit_fields(asdict(done))
+    emit_fields(asdict(compact_node(load_config(config))))
 
 
 @app.command()
@@ -187,40 +155,6 @@ def migrate(
     left_behind = [f"- {line}" for line in _left_behind(report)]
     for line in ("", "Not carried over:", *left_behind, "", *_next_steps(report, new)):
         say(line)
-
-
-def _load_rulebook(program: str | None) -> "Rulebook":
-    """Raises Invalid(`program_unusable`)."""
-    from p2p_aios.ledger.chapters import RULEBOOK
-
-    if program is None:
-        return RULEBOOK
-    from pkgutil import resolve_name
-
-    from p2p_aios.node.program import NodeProgram
-
-    try:
-        named = resolve_name(program)
-    except (ImportError, AttributeError, ValueError) as error:
-        raise Invalid(
-            "program_unusable",
-            f"cannot load {program!r}: {error}; install its module, or name its folder in "
-            "PYTHONPATH",
-        ) from None
-    if not isinstance(named, NodeProgram):
-        raise Invalid("program_unusable", f"{program!r} is no NodeProgram; write it as MODULE:NAME")
-    return named.rulebook
-
-
-def _tell_progress() -> Any:
-    """A function that shows the progress of the check on a terminal."""
-    if current().is_json or not sys.stderr.isatty():
-        return lambda *_: None
-
-    def tell(phase: str, done: int, total: int) -> None:
-        say_in_passing(f"{phase}: {done:,} of {total:,}")
-
-    return tell
 
 
 def _carried_over(report: "MigrationReport", new: Path) -> dict[str, str]:

@@ -1,19 +1,11 @@
 """`aios explorer`: serves the explorer's page on this machine, for any node."""
 
-import json
-import webbrowser
-from base64 import urlsafe_b64encode
-from typing import TYPE_CHECKING, Annotated, Final
-from urllib.parse import urlsplit
+from typing import Annotated, Final
 
 import typer
 
 from p2p_aios.cli.shell.display import emit_fields
 from p2p_aios.cli.shell.session import ask, current
-from p2p_aios.codec import schema
-
-if TYPE_CHECKING:
-    from p2p_aios.sdk import Trusted
 
 PORT_DEFAULT: Final = 8640
 """Always the same, because a browser keeps what it knows of a chain by the page's address."""
@@ -45,8 +37,7 @@ def explorer(
     """
     import trio
 
-    from p2p_aios.cli.explorer.remote import serve_explorer
-    from p2p_aios.rpc.http.local import open_in_browser
+    from p2p_aios.sdk.explorer import open_page, page_path, serve_explorer
 
     url, *others = current().urls
     access = current().ca_file, current().find_signer, current().token, others
@@ -62,17 +53,7 @@ def explorer(
             emit_fields(
                 {"page": page, "node": url, "network": genesis.network, "chain_id": chain_id.hex()}
             )
-            if is_opened and urlsplit(page).path != "/":
-                await open_in_browser(page)
-            elif is_opened:
-                await trio.to_thread.run_sync(webbrowser.open, page)
+            if is_opened:
+                await open_page(page)
 
     trio.run(serve)
-
-
-def page_path(trusted: "Trusted | None") -> str:
-    """The path of the page. Its fragment names the checkpoint; browsers send it to nobody."""
-    if trusted is None:
-        return "/"
-    text = json.dumps(schema.to_json(trusted), separators=(",", ":"))
-    return f"/#/?trust={urlsafe_b64encode(text.encode()).decode().rstrip('=')}"

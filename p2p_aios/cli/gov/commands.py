@@ -2,10 +2,11 @@
 
 from enum import StrEnum
 from pathlib import Path
-from typing import TYPE_CHECKING, Annotated, Any
+from typing import Annotated, Any
 
 import typer
 
+from p2p_aios.cli.gov import showing
 from p2p_aios.cli.gov.options import ChangeOptions, GateOptions
 from p2p_aios.cli.model.options import BeforeOption
 from p2p_aios.cli.shell.arguments import (
@@ -26,8 +27,19 @@ from p2p_aios.crypto.keys import format_address
 from p2p_aios.documents import FileMalformed, FileMissing, FileUnreadable, decode_text, read_file
 from p2p_aios.errors import Invalid
 from p2p_aios.ledger.governance import queries
-from p2p_aios.ledger.governance.records import NAME, PollVote
+from p2p_aios.ledger.governance.records import NAME
 from p2p_aios.ledger.query import NoParameters
+from p2p_aios.sdk.chapters import require_chapter
+from p2p_aios.sdk.client import Client
+from p2p_aios.sdk.governance.client import (
+    draft_proposal,
+    number_in,
+    prepare_execution,
+    prepare_vote,
+    read_proposal,
+    read_votes,
+    try_changes,
+)
 from p2p_aios.types.action import Action
 from p2p_aios.types.governance import (
     DESCRIPTION_BYTES_MAX,
@@ -37,9 +49,6 @@ from p2p_aios.types.governance import (
     Support,
 )
 from p2p_aios.types.proposals import Effects
-
-if TYPE_CHECKING:
-    from p2p_aios.sdk import Client
 
 ProposalArgument = Annotated[int, typer.Argument(metavar="PROPOSAL", min=1, max=2**64 - 1)]
 
@@ -77,15 +86,12 @@ def propose(
     aios gov propose "A fairer model" --promote income=fair
     aios gov propose "A grant" --spend aios1...=100 --call '1 transfer aios1... 10'
     """
-    from p2p_aios.cli.gov import showing
-    from p2p_aios.sdk.governance.client import draft_proposal, number_in, try_changes
-
     if description_file is not None:
         if description:
             raise typer.BadParameter("give either --description or --description-file")
         description = _read_description(description_file)
 
-    async def draft(client: "Client") -> tuple[SubmitProposal, Effects, list[str]]:
+    async def draft(client: Client) -> tuple[SubmitProposal, Effects, list[str]]:
         await _require_dao(client)
         changes = [*await gate.changes(client), *await options.changes(client)]
         if not changes:
@@ -114,10 +120,8 @@ def list_all(before: BeforeOption = None) -> None:
     \b
     aios gov list
     """
-    from p2p_aios.cli.gov.showing import tell_proposals
-
     asked = queries.ListProposals(before)
-    tell_proposals(ask(lambda client: client.read(queries.list_proposals, asked)))
+    showing.tell_proposals(ask(lambda client: client.read(queries.list_proposals, asked)))
 
 
 @app.command()
@@ -133,19 +137,8 @@ def show(
     aios gov show 1
     aios gov show 1 --votes
     """
-    from p2p_aios.cli.gov.showing import tell_votes
-
-    async def read_votes(client: "Client") -> list[PollVote]:
-        votes: list[PollVote] = []
-        while not votes or votes[-1].previous is not None:
-            asked = queries.ListVotes(number, votes[-1].voter if votes else None)
-            if not (page := await client.read(queries.list_votes, asked)):
-                break
-            votes += page
-        return votes
-
     if has_votes:
-        tell_votes(ask(read_votes))
+        showing.tell_votes(ask(lambda client: read_votes(client, number)))
     else:
         _tell(number, {})
 
@@ -166,8 +159,6 @@ def vote(
     aios gov vote 1 yes --key alice
     aios gov vote 1 no --reason "too few audit rows"
     """
-    from p2p_aios.sdk.governance.client import prepare_vote
-
     given = (number, Support[choice.name], reason, signing.timeout_s)
     with open_steps() as show_step:
         action = ask(lambda client: prepare_vote(client, *given, show_step))
@@ -186,8 +177,6 @@ def execute(number: ProposalArgument, signing: Signing) -> None:
     aios gov execute 1
     aios gov execute 1 --timeout 120
     """
-    from p2p_aios.sdk.governance.client import prepare_execution
-
     with open_steps() as show_step:
         action = ask(lambda client: prepare_execution(client, number, signing.timeout_s, show_step))
     _send_and_tell(signing, action, number)
@@ -234,11 +223,9 @@ def power(owner: OwnerArgument = KEY_DEFAULT, key: OwnerOption = None) -> None:
     aios gov power
     aios gov power aios1...
     """
-    from p2p_aios.cli.gov.showing import tell_power
-
     asked = queries.GetPower(choose_owner(owner, key))
     ask(_require_dao)
-    tell_power(ask(lambda client: client.read(queries.get_power, asked)))
+    showing.tell_power(ask(lambda client: client.read(queries.get_power, asked)))
 
 
 @app.command()
@@ -248,18 +235,15 @@ def status() -> None:
     \b
     aios gov status
     """
-    from p2p_aios.cli.gov.showing import tell_dao
 
-    async def run(client: "Client") -> None:
+    async def run(client: Client) -> None:
         await _require_dao(client)
-        await tell_dao(client, await client.read(queries.get_dao, NoParameters()))
+        await showing.tell_dao(client, await client.read(queries.get_dao, NoParameters()))
 
     ask(run)
 
 
-async def _require_dao(client: "Client") -> None:
-    from p2p_aios.sdk.chapters import require_chapter
-
+async def _require_dao(client: Client) -> None:
     await require_chapter(client, NAME, 1, "the DAO")
 
 
@@ -270,12 +254,10 @@ def _send_and_tell(signing: Signing, action: Action, number: int) -> None:
 
 def _tell(number: int | None, sent: dict[str, Any]) -> None:
     """number: None if the transaction is not final yet."""
-    from p2p_aios.cli.gov.showing import tell_proposal
-    from p2p_aios.sdk.governance import read_proposal
 
-    async def run(client: "Client", number: int) -> None:
+    async def run(client: Client, number: int) -> None:
         more = {name: value for name, value in sent.items() if name != "height"}
-        await tell_proposal(client, await read_proposal(client, number), more)
+        await showing.tell_proposal(client, await read_proposal(client, number), more)
 
     if number is None:
         emit_fields(sent)

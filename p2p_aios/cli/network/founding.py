@@ -66,7 +66,7 @@ class CharterOptions:
 
     def charter(self, network: str, preset: str, balance: Amount) -> Charter:
         """Raises typer.BadParameter, and as `make_charter`."""
-        from p2p_aios.node.founding import make_charter, with_terms
+        from p2p_aios.node.api import make_charter, with_terms
 
         is_closed = self.is_private if self.is_closed is None else self.is_closed
         if not is_closed and (self.is_private or self.one_invites):
@@ -131,8 +131,7 @@ def found(
     aios network found mynode --name clinics --closed --announce node.example.org -o north.json
     aios network found node --name clinics --private --founder North --announce node.example.org
     """
-    from p2p_aios.cli.network.folder import write_founder_folder
-    from p2p_aios.cli.node.folder import GENESIS_FILE
+    from p2p_aios.node.api import GENESIS_FILE, write_founder_folder
 
     if rules.is_private and not founder:
         raise typer.BadParameter("members of a private network have names: add --founder NAME")
@@ -160,7 +159,7 @@ def assemble(
     \b
     aios network assemble north.json east.json south.json west.json -o founding.json
     """
-    from p2p_aios.node.founding import check_clock, encode_document, read_founding
+    from p2p_aios.node.api import check_clock, encode_document, read_founding
 
     founding = read_founding(files)
     check_clock(founding, time.time_ns() // 10**6)
@@ -198,15 +197,13 @@ def join(
     aios network join mynode east.json south.json west.json
     aios network join mynode founding.json
     """
-    from p2p_aios.cli.network.folder import join_founders, save_founder
-    from p2p_aios.cli.node.folder import CONFIG_FILE
-    from p2p_aios.node.founding import terms_of
+    from p2p_aios.node.api import CONFIG_FILE, join_founders, save_founder, terms_of
 
     founding = join_founders(folder, files or (), None if expected is None else Hash(expected))
     written = {"config": str(folder / CONFIG_FILE)}
     charter = founding.entries[0].claim.charter
     if terms_of(charter, MembershipParameters).is_private:
-        written["profile"] = save_founder(folder, founding)
+        written["profile"] = save_founder(current().home, folder, founding)
     _show(founding, written)
     if not current().is_json:
         say("", "If you know all these founders, and each of them has this chain id, run:")
@@ -214,7 +211,7 @@ def join(
 
 
 def _rules(charter: Charter) -> dict[str, Any]:
-    from p2p_aios.node.founding import describe_terms, is_closed, preset_of
+    from p2p_aios.node.api import describe_terms, is_closed, preset_of
 
     rules = {
         "network": charter.network,
@@ -233,7 +230,7 @@ def _rules(charter: Charter) -> dict[str, Any]:
 
 def _show(founding: Founding, written: dict[str, str]) -> None:
     """Print what the founders agree to."""
-    from p2p_aios.node.founding import peer_address
+    from p2p_aios.node.api import peer_address
 
     claims, genesis = [entry.claim for entry in founding.entries], founding.genesis
     count = len(claims)

@@ -1,9 +1,8 @@
 """`aios network invite` and `nodes`."""
 
 import shlex
-from dataclasses import replace
 from pathlib import Path
-from typing import TYPE_CHECKING, Annotated
+from typing import Annotated
 
 import typer
 
@@ -14,16 +13,10 @@ from p2p_aios.cli.shell.session import ask, current
 from p2p_aios.codec import schema
 from p2p_aios.codec.durations import parse_duration
 from p2p_aios.codec.url import parse_url
-from p2p_aios.crypto.keys import KeyPair
-from p2p_aios.errors import Invalid, Unavailable
-from p2p_aios.ledger.membership.queries import list_invitations
-from p2p_aios.ledger.query import NoParameters
+from p2p_aios.errors import Invalid
 from p2p_aios.system.terminal import say
 from p2p_aios.types.membership import NAME_BYTES_MAX, InviteMember, MemberRole
 from p2p_aios.units import Millis
-
-if TYPE_CHECKING:
-    from p2p_aios.sdk import Client
 
 
 def invite(
@@ -55,6 +48,8 @@ def invite(
     from p2p_aios.crypto.keystore import generate_key
     from p2p_aios.ledger.membership.invitations import INVITATION_DAYS_MAX
     from p2p_aios.sdk.invitation import WORKER_ROLE
+    from p2p_aios.sdk.joining import audits_models, issue_invitation
+    from p2p_aios.sdk.profiles import read_nodes
 
     if is_worker := {role.lower() for role in roles} == {WORKER_ROLE}:
         roles = ["site"]
@@ -68,7 +63,10 @@ def invite(
     ticket, signer = generate_key(), unlock(key, passphrase_file)
     end_ms = Millis(ask(lambda client: client.status()).timestamp_ms + span_ms)
     terms = InviteMember(ticket.public_key, name, chosen, end_ms)
-    is_granted = ask(lambda client: _issue(client, signer, terms, ticket, out, is_worker))
+    known = tuple(read_nodes(current().home, current().saved_name))
+    is_granted = ask(
+        lambda client: issue_invitation(client, signer, terms, ticket, known, out, is_worker)
+    )
     end = {"expires_ms": end_ms} if current().is_json else {"expires": text_of(end_ms, Millis)}
     fields = {"name": name, "file": str(out), **end, "is_granted": is_granted}
     command = shlex.join(["aios", "worker", "join", "--invite", out.name])
@@ -80,47 +78,11 @@ def invite(
             "it works when validators with more than 2/3 of the weight agree; ask the others to "
             f"run `aios network admit {shlex.quote(name)}`"
         )
-    if is_worker and not ask(_audits_models):
+    if is_worker and not ask(audits_models):
         warn(
             "too few validators accept a pretrained model, so this worker can get no embeddings "
             "or chats; see `Invite a worker` in docs/operators/members.md"
         )
-
-
-async def _audits_models(client: "Client") -> bool:
-    from p2p_aios.ledger.learning.bases import list_bases
-    from p2p_aios.types.committee import is_quorum
-
-    seats = await client.read(list_bases, NoParameters())
-    willing = sum(seat.weight for seat in seats if seat.bases.ids or seat.bases.owners)
-    return is_quorum(willing, sum(seat.weight for seat in seats))
-
-
-async def _issue(
-    client: "Client", key: KeyPair, terms: InviteMember, ticket: KeyPair, out: Path, is_worker: bool
-) -> bool:
-    """The file comes first, so that no ticket is lost. Returns whether it has enough votes."""
-    from p2p_aios.cli.network.profiles import read_nodes
-    from p2p_aios.sdk.invitation import Invitation, WorkerTicket, write_invitation
-
-    if not (known := tuple(read_nodes())):
-        why = "your profile lists no node for guests; use `aios network nodes --add URL`"
-        raise Invalid("nodes_malformed", why)
-    _, genesis = await client.chain()
-    trusted = replace(await client.checkpoint(), is_lasting=True)
-    invitation = Invitation(genesis.network, trusted, known, terms.name, terms.roles, ticket.secret)
-    worker = WorkerTicket.MEMBERSHIP if is_worker else None
-    write_invitation(out, replace(invitation, worker=worker))
-    try:
-        await client.send_and_wait(key, terms)
-    except Invalid:
-        out.unlink()
-        raise
-    except Unavailable:
-        warn(f"{out} may still become valid: see `aios network invitations`")
-        raise
-    listed = await client.read(list_invitations, NoParameters())
-    return any(record.terms == terms and record.is_granted for record in listed)
 
 
 def nodes(
@@ -139,14 +101,14 @@ def nodes(
     aios network nodes
     aios network nodes --add https://west.example.org:8645 --certificate west.crt
     """
-    from p2p_aios.cli.network.profiles import read_nodes, save_nodes
     from p2p_aios.network.identity import parse_address
     from p2p_aios.sdk.failover import NODES_MAX
     from p2p_aios.sdk.invitation import KnownNode, read_public_pem
+    from p2p_aios.sdk.profiles import read_nodes, save_nodes
 
     if (profile := current().saved_name) is None:
         raise Invalid("unknown_profile", "you have no profile; `aios init` makes one")
-    known = {node.url: node for node in read_nodes()}
+    known = {node.url: node for node in read_nodes(current().home, profile)}
     if add is None and (certificate or peer):
         raise typer.BadParameter("--certificate and --peer need --add")
     if remove is not None and known.pop(parse_url(remove), None) is None:
@@ -160,7 +122,7 @@ def nodes(
     if add or remove:
         if not 1 <= len(known) <= NODES_MAX:
             raise Invalid("nodes_malformed", f"the list must have 1 to {NODES_MAX} nodes")
-        save_nodes(profile, current().saved, list(known.values()))
+        save_nodes(current().home, profile, current().saved, list(known.values()))
     if current().is_json:
         emit_json([*map(schema.to_json, known.values())])
     else:

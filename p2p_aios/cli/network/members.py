@@ -181,9 +181,9 @@ def read_closed() -> MembersView:
 
 
 def _read_invitations() -> Invitations:
-    from p2p_aios.sdk.adoption import active_versions, read_chapters
+    from p2p_aios.sdk.chapters import follows_chapter
 
-    if active_versions(ask(read_chapters)).get("membership", 1) == 1:
+    if not ask(lambda client: follows_chapter(client, "membership", 2)):
         return ()
     return ask(lambda client: client.read(list_invitations, NoParameters()))
 

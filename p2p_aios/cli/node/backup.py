@@ -9,13 +9,11 @@ import typer
 from p2p_aios.cli.shell.arguments import ConfigOption, OutOption
 from p2p_aios.cli.shell.display import emit_fields
 from p2p_aios.cli.shell.progress import open_progress
-from p2p_aios.errors import Invalid
 from p2p_aios.system.terminal import warn
-from p2p_aios.types.genesis import chain_id
 from p2p_aios.units import Height
 
 if TYPE_CHECKING:
-    from p2p_aios.node.backup.contents import BackupContents
+    from p2p_aios.node.api import BackupContents
 
 
 def backup(
@@ -32,7 +30,7 @@ def backup(
     \b
     aios node backup --config mynode/node.toml --out mynode.zip
     """
-    from p2p_aios.node.backup.writing import write_backup
+    from p2p_aios.node.api import write_backup
 
     with open_progress("saving") as progress:
         contents = write_backup(config, out, progress, is_keys_only=keys_only)
@@ -51,17 +49,16 @@ def restore(
     \b
     aios node restore mynode.zip mynode
     """
-    from p2p_aios.node.backup.contents import CONFIG
-    from p2p_aios.node.backup.reading import restore_backup
-    from p2p_aios.node.config import load_config
+    from p2p_aios.node.api import CONFIG_FILE, load_config, restore_backup
 
     with open_progress("restoring") as progress:
         contents = restore_backup(file, folder, progress)
-    emit_fields({"config": str(folder / CONFIG), **_describe(contents)})
-    passphrase_file = load_config(folder / CONFIG).node.passphrase_file
+    config = folder / CONFIG_FILE
+    emit_fields({"config": str(config), **_describe(contents)})
+    passphrase_file = load_config(config).node.passphrase_file
     if passphrase_file is not None and not os.path.exists(passphrase_file):
         warn(
-            f"The file that node.passphrase_file names in {folder / CONFIG} is missing: a backup "
+            f"The file that node.passphrase_file names in {config} is missing: a backup "
             "leaves it out. Bring it here, or change that setting."
         )
     if contents.is_validator:
@@ -91,17 +88,9 @@ def resume(
     \b
     aios node resume --config mynode/node.toml --height 48213
     """
-    from p2p_aios.node.backup.contents import JOURNAL
-    from p2p_aios.node.config import load_config
-    from p2p_aios.node.identity import load_genesis
-    from p2p_aios.node.voting.restoring import allow_resuming
+    from p2p_aios.node.api import resume_voting
 
-    node = load_config(config).node
-    chain = chain_id(load_genesis(node.genesis))
-    if node.validator_key is None or not allow_resuming(node.data / JOURNAL, chain, Height(height)):
-        raise Invalid(
-            "resume_needless", "this node is no validator, or its journal has all its votes"
-        )
+    resume_voting(config, Height(height))
     emit_fields({"resumes_at_height": height})
 
 

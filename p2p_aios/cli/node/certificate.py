@@ -2,9 +2,8 @@
 
 import os
 from contextlib import suppress
-from datetime import UTC, datetime, timedelta
 from pathlib import Path
-from typing import Annotated, Final
+from typing import Annotated
 from urllib.parse import urlsplit
 
 import typer
@@ -12,11 +11,7 @@ import typer
 from p2p_aios.cli.shell.display import emit_fields
 from p2p_aios.codec.url import format_url, parse_url
 from p2p_aios.errors import Invalid
-from p2p_aios.system.files import replace_file
 from p2p_aios.system.refusal import attempting
-
-CLOCK_SKEW: Final = timedelta(days=1)
-"""It is valid since then, also for a client whose clock is late."""
 
 
 def certificate(
@@ -41,19 +36,14 @@ def certificate(
     aios node certificate node.example 192.0.2.1
     aios node certificate node.example --out /etc/aios/tls --days 365
     """
-    from p2p_aios.crypto.certificate import make_certificate
+    from p2p_aios.node.api import write_certificate
 
     hosts = list(dict.fromkeys(map(parse_name, names)))
     public, secret = out / "rpc.crt", out / "rpc.key"
     if not may_replace and (taken := next(filter(os.path.lexists, (public, secret)), None)):
         raise Invalid("file_exists", f"{taken} exists already; --force replaces it")
-    now = datetime.now(UTC)
-    end = now + timedelta(days=days)
-    made, key = make_certificate(hosts, now - CLOCK_SKEW, end)
     with attempting("file_unwritable", f"write to {out}"):
-        out.mkdir(parents=True, exist_ok=True)
-        replace_file(secret, key)
-        replace_file(public, made, 0o644)
+        end = write_certificate(hosts, public, secret, days)
     emit_fields(
         {
             "tls_certificate": str(public),

@@ -3,17 +3,20 @@
 import json
 from dataclasses import replace
 from pathlib import Path
+from typing import Annotated
+
+import typer
 
 from p2p_aios.cli.node.backup import backup, restore, resume
 from p2p_aios.cli.node.certificate import certificate
 from p2p_aios.cli.node.creating import claim, init
 from p2p_aios.cli.node.service import service
-from p2p_aios.cli.node.snapshot import snapshot
 from p2p_aios.cli.node.status import peers, status
 from p2p_aios.cli.shell.arguments import ConfigOption, OutOption, StdoutOption
 from p2p_aios.cli.shell.display import emit_fields, emit_json
 from p2p_aios.cli.shell.files import write_file
 from p2p_aios.cli.shell.plugins import new_group
+from p2p_aios.cli.shell.progress import open_progress
 from p2p_aios.cli.shell.session import ask, current
 from p2p_aios.codec import schema
 from p2p_aios.sdk.checkpoint import encode_checkpoint
@@ -108,22 +111,41 @@ def address(config: ConfigOption = Path("node.toml")) -> None:
     \b
     aios node address --config mynode/node.toml
     """
-    # Imported here: they bring libp2p along.
-    from p2p_aios.network.identity import address_of, announced_address, peer_id_of
-    from p2p_aios.node.config import load_config
-    from p2p_aios.node.identity import load_identity
+    from p2p_aios.node.api import read_address
 
-    loaded = load_config(config)
-    peer = peer_id_of(load_identity(loaded).peer.secret)
-    listen, announce = loaded.network.listen, loaded.network.announce
-    reached = address_of(listen, peer) if announce is None else announced_address(announce, peer)
+    reached = read_address(config)
     if current().is_json:
         emit_json({"address": reached})
     else:
         say(reached)
 
 
-app.command()(snapshot)
+@app.command()
+def snapshot(
+    checkpoint: Annotated[
+        Path,
+        typer.Argument(
+            metavar="CHECKPOINT", help="From `aios node checkpoint`, at most 14 days old."
+        ),
+    ],
+    config: ConfigOption = Path("node.toml"),
+) -> None:
+    """Fetch the current state from peers, with proofs, for a node that is stopped.
+
+    The node then goes on from there. Its earlier blocks are moved to a folder of their own. If the
+    command is interrupted, the next one goes on with what has arrived.
+
+    \b
+    aios node snapshot checkpoint.json --config mynode/node.toml
+    """
+    from p2p_aios.node.run import fetch_snapshot
+
+    with open_progress("snapshot") as show:
+        joined = fetch_snapshot(config, checkpoint, lambda percent: show(percent / 100))
+    earlier = None if joined.earlier is None else str(joined.earlier)
+    emit_fields({"height": joined.height, "records": joined.records, "earlier_blocks": earlier})
+
+
 app.command()(status)
 app.command()(peers)
 app.command()(service)

@@ -15,12 +15,12 @@ from p2p_aios.cli.shell.arguments import (
 )
 from p2p_aios.cli.shell.display import emit_fields, warn
 from p2p_aios.cli.shell.optiongroup import spread
-from p2p_aios.cli.shell.session import current
+from p2p_aios.cli.shell.session import ask, current
 from p2p_aios.codec.url import format_url, is_loopback, parse_listen, parse_url
 from p2p_aios.errors import Invalid
 
 if TYPE_CHECKING:
-    from p2p_aios.cli.node.folder import NodeFolder
+    from p2p_aios.node.api import NodeFolder
 
 RPC_PORT: Final = 8645
 LISTEN_DEFAULT: Final = "/ip4/0.0.0.0/tcp/9645"
@@ -93,10 +93,9 @@ class NodeOptions:
 
         Raises as `expand_address` and `new_passphrase`.
         """
-        from p2p_aios.cli.node.folder import NodeFolder
         from p2p_aios.cli.shell.bases import allowed_bases
         from p2p_aios.network.scopes import split_address
-        from p2p_aios.node.addresses import expand_address
+        from p2p_aios.node.api import NodeFolder, expand_address
 
         listening = split_address(self.listen)
         if listening is None or listening.is_name:
@@ -189,8 +188,8 @@ def init(
     aios node init mynode --genesis genesis.json --validator --encrypt --announce node.example.org
     aios node init mynode --invite west.invite --announce west.example.org
     """
-    from p2p_aios.cli.node.folder import GENESIS_FILE, write_node_folder
     from p2p_aios.cli.node.invited import write_invited_folder
+    from p2p_aios.node.api import GENESIS_FILE, write_node_folder
     from p2p_aios.sdk.invitation import read_invitation
 
     if (genesis is None) == (invite is None):
@@ -222,10 +221,10 @@ def claim(
     \b
     aios node claim --config mynode/node.toml
     """
-    from p2p_aios.cli.node.invited import claim_node
-    from p2p_aios.node.config import load_config
-    from p2p_aios.node.identity import load_identity
+    from p2p_aios.node.api import load_config, load_identity
+    from p2p_aios.sdk.joining import claim_node
 
     peer = load_identity(load_config(config), passphrase_file).peer
-    claim_node(unlock(key, passphrase_file), peer)
+    member = unlock(key, passphrase_file)
+    ask(lambda client: claim_node(client, member, peer))
     emit_fields({"claimed": str(config)})

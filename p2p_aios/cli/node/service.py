@@ -35,7 +35,7 @@ def service(
     aios node service --config mynode/node.toml --out aios.service
     sudo cp aios.service /etc/systemd/system/ && sudo systemctl enable --now aios
     """
-    from p2p_aios.node.systemd import render_unit
+    from p2p_aios.node.api import render_unit
 
     emit_unit(render_unit(config, user, passphrase_file), out)
 

@@ -4,7 +4,6 @@ from typing import TYPE_CHECKING, Annotated, Any, Final
 
 import typer
 
-from p2p_aios.cli.pash.history import history
 from p2p_aios.cli.shell.arguments import (
     KEY_DEFAULT,
     OwnerArgument,
@@ -12,20 +11,20 @@ from p2p_aios.cli.shell.arguments import (
     checked,
     choose_owner,
 )
-from p2p_aios.cli.shell.display import emit, emit_fields, emit_json, print_table
+from p2p_aios.cli.shell.display import emit, emit_fields, emit_json, print_table, text_of
 from p2p_aios.cli.shell.plugins import new_group
 from p2p_aios.cli.shell.session import ask, current
 from p2p_aios.crypto.keys import format_address
 from p2p_aios.system.terminal import say
-from p2p_aios.units import FIXED_ONE, Address, Amount, format_amount
+from p2p_aios.units import FIXED_ONE, Address, Amount, Millis, format_amount
 
 if TYPE_CHECKING:
     from p2p_aios.ledger.scores.queries import ContributionView, KindRewardView, PayoutView
-    from p2p_aios.ledger.shares.records import Contribution
-    from p2p_aios.sdk import Client
+    from p2p_aios.sdk.histories import PastReward
 
 REWARD_COLUMNS: Final = ("kind", "value C", "Pash P", "all Pash", "pool", "reward", "reason")
 STANDING_COLUMNS: Final = ("kind", "reputation", "value C", "Pash P")
+HISTORY_COLUMNS: Final = ("epoch", "reward", "paid at", "height", "contributor")
 NOTHING_PAID: Final = "The chain has not paid its first epoch yet."
 REASONS: Final = {
     "paid": "It was paid for its work in epoch {epoch}.",
@@ -43,7 +42,41 @@ REASONS: Final = {
 app = new_group("Show contributions and their rewards.")
 
 
-app.command()(history)
+@app.command()
+def history(
+    owner: OwnerArgument = KEY_DEFAULT,
+    key: OwnerOption = None,
+    count: Annotated[
+        int, typer.Option("--count", "-n", min=1, help="Largest number of rewards.")
+    ] = 20,
+) -> None:
+    """List the past rewards of an account, newest first. The node needs histories of accounts.
+
+    The owner of a validator gets its rewards, so they are listed there.
+
+    \b
+    aios pash history
+    aios pash history aios1... --count 100 --json
+    """
+    from p2p_aios.sdk.histories import read_rewards
+
+    address = checked(choose_owner)(owner, key)
+    found = ask(lambda client: read_rewards(client, address, count))
+    if current().is_json:
+        emit_json(
+            [
+                {
+                    "epoch": reward.event.epoch,
+                    "amount": str(reward.event.amount),
+                    "height": reward.height,
+                    "timestamp_ms": reward.timestamp_ms,
+                    "contributor": format_address(reward.event.contributor),
+                }
+                for reward in found
+            ]
+        )
+        return
+    print_table(HISTORY_COLUMNS, [_history_row(reward) for reward in found])
 
 
 @app.command()
@@ -129,18 +162,20 @@ def leaderboard(
     \b
     aios pash leaderboard --count 50
     """
-    people = ask(_read_all)
-    total = sum(weight for _, weight, _ in people)
-    ranked = sorted(people, key=lambda each: (-each[1], each[0]))[:count]
+    from p2p_aios.sdk.shares import read_contributions
+
+    people = ask(read_contributions)
+    total = sum(found.influence for found in people.values())
+    ranked = sorted(people.items(), key=lambda each: (-each[1].influence, each[0]))[:count]
     rows: list[dict[str, Any]] = [
         {
             "place": place,
             "account": format_address(address),
-            "influence": _percent(weight, total),
+            "influence": _percent(found.influence, total),
             "pash": format_amount(Amount(found.pash)),
             "last_rewards": format_amount(found.payout.amount if found.payout else Amount(0)),
         }
-        for place, (address, weight, found) in enumerate(ranked, 1)
+        for place, (address, found) in enumerate(ranked, 1)
     ]
     if current().is_json:
         emit_json(rows)
@@ -180,23 +215,6 @@ def _read(owner: str, key: str | None) -> "ContributionView":
     return ask(lambda client: client.read(get_contribution, asked))
 
 
-async def _read_all(client: "Client") -> list[tuple[Address, int, "Contribution"]]:
-    """(account, influence, contribution) of all that have one."""
-    from p2p_aios.ledger.shares.records import CONTRIBUTIONS
-    from p2p_aios.sdk.ranges import read_range
-    from p2p_aios.trie.ranges import FIRST_PATH
-
-    header = (await client.block()).header
-    people: list[tuple[Address, int, Contribution]] = []
-    following: bytes | None = FIRST_PATH
-    while following is not None:
-        records, following = await read_range(client, header, following, contributions=True)
-        for key, value in records:
-            found = CONTRIBUTIONS.decode(value)
-            people.append((Address(key[1:]), found.influence, found))
-    return people
-
-
 def _tell_payout(payout: "PayoutView") -> None:
     say(f"epoch {payout.epoch}: {format_amount(payout.amount)} AIOS")
     say("reward = pool × P / all Pash")
@@ -211,6 +229,16 @@ def _reward_row(each: "KindRewardView") -> tuple[str, ...]:
     numbers = (each.value, each.pash, each.pool_pash, each.pool, each.reward)
     cells = ("-" if number is None else format_amount(number) for number in numbers)
     return (each.kind.name.lower(), *cells, each.reason)
+
+
+def _history_row(reward: "PastReward") -> tuple[str, ...]:
+    return (
+        str(reward.event.epoch),
+        format_amount(reward.event.amount),
+        text_of(reward.timestamp_ms, Millis),
+        str(reward.height),
+        format_address(reward.event.contributor),
+    )
 
 
 def _percent(part: int, whole: int) -> str:

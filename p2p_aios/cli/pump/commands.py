@@ -11,10 +11,9 @@ from typing import TYPE_CHECKING, Annotated, Any, Final
 import typer
 
 from p2p_aios.cli.pump.options import (
-    AskOption,
     Choice,
     Landing,
-    SecretOption,
+    Password,
     Selection,
     hash_key,
     open_place,
@@ -29,22 +28,31 @@ from p2p_aios.cli.shell.storage_access import Owning, use_storage
 from p2p_aios.cli.shell.table_options import TableReading
 from p2p_aios.codec import schema
 from p2p_aios.errors import Invalid, Unavailable
-from p2p_aios.pump.chunk_store import ChunkStore
-from p2p_aios.pump.inspection import estimate_pump, look_at, stop_pump, verify_dataset
-from p2p_aios.pump.intake import UNFINISHED, resume_intake, start_intake
-from p2p_aios.pump.journal import JOURNAL, open_journal
-from p2p_aios.pump.network_store import NetworkStore, is_on_network
-from p2p_aios.pump.outlet import write_out
-from p2p_aios.pump.parts import PartReader, read_part
-from p2p_aios.pump.s3_store import journal_folder, open_prefix
-from p2p_aios.pump.transit import copy_data
+from p2p_aios.pump.api import (
+    UNFINISHED,
+    ChunkStore,
+    NetworkStore,
+    PartReader,
+    copy_data,
+    estimate_pump,
+    find_unfinished,
+    is_on_network,
+    look_anywhere,
+    open_journal,
+    open_prefix,
+    read_part,
+    resume_intake,
+    start_intake,
+    stop_pump,
+    verify_dataset,
+    write_out,
+)
 from p2p_aios.system.terminal import say
 from p2p_aios.tables.names import quoted
 from p2p_aios.tables.s3 import is_s3, object_key
 
 if TYPE_CHECKING:
-    from p2p_aios.pump.addresses import DataAddress
-    from p2p_aios.pump.order import PumpOrder
+    from p2p_aios.pump.api import DataAddress, PumpOrder
     from p2p_aios.tables.dataset import Dataset
 
 GUESSED: Final = ("csv", "jsonl", "excel")
@@ -83,9 +91,8 @@ def take_in(
     reading: TableReading,
     owning: Owning,
     clustered: Clustered,
+    password: Password,
     jobs: ReadersOption = 2,
-    password_file: SecretOption = None,
-    ask_password: AskOption = False,
 ) -> None:
     """Copy tables of a database or a file into a new dataset.
 
@@ -97,10 +104,7 @@ def take_in(
     aios pump in shop.db shop/
     aios pump in sales.csv.gz sales/ --decimal , --day-first
     """
-    place, order = (
-        open_place(source, password_file, ask_password, is_source=True),
-        choice.order(source, selection, reading),
-    )
+    place, order = password.open(source), choice.order(source, selection, reading)
     _fill(start_intake, place, order, dataset, jobs, owning, clustered)
 
 
@@ -112,8 +116,7 @@ def out(
     selection: Selection,
     landing: Landing,
     owning: Owning,
-    password_file: SecretOption = None,
-    ask_password: AskOption = False,
+    password: Password,
 ) -> None:
     """Write tables of a dataset into a database.
 
@@ -123,7 +126,7 @@ def out(
     aios pump out customers/ postgresql://writer@localhost/archive
     aios pump out shop/ copy.db --if-exists replace
     """
-    place = open_place(target, password_file, ask_password)
+    place = password.open(target, is_source=False)
     order = landing.order(selection)
     with (
         _open_dataset(dataset, owning) as (folder, chunk_store),
@@ -142,9 +145,8 @@ def copy(
     choice: Choice,
     reading: TableReading,
     landing: Landing,
+    password: Password,
     jobs: ReadersOption = 2,
-    password_file: SecretOption = None,
-    ask_password: AskOption = False,
     target_password_file: Annotated[
         Path | None, typer.Option(help="The same for the database that is written to.")
     ] = None,
@@ -161,7 +163,7 @@ def copy(
     aios pump copy table.csv postgresql://writer@localhost/archive
     """
     places = (
-        open_place(source, password_file, ask_password, is_source=True),
+        password.open(source),
         open_place(target, target_password_file, ask_target_password, "AIOS_TARGET_PASSWORD"),
     )
     order, outlet = choice.order(source, selection, reading), landing.order()
@@ -179,15 +181,14 @@ def estimate(
     selection: Selection,
     choice: Choice,
     reading: TableReading,
-    password_file: SecretOption = None,
-    ask_password: AskOption = False,
+    password: Password,
 ) -> None:
     """Estimate how large a dataset would be, and how long it would take.
 
     \b
     aios pump estimate postgresql://reader@localhost/shop
     """
-    place = open_place(source, password_file, ask_password, is_source=True)
+    place = password.open(source)
     found = [
         asdict(each) for each in estimate_pump(place, choice.order(source, selection, reading))
     ]
@@ -207,17 +208,16 @@ def resume(
     dataset: DatasetArgument,
     owning: Owning,
     clustered: Clustered,
+    password: Password,
     jobs: ReadersOption = 2,
-    password_file: SecretOption = None,
-    ask_password: AskOption = False,
 ) -> None:
     """Go on with a dataset that is not complete.
 
     \b
     aios pump resume customers/
     """
-    order = open_journal(_unfinished(dataset), is_read_only=True).plan.order
-    place = open_place(order.source, password_file, ask_password, is_source=True)
+    order = open_journal(find_unfinished(dataset, _work()), is_read_only=True).plan.order
+    place = password.open(order.source)
     _fill(resume_intake, place, order, dataset, jobs, owning, clustered)
 
 
@@ -228,12 +228,7 @@ def status(dataset: DatasetArgument) -> None:
     \b
     aios pump status customers/
     """
-    folder = journal_folder(dataset, _work())
-    if is_s3(dataset) and not (folder / JOURNAL).exists():
-        with open_prefix(dataset) as (folder, _):
-            found = look_at(folder)
-    else:
-        found = look_at(folder)
+    found = look_anywhere(dataset, _work())
     _show(found.dataset, found.progress)
 
 
@@ -244,7 +239,7 @@ def stop(dataset: DatasetArgument) -> None:
     \b
     aios pump stop customers/
     """
-    emit_fields({"stopped": stop_pump(_unfinished(dataset))})
+    emit_fields({"stopped": stop_pump(find_unfinished(dataset, _work()))})
 
 
 @app.command()
@@ -290,14 +285,6 @@ def _fill(
 
 def _work() -> Path:
     return current().home / "pump"
-
-
-def _unfinished(dataset: Path) -> Path:
-    folder = journal_folder(dataset, _work())
-    if is_s3(dataset) and not (folder / JOURNAL).exists():
-        name = f"s3://{object_key(dataset)}"
-        raise Invalid("dataset_missing", f"this machine has no unfinished pump for {name}")
-    return folder
 
 
 @contextmanager

@@ -14,22 +14,35 @@ from p2p_aios.cli.shell.arguments import ask_secret, read_first_line
 from p2p_aios.cli.shell.table_options import FormulasOption, TableReading
 from p2p_aios.documents import FileMalformed, FileMissing, FileUnreadable, read_toml, shown_name
 from p2p_aios.errors import Invalid
-from p2p_aios.pump.addresses import DataAddress, parse_place, parse_source
-from p2p_aios.pump.order import MINUTES_PER_DAY, PumpOrder
-from p2p_aios.pump.outlet import IfExists, OutletOrder
-from p2p_aios.pump.redaction import mark_of
-from p2p_aios.pump.writing.renaming import NewNames
+from p2p_aios.pump.api import (
+    MINUTES_PER_DAY,
+    DataAddress,
+    IfExists,
+    NewNames,
+    OutletOrder,
+    PumpOrder,
+    mark_of,
+    parse_place,
+    parse_source,
+)
 
 FILE_BYTES_MAX: Final = 1 << 20
-SecretOption = Annotated[
-    Path | None,
-    typer.Option(
-        "--password-file", help="File whose first line is the password of the database, or a pipe."
-    ),
-]
-AskOption = Annotated[
-    bool, typer.Option("--ask-password", help="Ask for the password of the database.")
-]
+
+
+@dataclass(frozen=True, slots=True)
+class Password:
+    """Options that say where the password of a database comes from."""
+
+    password_file: Annotated[
+        Path | None,
+        typer.Option(help="File whose first line is the password of the database, or a pipe."),
+    ] = None
+    ask_password: Annotated[
+        bool, typer.Option("--ask-password", help="Ask for the password of the database.")
+    ] = False
+
+    def open(self, address: str, *, is_source: bool = True) -> DataAddress:
+        return open_place(address, self.password_file, self.ask_password, is_source=is_source)
 
 
 def open_place(
@@ -243,7 +256,7 @@ class Landing:
             _pairs(self.rename_schema), _pairs(self.rename_table), _pairs(self.rename_column)
         )
         include, exclude = (selection.include, selection.exclude) if selection else ((), ())
-        order = OutletOrder(
+        return OutletOrder(
             include or (),
             exclude or (),
             self.if_exists,
@@ -253,8 +266,8 @@ class Landing:
             is_trusted=self.trust_schema,
             text=self.as_text or (),
             is_nan_null=self.nan_as_null,
+            escapes_formulas=self.escape_formulas,
         )
-        return replace(order, escapes_formulas=self.escape_formulas)
 
 
 def _pairs(given: Sequence[str] | None) -> dict[str, Any]:

@@ -14,8 +14,8 @@ import typer
 
 from p2p_aios.codec.cid import cid_of, parse_cid
 from p2p_aios.errors import Invalid
-from p2p_aios.system.files import make_parents, open_result
-from p2p_aios.system.refusal import attempting
+from p2p_aios.system.files import open_result
+from p2p_aios.system.files import write_file as write_file
 from p2p_aios.system.terminal import say
 from p2p_aios.units import Cid
 
@@ -52,13 +52,6 @@ def name_blob(text: str) -> NamedBlob:
             f"{text} is a CID, but the file with this name has other content: rename it",
         )
     return NamedBlob(cid_of(data), data)
-
-
-def write_file(file: Path, data: bytes) -> None:
-    """Write or replace a file that the user named. Raises Unavailable(`file_unwritable`)."""
-    with attempting("file_unwritable", f"write {file}"):
-        make_parents(file)
-        file.write_bytes(data)
 
 
 @contextmanager

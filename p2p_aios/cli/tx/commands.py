@@ -14,6 +14,7 @@ from p2p_aios.cli.shell.arguments import (
     TimeoutOption,
     checked,
     parse_id,
+    parse_owner,
     unlock,
 )
 from p2p_aios.cli.shell.display import emit, emit_fields, emit_json, warn
@@ -22,7 +23,6 @@ from p2p_aios.cli.shell.plugins import new_group
 from p2p_aios.cli.shell.session import ask, current
 from p2p_aios.cli.shell.signing import Signing, submit
 from p2p_aios.cli.shell.table_options import TableReading
-from p2p_aios.cli.tx.transferfile import read_transfers
 from p2p_aios.codec import schema
 from p2p_aios.crypto.keys import format_address
 from p2p_aios.errors import Invalid
@@ -133,11 +133,18 @@ def batch(
     aios tx batch payroll.csv --key alice --once december
     """
     # Imported here: help and completion of this group need no client.
-    from p2p_aios.cli.tx.paying import pay_lines
+    from p2p_aios.sdk.payments import LineResult, pay_lines
+    from p2p_aios.sdk.transfer_file import read_transfers
 
-    transfers = read_transfers(file, reading.options(), warn)
-    signer = unlock(key, passphrase_file)
-    ask(lambda client: pay_lines(client, signer, transfers, name, timeout_s))
+    def tell(result: LineResult) -> None:
+        if current().is_json:
+            emit_json({**result._asdict(), "id": result.id.hex()})
+        else:
+            say(f"line {result.line}  {result.id.hex()}  height {result.height}  {result.code}")
+
+    transfers = read_transfers(file, reading.options(), warn, parse_owner)
+    signer, journals = unlock(key, passphrase_file), current().home / "batches"
+    ask(lambda client: pay_lines(client, signer, transfers, name, timeout_s, journals, tell))
 
 
 @app.command()

@@ -23,14 +23,13 @@ from p2p_aios.cli.shell.plugins import new_group
 from p2p_aios.cli.shell.session import ask, change_session, current
 from p2p_aios.cli.shell.signing import NoWaitOption, Signing, submit
 from p2p_aios.codec import schema
-from p2p_aios.crypto.beacon import beacon_chain, beacon_seed
 from p2p_aios.crypto.keys import format_address
-from p2p_aios.errors import Invalid, Unavailable
+from p2p_aios.errors import Invalid
 from p2p_aios.ledger.registry.queries import Validators, view_validator
 from p2p_aios.ledger.registry.records import VALIDATORS, Validator
 from p2p_aios.system.terminal import warn
-from p2p_aios.types.registry import BackValidator, RegisterValidator, RetireValidator, peer_claim
-from p2p_aios.units import Address, Amount, format_amount, parse_amount
+from p2p_aios.types.registry import BackValidator, RetireValidator
+from p2p_aios.units import Address, parse_amount
 
 if TYPE_CHECKING:
     from p2p_aios.sdk.client import Client
@@ -98,10 +97,12 @@ def register(
     aios tx send aios1… 501
     aios validator register --config mynode/node.toml --owner alice
     """
-    # Imported here: it brings libp2p along.
-    from p2p_aios.network.identity import peer_id_of
-    from p2p_aios.node.config import load_config
-    from p2p_aios.node.identity import load_identity
+    from p2p_aios.node.api import (
+        load_config,
+        load_identity,
+        prepare_registration,
+        require_caught_up,
+    )
 
     if owner is None and not config.with_name("owner.pem").exists():
         raise typer.BadParameter("name the account that gets the rewards with --owner")
@@ -114,39 +115,12 @@ def register(
         )
     current().signers.append(lambda: key)
     if loaded.network.private:
-        _use_own_node(loaded.rpc.listen, loaded.rpc.token)
-    chain_id, genesis = ask(lambda client: client.chain())
-    locked = Amount(genesis.params.validator_bond_min if bond is None else bond)
-    account = ask(lambda client: client.account(key.address))
-    if account.balance <= locked:
-        raise Invalid(
-            "funds_insufficient",
-            f"the key of the validator has {format_amount(account.balance)} AIOS. It needs "
-            f"{format_amount(locked)} for the bond, and a fee: send them to "
-            f"{format_address(key.address)}",
-        )
-    seed = beacon_seed(key.secret, genesis.network)
-    chain = beacon_chain(seed, genesis.params.beacon_chain_length)
-    proof = identity.peer.sign_digest(peer_claim(chain_id, key.address))
-    action = RegisterValidator(
-        key.public_key,
-        Address(owner or key_address(str(config.with_name("owner.pem")))),
-        peer_id_of(identity.peer.secret),
-        proof,
-        chain.anchor,
-        locked,
-    )
+        rpc = loaded.rpc
+        change_session(rpc=rpc.local_url, token=rpc.token, checkpoint=None, is_rpc_named=True)
+        ask(require_caught_up)
+    rewarded = Address(owner or key_address(str(config.with_name("owner.pem"))))
+    action = ask(lambda client: prepare_registration(client, key, identity.peer, rewarded, bond))
     submit(Signing(fee=fee, no_wait=no_wait, timeout_s=timeout_s), action, key=key)
-
-
-def _use_own_node(listen: str, token: str | None) -> None:
-    """A small committee would stop if a node that cannot vote got a seat."""
-    from p2p_aios.cli.node.folder import local_url
-
-    change_session(rpc=local_url(listen), token=token, checkpoint=None, is_rpc_named=True)
-    status = ask(lambda client: client.status())
-    if status.is_syncing or not status.peers or not status.height:
-        raise Unavailable("node_not_ready", "your node has not caught up yet; try again later")
 
 
 @app.command()

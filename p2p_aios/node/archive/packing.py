@@ -17,12 +17,13 @@ from p2p_aios.node.archive.index import (
     save_index,
 )
 from p2p_aios.node.archive.parts import digest_of_file, encode_entry, open_part
+from p2p_aios.storage.retention import DAY_MS
 from p2p_aios.store.snapshot import Snapshot, decode_stored
 from p2p_aios.system.files import flush_path, try_lock
 from p2p_aios.system.refusal import attempting
 from p2p_aios.types.block import BLOCK_BYTES_MAX, Block, Header, block_hash
 from p2p_aios.types.genesis import Genesis, chain_id
-from p2p_aios.units import Height, Millis
+from p2p_aios.units import Height
 
 PART_BYTES: Final = 64 << 20
 """A part ends with the epoch in which it has reached this size: about a day of an idle chain."""
@@ -37,7 +38,7 @@ class ArchiveFolder:
         """Use `open_archive_folder` instead."""
         self.path = path
         self._open_snapshot = open_snapshot
-        self._epoch_blocks = genesis.params.epoch_blocks
+        self.epoch_blocks = genesis.params.epoch_blocks
         id = chain_id(genesis)
         self.index = load_index(path, id) or ArchiveIndex(id)
         with open_snapshot() as snapshot:
@@ -46,7 +47,7 @@ class ArchiveFolder:
                 raise Invalid("chain_missing", "the store has no blocks; run the node first")
             if snapshot.find_block(id) != 0:
                 raise Corrupt("store_other_chain", "the stored chain has another genesis")
-        self.goal = Height(tip.height - tip.height % self._epoch_blocks)
+        self.goal = Height(tip.height - tip.height % self.epoch_blocks)
         """Last block of the last epoch that was finished when the folder was opened."""
 
     def note(self, index: ArchiveIndex) -> None:
@@ -54,12 +55,15 @@ class ArchiveFolder:
         save_index(self.path, index)
         self.index = index
 
-    def require_parts(self) -> None:
-        """Checks only the sizes of the files. Raises as `open_part`."""
+    def fill(self, progress: Callable[[float], None]) -> None:
+        """Check the sizes of the parts, and add all new ones. Raises as `open_part` and `pack`."""
         for part in (each for each in self.index.parts if each.object is None):
             with open_part(self.path, part) as file:
                 if (size := file.seek(0, os.SEEK_END)) != part.bytes:
                     raise archive_damaged(f"{part.name} has {size} bytes, not {part.bytes}")
+        first = self.index.height
+        while self.pack():
+            progress((self.index.height - first) / (self.goal - first))
 
     def pack(self, progress: Callable[[float], None] = lambda _: None) -> bool:
         """Add the next part. Returns False if the archive has all finished epochs.
@@ -74,10 +78,10 @@ class ArchiveFolder:
         with attempting("folder_unwritable", f"write {self.path}"), draft.open("w+b") as file:
             with gzip.GzipFile("", "wb", 6, file, mtime=0) as entries:
                 while last < self.goal and (last == first or file.tell() < PART_BYTES):
-                    for height in range(last + 1, last + self._epoch_blocks + 1):
+                    for height in range(last + 1, last + self.epoch_blocks + 1):
                         block, certificate = self._read(height)
                         entries.write(encode_entry(block, certificate))
-                    last = Height(last + self._epoch_blocks)
+                    last = Height(last + self.epoch_blocks)
                     progress(max(file.tell() / PART_BYTES, (last - first) / (self.goal - first)))
             size, name = file.tell(), block_hash(_header(block))
             part = ArchivePart(Height(first + 1), last, name, size, digest_of_file(file))
@@ -88,15 +92,15 @@ class ArchiveFolder:
         self.note(replace(self.index, parts=(*self.index.parts, part)))
         return True
 
-    def age_of_next(self) -> Millis:
+    def days_behind(self) -> float:
         """By how much the tip is younger than the first block that the archive lacks."""
         with self._open_snapshot() as snapshot:
             tip = snapshot.tip()
             heights = (self.index.height + 1, 0 if tip is None else tip.height)
             oldest, newest = (snapshot.read_block(height) for height in heights)
         if oldest is None or newest is None:
-            return Millis(0)
-        return Millis(_header(newest).timestamp_ms - _header(oldest).timestamp_ms)
+            return 0
+        return (_header(newest).timestamp_ms - _header(oldest).timestamp_ms) / DAY_MS
 
     def _require_continuation(self) -> None:
         height = self.index.height

@@ -110,6 +110,13 @@ async def _publish_file(
     return cid
 
 
+async def adopt_archive(client: Client, folder: ArchiveFolder, name: Cid) -> None:
+    """Go on with this archive, unless the folder's own is as long. Raises as `fetch_index`."""
+    other = await fetch_index(client, name, folder.index.chain_id)
+    if other.height > folder.index.height:
+        folder.note(other)
+
+
 async def fetch_index(client: Client, name: Cid, chain_id: Hash) -> ArchiveIndex:
     """Raises as `StorageClient.get_into` and `decode_index`."""
     file = io.BytesIO()

@@ -15,7 +15,7 @@ from p2p_aios.errors import Invalid, Trait, Unavailable, require
 from p2p_aios.ledger.governance import queries
 from p2p_aios.ledger.governance.lifecycle import ProposalState, check_reached
 from p2p_aios.ledger.governance.queries import ProposalTrial, ProposalView
-from p2p_aios.ledger.governance.records import NAME
+from p2p_aios.ledger.governance.records import NAME, PollVote
 from p2p_aios.sdk.chapters import require_chapter
 from p2p_aios.sdk.client import Client
 from p2p_aios.sdk.contracts.client import with_spare
@@ -90,6 +90,17 @@ async def submit_proposal(
 async def read_proposal(client: Client, number: int) -> ProposalView:
     """Raises Invalid(`unknown_proposal`)."""
     return await client.read(queries.get_proposal, queries.GetProposal(number))
+
+
+async def read_votes(client: Client, number: int) -> list[PollVote]:
+    """All votes on a proposal, the latest first."""
+    votes: list[PollVote] = []
+    while not votes or votes[-1].previous is not None:
+        asked = queries.ListVotes(number, votes[-1].voter if votes else None)
+        if not (page := await client.read(queries.list_votes, asked)):
+            break
+        votes += page
+    return votes
 
 
 async def find_obstacle(client: Client, view: ProposalView) -> Invalid | None:

@@ -8,7 +8,6 @@ import pytest
 from compute.planning.defaults import SHARED_ROUNDS
 from compute.planning.plan import ROUND_BUDGET
 from compute.sdk.studies import explain_ending
-from p2p_aios.cli.network.privacy import choose_vote
 from p2p_aios.codec import schema
 from p2p_aios.crypto.hashing import sha256
 from p2p_aios.errors import Invalid
@@ -36,6 +35,7 @@ from p2p_aios.ledger.state import State
 from p2p_aios.ledger.studies.queries import GetStudy, get_study
 from p2p_aios.ledger.studies.records import STUDIES
 from p2p_aios.params import MAINNET
+from p2p_aios.sdk.adoption import choose_private_vote
 from p2p_aios.types import membership, workload
 from p2p_aios.types.action import Action
 from p2p_aios.types.activation import AdoptChapter, Edition
@@ -414,14 +414,14 @@ def test_the_upgrade_takes_the_power_of_keys_that_version_1_has_removed():
 
 
 def test_a_released_network_becomes_private_for_good(monkeypatch):
-    monkeypatch.setattr("p2p_aios.cli.network.privacy.VOTING_MS", 15_000)
+    monkeypatch.setattr("p2p_aios.sdk.adoption.VOTING_MS", 15_000)
     world = Clinics(is_released=True)
     vote(world, [BOB], True)
     for seat in range(3):
-        world.say(choose_vote(world.read(list_chapters), PARAMS, False), seat)
+        world.say(choose_private_vote(world.read(list_chapters), PARAMS, False), seat)
         world.blocks(PARAMS.epoch_blocks)
         with pytest.raises(Invalid, match="founders_disagree"):
-            choose_vote(world.read(list_chapters), PARAMS, True)
+            choose_private_vote(world.read(list_chapters), PARAMS, True)
     world.blocks(5 * PARAMS.epoch_blocks - world.height)
     assert world.reads(ALICE)
     world.block()

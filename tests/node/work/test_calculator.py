@@ -15,10 +15,10 @@ from prometheus_client import generate_latest
 from compute.exact.parameters import write_parameters
 from compute.models.initial import initial_parameters
 from compute.verify.panel import judge_round, repeat_job
-from p2p_aios.cli.doctor.judging import judge_work
 from p2p_aios.codec import schema
 from p2p_aios.codec.cid import cid_of
 from p2p_aios.errors import Invalid, Trait, Unavailable
+from p2p_aios.node.doctor.judging import judge_work
 from p2p_aios.node.metrics import measure_calculator
 from p2p_aios.node.work.calculator import Calculator, open_calculator
 from p2p_aios.node.work.gateway import Gateway, GatewayConfig, Inputs, open_gateway

@@ -15,18 +15,23 @@ from dataclasses import replace
 from functools import cache
 from pathlib import Path
 from tempfile import TemporaryDirectory
-from typing import TYPE_CHECKING, Final
+from typing import Final
 
-from p2p_aios.cli.shell.arguments import parse_owner
+import pyarrow as pa
+
+from p2p_aios.crypto.keys import parse_address
 from p2p_aios.documents import FileMalformed, FileMissing, FileUnreadable, read_file
 from p2p_aios.errors import AiosError, Invalid
+from p2p_aios.tables.grammar import LIKE_THOUSANDS
+from p2p_aios.tables.loading import TableCells, load_cells
 from p2p_aios.tables.names import column_key, listed
+from p2p_aios.tables.notations import grouped_number
+from p2p_aios.tables.opening import open_file
 from p2p_aios.tables.options import DEFAULT_OPTIONS, TableOptions
+from p2p_aios.tables.rows import only_values
+from p2p_aios.tables.texts import cell_texts
 from p2p_aios.types.money import Transfer
 from p2p_aios.units import Address, Amount, parse_amount
-
-if TYPE_CHECKING:
-    from p2p_aios.tables.loading import TableCells
 
 FILE_BYTES_MAX: Final = 16 << 20
 TRANSFERS_MAX: Final = 100_000
@@ -38,6 +43,7 @@ def read_transfers(
     file: Path,
     options: TableOptions = DEFAULT_OPTIONS,
     tell: Callable[[str], None] = lambda _note: None,
+    find_recipient: Callable[[str], Address] = parse_address,
 ) -> list[tuple[int, Transfer]]:
     """The transfers, each with the number of its line. tell: gets what the reader has assumed.
 
@@ -47,7 +53,7 @@ def read_transfers(
     rows = _texts(cells)
     if not 0 < len(rows) <= TRANSFERS_MAX:
         raise _count_wrong(len(rows))
-    address_of = cache(parse_owner)
+    address_of = cache(find_recipient)
     mark = options.decimal if cells.is_written else ""
     transfers = []
     for line, recipient, amount in rows:
@@ -55,17 +61,13 @@ def read_transfers(
             raise _malformed(line, f"it needs both {' and '.join(COLUMNS)}")
         try:
             units = _amount(amount, mark, cells.separator)
-            transfers.append((line, Transfer(Address(address_of(recipient)), units)))
+            transfers.append((line, Transfer(address_of(recipient), units)))
         except AiosError as fault:
             raise _malformed(line, fault.message) from None
     return transfers
 
 
-def _read_cells(file: Path, options: TableOptions, tell: Callable[[str], None]) -> "TableCells":
-    # Imported here: they load pyarrow.
-    from p2p_aios.tables.loading import load_cells
-    from p2p_aios.tables.opening import open_file
-
+def _read_cells(file: Path, options: TableOptions, tell: Callable[[str], None]) -> TableCells:
     try:
         data = read_file(file, FILE_BYTES_MAX)
     except (FileMissing, FileUnreadable) as fault:
@@ -99,13 +101,8 @@ def _read_cells(file: Path, options: TableOptions, tell: Callable[[str], None]) 
     return cells
 
 
-def _texts(cells: "TableCells") -> list[tuple[int, str, str]]:
+def _texts(cells: TableCells) -> list[tuple[int, str, str]]:
     """Line, recipient and amount of the rows that are not empty."""
-    import pyarrow as pa
-
-    from p2p_aios.tables.rows import only_values
-    from p2p_aios.tables.texts import cell_texts
-
     if cells.table.num_rows > 2 * TRANSFERS_MAX:
         raise _count_wrong(cells.table.num_rows)
     texts = [cell_texts(column).cast(pa.string()) for column in cells.table.columns]
@@ -127,9 +124,6 @@ def _texts(cells: "TableCells") -> list[tuple[int, str, str]]:
 
 def _amount(text: str, mark: str, separator: str) -> Amount:
     """A mark that may stand between thousands is never guessed. Raises Invalid."""
-    from p2p_aios.tables.grammar import LIKE_THOUSANDS
-    from p2p_aios.tables.notations import grouped_number
-
     if mark and grouped_number(mark).allows(text):
         bare = re.sub(r"[\s'\u2019]", "", text.replace("." if mark == "," else ",", ""))
         return parse_amount(bare.replace(mark, "."))

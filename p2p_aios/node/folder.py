@@ -3,20 +3,22 @@
 import json
 import secrets
 import shutil
-from collections.abc import Iterator
+from collections.abc import Iterator, Sequence
 from contextlib import contextmanager
 from dataclasses import dataclass, field, replace
-from datetime import UTC, datetime, timedelta
 from pathlib import Path
 from typing import Final
 
-from p2p_aios.cli.node.certificate import CLOCK_SKEW
-from p2p_aios.codec.url import format_url, is_loopback
+import tomlkit
+
+from p2p_aios.codec.url import is_loopback
 from p2p_aios.crypto.keys import KeyPair, format_address
 from p2p_aios.crypto.keystore import generate_key, save_keystore
 from p2p_aios.crypto.publichalf import write_public_half
+from p2p_aios.documents import decode_text
 from p2p_aios.errors import Invalid
 from p2p_aios.network.identity import parse_address
+from p2p_aios.node.certificate import write_certificate
 from p2p_aios.node.config import RpcSection, load_config
 from p2p_aios.node.founding import encode_document, is_founding, peer_address, read_founding
 from p2p_aios.node.identity import load_checkpoint, load_genesis
@@ -32,7 +34,6 @@ GENESIS_FILE: Final = "genesis.json"
 CHECKPOINT_FILE: Final = "checkpoint.json"
 CERTIFICATE_FILE: Final = "rpc.crt"
 CERTIFICATE_KEY_FILE: Final = "rpc.key"
-VALIDITY: Final = timedelta(days=3650)
 _EXAMPLES: Final = {
     "validator_key": "validator.pem",
     "passphrase_file": "passphrase",
@@ -239,6 +240,15 @@ def save_key(wanted: NodeFolder, name: str, key: KeyPair) -> None:
         write_public_half(path, key)
 
 
+def set_peers(config: Path, peers: Sequence[str]) -> None:
+    """Replace the peers. Comments and all other settings stay."""
+    document = tomlkit.parse(decode_text(config.read_bytes()))
+    listed = tomlkit.array().multiline(True)
+    listed.extend(peers)
+    document["network"]["peers"] = listed
+    replace_file(config, tomlkit.dumps(document).encode(), config.stat().st_mode & 0o777)
+
+
 def render_config(wanted: NodeFolder, token: str | None = None) -> str:
     """The configuration file, with comments."""
     chosen = {
@@ -252,7 +262,9 @@ def render_config(wanted: NodeFolder, token: str | None = None) -> str:
         "keep_history_days": wanted.keep_history_days,
         "bases": wanted.bases or None,
         "private": wanted.is_private or None,
-        "urls": [wanted.rpc_url, local_url(wanted.rpc_listen)] if wanted.is_proxied else None,
+        "urls": [wanted.rpc_url, RpcSection(wanted.rpc_listen).local_url]
+        if wanted.is_proxied
+        else None,
     }
     if wanted.self_signed is not None:
         chosen |= {"tls_certificate": CERTIFICATE_FILE, "tls_key": CERTIFICATE_KEY_FILE}
@@ -278,12 +290,6 @@ def public_certificate(wanted: NodeFolder) -> str:
     return read_public_pem(wanted.rpc_certificate or made) if wanted.rpc_url else ""
 
 
-def local_url(listen: str) -> str:
-    """Where programs on its own machine reach an RPC. They need no TLS."""
-    host, port = RpcSection(listen).address
-    return format_url({"0.0.0.0": "127.0.0.1", "::": "::1"}.get(host, host), port)
-
-
 def _toml(value: object) -> str:
     """JSON's strings, lists and finite numbers are also valid TOML."""
     if isinstance(value, float):
@@ -295,13 +301,8 @@ def _toml(value: object) -> str:
 def _prepare_certificate(wanted: NodeFolder) -> None:
     """Check the certificate that the user has, or make one. Raises as `read_certificate`."""
     if wanted.self_signed is not None:
-        # Imported here: most nodes have no certificate.
-        from p2p_aios.crypto.certificate import make_certificate
-
-        now = datetime.now(UTC)
-        public, secret = make_certificate([wanted.self_signed], now - CLOCK_SKEW, now + VALIDITY)
-        replace_file(wanted.folder / CERTIFICATE_FILE, public, 0o644)
-        replace_file(wanted.folder / CERTIFICATE_KEY_FILE, secret)
+        files = wanted.folder / CERTIFICATE_FILE, wanted.folder / CERTIFICATE_KEY_FILE
+        write_certificate([wanted.self_signed], *files)
     elif wanted.tls_certificate is not None:
         read_certificate(wanted.tls_certificate, wanted.tls_key)
     elif wanted.tls_key is not None:

@@ -7,11 +7,15 @@ An open network gets no token, so whoever reaches this port can do no more than 
 For a private network, the command signs in, and so the page is guarded: see `rpc.http.local`.
 """
 
+import json
+import webbrowser
+from base64 import urlsafe_b64encode
 from collections.abc import Sequence
 from contextlib import aclosing
 from functools import lru_cache
 from pathlib import Path
 from typing import Any, Final
+from urllib.parse import urlsplit
 
 import trio
 from starlette.applications import Starlette
@@ -20,17 +24,19 @@ from starlette.responses import Response
 from starlette.routing import Route, WebSocketRoute
 from starlette.websockets import WebSocket
 
+from p2p_aios.codec import schema
 from p2p_aios.codec.cid import format_cid, parse_cid
 from p2p_aios.errors import Invalid, Unavailable
 from p2p_aios.explorer.files import HEADERS, explorer_routes
 from p2p_aios.rpc.config import RpcConfig
 from p2p_aios.rpc.http.access import AccessControl, SameSite
 from p2p_aios.rpc.http.bodies import refuse
-from p2p_aios.rpc.http.local import serve_guarded
+from p2p_aios.rpc.http.local import open_in_browser, serve_guarded
 from p2p_aios.rpc.server import serve_app
 from p2p_aios.sdk.blobs import BLOB_BYTES_MAX
 from p2p_aios.sdk.credentials import ClientAccess, Signer
 from p2p_aios.sdk.failover import NODES_MAX, Nodes
+from p2p_aios.sdk.proofs import Trusted
 from p2p_aios.sdk.socket import NodeSocket, open_socket
 from p2p_aios.sdk.transport import Transport
 from p2p_aios.system.terminal import warn
@@ -94,6 +100,22 @@ async def serve_explorer(
         else:
             own, config = SameSite(Starlette(routes=routes), is_loopback=True), RpcConfig(port=port)
             await serve_app(own, AccessControl(config), config, task_status=task_status)
+
+
+def page_path(trusted: Trusted | None) -> str:
+    """The path of the page. Its fragment names the checkpoint; browsers send it to nobody."""
+    if trusted is None:
+        return "/"
+    text = json.dumps(schema.to_json(trusted), separators=(",", ":"))
+    return f"/#/?trust={urlsafe_b64encode(text.encode()).decode().rstrip('=')}"
+
+
+async def open_page(page: str) -> None:
+    """Open it in the user's browser. A secret in its path stays off the command line."""
+    if urlsplit(page).path == "/":
+        await trio.to_thread.run_sync(webbrowser.open, page)
+    else:
+        await open_in_browser(page)
 
 
 @lru_cache(maxsize=NODES_MAX)

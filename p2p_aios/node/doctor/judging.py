@@ -3,17 +3,17 @@
 import re
 from collections.abc import Iterator
 from contextlib import aclosing, suppress
-from pathlib import Path
-from typing import TYPE_CHECKING, Final
+from typing import Final
 
-from p2p_aios.cli.doctor.diagnosis import Finding
-from p2p_aios.cli.shell.session import current
+import trio
+
 from p2p_aios.errors import AiosError
-from p2p_aios.node.diagnosis.abilities import UNSCORED, check_packages
+from p2p_aios.node.config import NodeConfig
+from p2p_aios.node.diagnosis.abilities import RAY_DOWN, UNSCORED, check_packages
+from p2p_aios.node.doctor.machine import Finding
+from p2p_aios.sdk.credentials import ClientAccess
+from p2p_aios.sdk.transport import Transport
 from p2p_aios.types.views import GatewayState, NodeStatus
-
-if TYPE_CHECKING:
-    from p2p_aios.node.config import NodeConfig
 
 JOINING_MS_MAX: Final = 60_000
 """A gateway that needs longer to join its cluster probably never will."""
@@ -24,12 +24,11 @@ _READ_LOG: Final = "read gateway.log in its data folder"
 
 def judge_work(status: NodeStatus, metrics: str = "") -> Iterator[Finding]:
     """What keeps a node from its work, by its status and its metrics."""
-    remedy = f"{_READ_LOG}, and check that the Ray head runs"
     if status.gateway is GatewayState.DOWN:
-        yield Finding("node", "fault", "the node's compute gateway is down", remedy)
+        yield Finding("node", "fault", "the node's compute gateway is down", RAY_DOWN.remedy)
     elif status.gateway is GatewayState.STARTING and status.uptime_ms > JOINING_MS_MAX:
         detail = "the node has not joined its Ray cluster: its contributors get no work"
-        yield Finding("node", "fault", detail, remedy)
+        yield Finding("node", "fault", detail, RAY_DOWN.remedy)
     if status.validator is None or not status.work:
         return
     if not any(work.kind == "seal" for work in status.work):
@@ -57,24 +56,15 @@ def _count(metrics: str, sample: str) -> int:
     return int(line[1]) if line else 0
 
 
-def check_modules(config: "NodeConfig") -> Iterator[Finding]:
+def check_modules(config: NodeConfig) -> Iterator[Finding]:
     """Check that the PyTorch modules which a node allows are installed."""
     for problem in check_packages(config):
         yield Finding("judging", "fault", problem.message, problem.remedy)
 
 
-def read_metrics(url: str, ca_file: Path | None = None, token: str | None = None) -> str:
+async def read_metrics(url: str, token: str | None, access: ClientAccess) -> str:
     """The metrics of a node. Empty if it does not tell them."""
-    import trio
-
-    from p2p_aios.sdk.credentials import ClientAccess
-    from p2p_aios.sdk.transport import Transport
-
-    async def read() -> bytes:
-        access = ClientAccess(current().find_signer, ca_file=ca_file)
-        async with aclosing(Transport(url, token, access)) as node:
-            with trio.move_on_after(METRICS_S_MAX), suppress(AiosError):
-                return await node.get_metrics(METRICS_BYTES_MAX)
-        return b""
-
-    return trio.run(read).decode(errors="replace")
+    async with aclosing(Transport(url, token, access)) as node:
+        with trio.move_on_after(METRICS_S_MAX), suppress(AiosError):
+            return (await node.get_metrics(METRICS_BYTES_MAX)).decode(errors="replace")
+    return ""

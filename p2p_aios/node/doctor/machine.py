@@ -21,6 +21,8 @@ from p2p_aios.crypto.keystore import is_encrypted, load_keystore
 from p2p_aios.crypto.publichalf import names_its_key_file, read_public_half
 from p2p_aios.documents import shown
 from p2p_aios.errors import Invalid
+from p2p_aios.node.diagnosis.abilities import NO_SANDBOX
+from p2p_aios.rpc.http.tls import ServerCertificate
 from p2p_aios.system.refusal import reason
 from p2p_aios.system.sandbox.callfilter import is_available
 from p2p_aios.system.support import is_linux
@@ -133,7 +135,7 @@ def check_sandbox() -> Finding:
         "warning",
         "this machine cannot fence programs that read the files of others: a validator here does "
         "not check data cards, and a contributor cannot train with datasets",
-        "use Linux 4.14 or newer, on x86-64 or ARM64; in a container, allow the call seccomp",
+        NO_SANDBOX.remedy,
     )
 
 
@@ -181,8 +183,6 @@ def check_ray_head(address: str, token_file: Path | None) -> Iterator[Finding]:
 
 def check_certificate(certificate: Path, key: Path | None) -> Finding:
     """Check the certificate with which a node serves TLS."""
-    from p2p_aios.rpc.http.tls import ServerCertificate
-
     try:
         found = ServerCertificate(certificate, key)
     except Invalid as fault:

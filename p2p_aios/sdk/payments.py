@@ -1,20 +1,18 @@
-"""Pays each line of a batch once, however often the command is interrupted.
+"""Pays each line of a batch once, however often the program is interrupted.
 
 A line is signed anew only if its last transaction has failed, or can never be included: it has
 expired, or another one has used its nonce. Until that is known, only the same bytes are sent again.
 """
 
 from collections import deque
-from collections.abc import Sequence
+from collections.abc import Callable, Sequence
 from contextlib import suppress
 from dataclasses import dataclass
-from typing import Final
+from pathlib import Path
+from typing import Final, NamedTuple
 
 import trio
 
-from p2p_aios.cli.shell.display import emit_json, warn
-from p2p_aios.cli.shell.session import current
-from p2p_aios.cli.tx.journal import BatchJournal, open_journal
 from p2p_aios.codec import cbor, schema
 from p2p_aios.crypto.keys import KeyPair
 from p2p_aios.errors import AiosError, Invalid, Trait, Unavailable
@@ -22,7 +20,8 @@ from p2p_aios.ledger.chapters import RULEBOOK
 from p2p_aios.ledger.signing import expiry, lifetime, sign_action
 from p2p_aios.sdk.client import Client, require_success
 from p2p_aios.sdk.outbox import outbox_file
-from p2p_aios.system.terminal import say
+from p2p_aios.sdk.payment_journal import BatchJournal, open_journal
+from p2p_aios.system.terminal import warn
 from p2p_aios.types.money import Transfer
 from p2p_aios.types.receipt import SUCCESS
 from p2p_aios.types.transaction import SALT_MAX, Transaction, check_transaction, transaction_id
@@ -34,27 +33,37 @@ IN_FLIGHT_MAX: Final = 32
 POLL_S: Final = 0.5
 
 
+class LineResult(NamedTuple):
+    line: int
+    id: Hash
+    height: int | None
+    code: str | None
+    """Of its receipt."""
+
+
 async def pay_lines(
     client: Client,
     key: KeyPair,
     lines: Sequence[tuple[int, Transfer]],
     name: str | None,
     timeout_s: float,
+    journals: Path,
+    on_result: Callable[[LineResult], None],
 ) -> None:
-    """Pay what earlier runs have not paid, and print the result of each line."""
+    """Pay what earlier runs have not paid. `on_result` also gets the lines that they have paid."""
     chain_id, _ = await client.chain()
-    folder = outbox_file(current().home / "batches", chain_id, key.address)
+    folder = outbox_file(journals, chain_id, key.address)
     transfers = [transfer for _, transfer in lines]
     with open_journal(folder, transfers, name) as journal:
         for other in journal.others():
             warn(f"warning: another batch is unfinished, and its payments do not count: {other}")
-        payer = _BatchPayer(client, key, lines, journal, timeout_s)
+        payer = _BatchPayer(client, key, lines, journal, timeout_s, on_result)
         await payer.recover()
         if journal.paid:
             warn(f"note: {len(journal.paid)} of {len(lines)} lines are paid, says {journal.path}")
         for number, (raw, height) in sorted(journal.paid.items()):
             id = transaction_id(schema.decode(Transaction, raw).body)
-            _tell(lines[number][0], id, height, SUCCESS)
+            on_result(LineResult(lines[number][0], id, height, SUCCESS))
         unpaid = [number for number in range(len(lines)) if number not in journal.paid]
         await _check_balance(client, key, [transfers[number] for number in unpaid])
         await payer.pay(unpaid)
@@ -67,6 +76,7 @@ class _BatchPayer:
     lines: Sequence[tuple[int, Transfer]]
     journal: BatchJournal
     timeout_s: float
+    on_result: Callable[[LineResult], None]
 
     async def recover(self) -> None:
         """Find out what has become of the transactions of an interrupted run."""
@@ -96,7 +106,7 @@ class _BatchPayer:
             try:
                 under_way.append((number, await self._send(number)))
             except AiosError as refusal:
-                # First print the results of those that were sent.
+                # First report the results of those that were sent.
                 fault = refusal
                 fault.message = f"line {self.lines[number][0]}: {fault.message}"
                 break
@@ -144,11 +154,11 @@ class _BatchPayer:
             self.journal.note(number)
 
     async def _tell_final(self, number: int, id: Hash) -> Invalid | None:
-        """Print the result of a transfer. Returns the error if it failed."""
+        """Report the result of a transfer. Returns the error if it failed."""
         status = await self.client.wait(id, self.timeout_s)
         self._note_result(number, status)
         code = status.receipt.code if status.receipt else None
-        _tell(self.lines[number][0], id, status.height, code)
+        self.on_result(LineResult(self.lines[number][0], id, status.height, code))
         try:
             require_success(status)
         except Invalid as failure:
@@ -179,10 +189,3 @@ async def _check_balance(client: Client, key: KeyPair, transfers: Sequence[Trans
             f"the transfers need {format_amount(Amount(needed))} AIOS with their fees, but the "
             f"balance is {format_amount(account.balance)}; nothing was sent",
         )
-
-
-def _tell(line: int, id: Hash, height: int | None, code: str | None) -> None:
-    if current().is_json:
-        emit_json({"line": line, "id": id.hex(), "height": height, "code": code})
-    else:
-        say(f"line {line}  {id.hex()}  height {height}  {code}")

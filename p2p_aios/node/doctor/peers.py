@@ -5,7 +5,6 @@ from typing import Final
 
 import trio
 
-from p2p_aios.cli.doctor.diagnosis import Finding, finding_of
 from p2p_aios.errors import Invalid
 from p2p_aios.network.config import CHAIN_TAG_BYTES
 from p2p_aios.network.scopes import is_wildcard, split_address
@@ -13,6 +12,7 @@ from p2p_aios.node.config import NodeConfig
 from p2p_aios.node.diagnosis import connections
 from p2p_aios.node.diagnosis.abilities import NO_PROVIDER_ADDRESS
 from p2p_aios.node.diagnosis.connections import ASK_ADDRESS, Handshake
+from p2p_aios.node.doctor.machine import Finding, finding_of
 from p2p_aios.units import Hash
 
 PEERS_DIALLED_MAX: Final = 16

@@ -6,23 +6,18 @@ from collections.abc import Sequence
 from pathlib import Path
 from typing import Final
 
-import tomlkit
-
-from p2p_aios.cli.network.profiles import save_member
-from p2p_aios.cli.node.folder import (
+from p2p_aios.crypto.keys import format_address
+from p2p_aios.crypto.publichalf import read_public_half
+from p2p_aios.errors import Invalid, require
+from p2p_aios.node.config import NodeConfig, load_config
+from p2p_aios.node.folder import (
     CONFIG_FILE,
     NodeFolder,
-    local_url,
     new_node_folder,
     public_certificate,
     save_key,
+    set_peers,
 )
-from p2p_aios.cli.shell.files import write_file
-from p2p_aios.crypto.keys import format_address
-from p2p_aios.crypto.publichalf import read_public_half
-from p2p_aios.documents import decode_text
-from p2p_aios.errors import Invalid, require
-from p2p_aios.node.config import NodeConfig, load_config
 from p2p_aios.node.founding import (
     assemble,
     check_clock,
@@ -36,7 +31,8 @@ from p2p_aios.node.founding import (
 from p2p_aios.node.genesis import make_validator_keys
 from p2p_aios.node.identity import ENTRY_FILE, load_genesis
 from p2p_aios.sdk.failover import NODES_MAX
-from p2p_aios.system.files import replace_file
+from p2p_aios.sdk.profiles import save_member
+from p2p_aios.system.files import replace_file, write_file
 from p2p_aios.system.refusal import attempting
 from p2p_aios.system.settings import Profile
 from p2p_aios.types.founding import ROLES, Charter, FounderEntry, Founding
@@ -114,12 +110,12 @@ def join_founders(folder: Path, files: Sequence[Path], expected: Hash | None) ->
     return founding
 
 
-def save_founder(folder: Path, founding: Founding) -> str:
+def save_founder(home: Path, folder: Path, founding: Founding) -> str:
     """Write a profile with the founder's node and validator key. Returns its name."""
     config = load_config(folder.absolute() / CONFIG_FILE)
     own = _own_entry(folder / ENTRY_FILE, config).claim
     profile = Profile(
-        local_url(config.rpc.listen),
+        config.rpc.local_url,
         str(config.node.validator_key),
         config.rpc.token,
         chain=chain_id(founding.genesis).hex(),
@@ -127,9 +123,8 @@ def save_founder(folder: Path, founding: Founding) -> str:
         roles="validator",
     )
     claims = dict.fromkeys((own, *(entry.claim for entry in founding.entries)))
-    return save_member(
-        profile, [known_node(claim) for claim in claims if claim.rpc_url][:NODES_MAX]
-    )
+    nodes = [known_node(claim) for claim in claims if claim.rpc_url]
+    return save_member(home, profile, nodes[:NODES_MAX])
 
 
 def _former_founders(folder: Path) -> list[str]:
@@ -152,12 +147,3 @@ def _own_entry(file: Path, config: NodeConfig) -> FounderEntry:
             f"{file} is not the entry of the keys beside it; put back the one that you have sent",
         )
     return entry
-
-
-def set_peers(config: Path, peers: Sequence[str]) -> None:
-    """Comments and all other settings stay."""
-    document = tomlkit.parse(decode_text(config.read_bytes()))
-    listed = tomlkit.array().multiline(True)
-    listed.extend(peers)
-    document["network"]["peers"] = listed
-    replace_file(config, tomlkit.dumps(document).encode(), config.stat().st_mode & 0o777)
