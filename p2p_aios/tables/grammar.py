@@ -62,7 +62,8 @@ def thousands_marks(decimal: str) -> str:
 def grouped_digits(decimal: str, *, has_lakhs: bool = False) -> str:
     """The pattern of a number without a sign. has_lakhs: also 1,23,456, as in India."""
     groups, gap = rf"[1-9]\d{{0,2}}({thousands_marks(decimal)}\d{{3}})+", ".,".strip(decimal)
-    groups += rf"|[1-9]\d?([{gap}]\d\d)+[{gap}]\d{{3}}" * has_lakhs
+    if has_lakhs:
+        groups += rf"|[1-9]\d?([{gap}]\d\d)+[{gap}]\d{{3}}"
     return rf"(({WHOLE}|{groups})([{decimal}]\d*)?|[{decimal}]\d+){POWER}"
 
 
@@ -127,5 +128,5 @@ def read_moment(order: str, text: str) -> datetime:
         month = int(date["m"])
     hour, minute, second = [*(int(part) for part in parts[3:] if part.isdigit()), 0, 0, 0][:3]
     if parts[-1] in ("am", "pm") and hour <= 12:
-        hour = hour % 12 + 12 * (parts[-1] == "pm")
+        hour = hour % 12 + (12 if parts[-1] == "pm" else 0)
     return datetime(int(date["y"]), month, int(date["d"]), hour, minute, second)

@@ -56,7 +56,8 @@ def apply_changes(stack: CallStack, changes: Sequence[ProposedChange]) -> tuple[
         except Trapped as trapped:
             raise stack.refusal(trapped) from None
         except Invalid as fault:
-            fault.message += f" (change {place} of {len(changes)})" * (len(changes) > 1)
+            if len(changes) > 1:
+                fault.message += f" (change {place} of {len(changes)})"
             raise
     if any(isinstance(change, SetParameter) for change in changes):
         check_values(context.state, context.params)

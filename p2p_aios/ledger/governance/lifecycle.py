@@ -96,9 +96,9 @@ def ready_until(poll: Poll) -> Height:
 def with_vote(poll: Poll, support: Support, power: int, height: Height) -> Poll:
     counted = replace(
         poll,
-        yes=poll.yes + power * (support is Support.YES),
-        no=poll.no + power * (support is Support.NO),
-        abstain=poll.abstain + power * (support is Support.ABSTAIN),
+        yes=poll.yes + (power if support is Support.YES else 0),
+        no=poll.no + (power if support is Support.NO else 0),
+        abstain=poll.abstain + (power if support is Support.ABSTAIN else 0),
     )
     if (has_quorum(counted), is_passing(counted)) == (has_quorum(poll), is_passing(poll)):
         return counted

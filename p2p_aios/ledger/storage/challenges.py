@@ -127,7 +127,7 @@ def _challenge(env: Environment, provider: Provider) -> None:
         provider = _miss(env, provider)
     is_fresh = provider.fresh == epoch
     # Nothing is due yet for columns of this epoch. If there are no others, their proofs can wait.
-    if provider.rate_surcharge > is_fresh * provider.fresh_surcharge:
+    if provider.rate_surcharge > (provider.fresh_surcharge if is_fresh else 0):
         numbers = range(LEAVES_ASKED)
         targets = tuple(draw_target(state, provider, "storage-leaf", each) for each in numbers)
         for target in targets:
@@ -135,8 +135,8 @@ def _challenge(env: Environment, provider: Provider) -> None:
             show_deal(state, deal)
             if is_open(state, deal):
                 state.put(DEALS, deal.id, search(state, deal))
-        due = provider.rate - is_fresh * provider.fresh_rate
-        surcharge = provider.rate_surcharge - is_fresh * provider.fresh_surcharge
+        due = provider.rate - (provider.fresh_rate if is_fresh else 0)
+        surcharge = provider.rate_surcharge - (provider.fresh_surcharge if is_fresh else 0)
         challenge = Challenge(epoch, targets, Amount(due), Amount(surcharge))
         provider = replace(provider, challenge=challenge, settled=epoch)
     if is_lost(provider) and not provider.is_leaving and can_leave(state):

@@ -128,8 +128,8 @@ def _without(provider: Provider, deal: Deal, column: StoredColumn) -> Provider:
         handed=min(provider.handed, provider.columns - 1),
         rate=Amount(provider.rate - deal.rate),
         rate_surcharge=Amount(provider.rate_surcharge - deal.rate_surcharge),
-        fresh_rate=Amount(provider.fresh_rate - is_fresh * deal.rate),
-        fresh_surcharge=Amount(provider.fresh_surcharge - is_fresh * deal.rate_surcharge),
+        fresh_rate=Amount(provider.fresh_rate - (deal.rate if is_fresh else 0)),
+        fresh_surcharge=Amount(provider.fresh_surcharge - (deal.rate_surcharge if is_fresh else 0)),
     )
 
 

@@ -63,7 +63,7 @@ def _find_report(seen: Seen[CardCheck]) -> list[ReportCardDuty]:
     check = seen.record
     own = [each for each in check.drawn if each.validator == seen.validator]
     is_due = any(each.seal is not None and each.finding is None for each in own)
-    return [ReportCardDuty(check.dataset)] * (is_due and check.phase is CheckPhase.REPORTING)
+    return [ReportCardDuty(check.dataset)] if is_due and check.phase is CheckPhase.REPORTING else []
 
 
 def _list_open(reader: StateReader) -> Iterator[tuple[bytes, CardCheck]]:

@@ -103,9 +103,10 @@ class PostgresTarget(PostgresSession):
                 f"SELECT relkind::text FROM pg_class WHERE oid = {quote_text(job.name)}::regclass"
             )
             if kind == "m" or (kind == "v" and job.step is TableStep.REPLACE):
+                view = "materialized view" if kind == "m" else "view"
                 raise Invalid(
                     "database_refused",
-                    f"the target has it as a {'materialized ' * (kind == 'm')}view: leave it out "
+                    f"the target has it as a {view}: leave it out "
                     "with --exclude, or write a new table with --rename-table",
                 )
 

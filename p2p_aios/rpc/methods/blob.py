@@ -135,7 +135,9 @@ async def _why_absent(service: Service, cid: Cid) -> str:
         return f"the blob was {describe_retention(blob)}; another node may keep it longer"
     if _may_fetch(service):
         return "neither this node nor its peers have it, or it is too large for this; try later"
-    guests = ", or that sign in with a key that has coins" * service.fetches.is_for_guests
+    guests = ""
+    if service.fetches.is_for_guests:
+        guests = ", or that sign in with a key that has coins"
     return f"this node does not have it, and asks its peers only for clients with its token{guests}"
 
 

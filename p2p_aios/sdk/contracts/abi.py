@@ -71,7 +71,7 @@ class AbiMethod:
     def check_count(self, count: int) -> None:
         """Raises Invalid(`arguments_wrong`)."""
         if count != len(self.parameters) and (count or self.parameters != RAW):
-            needed = f"{len(self.parameters)} argument{'s' * (len(self.parameters) != 1)}"
+            needed = f"{len(self.parameters)} argument{'' if len(self.parameters) == 1 else 's'}"
             raise Invalid("arguments_wrong", f"{self} takes {needed}, not {count}")
 
     def decode(self, output: bytes) -> Any:

@@ -166,5 +166,5 @@ def _compile(folder: Path, *command: str | Path) -> None:
     if done.returncode:
         said = (done.stderr or done.stdout).decode(errors="replace").expandtabs().splitlines()
         is_lacking = any("file not found" in line or "undefined symbol" in line for line in said)
-        head = "contracts have no C library; " * is_lacking + "the compiler says:"
+        head = ("contracts have no C library; " if is_lacking else "") + "the compiler says:"
         raise Invalid("compile_failed", join_lines(head, *said[:OUTPUT_LINES_MAX]))
