@@ -4,6 +4,7 @@ import re
 from collections import Counter
 from collections.abc import Awaitable, Callable, Sequence
 from dataclasses import dataclass
+from functools import partial
 from pathlib import Path
 from typing import TYPE_CHECKING, Annotated, Final, TypeVar
 
@@ -65,13 +66,16 @@ def parse_use(text: str) -> Use:
     return names[text]
 
 
+_term = partial(typer.Option, rich_help_panel="Terms of use")
+
+
 @dataclass(frozen=True, slots=True)
 class UseOptions:
     """Options that say what others may do with a dataset."""
 
     use: Annotated[
         list[Use] | None,
-        typer.Option(
+        _term(
             "--use",
             parser=checked(parse_use),
             metavar="TERM",
@@ -81,13 +85,11 @@ class UseOptions:
     ] = None
     user: Annotated[
         list[bytes] | None,
-        typer.Option(
-            parser=checked(parse_owner), metavar="ADDRESS|KEY", help="Only these may use it."
-        ),
+        _term(parser=checked(parse_owner), metavar="ADDRESS|KEY", help="Only these may use it."),
     ] = None
-    until: Annotated[
-        int | None, typer.Option(min=0, metavar="EPOCH", help="Last epoch for new uses.")
-    ] = None
+    until: Annotated[int | None, _term(min=0, metavar="EPOCH", help="Last epoch for new uses.")] = (
+        None
+    )
 
     def terms(self) -> UseTerms | None:
         """None if no term was stated."""

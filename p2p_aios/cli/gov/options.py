@@ -4,6 +4,7 @@ import shlex
 from collections.abc import Sequence
 from dataclasses import dataclass, replace
 from difflib import get_close_matches
+from functools import partial
 from typing import TYPE_CHECKING, Annotated, Any
 
 import typer
@@ -29,24 +30,26 @@ def _option(flag: str, metavar: str, text: str, **settings: Any) -> Any:
     return typer.Option(flag, metavar=metavar, help=text, **settings)
 
 
+_gate = partial(_option, rich_help_panel="The gate of a channel")
+_change = partial(_option, rich_help_panel="Other changes")
+
+
 @dataclass(frozen=True, slots=True)
 class GateOptions:
     channel: Annotated[
-        str | None, _option("--gate", "CHANNEL", "Open this channel, or change its gate.")
+        str | None, _gate("--gate", "CHANNEL", "Open this channel, or change its gate.")
     ] = None
     standard: Annotated[
         int | None,
-        _option("--standard", "NUMBER", "Of the gate. It brings its limits.", min=1, max=2**64 - 1),
+        _gate("--standard", "NUMBER", "Of the gate. It brings its limits.", min=1, max=2**64 - 1),
     ] = None
-    parity: Annotated[str | None, _option("--parity-gap", "X", "Limit of the gate, or none.")] = (
-        None
-    )
-    odds: Annotated[str | None, _option("--odds-gap", "X", "Likewise.")] = None
-    errors: Annotated[str | None, _option("--error-gap", "X", "Likewise.")] = None
-    deviation: Annotated[str | None, _option("--f-per-row", "X", "Likewise.")] = None
+    parity: Annotated[str | None, _gate("--parity-gap", "X", "Limit of the gate, or none.")] = None
+    odds: Annotated[str | None, _gate("--odds-gap", "X", "Likewise.")] = None
+    errors: Annotated[str | None, _gate("--error-gap", "X", "Likewise.")] = None
+    deviation: Annotated[str | None, _gate("--f-per-row", "X", "Likewise.")] = None
     gate_policies: Annotated[
         list[str] | None,
-        _option("--gate-policy", "CONTRACT", "Must agree to each promotion. Several, or none."),
+        _gate("--gate-policy", "CONTRACT", "Must agree to each promotion. Several, or none."),
     ] = None
 
     async def changes(self, client: "Client") -> list[ProposedChange]:
@@ -87,31 +90,31 @@ class GateOptions:
 @dataclass(frozen=True, slots=True)
 class ChangeOptions:
     settings: Annotated[
-        list[str] | None, _option("--set", "NAME=VALUE", "A parameter of `aios gov status`.")
+        list[str] | None, _change("--set", "NAME=VALUE", "A parameter of `aios gov status`.")
     ] = None
     retired: Annotated[
-        list[str] | None, _option("--retire", "CHANNEL=MODEL", "Take it out, for ever.")
+        list[str] | None, _change("--retire", "CHANNEL=MODEL", "Take it out, for ever.")
     ] = None
     rolled_back: Annotated[
-        list[str] | None, _option("--roll-back", "CHANNEL", "Go back to its previous model.")
+        list[str] | None, _change("--roll-back", "CHANNEL", "Go back to its previous model.")
     ] = None
     promoted: Annotated[
-        list[str] | None, _option("--promote", "CHANNEL=MODEL", "It must pass the gate.")
+        list[str] | None, _change("--promote", "CHANNEL=MODEL", "It must pass the gate.")
     ] = None
     policies: Annotated[
-        list[str] | None, _option("--policy", "CONTRACT", "Must also agree to this promotion.")
+        list[str] | None, _change("--policy", "CONTRACT", "Must also agree to this promotion.")
     ] = None
     stopped: Annotated[
-        list[str] | None, _option("--cancel-task", "ID", "End a task, as its submitter could.")
+        list[str] | None, _change("--cancel-task", "ID", "End a task, as its submitter could.")
     ] = None
     payments: Annotated[
-        list[str] | None, _option("--spend", "ADDRESS=AMOUNT", "Pay AIOS from the treasury.")
+        list[str] | None, _change("--spend", "ADDRESS=AMOUNT", "Pay AIOS from the treasury.")
     ] = None
     calls: Annotated[
-        list[str] | None, _option("--call", "'CONTRACT METHOD ...'", "Call it as the DAO.")
+        list[str] | None, _change("--call", "'CONTRACT METHOD ...'", "Call it as the DAO.")
     ] = None
     value: Annotated[
-        str | None, _option("--value", "AMOUNT", "AIOS from the treasury for a single --call.")
+        str | None, _change("--value", "AMOUNT", "AIOS from the treasury for a single --call.")
     ] = None
 
     async def changes(self, client: "Client") -> list[ProposedChange]:

@@ -1,6 +1,7 @@
 """`aios node init`, and the options of all commands that create the folder of a node."""
 
 from dataclasses import dataclass, replace
+from functools import partial
 from pathlib import Path
 from typing import TYPE_CHECKING, Annotated, Final
 
@@ -29,6 +30,7 @@ ANNOUNCE_HELP: Final = "Where other nodes reach this one: HOST, HOST:PORT, or a 
 NewFolderArgument = Annotated[
     Path, typer.Argument(metavar="FOLDER", help="New folder for the node.")
 ]
+_rpc = partial(typer.Option, rich_help_panel="How clients reach the node")
 
 
 @dataclass(frozen=True, slots=True)
@@ -38,29 +40,29 @@ class NodeOptions:
     listen: Annotated[str, typer.Option(help="Multiaddress for other nodes.")] = LISTEN_DEFAULT
     rpc_listen: Annotated[
         str | None,
-        typer.Option(
+        _rpc(
             help="host:port for clients. For other machines, a random token is written. Default: "
             "127.0.0.1:8645; in a private network with --announce, all interfaces."
         ),
     ] = None
     rpc_url: Annotated[
         str | None,
-        typer.Option(metavar="URL", help="Where clients reach it behind a proxy such as nginx."),
+        _rpc(metavar="URL", help="Where clients reach it behind a proxy such as nginx."),
     ] = None
     rpc_certificate: Annotated[
         Path | None,
-        typer.Option(metavar="FILE", help="What members are to trust, such as your own authority."),
+        _rpc(metavar="FILE", help="What members are to trust, such as your own authority."),
     ] = None
     tls_certificate: Annotated[
         Path | None,
-        typer.Option(metavar="FILE", help="PEM file: other machines must then speak TLS."),
+        _rpc(metavar="FILE", help="PEM file: other machines must then speak TLS."),
     ] = None
     tls_key: Annotated[
-        Path | None, typer.Option(metavar="FILE", help="PEM file with the key of the certificate.")
+        Path | None, _rpc(metavar="FILE", help="PEM file with the key of the certificate.")
     ] = None
     is_self_signed: Annotated[
         bool,
-        typer.Option("--tls-self-signed", help="Make a certificate for the host of --announce."),
+        _rpc("--tls-self-signed", help="Make a certificate for the host of --announce."),
     ] = False
     keep_history_days: Annotated[
         float | None,

@@ -5,6 +5,7 @@ import os
 from collections.abc import Sequence
 from dataclasses import dataclass, replace
 from enum import StrEnum
+from functools import partial
 from pathlib import Path
 from typing import Annotated, Any, Final
 
@@ -27,6 +28,8 @@ from p2p_aios.pump.api import (
 )
 
 FILE_BYTES_MAX: Final = 1 << 20
+_read = partial(typer.Option, rich_help_panel="What is read")
+_written = partial(typer.Option, rich_help_panel="How tables are written")
 
 
 @dataclass(frozen=True, slots=True)
@@ -136,36 +139,34 @@ class Choice:
     """Options that say what is read."""
 
     query: Annotated[
-        str, typer.Option(metavar="SQL", help="Read the result of a query instead of tables.")
+        str, _read(metavar="SQL", help="Read the result of a query instead of tables.")
     ] = ""
     split_by: Annotated[
         list[str] | None,
-        typer.Option(metavar="COLUMN", help="Divide the rows by this column. Repeat it for more."),
+        _read(metavar="COLUMN", help="Divide the rows by this column. Repeat it for more."),
     ] = None
     since: Annotated[
         str,
-        typer.Option(
+        _read(
             metavar="COLUMN",
             help="Let the dataset grow: the same command later adds new and changed rows.",
         ),
     ] = ""
     part_rows: Annotated[
         int,
-        typer.Option(min=0, help="Rows of each part. Default: as many as fit well into memory."),
+        _read(min=0, help="Rows of each part. Default: as many as fit well into memory."),
     ] = 0
-    drop: Annotated[
-        list[str] | None, typer.Option(metavar="COLUMN", help="Leave this column out.")
-    ] = None
+    drop: Annotated[list[str] | None, _read(metavar="COLUMN", help="Leave this column out.")] = None
     hash: Annotated[
         list[str] | None,
-        typer.Option(metavar="COLUMN", help="Keep only hashes of its values, with AIOS_HASH_KEY."),
+        _read(metavar="COLUMN", help="Keep only hashes of its values, with AIOS_HASH_KEY."),
     ] = None
     mask: Annotated[
         list[str] | None,
-        typer.Option(metavar="COLUMN", help="Replace its letters by x and its digits by 0."),
+        _read(metavar="COLUMN", help="Replace its letters by x and its digits by 0."),
     ] = None
     sample: Annotated[
-        float, typer.Option(min=0.0001, max=100, metavar="PERCENT", help="Read only some rows.")
+        float, _read(min=0.0001, max=100, metavar="PERCENT", help="Read only some rows.")
     ] = 100.0
     network: Annotated[
         bool,
@@ -180,7 +181,7 @@ class Choice:
             help="Pay storage providers to keep the rows for so long, as in --network.",
         ),
     ] = None
-    content: Annotated[DatasetContent, typer.Option(help="Rows, their description, or both.")] = (
+    content: Annotated[DatasetContent, _read(help="Rows, their description, or both.")] = (
         DatasetContent.ALL
     )
 
@@ -213,30 +214,30 @@ class Landing:
     """Options that say how tables are written into a database."""
 
     if_exists: Annotated[
-        IfExists, typer.Option(help="What to do with a table that exists already.")
+        IfExists, _written(help="What to do with a table that exists already.")
     ] = IfExists.REFUSE
     escape_formulas: FormulasOption = False
-    ddl_only: Annotated[bool, typer.Option("--ddl-only", help="Only create the tables.")] = False
+    ddl_only: Annotated[bool, _written("--ddl-only", help="Only create the tables.")] = False
     rename_schema: Annotated[
-        list[str] | None, typer.Option(metavar="OLD=NEW", help="Give a schema another name.")
+        list[str] | None, _written(metavar="OLD=NEW", help="Give a schema another name.")
     ] = None
     rename_table: Annotated[
-        list[str] | None, typer.Option(metavar="OLD=NEW", help="Give a table another name.")
+        list[str] | None, _written(metavar="OLD=NEW", help="Give a table another name.")
     ] = None
     rename_column: Annotated[
-        list[str] | None, typer.Option(metavar="OLD=NEW", help="Give a column another name.")
+        list[str] | None, _written(metavar="OLD=NEW", help="Give a column another name.")
     ] = None
 
     no_constraints: Annotated[
         bool,
-        typer.Option(
+        _written(
             "--no-constraints",
             help="Leave out constraints and indexes.",
         ),
     ] = False
     trust_schema: Annotated[
         bool,
-        typer.Option(
+        _written(
             "--trust-schema",
             help="Let defaults, constraints and views call any function of the target. "
             "Never for a dataset of a stranger.",
@@ -244,10 +245,10 @@ class Landing:
     ] = False
     as_text: Annotated[
         list[str] | None,
-        typer.Option(metavar="COLUMN", help="Write a column as text, with all its digits."),
+        _written(metavar="COLUMN", help="Write a column as text, with all its digits."),
     ] = None
     nan_as_null: Annotated[
-        bool, typer.Option("--nan-as-null", help="Write NULL for NaN, which not all can store.")
+        bool, _written("--nan-as-null", help="Write NULL for NaN, which not all can store.")
     ] = False
 
     def order(self, selection: Selection | None = None) -> OutletOrder:
