@@ -4,13 +4,13 @@ import json
 import logging
 import os
 from collections.abc import Iterator, Sequence
-from contextlib import contextmanager
+from contextlib import contextmanager, suppress
 from ipaddress import IPv4Address, ip_address
 from pathlib import Path
 from typing import Final
 
 from compute.cluster.environment import address_here
-from compute.contributor.orders import ChainSource
+from compute.contributor.orders import ChainSource, read_trusted
 from p2p_aios.crypto.keys import format_address
 from p2p_aios.documents import (
     FileMalformed,
@@ -22,7 +22,8 @@ from p2p_aios.documents import (
 from p2p_aios.errors import AiosError, Invalid, Unavailable
 from p2p_aios.sdk.client import Client
 from p2p_aios.sdk.credentials import Signer
-from p2p_aios.sdk.proofs import Trusted
+from p2p_aios.sdk.light import require_recent
+from p2p_aios.sdk.proofs import Trusted, trust_genesis
 from p2p_aios.system.files import replace_file, try_lock
 from p2p_aios.system.refusal import reason
 from p2p_aios.units import Address, Hash
@@ -31,6 +32,8 @@ PIN: Final = "chain-id"
 """File in a worker's folder with the id of its chain. The agent signs only for this chain."""
 PIN_BYTES_MAX: Final = 1024
 LOCK: Final = "lock"
+LINK: Final = "page.link"
+"""File in a worker's folder. It is locked while its link is served."""
 CLUSTER_FILE: Final = "cluster.json"
 """File in a worker's folder that names its Ray cluster, while it runs with one."""
 LOOPBACK_FIRST: Final = 160
@@ -74,6 +77,18 @@ def naming_cluster(folder: Path, address: str, token_file: Path | None) -> Itera
         yield
     finally:
         (folder / CLUSTER_FILE).unlink(missing_ok=True)
+
+
+def find_link(folder: Path) -> str:
+    """The link of the site's page while it is served: later, another user may have its port.
+
+    Raises Invalid(`site_page_off`).
+    """
+    if (folder / LINK).exists():
+        with (folder / LINK).open(encoding="ascii") as file:
+            if not try_lock(file.fileno(), folder, is_shared=True):
+                return file.read()
+    raise Invalid("site_page_off", "no page is served; start `aios worker join` with --page")
 
 
 def parse_chain_id(text: str) -> Hash:
@@ -156,6 +171,17 @@ async def settle_source(
     chain_id = await settle_chain(folder, known, None, None)
     first, others = urls[0], tuple(urls[1:])
     return ChainSource(first, token, chain_id, folder, checkpoint, others, named is None, ca_file)
+
+
+async def choose_oldest_trust(client: Client, folder: Path, checkpoint: Trusted | None) -> Trusted:
+    """The oldest committee that is still trusted, because it proves the most blocks."""
+    founders = trust_genesis((await client.chain())[1])
+    await settle_chain(folder, founders.chain_id, None, None)
+    for trusted in filter(None, (founders, checkpoint, read_trusted(folder))):
+        with suppress(Invalid):
+            require_recent(trusted)
+            return trusted
+    return founders
 
 
 def address_towards(head: str, contributor: Address) -> str:

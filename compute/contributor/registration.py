@@ -14,7 +14,6 @@ from compute.models.evaluate import evaluate
 from compute.models.initial import initial_parameters
 from p2p_aios.crypto.keys import format_address
 from p2p_aios.errors import AiosError, Invalid, Trait
-from p2p_aios.ledger.activation.queries import list_chapters
 from p2p_aios.ledger.chapter import Chapter
 from p2p_aios.ledger.compute.chapter import COMPUTE_2, COMPUTE_4
 from p2p_aios.ledger.compute.presence import MISS_AVOIDED_BLOCKS
@@ -28,7 +27,7 @@ from p2p_aios.ledger.signing import choose_terms
 from p2p_aios.ledger.studies.chapter import STUDY_CHAPTER
 from p2p_aios.ledger.studies.queries import GetStudySite, get_site
 from p2p_aios.ledger.studies.records import SITE_PRESENCES
-from p2p_aios.sdk.chapters import require_chapter
+from p2p_aios.sdk.chapters import follows_chapter, require_chapter
 from p2p_aios.sdk.client import Client, require_success
 from p2p_aios.types.action import Action
 from p2p_aios.types.compute import (
@@ -257,10 +256,7 @@ async def _takes_protection(client: Client) -> bool:
 
 
 async def _follows(client: Client, chapter: Chapter) -> bool:
-    """Whether the chain has adopted this version, or a later one."""
-    active = (await client.read(list_chapters, NoParameters())).active
-    versions = {dated.edition.chapter: dated.edition.version for dated in active}
-    return versions.get(chapter.name, 0) >= chapter.version
+    return await follows_chapter(client, chapter.name, chapter.version)
 
 
 async def _home_of(client: Client) -> Address:

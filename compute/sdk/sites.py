@@ -1,12 +1,17 @@
 """What sites have said about their tables, so that nobody pays for a request that must fail."""
 
 from collections.abc import Iterable, Sequence
+from contextlib import suppress
 from dataclasses import replace
+from typing import Any
 
 from p2p_aios.codec.cid import matches
 from p2p_aios.crypto.keys import format_address
 from p2p_aios.errors import Invalid, Trait
-from p2p_aios.ledger.studies.queries import DescribedSite, GetStudySite, get_tables
+from p2p_aios.ledger.compute.queries import Workers
+from p2p_aios.ledger.membership.queries import list_members
+from p2p_aios.ledger.query import NoParameters
+from p2p_aios.ledger.studies.queries import DescribedSite, GetStudySite, get_site, get_tables
 from p2p_aios.ledger.studies.records import NAME
 from p2p_aios.sdk.chapters import follows_chapter
 from p2p_aios.sdk.client import Client
@@ -25,6 +30,31 @@ async def read_sites(client: Client, addresses: Iterable[Address]) -> dict[Addre
             if not fault.has(Trait.ABSENT):
                 raise
     return sites
+
+
+async def list_sites(client: Client, workers: Workers) -> tuple[list[dict[str, Any]], bool]:
+    """The sites among members and workers, and whether the network is private."""
+    members = await client.read(list_members, NoParameters())
+    names = {each.account: each.name for each in members.named}
+    jobs = {each.address: [kind.name.lower() for kind in each.kinds] for each in workers}
+    now_ms, sites = (await client.block()).header.timestamp_ms, []
+    addresses = sorted({*members.members, *jobs}, key=lambda at: (names.get(at, ""), at))
+    for address, site in (await read_sites(client, addresses)).items():
+        kinds = jobs.get(address, [])
+        with suppress(Invalid):  # It may offer no studies.
+            offer = (await client.read(get_site, GetStudySite(address))).offer
+            kinds += [kind.name for kind in offer.kinds]
+        fields = {
+            "address": format_address(address),
+            "name": names.get(address),
+            "kinds": list(dict.fromkeys(kinds)),
+            "needs_approval": site.presence.needs_approval,
+            "seen_ms": site.presence.seen_ms,
+            "is_off": site.presence.is_off(now_ms),
+            "tables": {each.name: list(each.columns) for each in site.description.tables},
+        }
+        sites.append(fields)
+    return sites, members.is_private
 
 
 async def check_offered(

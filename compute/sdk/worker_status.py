@@ -11,12 +11,20 @@ from typing import Final
 
 import trio
 
-from compute.contributor.batches.activity import BatchActivity, RunningPart, read_activity
-from compute.contributor.enrolment import LOCK, settle_chain
-from compute.contributor.last_start import WorkerStart, read_start
-from compute.contributor.log.listing import read_beginning
-from compute.contributor.log.store import SiteLog
-from compute.contributor.machines import WorkerMachine, find_machines, read_cluster
+from compute.contributor.owner.api import (
+    LOCK,
+    BatchActivity,
+    RunningPart,
+    SiteLog,
+    WorkerMachine,
+    WorkerStart,
+    find_machines,
+    listing,
+    read_activity,
+    read_cluster,
+    read_start,
+    settle_chain,
+)
 from p2p_aios.crypto.keys import parse_address
 from p2p_aios.errors import Invalid, Unavailable
 from p2p_aios.ledger.compute.queries import WorkerView
@@ -49,7 +57,7 @@ class WorkerStatus:
 
 def find_start(folder: Path) -> WorkerStart:
     """Of a worker of 0.13.0, only the address is known. Raises Unavailable(`site_log_unusable`)."""
-    return read_start(folder) or WorkerStart(read_beginning(SiteLog(folder))[0])
+    return read_start(folder) or WorkerStart(listing.read_beginning(SiteLog(folder))[0])
 
 
 async def read_status(folder: Path, client: Client) -> WorkerStatus:

@@ -11,7 +11,7 @@ from typing import Any, Final
 
 import tomlkit
 
-from compute.contributor.enrolment import PIN
+from compute.contributor.owner.api import PIN
 from p2p_aios.codec.cid import format_cid, matches
 from p2p_aios.crypto.keys import format_address
 from p2p_aios.errors import Invalid, Unavailable

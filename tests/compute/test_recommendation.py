@@ -9,6 +9,7 @@ import pyarrow.csv
 import pytest
 import trio
 
+from compute.contributor.api import read_test_rows
 from compute.contributor.data.tables import BATCH_ROWS
 from compute.exact.quantize import ONE
 from compute.exact.top_items import TOP, count_hits, order_unknown
@@ -29,7 +30,6 @@ from compute.planning.steps import plan_task
 from compute.planning.taskfile import read_task
 from compute.planning.wishes import TaskWishes
 from compute.sdk.learning import write_task
-from p2p_aios.cli.worker.rows import _read_rows
 from p2p_aios.errors import Invalid
 from p2p_aios.tables.reader import read_table
 from p2p_aios.types.model import ModelKind, ModelSpec
@@ -177,7 +177,7 @@ def test_a_model_either_recommends_or_predicts():
 def test_an_examiner_offers_no_rows_for_it(tmp_path):
     (tmp_path / "f.json").write_bytes(format_features(GROCERIES))
     with pytest.raises(Invalid, match="recommender_misfit"):
-        _read_rows(None, None, tmp_path / "f.json", 12)
+        read_test_rows(None, None, tmp_path / "f.json", 12)
 
 
 def test_the_baselines_on_the_microsoft_web_data(shared):

@@ -186,6 +186,19 @@ class RequestedTask:
             seen += f" (masks and noise withstand {masks.colluders} colluding among them)"
         names_nobody = masks is not None and not spec.contributors
         has_partners = bool(agent.consent.partners)
+        leaves = (
+            f"One {update} of {count_parameters(spec.model):,} model weights in each round. "
+            f"Rounds: at most {spec.rounds}. Clip {protection.clip / FIXED_ONE:g}, noise "
+            f"{protection.noise / FIXED_ONE:g}."
+        )
+        if not protection.noise:
+            leaves += " Without noise, this table can never get a privacy budget afterwards."
+        if is_strict:
+            leaves += " Also how much of its privacy budget the table has spent."
+        if not is_meaningful(guarantee):
+            leaves += " The updates may reveal single rows."
+        if names_nobody and has_partners:
+            leaves += f" {ONLY_PARTNERS}"
         return SiteRequest(
             agent.chain_id,
             agent.address,
@@ -196,14 +209,7 @@ class RequestedTask:
             circle.sites,
             data,
             question,
-            leaves=f"One {update} of {count_parameters(spec.model):,} model weights in each round. "
-            f"Rounds: at most {spec.rounds}. Clip {protection.clip / FIXED_ONE:g}, noise "
-            f"{protection.noise / FIXED_ONE:g}."
-            + " Without noise, this table can never get a privacy budget afterwards."
-            * (not protection.noise)
-            + " Also how much of its privacy budget the table has spent." * is_strict
-            + " The updates may reveal single rows." * (not is_meaningful(guarantee))
-            + (f" {ONLY_PARTNERS}" if names_nobody and has_partners else ""),
+            leaves=leaves,
             readers=f"{circle.audience.capitalize()} can read {seen}, the model, and the task's "
             f"test rows. {circle.standing if circle.sites else 'The submitter may be a site.'}",
             is_masked=masks is not None,

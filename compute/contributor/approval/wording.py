@@ -2,11 +2,13 @@
 
 import re
 import time
+from typing import Any
 
 from compute.contributor.approval.desk import ID_DIGITS, FiledRequest
 from compute.contributor.approval.fingerprints import fingerprint_of_key
 from compute.contributor.approval.parties import KnownParties, fingerprint_of
 from compute.contributor.approval.request import TASK_REQUEST
+from p2p_aios.codec import schema
 from p2p_aios.system.terminal import escape
 from p2p_aios.types.privacy import DELTA_ONE
 from p2p_aios.units import FIXED_ONE
@@ -18,8 +20,8 @@ def describe_filed(filed: FiledRequest, known: KnownParties) -> list[tuple[str, 
     privacy = "no ε is promised"
     if bound := request.guarantee:
         privacy = f"ε = {bound.epsilon / FIXED_ONE:g}, δ = {bound.delta / DELTA_ONE:g}"
-    changed = ", ".join(map(str, known.with_new_keys(request))) * filed.is_open
-    unconfirmed = ", ".join(map(str, known.unconfirmed(request))) * filed.is_open
+    changed = ", ".join(map(str, known.with_new_keys(request))) if filed.is_open else ""
+    unconfirmed = ", ".join(map(str, known.unconfirmed(request))) if filed.is_open else ""
     said = f"in the submitter's words: {request.purpose!r}" if request.purpose else "not stated"
     decisions = (
         ("withdrawn" if place else made.state.name.lower(), f"{_when(made.time_ms)} by {made.by}")
@@ -27,7 +29,7 @@ def describe_filed(filed: FiledRequest, known: KnownParties) -> list[tuple[str, 
     )
     rows = [
         ("request", f"{filed.id} of {_when(filed.filed_ms)}"),
-        ("status", filed.status + " (closed)" * (not filed.is_open)),
+        ("status", filed.status if filed.is_open else f"{filed.status} (closed)"),
         ("WARNING", changed and f"NEW KEY for a name that you know: {changed}. Ask them why."),
         *(("CONCERN", concern) for concern in _list_concerns(request.concerns)),
         ("who asks", _describe_submitter(filed, known)),
@@ -50,6 +52,23 @@ def describe_filed(filed: FiledRequest, known: KnownParties) -> list[tuple[str, 
     ]
     # With runs of spaces, a text could be wrapped so that it looks like a further row.
     return [(label, " ".join(escape(text).split())) for label, text in rows if text]
+
+
+def filed_to_json(filed: FiledRequest, known: KnownParties) -> dict[str, Any]:
+    """The same for programs."""
+    request, record = filed.request, schema.to_json(filed)
+    return {
+        "id": filed.id,
+        "digest": request.digest.hex(),
+        "status": filed.status,
+        **record["request"],
+        **{name: record[name] for name in ("filed_ms", "decisions", "is_open")},
+        "fingerprint": fingerprint_of(request.chain_id, request.sites) if request.sites else None,
+        "unconfirmed": list(map(str, known.unconfirmed(request))),
+        "submitter_fingerprint": fingerprint_of_key(request.submitter.address),
+        "is_submitter_confirmed": known.is_confirmed(request),
+        "new_keys": list(map(str, known.with_new_keys(request))),
+    }
 
 
 def _list_concerns(concerns: str) -> list[str]:

@@ -183,7 +183,7 @@ def _apply_baskets(document: FeaturesDocument, table: pa.Table) -> AppliedRows:
     rows = transform_labelled(document, table)
     left_out = f"{inputs_of(document).unlabelled} are left out: {rows.unlabelled:,}"
     return AppliedRows(
-        LocalData(rows.x, rows.y), len(rows.y), 0, (left_out,) * bool(rows.unlabelled)
+        LocalData(rows.x, rows.y), len(rows.y), 0, (left_out,) if rows.unlabelled else ()
     )
 
 

@@ -96,7 +96,7 @@ def read_entries(log: SiteLog, request: str | None = None) -> list[SiteEntry]:
     places = {entry: place for entry, *place in log.run(f"{first} GROUP BY entry")}
     entries = []
     for number, _, kind, work, step, cid, detail, time_s, size, note in rows:
-        what = LABELS.get(kind, kind) + f": {detail}" * bool(detail)
+        what = LABELS.get(kind, kind) + (f": {detail}" if detail else "")
         sent = {"request": work, "step": step, "bytes": size, "cid": cid}
         facts = parse(notes.get(note, "{}"))
         entry = SiteEntry(entry=number, time=format_time(time_s), what=what, **sent, **facts)
@@ -166,7 +166,9 @@ def format_time(seconds: int) -> str:
 
 def _qualify(cost: int, entries: Sequence[SiteEntry]) -> str:
     is_loose = cost < UNBOUNDED and not all(entry.is_strict for entry in entries)
-    return "not guaranteed: " * is_loose + format_epsilon(cost) if cost else ""
+    if not cost:
+        return ""
+    return f"not guaranteed: {format_epsilon(cost)}" if is_loose else format_epsilon(cost)
 
 
 def _texts(*values: object) -> list[str]:

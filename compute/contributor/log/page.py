@@ -16,6 +16,7 @@ from starlette.routing import Route, Router
 from compute.contributor.approval.desk import FiledRequest, RequestDesk
 from compute.contributor.approval.wording import describe_filed
 from compute.contributor.data.origin import DataOrigin
+from compute.contributor.enrolment import LINK
 from compute.contributor.log import listing
 from compute.contributor.log.store import SiteLog
 from compute.privacy.accounts import find_accounts, name_place, read_account
@@ -30,8 +31,6 @@ from p2p_aios.system.names import with_names
 from p2p_aios.types.privacy import DELTA_ONE
 from p2p_aios.units import FIXED_ONE
 
-LINK: Final = "page.link"
-"""File in a worker's folder. It is locked while its link is served."""
 ROWS_MAX: Final = 200
 FORM_BYTES_MAX: Final = 4096
 FORM_S_MAX: Final = 10
@@ -62,15 +61,6 @@ async def serve_page(folder: Path, origins: Sequence[DataOrigin], port: int) -> 
                 await trio.lowlevel.checkpoint()
             log.info("the site's page is ready; `aios worker page` opens it")
             await trio.sleep_forever()
-
-
-def find_link(folder: Path) -> str:
-    """Another user may have the port of an old link. Raises Invalid(`site_page_off`)."""
-    if (folder / LINK).exists():
-        with (folder / LINK).open(encoding="ascii") as file:
-            if not try_lock(file.fileno(), folder, is_shared=True):
-                return file.read()
-    raise Invalid("site_page_off", "no page is served; start `aios worker join` with --page")
 
 
 class SitePage:
@@ -139,7 +129,7 @@ class SitePage:
         elif filed.status == "approved" and filed.is_open:
             form = button("withdraw", "", "Withdraw consent for good")
         return (
-            f'<details class="card"{" open" * bool(form)}><summary>'
+            f'<details class="card"{" open" if form else ""}><summary>'
             f"{_text('b', f'{request.kind} for {request.submitter}')} "
             f"{_text('span', filed.status, 'state')}</summary>"
             f'{_fields(describe_filed(filed, known))}<form class="parameters" method="post">'

@@ -7,56 +7,10 @@ program of honest contributors. So it commits, reveals and is judged like everyb
 """
 
 import sys
-from dataclasses import replace
-from unittest.mock import patch
 
-import numpy as np
-
-from compute.contributor import training_table
-from compute.exact.quantize import Int32s
-from compute.models.local_data import LocalData
-from compute.privacy.budget import PrivacyBudget
-from compute.privacy.consent import Consent
-from compute.training.trainer import RowSource, TaskDemands, Trainer
 from p2p_aios.cli.main import main
-from p2p_aios.types.model import ModelSpec, TrainingPlan
-from testnet.lab.strategies.catalogue import ATTACKS
-from testnet.lab.strategies.view import AttackerView, PublishedRound
-
-
-class HostileTrainer(Trainer):
-    """Makes updates by the attack that the command line names."""
-
-    def __init__(
-        self, data: LocalData | RowSource | None, consent: Consent, budget: PrivacyBudget
-    ) -> None:
-        super().__init__(data, consent, budget)
-        self._attack = ATTACKS[sys.argv[1]].alone
-        self._history: tuple[PublishedRound, ...] = ()
-
-    def train(
-        self, spec: ModelSpec, plan: TrainingPlan, base: Int32s, demands: TaskDemands | None = None
-    ) -> Int32s:
-        # The attack may change the rows, so their features are not applied again.
-        rest = demands and replace(demands, features=None)
-
-        def learn(data: LocalData) -> Int32s:
-            return Trainer(data, self._consent, self._budget).train(spec, plan, base, rest)
-
-        assert self._attack is not None
-        mine, random = self.rows_for(spec, demands), np.random.default_rng()
-        # It sees only itself. So its seat is always the first one.
-        view = AttackerView(
-            base, self._history, mine, mine, learn, seat=0, is_last=True, random=random
-        )
-        update = self._attack(view).copy()
-        # The panel refuses equal updates, also two without any work.
-        update[random.integers(len(update))] ^= 1
-        self._history = (*self._history, PublishedRound(base, base, (update,), (0,)))
-        return update
-
+from testnet.lab.attack.hostile_trainer import attacking
 
 if __name__ == "__main__":
-    # Unlike an assignment, this fails if the name has moved.
-    with patch.object(training_table, "Trainer", HostileTrainer):
+    with attacking(sys.argv[1]):
         sys.exit(main(["worker", *sys.argv[2:]]))

@@ -8,11 +8,14 @@ class Signing:
 @app.command()
 @spread
 def retire(signing: Signing) -> None: ...      # has --key and --fee
+
+With `HEADING = "..."` in the class, the help lists all its options under these words.
 """
 
 import inspect
 import typing
 from collections.abc import Callable
+from copy import copy
 from dataclasses import MISSING, fields, is_dataclass
 from typing import Any
 
@@ -49,7 +52,16 @@ def _options(group: Any) -> list[inspect.Parameter]:
             field.name,
             inspect.Parameter.KEYWORD_ONLY,
             default=inspect.Parameter.empty if field.default is MISSING else field.default,
-            annotation=hints[field.name],
+            annotation=_under(getattr(group, "HEADING", None), hints[field.name]),
         )
         for field in fields(group)
     ]
+
+
+def _under(heading: str | None, hint: Any) -> Any:
+    if heading is None:
+        return hint
+    kind, shared = typing.get_args(hint)
+    option = copy(shared)
+    option.rich_help_panel = heading
+    return typing.Annotated[kind, option]

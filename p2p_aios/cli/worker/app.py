@@ -2,11 +2,11 @@
 
 import shlex
 from dataclasses import dataclass, replace
-from functools import partial
 from pathlib import Path
 from typing import TYPE_CHECKING, Annotated
 
 import typer
+from typer import Option
 
 from p2p_aios.cli.shell.display import emit_json
 from p2p_aios.cli.shell.session import current
@@ -17,25 +17,26 @@ if TYPE_CHECKING:
     from compute.contributor.api import SiteConfig
 
 AppArgument = Annotated[Path, typer.Argument(metavar="APP", help="Has the app's pyproject.toml.")]
-_option = partial(typer.Option, rich_help_panel="If you run a Flower app", show_default=False)
 
 
 @dataclass(frozen=True, slots=True)
 class AppOptions:
+    HEADING = "If you run a Flower app"
+
     app: Annotated[
         Path | None,
-        _option(metavar="FOLDER", help="Studies may run this app. Its code has your rights."),
+        Option(metavar="FOLDER", help="Studies may run this app. Its code has your rights."),
     ] = None
     app_hash: Annotated[
-        str | None, _option(metavar="HASH", help="Approve these files; see `aios worker app`.")
+        str | None, Option(metavar="HASH", help="Approve these files; see `aios worker app`.")
     ] = None
     app_python: Annotated[
-        Path | None, _option(metavar="PATH", help="Its environment or Python. Default: its .venv.")
+        Path | None, Option(metavar="PATH", help="Its environment or Python. Default: its .venv.")
     ] = None
-    app_threads: Annotated[int | None, _option(min=1, help="Default: one for each core.")] = None
+    app_threads: Annotated[int | None, Option(min=1, help="Default: one for each core.")] = None
     node_config: Annotated[
         list[str] | None,
-        _option(metavar="PAIRS", help="""As in Flower: 'path="/data/a.csv" n=2', or FILE.toml."""),
+        Option(metavar="PAIRS", help="""As in Flower: 'path="/data/a.csv" n=2', or FILE.toml."""),
     ] = None
 
     def add_to(self, config: "SiteConfig") -> "SiteConfig":

@@ -2,23 +2,26 @@
 
 import os
 import pwd
-import re
 import shutil
 import sys
 import textwrap
-from collections.abc import Sequence
 from contextlib import suppress
-from pathlib import Path
-from typing import TYPE_CHECKING, Annotated, Any, Final
+from typing import Annotated, Any, Final
 
 import typer
 
-from compute.contributor.approval.desk import FiledRequest, RequestDesk
-from compute.contributor.approval.fingerprints import fingerprint_of_key
-from compute.contributor.approval.parties import fingerprint_of
-from compute.contributor.approval.request import TASK_REQUEST, RequestParty, name_study_request
-from compute.contributor.approval.standing import USES_MAX, StandingRule
-from compute.contributor.approval.wording import describe_filed
+from compute.contributor.owner.api import (
+    USES_MAX,
+    FiledRequest,
+    RequestDesk,
+    RequestParty,
+    StandingRule,
+    add_rule,
+    describe_filed,
+    filed_to_json,
+    fingerprint_of,
+    list_rule_kinds,
+)
 from p2p_aios.cli.shell.arguments import checked, is_confirmed, parse_account, parse_owner
 from p2p_aios.cli.shell.display import emit_json
 from p2p_aios.cli.shell.optiongroup import spread
@@ -31,9 +34,6 @@ from p2p_aios.system.terminal import escape, say, warn
 from p2p_aios.types.membership import NAME_BYTES_MAX
 from p2p_aios.types.privacy import EPSILON_MAX, Guarantee
 from p2p_aios.units import FIXED_ONE
-
-if TYPE_CHECKING:
-    from compute.studies.cohort import Cohort
 
 LABEL_CHARS: Final = 13
 RequestArgument = Annotated[str, typer.Argument(metavar="ID", help="From `aios worker requests`.")]
@@ -58,14 +58,16 @@ def requests(
     kept = [desk.find(id)] if id else desk.list_requests()
     shown = [filed for filed in kept if id or shows_all or filed.status == "waiting"]
     if current().is_json:
-        emit_json([_to_json(desk, filed) for filed in shown])
+        emit_json([filed_to_json(filed, desk.known()) for filed in shown])
     else:
         for filed in shown:
             _print(desk, filed)
         if any(filed.status == "waiting" for filed in shown):
             say("decide with `aios worker approve ID` or `aios worker reject ID`")
+        elif not kept:
+            say("no request waits")
         elif not shown:
-            say("no request waits" + "; --all shows the others, with fingerprints" * bool(kept))
+            say("no request waits; --all shows the others, with fingerprints")
     for filed in shown:
         desk.note_shown(filed)
 
@@ -155,29 +157,22 @@ def allow(
     \b
     aios worker allow --submitter University --kind describe --cohort "all rows" --uses 20
     """
-    from compute.studies.cohort import describe_cohort
-    from compute.studies.registry import KINDS
-
     if not submitters and not policy:
         raise typer.BadParameter("say whose requests you allow, with --submitter or --policy")
-    names = {TASK_REQUEST, *(name_study_request(kind.name) for kind in KINDS)}
-    if set(kinds or ()) - names:
+    if set(kinds or ()) - (names := list_rule_kinds()):
         raise typer.BadParameter(f"choose --kind from {', '.join(sorted(names))}")
     if any(not name or name != escape(name) for name in (*(tables or ()), *(columns or ()))):
         raise typer.BadParameter("--table and --column need names of visible text")
     if epsilon is not None and not 1 <= epsilon * FIXED_ONE <= EPSILON_MAX:
         raise typer.BadParameter("--epsilon must be a number from 1e-9 to 1e9")
-    conditions = [_parse_cohort(text) for text in cohorts or ()]
-    listed = tuple(dict.fromkeys(map(describe_cohort, conditions)))
     desk = RequestDesk(site.find())
     who = tuple(_find_submitter(desk, text) for text in submitters or ())
     what = tuple(kinds or ()), tuple(tables or ()), tuple(columns or ())
     weakest = None if epsilon is None else Guarantee(round(epsilon * FIXED_ONE))
     contract = None if policy is None else checked(parse_address)(policy)
-    desk.add_rule(StandingRule(who, *what, needs_masks, weakest, contract, listed, uses))
-    _warn_of_unconfirmed(desk, who)
-    tested = [name for condition in conditions for name in condition.columns]
-    _warn_of_unlisted(site.find(), [*(tables or ()), *(columns or ()), *tested])
+    rule = StandingRule(who, *what, needs_masks, weakest, contract, tuple(cohorts or ()), uses)
+    for line in add_rule(site.find(), rule):
+        warn(line)
     _print_rules(desk)
 
 
@@ -207,46 +202,6 @@ def _find_submitter(desk: RequestDesk, text: str) -> RequestParty:
     return RequestParty(parse_owner(text), text if len(text.encode()) <= NAME_BYTES_MAX else "")
 
 
-def _parse_cohort(text: str) -> "Cohort":
-    """Raises Invalid(`where_malformed`)."""
-    from compute.studies.cohort import ALL_ROWS, Cohort, parse_where
-
-    if " ".join(text.lower().split()) == ALL_ROWS:
-        return Cohort()
-    advice = f'--cohort takes "{ALL_ROWS}", or a condition such as "age >= 65"'
-    if not text.strip():
-        raise Invalid("where_malformed", advice)
-    try:
-        return parse_where(text)
-    except Invalid as fault:
-        raise Invalid(fault.code, f"{advice}. {fault.message.replace('--where', 'It')}") from None
-
-
-def _warn_of_unconfirmed(desk: RequestDesk, submitters: Sequence[RequestParty]) -> None:
-    """The key of a name comes from a node, whose operator can invent a researcher."""
-    known = desk.known()
-    for party in submitters:
-        if party.name and not known.has_confirmed(party):
-            warn(
-                f"you have not confirmed {escape(party.name)}. Call them: `aios key show` must "
-                "give them this fingerprint, or else remove the rule:",
-                f"  {fingerprint_of_key(party.address)}",
-            )
-
-
-def _warn_of_unlisted(folder: Path, names: list[str]) -> None:
-    """By the latest description in the log, which reads `table (column, column); table (...)`."""
-    from compute.contributor.log.store import SiteLog
-
-    if names and (log := SiteLog(folder)).path.exists():
-        ((_, offered),) = log.run(
-            "SELECT max(entry), detail FROM entries WHERE kind = 'DescribeSite'"
-        )
-        for name in names if offered else ():
-            if not re.search(rf"(?i)(^|\(|[,;] ){re.escape(name)}(,|\)| \()", offered):
-                warn(f"is {name!r} mistyped? The site lists: {escape(offered)}")
-
-
 def _user() -> str:
     try:
         name = pwd.getpwuid(os.getuid()).pw_name
@@ -257,29 +212,13 @@ def _user() -> str:
 
 def _print(desk: RequestDesk, filed: FiledRequest) -> None:
     if current().is_json:
-        return emit_json(_to_json(desk, filed))
+        return emit_json(filed_to_json(filed, desk.known()))
     width = max(48, shutil.get_terminal_size().columns - LABEL_CHARS)
     for label, text in describe_filed(filed, desk.known()):
         first, *rest = textwrap.wrap(text, width) or [""]
         lines = label.ljust(LABEL_CHARS) + first, *(" " * LABEL_CHARS + line for line in rest)
         say(*lines, colour="red" if label.isupper() else None)
     return say()
-
-
-def _to_json(desk: RequestDesk, filed: FiledRequest) -> dict[str, Any]:
-    request, known, record = filed.request, desk.known(), schema.to_json(filed)
-    return {
-        "id": filed.id,
-        "digest": request.digest.hex(),
-        "status": filed.status,
-        **record["request"],
-        **{name: record[name] for name in ("filed_ms", "decisions", "is_open")},
-        "fingerprint": fingerprint_of(request.chain_id, request.sites) if request.sites else None,
-        "unconfirmed": list(map(str, known.unconfirmed(request))),
-        "submitter_fingerprint": fingerprint_of_key(request.submitter.address),
-        "is_submitter_confirmed": known.is_confirmed(request),
-        "new_keys": list(map(str, known.with_new_keys(request))),
-    }
 
 
 def _print_rules(desk: RequestDesk) -> None:

@@ -1,22 +1,17 @@
 """`aios worker budget`: how much privacy the updates of a contributor have cost."""
 
 import math
-from contextlib import suppress
-from pathlib import Path
-from typing import TYPE_CHECKING, Annotated
+from typing import Annotated
 
 import typer
 
+from compute.contributor.owner.api import find_account
 from p2p_aios.cli.shell.arguments import JsonOption, checked, parse_owner
 from p2p_aios.cli.shell.display import emit_fields
 from p2p_aios.cli.shell.session import ask, current, reopen_session
 from p2p_aios.cli.worker.options import parse_data
-from p2p_aios.errors import Invalid, Unavailable
 from p2p_aios.types.privacy import DELTA_ONE
-from p2p_aios.units import FIXED_ONE, Cid
-
-if TYPE_CHECKING:
-    from compute.privacy.accounts import DataAccount
+from p2p_aios.units import FIXED_ONE
 
 
 def budget(
@@ -56,7 +51,7 @@ def budget(
         checked(check_delta)(delta)
     costs, limit = {}, None
     if data is not None:
-        account = _find_account(checked(parse_data)(data))
+        account = find_account(current().home, checked(parse_data)(data))
         costs["data_epsilon"], limit = account.cost, account.limit
     if worker is not None:
         address = checked(parse_owner)(worker)
@@ -69,25 +64,6 @@ def budget(
     delta = delta or (DELTA if limit is None else limit.delta / DELTA_ONE)
     spent = {name: _shown(epsilon_of(cost, delta)) for name, cost in costs.items()}
     emit_fields(spent | {"delta": delta} | limits)
-
-
-def _find_account(place: Path | Cid) -> "DataAccount":
-    """Raises Unavailable(`data_missing`), and as `read_account` and `read_manifest`."""
-    from compute.contributor.data.row_names import name_rows
-    from compute.contributor.data.tables import first_chunks
-    from compute.privacy.accounts import ACCOUNTS, name_cids, name_place, read_account
-    from p2p_aios.tables.dataset import read_manifest
-    from p2p_aios.tables.reader import load_table
-
-    if isinstance(place, Path) and not place.exists():
-        raise Unavailable("data_missing", f"{place} does not exist")
-    names = name_place(place)
-    if isinstance(place, Path) and place.is_dir():
-        names = names.union(*map(name_cids, map(first_chunks, read_manifest(place).tables)))
-    elif isinstance(place, Path):
-        with suppress(Invalid):  # It may need options, or be no table.
-            names |= name_rows(load_table(place).table)
-    return read_account(current().home / ACCOUNTS, names)
 
 
 def _shown(epsilon: float) -> float | str:

@@ -9,9 +9,9 @@ import typer
 from compute.contributor.offering import BATCH_OWNERS
 from p2p_aios.cli.shell.arguments import KEY_DEFAULT, signing_name
 from p2p_aios.cli.shell.session import current
-from p2p_aios.cli.worker.batches import BatchConsentOptions
 from p2p_aios.cli.worker.options import ChainOptions
 from p2p_aios.cli.worker.studies import StudyConsentOptions
+from p2p_aios.cli.worker.work_options import BatchConsentOptions
 from p2p_aios.errors import Invalid
 from p2p_aios.system.settings import read_settings
 from p2p_aios.types.membership import MemberRole

@@ -1,7 +1,7 @@
 """`aios worker join`: runs a contributor by itself, or in the Ray cluster of an operator."""
 
 import os
-from dataclasses import dataclass, replace
+from dataclasses import replace
 from functools import partial
 from pathlib import Path
 from typing import TYPE_CHECKING, Annotated, Final
@@ -9,7 +9,6 @@ from typing import TYPE_CHECKING, Annotated, Final
 import trio
 import typer
 
-from compute.contributor.offering import BATCH_CAPACITY, CAPACITY, CAPACITY_MAX, USUAL_KINDS
 from p2p_aios.cli.shell.arguments import JsonOption, KeyOption, PassphraseOption, checked, unlock
 from p2p_aios.cli.shell.bases import fetch_allowed
 from p2p_aios.cli.shell.optiongroup import spread
@@ -17,13 +16,12 @@ from p2p_aios.cli.shell.progress import print_progress
 from p2p_aios.cli.shell.session import current, reopen_session
 from p2p_aios.cli.shell.table_options import TableReading
 from p2p_aios.cli.worker.app import AppOptions
-from p2p_aios.cli.worker.batches import BatchConsentOptions
 from p2p_aios.cli.worker.invited import find_role, is_from_environment
-from p2p_aios.cli.worker.log import PageOption
-from p2p_aios.cli.worker.options import ChainOptions, ConsentOptions, DataOptions, FeeMaxOption
+from p2p_aios.cli.worker.options import ChainOptions, ConsentOptions, DataOptions
 from p2p_aios.cli.worker.ray_options import RayOptions
 from p2p_aios.cli.worker.studies import DisclosureOptions, StudyConsentOptions
 from p2p_aios.cli.worker.tables import SiteTableOptions
+from p2p_aios.cli.worker.work_options import BatchConsentOptions, ContributorOptions
 from p2p_aios.crypto.keys import parse_address
 from p2p_aios.errors import Invalid
 from p2p_aios.system.process import ONE_THREAD
@@ -35,7 +33,7 @@ if TYPE_CHECKING:
     from compute.contributor.api import SiteConfig
     from p2p_aios.crypto.keys import KeyPair
 
-KINDS: Final = ",".join(kind.name.lower() for kind in USUAL_KINDS)
+
 WITH_CONFIG: Final = ("config_file", "key", "passphrase_file", "as_json")
 """The options that say nothing which the file says."""
 
@@ -49,37 +47,6 @@ SiteConfigOption = Annotated[
         help="A JSON file with all settings but the key, as in a testnet.",
     ),
 ]
-JobKindsOption = Annotated[
-    str | None,
-    typer.Option(
-        help=f"Kinds of job to accept, separated by commas. Default: {KINDS}; none with "
-        "--allow-study; standing without --data. --allow-batch adds batch."
-    ),
-]
-RegisterOption = Annotated[
-    bool, typer.Option("--register/--no-register", help="Register this contributor on the chain.")
-]
-FolderOption = Annotated[
-    Path | None,
-    typer.Option(
-        help="Folder for committed updates. Do not delete it. Default: $AIOS_HOME/workers/ADDRESS."
-    ),
-]
-HomeOption = Annotated[
-    str | None,
-    typer.Option(
-        metavar="ADDRESS",
-        help="Home: validator at which others look for your updates. Default: the node.",
-    ),
-]
-BondOption = Annotated[
-    str | None,
-    typer.Option(
-        metavar="AIOS",
-        help="Coins to lock for the place as a worker. `aios worker retire` returns them. Default: "
-        "the minimum. If all places are taken, a higher bond gets one.",
-    ),
-]
 InviteOption = Annotated[
     Path | None,
     typer.Option(
@@ -88,38 +55,18 @@ InviteOption = Annotated[
         "each study and task waits for your approval.",
     ),
 ]
-CapacityOption = Annotated[
-    int | None,
-    typer.Option(
-        min=1,
-        max=CAPACITY_MAX,
-        help=f"Jobs at the same time. Default: {CAPACITY}; {BATCH_CAPACITY} with --allow-batch.",
-    ),
-]
-
-
-@dataclass(frozen=True, slots=True)
-class ContributorOptions:
-    is_registered: RegisterOption = True
-    folder: FolderOption = None
-    page: PageOption = None
-    home: HomeOption = None
-    capacity: CapacityOption = None
-    kinds: JobKindsOption = None
-    bond: BondOption = None
-    fee_max: FeeMaxOption = "0.1"
 
 
 @spread
 def join(
     context: typer.Context,
+    chain: ChainOptions,
+    tables: SiteTableOptions,
     consent: ConsentOptions,
     studies: StudyConsentOptions,
     rules: DisclosureOptions,
-    tables: SiteTableOptions,
     use: DataOptions,
     reading: TableReading,
-    chain: ChainOptions,
     cluster: RayOptions,
     work: ContributorOptions,
     batching: BatchConsentOptions,

@@ -2,12 +2,12 @@
 
 import time
 from collections.abc import Callable, Sequence
-from contextlib import suppress
 from typing import TYPE_CHECKING, Annotated, Any, Final, get_type_hints
 
 import typer
 
 from compute.contributor.offering import protection_text
+from compute.sdk.sites import list_sites
 from p2p_aios.cli.shell.display import (
     emit_fields,
     emit_json,
@@ -21,9 +21,6 @@ from p2p_aios.codec import schema
 from p2p_aios.crypto.keys import format_address
 from p2p_aios.errors import Invalid, Unavailable
 from p2p_aios.ledger.compute.queries import Workers, WorkerView
-from p2p_aios.ledger.membership.queries import list_members
-from p2p_aios.ledger.query import NoParameters
-from p2p_aios.ledger.studies.queries import GetStudySite, get_site
 from p2p_aios.system.terminal import say
 from p2p_aios.types.compute import JobKind, WorkerCondition
 from p2p_aios.types.pretrained import NO_BASES, TABLES_ONLY
@@ -56,7 +53,7 @@ def list_all(
     workers = ask(lambda client: client.workers())
     if current().is_json and not is_sites:
         return _emit_workers(workers)
-    sites, is_private = ask(lambda client: _read_sites(client, workers))
+    sites, is_private = ask(lambda client: list_sites(client, workers))
     if current().is_json:
         return emit_json(sites)
     if workers and not is_sites:
@@ -64,33 +61,6 @@ def list_all(
     elif not sites:
         say("none")
     return _print_sites(sites)
-
-
-async def _read_sites(client: "Client", workers: Workers) -> tuple[list[dict[str, Any]], bool]:
-    """The sites among members and workers, and whether the network is private."""
-    from compute.sdk.sites import read_sites
-
-    members = await client.read(list_members, NoParameters())
-    names = {each.account: each.name for each in members.named}
-    jobs = {each.address: [kind.name.lower() for kind in each.kinds] for each in workers}
-    now_ms, sites = (await client.block()).header.timestamp_ms, []
-    addresses = sorted({*members.members, *jobs}, key=lambda at: (names.get(at, ""), at))
-    for address, site in (await read_sites(client, addresses)).items():
-        kinds = jobs.get(address, [])
-        with suppress(Invalid):  # It may offer no studies.
-            offer = (await client.read(get_site, GetStudySite(address))).offer
-            kinds += [kind.name for kind in offer.kinds]
-        fields = {
-            "address": format_address(address),
-            "name": names.get(address),
-            "kinds": list(dict.fromkeys(kinds)),
-            "needs_approval": site.presence.needs_approval,
-            "seen_ms": site.presence.seen_ms,
-            "is_off": site.presence.is_off(now_ms),
-            "tables": {each.name: list(each.columns) for each in site.description.tables},
-        }
-        sites.append(fields)
-    return sites, members.is_private
 
 
 async def _count_work(client: "Client") -> tuple[dict[Address, WorkerTotals], list[str]]:

@@ -1,15 +1,23 @@
 """`aios worker log` and `aios worker page`: what has left a site."""
 
 import sys
-from contextlib import suppress
 from dataclasses import asdict
 from pathlib import Path
-from typing import TYPE_CHECKING, Annotated, Any, Final
+from typing import Annotated, Any, Final
 
 import trio
 import typer
 from typer.core import TyperCommand
 
+from compute.contributor.owner.api import (
+    ID_DIGITS,
+    LogCheck,
+    SiteLog,
+    check_log,
+    choose_oldest_trust,
+    find_link,
+    listing,
+)
 from p2p_aios.cli.shell.arguments import JsonOption, unlock
 from p2p_aios.cli.shell.display import emit_fields, emit_json, print_table
 from p2p_aios.cli.shell.optiongroup import spread
@@ -19,21 +27,7 @@ from p2p_aios.errors import Invalid
 from p2p_aios.system.files import open_result
 from p2p_aios.system.terminal import say
 
-if TYPE_CHECKING:
-    from compute.contributor.log.checking import LogCheck
-    from p2p_aios.sdk.proofs import Trusted
-
 MISMATCHES_SHOWN: Final = 20
-PageOption = Annotated[
-    int | None,
-    typer.Option(
-        min=0,
-        max=65535,
-        metavar="[PORT]",
-        help="Serve a page with requests, log and budget, only for you on this machine. `aios "
-        "worker page` opens it. Without PORT, it takes a free one.",
-    ),
-]
 
 
 class OptionalPort(TyperCommand):
@@ -41,7 +35,9 @@ class OptionalPort(TyperCommand):
 
     def parse_args(self, ctx: Any, args: list[str]) -> list[str]:
         pairs = zip(args, [*args[1:], "-"], strict=False)
-        words = [word + "=0" * (word == "--page" and then[:1] == "-") for word, then in pairs]
+        words = [
+            "--page=0" if word == "--page" and then[:1] == "-" else word for word, then in pairs
+        ]
         return super().parse_args(ctx, words)
 
 
@@ -72,17 +68,15 @@ def log(
     aios worker log 3f9c
     aios worker log --check --csv log.csv
     """
-    from compute.contributor.log import listing
-    from compute.contributor.log.checking import check_log
-    from compute.contributor.log.store import SiteLog
-
     reopen_session(None, as_json)
     store, check = SiteLog(folder := site.find()), None
     with store.understanding():
         _, since, _ = listing.read_beginning(store)
         if is_checked:
             current().signers.append(lambda: unlock(site.key, None))
-            check = ask(lambda client: check_log(store, client), checked=_choose_trust(folder))
+            known = current().read_trusted()
+            trusted = ask(lambda client: choose_oldest_trust(client, folder, known))
+            check = ask(lambda client: check_log(store, client), checked=trusted)
         entries = listing.read_entries(
             store, None if id is None else listing.find_request(store, id)
         )
@@ -120,7 +114,6 @@ def page(site: SiteFolder) -> None:
     \b
     aios worker page
     """
-    from compute.contributor.log.page import find_link
     from p2p_aios.rpc.http.local import open_in_browser
 
     emit_fields({"link": (link := find_link(site.find()))})
@@ -129,25 +122,7 @@ def page(site: SiteFolder) -> None:
         trio.run(open_in_browser, link)
 
 
-def _choose_trust(folder: Path) -> "Trusted":
-    """The oldest committee that is still trusted, because it proves the most blocks."""
-    from compute.contributor.enrolment import settle_chain
-    from compute.contributor.orders import read_trusted
-    from p2p_aios.sdk.light import require_recent
-    from p2p_aios.sdk.proofs import trust_genesis
-
-    founders = trust_genesis(ask(lambda client: client.chain())[1])
-    trio.run(settle_chain, folder, founders.chain_id, None, None)
-    for trusted in filter(None, (founders, current().read_trusted(), read_trusted(folder))):
-        with suppress(Invalid):
-            require_recent(trusted)
-            return trusted
-    return founders
-
-
-def _explain(check: "LogCheck") -> list[str]:
-    from compute.contributor.approval.desk import ID_DIGITS
-
+def _explain(check: LogCheck) -> list[str]:
     counts = {
         "proven now": check.proven_now,
         "proven earlier, by the site's own record": check.proven_earlier,

@@ -3,11 +3,11 @@
 import math
 from dataclasses import dataclass, replace
 from enum import StrEnum
-from functools import partial
 from pathlib import Path
 from typing import TYPE_CHECKING, Annotated
 
 import typer
+from typer import Option
 
 from p2p_aios.cli.shell.arguments import checked, parse_account, parse_owner
 from p2p_aios.cli.shell.bases import allowed_bases
@@ -22,12 +22,10 @@ from p2p_aios.units import Cid, Hash
 if TYPE_CHECKING:
     from compute.contributor.api import Consent, DpSgd, SiteData
 
-_consent_option = partial(typer.Option, rich_help_panel="What your data may be used for")
-_table_option = partial(typer.Option, rich_help_panel="If your data is a table or a dataset")
-FeeMaxOption = Annotated[str, typer.Option(help="Highest fee of one transaction, in AIOS.")]
+FeeMaxOption = Annotated[str, Option(help="Highest fee of one transaction, in AIOS.")]
 NodesOption = Annotated[
     list[str] | None,
-    typer.Option(
+    Option(
         "--rpc",
         metavar="URL",
         help="The node to use. Repeat it for more: if one fails, the next one is used. Default: "
@@ -38,18 +36,16 @@ NodesOption = Annotated[
 
 @dataclass(frozen=True, slots=True)
 class ChainOptions:
-    """Options that name the nodes and their chain."""
+    HEADING = "Nodes and chain"
 
     rpc: NodesOption = None
     chain_id: Annotated[
         str | None,
-        typer.Option(
-            metavar="HEX", help="Id of the chain to sign for. Default: the chain of the node."
-        ),
+        Option(metavar="HEX", help="Id of the chain to sign for. Default: the chain of the node."),
     ] = None
     genesis: Annotated[
         Path | None,
-        typer.Option(
+        Option(
             metavar="FILE", help="Sign only for the chain of this genesis.json or founding.json."
         ),
     ] = None
@@ -86,11 +82,11 @@ class LeastProtection(StrEnum):
 
 @dataclass(frozen=True, slots=True)
 class ConsentOptions:
-    """The values of these options."""
+    HEADING = "What your data may be used for"
 
     submitters: Annotated[
         list[str] | None,
-        _consent_option(
+        Option(
             "--allow-submitter",
             metavar="ADDRESS",
             help="Also serve the learning tasks, jobs or studies of this account. Repeat it for "
@@ -99,21 +95,21 @@ class ConsentOptions:
     ] = None
     is_any_task: Annotated[
         bool,
-        _consent_option(
+        Option(
             "--allow-any-task", help="Train for the learning tasks of everybody, also of strangers."
         ),
     ] = False
-    rows_min: Annotated[int, _consent_option(min=1, help="Do not train with fewer rows.")] = 32
+    rows_min: Annotated[int, Option(min=1, help="Do not train with fewer rows.")] = 32
     steps_min: Annotated[
         int | None,
-        _consent_option(
+        Option(
             min=1,
             help="Do not train an update in fewer steps. Default: 4, or any without protection.",
         ),
     ] = None
     passes_max: Annotated[
         int | None,
-        _consent_option(
+        Option(
             min=1,
             help="Do not use your rows more often for an update. Default: 16, or any without "
             "protection.",
@@ -121,23 +117,23 @@ class ConsentOptions:
     ] = None
     protection: Annotated[
         LeastProtection,
-        _consent_option(
+        Option(
             help="The least protection of single rows that you accept: noise, as --clip and "
             "--noise say, or none. With none, public updates may show your rows."
         ),
     ] = LeastProtection.NOISE
     clip: Annotated[
-        float | None, _consent_option(help="Largest influence of one row on a step. Default: 4.")
+        float | None, Option(help="Largest influence of one row on a step. Default: 4.")
     ] = None
     noise: Annotated[
         float | None,
-        _consent_option(
+        Option(
             min=0, help="Least noise that hides this influence, in units of --clip. Default: 0.25."
         ),
     ] = None
     modules: Annotated[
         list[str] | None,
-        _consent_option(
+        Option(
             "--allow-module",
             metavar="PATH",
             help="Also train this PyTorch module, e.g. nets.small:Net. Its code runs on your "
@@ -146,7 +142,7 @@ class ConsentOptions:
     ] = None
     functions: Annotated[
         list[str] | None,
-        _consent_option(
+        Option(
             "--allow-function",
             metavar="PATH",
             help="Also train with this function, e.g. nets.small:fit. Its code runs on your "
@@ -155,7 +151,7 @@ class ConsentOptions:
     ] = None
     bases: Annotated[
         list[str] | None,
-        _consent_option(
+        Option(
             "--allow-base",
             metavar="MODEL",
             help="Also fine-tune this pretrained model: a folder, OWNER/NAME of Hugging Face, or "
@@ -163,12 +159,12 @@ class ConsentOptions:
         ),
     ] = None
     base_parameters_max: Annotated[
-        int, _consent_option(min=0, max=2**48, help="Largest model of a whole owner.")
+        int, Option(min=0, max=2**48, help="Largest model of a whole owner.")
     ] = OWNER_PARAMETERS
-    device: Annotated[str, _consent_option(help="Where PyTorch trains, e.g. cuda:0.")] = "cpu"
+    device: Annotated[str, Option(help="Where PyTorch trains, e.g. cuda:0.")] = "cpu"
     epsilon_max: Annotated[
         float | None,
-        _consent_option(
+        Option(
             "--epsilon",
             min=0,
             help="Privacy budget of the data, for all its updates together. Only tasks with "
@@ -176,11 +172,11 @@ class ConsentOptions:
         ),
     ] = None
     delta: Annotated[
-        float | None, _consent_option(help="The δ that belongs to --epsilon. Default: 1e-6.")
+        float | None, Option(help="The δ that belongs to --epsilon. Default: 1e-6.")
     ] = None
     partners: Annotated[
         list[str] | None,
-        _consent_option(
+        Option(
             "--partner",
             metavar="ADDRESS",
             help="Share the masks and noise of masked tasks, and the totals of studies, only with "
@@ -189,18 +185,18 @@ class ConsentOptions:
     ] = None
     is_any_partner: Annotated[
         bool,
-        _consent_option(
+        Option(
             "--any-partner",
             help="Share the noise with all whom a task names. You trust that they are not the "
             "submitter.",
         ),
     ] = False
     colluders: Annotated[
-        int, _consent_option(min=0, help="Shared noise must withstand so many colluding partners.")
+        int, Option(min=0, help="Shared noise must withstand so many colluding partners.")
     ] = 1
     is_cluster_trusted: Annotated[
         bool,
-        _consent_option(
+        Option(
             "--trust-cluster",
             help="Train for every request from the cluster, without a check on the chain. Use this "
             "only if all its machines are yours.",
@@ -264,19 +260,19 @@ def parse_data(text: str) -> Path | Cid:
 
 @dataclass(frozen=True, slots=True)
 class DataOptions:
-    """The values of these options."""
+    HEADING = "If your data is a table or a dataset"
 
     label: Annotated[
         str,
-        _table_option(
+        Option(
             metavar="COLUMN",
             help="The only column that tasks may predict. Tasks without features need it.",
         ),
     ] = ""
-    table: Annotated[str, _table_option(help="Which table, if the dataset has several.")] = ""
+    table: Annotated[str, Option(help="Which table, if the dataset has several.")] = ""
     left_out: Annotated[
         list[str] | None,
-        _table_option(
+        Option(
             "--leave-out",
             metavar="COLUMN",
             help="No task or study may read this column. Repeat it for more.",
@@ -284,7 +280,7 @@ class DataOptions:
     ] = None
     classes: Annotated[
         list[str] | None,
-        _table_option(
+        Option(
             "--class",
             metavar="VALUE",
             help="For tasks without features: a value of the label. Name all of them, in the "
@@ -294,7 +290,7 @@ class DataOptions:
 
     memory: Annotated[
         int | None,
-        _table_option(
+        Option(
             min=1,
             max=1 << 20,
             metavar="GIB",

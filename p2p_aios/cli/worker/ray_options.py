@@ -1,11 +1,11 @@
 """Options of `aios worker` that say which Ray cluster a machine starts or joins."""
 
 from dataclasses import dataclass
-from functools import partial
 from pathlib import Path
 from typing import TYPE_CHECKING, Annotated
 
 import typer
+from typer import Option
 
 from compute.cluster.environment import check_host, check_token, parse_host_port
 from compute.contributor.offering import CPUS_MAX
@@ -16,10 +16,9 @@ from p2p_aios.system.support import is_linux, require_linux
 if TYPE_CHECKING:
     from compute.contributor.api import OperatorCluster, OwnCluster, OwnHead
 
-_ray_option = partial(typer.Option, rich_help_panel="If you use Ray")
 RayFolder = Annotated[
     Path | None,
-    typer.Option(
+    Option(
         "--ray-folder",
         help="Private folder with a short path for Ray's sockets and logs. It is deleted at the "
         "end. Default: one in /tmp.",
@@ -27,26 +26,24 @@ RayFolder = Annotated[
 ]
 DashboardOption = Annotated[
     bool,
-    typer.Option(
+    Option(
         "--dashboard",
         help="Start Ray with its dashboard, on loopback. Needs the extra `dashboard`.",
     ),
 ]
 NodeIpOption = Annotated[
     str | None,
-    _ray_option(
-        metavar="IP", help="Address of this machine in the cluster. Default: found by itself."
-    ),
+    Option(metavar="IP", help="Address of this machine in the cluster. Default: found by itself."),
 ]
 
 
 @dataclass(frozen=True, slots=True)
 class RayOptions:
-    """The values of these options."""
+    HEADING = "If you use Ray"
 
     cpus: Annotated[
         int | None,
-        _ray_option(
+        Option(
             min=1,
             max=CPUS_MAX,
             help="Start Ray with so many cores. Default: all, with the invitation of a worker, "
@@ -56,7 +53,7 @@ class RayOptions:
     has_dashboard: DashboardOption = False
     ray: Annotated[
         str | None,
-        _ray_option(
+        Option(
             metavar="HOST:PORT",
             help="Calculate on this Ray cluster of your own. Its machines get your rows.",
         ),
@@ -64,7 +61,7 @@ class RayOptions:
     ray_token_file: RayTokenOption = None
     address: Annotated[
         str | None,
-        _ray_option(
+        Option(
             "--address",
             metavar="HOST:PORT",
             envvar="AIOS_RAY_ADDRESS",
@@ -74,7 +71,7 @@ class RayOptions:
     ] = None
     token_file: Annotated[
         Path | None,
-        _ray_option(
+        Option(
             "--token-file",
             envvar="AIOS_RAY_TOKEN_FILE",
             help="Token of the operator's cluster. `aios worker head` creates it.",
@@ -82,14 +79,12 @@ class RayOptions:
     ] = None
     is_standalone: Annotated[
         bool,
-        _ray_option(
-            "--standalone", help="Join no operator's cluster, even with $AIOS_RAY_ADDRESS."
-        ),
+        Option("--standalone", help="Join no operator's cluster, even with $AIOS_RAY_ADDRESS."),
     ] = False
     node_ip: NodeIpOption = None
     ray_folder: RayFolder = None
     log_file: Annotated[
-        Path | None, _ray_option(help="File for the output of Ray. Default: FOLDER/ray.log.")
+        Path | None, Option(help="File for the output of Ray. Default: FOLDER/ray.log.")
     ] = None
 
     def choose(

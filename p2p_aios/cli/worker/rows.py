@@ -7,32 +7,25 @@ import os
 from dataclasses import replace
 from functools import partial
 from pathlib import Path
-from typing import TYPE_CHECKING, Annotated
+from typing import Annotated
 
 import trio
 import typer
 
 from p2p_aios.cli.shell.arguments import IdArgument, KeyOption, PassphraseOption, checked, unlock
-from p2p_aios.cli.shell.bases import fetch_base_of
 from p2p_aios.cli.shell.display import emit_fields
 from p2p_aios.cli.shell.optiongroup import spread
+from p2p_aios.cli.shell.progress import open_steps
 from p2p_aios.cli.shell.session import current
 from p2p_aios.cli.shell.signing import Signing, submit
 from p2p_aios.cli.shell.table_options import TableReading
 from p2p_aios.cli.worker.options import ChainOptions, DataOptions, FeeMaxOption
-from p2p_aios.crypto.keys import KeyPair, format_address
-from p2p_aios.errors import Invalid
+from p2p_aios.crypto.keys import format_address
 from p2p_aios.system.process import ONE_THREAD
 from p2p_aios.system.terminal import log_to_stderr
-from p2p_aios.types.fairness import columns_of
-from p2p_aios.types.rows import SLICES_MAX, OfferRows, RowShape, WithdrawRows
+from p2p_aios.types.rows import SLICES_MAX, WithdrawRows
 from p2p_aios.types.sites import DEFAULT_TABLE
 from p2p_aios.units import Hash, parse_amount
-
-if TYPE_CHECKING:
-    from compute.contributor.approval.request import UsedData
-    from compute.contributor.data.origin import DataOrigin
-    from compute.models.local_data import LocalData
 
 RowsFolder = Annotated[
     Path | None,
@@ -92,49 +85,16 @@ def offer_rows(
     aios worker offer-rows secret.npz --rows 60 --price 1 --key carol
     aios worker offer-rows secret.csv --features features.json --key carol
     """
-    from compute.contributor.api import default_folder, find_origins
-    from compute.contributor.data.slices import OFFERED, SliceStore, divide_rows
-    from compute.contributor.log.store import SiteLog
+    from compute.contributor.api import default_folder, find_origins, read_test_rows
 
     paid, locked = checked(parse_amount)(price), checked(parse_amount)(bond)
     key = signing.unlock()
     (origin,) = find_origins(replace(use.settings(reading), tables={DEFAULT_TABLE: data}))
     origin = replace(origin, node=current().rpc, token=current().token, ca_file=current().ca_file)
-    known, shape, used = _read_rows(origin, key, features, rows)
-    blobs = divide_rows(known, rows, slices)
-    # The rows must be safe before the chain expects them.
+    with open_steps() as show:
+        offered = read_test_rows(origin, key, features, rows, show)
     kept = folder or default_folder(current().home, key.address)
-    action = OfferRows(SliceStore(kept / OFFERED).save(blobs), len(blobs), shape, paid, locked)
-    SiteLog(kept, key.address).note_data(action.root, None, used)
-    submit(signing, action, key=key)
-
-
-def _read_rows(
-    origin: "DataOrigin", key: KeyPair, features: Path | None, rows: int
-) -> tuple["LocalData", RowShape, "UsedData"]:
-    """All rows, and the shape and origin of a slice with `rows` of them."""
-    from compute.contributor.approval.request import UsedData
-    from compute.contributor.data.own_rows import OwnRows, load_data, open_rows
-
-    def describe(own: OwnRows, document: bytes | None) -> UsedData:
-        return UsedData(origin.name, own.version, tuple(own.list_columns(document)), rows)
-
-    if features is None:
-        known = trio.run(load_data, origin, key)
-        shape = RowShape(rows, known.x.shape[1], max(2, int(known.y.max()) + 1))
-        return known, shape, describe(trio.run(open_rows, origin, key), None)
-    from compute.features.api import encode_features, inputs_of, outputs_of, read_features
-
-    document = read_features(features)
-    if not inputs_of(document).is_by_row:
-        why = "the rows of a user reveal each other, so a recommendation has no secret test rows"
-        raise Invalid("recommender_misfit", why)
-    fetch_base_of(document)
-    own = trio.run(open_rows, origin, key)
-    known = own.for_document(document, is_protected=False)
-    (outputs, objective), sensitive = outputs_of(document), columns_of(document.fairness)
-    shape = RowShape(rows, document.width, max(2, outputs), objective, document.cid, sensitive)
-    return known, shape, describe(own, encode_features(document))
+    submit(signing, offered.store(kept, key.address, slices, paid, locked), key=key)
 
 
 @spread

@@ -8,6 +8,7 @@ from typing import TYPE_CHECKING, Any, Final
 
 import trio
 
+from compute.contributor.owner.api import WorkerStart, count_machines
 from p2p_aios.cli.shell.arguments import JsonOption, unlock
 from p2p_aios.cli.shell.display import emit_fields, emit_json, print_table, text_of
 from p2p_aios.cli.shell.optiongroup import spread
@@ -23,7 +24,6 @@ from p2p_aios.types.work_history import WorkerTotals
 from p2p_aios.units import Amount
 
 if TYPE_CHECKING:
-    from compute.contributor.last_start import WorkerStart
     from compute.sdk.worker_status import WorkerStatus
 
 _STATES: Final = {True: "on", False: "off", None: "unknown"}
@@ -75,7 +75,7 @@ def _find_folder(site: SiteFolder) -> Path:
     )
 
 
-def _use_node(start: "WorkerStart") -> None:
+def _use_node(start: WorkerStart) -> None:
     """Ask the worker's own node, unless the user names one."""
     session = current()
     if start.ca_file and not session.ca_file:
@@ -85,8 +85,6 @@ def _use_node(start: "WorkerStart") -> None:
 
 
 def _to_json(found: "WorkerStatus") -> dict[str, Any]:
-    from compute.contributor.machines import count_machines
-
     return {
         "address": format_address(found.address),
         "is_running": found.is_running,
@@ -128,8 +126,6 @@ def _print(found: "WorkerStatus") -> None:
 
 
 def _describe_worker(found: "WorkerStatus") -> dict[str, str]:
-    from compute.contributor.machines import count_machines
-
     fields = {
         "worker": format_address(found.address),
         "process": "running" if found.is_running else "not running; `aios worker join` starts it",

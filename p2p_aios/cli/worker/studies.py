@@ -1,11 +1,11 @@
 """For the owner of a site: the options that allow studies, and `aios study key`."""
 
 from dataclasses import dataclass, replace
-from functools import partial
 from pathlib import Path
 from typing import TYPE_CHECKING, Annotated, Final
 
 import typer
+from typer import Option
 
 from compute.contributor.studies.journal import list_known_studies, read_study_key
 from compute.studies.rules import LEVELS_MAX, PERMISSIONS, DisclosureRules
@@ -23,26 +23,30 @@ if TYPE_CHECKING:
 
 StudyArgument = Annotated[str, typer.Argument(metavar="ID", help="Its first digits are enough.")]
 _USUAL: Final = DisclosureRules()
-_option = partial(typer.Option, rich_help_panel="Which studies you allow")
-_rule = partial(typer.Option, min=1, rich_help_panel="Disclosure rules")
 
 
 @dataclass(frozen=True, slots=True)
 class DisclosureOptions:
-    min_cell: Annotated[int, _rule(max=10**6, help="Least rows behind a figure.")] = _USUAL.cell_min
+    HEADING = "Disclosure rules"
+
+    min_cell: Annotated[int, Option(min=1, max=10**6, help="Least rows behind a figure.")] = (
+        _USUAL.cell_min
+    )
     min_cohort: Annotated[
         int,
-        _rule(
+        Option(
+            min=1,
             max=10**9,
             help="Least rows of a study, at all sites together. A running site with fewer of its "
             "own asks its owner.",
         ),
     ] = _USUAL.cohort_min
     max_parameters: Annotated[
-        int, _rule(max=100, metavar="PERCENT", help="Most parameters of a model for 100 rows.")
+        int,
+        Option(min=1, max=100, metavar="PERCENT", help="Most parameters of a model for 100 rows."),
     ] = _USUAL.parameters_percent
     max_levels: Annotated[
-        int, _rule(min=2, max=LEVELS_MAX, help="Most categories of a column.")
+        int, Option(min=2, max=LEVELS_MAX, help="Most categories of a column.")
     ] = _USUAL.levels_max
 
     def rules(self) -> DisclosureRules:
@@ -51,9 +55,11 @@ class DisclosureOptions:
 
 @dataclass(frozen=True, slots=True)
 class StudyConsentOptions:
+    HEADING = "Which studies you allow"
+
     allow_study: Annotated[
         list[str] | None,
-        _option(
+        Option(
             metavar="KIND",
             help="Answer such studies: describe, regress, survival, score, train, train-private, "
             "train-head, fedavg, flower, all or none. Repeat it for more. Learning tasks then "
@@ -61,14 +67,14 @@ class StudyConsentOptions:
         ),
     ] = None
     allows_two_sites: Annotated[
-        bool, _option("--allow-two-sites", help="Also with one partner, which then sees your sums.")
+        bool, Option("--allow-two-sites", help="Also with one partner, which then sees your sums.")
     ] = False
     allows_site_figures: Annotated[
-        bool, _option("--allow-site-figures", help="Results may have figures of your site alone.")
+        bool, Option("--allow-site-figures", help="Results may have figures of your site alone.")
     ] = False
     allows_trees: Annotated[
         bool,
-        _option(
+        Option(
             "--allow-trees",
             help="A training may grow trees. Their exact histograms show single rows, labels "
             "included, to the other sites. It lifts --max-levels for them.",
@@ -76,7 +82,7 @@ class StudyConsentOptions:
     ] = False
     allows_wide_models: Annotated[
         bool,
-        _option(
+        Option(
             "--allow-wide-models",
             help="A training may fit a linear model beyond --max-parameters or 120 terms. "
             "Its sums and weights can show single rows. It lifts --max-levels for trainings.",
@@ -84,14 +90,14 @@ class StudyConsentOptions:
     ] = False
     allows_publishing: Annotated[
         bool,
-        _option(
+        Option(
             "--allow-publishing",
             help="If a training asks for it, its model and scores may be published on the chain.",
         ),
     ] = False
     allows_averaging: Annotated[
         bool,
-        _option(
+        Option(
             "--allow-averaging",
             help="A study may average neural networks that the sites train (fedavg, flower). The "
             "mean of their updates has no ε, and can show single rows.",
@@ -99,7 +105,7 @@ class StudyConsentOptions:
     ] = False
     approves_all: Annotated[
         bool,
-        _option(
+        Option(
             "--approve-all",
             help="Never wait for `aios worker approve`, also if a study has concerns. A chosen "
             "cohort, or the difference of two results, can then show single rows.",
@@ -107,7 +113,7 @@ class StudyConsentOptions:
     ] = False
     needs_approval: Annotated[
         bool,
-        _option(
+        Option(
             "--require-approval",
             help="Hold each task and study until you approve it; see `aios worker requests`. An "
             "invited site always does.",
@@ -134,12 +140,12 @@ class StudyConsentOptions:
 class SiteFolder:
     key: KeyOption = "default"
     folder: Annotated[
-        Path | None, typer.Option(help="Folder of the site. Default: $AIOS_HOME/workers/ADDRESS.")
+        Path | None, Option(help="Folder of the site. Default: $AIOS_HOME/workers/ADDRESS.")
     ] = None
 
     def find(self) -> Path:
         """Raises Invalid(`site_folder_missing`), and as `key_address`."""
-        from compute.contributor.enrolment import PIN, default_folder
+        from compute.contributor.owner.api import PIN, default_folder
         from p2p_aios.cli.shell.arguments import signing_name
         from p2p_aios.cli.shell.keyring import key_address, key_path
 
@@ -164,7 +170,7 @@ def study_key(
     id: StudyArgument,
     site: SiteFolder,
     out: Annotated[
-        Path | None, typer.Option("--out", "-o", help="Write it to this file, only for you.")
+        Path | None, Option("--out", "-o", help="Write it to this file, only for you.")
     ] = None,
 ) -> None:
     """At a site: show the key of a study, for `aios verify study --key-file`.

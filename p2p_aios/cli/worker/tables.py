@@ -2,11 +2,11 @@
 
 import os
 from dataclasses import dataclass, replace
-from functools import partial
 from pathlib import Path
 from typing import TYPE_CHECKING, Annotated
 
 import typer
+from typer import Option
 
 from p2p_aios.cli.shell.arguments import checked
 from p2p_aios.cli.worker.options import parse_data
@@ -15,14 +15,14 @@ from p2p_aios.types.sites import DEFAULT_TABLE
 if TYPE_CHECKING:
     from compute.contributor.api import SiteData
 
-_option = partial(typer.Option, rich_help_panel="If your columns or codes are not the common ones")
-
 
 @dataclass(frozen=True, slots=True)
 class SiteTableOptions:
+    HEADING = "Your data, with its own columns and codes"
+
     data: Annotated[
         list[str] | None,
-        typer.Option(
+        Option(
             metavar="[NAME=]FILE|DATASET|CID",
             help="Your data: a table such as CSV, Excel or Parquet, an .npz file with x (rows × "
             "columns) and y (class numbers), the folder of a dataset, or a dataset on the storage "
@@ -32,15 +32,15 @@ class SiteTableOptions:
     ] = None
     mapping: Annotated[
         list[str] | None,
-        _option(metavar="[NAME=]FILE", help="A TOML file for the first table, or the named one."),
+        Option(metavar="[NAME=]FILE", help="A TOML file for the first table, or the named one."),
     ] = None
     rename: Annotated[
         list[str] | None,
-        _option(metavar="OWN=COMMON", help="A column of the first table. Repeat it for more."),
+        Option(metavar="OWN=COMMON", help="A column of the first table. Repeat it for more."),
     ] = None
     recode: Annotated[
         list[str] | None,
-        _option(metavar="COLUMN:OWN=COMMON", help="A code in the first table. Repeat it for more."),
+        Option(metavar="COLUMN:OWN=COMMON", help="A code in the first table. Repeat it for more."),
     ] = None
 
     def add_to(self, data: "SiteData") -> "SiteData":

@@ -64,7 +64,8 @@ def test_no_action_of_a_contributor_is_taken_for_one_of_its_owner():
         for alias in node.names
     ]
     names = {it.__name__ for it in imported if isinstance(it, type) and issubclass(it, Action)}
-    assert names - LABELS.keys() <= {"Action", "SubmitTask", "SubmitStudy"}
+    # The owner's own command signs OfferRows.
+    assert names - LABELS.keys() <= {"Action", "OfferRows", "SubmitTask", "SubmitStudy"}
 
 
 async def test_a_masked_round_has_one_entry_for_each_step_in_spite_of_restarts(tmp_path):

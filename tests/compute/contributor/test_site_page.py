@@ -13,7 +13,8 @@ from compute.contributor.approval.fingerprints import fingerprint_of_key
 from compute.contributor.approval.parties import fingerprint_of
 from compute.contributor.approval.request import RequestParty, SiteRequest, UsedData
 from compute.contributor.data.origin import DataOrigin, TableUse
-from compute.contributor.log.page import LINK, find_link, serve_page
+from compute.contributor.enrolment import LINK, find_link
+from compute.contributor.log.page import serve_page
 from compute.contributor.log.store import SiteLog
 from p2p_aios.cli.worker.commands import app
 from p2p_aios.codec.cid import cid_of

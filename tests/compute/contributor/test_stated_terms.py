@@ -6,6 +6,7 @@ import pytest
 import trio
 
 from compute.contributor import registration
+from compute.contributor.api import read_test_rows
 from compute.contributor.data.origin import DataOrigin
 from compute.contributor.data.slices import divide_rows
 from compute.contributor.data.tables import TableUse
@@ -14,7 +15,6 @@ from compute.exact.shard import read_shard
 from compute.features.document import NumberLabel
 from compute.features.encoding import format_features
 from p2p_aios.cli.worker.options import ConsentOptions, LeastProtection
-from p2p_aios.cli.worker.rows import _read_rows
 from p2p_aios.errors import Invalid
 from p2p_aios.sdk.client import Client
 from p2p_aios.types.model import Objective
@@ -63,7 +63,7 @@ async def test_the_least_protection_reaches_the_chain(tmp_path, tiny_data, monke
 def test_an_offer_of_rows_names_its_features(tmp_path, document, objective, classes):
     (tmp_path / "f.json").write_bytes(format_features(document))
     origin = DataOrigin(write_clinic(tmp_path), TableUse(), "")
-    known, shape, _ = _read_rows(origin, ALICE, tmp_path / "f.json", 12)
+    known, shape, _ = read_test_rows(origin, ALICE, tmp_path / "f.json", 12)
     assert (shape.features, shape.objective) == (document.cid, objective)
     (blob,) = divide_rows(known, 12, 1)
     assert len(read_shard(blob, shape.columns, classes).labels) == 12

@@ -1,0 +1,112 @@
+"""The options with which the owner of a worker says which work it takes."""
+
+from dataclasses import dataclass
+from pathlib import Path
+from typing import TYPE_CHECKING, Annotated, Final
+
+import typer
+from typer import Option
+
+from compute.contributor.offering import BATCH_CAPACITY, CAPACITY, CAPACITY_MAX, USUAL_KINDS
+from p2p_aios.cli.shell.arguments import checked
+from p2p_aios.cli.shell.bases import allowed_batches
+from p2p_aios.cli.worker.options import FeeMaxOption
+
+if TYPE_CHECKING:
+    from compute.contributor.api import BatchConsent
+
+
+KINDS: Final = ",".join(kind.name.lower() for kind in USUAL_KINDS)
+
+
+@dataclass(frozen=True, slots=True)
+class ContributorOptions:
+    HEADING = "Its place as a worker"
+
+    is_registered: Annotated[
+        bool, Option("--register/--no-register", help="Register this contributor on the chain.")
+    ] = True
+    folder: Annotated[
+        Path | None,
+        Option(
+            help="Folder for committed updates. Do not delete it. Default: "
+            "$AIOS_HOME/workers/ADDRESS."
+        ),
+    ] = None
+    page: Annotated[
+        int | None,
+        Option(
+            min=0,
+            max=65535,
+            metavar="[PORT]",
+            help="Serve a page with requests, log and budget, only for you on this machine. `aios "
+            "worker page` opens it. Without PORT, it takes a free one.",
+        ),
+    ] = None
+    home: Annotated[
+        str | None,
+        Option(
+            metavar="ADDRESS",
+            help="Home: validator at which others look for your updates. Default: the node.",
+        ),
+    ] = None
+    capacity: Annotated[
+        int | None,
+        Option(
+            min=1,
+            max=CAPACITY_MAX,
+            help=f"Jobs at the same time. Default: {CAPACITY}; {BATCH_CAPACITY} with "
+            "--allow-batch.",
+        ),
+    ] = None
+    kinds: Annotated[
+        str | None,
+        Option(
+            help=f"Kinds of job to accept, separated by commas. Default: {KINDS}; none with "
+            "--allow-study; standing without --data. --allow-batch adds batch."
+        ),
+    ] = None
+    bond: Annotated[
+        str | None,
+        Option(
+            metavar="AIOS",
+            help="Coins to lock for the place as a worker. `aios worker retire` returns them. "
+            "Default: the minimum. If all places are taken, a higher bond gets one.",
+        ),
+    ] = None
+    fee_max: FeeMaxOption = "0.1"
+
+
+@dataclass(frozen=True, slots=True)
+class BatchConsentOptions:
+    HEADING = "Batch jobs, which need no data of yours"
+
+    allow_batch: Annotated[
+        list[str] | None,
+        Option(
+            metavar="MODEL",
+            help="Run anybody's batch jobs with this pretrained model: a folder, OWNER/NAME or "
+            "'OWNER/*'. Repeat it for more. Models without a pretrained base are then allowed "
+            "too; `tables` allows only those.",
+        ),
+    ] = None
+    threads: Annotated[
+        int | None,
+        Option(
+            min=1,
+            max=1024,
+            help="Threads for batch jobs. On Ray: the most actors, of one thread "
+            "each. Default: one for each core that your machines offer; 1 without Ray.",
+        ),
+    ] = None
+
+    def consent(self, parameters_max: int) -> "BatchConsent | None":
+        """Raises typer.BadParameter."""
+        from compute.contributor.api import BatchConsent
+
+        if self.allow_batch:
+            bases = checked(allowed_batches)(self.allow_batch, parameters_max)
+            return BatchConsent(bases, self.threads)
+        if self.threads:
+            raise typer.BadParameter("--threads needs --allow-batch")
+        return None
