@@ -282,7 +282,7 @@ def _require_status(filed: FiledRequest, *wanted: str) -> FiledRequest:
         why = f"request {filed.id} has ended or has been replaced, or its result has left"
         raise Invalid("request_settled", why)
     if filed.status not in wanted:
-        hint = "; `aios worker withdraw` takes that back" * (filed.status == "approved")
+        hint = "; `aios worker withdraw` takes that back" if filed.status == "approved" else ""
         raise Invalid("request_settled", f"request {filed.id} is {filed.status} already{hint}")
     return filed
 

@@ -101,7 +101,8 @@ def read_entries(log: SiteLog, request: str | None = None) -> list[SiteEntry]:
         facts = parse(notes.get(note, "{}"))
         entry = SiteEntry(entry=number, time=format_time(time_s), what=what, **sent, **facts)
         entry.block, entry.transaction, times = places.get(number, (None, "", 0))
-        entry.what += f" ({times:,} times)" * (times > 1)
+        if times > 1:
+            entry.what += f" ({times:,} times)"
         if kind in WITHOUT_ROWS or (kind in REASONS and entry.cost == UNBOUNDED):
             entry.cost = 0
         entry.epsilon = _qualify(entry.cost, [entry]) or (

@@ -160,7 +160,7 @@ def _show_log(site_log: SiteLog, request: str | None) -> Iterable[str]:
 
 def _frame(title: str, *parts: str, status: int = 200) -> Response:
     links = "".join(
-        f'<a href="{path}"{" aria-current=page" * (name == title)}>{name}</a>'
+        f'<a href="{path}"{" aria-current=page" if name == title else ""}>{name}</a>'
         for path, name in PAGES.items()
     )
     page = f"""<!doctype html><html lang="en"><meta charset="utf-8"><title>{title} · AIOS</title>
@@ -179,13 +179,16 @@ def _table(titles: Sequence[str], rows: dict[str, list[str]], link: str = "") ->
         first = f'<a href="{escape(link + key)}">{first}</a>' if link else first
         shown = (first, *(_text("span", cell) for cell in cells))
         html += "<tr>" + "".join(map('<td data-title="{}">{}'.format, titles, shown))
-    more = f"<p>These are the latest {ROWS_MAX} of {len(rows):,}.</p>" * (len(rows) > ROWS_MAX)
-    return f"{html}</table>{more}</div>"
+    html += "</table>"
+    if len(rows) > ROWS_MAX:
+        html += f"<p>These are the latest {ROWS_MAX} of {len(rows):,}.</p>"
+    return f"{html}</div>"
 
 
 def _fields(rows: Iterable[tuple[str, str]]) -> str:
     pairs = (
-        f"<div{' class=fault' * label.isupper()}>{_text('dt', label)}{_text('dd', text)}</div>"
+        f"<div{' class=fault' if label.isupper() else ''}>{_text('dt', label)}"
+        f"{_text('dd', text)}</div>"
         for label, text in rows
     )
     return f'<dl class="fields">{"".join(pairs)}</dl>'

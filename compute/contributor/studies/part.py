@@ -425,7 +425,8 @@ class SitePart:
         except Invalid as fault:
             if fault.has(Trait.GONE, Trait.MALFORMED):
                 self._end(StopCause.FAILED, fault)
-            self._end(cause, Invalid(fault.code, SHARED_REASON * is_shared + fault.message))
+            why = SHARED_REASON + fault.message if is_shared else fault.message
+            self._end(cause, Invalid(fault.code, why))
 
     def _end(self, cause: StopCause, fault: Invalid) -> NoReturn:
         """It needs no disk: after a restart, the site finds the same cause again."""

@@ -229,7 +229,8 @@ def _find_few(use: RowUse, past: RowUse, least: int) -> str:
         return ""
     if (now := _if_unchanged(use, past)) is None:
         # New numbers or a new date in every row would hide that the people are the same.
-        return f"perhaps by fewer than {least} (the table is another, or has changed)" * (least > 1)
+        doubt = f"perhaps by fewer than {least} (the table is another, or has changed)"
+        return doubt if least > 1 else ""
     distance = np.abs(now.buckets - past.sketches[0].buckets).sum()
     return f"by fewer than {least}" if distance < least else ""
 
