@@ -58,7 +58,7 @@ def read_test_rows(
         why = "the rows of a user reveal each other, so a recommendation has no secret test rows"
         raise Invalid("recommender_misfit", why)
     if base := inputs_of(document).base:
-        from compute.pretrained.bases import find_base
+        from compute.pretrained.api import find_base
 
         find_base(base, on_progress=on_step)
     own = trio.run(open_rows, origin, key)
