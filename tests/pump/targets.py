@@ -64,9 +64,14 @@ class Database:
         pump(self.address, folder, **options)
         return folder
 
-    def write(self, dataset: Path, if_exists: str = "refuse", **options: Any) -> Dataset:
+    def write(
+        self, dataset: Path, if_exists: str = "refuse", *, is_own: bool = True, **options: Any
+    ) -> Dataset:
+        """is_own: it starts no sandbox, which takes longer than all the rest."""
         order = OutletOrder(if_exists=IfExists(if_exists), **options)
-        return write_out(dataset, open_place(self.address, None, False), order, silent)
+        return write_out(
+            dataset, open_place(self.address, None, False), order, silent, is_own=is_own
+        )
 
 
 def open_database(kind: str, request: pytest.FixtureRequest) -> Iterator[Database]:

@@ -69,7 +69,7 @@ def test_an_interruption_changes_nothing(target, shop):
     before = target.contents()
     for if_exists in (IfExists.APPEND, IfExists.REPLACE, IfExists.SKIP):
         with pytest.raises(KeyboardInterrupt):
-            write_out(shop, place, OutletOrder(if_exists=if_exists), interrupt)
+            write_out(shop, place, OutletOrder(if_exists=if_exists), interrupt, is_own=True)
         assert target.contents() == before
     with pytest.raises(Invalid, match=r"table_exists.*basket.*customer"):
         target.write(shop)

@@ -82,7 +82,7 @@ def test_in_then_out_gives_the_same_values(target, seed):
         for draw, _ in DRAWS.values()
     ]
     columns = {f"c{n}": pa.array(drawn[n], kind) for n, kind in enumerate(DRAWS)}
-    target.write(dataset_of(target.folder, id=range(100), **columns))
+    target.write(dataset_of(target.folder, id=range(100), **columns), is_own=False)
     first, again = target.contents(), target.read()
     _, *stored = zip(*sorted(rows_of(again, read_manifest(again))), strict=True)
     for (kind, (_, parse)), given, values in zip(DRAWS.items(), drawn, stored, strict=True):
@@ -107,7 +107,7 @@ def test_rare_types_arrive(target):
         nothing=pa.nulls(1),
         half=pa.array([0.5], pa.float32()).cast(pa.float16()),
     )
-    target.write(dataset)
+    target.write(dataset, is_own=False)
     ((text, *others),) = target.contents()["t"]
     assert json.loads(text) == {
         "x": ["NaN", 0.1],
