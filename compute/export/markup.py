@@ -1,6 +1,7 @@
 """Markdown and YAML in which the texts of users stay text."""
 
 import re
+from collections.abc import Sequence
 from typing import Final
 
 from p2p_aios.system.terminal import escape
@@ -19,7 +20,7 @@ def quoted(text: str) -> str:
     return '"' + _UNQUOTABLE.sub(lambda match: f"\\U{ord(match[0]):08x}", text) + '"'
 
 
-def table(rows: list[list[str]]) -> str:
+def table(rows: Sequence[Sequence[str]]) -> str:
     """The first row has the titles."""
     lines = [rows[0], ["---"] * len(rows[0]), *rows[1:]]
     return "\n".join(f"| {' | '.join(cells)} |" for cells in lines)

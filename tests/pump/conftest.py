@@ -8,8 +8,9 @@ import pytest
 from p2p_aios.cli.pump.options import open_place
 from p2p_aios.errors import Unavailable
 from p2p_aios.pump.reading.mysql import connect_mysql
-from testnet.lab.bench.data.databases import serve_mariadb, serve_postgres
+from testnet.lab.bench.data.databases import serve_postgres
 from tests.pump.datasets import PASSWORD
+from tests.pump.mariadb import serve_mariadb
 
 
 def serve(server: Callable[[str], AbstractContextManager[str]]) -> Iterator[str]:

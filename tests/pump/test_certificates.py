@@ -14,9 +14,9 @@ from cryptography.hazmat.primitives.asymmetric import ec
 from p2p_aios.errors import Invalid
 from p2p_aios.pump.addresses import parse_place
 from p2p_aios.pump.reading.mysql import ask_mysql, connect_mysql
-from testnet.lab.bench.data.databases import serve_mariadb
 from tests.pump.conftest import serve
 from tests.pump.datasets import PASSWORD
+from tests.pump.mariadb import serve_mariadb
 
 pytestmark = pytest.mark.slow
 

@@ -6,7 +6,7 @@ from testnet.demo.stage import DemoOptions
 from testnet.folder.digits import TEST_ROWS, TRAINING, slice_rows
 from testnet.folder.layout import EXAMINERS
 from testnet.lab.strategies.poison import flip_sign
-from testnet.lab.strategies.simulation import Setting, simulate
+from tests.testnet.incomes import Setting, simulate
 
 pytestmark = pytest.mark.slow
 

@@ -7,8 +7,8 @@ import numpy as np
 import pytest
 
 from testnet.lab.strategies import income
-from testnet.lab.strategies.simulation import SHARE_ONE, Incomes, Setting, simulate
 from testnet.lab.strategies.view import UpdateAttack
+from tests.testnet.incomes import SHARE_ONE, Incomes, Setting, simulate
 
 SHORT = Setting(rounds=3, participants=4)
 FAR_SHORT = 0.75

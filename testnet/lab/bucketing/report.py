@@ -13,6 +13,7 @@ from typing import Any, Final
 
 from rich.table import Table
 
+from compute.export import markup
 from testnet.lab.bench.machine import describe_machine
 from testnet.lab.bucketing.attackers import ATTACKS
 from testnet.lab.bucketing.results import Accuracies, all_runs, play_all
@@ -149,14 +150,13 @@ def results_json(accuracies: Accuracies) -> list[dict[str, Any]]:
 
 def write_report(accuracies: Accuracies, seeds: Sequence[int], machine: str) -> str:
     """The whole page."""
-    rows = [HEADINGS, ("---",) * len(HEADINGS), *results_rows(accuracies)]
     runs = "one run" if len(seeds) == 1 else f"the mean of {len(seeds)} runs"
     return _PAGE.format(
         day=date.today().isoformat(),
         machine=machine,
         runs=runs,
         published=PUBLISHED_SEEDS,
-        table="\n".join(f"| {' | '.join(row)} |" for row in rows),
+        table=markup.table([HEADINGS, *results_rows(accuracies)]),
         best=describe_best(accuracies),
         hidden=MODEL.layers[1],
         rate=LEARNING_RATE,

@@ -7,6 +7,7 @@ from statistics import fmean
 from textwrap import fill
 from typing import Final
 
+from compute.export import markup
 from testnet.lab.economy.figures import (
     Comparison,
     EconomyResults,
@@ -145,7 +146,7 @@ def write_report(results: EconomyResults, command: str) -> str:
         winners=fill(describe_winners(found), 100),
         harm=_markdown(harm_map(found)),
         concentration=_concentration(results),
-        prices=_table(("workers", "AIOS for a point"), prices),
+        prices=markup.table([("workers", "AIOS for a point"), *prices]),
         seats=_seats(returns),
         seats_verdict=_seats_verdict(returns),
     )
@@ -175,7 +176,9 @@ def _concentration(results: EconomyResults) -> str:
         rewards = fmean(each.reward_gini for each in group)
         influence = fmean(each.influence_gini for each in group)
         rows.append((str(owners), f"{payment:g}", f"{rewards:.2f}", f"{influence:.2f}"))
-    return _table(("owners", "AIOS for a job", "Gini of rewards", "Gini of influence"), rows)
+    return markup.table(
+        [("owners", "AIOS for a job", "Gini of rewards", "Gini of influence"), *rows]
+    )
 
 
 def _seats(returns: Mapping[float, Sequence[float]]) -> str:
@@ -184,7 +187,7 @@ def _seats(returns: Mapping[float, Sequence[float]]) -> str:
         (f"{100 * part:.0f} %", *(f"{each:.2f}" for each in found))
         for part, found in returns.items()
     ]
-    return _table(heads, rows)
+    return markup.table([heads, *rows])
 
 
 def _seats_verdict(returns: Mapping[float, Sequence[float]]) -> str:
@@ -202,9 +205,6 @@ def _seats_verdict(returns: Mapping[float, Sequence[float]]) -> str:
 def _markdown(heat_map: HeatMap) -> str:
     heads = [column.replace("\n", ", ") for column in heat_map.columns]
     rows = [(name, *(tile.text for tile in tiles)) for name, tiles in heat_map.rows]
-    return f"{heat_map.title[0].upper()}{heat_map.title[1:]}:\n\n" + _table(("", *heads), rows)
-
-
-def _table(heads: Sequence[str], rows: Sequence[Sequence[str]]) -> str:
-    lines = [heads, ["---"] * len(heads), *rows]
-    return "\n".join(f"| {' | '.join(line)} |" for line in lines)
+    return f"{heat_map.title[0].upper()}{heat_map.title[1:]}:\n\n" + markup.table(
+        [("", *heads), *rows]
+    )

@@ -6,6 +6,7 @@ from importlib import metadata
 from textwrap import fill
 from typing import Any, Final
 
+from compute.export import markup
 from p2p_aios.system.terminal import escape
 from testnet.lab.qa import faults, speed, workers
 from testnet.lab.qa.catalogue import SCENARIOS, TRIALS, results_of
@@ -209,8 +210,7 @@ def _finality_table(results: Sequence[TrialFindings]) -> str:
 def _table(rows: Iterable[Any], columns: dict[str, Callable[[Any], str]]) -> str:
     """Empty without rows."""
     cells = [[cell(row).replace("|", "\\|") for cell in columns.values()] for row in rows]
-    lines = [list(columns), ["---"] * len(columns), *cells] if cells else []
-    return "\n".join(f"| {' | '.join(line)} |" for line in lines)
+    return markup.table([list(columns), *cells]) if cells else ""
 
 
 def _pair(figures: dict[str, Any], name: str, digits: int = 0) -> str:

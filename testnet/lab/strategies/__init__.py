@@ -1,4 +1,4 @@
-"""Attacks on learning rounds, and a simulation that shows what they earn.
+"""Attacks on learning rounds.
 
-Read in this order: `view` (what an attacker knows), `income`, `poison`, `catalogue`, `simulation`.
+Read in this order: `view` (what an attacker knows), `income`, `poison`, `catalogue`.
 """

@@ -18,8 +18,8 @@ from p2p_aios.types.aggregation import Aggregation, AggregationRule
 from p2p_aios.units import ZERO_HASH
 from testnet.data.digits import load_digits_split
 from testnet.lab.strategies.poison import flip_sign
-from testnet.lab.strategies.simulation import MODEL, Setting, simulate
 from testnet.lab.strategies.view import PublishedRound
+from tests.testnet.incomes import MODEL, Setting, simulate
 
 RULE = Aggregation(AggregationRule.MEAN)
 PARTICIPANTS = 8

@@ -4,6 +4,7 @@ from collections.abc import Iterator, Mapping, Sequence
 from datetime import date
 from typing import Any, Final
 
+from compute.export import markup
 from testnet.lab.bench.peers.lesson import BATCH, CLASSES, COLUMNS, HIDDEN
 
 PROGRAMS: Final = {
@@ -117,12 +118,12 @@ def _bars(found: Mapping[str, float], figure: str, digits: int) -> str:
 def _table(found: Mapping[str, float], figure: str, scale: float, digits: int) -> str:
     numbers = _numbers_of_clients(found, figure)
     heads = ["", *(f"{clients} clients" for clients in numbers)]
-    rows: list[Sequence[str]] = [heads, ["---"] * len(heads)]
+    rows: list[Sequence[str]] = [heads]
     rows += [
         (name, *_cells(found, prefix + figure, numbers, scale, digits))
         for prefix, name in PROGRAMS.items()
     ]
-    return "\n".join(f"| {' | '.join(row)} |" for row in rows)
+    return markup.table(rows)
 
 
 def _cells(

@@ -13,7 +13,6 @@ PIECE_BYTES: Final = 1 << 16
 """Approximate size of one flood."""
 MESSAGE_BYTES: Final = 1_000_000
 """Slightly less than the largest message that a node accepts."""
-_ACCOUNT: Final = "aios1" + "q" * 38
 
 
 @dataclass(frozen=True, slots=True)
