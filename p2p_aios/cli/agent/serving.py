@@ -39,6 +39,7 @@ if TYPE_CHECKING:
 class Exposure:
     """Who can reach the hub, and where it calculates."""
 
+    HEADING = "Who reaches the hub, and where it calculates"
     listen: Annotated[str, typer.Option(metavar="HOST:PORT", help="Port 0 selects a free one.")] = (
         "127.0.0.1:8700"
     )

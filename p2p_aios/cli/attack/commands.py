@@ -30,6 +30,7 @@ class Grid(StrEnum):
 class TrialOptions:
     """Options for tasks on a chain in one process, not on a testnet. None means the default."""
 
+    HEADING = "Trials without a testnet"
     rule: Annotated[
         list[str] | None,
         typer.Option(help=f"Aggregation rule, or `all`. Repeatable. Default: {', '.join(RULES)}."),
@@ -100,6 +101,7 @@ class TrialOptions:
 class TextOptions:
     """Options for a fine-tuning in place of the digits."""
 
+    HEADING = "A fine-tuning in place of the digits"
     base: Annotated[
         str | None, typer.Option(metavar="MODEL", help="Fine-tune this encoder on --table.")
     ] = None

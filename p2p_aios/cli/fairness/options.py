@@ -49,6 +49,7 @@ PlotOption = Annotated[
 class GroupOptions:
     """The groups, and f_ideal."""
 
+    HEADING = "Groups and ideal decisions"
     groups: Annotated[
         list[str] | None,
         typer.Option(

@@ -32,6 +32,7 @@ TaskOption = Annotated[
 class Shape:
     """Options for the shape of the model."""
 
+    HEADING = "The shape of the model"
     kind: Annotated[
         str | None,
         typer.Option("--model", metavar="KIND", help="mlp, linear or logistic. Default: mlp."),

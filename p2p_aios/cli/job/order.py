@@ -43,44 +43,37 @@ app = new_group("Submit a job. Its id is the id of the transaction.")
 PLAN: Final = TrainingPlan(epochs=1, batch=32, learning_rate=RATE_ONE // 10)
 UPDATE_LIMIT: Final = 8 * PARAMETER_ONE
 
-PaymentOption = Annotated[
-    str,
-    typer.Option(
-        "--payment",
-        metavar="AMOUNT",
-        help="Payment in AIOS. The chain holds it until the job is done.",
-    ),
-]
-SurchargeOption = Annotated[
-    str,
-    typer.Option(
-        "--surcharge",
-        metavar="AMOUNT",
-        help="Further AIOS, for the reserve of the network. The worker earns Pash for them.",
-    ),
-]
-WindowOption = Annotated[
-    int,
-    typer.Option(
-        "--window",
-        metavar="BLOCKS",
-        min=1,
-        help="Time limit for a worker. Up to three workers try.",
-    ),
-]
-WaitOption = Annotated[
-    bool, typer.Option("--wait", "-w", help="Wait for the job's output, also beyond --timeout.")
-]
-
 
 @dataclass(frozen=True, slots=True)
 class JobTerms:
     """Payment and time limit of a job, and whether to wait for it."""
 
-    payment: PaymentOption = "1"
-    surcharge: SurchargeOption = "0"
-    window_blocks: WindowOption = 120
-    is_waited: WaitOption = False
+    HEADING = "Payment and time"
+    payment: Annotated[
+        str,
+        typer.Option(
+            metavar="AMOUNT", help="Payment in AIOS. The chain holds it until the job is done."
+        ),
+    ] = "1"
+    surcharge: Annotated[
+        str,
+        typer.Option(
+            metavar="AMOUNT",
+            help="Further AIOS, for the reserve of the network. The worker earns Pash for them.",
+        ),
+    ] = "0"
+    window_blocks: Annotated[
+        int,
+        typer.Option(
+            "--window",
+            metavar="BLOCKS",
+            min=1,
+            help="Time limit for a worker. Up to three workers try.",
+        ),
+    ] = 120
+    is_waited: Annotated[
+        bool, typer.Option("--wait", "-w", help="Wait for the job's output, also beyond --timeout.")
+    ] = False
 
 
 @app.command()

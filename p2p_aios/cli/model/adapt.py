@@ -5,6 +5,7 @@ from typing import Annotated
 
 import typer
 
+from p2p_aios.cli.model.options import FolderOption, ReplaceOption
 from p2p_aios.cli.shell.display import emit_fields, emit_json, warn
 from p2p_aios.cli.shell.optiongroup import spread
 from p2p_aios.cli.shell.progress import open_progress
@@ -17,11 +18,9 @@ from p2p_aios.cli.study.printing import print_report
 def adapt(
     model: Annotated[Path, typer.Argument(metavar="MODEL", help="A folder of `aios study train`.")],
     file: Annotated[Path, typer.Argument(metavar="TABLE", help="The site's rows, with labels.")],
-    out: Annotated[Path, typer.Option("--out", "-o", metavar="FOLDER", help="Folder to create.")],
+    out: FolderOption,
     reading: TableReading,
-    may_replace: Annotated[
-        bool, typer.Option("--force", help="Replace a model folder with this name.")
-    ] = False,
+    may_replace: ReplaceOption = False,
 ) -> None:
     """Adapt a joint model to one site, by blending it with models of that site's rows.
 

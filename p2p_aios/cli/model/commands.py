@@ -14,11 +14,13 @@ from p2p_aios.cli.model.adapt import adapt
 from p2p_aios.cli.model.options import (
     ON_CHAIN,
     BeforeOption,
+    FolderOption,
     LastOption,
     ModelArgument,
     ModelFlags,
     ModelPositiveOption,
     ModelThresholdOption,
+    ReplaceOption,
 )
 from p2p_aios.cli.model.pretrained import chat, pull
 from p2p_aios.cli.model.recommending import recommend
@@ -83,9 +85,7 @@ def list_all(before: BeforeOption = None) -> None:
 def export(
     model: Annotated[str, typer.Argument(metavar="MODEL", help=f"The model: {ON_CHAIN}")],
     flags: ModelFlags,
-    out: Annotated[
-        Path, typer.Option("--out", "-o", metavar="FOLDER", help="Folder to create.")
-    ] = Path("model"),
+    out: FolderOption = Path("model"),
     with_rounds: Annotated[
         bool,
         typer.Option(
@@ -94,9 +94,7 @@ def export(
             "training.",
         ),
     ] = False,
-    may_replace: Annotated[
-        bool, typer.Option("--force", help="Replace a model folder with this name.")
-    ] = False,
+    may_replace: ReplaceOption = False,
     days: DaysOption = None,
     is_merged: MergedOption = False,
     *,

@@ -27,6 +27,12 @@ BeforeOption = Annotated[
     int | None,
     typer.Option(min=1, max=2**64 - 1, help="Start below this number, for the next page."),
 ]
+FolderOption = Annotated[
+    Path, typer.Option("--out", "-o", metavar="FOLDER", help="Folder to create.")
+]
+ReplaceOption = Annotated[
+    bool, typer.Option("--force", help="Replace a model folder with this name.")
+]
 LastOption = Annotated[
     bool, typer.Option("--last", help="Use the last weights instead of the best ones.")
 ]
