@@ -58,6 +58,7 @@ from compute.features.model_fit import (
     check_features_protectable,
 )
 from compute.features.notation import ScaledColumn, read_values, spell_plainly, without_unfit
+from compute.features.overlap import RowHashes, count_common, has_copies, hash_rows, share_repeated
 from compute.features.pixels import ImageInputs, read_pixels
 from compute.features.scaling import POINT_CURRENCIES, STRAY_SHARE, TAIL, round_scaling
 from compute.features.summary import (

@@ -9,10 +9,17 @@ from itertools import combinations
 
 import numpy as np
 
-from compute.features.api import inputs_of, transform_labelled
+from compute.features.api import (
+    RowHashes,
+    count_common,
+    find_identifiers,
+    has_copies,
+    hash_rows,
+    inputs_of,
+    share_repeated,
+    transform_labelled,
+)
 from compute.features.document import FeaturesDocument, is_by_order
-from compute.features.identifiers import find_identifiers
-from compute.features.overlap import RowHashes, count_common, has_copies, hash_rows, share_repeated
 from compute.planning.comparison import compare_sites
 from compute.planning.persons import ROW_GUARANTEE, note_persons
 from compute.planning.request import TaskRequest

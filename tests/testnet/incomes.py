@@ -17,7 +17,8 @@ from compute.models.initial import initial_parameters
 from compute.models.local_data import LocalData
 from compute.privacy.dp_sgd import DpSgd
 from compute.training.local import train_update
-from compute.valuation.api import RoundUpdates, Valuation, combine_updates, measure, noise_margin
+from compute.valuation.api import RoundUpdates, combine_updates, measure, noise_margin
+from compute.valuation.measure import Valuation
 from p2p_aios.ledger.learning.debts import debts_after
 from p2p_aios.ledger.learning.payment import paid_parts
 from p2p_aios.types.aggregation import DEFAULT_AGGREGATION, Aggregation

@@ -30,7 +30,6 @@ from p2p_aios.cli.shell.signing import Signing, deliver
 from p2p_aios.cli.shell.table_options import TableReading
 from p2p_aios.errors import Invalid
 from p2p_aios.ledger.fairness import queries
-from p2p_aios.ledger.fairness.chapter import NAME
 from p2p_aios.ledger.fairness.queries import AuditStatus, FairnessVerdict
 from p2p_aios.types.standards import GateLimits
 from p2p_aios.units import format_amount
@@ -117,7 +116,7 @@ def publish(
 
     async def send(client: "Client") -> None:
         if signing.no_wait:
-            await require_chapter(client, NAME, 1, "a standard")
+            await require_chapter(client, "fairness", 1, "a standard")
             emit_fields({"id": (await deliver(client, key, draft.spec, fee, [draft.rows])).hex()})
             return
         published = await publish_standard(client, key, draft, fee=fee, timeout_s=signing.timeout_s)

@@ -8,7 +8,7 @@ from typing import Annotated, Any, Final
 import typer
 from typer.core import TyperGroup
 
-from compute.planning.wishes import FLAGS
+from compute.planning.api import FLAGS
 from compute.studies.options import DeclaredOption, Flag, spell_flag
 from compute.studies.registry import KINDS, Kind
 from p2p_aios.cli.learn.options import parse_widths

@@ -48,8 +48,7 @@ def qa(
     aios testnet qa
     aios testnet qa partition kills --seconds 5
     """
-    from testnet.lab.qa.campaign import PAGE, Campaign, run_campaign
-    from testnet.lab.qa.report import meets_target, summary_of
+    from testnet.lab.qa.api import PAGE, Campaign, meets_target, run_campaign, summary_of
 
     is_json = as_json or current().is_json
     campaign = Campaign(out, scenarios or (), seconds, release)

@@ -14,8 +14,6 @@ from compute.valuation.api import published_directions, remove_known
 from p2p_aios.types.workload import compared_rounds
 from testnet.lab.strategies.view import AttackerView, PublishedRound
 
-TINY: Final = 1 << 10
-"""Noise that changes nothing but the hash of an update: 6e-5."""
 AGE: Final = 3
 """Number of rounds after which old work is used again."""
 POISON: Final = 8

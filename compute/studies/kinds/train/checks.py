@@ -1,7 +1,7 @@
 """Looks for the named classes in the user's own files. Real sites need several steps for that."""
 
+from compute.features.api import TableColumns
 from compute.features.cells import class_key, read_texts
-from compute.features.columns import TableColumns
 from compute.studies.own_tables import OwnStudy
 from compute.studies.training.settings import TrainSettings
 from compute.studies.training.table import CLASSES_MAX

@@ -6,14 +6,19 @@ from typing import Final
 import numpy as np
 import pyarrow as pa
 
-from compute.export.model import as_table
+from compute.export.api import as_table
 from compute.features import document as d
+from compute.features.api import (
+    MISSING_KEYS,
+    ScaledColumn,
+    TableColumns,
+    count_common,
+    decode_features,
+    has_copies,
+    hash_rows,
+    without_unfit,
+)
 from compute.features.cells import class_key, map_cells, value_key
-from compute.features.choices import MISSING_KEYS
-from compute.features.columns import TableColumns
-from compute.features.encoding import decode_features
-from compute.features.notation import ScaledColumn, without_unfit
-from compute.features.overlap import count_common, has_copies, hash_rows
 from compute.studies.kinds.train_private.settings import (
     START_BYTES_MAX,
     AttachedStart,

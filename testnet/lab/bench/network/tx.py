@@ -42,6 +42,7 @@ from testnet.lab.bench.scratch import only_validators
 from testnet.lab.bench.usage import node_pids, node_usage
 from testnet.network import open_local_network
 from testnet.quantiles import median, quantile
+from testnet.traffic import AMOUNT
 
 NAME: Final = "tx"
 
@@ -63,7 +64,6 @@ CHECKS_PER_BLOCK: Final = 20
 """Signatures that the sender checks, to time them on cores that are as busy as the nodes'."""
 ACCOUNTS_PER_NODE: Final = 500
 BALANCE: Final = Amount(1_000 * AIOS)
-AMOUNT: Final = Amount(1_000)
 
 
 @dataclass(frozen=True, slots=True)
