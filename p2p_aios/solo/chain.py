@@ -167,12 +167,19 @@ S = TypeVar("S", bound=Solo)
 
 
 @asynccontextmanager
-async def open_solo(genesis: Genesis, key: KeyPair, kind: type[S] = Solo) -> AsyncIterator[S]:  # type: ignore[assignment]
+async def open_solo(
+    genesis: Genesis,
+    key: KeyPair,
+    kind: type[S] = Solo,  # type: ignore[assignment]
+    place: Path | None = None,
+) -> AsyncIterator[S]:
     """A chain of its own, in memory. `key` is that of the only validator in `genesis`.
 
     The validator's beacon must be the first one of its key, as `p2p_aios.node.genesis` makes it.
+    place: a folder that has the chain while it runs, instead of the memory.
     """
-    place = MEMORY if MEMORY.is_dir() else None
+    if place is None and MEMORY.is_dir():
+        place = MEMORY
     with tempfile.TemporaryDirectory(prefix="aios-solo-", dir=place) as name:
         folder = Path(name)
         with ChainStore.open(folder / "chain", chain_id(genesis), sync=False) as store:

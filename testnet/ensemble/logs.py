@@ -2,16 +2,27 @@
 
 import os
 import shutil
-from collections.abc import AsyncGenerator, Sequence
+from collections.abc import AsyncGenerator, Callable, Sequence
 from pathlib import Path
 from typing import Final
 
 import trio
 
+from p2p_aios.errors import Invalid
+from testnet.folder.layout import Layout, read_any_plan
+
 LOG_BYTES_MAX: Final = 16 << 20
 """A longer log is renamed to NAME.log.1, which replaces the older NAME.log.1."""
 TAIL_BYTES_MAX: Final = 1 << 20
 FOLLOW_POLL_S: Final = 0.2
+
+
+def find_log(layout: Layout, name: str) -> Path:
+    """The log of a process. Raises Invalid(`unknown_process`), and as `read_any_plan`."""
+    known = (*read_any_plan(layout).service_names(), "supervisor")
+    if name not in known:
+        raise Invalid("unknown_process", f"{name!r} is none of {', '.join(known)}")
+    return layout.log(name)
 
 
 def bound_log(log: Path, bytes_max: int = LOG_BYTES_MAX) -> None:
@@ -49,6 +60,15 @@ async def follow(log: Path, position: int) -> AsyncGenerator[str, None]:
             yield data.decode(errors="replace")
         else:
             await trio.sleep(FOLLOW_POLL_S)
+
+
+async def follow_lines(log: Path, position: int, show: Callable[[str], None]) -> None:
+    """Show each line that `follow` completes, until cancelled."""
+    begun = ""
+    async for text in follow(log, position):
+        *lines, begun = (begun + text).split("\n")
+        for line in lines:
+            show(line)
 
 
 def size_of(log: Path) -> int:

@@ -8,7 +8,7 @@ import shlex
 import sys
 import time
 from pathlib import Path
-from typing import TYPE_CHECKING, Annotated, Final
+from typing import Annotated, Final
 
 import typer
 
@@ -24,11 +24,7 @@ from p2p_aios.cli.testnet.qa import qa
 from p2p_aios.cli.testnet.train import train
 from p2p_aios.params import PRESETS
 from p2p_aios.system.terminal import escape, say
-from testnet.folder.layout import DEFAULT_ROOT, layout_at
-
-if TYPE_CHECKING:
-    from testnet.ensemble.state import EnsembleState
-    from testnet.folder.layout import Layout
+from testnet.folder.layout import DEFAULT_ROOT, Layout, invite, layout_at, read_plan, variables
 
 PIPE_COLUMNS: Final = 160
 EXIT_DOWN: Final = 3
@@ -38,6 +34,13 @@ app = new_group("Run a whole AIOS network on this machine.")
 app.command()(train)
 app.command()(demo)
 
+BitcoinOption = Annotated[
+    Path | None,
+    typer.Option(
+        metavar="FOLDER",
+        help="Let the supply follow a small bitcoin chain: data folder of Bitcoin Core.",
+    ),
+]
 ModulesOption = Annotated[
     list[str] | None,
     typer.Option(
@@ -77,13 +80,7 @@ def up(
     no_ray: Annotated[
         bool, typer.Option("--no-ray", help="Start only nodes, without Ray and contributors.")
     ] = False,
-    bitcoin: Annotated[
-        Path | None,
-        typer.Option(
-            metavar="FOLDER",
-            help="Let the supply follow a small bitcoin chain: data folder of Bitcoin Core.",
-        ),
-    ] = None,
+    bitcoin: BitcoinOption = None,
     modules: ModulesOption = None,
     bases: BasesOption = None,
     batches: BatchesOption = None,
@@ -105,34 +102,29 @@ def up(
     aios testnet up --bitcoin ~/.bitcoin/regtest
     aios testnet up --allow-module nets.small:Net
     """
-    import trio
+    from testnet.starting import check_start, prepare_start
 
-    from testnet.ensemble.control import take_down
-    from testnet.ensemble.state import is_supervised, running_refusal
-    from testnet.folder.creation import Asked, prepare
-    from testnet.folder.opening import check_host
-
-    layout = layout_at(root)
-    if is_supervised(layout):
-        raise running_refusal(layout)
-    if host is not None:
-        check_host(host)
+    layout, is_json = layout_at(root), as_json or current().is_json
+    check_start(layout, host)
     accepted = allowed_bases(bases or ())
     fetch_allowed(accepted)
     fetch_allowed(batched := allowed_batches(batches or ()))
-    if fresh and layout.plan_file.exists():
-        trio.run(take_down, layout)
-    chain = None if bitcoin is None else str(bitcoin.absolute())
-    allowed = tuple(modules) if modules else None
-    has_ray = False if no_ray else None
-    models = accepted.names or None, batched.names if batches else None
-    asked = Asked(nodes, workers, preset, has_ray, None, chain, allowed, *models)
-    guests.open_to_others(layout, prepare(layout, asked, is_fresh=fresh), host)
-    is_json = as_json or current().is_json
-    if detach:
-        _up_detached(layout, is_json)
-    else:
-        _up_attached(layout, is_json)
+    opened = prepare_start(
+        layout,
+        host,
+        is_fresh=fresh,
+        nodes=nodes,
+        workers=workers,
+        preset=preset,
+        has_ray=False if no_ray else None,
+        bitcoin=None if bitcoin is None else str(bitcoin.absolute()),
+        modules=tuple(modules) if modules else None,
+        bases=accepted.names or None,
+        batches=batched.names if batches else None,
+    )
+    if opened:
+        guests.warn_of_opening(opened.url, opened.certificate)
+    _start(layout, is_json, is_detached=detach)
 
 
 @app.command()
@@ -144,7 +136,7 @@ def down(root: Folder = DEFAULT_ROOT, as_json: JsonOption = False) -> None:
     """
     import trio
 
-    from testnet.ensemble.control import take_down
+    from testnet.ensemble.api import take_down
 
     begun_s = time.monotonic()
     ended = trio.run(take_down, layout_at(root))
@@ -168,7 +160,7 @@ def status(root: Folder = DEFAULT_ROOT, as_json: JsonOption = False) -> None:
     import trio
 
     from p2p_aios.cli.shell.console import TextConsole
-    from testnet.health.status import overview_json, overview_tables, survey
+    from testnet.api import overview_json, overview_tables, survey
 
     layout = layout_at(root)
     overview = trio.run(survey, layout)
@@ -198,8 +190,6 @@ def env(root: Folder = DEFAULT_ROOT, as_json: JsonOption = False) -> None:
     eval "$(aios testnet env)"
     aios node status
     """
-    from testnet.folder.layout import read_plan, variables
-
     found = variables(layout_at(root), read_plan(layout_at(root)))
     if as_json or current().is_json:
         emit_json(found)
@@ -237,7 +227,7 @@ def upgrade(
     import trio
 
     from p2p_aios.cli.shell.console import TextConsole
-    from testnet.upgrade import upgrade_testnet
+    from testnet.api import upgrade_testnet
 
     with TextConsole(stderr=True).status("asking the nodes") as shown:
         upgrades = trio.run(
@@ -276,42 +266,17 @@ app.command()(kill)
 app.command()(qa)
 
 
-def _up_attached(layout: "Layout", is_json: bool) -> None:
-    from functools import partial
-
-    import trio
-
+def _start(layout: Layout, is_json: bool, *, is_detached: bool) -> None:
     from p2p_aios.cli.shell.console import TextConsole
-    from p2p_aios.cli.testnet.screen import choose_watch
-    from testnet.ensemble.readiness import until_ready
-    from testnet.ensemble.roster import stages_of
-    from testnet.ensemble.supervise import supervise
+    from testnet.starting import run_attached, start_detached
 
-    console = TextConsole(stderr=is_json)
-    watch = choose_watch(console, is_json)
-    trio.run(partial(supervise, layout, stages_of, until_ready, watch))
-    console.print("stopped; nothing is left running")
-
-
-def _up_detached(layout: "Layout", is_json: bool) -> None:
-    import trio
-
-    from p2p_aios.cli.shell.console import TextConsole
-    from p2p_aios.cli.testnet.screen import describe
-    from testnet.ensemble.control import start_supervisor, wait_ready
-    from testnet.folder.layout import invite, read_plan
-
-    supervisor = start_supervisor(layout)
-
-    async def wait() -> None:
-        with TextConsole(stderr=True).status("starting") as shown:
-
-            def tell(state: "EnsembleState") -> None:
-                shown.update(describe(state))
-
-            await wait_ready(layout, supervisor, tell)
-
-    trio.run(wait)
+    if not is_detached:
+        console = TextConsole(stderr=is_json)
+        run_attached(layout, console, emit_json if is_json else None)
+        console.print("stopped; nothing is left running")
+        return
+    with TextConsole(stderr=True).status("starting") as shown:
+        start_detached(layout, shown.update)
     status(layout.root, is_json)
     if not is_json:
         say(invite(read_plan(layout)))

@@ -1,6 +1,7 @@
 """A testnet and other machines: `aios testnet invite`, and `--host` of `aios testnet up`."""
 
 import shlex
+from pathlib import Path
 from typing import Annotated
 from urllib.parse import urlsplit
 
@@ -13,7 +14,7 @@ from p2p_aios.cli.shell.session import current
 from p2p_aios.cli.testnet.processes import Folder
 from p2p_aios.codec.url import is_loopback
 from p2p_aios.system.terminal import say, warn
-from testnet.folder.layout import DEFAULT_ROOT, Layout, Plan, layout_at, read_plan
+from testnet.folder.layout import DEFAULT_ROOT, layout_at, read_plan
 
 HostOption = Annotated[
     str | None,
@@ -26,17 +27,10 @@ HostOption = Annotated[
 ]
 
 
-def open_to_others(layout: Layout, plan: Plan, host: str | None) -> None:
-    """Apply --host, and say what others can reach. Raises as `set_host` and `check_host`."""
-    from testnet.folder.opening import check_host, find_open_rpc, set_host
-
-    if host is not None:
-        set_host(layout, plan, host)
-    if opened := find_open_rpc(layout, plan):
-        check_host(opened.host)  # The machine may have another address by now.
-        warn(f"other machines can reach {opened.url}: the RPC and the explorer, but not Ray")
-        warn("they can read the chain and all jobs; to send, they need an invitation or the token")
-        warn(f"its certificate is {opened.certificate}")
+def warn_of_opening(url: str, certificate: Path) -> None:
+    warn(f"other machines can reach {url}: the RPC and the explorer, but not Ray")
+    warn("they can read the chain and all jobs; to send, they need an invitation or the token")
+    warn(f"its certificate is {certificate}")
 
 
 def invite(out: OutOption, root: Folder = DEFAULT_ROOT, as_json: JsonOption = False) -> None:
@@ -51,7 +45,7 @@ def invite(out: OutOption, root: Folder = DEFAULT_ROOT, as_json: JsonOption = Fa
     import trio
 
     from compute.contributor.offering import BATCH_OWNERS, batch_options
-    from testnet.inviting import invite_worker
+    from testnet.api import invite_worker
 
     layout = layout_at(root)
     url, plan = trio.run(invite_worker, layout, out).nodes[0].url, read_plan(layout)

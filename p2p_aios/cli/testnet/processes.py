@@ -41,22 +41,23 @@ def logs(
     \b
     aios testnet logs node-0 -f
     """
-    from testnet.ensemble.logs import size_of, tail
-    from testnet.folder.layout import read_any_plan
+    import trio
 
-    layout = layout_at(root)
-    known = (*read_any_plan(layout).service_names(), "supervisor")
-    if name not in known:
-        raise Invalid("unknown_process", f"{name!r} is none of {', '.join(known)}")
-    end = size_of(layout.log(name))
-    found = list(tail(layout.log(name), lines))
+    from testnet.ensemble.api import find_log, follow_lines, size_of, tail
+
+    log = find_log(layout_at(root), name)
+    end, found = size_of(log), list(tail(log, lines))
     if as_json or current().is_json:
-        emit_json({"name": name, "file": str(layout.log(name)), "lines": found})
+        emit_json({"name": name, "file": str(log), "lines": found})
         return
     for line in found:
         say(line)
     if is_followed:
-        _follow_log(layout.log(name), end)
+        try:
+            with ends_with_reader():
+                trio.run(follow_lines, log, end, say)
+        except KeyboardInterrupt:
+            say()
 
 
 def kill(
@@ -82,22 +83,3 @@ def kill(
         emit_json({"name": name, "signal": signal_name, "pid": process.pid})
     else:
         say(f"{signal_name} sent to {name} (pid {process.pid})")
-
-
-def _follow_log(log: Path, position: int) -> None:
-    import trio
-
-    from testnet.ensemble.logs import follow
-
-    async def show() -> None:
-        begun = ""
-        async for text in follow(log, position):
-            *lines, begun = (begun + text).split("\n")
-            if lines:
-                say(*lines)
-
-    try:
-        with ends_with_reader():
-            trio.run(show)
-    except KeyboardInterrupt:
-        say()

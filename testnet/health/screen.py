@@ -2,14 +2,13 @@
 
 import time
 from collections.abc import Awaitable, Callable
-from typing import Final
+from typing import Any, Final
 
 import trio
 from rich.console import Console, Group, RenderableType
 from rich.live import Live
 from rich.text import Text
 
-from p2p_aios.cli.shell.display import emit_json
 from testnet.ensemble.ensemble import Ensemble
 from testnet.ensemble.service import ServicePhase
 from testnet.ensemble.state import EnsembleState
@@ -22,10 +21,10 @@ POLL_S: Final = 0.25
 EnsembleView = Callable[[Ensemble], Awaitable[None]]
 
 
-def choose_watch(console: Console, as_json: bool) -> EnsembleView:
-    """On a terminal a live table; otherwise lines. With --json one object when all is ready."""
-    if as_json:
-        return _print_json_once
+def choose_watch(console: Console, emit: Callable[[Any], None] | None) -> EnsembleView:
+    """On a terminal a live table; otherwise lines. `emit` gets one object in their place."""
+    if emit is not None:
+        return lambda ensemble: _emit_when_ready(emit, ensemble)
     if console.is_terminal:
         return lambda ensemble: _show_live(console, ensemble)
     return lambda ensemble: _print_changes(console, ensemble)
@@ -79,11 +78,11 @@ async def _print_changes(console: Console, ensemble: Ensemble) -> None:
         await trio.sleep(POLL_S)
 
 
-async def _print_json_once(ensemble: Ensemble) -> None:
+async def _emit_when_ready(emit: Callable[[Any], None], ensemble: Ensemble) -> None:
     await ensemble.ready.wait()
     async with open_clients(ensemble.plan) as clients:
         overview = await survey_of(ensemble.plan, ensemble.state(), clients)
-    emit_json(overview_json(overview))
+    emit(overview_json(overview))
 
 
 def _line(console: Console, text: str) -> None:
