@@ -130,7 +130,9 @@ class StudyFrames:
         first = repr(next(iter(self.tables.values()))).split("\n")
         warnings = (f"warning: {text}" for text in self.warnings)
         rows = self.facts.get("rows")
-        ending = f"{rows} rows; " * (rows is not None) + f"tables: {', '.join(self.tables)}"
+        ending = f"tables: {', '.join(self.tables)}"
+        if rows is not None:
+            ending = f"{rows} rows; {ending}"
         return join_lines(self.title, *first, *warnings, ending)
 
 
@@ -219,7 +221,7 @@ def _run(kind: str, tables: Any, options: dict[str, Any]) -> StudyFrames:
     with TemporaryDirectory(prefix="aios-result-") as spare:
         out = Path(wishes.out or Path(spare, "result"))
         if is_local:
-            saved = _ask_tables(tables, order, wishes, out, options)
+            saved = _ask_tables(tables, order, wishes, out)
         else:
             saved = run_blocking(lambda interruption: _ask_sites(order, wishes, out, interruption))
     result, folder = saved.result, out if wishes.out else None
@@ -253,15 +255,14 @@ def _ignored_categories(tables: Any, order: studies.StudyOrder, references: Figu
 
 
 def _ask_tables(
-    tables: Any, order: studies.StudyOrder, wishes: StudyWishes, out: Path, options: dict[str, Any]
+    tables: Any, order: studies.StudyOrder, wishes: StudyWishes, out: Path
 ) -> SavedStudy:
     # Imported here, because only a local network needs Linux.
-    from testnet.trials.study import LocalSites, study_tables
+    from testnet.trials.api import LocalSites, study_tables
 
     limits = wishes.min_cell, wishes.min_cohort, wishes.max_parameters, wishes.max_levels
     keep, key_file = (Path(path) if path else None for path in (wishes.keep, wishes.save_key))
-    modules = tuple(options.get("allow_modules", ()))
-    sites = LocalSites(tables, wishes.reading, DisclosureRules(*limits), modules, keep)
+    sites = LocalSites(tables, wishes.reading, DisclosureRules(*limits), keep)
     return study_tables(sites, order, out, key_file, wishes.tell)
 
 

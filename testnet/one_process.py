@@ -15,8 +15,8 @@ from pathlib import Path
 from typing import Final
 
 import trio
-from compute.contributor.api import read_site_config, run_site
 
+from compute.contributor.api import read_site_config, run_site
 from p2p_aios.crypto.keystore import load_keystore
 from p2p_aios.errors import AiosError, first_error, invariant
 from p2p_aios.explorer.files import explorer_routes

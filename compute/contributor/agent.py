@@ -80,6 +80,8 @@ class Policy:
     """Whether each task and study waits for the owner's approval, or for a standing rule."""
     batches: BatchConsent | None = None
     """For the kind BATCH. By default, it runs only models without a pretrained base."""
+    accounts: Path | None = None
+    """The file of privacy accounts, in place of the user's."""
 
 
 class Agent:
@@ -114,7 +116,9 @@ class Agent:
             # An approval confirms all the sites that its task names.
             consent = replace(consent, partners=None)
         self.consent = consent
-        path = find_accounts(folder) if JobKind.TRAIN in policy.kinds else folder / ACCOUNTS.name
+        path = folder / ACCOUNTS.name
+        if JobKind.TRAIN in policy.kinds:
+            path = policy.accounts or find_accounts(folder)
         self._accounts, self._origins = path, origins
         names = [origin.name for origin in origins] or [DEFAULT_TABLE]
         self.tables = {name: TrainingTable(name, consent, path, folder) for name in names}

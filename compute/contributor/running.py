@@ -4,6 +4,7 @@ Its work comes over the RPC of its nodes (`standalone`), or over an operator's R
 """
 
 from dataclasses import replace
+from pathlib import Path
 
 import trio
 
@@ -35,11 +36,12 @@ async def run_site(
     key: KeyPair,
     tell: ProgressListener = ignore_progress,
     token: str | None = None,
+    accounts: Path | None = None,
 ) -> None:
     """Contribute until cancelled. token: the bearer token of the first node.
 
     It tells `agent` first, `cluster` or `joined` whenever its Ray is up, and `registered` when it
-    is ready. Raises Invalid or Unavailable if it cannot start.
+    is ready. Raises Invalid or Unavailable if it cannot start. accounts: as in `Policy`.
     """
     offer = await trio.to_thread.run_sync(prepare_offer, config, abandon_on_cancel=True)  # type: ignore[call-arg]
     origins = await trio.to_thread.run_sync(find_origins, config.data)
@@ -55,6 +57,7 @@ async def run_site(
         config.studies or StudyConsent(),
         config.needs_approval,
         config.batches,
+        accounts,
     )
     with holding_folder(folder):
         if config.invited and folder.name == format_address(key.address):

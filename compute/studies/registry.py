@@ -35,6 +35,10 @@ class Kind:
     """Whether only sums with noise leave a site."""
     runs_app: bool = False
     """Whether an app of the site reads the data. Then no rule for tables holds."""
+    is_heavy: bool = False
+    """Whether a site calculates for long even with few rows, and so needs a process of its own."""
+    is_compiled: bool = False
+    """Whether its sites run the loops that `rehearse` compiles."""
 
     @property
     def versions(self) -> list[StudyKind]:
@@ -45,6 +49,11 @@ class Kind:
 
     def load(self, part: str) -> Any:
         return import_module(self.module(part))
+
+    def rehearse(self, settings: Any) -> None:
+        """Fill Numba's cache, with the module `rehearsal` of the kind that has the command."""
+        if self.is_compiled:
+            find_kind(self.variant_of or self.name).load("rehearsal").rehearse_training(settings)
 
     @property
     def options(self) -> dict[str, DeclaredOption]:
@@ -84,11 +93,11 @@ KINDS: Final = [
     Kind("regress"),
     Kind("survival"),
     Kind("score"),
-    Kind("train"),
-    Kind("train-private", variant_of="train", is_private=True),
-    Kind("train-head", variant_of="train"),
-    Kind("fedavg", variant_of="train"),
-    Kind("flower", runs_app=True),
+    Kind("train", is_compiled=True),
+    Kind("train-private", variant_of="train", is_private=True, is_compiled=True),
+    Kind("train-head", variant_of="train", is_heavy=True, is_compiled=True),
+    Kind("fedavg", variant_of="train", is_heavy=True),
+    Kind("flower", runs_app=True, is_heavy=True),
 ]
 
 

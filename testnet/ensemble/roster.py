@@ -43,13 +43,6 @@ WORKER_MODULES: Final = (
 )
 TABLE_MODULES: Final = ("compute.contributor.data.file_rows", "pyarrow.parquet", "pandas")
 """For contributors with tables. Arrow imports pandas if it is installed."""
-ALL_STUDIES: Final = "--allow-study=all"
-ALL_MODELS: Final = (
-    "--allow-trees",
-    "--allow-wide-models",
-    "--allow-publishing",
-    "--allow-averaging",
-)
 ATTACK: Final = "sign-flip"
 """What the hostile workers of a testnet do."""
 RAY_SETTINGS: Final = {

@@ -97,7 +97,6 @@ class Wish:
     and the validators report it."""
     params: Params | None = None
     """They replace those of the preset."""
-    worker_options: tuple[tuple[str, ...], ...] = ()
     has_tables: bool = False
     """As in `Plan`. The caller then writes the configuration of each worker: see `sites`."""
     studies: tuple[str, ...] = ()
@@ -206,8 +205,7 @@ def _make_plan(wish: Wish) -> Plan:
     plan = Plan(
         testnet_id, wish.preset, nodes, (), None, wish.bitcoin, wish.modules, bases=wish.bases
     )
-    has_tables = wish.has_tables or bool(wish.worker_options)
-    if not wish.has_ray and not has_tables:
+    if not wish.has_ray and not wish.has_tables:
         return plan
     head = RayPlan(f"{_loopback_network()}.{HEAD_HOST}", next(ports))
     honest = wish.workers - wish.hostile
@@ -215,8 +213,8 @@ def _make_plan(wish: Wish) -> Plan:
         place_worker(nodes, head, f"worker-{number}", number, is_hostile=number >= honest)
         for number in range(wish.workers)
     )
-    plan = replace(plan, worker_options=wish.worker_options, search_path=wish.search_path)
-    plan = replace(plan, has_tables=has_tables, studies=wish.studies)
+    plan = replace(plan, search_path=wish.search_path)
+    plan = replace(plan, has_tables=wish.has_tables, studies=wish.studies)
     return replace(plan, workers=workers, ray=head if wish.has_ray else None)
 
 

@@ -2,8 +2,8 @@
 
 `network` has what both share.
 
-A study: `study` makes a site of each table, and `flower` of an app. `checks` serves its kind, and
-`study_training` prepares the studies that train a model.
+A study: `study` runs it, after the `checks` of its kind. `study_network` makes a site of each
+table, or of each app from `flower`.
 
 A learning task: `request` (what a user can say), `preparation` (calls `compute.planning.steps`),
 `training_network`, and `training` (from the start of the network to the model).

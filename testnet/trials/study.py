@@ -1,6 +1,6 @@
 """Studies of the user's own tables, on a network with one contributor for each of them.
 
-async with open_sites(LocalSites(tables)) as network:
+async with open_sites(LocalSites(tables), [order]) as network:
     saved = await network.run(order, Path("odds"))
 """
 
@@ -8,10 +8,9 @@ import json
 import os
 import re
 import shlex
-import shutil
-from collections.abc import AsyncIterator, Iterator, Mapping, Sequence
+from collections.abc import AsyncIterator, Callable, Iterable, Mapping, Sequence
 from contextlib import asynccontextmanager, suppress
-from dataclasses import asdict, dataclass, field, replace
+from dataclasses import dataclass, replace
 from functools import partial
 from itertools import combinations
 from pathlib import Path
@@ -25,81 +24,45 @@ from compute.contributor.data.origin import has_images
 from compute.contributor.studies.journal import StudyJournal, read_study_key
 from compute.contributor.studies.snapshot import check_table
 from compute.export.api import as_table
+from compute.flower.child import InstalledApp
 from compute.sdk import studies
 from compute.sdk.studies import StudyOrder
 from compute.sdk.study_folder import SavedStudy, check_study_place, save_study
 from compute.studies.algorithm import write_settings
 from compute.studies.cohort import read_cohort
+from compute.studies.registry import find_kind
+from compute.studies.result import ResultTable
 from compute.studies.rows import ERROR_FILE, RowNeeds, match_column
-from compute.studies.rules import DisclosureRules
-from p2p_aios.crypto.keys import KeyPair, format_address
-from p2p_aios.crypto.keystore import load_keystore
+from p2p_aios.crypto.keys import format_address
 from p2p_aios.errors import AiosError, Invalid, first_error
-from p2p_aios.params import PRESETS
 from p2p_aios.progress import ProgressEvent, ProgressListener, ignore_progress
-from p2p_aios.sdk import Client
 from p2p_aios.system.background import run_blocking
 from p2p_aios.system.files import make_parents, write_new
 from p2p_aios.system.terminal import escape
 from p2p_aios.tables.names import column_key, default_name, listed, quoted
-from p2p_aios.tables.options import DEFAULT_OPTIONS, TableOptions
+from p2p_aios.tables.options import TableOptions
 from p2p_aios.tables.reader import read_table
 from p2p_aios.types.studies import StudySite
-from p2p_aios.units import Millis
-from testnet.ensemble.roster import ALL_MODELS, ALL_STUDIES
 from testnet.ensemble.temporary import temporary_layout
-from testnet.folder.creation import Wish, create
-from testnet.folder.layout import Layout, Plan, invite, layout_at, page_of, write_plan
-from testnet.network import NetworkSpec, addresses_of, open_local_network
-from testnet.trials import network
+from testnet.folder.layout import invite, page_of
+from testnet.network import LocalNetwork, NetworkSpec, addresses_of, open_local_network
 from testnet.trials.checks import run_checks
-from testnet.trials.network import check_kept_folder
-from testnet.trials.study_training import add_comparisons, preparing_training
+from testnet.trials.network import check_kept_folder, describe_kept, note, watch_processes
+from testnet.trials.study_network import LocalSites, SiteFile, create_sites, fits_one_process
 
-CONSENT: Final = (ALL_STUDIES, "--allow-two-sites", "--allow-site-figures", "--approve-all")
+_AT_HOME: Final = "No ε holds for this table, so the folder lacks it. A real site keeps it at home."
 _ENDINGS: Final = re.compile(r"\.[a-z]+(\.(gz|bz2|xz|zst|zip))?$", re.IGNORECASE)
 CONSENT_TEXT: Final = (
     "these tables are your own, so their contributors consent to all kinds of study, to only two "
     "sites, and to figures of single sites; the disclosure rules still hold"
 )
+APP_CONSENT: Final = (
+    "the app is your own, so these sites approve it and allow averaging; it runs with your rights"
+)
 
 
 @dataclass(frozen=True, slots=True)
-class LocalSites:
-    tables: Mapping[Any, Any] | Sequence[Any]
-    """Paths or data frames. A dict names the sites."""
-    reading: TableOptions = DEFAULT_OPTIONS
-    rules: DisclosureRules = field(default_factory=DisclosureRules)
-    modules: tuple[str, ...] = ()
-    """Import paths of PyTorch modules that the sites may run."""
-    keep: Path | None = None
-    """A new folder in which the network goes on running."""
-    validators: int = 1
-    block_ms: int | None = None
-    """Default: as fast as the number of validators allows."""
-
-
-@dataclass(frozen=True, slots=True)
-class SiteOptions:
-    """In place of a table: options of `aios worker join` for a site that reads its own data."""
-
-    words: tuple[str, ...]
-
-
-@dataclass(frozen=True, slots=True)
-class _SiteFile:
-    path: Path
-    reading: TableOptions
-    is_copy: bool
-
-
-@dataclass(frozen=True, slots=True)
-class StudyNetwork:
-    layout: Layout
-    plan: Plan
-    client: Client
-    key: KeyPair
-    """Of the submitter."""
+class StudyNetwork(LocalNetwork):
     sites: tuple[StudySite, ...]
     tell: ProgressListener
 
@@ -121,7 +84,7 @@ class StudyNetwork:
             write_new(key_file, f"{secret.hex()}\n".encode())
         if order.needs.privacy:
             folders = (self.layout.worker(worker.name) for worker in self.plan.workers)
-            return add_comparisons(saved, zip(self.sites, folders, strict=True))
+            return _add_comparisons(saved, zip(self.sites, folders, strict=True))
         return saved
 
 
@@ -129,7 +92,7 @@ def study_tables(
     sites: LocalSites, order: StudyOrder, out: Path, key_file: Path | None, tell: ProgressListener
 ) -> SavedStudy:
     """One study, for callers without Trio. Raises AiosError; KeyboardInterrupt."""
-    check_places(sites.keep, out, key_file)
+    _check_places(sites.keep, out, key_file)
     if sites.keep is None and json.loads(order.settings).get("publishes"):
         why = "with files, --publish needs --keep: a model is published on the chain of its study"
         raise Invalid("wish_malformed", why)
@@ -143,7 +106,7 @@ def study_tables(
     return run_blocking(work)
 
 
-def check_places(keep: Path | None, out: Path, key_file: Path | None) -> None:
+def _check_places(keep: Path | None, out: Path, key_file: Path | None) -> None:
     """Raises Invalid(`wish_malformed`), and as `check_study_place` and `check_kept_folder`."""
     check_study_place(out)
     check_kept_folder(keep, out)
@@ -156,57 +119,87 @@ def check_places(keep: Path | None, out: Path, key_file: Path | None) -> None:
 async def open_sites(
     sites: LocalSites, orders: Sequence[StudyOrder] = (), tell: ProgressListener = ignore_progress
 ) -> AsyncIterator[StudyNetwork]:
-    """orders: the tables are checked for them before any process starts.
+    """Start a site for each table, after checking the tables for the orders that will be run.
 
-    Raises as `check_table`, `open_network` and `watch_processes`.
+    Raises as `check_table`, `open_local_network` and `watch_processes`.
     """
     tables, keep = name_sites(sites.tables), sites.keep
     write_settings(sites.rules)  # refuses numbers with which no contributor would start
-    temporary = temporary_layout(
-        "aios-study-", lambda text: tell(ProgressEvent("note", text)), Invalid
-    )
-    with temporary as scratch:
+    with temporary_layout("aios-study-", lambda text: tell(note(text)), Invalid) as scratch:
         files = {
             name: _as_file(table, sites.reading, scratch.root / f".{number}.parquet", orders)
             for number, (name, table) in enumerate(tables.items())
-            if not isinstance(table, SiteOptions)
+            if not isinstance(table, InstalledApp)
         }
         for order in orders if files else ():
-            notes = trio.to_thread.run_sync(_check_files, files, order, abandon_on_cancel=True)  # type: ignore[call-arg]
-            for note in await notes:
-                tell(ProgressEvent("note", note))
-            own = {name: (file.path, file.reading) for name, file in files.items()}
-            checks = partial(
-                run_checks, order, own, scratch.root, partial(trio.from_thread.run_sync, tell)
-            )
-            await trio.to_thread.run_sync(checks, abandon_on_cancel=True)  # type: ignore[call-arg]
-        tell(ProgressEvent("note", CONSENT_TEXT))
+            await _in_thread(partial(_check_order, order, files, scratch.root, tell))
+        tell(note(CONSENT_TEXT if files else APP_CONSENT))
         for text in filter(None, (order.algorithm.own_consent(order.asked) for order in orders)):
-            tell(ProgressEvent("note", text))
-        layout = scratch if keep is None else layout_at(keep)
-        plan = _create_network(layout, sites, [files.get(n, tables[n]) for n in tables], orders)
-        named = tuple(map(StudySite, addresses_of(layout, plan), tables))
-        key = load_keystore(layout.wallet("alice"), None)
-        try:
-            async with (
-                preparing_training(orders) as prepared,
-                open_local_network(NetworkSpec(root=layout.root, is_kept=keep is not None)),
-                Client(plan.nodes[0].url) as client,
-                trio.open_nursery() as nursery,
-            ):
-                nursery.start_soon(network.watch_processes, layout)
-                await prepared.wait()
-                text = f"{len(named)} sites are ready; {invite(plan)}"
-                tell(ProgressEvent("ready", text, {"explorer": page_of(plan)}))
-                yield StudyNetwork(layout, plan, client, key, named, tell)
-                nursery.cancel_scope.cancel()
-        except ExceptionGroup as group:
-            raise first_error(group, AiosError, Exception) from None
+            tell(note(text))
+        inputs = [*(tables | files).values()]
+        spec = NetworkSpec(
+            partial(create_sites, sites, inputs, orders),
+            keep or scratch.root,
+            is_kept=keep is not None,
+            is_one_process=fits_one_process(sites, inputs, orders),
+        )
+        opening = open_local_network(spec) if spec.is_one_process else _open_watched(spec, orders)
+        async with opening as network:
+            layout, plan = network.layout, network.plan
+            named = tuple(map(StudySite, addresses_of(layout, plan), tables))
+            where = " in this process" if spec.is_one_process else ""
+            text = f"{len(named)} sites are ready{where}; {invite(plan)}"
+            tell(ProgressEvent("ready", text, {"explorer": page_of(plan)}))
+            yield StudyNetwork(layout, plan, network.client, named, tell)
     if keep is not None:
-        kept = network.describe_kept(layout)
+        kept = describe_kept(layout)
         words = [f"{site.name}={format_address(site.address)}" for site in named]
-        tell(ProgressEvent(kept.event, kept.text, {**kept.figures, "sites": words}))
-        tell(ProgressEvent("note", f"its sites: {shlex.join(f'--site={word}' for word in words)}"))
+        tell(replace(kept, figures={**kept.figures, "sites": words}))
+        tell(note(f"its sites: {shlex.join(f'--site={word}' for word in words)}"))
+
+
+@asynccontextmanager
+async def _open_watched(
+    spec: NetworkSpec, orders: Sequence[StudyOrder]
+) -> AsyncIterator[LocalNetwork]:
+    """Open a network of processes. While they start, compile the loops that all of them need."""
+    compiled = trio.Event()
+
+    async def rehearse() -> None:
+        for order in orders:
+            await _in_thread(partial(find_kind(order.kind.name).rehearse, order.asked))
+        compiled.set()
+
+    try:
+        async with trio.open_nursery() as compiling:
+            compiling.start_soon(rehearse)
+            async with open_local_network(spec) as network, trio.open_nursery() as watching:
+                watching.start_soon(watch_processes, network.layout)
+                await compiled.wait()
+                yield network
+                watching.cancel_scope.cancel()
+    except ExceptionGroup as group:
+        raise first_error(group, AiosError, Exception) from None
+
+
+async def _in_thread(work: Callable[[], object]) -> None:
+    await trio.to_thread.run_sync(work, abandon_on_cancel=True)  # type: ignore[call-arg]
+
+
+def _add_comparisons(saved: SavedStudy, homes: Iterable[tuple[StudySite, Path]]) -> SavedStudy:
+    """Add what the sites have kept in their folders as the table `at_home`, only in memory."""
+    from compute.studies.reports.train import compare_sites
+
+    table = ResultTable((), ())
+    for site, folder in homes:
+        if own := StudyJournal(folder, saved.id).read_comparison():
+            rows = [*table.rows, *((site.name, *row) for row in own.rows)]
+            table = ResultTable(("site", *own.columns), rows)
+    if not table.rows:
+        return saved
+    blocks = [*saved.report.blocks, replace(compare_sites(table), note=_AT_HOME)]
+    result = replace(saved.result, tables={**saved.result.tables, "at_home": table})
+    return replace(saved, result=result, report=replace(saved.report, blocks=blocks))
 
 
 def name_sites(tables: Mapping[Any, Any] | Sequence[Any]) -> dict[str, Any]:
@@ -244,10 +237,10 @@ def _fit_name(text: str) -> str:
 
 def _as_file(
     table: Any, reading: TableOptions, copy: Path, orders: Sequence[StudyOrder] = ()
-) -> _SiteFile:
+) -> SiteFile:
     """A contributor reads a file where it is. A data frame or a dataset needs a copy."""
     if _is_path(table) and (os.path.isfile(table) or has_images(Path(table))):
-        return _SiteFile(Path(table), reading, False)
+        return SiteFile(Path(table), reading, False)
     rows = read_table(Path(table), reading) if _is_path(table) else _flatten(table)
     for name in {match_column(order.needs.images or "", rows.column_names) for order in orders}:
         if name and name in rows.column_names:  # The copy lies in another folder.
@@ -256,7 +249,7 @@ def _as_file(
                 rows.column_names.index(name), name, pa.array(paths, pa.string())
             )
     pq.write_table(rows, copy)
-    return _SiteFile(copy, TableOptions(text=reading.text, missing=reading.missing), True)
+    return SiteFile(copy, TableOptions(text=reading.text, missing=reading.missing), True)
 
 
 def _flatten(frame: Any) -> pa.Table:
@@ -272,7 +265,16 @@ def _flatten(frame: Any) -> pa.Table:
     return table
 
 
-def _check_files(files: Mapping[str, _SiteFile], order: StudyOrder) -> list[str]:
+def _check_order(
+    order: StudyOrder, files: Mapping[str, SiteFile], home: Path, tell: ProgressListener
+) -> None:
+    tell_loop = partial(trio.from_thread.run_sync, tell)
+    for text in _check_files(files, order):
+        tell_loop(note(text))
+    run_checks(order, {name: (f.path, f.reading) for name, f in files.items()}, home, tell_loop)
+
+
+def _check_files(files: Mapping[str, SiteFile], order: StudyOrder) -> list[str]:
     """A site would not tell a submitter what is wrong in its file. These are the user's own."""
     present, notes, cohort = {}, [], read_cohort(order.cohort)
     for name, file in files.items():
@@ -287,7 +289,7 @@ def _check_files(files: Mapping[str, _SiteFile], order: StudyOrder) -> list[str]
         except Invalid as fault:
             why = fault.message.replace(str(file.path), place)
             raise Invalid(fault.code, why if place in why else f"{place}: {why}") from None
-        notes += [note.replace(str(file.path), place) for note in own]
+        notes += [text.replace(str(file.path), place) for text in own]
         present[name] = {column_key(column) for column in kinds if kinds[column] != "absent"}
     for column in order.needs.columns or order.needs.named:
         lacking = [name for name in files if column_key(column) not in present[name]]
@@ -296,66 +298,7 @@ def _check_files(files: Mapping[str, _SiteFile], order: StudyOrder) -> list[str]
             with suppress(Invalid):
                 kinds, _ = check_table(file.path, file.reading, RowNeeds(None), cohort)
                 why += f"; {quoted(lacking[0])} has {listed(list(kinds))}"
-                why += "; if its first row has the names, say --header" * (default_name(0) in kinds)
+                if default_name(0) in kinds:
+                    why += "; if its first row has the names, say --header"
             raise Invalid("unknown_column", why)
     return notes
-
-
-def _create_network(
-    layout: Layout,
-    sites: LocalSites,
-    files: Sequence[_SiteFile | SiteOptions],
-    orders: Sequence[StudyOrder],
-) -> Plan:
-    preset, rules = PRESETS["fast"], sites.rules
-    block_ms = sites.block_ms or min(preset.block_interval_ms, network.BLOCK_MS * sites.validators)
-    modules = (*sites.modules, *(module for order in orders for module in order.modules))
-    bases = tuple(dict.fromkeys(base for order in orders for base in order.bases))
-    wish = Wish(
-        nodes=sites.validators,
-        workers=len(files),
-        has_ray=False,
-        params=replace(
-            preset, block_interval_ms=Millis(block_ms), epoch_blocks=network.EPOCH_BLOCKS
-        ),
-        worker_options=(CONSENT,) * len(files),
-        bases=bases if sites.keep else (),  # Its validators may have to judge an agent.
-        search_path=(*network.search_path(), os.getcwd()) if modules else (),
-    )
-    layout.root.mkdir(mode=0o700, parents=True, exist_ok=True)
-    plan = create(layout, wish)
-    shared = [
-        *CONSENT,
-        *ALL_MODELS * any(order.algorithm.has_model for order in orders),
-        *(f"--min-cell={rules.cell_min}", f"--max-parameters={rules.parameters_percent}"),
-        *(f"--min-cohort={rules.cohort_min}", f"--max-levels={rules.levels_max}"),
-        *(f"--partner={format_address(site)}" for site in addresses_of(layout, plan)),
-        *(f"--allow-module={module}" for module in modules),
-        *(f"--allow-base={base}" for base in bases),
-    ]
-    options = []
-    for worker, file in zip(plan.workers, files, strict=True):
-        if isinstance(file, SiteOptions):
-            options.append((*shared, *file.words))
-            continue
-        path = file.path.absolute()
-        if file.is_copy:
-            path = Path(shutil.move(path, layout.worker(worker.name) / "data.parquet"))
-        options.append((*shared, f"--data={path}", *spell_reading(file.reading)))
-    write_plan(layout, plan := replace(plan, worker_options=tuple(options)))
-    return plan
-
-
-def spell_reading(reading: TableOptions) -> Iterator[str]:
-    """Write the options for tables as arguments of a command."""
-    names = ",".join('"{}"'.format(name.replace('"', '""')) for name in reading.names)
-    for name, value in (asdict(reading) | {"names": names, "exact": None}).items():
-        flag = name.replace("_", "-")
-        if isinstance(value, bool):
-            yield (
-                f"--{flag}" if value else "--month-first" if flag == "day-first" else f"--no-{flag}"
-            )
-        elif value not in ("", None):
-            yield from (
-                f"--{flag}={v}" for v in (value if isinstance(value, tuple | list) else [value])
-            )

@@ -9,17 +9,20 @@ from typing import Final
 import pyarrow as pa
 import pyarrow.parquet as pq
 
+from compute.contributor.config import SiteData
 from compute.features.api import inputs_of, transform_labelled
 from compute.features.document import FeaturesDocument, is_by_order
 from compute.models.local_data import LocalData, write_prepared
 from compute.planning.api import make_task
 from p2p_aios.params import Params
+from p2p_aios.tables.options import TableOptions
 from p2p_aios.types.learning import SubmitTask
 from p2p_aios.types.workload import evaluation_work
 from p2p_aios.units import Address, Millis
 from testnet.folder.creation import Wish, create, usual_batches
 from testnet.folder.governance import VOTING_S
 from testnet.folder.layout import Layout, Plan
+from testnet.folder.sites import site_of, write_site
 from testnet.trials.network import (
     BLOCK_MS,
     quick_params,
@@ -34,27 +37,19 @@ TRAINING_BLOCKS: Final = 24 * 3600 * 1000 // BLOCK_MS
 """For training one update: at least a day."""
 ANSWER_BLOCKS: Final = 10 * 60 * 1000 // BLOCK_MS
 """For each other step of a round: at least ten minutes."""
-CONSENT: Final = ("--protection", "none", "--any-partner")
-"""The least that the contributors accept. They apply the protection of the task."""
 
 
 def create_network(layout: Layout, prepared: PreparedTraining, voting_s: float = VOTING_S) -> Plan:
     """Make the folder, with the table of each contributor. Raises as `create`; OSError."""
     request, tables = prepared.request, [part.table for part in prepared.parts]
     features = prepared.planned.features
-    is_prepared = is_by_order(features)
-    options = [*CONSENT, "--device", request.device]
-    if request.wishes.function:
-        options += ["--allow-function", request.wishes.function]
     wish = Wish(
         nodes=request.validators,
         workers=len(tables),
         has_ray=request.ray or request.keep is not None,
         modules=request.code[:1],
         params=_params_for(prepared),
-        worker_options=tuple(
-            (*options, *(() if is_prepared else _reading_of(table))) for table in tables
-        ),
+        has_tables=True,
         search_path=search_path() if request.code else (),
         voting_s=voting_s,
         bases=_bases_of(features),
@@ -63,13 +58,22 @@ def create_network(layout: Layout, prepared: PreparedTraining, voting_s: float =
     layout.root.mkdir(mode=0o700, parents=True, exist_ok=True)
     plan = create(layout, wish)
     for worker, table in zip(plan.workers, tables, strict=True):
-        folder = layout.worker(worker.name)
-        if is_prepared:
+        folder, reading = layout.worker(worker.name), TableOptions()
+        if is_by_order(features):
             rows = transform_labelled(features, table)
             with (folder / "data.npz").open("wb") as file:
                 write_prepared(file, LocalData(rows.x, rows.y, rows.groups), features.cid)
         else:
             pq.write_table(table, folder / "data.parquet")
+            # What is text in the whole file must stay text in a part of it.
+            texts = (field.name for field in table.schema if field.type == pa.string())
+            reading = TableOptions(text=tuple(texts))
+        config = site_of(layout, plan, worker)
+        # They demand no protection of their own, and apply that of the task.
+        consent = replace(config.consent, dp_sgd=None, partners=None)
+        consent = replace(consent, modules=frozenset(request.code), device=request.device)
+        data = SiteData.of(layout.worker_table(worker.name), reading)
+        write_site(layout, replace(config, data=data, consent=consent))
     return plan
 
 
@@ -102,8 +106,3 @@ def _params_for(prepared: PreparedTraining) -> Params:
     if is_brief and evaluation_work(plan.content.model, sum(plan.rows)) < LIGHT_WORK:
         return replace(params, block_interval_ms=Millis(params.block_interval_ms // 2))
     return params
-
-
-def _reading_of(table: pa.Table) -> list[str]:
-    """What is text in the whole file must stay text in a part of it."""
-    return [f"--text={field.name}" for field in table.schema if field.type == pa.string()]

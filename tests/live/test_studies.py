@@ -17,6 +17,7 @@ import pandas as pd
 import psutil
 import pytest
 import trio
+from testnet.trials.study_training import preparing_training
 
 from compute.contributor.log.listing import read_entries, summarize
 from compute.contributor.log.store import SiteLog
@@ -38,7 +39,6 @@ from testnet.faults import kept_down, kill
 from testnet.folder.layout import layout_at, read_plan, variables
 from testnet.trials import network as training
 from testnet.trials.study import LocalSites, StudyNetwork, open_sites
-from testnet.trials.study_training import preparing_training
 from tests.compute.pretrained.tiny import write_image_model
 from tests.live.aios_here import AiosHere
 from tests.live.manual import run, steps_of, text_of

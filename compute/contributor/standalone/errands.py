@@ -73,6 +73,9 @@ class Errand:
             self._woken, pause_s = trio.Event(), watch.LOOK_S
             try:
                 await self._attempt(visit)
+                if self._awaited and not self._is_free:  # No event says that it is in a block.
+                    waited_s = trio.current_time() - (self._awaited[1] - SHOWN_S)
+                    pause_s = min(pause_s, watch.GAP_S + waited_s)
             except OSError as error:
                 self._tell(f"cannot use the folder or the privacy accounts: {reason(error)}")
             except (Invalid, Unavailable) as fault:

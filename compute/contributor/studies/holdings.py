@@ -3,7 +3,7 @@
 import logging
 from collections.abc import Callable, Sequence
 from pathlib import Path
-from typing import TypeVar
+from typing import Final, TypeVar
 
 import trio
 
@@ -29,6 +29,8 @@ from p2p_aios.types.privacy import UNBOUNDED
 from p2p_aios.types.sites import DEFAULT_TABLE
 from p2p_aios.types.studies import StudyId
 
+STOPPING_S_MAX: Final = 2.0
+
 T = TypeVar("T")
 
 log = logging.getLogger(__name__)
@@ -49,7 +51,7 @@ class SiteHoldings:
         self.memory = UsedRows(folder / USED)
         """One for all tables, since two of them may have the same people."""
         limit = self.consent.epsilon_max, self.consent.delta
-        accounts = find_accounts(folder)
+        accounts = policy.accounts or find_accounts(folder)
         names = list(self._origins) or [DEFAULT_TABLE]
         self._budgets = {name: PrivacyBudget(accounts, *limit) for name in names}
         self.budget = find_table(self._budgets, "")
@@ -68,6 +70,13 @@ class SiteHoldings:
             limiter=self._turn,
             abandon_on_cancel=True,  # type: ignore[call-arg]  # trio-typing's stubs lag behind
         )
+
+    async def stop(self) -> None:
+        """Give the thread a moment to end, because the caller may remove the folder next."""
+        self.is_stopped = True
+        with trio.CancelScope(deadline=trio.current_time() + STOPPING_S_MAX, shield=True):
+            async with self._turn:
+                pass
 
     def origin_of(self, table: str) -> DataOrigin:
         """Raises as `find_table`."""

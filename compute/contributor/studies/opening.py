@@ -37,7 +37,7 @@ class SiteOpening:
         async with AsyncExitStack() as stack:
             if self.policy.studies.kinds:
                 holdings = self._site.holdings
-                stack.callback(setattr, holdings, "is_stopped", True)
+                stack.push_async_callback(holdings.stop)
                 await holdings.in_turn(holdings.check_data)
                 if self.cluster is not None:
                     runner = open_runner(self.cluster, "cpu")

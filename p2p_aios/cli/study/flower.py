@@ -2,7 +2,7 @@
 
 from dataclasses import dataclass
 from pathlib import Path
-from typing import TYPE_CHECKING, Annotated, Any, ClassVar
+from typing import Annotated, Any, ClassVar
 
 import typer
 
@@ -12,9 +12,6 @@ from p2p_aios.errors import Invalid
 from p2p_aios.system.process import ending_as_interrupt
 from p2p_aios.system.terminal import warn
 
-if TYPE_CHECKING:
-    from compute.sdk.studies import StudyOrder
-
 
 @dataclass(frozen=True)
 class AppStudyOptions(StudyOptions):
@@ -23,9 +20,6 @@ class AppStudyOptions(StudyOptions):
     tables: ClassVar[None] = None  # type: ignore[misc]
     table: ClassVar[str] = ""  # type: ignore[misc]
     where: ClassVar[None] = None  # type: ignore[misc]
-
-    def submit(self, order: "StudyOrder", out: Path) -> None:
-        self._submit(order, out)
 
 
 @dataclass(frozen=True)
@@ -52,7 +46,7 @@ def run_app(kind: str, own: dict[str, Any], local: AppSites, study: AppStudyOpti
     from compute.flower.project import parse_config
     from compute.sdk.studies import order_study
     from compute.sdk.study_folder import check_study_place
-    from testnet.trials.flower import install_apps, study_apps
+    from testnet.trials.api import LocalSites, install_apps, name_app_sites, study_tables
 
     if local.epsilon is not None:
         raise refuse_epsilon()
@@ -79,7 +73,8 @@ def run_app(kind: str, own: dict[str, Any], local: AppSites, study: AppStudyOpti
         with ending_as_interrupt(), showing_whole_error():
             order = order_study(kind, purpose=study.purpose, app=apps[0], **asked)
             if not study.site:
-                return print_saved(study_apps(apps, order, out, tell, study.save_key, study.keep))
+                here = LocalSites(name_app_sites(apps), keep=study.keep)
+                return print_saved(study_tables(here, order, out, study.save_key, tell))
     except Invalid as fault:
         if fault.details.get("whole", "").rpartition("\n")[2].startswith("ModuleNotFoundError"):
             warn(f"install the app's libraries: {apps[0].python} -m pip install -e {local.folder}")

@@ -12,7 +12,7 @@ import typer
 
 from p2p_aios.cli.shell.arguments import KeyOption, PassphraseOption, checked, unlock
 from p2p_aios.cli.shell.display import emit_json
-from p2p_aios.cli.shell.progress import open_steps
+from p2p_aios.cli.shell.progress import open_steps, print_progress
 from p2p_aios.cli.shell.session import ask, current
 from p2p_aios.cli.shell.table_options import TableReading
 from p2p_aios.cli.study.printing import print_report
@@ -29,8 +29,11 @@ if TYPE_CHECKING:
     from compute.sdk.study_folder import SavedStudy
 
 
-def option(metavar: str, text: str, *flags: str) -> Any:
-    return typer.Option(*flags, metavar=metavar, help=text, show_default=False)
+def option(metavar: str, text: str, *flags: str, **more: Any) -> Any:
+    return typer.Option(*flags, metavar=metavar, help=text, show_default=False, **more)
+
+
+_where = partial(option, rich_help_panel="Where it runs")
 
 
 @dataclass(frozen=True, slots=True)
@@ -41,10 +44,10 @@ class StudyOptions:
     ] = None
     site: Annotated[
         list[str] | None,
-        option("SITE", "In place of a file: a member's name, or [NAME=]ADDRESS. Repeat it."),
+        _where("SITE", "In place of a file: a member's name, or [NAME=]ADDRESS. Repeat it."),
     ] = None
     purpose: Annotated[str, option("TEXT", "Why you ask, for the sites and for the report.")] = ""
-    table: Annotated[str, option("NAME", "With --site: which table. Default: their first.")] = ""
+    table: Annotated[str, _where("NAME", "With --site: which table. Default: their first.")] = ""
     where: Annotated[
         str | None, option("CONDITION", "Only such rows, e.g. \"age >= 50 and sex == 'f'\".")
     ] = None
@@ -53,20 +56,20 @@ class StudyOptions:
     ] = None
     budget: Annotated[
         str | None,
-        option("AIOS", "With --site: the pay of all sites. Default: 1 for each; 0 if private."),
+        _where("AIOS", "With --site: the pay of all sites. Default: 1 for each; 0 if private."),
     ] = None
     deadline: Annotated[
         str | None,
-        option("TIME", "With --site: give up 30m, 12h or (default) 7d after all have joined."),
+        _where("TIME", "With --site: give up 30m, 12h or (default) 7d after all have joined."),
     ] = None
-    detach: Annotated[bool, option("", "With --site: only submit.", "--detach")] = False
+    detach: Annotated[bool, _where("", "With --site: only submit.", "--detach")] = False
     key: KeyOption = "default"
     passphrase_file: PassphraseOption = None
     save_key: Annotated[
-        Path | None, option("FILE", "With files: save the study's key, which opens all totals.")
+        Path | None, _where("FILE", "With files: save the study's key, which opens all totals.")
     ] = None
     keep: Annotated[
-        Path | None, option("FOLDER", "With files: leave the network running, in this new folder.")
+        Path | None, _where("FOLDER", "With files: leave the network running, in this new folder.")
     ] = None
 
     def run(self, kind: str, rules: DisclosureOptions, reading: TableReading, **asked: Any) -> None:
@@ -91,17 +94,16 @@ class StudyOptions:
         order = order_study(kind, self.where, purpose=self.purpose, table=self.table, **asked)
         out = self.out or Path("model" if order.algorithm.has_model else "study")
         if not self.tables:
-            return self._submit(order, out)
-        from testnet.trials.study import LocalSites, study_tables
+            return self.submit(order, out)
+        from testnet.trials.api import LocalSites, study_tables
 
-        own = self.tables, reading.options(), rules.rules(), tuple(asked.get("allow_modules", ()))
-        sites = LocalSites(*own, self.keep)
+        sites = LocalSites(self.tables, reading.options(), rules.rules(), self.keep)
         with ending_as_interrupt(), showing_whole_error():
             return print_saved(
                 study_tables(sites, order, out, self.save_key, tell), order.modules[:1]
             )
 
-    def _submit(self, order: "StudyOrder", out: Path) -> None:
+    def submit(self, order: "StudyOrder", out: Path) -> None:
         from compute.sdk.studies import find_sites, parse_deadline, parse_sites, submit_study
         from compute.sdk.study_folder import check_study_place
 
@@ -145,10 +147,10 @@ def collect(id: Hash, key: KeyPair, out: Path | None, with_steps: bool = False) 
 
 
 def tell(news: ProgressEvent) -> None:
-    if current().is_json:
-        emit_json({"event": news.event, "text": news.text, **news.figures})
-    elif news.event != "step" or (step := news.figures["step"] + 1) < 10 or step % 5 == 0:
-        say(news.text, is_aside=news.event != "submitted")
+    """Print progress. From the tenth step on, people see only every fifth."""
+    step = news.figures["step"] + 1 if news.event == "step" else 0
+    if current().is_json or step < 10 or step % 5 == 0:
+        print_progress(news, is_aside=news.event != "submitted")
 
 
 def print_saved(saved: "SavedStudy", modules: Sequence[str] = ()) -> None:
@@ -165,13 +167,11 @@ def print_saved(saved: "SavedStudy", modules: Sequence[str] = ()) -> None:
         folder = shlex.quote(str(saved.folder))
         new = "photos/" if "pipeline_tag: image" in saved.report.card_metadata else "new.csv"
         allowing = "".join(f" --allow-module {shlex.quote(name)}" for name in modules)
-        here = "PYTHONPATH=. " * bool(modules)
-        is_tabular = "model" not in saved.result.documents
-        say(
-            f"use it:    {here}aios model predict {folder} {new} -o predictions.csv{allowing}",
-            *[f"at a site: aios model adapt {folder} own.csv -o adapted"] * is_tabular,
-            f"check it:  aios verify model {folder}",
-        )
+        here = "PYTHONPATH=. " if modules else ""
+        say(f"use it:    {here}aios model predict {folder} {new} -o predictions.csv{allowing}")
+        if "model" not in saved.result.documents:
+            say(f"at a site: aios model adapt {folder} own.csv -o adapted")
+        say(f"check it:  aios verify model {folder}")
     elif not saved.has_steps:
         warn("the folder lacks the messages of the steps, so nobody can repeat them from it")
 

@@ -15,8 +15,9 @@ from compute.studies.training.own_rows import OneChunk
 ROWS: Final = 100
 
 
-def rehearse_training(*, has_trees: bool) -> None:
+def rehearse_training(asked: object) -> None:
     """Otherwise all sites of one machine would compile the same loops at the same time."""
+    has_trees = getattr(asked, "model", None) in ("auto", "trees")
     rules = DisclosureRules(allows_two_sites=True, allows_site_figures=True, allows_trees=has_trees)
     settings = ALGORITHM.make("y", depth=2, rounds=2)
     course = StudyCourse(ALGORITHM, settings, ("site",), (rules,), bytes(32))

@@ -30,7 +30,8 @@ from testnet.lab.bench import Measured
 from testnet.lab.bench.environments import RUN_S_MAX, make_environment
 from testnet.lab.mnist import load_mnist
 from testnet.trials.flower import install_apps, name_app_sites
-from testnet.trials.study import LocalSites, open_sites
+from testnet.trials.study import open_sites
+from testnet.trials.study_network import LocalSites
 
 PACKAGES: Final = ("flwr==1.42.0",)
 SITE_ROWS: Final = (3000, 6000, 9000)
@@ -120,7 +121,7 @@ def _write_sites(mnist: Path, scratch: Path) -> Iterator[Path]:
 async def _study(apps: Sequence[InstalledApp], out: Path) -> tuple[SavedStudy, SavedStudy, float]:
     """The time of a round includes its share of submitting, joining, signing and saving."""
     one, all_ = (order_study("flower", app=apps[0], rounds=count) for count in (1, ROUNDS))
-    async with open_sites(LocalSites(name_app_sites(apps)), [one]) as network:
+    async with open_sites(LocalSites(name_app_sites(apps), has_processes=True), [one]) as network:
         first = await network.run(one, out / "one")
         began_s = time.monotonic()
         last = await network.run(all_, out / "all")
