@@ -9,21 +9,22 @@ from pathlib import Path
 from types import SimpleNamespace
 
 import pytest
-import typer
 
+from compute.contributor.api import read_site_config
 from compute.sdk.studies import explain_ending, order_study, parse_deadline
 from compute.studies.sealing import box_key, result_secret, seal_reason
 from compute.studies.wording import describe_request
 from p2p_aios import study
-from p2p_aios.cli.shell.optiongroup import spread
-from p2p_aios.cli.shell.table_options import TableReading
 from p2p_aios.crypto.keys import format_address
 from p2p_aios.errors import Invalid
 from p2p_aios.tables.options import TableOptions
 from p2p_aios.tables.reader import read_table
 from p2p_aios.types.studies import StopCause, StopStudy, StudyStatus
+from testnet.folder.creation import create
+from testnet.folder.layout import SITE_FILE, layout_at
 from testnet.trials.checks import run_checks
-from testnet.trials.study import name_sites, spell_reading
+from testnet.trials.study import name_sites
+from testnet.trials.study_network import LocalSites, SiteFile, create_sites, fits_one_process
 from tests.ledger.studies.sites import request
 from tests.live.aios_here import AiosHere
 from tests.releases.trained.tables import people
@@ -35,7 +36,7 @@ A, B = (f"--site {format_address(key.address)}" for key in (ALICE, BOB))
 @pytest.fixture(autouse=True)
 def files(tmp_path, monkeypatch):
     monkeypatch.chdir(tmp_path)
-    for start in ("testnet.trials.study.create", "p2p_aios.cli.study.running.ask"):
+    for start in ("testnet.trials.study_network.create", "p2p_aios.cli.study.running.ask"):
         monkeypatch.setattr(start, lambda *_: pytest.fail("it has reached a network"))
     (scratch := tmp_path / "scratch").mkdir()
     monkeypatch.setattr(tempfile, "tempdir", str(scratch))
@@ -168,20 +169,29 @@ def test_sites_get_distinct_names(tables, names):
 
 
 @pytest.mark.parametrize("switch", [True, False, None])
-def test_contributors_read_a_file_as_the_user_said(switch):
+def test_contributors_read_a_file_as_the_user_said(switch, monkeypatch):
     names = ('a,"b"', "c")
     given = TableOptions(
         "\t", ",", "cp1250", switch, names, 0, 2, "-", switch, switch, names, ("",)
     )
-    app, parsed = typer.Typer(), []
+    layout = layout_at(Path("net"))
+    monkeypatch.setattr("testnet.trials.study_network.create", create)
+    create_sites(LocalSites(()), [SiteFile(Path("a.csv"), given, False)], (), layout)
+    assert read_site_config(layout.worker("worker-0") / SITE_FILE).data.reading == given
 
-    @app.command()
-    @spread
-    def read(reading: TableReading) -> None:
-        parsed.append(reading.options())
 
-    app(list(spell_reading(given)), standalone_mode=False)
-    assert parsed == [given]
+def test_only_light_studies_share_a_process():
+    small, large = (SiteFile(Path(name), TableOptions(), False) for name in ("a.csv", "large.csv"))
+    large.path.write_text("1,2\n" * 10**6)
+    usual, order = LocalSites(()), order_study("train", label="y")
+    assert fits_one_process(usual, [small] * 4, [order])
+    assert not fits_one_process(usual, [small] * 20, [order])
+    assert not fits_one_process(usual, [small, large], [order])
+    assert not fits_one_process(LocalSites((), keep=Path("net")), [small] * 2, [order])
+    network = order_study("fedavg", label="y", model="mlp")
+    module = replace(order, needs=replace(order.needs, modules=("a:B",)))
+    for heavy in (network, module):
+        assert not fits_one_process(usual, [small] * 2, [heavy])
 
 
 def test_deadlines_have_units():

@@ -17,7 +17,7 @@ from p2p_aios.crypto.keystore import load_keystore
 from p2p_aios.units import AIOS
 from testnet.ensemble.control import take_down
 from testnet.folder.layout import layout_at, read_plan
-from testnet.trials import study
+from testnet.trials import study_network
 from tests.compute.pretrained.tiny import DINOV2, write_image_model
 from tests.hub.serving import hub_in_thread
 from tests.hub.test_following import signed_again
@@ -34,7 +34,7 @@ def net(tmp_path, monkeypatch):
     monkeypatch.chdir(tmp_path)
     base = str(write_image_model(tmp_path / "base", DINOV2 | {"patch_size": 14, "image_size": 28}))
     more = {"funds": ((KEYS[0].address, 1000 * AIOS),)}
-    monkeypatch.setattr(study, "Wish", partial(study.Wish, **more))
+    monkeypatch.setattr(study_network, "Wish", partial(study_network.Wish, **more))
     farms, layout = write_farms(tmp_path / "farms", 12), layout_at(tmp_path / "net")
     options = ("--base", base, "--pixels", 112, "--publish", "--keep", "net", "-o", "leaves")
     try:
@@ -45,6 +45,7 @@ def net(tmp_path, monkeypatch):
 
 
 def test_validators_repeat_parts_and_answers_from_their_pixels(net, tmp_path):
+    assert "(12 from the cache)" in net.layout.log("worker-0").read_text()
     aios, alice = net.aios(tmp_path / "home"), load_keystore(net.layout.wallet("alice"), None)
     aios("model", "publish", "leaves", "--name", "leaves")
     predict = ("job", "run", "predict", "farms/red", "--model", "leaves")

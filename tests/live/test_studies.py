@@ -2,6 +2,7 @@
 
 import asyncio
 import json
+import logging
 import os
 import re
 import signal
@@ -17,7 +18,6 @@ import pandas as pd
 import psutil
 import pytest
 import trio
-from testnet.trials.study_training import preparing_training
 
 from compute.contributor.log.listing import read_entries, summarize
 from compute.contributor.log.store import SiteLog
@@ -38,7 +38,8 @@ from testnet.ensemble.roster import AIOS
 from testnet.faults import kept_down, kill
 from testnet.folder.layout import layout_at, read_plan, variables
 from testnet.trials import network as training
-from testnet.trials.study import LocalSites, StudyNetwork, open_sites
+from testnet.trials.study import open_sites
+from testnet.trials.study_network import LocalSites
 from tests.compute.pretrained.tiny import write_image_model
 from tests.live.aios_here import AiosHere
 from tests.live.manual import run, steps_of, text_of
@@ -99,16 +100,16 @@ def error_of(aios, *words):
     return json.loads(printed.splitlines()[-1])["error"]
 
 
-def interrupt(words, at, **environment):
+def interrupt(words, at, number=signal.SIGINT, **environment):
     """Press Ctrl-C when the command has said `at`. Returns all that it prints."""
     pipes = {"stdout": subprocess.PIPE, "stderr": subprocess.STDOUT, "text": True}
     with subprocess.Popen([*AIOS, "study", *words], env=os.environ | environment, **pipes) as child:
         printed = ""
         while at not in printed and (line := child.stdout.readline()):
             printed += line
-        child.send_signal(signal.SIGINT)
+        child.send_signal(number)
         printed += child.stdout.read()
-    assert child.returncode == 130, printed
+    assert child.returncode == (130 if number == signal.SIGINT else -number), printed
     return printed
 
 
@@ -256,18 +257,19 @@ def test_without_consent_to_trees_python_gets_the_linear_model(kept):
     assert 0.85 < held == pytest.approx(scorer(model, kept.pooled, kept.pooled.approved), abs=0.02)
 
 
-async def test_under_an_epsilon_the_comparisons_stay_out_of_the_folder(kept, tmp_path):
+async def test_under_an_epsilon_the_comparisons_stay_out_of_the_folder(tmp_path, monkeypatch):
+    monkeypatch.setenv("AIOS_HOME", str(tmp_path / "home"))
     schema = {"approved": ["no", "yes"], "income": {"min": 0, "max": 90}}
     order = studies.order_study(
         "train-private", label="approved", epsilon=2, schema=schema, rounds=3
     )
-    key, sites = load_keystore(kept.layout.wallet("alice"), None), studies.parse_sites(kept.sites)
-    async with preparing_training([order], print), Client(kept.node) as client:
-        network = StudyNetwork(kept.layout, read_plan(kept.layout), client, key, sites, print)
+    sites = LocalSites({name: people(120, seed) for seed, name in enumerate("abc")})
+    async with open_sites(sites, [order]) as network:
         saved = await network.run(order, tmp_path / "model")
+        entries = [*read_entries(SiteLog(network.layout.worker("worker-0")), saved.id.hex())]
+    assert not (tmp_path / "home" / "privacy").exists(), "a trial costs none of the user's budget"
     assert {row["site"] for row in saved.result.tables["at_home"].records()} == {"a", "b", "c"}
     assert "alone" not in (saved.folder / "result.json").read_text()
-    entries = read_entries(SiteLog(kept.layout.worker("worker-0")), saved.id.hex())
     assert 1.99 < float(summarize(entries)[saved.id.hex()][-1].split()[0]) <= 2
 
 
@@ -353,20 +355,33 @@ def test_folders_of_images_become_a_model_that_predicts(tmp_path):
     assert aios.run("verify", "model", model)[0] == 0
 
 
-def test_nothing_stays_after_an_interrupt(tmp_path, scratch):
+@pytest.mark.parametrize("number", [signal.SIGINT, signal.SIGKILL])
+def test_nothing_stays_after_an_interrupt(tmp_path, scratch, number):
     files = [write_csv(tmp_path / f"{seed}.csv", people(60, seed)) for seed in range(2)]
-    interrupt(["regress", *files, "--formula", "credit ~ age", "-o", tmp_path / "out"], "are ready")
+    words = "train", *files, "--label", "approved", "-o", tmp_path / "out"
+    # The output ends only when the process that removes the folder of a killed one has ended.
+    assert "Traceback" not in interrupt(words, "are ready in this process", number)
     assert list(scratch.iterdir()) == []
     assert not (tmp_path / "out").exists()
 
 
-async def test_six_sites_answer_and_one_that_dies_is_an_error(tmp_path, scratch, monkeypatch):
+async def test_both_forms_agree_and_a_site_that_dies_is_an_error(
+    tmp_path, scratch, monkeypatch, caplog
+):
     monkeypatch.setattr(training, "RESTARTS_MAX", 0)
+    caplog.set_level(logging.INFO)
+    tables = [people(30, seed) for seed in range(4)]
+    order = studies.order_study("regress", formula="credit ~ age")
+    async with open_sites(LocalSites(tables), [order]) as network:
+        assert not network.layout.state_file.exists()
+        here = await network.run(order, tmp_path / "here")
+    assert here.result.facts["rows"] == 120
+    assert [record.name for record in caplog.records] == []
 
     async def lose_a_site():
-        async with open_sites(LocalSites([people(20, seed) for seed in range(6)])) as network:
-            order = studies.order_study("regress", formula="credit ~ age")
-            assert (await network.run(order, tmp_path / "first")).result.facts["rows"] == 120
+        async with open_sites(LocalSites(tables, has_processes=True)) as network:
+            apart = await network.run(order, tmp_path / "apart")
+            assert apart.result.tables == here.result.tables
             (network.layout.worker("worker-1") / "key.pem").unlink()
             kill(network.layout, "worker-1")
             await network.run(order, tmp_path / "second")

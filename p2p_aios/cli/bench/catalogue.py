@@ -163,6 +163,7 @@ BENCHES: Final = {
         "studies, beside statsmodels and lifelines on the pooled rows",
         _data("Has the folders sites and statistics.", "sites", "statistics"),
         _only("part", StudyPart),
+        _BESIDE,
     ),
     "trees": Bench(
         "trees.parts",

@@ -60,6 +60,7 @@ class StudyPart(StrEnum):
     SURVIVAL = "survival"
     SCORE = "score"
     PACE = "pace"
+    COMMANDS = "commands"
     ROWS = "rows"
 
 

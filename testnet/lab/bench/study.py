@@ -1,19 +1,18 @@
 """`aios bench study`: studies through a real chain, beside statsmodels and lifelines on pooled
 rows.
 
-Digits are -log10 of the largest relative difference of any term, and at most 16.
+Digits are -log10 of the largest relative difference of any term, and at most 16. As for users,
+light studies run in one process (`testnet.trials.study_network`).
 """
 
 import math
 import re
-import subprocess
 import time
 import warnings
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass, field
 from importlib.util import find_spec
 from pathlib import Path
-from statistics import median
 from tempfile import TemporaryDirectory, mkdtemp
 from typing import Any, Final
 
@@ -26,13 +25,13 @@ from compute.export.api import OddValueWarning
 from compute.sdk.studies import StudyOrder, order_study
 from compute.sdk.study_folder import SavedStudy
 from compute.studies.rules import DisclosureRules
-from p2p_aios.errors import Invalid, require
-from p2p_aios.system.children import child_environment, python_command
-from testnet.ensemble.state import read_state
+from p2p_aios.errors import Invalid
 from testnet.lab.bench import Measured, StudyPart
+from testnet.lab.bench.start import compare_versions, time_command
 from testnet.lab.bench.usage import peak_memory_mb
 from testnet.train import train
-from testnet.trials.study import LocalSites, open_sites
+from testnet.trials.study import open_sites
+from testnet.trials.study_network import LocalSites
 
 HEART: Final = "disease ~ age + sex + C(cp)"
 REGRESSIONS: Final = {
@@ -52,18 +51,24 @@ POSITIVE: Final = {"heart": 1, "bank": "yes", "crash": "dead"}
 RULES: Final = DisclosureRules(parameters_percent=50)
 """Longley has 7 parameters for 16 rows."""
 MILLIONS: Final = (1, 10)
+COMMANDS: Final = {
+    "heart_regress": ("regress", "--formula", HEART, "--family", "logistic"),
+    "heart_train": ("train", "--label", "disease"),
+}
+RUNS: Final = 3
 
 
 def measure(
     data: Path,
     part: Sequence[str] = tuple(StudyPart),
     report: Callable[[str], None] = lambda _: None,
+    beside: Path | None = None,
 ) -> Measured:
     """data: has the folders sites and statistics. Raises Invalid(`sklearn_missing`)."""
     if not all(map(find_spec, ("sklearn", "statsmodels", "lifelines"))):
         raise Invalid("sklearn_missing", "this benchmark needs AIOS with the extra `bench`")
     with TemporaryDirectory(prefix="aios-bench-") as folder:
-        bench = StudyBench(data, Path(folder), report)
+        bench = StudyBench(data, Path(folder), report, beside)
         for name in part:
             getattr(bench, name)()
     return bench.figures, bench.peers
@@ -76,6 +81,8 @@ class StudyBench:
     data: Path
     scratch: Path
     report: Callable[[str], None]
+    beside: Path | None = None
+    """The source of another version, for `commands`."""
     figures: dict[str, float] = field(default_factory=dict)
     peers: dict[str, float] = field(default_factory=dict)
 
@@ -145,17 +152,18 @@ class StudyBench:
         saved = self._run("four_validators", LocalSites(sites, validators=4, block_ms=500), order)
         self._note("blocks_per_step", round(saved.blocks / saved.steps, 2))
         self._run("32_sites", LocalSites([pooled[site::32] for site in range(32)]), order)
-        times_s = []
-        for _ in range(3):
-            files = sorted((self.data / "sites" / "heart").glob("site-*.csv"))
-            options = "--formula", HEART, "--family", "logistic", "-o", mkdtemp(dir=self.scratch)
-            command = [*python_command("p2p_aios.cli.main"), "study", "regress", *map(str, files)]
-            began_s = time.perf_counter()
-            subprocess.run(
-                [*command, *options], env=child_environment(), check=True, capture_output=True
-            )
-            times_s.append(time.perf_counter() - began_s)
-        self._note("heart_command_s", round(median(times_s), 1))
+
+    def commands(self) -> None:
+        """From the command to the folder, on the files of `heart`."""
+        files = sorted(map(str, (self.data.absolute() / "sites" / "heart").glob("site-*.csv")))
+
+        def timer(work: str, source: Path) -> tuple[float, float]:
+            words = ("study", *COMMANDS[work], *files, "-o", "result")
+            return time_command(words, source, mkdtemp(dir=self.scratch))
+
+        ours, theirs = compare_versions([*COMMANDS] * RUNS, timer, self.beside, self.report)
+        self.figures.update(ours, heart_command_s=round(ours["heart_regress_wall_s"], 1))
+        self.peers.update({f"other_{key}": value for key, value in theirs.items()})
 
     def rows(self) -> None:
         """One large site with a CSV file, beside two small ones."""
@@ -195,7 +203,7 @@ class StudyBench:
                 saved = await network.run(order, Path(mkdtemp(dir=self.scratch)))
                 self._note(f"{name}_s", round(time.perf_counter() - began_s, 1))
                 if has_memory:
-                    services = require(read_state(network.layout), "it runs").services
+                    services = network.state.services
                     peak = max(peak_memory_mb(s.process.pid) for s in services if s.process)
                     self._note(f"{name}_memory_mb", round(peak))
             return saved

@@ -6,10 +6,12 @@ from pathlib import Path
 
 import pytest
 
+from compute.contributor.api import read_site_config
 from compute.flower.metrics import METRICS_MAX, average_metrics, measure_metrics
 from compute.flower.project import find_python, parse_config, read_project
 from p2p_aios.errors import Invalid
-from testnet.trials.flower import name_app_sites
+from testnet.folder.layout import SITE_FILE, layout_at
+from testnet.trials.study_network import LocalSites, create_sites
 from tests.compute.flower.apps import install, write_app
 from tests.live.aios_here import AiosHere
 
@@ -79,9 +81,9 @@ def test_settings_are_spelled_as_in_flower(tmp_path):
     with pytest.raises(Invalid, match="declares no setting 'lr'"):
         project.run_config({"lr": 1})
     config = expected | {"odd": "ä\\\"' \\", "far": float("inf")}
-    (site,) = name_app_sites([replace(install(tmp_path), node_config=config)]).values()
-    words = [word.partition("=")[2] for word in site.words if word.startswith("--node-config")]
-    assert parse_config(words) == config
+    app, layout = replace(install(tmp_path), node_config=config), layout_at(tmp_path / "net")
+    create_sites(LocalSites(()), [app], (), layout)
+    assert read_site_config(layout.worker("worker-0") / SITE_FILE).studies.app == app
 
 
 def test_a_missing_environment_is_explained(tmp_path):
