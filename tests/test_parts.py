@@ -10,6 +10,7 @@ from tests.sources import ROOT
 from tests.subjects import SUBJECTS
 
 pytestmark = pytest.mark.slow
+FOLDERS = ("tests/crypto", "tests/live/plain")
 
 
 def collected(*options: str) -> list[str]:
@@ -19,10 +20,11 @@ def collected(*options: str) -> list[str]:
     return done.stdout.partition("\n\n")[0].splitlines()
 
 
-def test_the_parts_are_a_partition_of_all_tests() -> None:
-    whole = collected()
-    assert len(whole) > 10_000
-    assert sorted(test for part in PARTS for test in collected("--part", part)) == sorted(whole)
+def test_the_parts_are_a_partition_of_the_tests() -> None:
+    """Each file is judged by itself, and these folders have files of every kind."""
+    parts = [collected("--part", part, *FOLDERS) for part in PARTS]
+    assert all(parts)
+    assert sorted(test for part in parts for test in part) == sorted(collected(*FOLDERS))
 
 
 def test_a_subject_has_its_files_and_its_single_tests() -> None:
