@@ -154,13 +154,13 @@ def root(
 
     \b
     First steps:
-      aios testnet demo                     watch a network train a model
-      aios testnet up --detach              start your own testnet
-      eval "$(aios testnet env)"            use it in this shell
-      aios testnet invite -o box.invite     invite a machine
-      aios worker join --invite box.invite  join it as a Ray worker
-      aios job run embed --help             buy inference from the workers
-      aios study regress --help             analyse tables without pooling them
+      aios testnet demo                     # watch a network train a model
+      aios testnet up --detach              # start your own testnet
+      eval "$(aios testnet env)"            # use it in this shell
+      aios testnet invite -o box.invite     # invite a machine
+      aios worker join --invite box.invite  # join it as a Ray worker
+      aios job run embed --help             # buy inference from the workers
+      aios study regress --help             # analyse the tables of several sites
     """
     invariant(not is_version, "the callback of --version ends the command")
     session.open_session(rpc, is_json, profile or "", checkpoint, _unlock, _role(context))
