@@ -24,7 +24,8 @@ def test_the_site(tmp_path: Path) -> None:
 
     home = (tmp_path / "index.html").read_text()
     tabs = re.findall(r'class="md-tabs__link">\s*(.*?)\s*</a>', home, re.S)
-    assert tabs == ["Home", "First steps", "How-to", "Concepts", "Reference"]
+    assert (tabs[:2], tabs[-1]) == (["Home", "First steps"], "Reference")
+    assert {"Researchers", "Sites", "Operators"} < set(tabs)
     assert 'href="concepts/limits.html"' in (tmp_path / "architecture.html").read_text()
     for page in tmp_path.rglob("*.html"):
         assert re.findall(r'<(?:script|link|img)[^>]*"(?:https?:)?//', page.read_text()) == [], page
