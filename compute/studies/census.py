@@ -39,12 +39,11 @@ def take_census(
             )
     # One message for both causes and for no rows at all, so that it does not find a person.
     if rows < rules.cohort_min or filled < rules.sites_min:
-        raise Invalid(
-            "cohort_too_small",
-            f"the sites demand at least {rules.cohort_min} complete rows"
-            + f", from {rules.sites_min} sites or more" * (rules.sites_min > 1)
-            + "; choose a wider cohort, or columns with fewer gaps",
-        )
+        why = f"the sites demand at least {rules.cohort_min} complete rows"
+        if rules.sites_min > 1:
+            why += f", from {rules.sites_min} sites or more"
+        why += "; choose a wider cohort, or columns with fewer gaps"
+        raise Invalid("cohort_too_small", why)
     if filled < count:
         study.warnings.append(
             f"Only {filled} of the {count} sites gave rows. The rest have none in the cohort, or "

@@ -103,7 +103,7 @@ def describe_cohort(cohort: Cohort) -> str:
             return parts[0][0].removesuffix("missing") + "not missing", operator
         looser = {"and", "or"} - {operator}
         texts = [f"({text})" if inner in looser else text for text, inner in parts]
-        return "not " * (operator == "not") + f" {operator} ".join(texts), operator
+        return ("not " if operator == "not" else "") + f" {operator} ".join(texts), operator
 
     if not cohort.terms:
         return ALL_ROWS

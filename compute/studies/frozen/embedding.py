@@ -94,7 +94,8 @@ def embed_cells(
             else:
                 new.setdefault(key, []).append(row)
         done, told_s = count - sum(map(len, new.values())), time.monotonic()
-        noun, known = "images" if is_image else "texts", f" ({done:,} from the cache)" * bool(done)
+        noun = "images" if is_image else "texts"
+        known = f" ({done:,} from the cache)" if done else ""
         for values in _embed_new(encoder, cells, new, embedded, rows):
             cache.put(values)
             for key, value in values.items():
@@ -140,7 +141,8 @@ def _embed_new(
             if len(batch) == size:
                 yield batch
                 batch = []
-        yield from [batch] * bool(batch)
+        if batch:
+            yield batch
 
     work = partial(encoder.embed, rows.bases)
     for vectors in rows.runner.map(work, batches()) if rows.runner else map(work, batches()):

@@ -133,13 +133,12 @@ def _find_split(factor: Factor, study: StudyFacts) -> Asking[Split | None]:
                 "that the sites allow; merge some, or leave it out",
             )
         if levels.rare:
+            common = f": {listed(levels.names)}" if levels.names else ""
             raise Invalid(
                 "model_disclosive",
                 f"column {quoted(factor.column)} has a level with fewer than "
                 f"{study.rules.cell_min} rows, or with too long a name; leave it out of the model, "
-                "merge its levels, or select the common ones with --where"
-                + f": {listed(levels.names)}"
-                * bool(levels.names),
+                f"merge its levels, or select the common ones with --where{common}",
             )
         return factor, levels.names
     study.require_numbers(factor.column)

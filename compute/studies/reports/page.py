@@ -102,7 +102,7 @@ def _table(table: TextTable) -> str:
         f'<tr><th scope="row">{escape(name)}</th>' + "".join(map(_cell, cells))
         for name, *cells in table.rows
     )
-    note = f'<p class="note">{escape(table.note)}</p>' * bool(table.note)
+    note = f'<p class="note">{escape(table.note)}</p>' if table.note else ""
     return f"<table><thead><tr>{head}</thead><tbody>{''.join(rows)}</tbody></table>{note}"
 
 

@@ -50,7 +50,7 @@ def describe_scoring(settings: ScoreSettings) -> str:
     return (
         "Intervals have 95 % confidence, and take the rows as independent. "
         + (_CLASSIFIER if settings.model.classes else _REGRESSION)
-        + _FAIRNESS * bool(settings.groups)
+        + (_FAIRNESS if settings.groups else "")
     )
 
 

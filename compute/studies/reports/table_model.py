@@ -53,9 +53,9 @@ def _blocks(model: TrainedModel) -> Iterator[ReportBlock]:
     rows = []
     for feature, name in zip(features.features, input_names(features), strict=True):
         kind, values = describe_column(feature)
-        onnx = re.sub("[`*]", "", describe_input(feature)) + f"; called {name}" * (
-            name != feature.name
-        )
+        onnx = re.sub("[`*]", "", describe_input(feature))
+        if name != feature.name:
+            onnx += f"; called {name}"
         if notation := describe_notation(feature):
             values, onnx = f"{values}; {notation}", f"{onnx}; convert its notation first"
         rows.append((feature.name, f"{shares[feature.name]:.1%}", kind, values, onnx))

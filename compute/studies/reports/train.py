@@ -37,13 +37,14 @@ _COMPARED: Final = (
 
 
 def describe_holding(settings: TrainSettings, model: TrainedModel, result: StudyResult) -> str:
-    weights = [f"class ({', '.join(settings.class_weight)})"] * bool(settings.class_weight)
-    weights += [f"group and label ({', '.join(settings.sensitive)})"] * settings.reweighs
+    weights = [f"class ({', '.join(settings.class_weight)})"] if settings.class_weight else []
+    if settings.reweighs:
+        weights.append(f"group and label ({', '.join(settings.sensitive)})")
     return (
         f"Held back: {result.facts['held_back']}, "
         f"with the seed {settings.seed}. Each such row was scored by a model that was fitted "
         "without it; the saved model was then fitted to all rows. "
-        + _WEIGHTED.format(" and by ".join(weights)) * bool(weights)
+        + (_WEIGHTED.format(" and by ".join(weights)) if weights else "")
         + f"{describe_scoring(score_settings(model.features))} A dash is hidden, or not defined."
     )
 
@@ -60,7 +61,8 @@ def describe_outcome(
     yield TextTable("The model", ("kind", model.family.title), [*facts], is_printed=False)
     for block in score_blocks(score_settings(model.features), result, caveat):
         if isinstance(block, TextTable) and block.title == "Performance":
-            yield from [replace(block, title="Scores on held-back rows")] * bool(block.rows)
+            if block.rows:
+                yield replace(block, title="Scores on held-back rows")
         elif isinstance(block, TextTable):
             yield replace(block, is_printed=block.title == "Fairness")
         else:

@@ -57,7 +57,7 @@ def _as_trees(
     for place, output in np.ndindex(len(codes), len(weights)):
         column, own, keys = like.columns[place], terms[place][output], codes[place]
         if column.categories:
-            ranks = quantize(np.append(own, [0] * column.has_gaps))
+            ranks = quantize(np.append(own, [0] if column.has_gaps else []))
             (starts, heights), keys = _find_stairs(ranks), ranks[keys]
         else:
             starts, means = _find_stairs(np.append(keys[keys != GAP], 0))

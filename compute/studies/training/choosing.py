@@ -112,7 +112,7 @@ def _fit_categories(
         return identifier.why
     if sum(kept.values()) < filled * (1 if len(kept) == most else 1 - STRAY_SHARE):
         flags = " without trees (--allow-trees) or --allow-wide-models"
-        limit = "which is the limit" + flags * (most < CATEGORIES_MAX)
+        limit = "which is the limit" + (flags if most < CATEGORIES_MAX else "")
         study.warnings.append(
             f"Column {in_quotes(name)} keeps its {len(kept)} most frequent values, "
             f"{limit if len(kept) == most else 'as the rest are rare'}. Others count as unknown."

@@ -119,7 +119,7 @@ def plan_folds(
     ):
         raise Invalid(
             "cohort_too_small",
-            f"there are too few {'persons or ' * bool(scope.person)}rows to hold some back: the "
+            f"there are too few {'persons or ' if scope.person else ''}rows to hold some back: the "
             f"sites demand {rules.cell_min} in each of {FOLDS} folds, and {rules.cohort_min} rows "
             "each to learn from and to score",
         )

@@ -80,7 +80,7 @@ def _lines(column: str, summary: Records, categories: Records) -> Iterator[list[
 
 
 def _mean(row: dict[str, Any]) -> str:
-    deviation = f" ({show_figure(row['std'])})" * (row["std"] is not None)
+    deviation = f" ({show_figure(row['std'])})" if row["std"] is not None else ""
     return show_figure(row["mean"], _digits(row)) + deviation
 
 
@@ -105,7 +105,8 @@ def _histogram(title: str, groups: dict[str, Records]) -> BarPlot:
     labels = [f"< {edges[0]}", *map("{} to < {}".format, edges, edges[1:]), f"≥ {edges[-1]}"]
     series = [(name, [row["count"] for row in bins]) for name, bins in groups.items()]
     widths = {high - low for low, high in pairwise(map(Decimal, edges))}
-    return BarPlot(title, "Rows" + " (bins differ in width)" * (len(widths) > 1), labels, series)
+    axis = "Rows (bins differ in width)" if len(widths) > 1 else "Rows"
+    return BarPlot(title, axis, labels, series)
 
 
 def _split(rows: Records, key: str) -> dict[str, Records]:

@@ -147,7 +147,7 @@ class GroupedColumn:
         bins = zip(middles, *self._by_part(table), strict=True)
         unusual = [sum(counts) - counts[edges.index(middle) + 1] for middle, *counts in bins]
         parts = [self.parts[place] for place in pool_small(unusual, self.cell_min)]
-        return parts + [self.shown[ALL]] * is_small(sum(unusual), self.cell_min)
+        return [*parts, self.shown[ALL]] if is_small(sum(unusual), self.cell_min) else parts
 
     def _histograms(self, edges: tuple[float, ...]) -> Asking[list[FigureRow]]:
         """The groups share their bins, and each of these is a run of the overall bins."""

@@ -71,7 +71,7 @@ def conduct(settings: NetworkSettings, study: StudyFacts) -> Asking[StudyResult]
     return StudyResult(
         {**scores, "rounds": ResultTable(("round", name), curve)},
         facts,
-        [_TRIVIAL] * is_trivial,
+        [_TRIVIAL] if is_trivial else [],
         pack_model(TrainedModel(inputs.features, network.family, trained.parameters)),
     )
 
@@ -101,11 +101,13 @@ def _list_facts(network: JointNetwork, trained: TrainedNetwork) -> dict[str, Fig
 def _discloses(settings: NetworkSettings, rules: DisclosureRules) -> str:
     if not rules.allows_averaging:
         return "No network is trained: that needs --allow-averaging."
-    code = " and ".join(settings.modules)
-    return (
-        f"Your copy of {code} runs on the rows, with your rights. " * bool(code)
-        + "The model may name more categories than --max-levels. " * rules.allows_wide_models
-        + "The other sites see the average of all sites' updates in each round. It can show single "
+    said = ""
+    if code := " and ".join(settings.modules):
+        said += f"Your copy of {code} runs on the rows, with your rights. "
+    if rules.allows_wide_models:
+        said += "The model may name more categories than --max-levels. "
+    return said + (
+        "The other sites see the average of all sites' updates in each round. It can show single "
         "rows, labels included, and so can the model, which has no ε."
     )
 

@@ -61,7 +61,9 @@ def agree_on_network(
     digest, size = marks[:2]
     if marks != [digest, size] * sites or not 0 < size <= _PLAN_BYTES_MAX:
         why = "the sites plan different networks; all need the same version of AIOS"
-        raise Invalid("networks_differ", why + ", and of the module's code" * bool(settings.module))
+        if settings.module:
+            why += ", and of the module's code"
+        raise Invalid("networks_differ", why)
     (spelled,) = yield SpellNetwork(marking, size)
     if _mark(data := spelled.to_bytes(size)) != [digest, size]:
         raise ValueError("this is not the plan that the sites have made")

@@ -39,7 +39,7 @@ def present(settings: NetworkSettings, result: StudyResult) -> StudyReport:
     momentum = result.facts["server_momentum"]
     methods = (
         "The network was trained by federated averaging (FedAvg), with each site weighted by its "
-        f"rows{f', and a server momentum of {momentum:g}' * bool(momentum)}. Held back: "
+        f"rows{f', and a server momentum of {momentum:g}' if momentum else ''}. Held back: "
         f"{result.facts['held_back']}, with the seed {settings.seed}. The saved model has not "
         "learned from these rows, and is that of the round with the least loss on them. "
         f"{describe_scoring(score_settings(model.features))} A dash is hidden, or not defined."
@@ -60,5 +60,5 @@ def _show_rounds(result: StudyResult) -> Iterator[ReportBlock]:
             lines.append(PlotLine("a constant", ends))
     if len(points) > 1:
         yield LinePlot(title, "round", metric_title(name), lines)
-    rows = [(str(n), show_figure(loss, 4), "kept" * (n == kept)) for n, loss in points]
+    rows = [(str(n), show_figure(loss, 4), "kept" if n == kept else "") for n, loss in points]
     yield TextTable("Rounds", ("round", metric_title(name), ""), rows, is_printed=False)

@@ -38,8 +38,8 @@ def present(settings: FlowerSettings, result: StudyResult) -> StudyReport:
     methods = (
         f"The sites ran the Flower app with the hash {settings.app}, and the run config "
         f"{settings.run_config} beside its own, for {settings.rounds} rounds with "
-        f"{settings.strategy}{momentum * bool(settings.momentum_ppm)}. Weights, metrics and counts "
-        "are as the app reported them. Only the least cohort was enforced on them."
+        f"{settings.strategy}{momentum if settings.momentum_ppm else ''}. Weights, metrics and "
+        "counts are as the app reported them. Only the least cohort was enforced on them."
     )
     files = {WEIGHTS_FILE: bytes(safetensors.numpy.save(dict(arrays)))}
     return StudyReport(f"Flower app {settings.app[:12]}", parts, methods, files=files)

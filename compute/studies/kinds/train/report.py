@@ -47,7 +47,7 @@ def present(settings: TrainSettings, result: StudyResult) -> StudyReport:
     blocks = [*describe_outcome(model, replace(result, tables=tables), f"{STATED} {_OPTIMISM}")]
     if "sites" in result.tables:
         blocks.insert(2, compare_sites(result.tables["sites"], _AGREED))
-    seen = [_SUMS, *[_HISTOGRAMS] * ("trees" in fitted), NO_GUARANTEE]
+    seen = [_SUMS, _HISTOGRAMS, NO_GUARANTEE] if "trees" in fitted else [_SUMS, NO_GUARANTEE]
     blocks += [ReportText(SEEN, seen), *plot_tuning(tables["tuning"].rows)]
     holding = describe_holding(settings, model, result)
     methods = f"Features, bins and categories came from sums. {holding}"

@@ -80,7 +80,7 @@ def conduct(settings: PrivateSettings, study: StudyFacts) -> Asking[StudyResult]
         "rounds": settings.rounds,
         "folds": 1,
     }
-    warnings = [*_CAVEATS, *[_FEW_ROWS] * bool(counted < 10 * noise)]
+    warnings = [*_CAVEATS, _FEW_ROWS] if counted < 10 * noise else [*_CAVEATS]
     documents = pack_outcome(rows.reader.features, model)
     return StudyResult({"metrics": metrics}, facts, warnings, documents)
 

@@ -66,7 +66,7 @@ class PrivateReader:
     def _folds(self, table: pa.Table) -> UInt8s:
         """Equal rows are numbered. Removing any one of them then takes the last number away."""
         person, seen, folds = self.settings.person, Counter[object](), []
-        names = [person] * (person in table.column_names) + self.features.column_names
+        names = ([person] if person in table.column_names else []) + self.features.column_names
         columns = (read_texts(table[name]) for name in names)
         keys = (np.array(c.texts, object)[c.indices] for c in columns)
         for row in zip(*keys, strict=True):
