@@ -19,13 +19,14 @@ from typing import Any, Final
 import trio
 
 from compute.sdk.sites import check_offered
-from compute.studies.algorithm import Algorithm, read_settings, write_settings
+from compute.studies.algorithm import Algorithm
 from compute.studies.cohort import parse_where, read_cohort
 from compute.studies.options import check_given
 from compute.studies.protocol import message_bytes_needed, steps_needed
 from compute.studies.registry import find_algorithm, find_kind
 from compute.studies.rows import RowNeeds
 from compute.studies.sealing import SHARED_REASON, box_key, open_reason, result_secret, seal_box
+from compute.studies.settings import read_settings, write_settings
 from p2p_aios.codec import schema
 from p2p_aios.codec.durations import parse_duration
 from p2p_aios.crypto.keys import KeyPair, address_of, format_address, is_signed, parse_address

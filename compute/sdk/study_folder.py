@@ -12,7 +12,7 @@ from compute.export.manifest import BASE_FILE
 from compute.studies import folder as files
 from compute.studies.evidence import ProvenStudy, check_study, prove_study
 from compute.studies.protocol import SALT_BYTES
-from compute.studies.registry import find_algorithm
+from compute.studies.registry import find_algorithm, read_asked
 from compute.studies.reports.blocks import StudyReport
 from compute.studies.result import StudyResult
 from compute.studies.sealing import open_box, result_secret
@@ -108,7 +108,7 @@ async def save_study(
 
 def _name_base(proven: ProvenStudy) -> dict[str, bytes]:
     """Where a base without a name is, if this process has opened it."""
-    base = find_algorithm(proven.agreement.spec.kind).needs(files.settings_of(proven)).base
+    base = find_algorithm(proven.agreement.spec.kind).needs(read_asked(proven.agreement.spec)).base
     if base is None or base.name:
         return {}
     from compute.pretrained.api import find_opened

@@ -1,8 +1,8 @@
 """Studies: the answer that the pooled rows would give, from masked sums.
 
-Read in this order:
+`api` is the door for the commands. Read in this order:
 
-- `algorithm` (the interface) with `rows`, `cohort`, `rules` and `result`;
+- `algorithm` (the interface) with `options`, `settings`, `rows`, `cohort`, `rules` and `result`;
 - `course` (the pure step) with `census`;
 - `protocol` (who can read what) with `ring` and `sealing`;
 - `registry` and `kinds`, built of `descriptive`, `regression`, `scoring` and `distributions`,

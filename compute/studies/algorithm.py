@@ -23,7 +23,6 @@ site runs it, and all must agree: it uses integers, fractions and decimals, and 
 single operations that IEEE 754 fixes: no BLAS, exp, ln, or sum in an order of a library's choice.
 """
 
-import json
 from collections.abc import Callable, Generator, Mapping, Sequence
 from dataclasses import dataclass, field
 from enum import Enum, auto
@@ -35,7 +34,6 @@ from compute.studies.result import StudyResult
 from compute.studies.ring import SumLayout, layout_values
 from compute.studies.rows import CellKind, RowNeeds, SiteRows
 from compute.studies.rules import DisclosureRules
-from p2p_aios.codec import schema
 from p2p_aios.errors import Invalid
 from p2p_aios.tables.names import listed, quoted
 from p2p_aios.types.studies import LARGE_MESSAGE_BYTES_MAX, MESSAGE_BYTES_MAX, StudyKind
@@ -92,6 +90,11 @@ class StudyFacts:
     def sites_with(self, column: str, *kinds: CellKind) -> list[str]:
         pairs = zip(self.sites, self.kinds[column], strict=True)
         return [site for site, kind in pairs if kind in kinds]
+
+    def require_publishing(self) -> None:
+        if not self.rules.allows_publishing:
+            why = "not all sites allow that a model is published (--allow-publishing)"
+            raise Invalid("model_disclosive", f"{why}; leave out --publish")
 
     def require_numbers(self, column: str) -> None:
         """Raises Invalid(`study_column_unfit`)."""
@@ -209,20 +212,3 @@ class JointQuestion:
 def in_slot(values: Sequence[int], site: int, sites: int) -> list[int]:
     """Pad values with zeros for all other sites, so that the total shows them to every site."""
     return [*[0] * (site * len(values)), *values, *[0] * ((sites - site - 1) * len(values))]
-
-
-def write_settings(settings: object) -> str:
-    """Settings, a cohort or rules as JSON. Raises as `read_settings` beyond their limits."""
-    text = json.dumps(schema.to_json(settings), ensure_ascii=False, separators=(",", ":"))
-    read_settings(type(settings), text)
-    return text
-
-
-def read_settings(kind: type[T], text: str) -> T:
-    """Raises Invalid(`study_malformed`)."""
-    try:
-        return schema.from_json(kind, json.loads(text))
-    except (ValueError, RecursionError):
-        raise Invalid("study_malformed", "the settings of the study are not JSON") from None
-    except Invalid as fault:
-        raise Invalid("study_malformed", f"the settings of the study: {fault.message}") from None

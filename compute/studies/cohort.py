@@ -12,7 +12,7 @@ from dataclasses import dataclass
 from datetime import datetime
 from typing import Annotated, Final, TypeVar
 
-from compute.studies.algorithm import read_settings, write_settings
+from compute.studies.settings import read_settings, write_settings
 from p2p_aios.codec.limits import Size
 from p2p_aios.errors import Invalid
 from p2p_aios.tables.names import quoted

@@ -11,17 +11,16 @@ from collections.abc import Iterator, Sequence
 from contextlib import contextmanager
 from dataclasses import dataclass, field, replace
 from pathlib import Path
-from typing import Annotated, Any, Final
+from typing import Annotated, Final
 
 import pyarrow as pa
 
 from compute.export.record_proofs import PROOFS_BYTES_MAX, ModelProofs
-from compute.studies.algorithm import read_settings
 from compute.studies.cohort import describe_cohort, read_cohort
 from compute.studies.course import DECIMALS
 from compute.studies.evidence import ProvenStudy, check_study
 from compute.studies.protocol import agreed_rules
-from compute.studies.registry import find_algorithm, find_kind
+from compute.studies.registry import find_kind, read_asked
 from compute.studies.reports.blocks import StudyReport, TextTable
 from compute.studies.reports.card import write_card_files
 from compute.studies.reports.page import write_page
@@ -109,7 +108,7 @@ class PresentedStudy:
 
 def present_study(proven: ProvenStudy, data: bytes) -> PresentedStudy:
     """data: the signed result. Raises Invalid: `unknown_study_kind`, `study_malformed`."""
-    kind, settings = proven.agreement.spec.kind, settings_of(proven)
+    kind, settings = proven.agreement.spec.kind, read_asked(proven.agreement.spec)
     present = find_kind(kind.name).load("report").present
     why = f"the sites have signed something that is no result of {kind.name}"
     with presenting(Invalid("study_malformed", why)):
@@ -135,11 +134,6 @@ def presenting(refusal: Invalid) -> Iterator[None]:
             yield
     except _MISFITS as fault:
         raise refusal from fault
-
-
-def settings_of(proven: ProvenStudy) -> Any:
-    spec = proven.agreement.spec
-    return read_settings(find_algorithm(spec.kind).settings, spec.settings)
 
 
 def read_study(folder: Path) -> ProvenStudy:

@@ -12,10 +12,12 @@ from compute.export.manifest import ModelManifest, RoundWeights, damaged, read_m
 from compute.features.api import format_features
 from compute.studies import folder as study_files
 from compute.studies.evidence import ProvenStudy
-from compute.studies.folder import PresentedStudy, present_report, presenting
+from compute.studies.folder import PresentedStudy as PresentedStudy
+from compute.studies.folder import present_report, presenting
+from compute.studies.registry import read_asked
 from compute.studies.reports.blocks import TextTable
 from compute.studies.reports.table_model import report_model
-from compute.studies.reports.train import compare_sites
+from compute.studies.reports.train import compare_sites as compare_sites
 from compute.studies.result import ResultTable, StudyResult, decode_result, encode_result
 from compute.studies.training.outcome import unpack_outcome
 from p2p_aios.codec.cid import cid_of, format_cid
@@ -54,7 +56,7 @@ def read_training(folder: Path) -> SavedTraining:
     salt, data = study_files.read_result(folder, proven)
     with presenting(Invalid("study_malformed", "the sites have signed no model")):
         check_signed(folder, proven, result := decode_result(data))
-    return SavedTraining(proven, study_files.settings_of(proven), result, salt, data)
+    return SavedTraining(proven, read_asked(proven.agreement.spec), result, salt, data)
 
 
 def check_signed(folder: Path, proven: ProvenStudy, result: StudyResult) -> None:

@@ -21,15 +21,16 @@ from cryptography.hazmat.primitives.asymmetric.x25519 import X25519PrivateKey
 from compute.privacy.discrete import secret_stream
 from compute.privacy.masks import derive_key, mask_stream, pair_mask
 from compute.privacy.study_noise import StudyPrivacy
-from compute.studies.algorithm import TAG_BYTES, Algorithm, read_settings, write_settings
+from compute.studies.algorithm import TAG_BYTES, Algorithm
 from compute.studies.census import CENSUS_STEPS_MAX
 from compute.studies.course import StudyCourse
-from compute.studies.registry import find_algorithm
+from compute.studies.registry import find_algorithm, read_asked
 from compute.studies.result import encode_result
 from compute.studies.ring import add_vectors
 from compute.studies.rows import SiteRows
 from compute.studies.rules import DisclosureRules
 from compute.studies.sealing import box_key, decipher, encipher, open_box, seal_box
+from compute.studies.settings import read_settings, write_settings
 from p2p_aios.codec.cid import cid_of
 from p2p_aios.crypto.hashing import sha256, signing_digest
 from p2p_aios.crypto.keys import KeyPair, address_of, is_signed
@@ -61,8 +62,7 @@ def message_bytes_needed(algorithm: Algorithm[Any]) -> int:
 
 def privacy_of(spec: SubmitStudy) -> StudyPrivacy | None:
     """None for exact sums. Raises Invalid for a request that cannot be read."""
-    algorithm = find_algorithm(spec.kind)
-    return algorithm.needs(read_settings(algorithm.settings, spec.settings)).privacy
+    return find_algorithm(spec.kind).needs(read_asked(spec)).privacy
 
 
 def join_study(
@@ -90,7 +90,7 @@ class OpenedStudy:
         self._origin = chain_id + study + first_transcript(agreement)
         self._result_key = spec.result_key
         self._step = 1
-        settings, rules = read_settings(algorithm.settings, spec.settings), agreed_rules(agreement)
+        settings, rules = read_asked(spec), agreed_rules(agreement)
         is_asked = getattr(settings, "publishes", False)
         self._publishes = is_asked and all(site.allows_publishing for site in rules)
         self.course = StudyCourse(

@@ -15,8 +15,9 @@ from importlib import import_module
 from typing import TYPE_CHECKING, Any, Final
 
 from compute.studies.options import DeclaredOption, Variant, list_options, spell_flag
+from compute.studies.settings import read_settings
 from p2p_aios.errors import Invalid
-from p2p_aios.types.studies import StudyKind
+from p2p_aios.types.studies import StudyKind, SubmitStudy
 
 if TYPE_CHECKING:
     from compute.studies.algorithm import Algorithm
@@ -117,8 +118,9 @@ def find_algorithm(kind: StudyKind) -> "Algorithm[Any]":
     return algorithm
 
 
-def all_versions() -> list[StudyKind]:
-    return [version for kind in KINDS for version in kind.versions]
+def read_asked(spec: SubmitStudy) -> Any:
+    """Read the settings of a study. Raises Invalid: `unknown_study_kind`, `study_malformed`."""
+    return read_settings(find_algorithm(spec.kind).settings, spec.settings)
 
 
 def _refuse(names: set[str], why: str) -> None:

@@ -7,10 +7,6 @@ from typing import Annotated, Final
 from p2p_aios.codec.limits import Range
 
 LEVELS_MAX: Final = 200
-TABLE_TRAININGS: Final = ("train", "train-private")
-"""The kinds of study that fit trees or a linear model: from exact sums, and from noisy ones."""
-TRAININGS: Final = (*TABLE_TRAININGS, "train-head", "fedavg")
-"""Those whose result is a model folder."""
 
 
 @dataclass(frozen=True, slots=True)

@@ -3,9 +3,8 @@
 from dataclasses import fields, is_dataclass
 from typing import Any
 
-from compute.studies.algorithm import read_settings
 from compute.studies.cohort import describe_cohort, read_cohort
-from compute.studies.registry import find_algorithm, find_kind
+from compute.studies.registry import find_algorithm, find_kind, read_asked
 from compute.studies.rules import DisclosureRules
 from p2p_aios.errors import Invalid
 from p2p_aios.types.pretrained import PretrainedBase
@@ -16,7 +15,7 @@ def describe_request(spec: SubmitStudy) -> dict[str, str]:
     """The texts are not escaped. A request that this program cannot read stays as it is."""
     try:
         algorithm, cohort = find_algorithm(spec.kind), read_cohort(spec.cohort)
-        columns = algorithm.needs(asked := read_settings(algorithm.settings, spec.settings)).columns
+        columns = algorithm.needs(asked := read_asked(spec)).columns
     except Invalid as fault:
         return {"settings": spec.settings, "cohort": spec.cohort, "unreadable": fault.message}
     read = "all on offer" if columns is None else ", ".join(dict.fromkeys(columns + cohort.columns))
@@ -26,7 +25,7 @@ def describe_request(spec: SubmitStudy) -> dict[str, str]:
 def describe_disclosure(spec: SubmitStudy, rules: DisclosureRules) -> str:
     """The most that its kind discloses under the rules of one site."""
     algorithm = find_algorithm(spec.kind)
-    asked = read_settings(algorithm.settings, spec.settings)
+    asked = read_asked(spec)
     said = algorithm.discloses(asked, rules)
     if not (algorithm.has_model or find_kind(spec.kind.name).runs_app):
         return said

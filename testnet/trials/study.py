@@ -28,11 +28,11 @@ from compute.flower.child import InstalledApp
 from compute.sdk import studies
 from compute.sdk.studies import StudyOrder
 from compute.sdk.study_folder import SavedStudy, check_study_place, save_study
-from compute.studies.algorithm import write_settings
 from compute.studies.cohort import read_cohort
 from compute.studies.registry import find_kind
 from compute.studies.result import ResultTable
 from compute.studies.rows import ERROR_FILE, RowNeeds, match_column
+from compute.studies.settings import write_settings
 from p2p_aios.crypto.keys import format_address
 from p2p_aios.errors import AiosError, Invalid, first_error
 from p2p_aios.progress import ProgressEvent, ProgressListener, ignore_progress

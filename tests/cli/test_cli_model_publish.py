@@ -21,13 +21,13 @@ from compute.sdk.models import fetch_model
 from compute.sdk.publishing import draft_publishing
 from compute.sdk.standards import draft_standard
 from compute.sdk.study_folder import save_study
-from compute.studies.algorithm import write_settings
 from compute.studies.kinds.train.algorithm import ALGORITHM
 from compute.studies.model_folder import read_training, write_adapted
 from compute.studies.protocol import StudyMember, join_study, steps_needed
 from compute.studies.result import ResultTable
 from compute.studies.rules import DisclosureRules
 from compute.studies.sealing import box_key, result_secret
+from compute.studies.settings import write_settings
 from compute.studies.statement import state_model
 from compute.verify.answers import repeat_answer
 from compute.verify.audits import answer_audit, verify_audit

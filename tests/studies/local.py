@@ -9,12 +9,12 @@ from pathlib import Path
 import pandas as pd
 import pyarrow as pa
 
-from compute.studies.algorithm import read_settings, write_settings
 from compute.studies.course import StudyCourse
 from compute.studies.result import decode_result, encode_result
 from compute.studies.ring import pack_vector
 from compute.studies.rows import CHUNK_ROWS, RowChunk, SiteRows
 from compute.studies.rules import DisclosureRules
+from compute.studies.settings import read_settings, write_settings
 
 OPEN = DisclosureRules(allows_two_sites=True, allows_site_figures=True)
 VECTORS = Path(__file__).parents[1] / "vectors" / "studies"

@@ -5,10 +5,10 @@ from dataclasses import replace
 import numpy as np
 from PIL import Image
 
-from compute.studies.algorithm import read_settings
 from compute.studies.frozen.embedding import embed_cells
 from compute.studies.frozen.usable import read_cells
 from compute.studies.kinds.train_head.settings import HeadSettings
+from compute.studies.settings import read_settings
 from p2p_aios.types.pretrained import AllowedBases
 from tests.studies.snapshots import snap
 

@@ -4,8 +4,8 @@ import json
 
 import pytest
 
-from compute.studies.algorithm import write_settings
 from compute.studies.cohort import describe_cohort, parse_where, read_cohort
+from compute.studies.settings import write_settings
 from p2p_aios.errors import Invalid
 
 EXAMPLE = "age >= 50 and (sex == 'f' or stage in (2, 3)) and chol is not missing"

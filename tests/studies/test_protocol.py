@@ -8,7 +8,6 @@ import numpy as np
 import pandas as pd
 import pytest
 
-from compute.studies.algorithm import write_settings
 from compute.studies.kinds.regress.algorithm import ALGORITHM
 from compute.studies.protocol import SALT_BYTES, StudyMember, join_study, steps_needed
 from compute.studies.result import decode_result
@@ -22,6 +21,7 @@ from compute.studies.sealing import (
     result_secret,
     seal_reason,
 )
+from compute.studies.settings import write_settings
 from p2p_aios.crypto.hashing import sha256
 from p2p_aios.crypto.keys import KeyPair
 from p2p_aios.errors import Invalid

@@ -20,7 +20,6 @@ from compute.export.model import load_model
 from compute.images.decoding import read_image
 from compute.sdk.adapting import adapt_model
 from compute.sdk.studies import choose_kind, order_study
-from compute.studies.algorithm import read_settings
 from compute.studies.cohort import parse_where
 from compute.studies.frozen import embedding
 from compute.studies.frozen.copies import find_alike, join_rows, thumbnail_of
@@ -28,8 +27,9 @@ from compute.studies.frozen.usable import read_cells
 from compute.studies.kinds.score import algorithm as score
 from compute.studies.kinds.train_head.algorithm import ALGORITHM
 from compute.studies.kinds.train_head.preparing import EmbeddedTable
-from compute.studies.registry import all_versions
+from compute.studies.registry import KINDS
 from compute.studies.rows import RowNeeds
+from compute.studies.settings import read_settings
 from compute.studies.training.outcome import unpack_outcome
 from compute.studies.wording import describe_disclosure, describe_request
 from compute.verify.study import verify_study
@@ -341,7 +341,7 @@ def test_wrong_options_are_refused_by_name(base, bert, options, said):
         order_study(kind, **asked)
 
 
-@pytest.mark.parametrize("kind", sorted({kind.name for kind in all_versions()} - {"describe"}))
+@pytest.mark.parametrize("kind", sorted({kind.name for kind in KINDS} - {"describe"}))
 def test_a_missing_option_is_asked_for_in_every_kind_of_study(kind):
     with pytest.raises(Invalid, match="wish_malformed: give --"):
         order_study(kind)

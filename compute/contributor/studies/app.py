@@ -16,8 +16,7 @@ from compute.contributor.studies.used_rows import BUCKETS, RowSketch, RowUse
 from compute.flower.child import HostReply, InstalledApp
 from compute.privacy.accounts import name_place
 from compute.privacy.budget import PrivacyCharge
-from compute.studies.algorithm import read_settings
-from compute.studies.registry import find_algorithm
+from compute.studies.registry import read_asked
 from compute.studies.rows import ERROR_FILE, SiteRows
 from p2p_aios.errors import Invalid, Unavailable, require
 from p2p_aios.tables.dataset import DataTexts
@@ -119,7 +118,7 @@ class SiteApp:
 
     @property
     def _settings(self) -> Any:
-        return read_settings(find_algorithm(self.spec.kind).settings, self.spec.settings)
+        return read_asked(self.spec)
 
 
 class _NoChunks:

@@ -31,10 +31,9 @@ from compute.contributor.studies.order import (
 from compute.contributor.studies.table import TableInput
 from compute.privacy.budget import PrivacyCharge
 from compute.privacy.study_noise import StudyPrivacy
-from compute.studies.algorithm import read_settings
 from compute.studies.cohort import read_cohort
 from compute.studies.protocol import StudyMember, join_study, privacy_of, steps_needed
-from compute.studies.registry import find_algorithm, find_kind
+from compute.studies.registry import find_algorithm, find_kind, read_asked
 from compute.studies.rules import DisclosureRules, strictest
 from compute.studies.sealing import (
     ATTACHMENT_BYTES_MAX,
@@ -43,6 +42,7 @@ from compute.studies.sealing import (
     open_box,
     seal_reason,
 )
+from compute.studies.settings import read_settings
 from p2p_aios.codec import schema
 from p2p_aios.codec.cid import cid_of
 from p2p_aios.codec.limits import Size
@@ -173,7 +173,7 @@ class SitePart:
         self._journal.create()
         with self._stopping(StopCause.REFUSED):
             algorithm, _ = find_algorithm(spec.kind), read_cohort(spec.cohort)
-            needs = algorithm.needs(read_settings(algorithm.settings, spec.settings))
+            needs = algorithm.needs(read_asked(spec))
             if spec.steps_max < steps_needed(algorithm):
                 raise Invalid("study_malformed", "the study allows too few steps")
             with self._stopping(StopCause.DECLINED):

@@ -25,8 +25,8 @@ import numpy as np
 from threadpoolctl import threadpool_info
 
 from compute.contributor.studies.journal import PLAIN_RESULT, StudyJournal, state_lost
-from compute.studies.algorithm import Repeatability, read_settings
-from compute.studies.registry import find_algorithm
+from compute.studies.algorithm import Repeatability
+from compute.studies.registry import find_algorithm, read_asked
 from p2p_aios.codec.limits import Size
 from p2p_aios.crypto.hashing import sha256
 from p2p_aios.errors import Invalid
@@ -109,7 +109,7 @@ def find_repeatability(spec: SubmitStudy, attachment: bytes) -> Repeatability:
     algorithm = find_algorithm(spec.kind)
     if isinstance(algorithm.repeats, Repeatability):
         return algorithm.repeats
-    return algorithm.repeats(read_settings(algorithm.settings, spec.settings), attachment)
+    return algorithm.repeats(read_asked(spec), attachment)
 
 
 def _looks_original(journal: StudyJournal) -> bool:

@@ -11,9 +11,8 @@ from compute.contributor.studies.inputs import AdmitCharge, FixedInput, InputRef
 from compute.contributor.studies.journal import StudyJournal, state_lost
 from compute.contributor.studies.snapshot import RowSnapshot, open_snapshot, take_snapshot
 from compute.privacy.budget import PrivacyCharge
-from compute.studies.algorithm import read_settings
 from compute.studies.cohort import read_cohort
-from compute.studies.registry import find_algorithm
+from compute.studies.registry import find_algorithm, read_asked
 from p2p_aios.errors import Invalid
 from p2p_aios.tables.dataset import DataTexts
 from p2p_aios.types.studies import SubmitStudy
@@ -49,7 +48,7 @@ class TableInput:
         if self._folder.exists():
             shutil.rmtree(self._folder)
         algorithm, cohort = find_algorithm(spec.kind), read_cohort(spec.cohort)
-        needs = algorithm.needs(read_settings(algorithm.settings, spec.settings))
+        needs = algorithm.needs(read_asked(spec))
         try:
             # Before the snapshot, because its refusals tell something about the rows.
             charge = admit(site.charge_for_submitter(spec.table))

@@ -8,9 +8,9 @@ from typing import Annotated, Final
 from compute.exact.tabular import DEPTH_MAX
 from compute.features.cells import class_key, is_number, tidy, value_key
 from compute.features.document import FeatureText
-from compute.studies.algorithm import write_settings
 from compute.studies.options import as_tuple
 from compute.studies.rows import RowNeeds, distinct_columns
+from compute.studies.settings import write_settings
 from compute.studies.training.options import TableTraining
 from p2p_aios.codec.limits import Range, Size
 from p2p_aios.errors import Invalid

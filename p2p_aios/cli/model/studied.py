@@ -6,8 +6,8 @@ from typing import Final
 
 from compute.export.api import ModelManifest
 from compute.features.api import FeaturesDocument
+from compute.studies.api import TextTable
 from compute.studies.model_folder import present_folder
-from compute.studies.reports.blocks import TextTable
 from p2p_aios.cli.shell.display import emit_fields, emit_json
 from p2p_aios.cli.shell.session import current
 from p2p_aios.cli.study.printing import print_report

@@ -6,6 +6,7 @@ from typing import Annotated
 import typer
 
 from compute.contributor.studies.journal import PLAIN_RESULT, StudyJournal
+from compute.studies.api import describe_request
 from p2p_aios.cli.shell.arguments import KeyOption, PassphraseOption, parse_owner, unlock
 from p2p_aios.cli.shell.display import emit, emit_fields, emit_table, print_table
 from p2p_aios.cli.shell.optiongroup import spread
@@ -61,7 +62,6 @@ def show(id: StudyArgument) -> None:
     aios study show 3f9c
     """
     from compute.sdk.studies import describe_progress, explain_ending, fetch_study
-    from compute.studies.wording import describe_request
 
     study = _find(id)
     view = ask(lambda client: fetch_study(client, study))

@@ -9,8 +9,7 @@ import typer
 from typer.core import TyperGroup
 
 from compute.planning.api import FLAGS
-from compute.studies.options import DeclaredOption, Flag, spell_flag
-from compute.studies.registry import KINDS, Kind
+from compute.studies.api import KINDS, DeclaredOption, Flag, Kind, spell_flag
 from p2p_aios.cli.learn.options import parse_widths
 from p2p_aios.cli.shell.optiongroup import spread
 from p2p_aios.cli.shell.plugins import make_command

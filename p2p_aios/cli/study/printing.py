@@ -2,19 +2,17 @@
 
 from typing import TYPE_CHECKING
 
+from compute.studies.api import ResultTable, TextTable
 from p2p_aios.cli.shell.display import emit_json, print_table
 from p2p_aios.cli.shell.session import current
 from p2p_aios.system.terminal import say, warn
 
 if TYPE_CHECKING:
     from compute.sdk.study_folder import SavedStudy
-    from compute.studies.folder import PresentedStudy
-    from compute.studies.reports.blocks import TextTable
-    from compute.studies.result import ResultTable
+    from compute.studies.model_folder import PresentedStudy
 
 
 def print_report(saved: "SavedStudy | PresentedStudy") -> None:
-    from compute.studies.reports.blocks import TextTable
 
     say(saved.report.title, saved.summary)
     for block in saved.report.blocks:
@@ -25,8 +23,8 @@ def print_report(saved: "SavedStudy | PresentedStudy") -> None:
         warn(f"warning: {warning}")
 
 
-def print_comparison(table: "ResultTable") -> None:
-    from compute.studies.reports.train import compare_sites
+def print_comparison(table: ResultTable) -> None:
+    from compute.studies.model_folder import compare_sites
 
     if current().is_json:
         emit_json({"event": "comparison", "comparison": table.records()})
@@ -36,7 +34,7 @@ def print_comparison(table: "ResultTable") -> None:
         say("this site has too few held-back rows for a comparison")
 
 
-def _print_block(block: "TextTable") -> None:
+def _print_block(block: TextTable) -> None:
     say("", block.title)
     print_table(block.head, block.rows, has_fields=False)
     if block.note:

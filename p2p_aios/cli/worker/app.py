@@ -8,6 +8,7 @@ from typing import TYPE_CHECKING, Annotated
 import typer
 from typer import Option
 
+from compute.studies.api import KINDS
 from p2p_aios.cli.shell.display import emit_json
 from p2p_aios.cli.shell.session import current
 from p2p_aios.errors import Invalid
@@ -46,9 +47,10 @@ class AppOptions:
         from compute.flower.project import find_python, parse_config, read_project
 
         site = config.studies or StudyConsent()
-        if self == AppOptions() and "flower" not in site.kinds:
+        of_apps = frozenset(kind.name for kind in KINDS if kind.runs_app)
+        if self == AppOptions() and not of_apps & site.kinds:
             return config
-        is_allowed = site.kinds & {"flower", "all"} and site.rules.allows_averaging
+        is_allowed = site.kinds & {*of_apps, "all"} and site.rules.allows_averaging
         if not (self.app and self.app_hash and is_allowed):
             why = "a Flower app needs --allow-study flower, --allow-averaging, --app and --app-hash"
             raise Invalid("flower_app_not_approved", f"{why}; `aios worker app APP` prints them")
@@ -59,7 +61,7 @@ class AppOptions:
         installed = InstalledApp(folder, self.app_hash.lower(), python, pairs, self.app_threads)
         installed.read()
         installed.check_environment()
-        kinds = site.kinds if config.data.tables else frozenset({"flower"})
+        kinds = site.kinds if config.data.tables else of_apps
         return replace(config, studies=replace(site, app=installed, kinds=kinds))
 
 

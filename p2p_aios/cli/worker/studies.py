@@ -8,7 +8,7 @@ import typer
 from typer import Option
 
 from compute.contributor.studies.journal import list_known_studies, read_study_key
-from compute.studies.rules import LEVELS_MAX, PERMISSIONS, DisclosureRules
+from compute.studies.api import KINDS, LEVELS_MAX, PERMISSIONS, DisclosureRules
 from p2p_aios.cli.shell.arguments import KeyOption
 from p2p_aios.cli.shell.display import emit_fields, emit_json
 from p2p_aios.cli.shell.optiongroup import spread
@@ -61,9 +61,8 @@ class StudyConsentOptions:
         list[str] | None,
         Option(
             metavar="KIND",
-            help="Answer such studies: describe, regress, survival, score, train, train-private, "
-            "train-head, fedavg, flower, all or none. Repeat it for more. Learning tasks then "
-            "need --kinds.",
+            help=f"Answer such studies: {', '.join(kind.name for kind in KINDS)}, all or none. "
+            "Repeat it for more. Learning tasks then need --kinds.",
         ),
     ] = None
     allows_two_sites: Annotated[

@@ -8,7 +8,7 @@ import pytest
 
 from compute.contributor.approval.wording import describe_filed
 from compute.studies.algorithm import Algorithm
-from compute.studies.registry import all_versions, find_algorithm
+from compute.studies.registry import KINDS, find_algorithm
 from compute.studies.rows import FILE_COLUMN, LABEL_COLUMN, RowNeeds
 from tests.compute.contributor.clinics import ALL, NAMES, ask, open_site, open_sites, patients
 from tests.studies.pictures import write_farms
@@ -21,7 +21,9 @@ def lines_of(site, attempt):
     return dict(describe_filed(site.desk.latest(attempt.id), site.desk.known()))
 
 
-@pytest.mark.parametrize("kind", all_versions(), ids=lambda kind: kind.name)
+@pytest.mark.parametrize(
+    "kind", [version for kind in KINDS for version in kind.versions], ids=lambda kind: kind.name
+)
 def test_each_kind_has_its_own_words(kind):
     silent = Algorithm(kind, None, None, None, None, 0)
     assert find_algorithm(kind).discloses is not silent.discloses

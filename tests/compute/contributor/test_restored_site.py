@@ -14,7 +14,7 @@ from compute.contributor.studies.journal import KeptStudyKey, StudyJournal
 from compute.contributor.studies.restoring import Repeatability, RestoreGuard, find_repeatability
 from compute.sdk.studies import order_study
 from compute.studies.kinds.fedavg.network import TrainNetwork
-from compute.studies.registry import all_versions
+from compute.studies.registry import KINDS
 from p2p_aios.errors import Invalid
 from p2p_aios.types.studies import StopCause, StudyId, StudyStatus
 from p2p_aios.units import ZERO_HASH
@@ -168,7 +168,7 @@ def test_which_kinds_can_give_another_vector(tmp_path):
     order = order_study("fedavg", label="y")
     kinds = {
         kind.name: find_repeatability(replace(order, kind=kind), b"")
-        for kind in all_versions()
+        for kind in [version for kind in KINDS for version in kind.versions]
         if kind.name != "score"
     }
     assert {name for name in kinds if kinds[name] is not Repeatability.ALWAYS} == {

@@ -13,7 +13,7 @@ from compute.contributor.studies.consent import StudyConsent
 from compute.contributor.studies.journal import StudyJournal
 from compute.contributor.studies.part import KeptAnswer
 from compute.sdk.studies import choose_kind, order_study
-from compute.studies.registry import all_versions
+from compute.studies.registry import KINDS
 from compute.studies.rules import PERMISSIONS, DisclosureRules
 from p2p_aios.codec.cid import cid_of
 from p2p_aios.types.privacy import Guarantee
@@ -76,7 +76,7 @@ def test_a_rule_for_learning_tasks_approves_no_study():
 def test_the_manual_names_every_kind_that_an_owner_can_allow(page, option):
     lines = (ROOT / "docs/sites" / page).read_text().splitlines()
     (row,) = (line for line in lines if line.startswith(f"| `{option}` |"))
-    assert [kind.name for kind in all_versions() if f"`{kind.name}`" not in row] == []
+    assert [kind.name for kind in KINDS if f"`{kind.name}`" not in row] == []
 
 
 def test_an_owner_can_add_permissions_at_the_next_start(tmp_path):

@@ -10,9 +10,9 @@ from tests.releases.surface.lock import Entry, Section, listing
 def describe_studies(shapes: Shapes) -> dict[str, Section]:
     """Each version with the settings that its orders have, and the options that programs give."""
     if "compute.studies.registry" in source.modules():
-        from compute.studies.registry import all_versions, find_algorithm
+        from compute.studies.registry import KINDS, find_algorithm
 
-        kinds = all_versions()
+        kinds = [version for kind in KINDS for version in kind.versions]
     elif "compute.studies.algorithms" in source.modules():  # In release 0.13.0.
         from compute.studies.algorithms import MODULES, find_algorithm
 

@@ -45,9 +45,8 @@ def conduct(settings: NetworkSettings, study: StudyFacts) -> Asking[StudyResult]
     if not study.rules.allows_averaging:
         why = "an average of updates can show single rows to the other sites, and not all sites "
         raise Invalid("model_disclosive", f"{why}allow that (--allow-averaging)")
-    if settings.publishes and not study.rules.allows_publishing:
-        why = "not all sites allow that a model is published (--allow-publishing)"
-        raise Invalid("model_disclosive", f"{why}; leave out --publish")
+    if settings.publishes:
+        study.require_publishing()
     # Consent to a model that is not fitted lifts no limit.
     study, sites = replace(study, rules=replace(study.rules, allows_trees=False)), len(study.sites)
     inputs = yield from prepare_inputs(settings, study)

@@ -33,9 +33,8 @@ _NOT_WIDE: Final = (
 def conduct(settings: TrainSettings, study: StudyFacts) -> Asking[StudyResult]:
     if settings.model == "trees" and not study.rules.allows_trees:
         raise Invalid("model_disclosive", f"trees cannot be fitted: {_NO_TREES}")
-    if settings.publishes and not study.rules.allows_publishing:
-        why = "not all sites allow that a model is published (--allow-publishing)"
-        raise Invalid("model_disclosive", f"{why}; leave out --publish")
+    if settings.publishes:
+        study.require_publishing()
     if settings.model == "linear":  # Consent to a model that is not fitted lifts no limit.
         study = replace(study, rules=replace(study.rules, allows_trees=False))
     prepared = yield from prepare_table(settings, study)

@@ -28,9 +28,8 @@ _NOT_WIDE: Final = (
 def conduct(settings: HeadSettings, study: StudyFacts) -> Asking[StudyResult]:
     if not study.rules.allows_wide_models:
         raise Invalid("model_disclosive", _NOT_WIDE)
-    if settings.publishes and not study.rules.allows_publishing:
-        why = "not all sites allow that a model is published (--allow-publishing)"
-        raise Invalid("model_disclosive", f"{why}; leave out --publish")
+    if settings.publishes:
+        study.require_publishing()
     return on_embedded(partial(embed_rows, settings), _fit(settings, study))
 
 

@@ -16,13 +16,13 @@ from compute.contributor.studies.used_rows import UsedRows
 from compute.exact.quantize import Float64s
 from compute.export.api import TrainedModel
 from compute.sdk.studies import order_study
-from compute.studies.algorithm import read_settings
 from compute.studies.cohort import read_cohort
 from compute.studies.course import StudyCourse
 from compute.studies.registry import find_algorithm
 from compute.studies.ring import layout_bytes
 from compute.studies.rows import SiteRows
 from compute.studies.rules import DisclosureRules
+from compute.studies.settings import read_settings
 from compute.studies.training.outcome import unpack_outcome
 from p2p_aios.crypto.keystore import generate_key
 from p2p_aios.errors import require

@@ -1,0 +1,1 @@
+"""A whole kind of study: it counts the rows with a value above a bound."""
