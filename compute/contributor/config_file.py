@@ -131,6 +131,8 @@ def _decode_record(kind: Any, given: dict[str, Any], folder: Path) -> Any:
     for name, value in given.items():
         if name not in hints:
             raise FileMalformed(f"unknown {shown_name(name)}; known here: {', '.join(hints)}")
+        if isinstance(value, int | float) and value < 0:
+            raise FileMalformed(f"{name} must not be negative")
         try:
             values[name] = _decode(hints[name], value, folder)
         except FileMalformed as fault:

@@ -71,7 +71,7 @@ class RunningSite:
         self.tell(ProgressEvent("agent", join_lines(*lines), figures))
 
     def tell_registered(self, bond: Amount) -> None:
-        if self.config.invited:
+        if self.config.invited and self.policy.needs_approval:
             text = "ready: `aios worker requests` shows what waits for your approval"
         elif not self.policy.kinds:
             text = "the chain knows which studies this site allows"

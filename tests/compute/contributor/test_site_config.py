@@ -74,6 +74,7 @@ def test_a_file_keeps_every_setting_with_its_type(tmp_path, settings):
         ({"token": "sesame"}, "unknown token"),
         ({"nodes": ["http://me:sesame@127.0.0.1:9"]}, "password"),
         ({"folder": None}, "folder: "),
+        ({"consent": {"colluders": -1}}, "colluders must not be negative"),
         ({"capacity": 0}, "capacity: "),
         ({"consent": {"is_any_task": "no"}}, "consent: is_any_task: "),
         ({"consent": {"partners": ["sesame"]}}, "consent: partners: "),
