@@ -15,8 +15,8 @@ import numpy.typing as npt
 import pyarrow as pa
 
 from compute.exact.quantize import Float64s, Int64s
-from compute.features.api import MISSING_KEYS
 from compute.features.cells import CellUnfit, class_key, is_number, read_numbers, read_texts
+from compute.features.choices import MISSING_KEYS
 from p2p_aios.tables.names import column_key
 
 CHANCE_MAX: Final = 1e-5

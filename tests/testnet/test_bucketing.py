@@ -1,5 +1,6 @@
 """The experiment of Karimireddy et al. does what the paper says, and continues after a stop."""
 
+import json
 from dataclasses import replace
 from pathlib import Path
 
@@ -12,6 +13,7 @@ from compute.models import linear
 from compute.models.dense import backpropagate
 from compute.models.initial import initial_parameters
 from compute.models.local_data import LocalData
+from p2p_aios.cli.main import main
 from p2p_aios.errors import Invalid, Unavailable
 from p2p_aios.types.aggregation import check_aggregation
 from testnet.lab.bucketing import results
@@ -141,3 +143,14 @@ def test_other_files_than_mnist_are_refused(tmp_path: Path) -> None:
     with pytest.raises(Invalid) as malformed:
         load_mnist(tmp_path)
     assert malformed.value.code == "mnist_malformed"
+
+
+def test_the_command_prints_and_writes_the_results(monkeypatch, capsys, tmp_path):
+    known = dict.fromkeys(all_runs([1]), 0.5)
+    monkeypatch.setattr("testnet.lab.bucketing.report.play_all", lambda *_: known)
+    command = ["bench", "bucketing", "--mnist", str(tmp_path), "--report", str(tmp_path / "page")]
+    assert main(command) == 0
+    assert "AIOS/paper" in capsys.readouterr().out
+    assert "| rule | buckets |" in (tmp_path / "page").read_text()
+    assert main([*command, "--json"]) == 0
+    assert json.loads(capsys.readouterr().out).keys() == {"results", "seeds", "machine"}
