@@ -24,9 +24,8 @@ from p2p_aios.codec.url import is_loopback
 from p2p_aios.crypto.hashing import sha256
 from p2p_aios.documents import FileMalformed, FileMissing, FileUnreadable, read_toml
 from p2p_aios.errors import Invalid, Trait, Unavailable
-from p2p_aios.rpc.client_limits import Rates
-from p2p_aios.rpc.http.access import host_name, host_of, is_cross_site
-from p2p_aios.rpc.http.tls import read_certificate as read_certificate
+from p2p_aios.rpc.api import Rates, host_name, host_of, is_cross_site
+from p2p_aios.rpc.api import read_certificate as read_certificate
 
 KEYS_BYTES_MAX: Final = 1 << 20
 _EXPOSED: Final = (

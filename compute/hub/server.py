@@ -25,10 +25,7 @@ from compute.hub.replicas import open_replica
 from compute.hub.strangers import warn_of_strangers
 from p2p_aios.codec.url import format_url, is_loopback
 from p2p_aios.errors import AiosError, Invalid
-from p2p_aios.rpc.config import RpcConfig, RpcLimits
-from p2p_aios.rpc.http.access import AccessControl, host_name
-from p2p_aios.rpc.http.listening import listen
-from p2p_aios.rpc.server import serve_app
+from p2p_aios.rpc.api import AccessControl, RpcConfig, RpcLimits, host_name, listen, serve_app
 from p2p_aios.sdk import Client
 
 CONNECTIONS_MAX: Final = 768

@@ -28,4 +28,4 @@ from p2p_aios.node.operating import (
     require_caught_up,
     resume_voting,
 )
-from p2p_aios.node.systemd import render_unit
+from p2p_aios.node.systemd import render_unit, render_worker_unit

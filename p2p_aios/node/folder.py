@@ -20,8 +20,11 @@ from p2p_aios.errors import Invalid
 from p2p_aios.network.identity import parse_address
 from p2p_aios.node.certificate import write_certificate
 from p2p_aios.node.config import RpcSection, load_config
-from p2p_aios.node.founding import encode_document, is_founding, peer_address, read_founding
-from p2p_aios.node.identity import load_checkpoint, load_genesis
+from p2p_aios.node.founding import (
+    encode_document,
+    read_network,
+)
+from p2p_aios.node.identity import load_checkpoint
 from p2p_aios.rpc.http.tls import read_certificate
 from p2p_aios.sdk.checkpoint import encode_checkpoint
 from p2p_aios.sdk.invitation import read_public_pem
@@ -168,17 +171,13 @@ def write_node_folder(wanted: NodeFolder) -> dict[str, str | None]:
     """Write the folder, which must not exist yet. Returns the values to show to the user.
 
     Raises Invalid: `address_malformed`; and as `new_node_folder`,
-    `load_genesis`, `read_founding` and `load_checkpoint`.
+    `read_network` and `load_checkpoint`.
     """
     for peer in wanted.peers:
         parse_address(peer)
-    if is_founding(wanted.genesis):
-        founding = read_founding([wanted.genesis])
-        founders = [peer_address(entry.claim) for entry in founding.entries]
+    genesis, founders = read_network(wanted.genesis)
+    if founders:
         wanted = replace(wanted, peers=tuple(dict.fromkeys((*wanted.peers, *founders))))
-        genesis = founding.genesis
-    else:
-        genesis = load_genesis(wanted.genesis)
     trusted = None if wanted.checkpoint is None else load_checkpoint(wanted.checkpoint, genesis)
     with new_node_folder(wanted) as told:
         replace_file(wanted.folder / GENESIS_FILE, encode_document(genesis), 0o644)

@@ -26,6 +26,7 @@ from p2p_aios.ledger.membership.chapter import MEMBERSHIP
 from p2p_aios.network import identity
 from p2p_aios.node.addresses import expand_address
 from p2p_aios.node.genesis import DORMANT_SAT, WORKING_BALANCE, ValidatorKeys, params_of
+from p2p_aios.node.identity import load_genesis
 from p2p_aios.params import PRESETS
 from p2p_aios.sdk.invitation import KnownNode
 from p2p_aios.store.formats import GENESIS_BYTES_MAX
@@ -202,6 +203,17 @@ def read_founding(files: Sequence[Path], own: FounderEntry | None = None) -> Fou
                 f"it has other {', '.join(parts)}. Do not use it; assemble the entries again",
             )
     return founding
+
+
+def read_network(file: Path) -> tuple[Genesis, list[str]]:
+    """The genesis in a file, and for a result of `assemble` the addresses of its founders.
+
+    Raises as `load_genesis` and `read_founding`.
+    """
+    if not is_founding(file):
+        return load_genesis(file), []
+    founding = read_founding([file])
+    return founding.genesis, [peer_address(entry.claim) for entry in founding.entries]
 
 
 def read_document(file: Path) -> FounderEntry | Founding | Genesis:

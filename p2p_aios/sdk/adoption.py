@@ -5,14 +5,16 @@ each goes on to the next one when the chain has adopted the last.
 """
 
 from collections import Counter
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Iterator, Sequence
 from contextlib import suppress
-from dataclasses import replace
-from typing import Final
+from dataclasses import dataclass, replace
+from enum import IntEnum
+from typing import Annotated, Final
 
 import trio
 
 from p2p_aios.codec import schema
+from p2p_aios.codec.limits import Size
 from p2p_aios.crypto.keys import KeyPair
 from p2p_aios.errors import Invalid, Outdated, Trait, Unavailable
 from p2p_aios.ledger.activation.chapter import ACTIVATION
@@ -22,8 +24,10 @@ from p2p_aios.ledger.membership.chapter import MEMBERSHIP
 from p2p_aios.ledger.query import NoParameters
 from p2p_aios.params import Params
 from p2p_aios.sdk.client import Client
-from p2p_aios.types.activation import AdoptChapter, DatedEdition, Edition
+from p2p_aios.types.activation import CHAPTERS_MAX, AdoptChapter, DatedEdition, Edition
 from p2p_aios.types.membership import MembershipParameters
+from p2p_aios.types.views import Natural
+from p2p_aios.types.vote import SEATS_MAX
 from p2p_aios.units import Address, Amount, Epoch
 
 POLL_S: Final = 0.5
@@ -34,6 +38,34 @@ SILENCE_S_MAX: Final = 120
 """So long may the node be away, for example because it restarts."""
 VOTING_MS: Final = 86_400_000
 """Time that the other validators get by default to join a vote for privacy."""
+
+
+class ChapterState(IntEnum):
+    ACTIVE = 0
+    """The chain follows it."""
+    COMING = 1
+    """Adopted: the chain will follow it."""
+    PROPOSED = 2
+    """Some validators voted for it."""
+    EXPIRED = 3
+    """Some validators voted for it, but now it is too late to adopt it for their epoch."""
+
+
+@dataclass(frozen=True, slots=True)
+class ChapterRow:
+    """One line of `aios chapter list`."""
+
+    edition: Edition
+    state: ChapterState
+    epoch: Epoch
+    """The first one that follows it."""
+    votes: Natural | None
+    """Number of validators that voted for it, until it is adopted."""
+    is_known: bool
+    """Whether this program has its rules."""
+
+
+ChapterRows = Annotated[tuple[ChapterRow, ...], Size(0, 2 * CHAPTERS_MAX + SEATS_MAX)]
 
 
 async def vote_for_newest(
@@ -232,3 +264,20 @@ def count_votes(chapters: ChaptersView, vote: AdoptChapter) -> tuple[str, list[C
 
 def epoch_ms(params: Params) -> int:
     return max(1, params.epoch_blocks * params.block_interval_ms)
+
+
+def list_rows(chapters: ChaptersView) -> Iterator[ChapterRow]:
+    """What the chain follows, then what is coming, then what has votes."""
+    for dated in chapters.active:
+        yield _row(dated, ChapterState.ACTIVE)
+    for dated in chapters.coming:
+        yield _row(dated, ChapterState.COMING)
+    votes = Counter(DatedEdition(vote.edition, vote.epoch) for vote in chapters.votes)
+    for dated in sorted(votes, key=lambda each: (each.edition.chapter, each.epoch)):
+        is_open = dated.epoch >= chapters.epoch_min
+        state = ChapterState.PROPOSED if is_open else ChapterState.EXPIRED
+        yield _row(dated, state, votes[dated])
+
+
+def _row(dated: DatedEdition, state: ChapterState, votes: int | None = None) -> ChapterRow:
+    return ChapterRow(dated.edition, state, dated.epoch, votes, is_known(dated.edition))

@@ -28,11 +28,15 @@ from p2p_aios.codec import schema
 from p2p_aios.codec.cid import format_cid, parse_cid
 from p2p_aios.errors import Invalid, Unavailable
 from p2p_aios.explorer.files import HEADERS, explorer_routes
-from p2p_aios.rpc.config import RpcConfig
-from p2p_aios.rpc.http.access import AccessControl, SameSite
-from p2p_aios.rpc.http.bodies import refuse
-from p2p_aios.rpc.http.local import open_in_browser, serve_guarded
-from p2p_aios.rpc.server import serve_app
+from p2p_aios.rpc.api import (
+    AccessControl,
+    RpcConfig,
+    SameSite,
+    open_in_browser,
+    refuse,
+    serve_app,
+    serve_guarded,
+)
 from p2p_aios.sdk.blobs import BLOB_BYTES_MAX
 from p2p_aios.sdk.credentials import ClientAccess, Signer
 from p2p_aios.sdk.failover import NODES_MAX, Nodes

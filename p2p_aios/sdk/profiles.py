@@ -13,9 +13,17 @@ from p2p_aios.crypto.keys import KeyPair
 from p2p_aios.crypto.keystore import load_keystore
 from p2p_aios.documents import FileMalformed, FileMissing, FileUnreadable, read_json
 from p2p_aios.errors import Invalid
+from p2p_aios.network.identity import parse_address
 from p2p_aios.sdk.checkpoint import encode_checkpoint, read_checkpoint
 from p2p_aios.sdk.client import Client
-from p2p_aios.sdk.invitation import FILE_BYTES_MAX, WORKER_ROLE, Invitation, KnownNode
+from p2p_aios.sdk.failover import NODES_MAX
+from p2p_aios.sdk.invitation import (
+    FILE_BYTES_MAX,
+    WORKER_ROLE,
+    Invitation,
+    KnownNode,
+    read_public_pem,
+)
 from p2p_aios.sdk.proofs import Trusted
 from p2p_aios.system.files import replace_file
 from p2p_aios.system.paths import find_home
@@ -84,6 +92,21 @@ def save_nodes(home: Path, name: str, profile: Profile, nodes: Sequence[KnownNod
         ca_file = write_certificates(_folder(home, name), nodes)
         profile = replace(profile, rpc=first, others=" ".join(others) or None, ca_file=ca_file)
     write_profile(home, name, profile, is_default=False)
+
+
+def replace_nodes(home: Path, name: str, nodes: Sequence[KnownNode]) -> None:
+    """Give a saved profile the user's own list. Raises Invalid(`nodes_malformed`)."""
+    if not 1 <= len(nodes) <= NODES_MAX:
+        raise Invalid("nodes_malformed", f"the list must have 1 to {NODES_MAX} nodes")
+    save_nodes(home, name, read_settings(home).find(name), nodes)
+
+
+def renew_node(old: KnownNode, certificate: Path | None, peer: str) -> KnownNode:
+    """The node with those of these values that are given. Raises as `KnownNode.check`."""
+    if peer:
+        parse_address(peer)
+    pem = read_public_pem(certificate) or old.certificate
+    return KnownNode(old.url, pem, peer or old.peer).check()
 
 
 def read_nodes(home: Path, name: str | None) -> list[KnownNode]:

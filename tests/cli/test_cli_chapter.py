@@ -6,12 +6,7 @@ from pathlib import Path
 
 import pytest
 
-from p2p_aios.cli.chapter.commands import (
-    ChapterRow,
-    ChapterState,
-    _parse_edition,
-    list_rows,
-)
+from p2p_aios.cli.chapter.commands import _parse_edition
 from p2p_aios.cli.shell.keyring import add_key
 from p2p_aios.cli.shell.session import open_session
 from p2p_aios.codec import schema
@@ -20,7 +15,7 @@ from p2p_aios.ledger.activation.queries import ChaptersView, list_chapters
 from p2p_aios.ledger.compute.records import ComputeParameters
 from p2p_aios.ledger.oracle.records import OracleParameters
 from p2p_aios.ledger.query import NoParameters
-from p2p_aios.sdk.adoption import choose_epoch, is_free_vote
+from p2p_aios.sdk.adoption import ChapterRow, ChapterState, choose_epoch, is_free_vote, list_rows
 from p2p_aios.types.activation import AdoptChapter, Edition
 from p2p_aios.units import AIOS, Amount, Epoch
 from tests.cli.conftest import Node, Run

@@ -23,8 +23,7 @@ from compute.privacy.accounts import find_accounts, name_place, read_account
 from compute.privacy.budget import DELTA
 from p2p_aios.errors import AiosError, Invalid
 from p2p_aios.explorer.files import FOLDER
-from p2p_aios.rpc.http.bodies import read_body
-from p2p_aios.rpc.http.local import serve_guarded
+from p2p_aios.rpc.api import read_body, serve_guarded
 from p2p_aios.system import terminal
 from p2p_aios.system.files import replace_file, try_lock
 from p2p_aios.system.names import with_names

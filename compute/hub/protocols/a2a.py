@@ -31,7 +31,7 @@ from p2p_aios.crypto.hashing import sha256
 from p2p_aios.crypto.keys import KeyPair, format_address
 from p2p_aios.documents import FileMalformed, decode_text, parse_json
 from p2p_aios.errors import Invalid
-from p2p_aios.rpc.http.bodies import JSON_TYPE
+from p2p_aios.rpc.api import JSON_TYPE
 from p2p_aios.types.answers import Skill
 
 VERSION: Final = "1.0"

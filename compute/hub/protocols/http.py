@@ -22,8 +22,7 @@ from compute.sdk import vouchers
 from p2p_aios.codec.hosts import address_group
 from p2p_aios.crypto.hashing import sha256
 from p2p_aios.errors import Invalid, Unavailable
-from p2p_aios.rpc.http.access import host_of
-from p2p_aios.rpc.http.bodies import JSON_TYPE, read_body
+from p2p_aios.rpc.api import JSON_TYPE, host_of, read_body
 
 BODY_BYTES_MAX: Final = 1 << 20
 BODY_S_MAX: Final = 20

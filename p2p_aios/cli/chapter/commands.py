@@ -1,9 +1,6 @@
 """`aios chapter`: which chapters a chain follows, and the votes of its validators for others."""
 
-from collections import Counter
-from collections.abc import Iterator
-from dataclasses import dataclass, replace
-from enum import IntEnum
+from dataclasses import replace
 from pathlib import Path
 from typing import Annotated, Final
 
@@ -16,7 +13,6 @@ from p2p_aios.cli.shell.plugins import new_group
 from p2p_aios.cli.shell.session import ask, current
 from p2p_aios.cli.shell.signing import Signing, submit
 from p2p_aios.codec import schema
-from p2p_aios.codec.limits import Size
 from p2p_aios.documents import (
     FileMalformed,
     FileMissing,
@@ -26,58 +22,26 @@ from p2p_aios.documents import (
     read_file,
 )
 from p2p_aios.errors import Invalid
-from p2p_aios.ledger.activation.queries import ChaptersView
 from p2p_aios.ledger.chapters import RULEBOOK
 from p2p_aios.sdk.adoption import (
+    ChapterRows,
     choose_epoch,
     find_objection,
     is_free_vote,
-    is_known,
+    list_rows,
     read_chapters,
     vote_for_newest,
 )
 from p2p_aios.system.terminal import say, warn
 from p2p_aios.types.activation import (
-    CHAPTERS_MAX,
     PARAMETER_BYTES_MAX,
     AdoptChapter,
-    DatedEdition,
     Edition,
 )
-from p2p_aios.types.views import Natural
-from p2p_aios.types.vote import SEATS_MAX
 from p2p_aios.units import Epoch
 
 app = new_group("Show the rules of the chain, and vote for new ones.")
 COLUMNS: Final = ("edition.chapter", "edition.version", "state", "epoch", "votes", "is_known")
-
-
-class ChapterState(IntEnum):
-    ACTIVE = 0
-    """The chain follows it."""
-    COMING = 1
-    """Adopted: the chain will follow it."""
-    PROPOSED = 2
-    """Some validators voted for it."""
-    EXPIRED = 3
-    """Some validators voted for it, but now it is too late to adopt it for their epoch."""
-
-
-@dataclass(frozen=True, slots=True)
-class ChapterRow:
-    """One line of `aios chapter list`."""
-
-    edition: Edition
-    state: ChapterState
-    epoch: Epoch
-    """The first one that follows it."""
-    votes: Natural | None
-    """Number of validators that voted for it, until it is adopted."""
-    is_known: bool
-    """Whether this program has its rules."""
-
-
-ChapterRows = Annotated[tuple[ChapterRow, ...], Size(0, 2 * CHAPTERS_MAX + SEATS_MAX)]
 
 
 @app.command("list")
@@ -169,23 +133,6 @@ def upgrade(
         emit_table(tuple(rows), ChapterRows, COLUMNS)
     else:
         say("the chain already follows the newest rules")
-
-
-def list_rows(chapters: ChaptersView) -> Iterator[ChapterRow]:
-    """What the chain follows, then what is coming, then what has votes."""
-    for dated in chapters.active:
-        yield _row(dated, ChapterState.ACTIVE)
-    for dated in chapters.coming:
-        yield _row(dated, ChapterState.COMING)
-    votes = Counter(DatedEdition(vote.edition, vote.epoch) for vote in chapters.votes)
-    for dated in sorted(votes, key=lambda each: (each.edition.chapter, each.epoch)):
-        is_open = dated.epoch >= chapters.epoch_min
-        state = ChapterState.PROPOSED if is_open else ChapterState.EXPIRED
-        yield _row(dated, state, votes[dated])
-
-
-def _row(dated: DatedEdition, state: ChapterState, votes: int | None = None) -> ChapterRow:
-    return ChapterRow(dated.edition, state, dated.epoch, votes, is_known(dated.edition))
 
 
 def _parse_edition(name: str, version: int, parameters: str) -> Edition:

@@ -1,7 +1,7 @@
 """`aios contract`: the group, and the commands that use a node."""
 
 from dataclasses import replace
-from typing import TYPE_CHECKING, Annotated, Any
+from typing import Annotated, Any
 
 import typer
 
@@ -18,13 +18,19 @@ from p2p_aios.cli.shell.streams import ends_with_reader
 from p2p_aios.codec import schema
 from p2p_aios.crypto.keys import format_address
 from p2p_aios.ledger.contracts import queries
+from p2p_aios.sdk.client import Client
+from p2p_aios.sdk.contracts.client import (
+    CallResult,
+    Contract,
+    ContractEvent,
+    init_method,
+    open_contract,
+    prepare_deployment,
+)
+from p2p_aios.sdk.contracts.project import list_methods, read_contract
 from p2p_aios.system.terminal import say
 from p2p_aios.types.contracts import GAS_MAX, CallContract, contract_address
 from p2p_aios.units import Amount, Height, parse_amount
-
-if TYPE_CHECKING:
-    from p2p_aios.sdk import Client
-    from p2p_aios.sdk.contracts import CallResult, Contract, ContractEvent
 
 ContractArgument = Annotated[str, typer.Argument(metavar="CONTRACT", help="Its address or number.")]
 MethodArgument = Annotated[str, typer.Argument(metavar="METHOD")]
@@ -70,9 +76,6 @@ def deploy(
     aios contract deploy coin 1000 --key alice
     aios contract deploy coin/contract.wasm 1000 --dry-run
     """
-    from p2p_aios.sdk.contracts import open_contract, read_contract
-    from p2p_aios.sdk.contracts.client import init_method, prepare_deployment
-
     wasm = read_contract(code)
     arguments, sender = parse_arguments(init_method(wasm), words or ()), signing.address
     action = ask(
@@ -111,7 +114,7 @@ def call(
 
     sender, coins = signing.address, value or 0
 
-    async def prepare(client: "Client") -> tuple["Contract", CallContract, "CallResult | None"]:
+    async def prepare(client: Client) -> tuple[Contract, CallContract, CallResult | None]:
         contract = await open_named(client, which)
         given = (method, *parse_arguments(contract.abi.method(method), words or ()))
         trial = await contract.simulate(*given, caller=sender, value=coins) if is_dry else None
@@ -152,7 +155,7 @@ def view(
     seen = queries.NOBODY if caller is None else parse_owner(caller)
     at = None if height is None else Height(height)
 
-    async def run(client: "Client") -> Any:
+    async def run(client: Client) -> Any:
         contract = await open_named(client, which)
         described = contract.abi.method(method)
         arguments = parse_arguments(described, words or ())
@@ -189,7 +192,7 @@ def events(
 
     trusted = current().read_trusted()
 
-    async def run(client: "Client") -> None:
+    async def run(client: Client) -> None:
         contract, seen = await open_named(client, which), 0
         if name and contract.abi.events and name not in contract.abi.events:
             warn(f"warning: its ABI has only these events: {', '.join(contract.abi.events)}")
@@ -219,9 +222,8 @@ def show(which: ContractArgument) -> None:
     \b
     aios contract show 1
     """
-    from p2p_aios.vm.loading import check
 
-    async def run(client: "Client") -> tuple["Contract", Amount]:
+    async def run(client: Client) -> tuple[Contract, Amount]:
         contract = await open_named(client, which)
         return contract, (await client.account(contract.address)).balance
 
@@ -230,9 +232,7 @@ def show(which: ContractArgument) -> None:
     told = schema.to_json(contract.record) | {"balance": show_amount(balance)}
     emit_fields(told | {"abi": abi} if current().is_json else told)
     if not current().is_json:
-        say(
-            "", *(abi or [f"it has no ABI; its methods: {', '.join(check(contract.wasm).methods)}"])
-        )
+        say("", *(abi or [f"it has no ABI; its methods: {', '.join(list_methods(contract.wasm))}"]))
 
 
 @app.command("list")
@@ -246,9 +246,7 @@ def list_all(before: BeforeOption = None) -> None:
     emit_table(found, queries.ContractRecords, ("number", "address", "deployer", "height"))
 
 
-def _tell_result(
-    contract: "Contract", method: str, result: "CallResult", more: dict[str, Any]
-) -> None:
+def _tell_result(contract: Contract, method: str, result: CallResult, more: dict[str, Any]) -> None:
 
     is_json = current().is_json
     output = show_output(contract.abi.method(method), result.output, is_json)
@@ -261,14 +259,14 @@ def _tell_result(
         say(f"event {_event_text(contract, event)}")
 
 
-def _print_event(contract: "Contract", event: "ContractEvent") -> None:
+def _print_event(contract: Contract, event: ContractEvent) -> None:
     if current().is_json:
         emit_json(_describe_event(event))
     else:
         say(f"height {event.height}  {_event_text(contract, event)}")
 
 
-def _describe_event(event: "ContractEvent") -> dict[str, Any]:
+def _describe_event(event: ContractEvent) -> dict[str, Any]:
 
     values = event.values
     if values is not None:
@@ -283,7 +281,7 @@ def _describe_event(event: "ContractEvent") -> dict[str, Any]:
     }
 
 
-def _event_text(contract: "Contract", event: "ContractEvent") -> str:
+def _event_text(contract: Contract, event: ContractEvent) -> str:
     told = _describe_event(event)
     origin = "" if event.contract == contract.address else f" of {told['contract']}"
     content = told["data"] if told["values"] is None else _pairs(told["values"])

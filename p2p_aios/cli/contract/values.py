@@ -3,26 +3,22 @@
 import re
 from collections.abc import Sequence
 from decimal import Decimal
-from typing import TYPE_CHECKING, Any
+from typing import Any
 
 from p2p_aios.cli.shell.arguments import parse_id, parse_owner
 from p2p_aios.cli.shell.display import plain_text, warn
 from p2p_aios.crypto.keys import format_address, parse_address
 from p2p_aios.errors import Invalid
 from p2p_aios.scales import parse_scaled
+from p2p_aios.sdk.client import Client
 from p2p_aios.sdk.contracts.abi import AbiFields, AbiMethod, MisfitOutput
+from p2p_aios.sdk.contracts.client import Contract, open_contract
 from p2p_aios.types.learning import METRIC_ONE
 from p2p_aios.units import format_amount, parse_amount
 
-if TYPE_CHECKING:
-    from p2p_aios.sdk import Client
-    from p2p_aios.sdk.contracts import Contract
 
-
-async def open_named(client: "Client", which: str) -> "Contract":
+async def open_named(client: Client, which: str) -> Contract:
     """The contract with this number or address."""
-    from p2p_aios.sdk.contracts import open_contract
-
     if which.isascii() and which.isdigit() and len(which) < 19:
         return await open_contract(client, int(which))
     if not which.lower().startswith("aios1"):

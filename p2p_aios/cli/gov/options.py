@@ -5,25 +5,25 @@ from collections.abc import Sequence
 from dataclasses import dataclass, replace
 from difflib import get_close_matches
 from functools import partial
-from typing import TYPE_CHECKING, Annotated, Any
+from typing import Annotated, Any
 
 import typer
 
 from p2p_aios.cli.contract.values import open_named, parse_arguments
 from p2p_aios.cli.fairness.options import find_number, parse_limit
+from p2p_aios.cli.gov.words import parse_value
 from p2p_aios.cli.shell.arguments import parse_owner, parse_short_id
 from p2p_aios.errors import Invalid, Trait
 from p2p_aios.ledger.fairness.queries import GetStandard, get_standard
 from p2p_aios.ledger.governance import queries
 from p2p_aios.ledger.query import NoParameters
+from p2p_aios.sdk.client import Client
+from p2p_aios.sdk.contracts.project import list_methods
 from p2p_aios.types import proposals
 from p2p_aios.types.contracts import ALLOW_MODEL, POLICIES_MAX
 from p2p_aios.types.model_records import check_name
 from p2p_aios.types.proposals import PromotionGate, ProposedChange
 from p2p_aios.units import Address, Amount, parse_amount
-
-if TYPE_CHECKING:
-    from p2p_aios.sdk import Client
 
 
 def _option(flag: str, metavar: str, text: str, **settings: Any) -> Any:
@@ -52,7 +52,7 @@ class GateOptions:
         _gate("--gate-policy", "CONTRACT", "Must agree to each promotion. Several, or none."),
     ] = None
 
-    async def changes(self, client: "Client") -> list[ProposedChange]:
+    async def changes(self, client: Client) -> list[ProposedChange]:
         """What is not named stays as it is."""
         if self.channel is None:
             if self != GateOptions():
@@ -72,7 +72,7 @@ class GateOptions:
             gate = replace(gate, policies=await _policies(client, named))
         return [proposals.SetGate(self.channel, gate)]
 
-    async def _start(self, client: "Client", channel: str) -> PromotionGate:
+    async def _start(self, client: Client, channel: str) -> PromotionGate:
         try:
             gate = (await client.read(queries.get_channel, queries.GetChannel(channel))).gate
         except Invalid as fault:
@@ -117,7 +117,7 @@ class ChangeOptions:
         str | None, _change("--value", "AMOUNT", "AIOS from the treasury for a single --call.")
     ] = None
 
-    async def changes(self, client: "Client") -> list[ProposedChange]:
+    async def changes(self, client: Client) -> list[ProposedChange]:
         """In the order of the fields."""
         if self.policies and not self.promoted:
             raise typer.BadParameter("--policy needs --promote; for a gate, use --gate-policy")
@@ -138,9 +138,7 @@ class ChangeOptions:
         value = parse_amount(self.value or "0")
         return changes + [await _call(client, text, value) for text in self.calls or ()]
 
-    async def _parameters(self, client: "Client") -> list[proposals.SetParameter]:
-        from p2p_aios.cli.gov.words import parse_value
-
+    async def _parameters(self, client: Client) -> list[proposals.SetParameter]:
         settings = _pairs(self.settings, "--set NAME=VALUE")
         if len(dict(settings)) < len(settings):
             raise typer.BadParameter("--set names a parameter twice")
@@ -165,14 +163,12 @@ def _channel(name: str) -> str:
     return name
 
 
-async def _policies(client: "Client", names: Sequence[str]) -> tuple[Address, ...]:
-    from p2p_aios.vm.loading import check
-
+async def _policies(client: Client, names: Sequence[str]) -> tuple[Address, ...]:
     if len(names) > POLICIES_MAX:
         raise typer.BadParameter(f"name at most {POLICIES_MAX} policies")
     contracts = [await open_named(client, name) for name in names]
     for contract in contracts:
-        if ALLOW_MODEL not in check(contract.wasm).methods:
+        if ALLOW_MODEL not in list_methods(contract.wasm):
             why = (
                 f"contract {contract.record.number} is no policy for models: it lacks {ALLOW_MODEL}"
             )
@@ -180,7 +176,7 @@ async def _policies(client: "Client", names: Sequence[str]) -> tuple[Address, ..
     return tuple(dict.fromkeys(contract.address for contract in contracts))
 
 
-async def _call(client: "Client", text: str, value: Amount) -> proposals.CallAsDao:
+async def _call(client: Client, text: str, value: Amount) -> proposals.CallAsDao:
     try:
         which, name, *words = shlex.split(text)
     except ValueError:

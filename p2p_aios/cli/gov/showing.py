@@ -1,7 +1,7 @@
 """What `aios gov` prints about proposals and about the DAO."""
 
 from collections.abc import Sequence
-from typing import TYPE_CHECKING, Any, Final
+from typing import Any, Final
 
 from p2p_aios.cli.gov.words import (
     coins_text,
@@ -20,12 +20,10 @@ from p2p_aios.ledger.governance.lifecycle import ProposalState, has_quorum, is_p
 from p2p_aios.ledger.governance.parameters import value_text
 from p2p_aios.ledger.governance.queries import DaoView, PowerView, ProposalSummary, ProposalView
 from p2p_aios.ledger.governance.records import PollVote
+from p2p_aios.sdk.client import Client
 from p2p_aios.sdk.governance.client import describe_duration, find_obstacle
 from p2p_aios.system.terminal import say
 from p2p_aios.types.proposals import DAO_ADDRESS, Effect, Effects
-
-if TYPE_CHECKING:
-    from p2p_aios.sdk import Client
 
 OPEN: Final = (
     ProposalState.PENDING,
@@ -35,7 +33,7 @@ OPEN: Final = (
 )
 
 
-async def describe_effects(client: "Client", effects: Sequence[Effect]) -> list[str]:
+async def describe_effects(client: Client, effects: Sequence[Effect]) -> list[str]:
     return [await describe_effect(client, effect) for effect in effects]
 
 
@@ -48,7 +46,7 @@ def tell_description(text: str) -> None:
         say("", "The proposer says:", *(f"  > {line}" for line in text.expandtabs(4).splitlines()))
 
 
-async def tell_proposal(client: "Client", view: ProposalView, more: dict[str, Any]) -> None:
+async def tell_proposal(client: Client, view: ProposalView, more: dict[str, Any]) -> None:
     """With a new trial, if it is still open. more: further fields."""
     proposal, poll = view.proposal, view.poll
     words = await describe_effects(client, proposal.effects)
@@ -78,7 +76,7 @@ async def tell_proposal(client: "Client", view: ProposalView, more: dict[str, An
         say("", f"✓ a dry run after block {view.height} does exactly this", colour="green")
 
 
-async def _tell_obstacle(client: "Client", obstacle: Invalid) -> None:
+async def _tell_obstacle(client: Client, obstacle: Invalid) -> None:
     say("", f"✗ it would fail now [{obstacle.code}]: {obstacle.message}", colour="red")
     if "effects" in obstacle.details:
         effects = schema.from_json(Effects, obstacle.details["effects"])
@@ -141,7 +139,7 @@ def tell_power(view: PowerView) -> None:
     )
 
 
-async def tell_dao(client: "Client", dao: DaoView) -> None:
+async def tell_dao(client: Client, dao: DaoView) -> None:
     address = format_address(DAO_ADDRESS)
     if current().is_json:
         emit_json({"address": address} | schema.to_json(dao))

@@ -2,7 +2,6 @@
 
 from dataclasses import replace
 from decimal import Decimal
-from typing import TYPE_CHECKING
 
 from p2p_aios.cli.contract.values import show_fields
 from p2p_aios.crypto.keys import format_address
@@ -11,15 +10,15 @@ from p2p_aios.ledger.fairness.words import describe_limits
 from p2p_aios.ledger.governance.parameters import ParameterUnit, unit_of, value_text
 from p2p_aios.ledger.learning.models import GetModel, get_model
 from p2p_aios.scales import parse_scaled
+from p2p_aios.sdk.client import Client
+from p2p_aios.sdk.contracts.abi import decode_fields
+from p2p_aios.sdk.contracts.client import open_contract
 from p2p_aios.sdk.governance.client import describe_duration
 from p2p_aios.types import proposals
 from p2p_aios.types.contracts import ContractEmitted
 from p2p_aios.types.money import Transferred
 from p2p_aios.types.proposals import DAO_ADDRESS, Effect, PromotionGate
 from p2p_aios.units import FIXED_ONE, Address, Amount, format_amount, parse_amount
-
-if TYPE_CHECKING:
-    from p2p_aios.sdk import Client
 
 
 def parse_value(name: str, text: str) -> int:
@@ -51,14 +50,14 @@ def describe_gate(gate: PromotionGate) -> str:
     return f"standard {gate.standard} with {describe_limits(gate.limits)}{policies}"
 
 
-async def describe_model(client: "Client", number: int | None) -> str:
+async def describe_model(client: Client, number: int | None) -> str:
     if number is None:
         return "no model"
     record = await client.read(get_model, GetModel(number))
     return f"model {number} ({record.name}@{record.version})"
 
 
-async def describe_effect(client: "Client", effect: Effect) -> str:
+async def describe_effect(client: Client, effect: Effect) -> str:
     """One sentence."""
     match effect:
         case proposals.ParameterChanged(name, before, after):
@@ -89,7 +88,7 @@ async def describe_effect(client: "Client", effect: Effect) -> str:
 
 
 async def _describe_move(
-    client: "Client",
+    client: Client,
     effect: proposals.ModelPromoted | proposals.ModelRolledBack | proposals.ModelRetired,
 ) -> str:
     after = await describe_model(client, effect.after)
@@ -104,10 +103,8 @@ async def _describe_move(
     return f"{effect.channel} is rolled back from {before} to {after}"
 
 
-async def _describe_call(client: "Client", effect: ContractEmitted | proposals.DaoCalled) -> str:
+async def _describe_call(client: Client, effect: ContractEmitted | proposals.DaoCalled) -> str:
     """By the ABI, which is the contract's own word."""
-    from p2p_aios.sdk.contracts import open_contract
-    from p2p_aios.sdk.contracts.abi import decode_fields
 
     def values_text(fields: dict[str, str] | None, data: bytes) -> str:
         values = None if fields is None else decode_fields(fields, data)

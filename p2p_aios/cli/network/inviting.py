@@ -101,10 +101,8 @@ def nodes(
     aios network nodes
     aios network nodes --add https://west.example.org:8645 --certificate west.crt
     """
-    from p2p_aios.network.identity import parse_address
-    from p2p_aios.sdk.failover import NODES_MAX
-    from p2p_aios.sdk.invitation import KnownNode, read_public_pem
-    from p2p_aios.sdk.profiles import read_nodes, save_nodes
+    from p2p_aios.sdk.invitation import KnownNode
+    from p2p_aios.sdk.profiles import read_nodes, renew_node, replace_nodes
 
     if (profile := current().saved_name) is None:
         raise Invalid("unknown_profile", "you have no profile; `aios init` makes one")
@@ -113,16 +111,11 @@ def nodes(
         raise typer.BadParameter("--certificate and --peer need --add")
     if remove is not None and known.pop(parse_url(remove), None) is None:
         raise typer.BadParameter(f"{remove} is not in the list of `aios network nodes`")
-    if peer:
-        parse_address(peer)
     if add is not None:
-        old = known.get(url := parse_url(add), KnownNode(url))
-        pem = read_public_pem(certificate) or old.certificate
-        known[url] = KnownNode(url, pem, peer or old.peer).check()
+        url = parse_url(add)
+        known[url] = renew_node(known.get(url, KnownNode(url)), certificate, peer)
     if add or remove:
-        if not 1 <= len(known) <= NODES_MAX:
-            raise Invalid("nodes_malformed", f"the list must have 1 to {NODES_MAX} nodes")
-        save_nodes(current().home, profile, current().saved, list(known.values()))
+        replace_nodes(current().home, profile, list(known.values()))
     if current().is_json:
         emit_json([*map(schema.to_json, known.values())])
     else:

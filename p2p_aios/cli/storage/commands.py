@@ -8,7 +8,7 @@ from collections.abc import Sequence
 from contextlib import suppress
 from dataclasses import asdict
 from pathlib import Path
-from typing import TYPE_CHECKING, Annotated, Any, Final
+from typing import TYPE_CHECKING, Annotated, Any, BinaryIO, Final
 from urllib.parse import quote
 
 import typer
@@ -30,7 +30,6 @@ from p2p_aios.units import Address, Cid, Hash, PublicKey, format_amount
 
 if TYPE_CHECKING:
     from p2p_aios.sdk.storage import ListedObject, StorageDeal
-    from p2p_aios.storage.objects.transfer import ReadableFile
 
 app = new_group("Store files on the network: encrypted, and safe if nodes are lost.")
 
@@ -108,7 +107,7 @@ def _put(file: Path, account: KeyPair, days: float | None, is_content_only: bool
     emit_json(fields if stored.deal is None else {**fields, "deal": stored.deal.hex()})
 
 
-def _standard_input() -> "ReadableFile":
+def _standard_input() -> SteadyFile | BinaryIO:
     """With `< FILE`, it is a file that can change."""
     stream = sys.stdin.buffer
     with suppress(OSError):

@@ -114,7 +114,7 @@ def page(site: SiteFolder) -> None:
     \b
     aios worker page
     """
-    from p2p_aios.rpc.http.local import open_in_browser
+    from p2p_aios.rpc.api import open_in_browser
 
     emit_fields({"link": (link := find_link(site.find()))})
     if sys.stdout.isatty() and not current().is_json:

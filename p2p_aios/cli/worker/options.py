@@ -67,12 +67,9 @@ class ChainOptions:
             return checked(parse_chain_id)(self.chain_id) if self.chain_id else None
         if self.chain_id:
             raise typer.BadParameter("use either --chain-id or --genesis")
-        from p2p_aios.node.founding import is_founding, read_founding
-        from p2p_aios.node.identity import load_genesis
+        from p2p_aios.node.founding import read_network
 
-        if is_founding(self.genesis):
-            return chain_id(read_founding([self.genesis]).genesis)
-        return chain_id(load_genesis(self.genesis))
+        return chain_id(read_network(self.genesis)[0])
 
 
 class LeastProtection(StrEnum):

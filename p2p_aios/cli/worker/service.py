@@ -27,7 +27,7 @@ def service(
     \b
     aios worker service --out aios-worker.service -- --invite east.invite --data patients.csv
     """
-    from p2p_aios.node.systemd import render_worker_unit
+    from p2p_aios.node.api import render_worker_unit
 
     group: Any = context.parent
     given = group.command.get_command(group, "join").make_context("join", [*options], group).params

@@ -8,14 +8,17 @@ import os
 import shutil
 import subprocess
 import tempfile
+from collections.abc import Callable
 from importlib.util import find_spec
 from pathlib import Path
 from typing import Final
 
+from p2p_aios.crypto.hashing import sha256
 from p2p_aios.documents import FileMalformed, FileMissing, FileUnreadable, decode_text, read_file
-from p2p_aios.errors import Invalid, Unavailable
+from p2p_aios.errors import Invalid, Unavailable, require
 from p2p_aios.sdk.contracts.abi import ABI_SECTION, parse_abi, read_abi
-from p2p_aios.system.terminal import join_lines
+from p2p_aios.system.children import public_environment, python_command
+from p2p_aios.system.terminal import join_lines, warn
 from p2p_aios.types.contracts import CODE_BYTES_MAX
 from p2p_aios.vm import loading
 from p2p_aios.vm.binary import find_custom, read_function_names, with_only_custom
@@ -39,6 +42,7 @@ _CLANG: Final = (
 )
 _LINKER: Final = ("wasm-ld", "--no-entry", "--stack-first", "-z", "stack-size=16384", "-O2")
 _ASC: Final = ("--runtime", "stub", "--use", "abort=", "-Oz", "--debug", "--noColors")
+_STATUSES: Final = {1: "not all tests have passed", 5: "pytest has found no such test in test_*.py"}
 
 
 def list_templates() -> list[str]:
@@ -168,3 +172,50 @@ def _compile(folder: Path, *command: str | Path) -> None:
         is_lacking = any("file not found" in line or "undefined symbol" in line for line in said)
         head = ("contracts have no C library; " if is_lacking else "") + "the compiler says:"
         raise Invalid("compile_failed", join_lines(head, *said[:OUTPUT_LINES_MAX]))
+
+
+def run_contract_tests(folder: Path, only: str, on_line: Callable[[str], None]) -> None:
+    """Build a contract, and run those of its tests that have `only` in their name.
+
+    Raises Invalid(`tests_failed`), Unavailable(`pytest_missing`), and as `build_contract`.
+    """
+    build_contract(folder)
+    if find_spec("pytest") is None:
+        raise Unavailable("pytest_missing", f"to run tests, {INSTALL}")
+    plugins = (
+        "--disable-plugin-autoload",
+        "-p",
+        "p2p_aios.solo.fixtures",
+        "-p",
+        "no:cacheprovider",
+    )
+    command = python_command("pytest", *plugins, "-v", "--tb=short", "-k", only)
+    with subprocess.Popen(
+        command,
+        cwd=folder,
+        env=public_environment(),
+        stdout=subprocess.PIPE,
+        stderr=subprocess.STDOUT,
+    ) as run:
+        for line in require(run.stdout, "it is a pipe"):
+            on_line(line.decode(errors="replace").rstrip())
+    if status := run.returncode:
+        raise Invalid("tests_failed", _STATUSES.get(status, "pytest could not run the tests"))
+
+
+def describe_module(wasm: bytes) -> dict[str, object]:
+    """Hash, size, methods and gas for loading. Raises Invalid if nodes refuse it."""
+    program = loading.check(wasm)
+    if not read_abi(wasm).methods:
+        warn("warning: it has no ABI, so the arguments of its methods are hexadecimal bytes")
+    return {
+        "code": sha256(wasm).hex(),
+        "bytes": len(wasm),
+        "methods": list(program.methods),
+        "load_gas": program.load_gas,
+    }
+
+
+def list_methods(wasm: bytes) -> list[str]:
+    """The methods of a module, also of one without an ABI."""
+    return list(loading.check(wasm).methods)
