@@ -31,7 +31,11 @@ def text_of(page: str, heading: str | None = None) -> str:
 
 
 def steps_of(page: str, heading: str | None = None) -> list[Step]:
-    return [Step(*blocks) for blocks in STEP.findall(text_of(page, heading))]
+    return steps_in(text_of(page, heading))
+
+
+def steps_in(text: str) -> list[Step]:
+    return [Step(*blocks) for blocks in STEP.findall(text)]
 
 
 def follow(folder: Path, *steps: Step) -> str:

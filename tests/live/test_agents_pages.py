@@ -20,11 +20,11 @@ from p2p_aios.sdk import Client
 from p2p_aios.system.children import python_command
 from testnet.ensemble.control import take_down
 from testnet.folder.layout import layout_at, read_plan, variables
-from tests.live.manual import Step, follow, run, steps_of, text_of
+from tests.live.manual import Step, follow, run, steps_in, steps_of, text_of
 from tests.sdk.test_learning import run_example
 
 pytestmark = [pytest.mark.slow, pytest.mark.large]
-FREE, REGISTERED = "services/agents.md", "services/agents.md"
+FREE, REGISTERED = text_of("services/agents.md").split("\n## Agents on the chain\n")
 
 
 @contextmanager
@@ -48,8 +48,8 @@ def serving(folder, own, *options):
         assert hub.returncode == 0
 
 
-def examples(page):
-    return re.findall(r"^```python\n(.*?)^```$", text_of(page), re.M | re.S)
+def examples(text):
+    return re.findall(r"^```python\n(.*?)^```$", text, re.M | re.S)
 
 
 def exporting(own):
@@ -58,7 +58,7 @@ def exporting(own):
 
 def test_the_pages(tmp_path, monkeypatch, capsys):
     monkeypatch.chdir(tmp_path)
-    training, registering, listing, paying, closing, retiring = steps_of(REGISTERED)
+    training, registering, listing, paying, closing, retiring = steps_in(REGISTERED)
     layout = layout_at(tmp_path / "net")
     try:
         follow(tmp_path, steps_of("researchers/fairness.md")[0], training, registering)
@@ -81,7 +81,7 @@ def test_the_pages(tmp_path, monkeypatch, capsys):
     finally:
         trio.run(take_down, layout)
     with serving(tmp_path, {"AIOS_RPC": own["AIOS_RPC"]}) as url:
-        follow(tmp_path, exporting({"AIOS_RPC": own["AIOS_RPC"], "AIOS_HUB": url}), *steps_of(FREE))
+        follow(tmp_path, exporting({"AIOS_RPC": own["AIOS_RPC"], "AIOS_HUB": url}), *steps_in(FREE))
         trio.run(run_example, "\n".join(examples(FREE)).replace("http://127.0.0.1:8700", url), {})
     assert capsys.readouterr().out == "yes\n()\n()\n()\n"
     shown = "".join(examples(FREE) + examples(REGISTERED))

@@ -40,7 +40,7 @@ def test_the_examples_of_the_readme_and_the_quickstart_run_as_typed(tmp_path, mo
 
 def test_a_reader_starts_a_network_sends_coins_and_trains_a_model(tmp_path: Path) -> None:
     again, fresh = steps_of("start/testnet.md", "Start it again")
-    *using, stopping = steps_of("researchers/tasks.md")
+    *using, stopping = steps_of("researchers/tasks.md", "A first task")
 
     def ask(command: str) -> Any:
         return last_json(run(tmp_path, 'eval "$(aios testnet env)"', f"aios {command} --json"))
