@@ -9,11 +9,13 @@ from pathlib import Path
 
 import pyarrow as pa
 
-from compute.contributor.data.origin import DataOrigin
-from compute.contributor.data.tables import TableUse
-from compute.contributor.studies.snapshot import take_snapshot
-from compute.contributor.studies.used_rows import UsedRows
-from compute.contributor.studies.written import read_written_file
+from compute.contributor.studies.api import (
+    DataOrigin,
+    TableUse,
+    UsedRows,
+    read_written_file,
+    take_snapshot,
+)
 from compute.sdk.studies import StudyOrder
 from compute.studies.cohort import read_cohort
 from compute.studies.own_tables import OwnStudy

@@ -20,9 +20,8 @@ import pyarrow as pa
 import pyarrow.parquet as pq
 import trio
 
-from compute.contributor.data.origin import has_images
+from compute.contributor.studies.api import check_table, has_images
 from compute.contributor.studies.journal import StudyJournal, read_study_key
-from compute.contributor.studies.snapshot import check_table
 from compute.export.api import as_table
 from compute.flower.child import InstalledApp
 from compute.sdk import studies
