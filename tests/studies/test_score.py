@@ -17,7 +17,7 @@ from compute.export.model import AllowedFamily, TrainedModel, as_table, load_mod
 from compute.export.scoring import score_table
 from compute.features.document import ClassLabel, FeaturesDocument, NumberFeature, NumberLabel
 from compute.studies.kinds.score.algorithm import ALGORITHM, AssessSites
-from compute.studies.reports.score import present
+from compute.studies.kinds.score.report import present
 from compute.studies.rows import RowChunk
 from compute.studies.rules import DisclosureRules
 from compute.studies.scoring.attachment import AttachedModel, base_folders, pack_model

@@ -7,7 +7,7 @@ import pytest
 
 from compute.export.tabular import as_tabular
 from compute.studies.kinds.train.algorithm import ALGORITHM
-from compute.studies.reports.train import present
+from compute.studies.kinds.train.report import present
 from compute.studies.result import ResultTable
 from compute.studies.rules import DisclosureRules
 from compute.studies.training import comparison
