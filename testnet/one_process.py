@@ -11,28 +11,39 @@ from collections.abc import AsyncIterator, Iterator
 from contextlib import asynccontextmanager, contextmanager
 from contextvars import Context
 from dataclasses import replace
+from functools import partial
 from pathlib import Path
-from typing import Final
+from typing import Any, BinaryIO, Final
 
 import trio
 
 from compute.contributor.api import read_site_config, run_site
+from p2p_aios.codec.versions import SCHEMA_VERSION
 from p2p_aios.crypto.keystore import load_keystore
 from p2p_aios.errors import AiosError, first_error, invariant
 from p2p_aios.explorer.files import explorer_routes
 from p2p_aios.node.chain.candidate import Slot
 from p2p_aios.node.identity import load_genesis
 from p2p_aios.progress import ProgressEvent
+from p2p_aios.rpc.chain.history import prove_state
 from p2p_aios.rpc.config import RpcConfig
+from p2p_aios.rpc.jsonrpc.dispatch import CallDispatcher
+from p2p_aios.rpc.jsonrpc.registry import Service
+from p2p_aios.rpc.methods import make_methods
 from p2p_aios.rpc.server import serve_rpc
 from p2p_aios.solo.chain import Solo, open_solo
 from p2p_aios.system.children import public_environment
+from p2p_aios.system.shortcuts import offer_shortcut
 from p2p_aios.system.terminal import PlainFormatter
-from p2p_aios.units import Millis
-from testnet.folder.layout import SITE_FILE, Layout, Plan
+from p2p_aios.types.proof import StateProof
+from p2p_aios.types.studies import AnswerStep, JoinStudy, OfferStudies, SignResult
+from p2p_aios.units import Cid, Height, Millis
+from testnet.folder.layout import SITE_FILE, Layout, NodePlan, Plan
 
 IDLE_S: Final = 0.5
-"""Time between two empty blocks."""
+"""Longest time between two blocks."""
+SHARED: Final = (OfferStudies, JoinStudy, AnswerStep, SignResult)
+"""What every site sends in turn."""
 LOGGERS: Final = (
     "compute.contributor",
     "compute.studies",
@@ -43,12 +54,36 @@ LOGGERS: Final = (
 """Those of sites and nodes."""
 
 
-class _ClockedSolo(Solo):
-    """Its blocks have the time of the clock, which a study's report names."""
+class _StudyChain(Solo):
+    """A small chain for light studies. Its reads are quicker than a hand-over to a thread."""
+
+    async def prove_state(self, key: bytes, height: Height | None) -> StateProof:
+        return self._prove(partial(prove_state, key=key), height)
+
+    async def open_blob(self, cid: Cid, fetched_bytes_max: int = 0) -> BinaryIO | None:
+        del fetched_bytes_max  # It has no peers.
+        path = self.blobs.lend(cid)
+        return None if path is None else self._open(path)
 
     def next_slot(self) -> Slot:
+        """Take the time of the clock, which a study's report names."""
         now_ms = max(time.time_ns() // 10**6, self.chain.tip.timestamp_ms + 1)
         return replace(super().next_slot(), timestamp_ms=Millis(now_ms))
+
+    async def run_for(self, sites: int) -> None:
+        """As `run`. But a step needs the answers of all sites, so they share a block."""
+        while True:
+            await self.finalize()
+            with trio.move_on_after(IDLE_S):
+                while not self._has_work(sites):
+                    self._news = trio.Event()
+                    await self._news.wait()
+
+    def _has_work(self, sites: int) -> bool:
+        waiting = self.waiting
+        return len(waiting) >= sites or any(
+            not isinstance(it.body.action, SHARED) for it in waiting
+        )
 
 
 @asynccontextmanager
@@ -61,12 +96,11 @@ async def run_in_process(layout: Layout, plan: Plan) -> AsyncIterator[None]:
     try:
         with _removing_if_killed(layout), _logging_to(layout.log("network")):
             async with (
-                open_solo(genesis, key, _ClockedSolo, layout.node(node.name)) as solo,
+                open_solo(genesis, key, _StudyChain, layout.node(node.name)) as solo,
                 trio.open_nursery() as nursery,
             ):
-                config = RpcConfig(port=node.rpc_port)
-                await nursery.start(serve_rpc, solo, solo.feed, config, explorer_routes())
-                nursery.start_soon(solo.run, IDLE_S)
+                await nursery.start(_serve, solo, node)
+                nursery.start_soon(solo.run_for, len(plan.workers))
                 ready = {worker.name: trio.Event() for worker in plan.workers}
                 for name, event in ready.items():
                     # The caller's context has its own settings of decimal and numpy.
@@ -77,6 +111,14 @@ async def run_in_process(layout: Layout, plan: Plan) -> AsyncIterator[None]:
                 nursery.cancel_scope.cancel()
     except ExceptionGroup as group:
         raise first_error(group, AiosError, Exception) from None
+
+
+async def _serve(solo: Solo, node: NodePlan, task_status: Any = trio.TASK_STATUS_IGNORED) -> None:
+    """Blobs, events and the explorer go over the port. The calls of this process need none."""
+    service, config = Service(solo, solo.feed, schema=SCHEMA_VERSION), RpcConfig(port=node.rpc_port)
+    calls = CallDispatcher(service, make_methods(service.rulebook), is_authorized=True)
+    with offer_shortcut(node.url, calls.answer):
+        await serve_rpc(solo, solo.feed, config, explorer_routes(), task_status=task_status)
 
 
 async def _run_site(layout: Layout, name: str, ready: trio.Event) -> None:

@@ -24,6 +24,7 @@ from p2p_aios.sdk.authorities import read_authorities, tls_fault
 from p2p_aios.sdk.credentials import ClientAccess, Credentials, unsupported
 from p2p_aios.sdk.outbound import open_pool
 from p2p_aios.system.proxies import find_proxy
+from p2p_aios.system.shortcuts import find_shortcut
 from p2p_aios.types.sign_in import members_only
 
 ANSWER_BYTES_MAX: Final = 64 << 20
@@ -189,6 +190,8 @@ class Transport:
 
     async def _post(self, request: Any) -> Any:
         body = json.dumps(request, separators=(",", ":")).encode("ascii")
+        if shortcut := find_shortcut(self._url):
+            return _parse(await shortcut(body) or b"")
         headers = {"content-type": "application/json"}
         _, answer = await self._request("POST", f"/{SCHEMA_QUERY}", body, headers, ANSWER_BYTES_MAX)
         return _parse(answer)

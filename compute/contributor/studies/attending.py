@@ -82,8 +82,7 @@ class AttendedStudy:
             await self._call(part, partial(part.review, record, agreement))
             if part.attachment is None:
                 await self._begin(visit, part)
-            await self._call(part, lambda: self._guard_of(part).check())
-            if not await self._call(part, partial(part.agree, record.step)):
+            if not await self._call(part, partial(self._agree, part, record.step)):
                 return None
             if part.joins[part.place] is None:
                 self._woken_s = trio.current_time()
@@ -117,6 +116,10 @@ class AttendedStudy:
         cids = [] if part.spec.attachment is None else [part.spec.attachment]
         sealed = await _fetch(visit, cids, ATTACHMENT_BYTES_MAX)
         await self._call(part, partial(part.begin, *sealed))
+
+    def _agree(self, part: SitePart, step: int) -> bool:
+        self._guard_of(part).check()
+        return part.agree(step)
 
     def _guard_of(self, part: SitePart) -> RestoreGuard:
         if self._guard is None:
@@ -197,7 +200,7 @@ async def _prove(visit: NodeVisit, table: Table[Record], key: bytes) -> Record:
 async def _fetch(visit: NodeVisit, cids: Sequence[Cid], bytes_max: int) -> list[bytes]:
     blobs: dict[Cid, bytes] = {}
     # All sites fetch all messages at the same moment, perhaps from the same node.
-    if len(cids) > FETCHES_MAX and len(cids) * bytes_max <= BATCH_BYTES_MAX:
+    if len(cids) > 2 and max(len(cids), FETCHES_MAX) * bytes_max <= BATCH_BYTES_MAX:
         # A node may limit batches, or fetch from its peers only after a new sign-in.
         with visit.contact.patiently(FINDING_S, BATCH_BYTES_MAX), suppress(Invalid, Unavailable):
             return await visit.client.blobs.get_small(cids)
