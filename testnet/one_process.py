@@ -1,7 +1,7 @@
 """Runs the folder of a testnet inside this process: its one validator, and its sites of studies.
 
 Sites, ledger, RPC and proofs are those of every network. But there is no consensus, libp2p or Ray,
-and nobody judges learning tasks or jobs. A block is made as soon as it has work.
+and nobody judges learning tasks or jobs. A block is made as soon as its work is there.
 """
 
 import logging

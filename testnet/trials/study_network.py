@@ -8,6 +8,8 @@ from dataclasses import dataclass, field, replace
 from pathlib import Path
 from typing import Any, Final
 
+import pyarrow.parquet as pq
+
 from compute.contributor.api import Consent, SiteData, StudyConsent
 from compute.flower.child import InstalledApp
 from compute.sdk.studies import StudyOrder
@@ -24,12 +26,13 @@ from testnet.folder.sites import site_of, submitters_of, write_site
 from testnet.network import addresses_of
 from testnet.trials.network import quick_params, search_path
 
-LIGHT_SITES_MAX: Final = 6
-LIGHT_BYTES_MAX: Final = 512 << 10
-"""Of all tables together, as text. In one process the sites take turns, so more sites or rows are
-quicker in processes of their own."""
-PACKING: Final = 4
-"""A Parquet, Excel or compressed file counts so many times its size."""
+LIGHT_STUDY: Final = (6, 512 << 10)
+LIGHT_TRAINING: Final = (4, 64 << 10)
+"""The most sites, and bytes of all tables as text. In one process the sites take turns, so beyond
+that, processes of their own can repay their start."""
+CELL_BYTES: Final = 5
+PACKING: Final = 5
+"""A user's Parquet, Excel or compressed file counts so many times its size."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -53,6 +56,13 @@ class SiteFile:
     reading: TableOptions
     is_copy: bool
 
+    def estimate_text_bytes(self) -> int:
+        if self.is_copy:
+            shape = pq.read_metadata(self.path)
+            return int(shape.num_rows * shape.num_columns * CELL_BYTES)
+        size = self.path.stat().st_size
+        return size if self.path.suffix.lower() in (".csv", ".tsv", ".txt") else PACKING * size
+
 
 SiteInput = SiteFile | InstalledApp
 
@@ -70,9 +80,10 @@ def fits_one_process(
     for own in inputs:
         if not isinstance(own, SiteFile) or not own.path.is_file():
             return False
-        is_text = own.path.suffix.lower() in (".csv", ".tsv", ".txt")
-        size += own.path.stat().st_size * (1 if is_text else PACKING)
-    return len(inputs) <= LIGHT_SITES_MAX and size <= LIGHT_BYTES_MAX
+        size += own.estimate_text_bytes()
+    trains = any(order.algorithm.has_model for order in orders)
+    sites_max, bytes_max = LIGHT_TRAINING if trains else LIGHT_STUDY
+    return len(inputs) <= sites_max and size <= bytes_max
 
 
 def create_sites(

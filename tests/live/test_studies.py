@@ -13,6 +13,7 @@ from contextlib import chdir, suppress
 from pathlib import Path
 from types import SimpleNamespace
 
+import httpx
 import lmdb
 import pandas as pd
 import psutil
@@ -36,7 +37,7 @@ from p2p_aios.sdk import Client
 from testnet.ensemble.control import take_down
 from testnet.ensemble.roster import AIOS
 from testnet.faults import kept_down, kill
-from testnet.folder.layout import layout_at, read_plan, variables
+from testnet.folder.layout import layout_at, page_of, read_plan, variables
 from testnet.trials import network as training
 from testnet.trials.study import open_sites
 from testnet.trials.study_network import LocalSites
@@ -374,9 +375,11 @@ async def test_both_forms_agree_and_a_site_that_dies_is_an_error(
     order = studies.order_study("regress", formula="credit ~ age")
     async with open_sites(LocalSites(tables), [order]) as network:
         assert not network.layout.state_file.exists()
+        async with httpx.AsyncClient(trust_env=False) as browser:
+            assert "<html" in (await browser.get(page_of(network.plan))).text
         here = await network.run(order, tmp_path / "here")
     assert here.result.facts["rows"] == 120
-    assert [record.name for record in caplog.records] == []
+    assert {record.name for record in caplog.records} <= {"httpx"}
 
     async def lose_a_site():
         async with open_sites(LocalSites(tables, has_processes=True)) as network:
