@@ -3,6 +3,10 @@ contributor has made.
 
 The chain leads from the CID of a map to the providers of the file. Fragments are only in the map.
 So this module remembers the maps that the node has read last.
+
+A node is connected to few others, so each provider's offer names the address of its node. That
+needs no proof, because it reserves nothing: if several addresses are named for one peer id, a
+reader tries them all.
 """
 
 from collections.abc import Collection
