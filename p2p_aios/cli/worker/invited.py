@@ -67,6 +67,8 @@ class InvitedAs:
             if isinstance(config.cluster, OperatorCluster):
                 nodes = nodes[:1]
             config = replace(config, nodes=nodes, checkpoint=checkpoint)
+        if self.is_site:  # Its owner counts on approvals, whatever a file says.
+            config = replace(config, needs_approval=True)
         if self.is_site and has_role("site"):
             names = InvitedSite(str(current().saved.member), str(current().saved_name))
             config = replace(config, invited=names)

@@ -94,9 +94,10 @@ def join(
     os.environ.update(ONE_THREAD)  # before the next line imports numpy
     from compute.contributor.api import SiteConfig, default_folder
 
-    if config_file is not None:
-        return _run(_read_config(context, config_file, as_json), unlock(key, passphrase_file))
     role = find_role(context, invite, key, has_data=bool(tables.data or app.app))
+    if config_file is not None:
+        config = _read_config(context, config_file, as_json)
+        return _run(role.accept(config, chain, passphrase_file), unlock(key, passphrase_file))
     studies, kinds = role.studies(studies, work.kinds)
     batches = role.batches(batching).consent(consent.base_parameters_max)
     if (role.is_worker or studies.allow_study) and is_from_environment(context, "address"):

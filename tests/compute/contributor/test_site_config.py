@@ -25,6 +25,7 @@ from p2p_aios.cli.main import main
 from p2p_aios.cli.worker import joining
 from p2p_aios.codec.cid import cid_of
 from p2p_aios.errors import Invalid
+from p2p_aios.system.settings import Profile, write_profile
 from p2p_aios.tables.options import TableOptions
 from p2p_aios.types.compute import JobKind
 from p2p_aios.types.pretrained import AllowedBases
@@ -111,3 +112,14 @@ def test_the_command_takes_either_options_or_their_file(options, monkeypatch, tm
 async def test_an_operators_cluster_gets_no_site_with_studies_or_approvals(tmp_path, settings):
     with pytest.raises(Invalid, match=r"site_config_malformed.*--address"):
         await run_site(SiteConfig(tmp_path, NODES, cluster=OPERATOR, **settings), KEY)
+
+
+def test_no_file_switches_off_the_approvals_of_an_invited_site(options, monkeypatch, tmp_path):  # noqa: F811
+    started, key = [], options["--key"]
+    monkeypatch.setattr(joining, "_run", lambda config, _: started.append(config))
+    monkeypatch.setenv("AIOS_HOME", str(tmp_path))
+    write_profile(tmp_path, "east", Profile(key=key, member="east", roles="site"), is_default=True)
+    (file := tmp_path / "site.json").write_text(json.dumps(LEAST))
+    assert join({"--config": str(file), "--key": key}) == 0
+    assert started[0].needs_approval
+    assert started[0].invited.member == "east"
