@@ -17,7 +17,7 @@ DOCS = Path(__file__).resolve().parent
 ROOT = DOCS.parent
 SECTIONS = {
     "start": "First steps",
-    "work": "Workers and jobs",
+    "computing": "Workers and jobs",
     "researchers": "Researchers",
     "sites": "Sites",
     "operators": "Operators",

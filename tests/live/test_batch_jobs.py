@@ -268,7 +268,7 @@ def test_both_files_can_lie_in_s3(aios, bucket):
 
 def test_the_programs_of_the_manual_get_the_same_vectors(aios, monkeypatch):
     monkeypatch.setenv("AIOS_RPC", aios.variables["AIOS_RPC"])
-    page, names = text_of("work/jobs.md") + text_of("reference/jobs.md"), {}
+    page, names = text_of("computing/jobs.md") + text_of("reference/jobs.md"), {}
     for program in re.findall(r"```python\n(.*?)```", page, re.S):
         exec(program.replace("sentence-transformers/all-MiniLM-L6-v2", "encoder"), names)
     written = pyarrow.parquet.ParquetFile("vectors.parquet").read()["embedding"].to_pylist()

@@ -141,7 +141,7 @@ def test_the_curl_lines_of_the_manual_give_a_result_that_verifies(node, aios):
         environment = {"PATH": os.environ["PATH"]} | aios.variables
         return subprocess.check_output(["sh", "-c", line], env=environment)
 
-    pages = text_of("work/jobs.md") + text_of("reference/jobs.md")
+    pages = text_of("computing/jobs.md") + text_of("reference/jobs.md")
     run, results, upload, fetch = re.findall(r"^curl .*(?:\n  .*)*", pages, re.M)
     id = json.loads(curl(run))["result"]["id"]
     assert node.end(id) == json.loads(curl(results, id))["result"]
