@@ -31,7 +31,7 @@ from p2p_aios.types.answers import INPUT_BYTES_MAX
 if TYPE_CHECKING:
     from compute.sdk.agents import VoucherPurse
     from compute.sdk.hub_client import HubClient, HubReply
-    from p2p_aios.ledger.agents.records import AgentRecord
+    from p2p_aios.ledger.api import AgentRecord
     from p2p_aios.sdk import Client
 
 MessageArgument = Annotated[
@@ -173,8 +173,7 @@ def _find_entry(text: str, hub: str | None) -> "AgentRecord | None":
     is_bare = "/" not in text and not text.isdecimal()
     if is_bare and (hub or _is_served_here(text) or probe_chain() is None):
         return None
-    from p2p_aios.ledger.agents.queries import AgentStatus
-    from p2p_aios.ledger.agents.registry import check_serving
+    from p2p_aios.ledger.api import AgentStatus, check_serving
 
     try:
         view = ask(lambda client: look_up(client, text))

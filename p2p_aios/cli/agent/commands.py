@@ -16,12 +16,12 @@ from p2p_aios.cli.shell.session import ask, current
 from p2p_aios.cli.shell.signing import Signing, describe_sent, send, show_amount
 from p2p_aios.codec.url import parse_url
 from p2p_aios.crypto.keys import format_address
-from p2p_aios.ledger.agents.queries import AgentView, GetDeposit, get_deposit
 from p2p_aios.system.terminal import say
 from p2p_aios.types import agents
 from p2p_aios.units import Amount, parse_amount
 
 if TYPE_CHECKING:
+    from p2p_aios.ledger.api import AgentView
     from p2p_aios.sdk import Client
 
 app = new_group("Serve models as agents, and get a receipt with each answer.")
@@ -169,6 +169,8 @@ def deposit(
     aios agent deposit intents 5
     aios agent deposit intents --withdraw
     """
+    from p2p_aios.ledger.api import GetDeposit, get_deposit
+
     if withdraw and amount is not None:
         raise typer.BadParameter("--withdraw takes all that is left; leave out the amount")
     record = ask(lambda client: look_up(client, agent, signing.address)).record
@@ -194,7 +196,7 @@ def deposit(
 app.command()(spread(receipts.dispute))
 
 
-def _fields(view: AgentView) -> dict[str, Any]:
+def _fields(view: "AgentView") -> dict[str, Any]:
     record, spec = view.record, view.record.spec
     return {
         "number": record.number,

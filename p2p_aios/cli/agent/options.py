@@ -21,7 +21,7 @@ from p2p_aios.units import Address, Hash
 
 if TYPE_CHECKING:
     from compute.sdk.hub_client import HubClient
-    from p2p_aios.ledger.agents.queries import AgentView
+    from p2p_aios.ledger.api import AgentView
     from p2p_aios.sdk import Client
 
 _Result = TypeVar("_Result")

@@ -32,7 +32,7 @@ from p2p_aios.units import format_amount
 
 if TYPE_CHECKING:
     from compute.hub.api import HubAgent, HubSettings
-    from p2p_aios.ledger.agents.queries import AgentView
+    from p2p_aios.ledger.api import AgentView
 
 
 @dataclass(frozen=True, slots=True)

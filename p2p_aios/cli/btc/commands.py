@@ -17,14 +17,12 @@ from p2p_aios.cli.shell.session import ask, current
 from p2p_aios.codec import schema
 from p2p_aios.crypto.keys import format_address
 from p2p_aios.errors import Unavailable
-from p2p_aios.ledger.oracle.queries import OracleView, get_oracle
-from p2p_aios.ledger.oracle.records import OraclePhase, Reporter
-from p2p_aios.ledger.query import NoParameters
 from p2p_aios.system.terminal import say, warn
 from p2p_aios.types.oracle import DormantReport
 
 if TYPE_CHECKING:
     from p2p_aios.bitcoin.api import DormantBitcoin, StepPool
+    from p2p_aios.ledger.api import OracleView, Reporter
 
 SATOSHIS: Final = 100_000_000
 """In a bitcoin."""
@@ -65,6 +63,8 @@ def oracle() -> None:
     \b
     aios btc oracle
     """
+    from p2p_aios.ledger.api import OraclePhase, OracleView
+
     found = _read_oracle()
     if current().is_json:
         emit_json(schema.to_json(found, OracleView))
@@ -237,8 +237,10 @@ def _show(found: "DormantBitcoin") -> None:
         print_table([title, "dormant", "coins", "addresses"], rows)
 
 
-def _read_oracle() -> OracleView:
+def _read_oracle() -> "OracleView":
     """Raises Invalid(`oracle_absent`), and as `ask`."""
+    from p2p_aios.ledger.api import NoParameters, get_oracle
+
     return ask(lambda client: client.read(get_oracle, NoParameters()))
 
 
@@ -250,7 +252,7 @@ def _told(report: DormantReport) -> str:
     return f"{_in_bitcoin(report.dormant_sat)} after bitcoin block {report.height}"
 
 
-def _state(reporter: Reporter) -> str:
+def _state(reporter: "Reporter") -> str:
     if reporter.report is not None:
         return _told(reporter.report) + (" (late)" if reporter.is_late else "")
     return "none" if reporter.seal is None else "sealed"

@@ -22,7 +22,7 @@ from p2p_aios.documents import (
     read_file,
 )
 from p2p_aios.errors import Invalid
-from p2p_aios.ledger.chapters import RULEBOOK
+from p2p_aios.ledger.api import RULEBOOK
 from p2p_aios.sdk.adoption import (
     ChapterRows,
     choose_epoch,

@@ -17,7 +17,7 @@ from p2p_aios.cli.shell.signing import Signing, describe_sent, quote_fee, send, 
 from p2p_aios.cli.shell.streams import ends_with_reader
 from p2p_aios.codec import schema
 from p2p_aios.crypto.keys import format_address
-from p2p_aios.ledger.contracts import queries
+from p2p_aios.ledger.api import NOBODY, ContractRecords, ListContracts, list_contracts
 from p2p_aios.sdk.client import Client
 from p2p_aios.sdk.contracts.client import (
     CallResult,
@@ -152,7 +152,7 @@ def view(
     aios contract view 1 balance_of bob
     """
 
-    seen = queries.NOBODY if caller is None else parse_owner(caller)
+    seen = NOBODY if caller is None else parse_owner(caller)
     at = None if height is None else Height(height)
 
     async def run(client: Client) -> Any:
@@ -242,8 +242,8 @@ def list_all(before: BeforeOption = None) -> None:
     \b
     aios contract list
     """
-    found = ask(lambda client: client.read(queries.list_contracts, queries.ListContracts(before)))
-    emit_table(found, queries.ContractRecords, ("number", "address", "deployer", "height"))
+    found = ask(lambda client: client.read(list_contracts, ListContracts(before)))
+    emit_table(found, ContractRecords, ("number", "address", "deployer", "height"))
 
 
 def _tell_result(contract: Contract, method: str, result: CallResult, more: dict[str, Any]) -> None:

@@ -23,7 +23,6 @@ from p2p_aios.codec import schema
 from p2p_aios.codec.cid import parse_cid
 from p2p_aios.crypto.keys import KeyPair, format_address
 from p2p_aios.errors import Invalid
-from p2p_aios.ledger.datasets.checks import CardChecker, CardCheckers
 from p2p_aios.provenance.api import (
     DataCard,
     draw_lineage,
@@ -40,6 +39,7 @@ from p2p_aios.types.datasets import DatasetId, Use, UseTerms
 from p2p_aios.units import Address, Amount, Cid, Epoch, parse_amount
 
 if TYPE_CHECKING:
+    from p2p_aios.ledger.api import CardChecker
     from p2p_aios.sdk.datasets import DatasetClient, RegisteredDataset
 
 T = TypeVar("T")
@@ -289,6 +289,8 @@ def confirm(
     aios storage put patients/ --days 30
     aios data confirm 3f9c… bafy…
     """
+    from p2p_aios.ledger.api import CardCheckers
+
     price = None if surcharge is None else Amount(surcharge)
     checkers = _use(
         lambda datasets: datasets.confirm(DatasetId(id), Cid(object), surcharge=price),
@@ -373,7 +375,7 @@ def _share(rows: int, card: DataCard) -> str:
     return f"{100 * rows / max(1, card.rows):.1f} %"
 
 
-def tell_checkers(checkers: Sequence[CardChecker]) -> str:
+def tell_checkers(checkers: "Sequence[CardChecker]") -> str:
     """Who has confirmed a data card, in sentences."""
     found = Counter(each.finding for each in checkers)
     if not found:

@@ -29,8 +29,14 @@ from p2p_aios.cli.shell.session import ask, current
 from p2p_aios.cli.shell.signing import Signing, deliver
 from p2p_aios.cli.shell.table_options import TableReading
 from p2p_aios.errors import Invalid
-from p2p_aios.ledger.fairness import queries
-from p2p_aios.ledger.fairness.queries import AuditStatus, FairnessVerdict
+from p2p_aios.ledger.api import (
+    AuditStatus,
+    FairnessVerdict,
+    GetStandard,
+    ListStandards,
+    get_standard,
+    list_standards,
+)
 from p2p_aios.types.standards import GateLimits
 from p2p_aios.units import format_amount
 
@@ -139,9 +145,7 @@ def list_all(
     aios fairness list
     aios fairness list --model income
     """
-    standards = ask(
-        lambda client: client.read(queries.list_standards, queries.ListStandards(before))
-    )
+    standards = ask(lambda client: client.read(list_standards, ListStandards(before)))
 
     async def read_statuses(client: "Client", model: str) -> dict[int, str]:
         from compute.sdk.fairness import find_verdict
@@ -161,8 +165,8 @@ def show(number: Annotated[int, typer.Argument(metavar="NUMBER", min=1, max=2**6
     \b
     aios fairness show 1
     """
-    asked = queries.GetStandard(number)
-    showing.tell_standard(ask(lambda client: client.read(queries.get_standard, asked)))
+    asked = GetStandard(number)
+    showing.tell_standard(ask(lambda client: client.read(get_standard, asked)))
 
 
 @app.command()

@@ -12,10 +12,14 @@ from p2p_aios.cli.shell.session import current
 from p2p_aios.codec import schema
 from p2p_aios.codec.cid import format_cid
 from p2p_aios.crypto.keys import format_address
-from p2p_aios.ledger.fairness.queries import AuditStatus, FairnessVerdict
-from p2p_aios.ledger.fairness.records import Standard
-from p2p_aios.ledger.fairness.report import FairnessReport
-from p2p_aios.ledger.fairness.words import describe_limits, describe_objection
+from p2p_aios.ledger.api import (
+    AuditStatus,
+    FairnessReport,
+    FairnessVerdict,
+    Standard,
+    describe_limits,
+    describe_objection,
+)
 from p2p_aios.system.terminal import say
 from p2p_aios.types.standards import PublishStandard
 

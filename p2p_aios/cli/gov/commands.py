@@ -26,9 +26,15 @@ from p2p_aios.codec import schema
 from p2p_aios.crypto.keys import format_address
 from p2p_aios.documents import FileMalformed, FileMissing, FileUnreadable, decode_text, read_file
 from p2p_aios.errors import Invalid
-from p2p_aios.ledger.governance import queries
-from p2p_aios.ledger.governance.records import NAME
-from p2p_aios.ledger.query import NoParameters
+from p2p_aios.ledger.api import (
+    GOVERNANCE_CHAPTER,
+    GetPower,
+    ListProposals,
+    NoParameters,
+    get_dao,
+    get_power,
+    list_proposals,
+)
 from p2p_aios.sdk.chapters import require_chapter
 from p2p_aios.sdk.client import Client
 from p2p_aios.sdk.governance.client import (
@@ -120,8 +126,8 @@ def list_all(before: BeforeOption = None) -> None:
     \b
     aios gov list
     """
-    asked = queries.ListProposals(before)
-    showing.tell_proposals(ask(lambda client: client.read(queries.list_proposals, asked)))
+    asked = ListProposals(before)
+    showing.tell_proposals(ask(lambda client: client.read(list_proposals, asked)))
 
 
 @app.command()
@@ -207,9 +213,7 @@ def delegate(
     """
     chosen = None if to == "none" else parse_owner(to)
     ask(_require_dao)
-    if not ask(
-        lambda client: client.read(queries.get_power, queries.GetPower(signing.address))
-    ).own:
+    if not ask(lambda client: client.read(get_power, GetPower(signing.address))).own:
         warn("warning: this key has no influence now. What it earns later will count")
     sent = describe_sent(*send(signing, DelegateVotes(chosen)))
     emit_fields({"delegate": chosen and format_address(chosen)} | sent)
@@ -223,9 +227,9 @@ def power(owner: OwnerArgument = KEY_DEFAULT, key: OwnerOption = None) -> None:
     aios gov power
     aios gov power aios1...
     """
-    asked = queries.GetPower(choose_owner(owner, key))
+    asked = GetPower(choose_owner(owner, key))
     ask(_require_dao)
-    showing.tell_power(ask(lambda client: client.read(queries.get_power, asked)))
+    showing.tell_power(ask(lambda client: client.read(get_power, asked)))
 
 
 @app.command()
@@ -238,13 +242,13 @@ def status() -> None:
 
     async def run(client: Client) -> None:
         await _require_dao(client)
-        await showing.tell_dao(client, await client.read(queries.get_dao, NoParameters()))
+        await showing.tell_dao(client, await client.read(get_dao, NoParameters()))
 
     ask(run)
 
 
 async def _require_dao(client: Client) -> None:
-    await require_chapter(client, NAME, 1, "the DAO")
+    await require_chapter(client, GOVERNANCE_CHAPTER, 1, "the DAO")
 
 
 def _send_and_tell(signing: Signing, action: Action, number: int) -> None:

@@ -14,9 +14,14 @@ from p2p_aios.cli.fairness.options import find_number, parse_limit
 from p2p_aios.cli.gov.words import parse_value
 from p2p_aios.cli.shell.arguments import parse_owner, parse_short_id
 from p2p_aios.errors import Invalid, Trait
-from p2p_aios.ledger.fairness.queries import GetStandard, get_standard
-from p2p_aios.ledger.governance import queries
-from p2p_aios.ledger.query import NoParameters
+from p2p_aios.ledger.api import (
+    GetChannel,
+    GetStandard,
+    NoParameters,
+    get_channel,
+    get_dao,
+    get_standard,
+)
 from p2p_aios.sdk.client import Client
 from p2p_aios.sdk.contracts.project import list_methods
 from p2p_aios.types import proposals
@@ -74,7 +79,7 @@ class GateOptions:
 
     async def _start(self, client: Client, channel: str) -> PromotionGate:
         try:
-            gate = (await client.read(queries.get_channel, queries.GetChannel(channel))).gate
+            gate = (await client.read(get_channel, GetChannel(channel))).gate
         except Invalid as fault:
             if not fault.has(Trait.ABSENT):
                 raise
@@ -142,7 +147,7 @@ class ChangeOptions:
         settings = _pairs(self.settings, "--set NAME=VALUE")
         if len(dict(settings)) < len(settings):
             raise typer.BadParameter("--set names a parameter twice")
-        dao = await client.read(queries.get_dao, NoParameters())
+        dao = await client.read(get_dao, NoParameters())
         known = [parameter.name for parameter in dao.parameters]
         for name in (name for name, _ in settings if name not in known):
             close = "".join(f"did you mean {near}? " for near in get_close_matches(name, known, 1))

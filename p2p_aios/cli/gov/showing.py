@@ -15,11 +15,18 @@ from p2p_aios.cli.shell.session import current
 from p2p_aios.codec import schema
 from p2p_aios.crypto.keys import format_address
 from p2p_aios.errors import Invalid
-from p2p_aios.ledger.governance import queries
-from p2p_aios.ledger.governance.lifecycle import ProposalState, has_quorum, is_passing
-from p2p_aios.ledger.governance.parameters import value_text
-from p2p_aios.ledger.governance.queries import DaoView, PowerView, ProposalSummary, ProposalView
-from p2p_aios.ledger.governance.records import PollVote
+from p2p_aios.ledger.api import (
+    DaoView,
+    PollVote,
+    PowerView,
+    ProposalState,
+    ProposalSummaries,
+    ProposalSummary,
+    ProposalView,
+    has_quorum,
+    is_passing,
+    value_text,
+)
 from p2p_aios.sdk.client import Client
 from p2p_aios.sdk.governance.client import describe_duration, find_obstacle
 from p2p_aios.system.terminal import say
@@ -105,7 +112,7 @@ def describe_state(view: ProposalView, block_s: float) -> str:
 
 def tell_proposals(summaries: Sequence[ProposalSummary]) -> None:
     if current().is_json:
-        emit(summaries, queries.ProposalSummaries)
+        emit(summaries, ProposalSummaries)
         return
     rows = [
         (str(s.number), s.state.name.lower(), *map(power_text, (s.yes, s.no, s.abstain)), s.title)

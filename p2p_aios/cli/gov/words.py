@@ -6,9 +6,14 @@ from decimal import Decimal
 from p2p_aios.cli.contract.values import show_fields
 from p2p_aios.crypto.keys import format_address
 from p2p_aios.errors import Invalid
-from p2p_aios.ledger.fairness.words import describe_limits
-from p2p_aios.ledger.governance.parameters import ParameterUnit, unit_of, value_text
-from p2p_aios.ledger.learning.models import GetModel, get_model
+from p2p_aios.ledger.api import (
+    GetModel,
+    ParameterUnit,
+    describe_limits,
+    get_model,
+    unit_of,
+    value_text,
+)
 from p2p_aios.scales import parse_scaled
 from p2p_aios.sdk.client import Client
 from p2p_aios.sdk.contracts.abi import decode_fields

@@ -14,7 +14,6 @@ from p2p_aios.cli.shell.display import emit, emit_table
 from p2p_aios.cli.shell.files import write_file
 from p2p_aios.cli.shell.plugins import new_group
 from p2p_aios.cli.shell.session import ask, current
-from p2p_aios.ledger.compute.queries import Jobs
 from p2p_aios.units import Hash
 
 app = new_group("Pay workers to run a model on a file, or for a single calculation.")
@@ -86,6 +85,8 @@ def list_all(
     aios job list
     aios job list --closed --json
     """
+    from p2p_aios.ledger.api import Jobs
+
     last = None if after is None else checked(parse_id)(after)
     jobs = ask(lambda client: client.jobs(last, is_closed=is_closed))
     columns = ("id", "specification.kind", "state", "code", "specification.payment", "worker")

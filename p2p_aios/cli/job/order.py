@@ -17,7 +17,6 @@ from p2p_aios.cli.shell.plugins import new_group
 from p2p_aios.cli.shell.session import ask
 from p2p_aios.cli.shell.signing import Signing, deliver, submit
 from p2p_aios.codec import schema
-from p2p_aios.ledger.compute.queries import JobView
 from p2p_aios.scales import PARAMETER_ONE, RATE_ONE, parse_scaled
 from p2p_aios.system.terminal import warn
 from p2p_aios.types.aggregation import (
@@ -201,6 +200,7 @@ def _see_through(job: SubmitJob, uploads: Sequence[bytes], signing: Signing) -> 
     """Submit a job, wait for its receipt, and show the output."""
     # Imported here: help and completion of this group need no client.
     from compute.sdk.jobs import longest_s, wait_for_output
+    from p2p_aios.ledger.api import JobView
     from p2p_aios.sdk.client import require_success
 
     signer = signing.unlock()

@@ -1,6 +1,6 @@
 """Prints the arguments and the output of a job."""
 
-from typing import Any
+from typing import TYPE_CHECKING, Any
 
 from p2p_aios.cli.shell.display import emit, emit_fields, emit_json, score_text
 from p2p_aios.cli.shell.session import current
@@ -8,12 +8,14 @@ from p2p_aios.codec import schema
 from p2p_aios.codec.cid import format_cid
 from p2p_aios.crypto.keys import format_address
 from p2p_aios.errors import Invalid
-from p2p_aios.ledger.compute.queries import JobView
 from p2p_aios.system.terminal import say
 from p2p_aios.types.compute import JOB_FORMS
 
+if TYPE_CHECKING:
+    from p2p_aios.ledger.api import JobView
 
-def tell_result(job: JobView, output: bytes, file: str | None = None) -> None:
+
+def tell_result(job: "JobView", output: bytes, file: str | None = None) -> None:
     """Print the receipt and the output: a score itself, or the size of a model or update."""
     from compute.sdk.jobs import read_score
 
@@ -37,7 +39,7 @@ def tell_result(job: JobView, output: bytes, file: str | None = None) -> None:
         emit_fields(told if score is None else {**told, "score": score_text(score)})
 
 
-def tell_arguments(job: JobView) -> None:
+def tell_arguments(job: "JobView") -> None:
     """Print the arguments in readable form, unless they are malformed."""
     try:
         form = JOB_FORMS[job.specification.kind]

@@ -8,7 +8,7 @@ from p2p_aios.cli.shell.arguments import AfterOption, IdArgument, checked, parse
 from p2p_aios.cli.shell.display import emit, emit_fields, print_table, warn
 from p2p_aios.cli.shell.plugins import PluginGroup, new_group
 from p2p_aios.cli.shell.session import ask, current
-from p2p_aios.ledger.learning.queries import GetRowOffer, Tasks, TaskView, get_row_offer
+from p2p_aios.ledger.api import GetRowOffer, Tasks, TaskView, get_row_offer
 from p2p_aios.system.terminal import say
 from p2p_aios.types.model import Objective
 from p2p_aios.units import Hash, format_amount

@@ -28,12 +28,16 @@ from p2p_aios.codec import schema
 from p2p_aios.codec.cid import format_cid
 from p2p_aios.crypto.keys import format_address
 from p2p_aios.errors import AiosError, Invalid
-from p2p_aios.ledger.learning.approvals import TaskSites
-from p2p_aios.ledger.learning.private import seats_needed
-from p2p_aios.ledger.learning.queries import Rounds, RoundView, TaskView
-from p2p_aios.ledger.learning.reasons import BondState
-from p2p_aios.ledger.learning.records import RoundPhase
-from p2p_aios.ledger.learning.tasks import WAIT_BLOCKS_MAX
+from p2p_aios.ledger.api import (
+    WAIT_BLOCKS_MAX,
+    BondState,
+    RoundPhase,
+    Rounds,
+    RoundView,
+    TaskSites,
+    TaskView,
+    seats_needed,
+)
 from p2p_aios.scales import PARAMETER_ONE, format_scaled
 from p2p_aios.system.terminal import join_lines, say, warn
 from p2p_aios.types.learning import SubmitTask
@@ -44,7 +48,7 @@ from p2p_aios.units import AIOS, Address, Amount, Hash, format_amount
 if TYPE_CHECKING:
     from compute.export.descriptions import Described
     from compute.sdk.learning import RoundExplanation
-    from p2p_aios.ledger.learning.income import RoundIncome, SeatIncome
+    from p2p_aios.ledger.api import RoundIncome, SeatIncome
     from p2p_aios.sdk.client import Client
 
 NAMED_MAX: Final = 5

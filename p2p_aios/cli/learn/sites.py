@@ -9,9 +9,7 @@ from compute.export.descriptions import refusal_text, short_address
 from p2p_aios.cli.shell.names import named
 from p2p_aios.crypto.keys import format_address
 from p2p_aios.errors import Invalid
-from p2p_aios.ledger.learning.approvals import APPROVAL_DAYS, TaskSites
-from p2p_aios.ledger.membership.queries import list_members
-from p2p_aios.ledger.query import NoParameters
+from p2p_aios.ledger.api import APPROVAL_DAYS, NoParameters, TaskSites, list_members
 from p2p_aios.units import Address
 
 if TYPE_CHECKING:

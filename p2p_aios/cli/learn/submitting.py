@@ -20,8 +20,7 @@ from p2p_aios.cli.shell.signing import Signing, submit
 from p2p_aios.codec import schema
 from p2p_aios.crypto.keys import format_address
 from p2p_aios.errors import AiosError, Unavailable
-from p2p_aios.ledger.learning.bases import list_bases
-from p2p_aios.ledger.query import NoParameters
+from p2p_aios.ledger.api import NoParameters, list_bases
 from p2p_aios.system.terminal import say, warn
 from p2p_aios.types.learning import CancelTask, SubmitTask
 from p2p_aios.types.model import is_exact, pretrained_of

@@ -46,7 +46,7 @@ def invite(
     aios network invite "Server room" --role worker -o box.invite
     """
     from p2p_aios.crypto.keystore import generate_key
-    from p2p_aios.ledger.membership.invitations import INVITATION_DAYS_MAX
+    from p2p_aios.ledger.api import INVITATION_DAYS_MAX
     from p2p_aios.sdk.invitation import WORKER_ROLE
     from p2p_aios.sdk.joining import audits_models, issue_invitation
     from p2p_aios.sdk.profiles import read_nodes

@@ -15,16 +15,16 @@ from p2p_aios.cli.shell.session import ask, current
 from p2p_aios.cli.shell.signing import Signing, describe_sent, send, submit
 from p2p_aios.crypto.keys import address_of, format_address
 from p2p_aios.errors import Invalid
-from p2p_aios.ledger.membership.naming import check_name
-from p2p_aios.ledger.membership.queries import (
+from p2p_aios.ledger.api import (
+    InvitationRecord,
     Invitations,
     MembersView,
     NamedMember,
+    NoParameters,
+    check_name,
     list_invitations,
     list_members,
 )
-from p2p_aios.ledger.membership.records import InvitationRecord
-from p2p_aios.ledger.query import NoParameters
 from p2p_aios.system.terminal import say
 from p2p_aios.types.membership import (
     ACCOUNTS_PER_VOTE_MAX,

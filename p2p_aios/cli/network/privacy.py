@@ -12,7 +12,7 @@ from p2p_aios.cli.shell.optiongroup import spread
 from p2p_aios.cli.shell.session import ask
 from p2p_aios.cli.shell.signing import Signing, send
 from p2p_aios.errors import Invalid
-from p2p_aios.ledger.membership.records import NAME
+from p2p_aios.ledger.api import MEMBERSHIP_CHAPTER
 from p2p_aios.system.terminal import warn
 
 
@@ -51,7 +51,10 @@ def make_private(
     key, view = signing.unlock(), read_closed()
     if view.is_private:
         return emit_fields({"state": "private"})
-    if not any(it.chapter == NAME and it.version > 1 for it in ask(lambda c: c.status()).chapters):
+    if not any(
+        it.chapter == MEMBERSHIP_CHAPTER and it.version > 1
+        for it in ask(lambda c: c.status()).chapters
+    ):
         raise Invalid("node_outdated", "this node cannot be private; upgrade all nodes first")
     chapters, params = ask(read_chapters), ask(lambda client: client.params())
     vote = choose_private_vote(chapters, params, one_invites, epoch)

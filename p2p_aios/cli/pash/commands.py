@@ -19,7 +19,7 @@ from p2p_aios.system.terminal import say
 from p2p_aios.units import FIXED_ONE, Address, Amount, Millis, format_amount
 
 if TYPE_CHECKING:
-    from p2p_aios.ledger.scores.queries import ContributionView, KindRewardView, PayoutView
+    from p2p_aios.ledger.api import ContributionView, KindRewardView, PayoutView
     from p2p_aios.sdk.histories import PastReward
 
 REWARD_COLUMNS: Final = ("kind", "value C", "Pash P", "all Pash", "pool", "reward", "reason")
@@ -191,7 +191,7 @@ def epoch(number: Annotated[int, typer.Argument(metavar="EPOCH", min=0)]) -> Non
     \b
     aios pash epoch 12
     """
-    from p2p_aios.ledger.scores.queries import GetRewards, get_rewards
+    from p2p_aios.ledger.api import GetRewards, get_rewards
     from p2p_aios.types.contribution import Kind
     from p2p_aios.units import Epoch
 
@@ -208,7 +208,7 @@ def epoch(number: Annotated[int, typer.Argument(metavar="EPOCH", min=0)]) -> Non
 
 
 def _read(owner: str, key: str | None) -> "ContributionView":
-    from p2p_aios.ledger.scores.queries import GetContribution, get_contribution
+    from p2p_aios.ledger.api import GetContribution, get_contribution
 
     address: Address = checked(choose_owner)(owner, key)
     asked = GetContribution(address)

@@ -10,8 +10,7 @@ from p2p_aios.cli.shell.optiongroup import spread
 from p2p_aios.cli.shell.plugins import new_group
 from p2p_aios.cli.shell.session import ask
 from p2p_aios.cli.shell.signing import Signing, submit
-from p2p_aios.ledger.storage.providers import bond_for
-from p2p_aios.ledger.storage.queries import ListProviders, Providers, list_providers
+from p2p_aios.ledger.api import ListProviders, Providers, bond_for, list_providers
 from p2p_aios.types.storage import PRICED_LEAVES, OfferStorage, WithdrawStorage
 from p2p_aios.units import Address, Amount, parse_amount
 

@@ -18,8 +18,6 @@ from p2p_aios.cli.shell.display import emit, emit_fields, text_of
 from p2p_aios.cli.shell.session import ask, current
 from p2p_aios.codec import schema
 from p2p_aios.crypto.keys import KeyPair
-from p2p_aios.ledger.compute.queries import WorkerView
-from p2p_aios.ledger.learning.seating import obstacle_of
 from p2p_aios.system.terminal import warn
 from p2p_aios.types.action import Action
 from p2p_aios.types.compute import JobKind, SubmitJob
@@ -28,6 +26,7 @@ from p2p_aios.types.views import TransactionStatus
 from p2p_aios.units import Address, Amount, Hash, Height
 
 if TYPE_CHECKING:
+    from p2p_aios.ledger.api import WorkerView
     from p2p_aios.sdk.client import Client
 
 NoWaitOption = Annotated[
@@ -122,7 +121,7 @@ def describe_sent(id: Hash, status: TransactionStatus | None) -> dict[str, Any]:
 
 def quote_fee(action: Action) -> Any:
     """For --dry-run: the fee, as `show_amount` gives it."""
-    from p2p_aios.ledger.signing import choose_terms
+    from p2p_aios.ledger.api import choose_terms
 
     async def find_fee(client: "Client") -> Amount:
         chain, _ = await client.chain()
@@ -176,8 +175,10 @@ async def warn_if_nobody(client: "Client", submitter: Address, action: Action) -
         )
 
 
-def is_willing(worker: WorkerView, submitter: Address, action: SubmitTask | SubmitJob) -> bool:
+def is_willing(worker: "WorkerView", submitter: Address, action: SubmitTask | SubmitJob) -> bool:
     """Whether the chain may assign it to this worker."""
+    from p2p_aios.ledger.api import obstacle_of
+
     if isinstance(action, SubmitTask):
         return obstacle_of(worker, submitter, action) is None
     if action.kind not in worker.kinds:

@@ -23,8 +23,6 @@ from p2p_aios.cli.study.running import (
 from p2p_aios.cli.worker.studies import SiteFolder, StudyArgument, study_key
 from p2p_aios.crypto.keys import format_address
 from p2p_aios.errors import Invalid
-from p2p_aios.ledger.studies.queries import ListStudies, NumberedStudies, list_studies
-from p2p_aios.ledger.studies.records import NAME
 from p2p_aios.types.studies import CancelStudy, StudyId
 
 app = new_group(
@@ -46,10 +44,11 @@ def list_all(
     \b
     aios study list --account aios1...
     """
+    from p2p_aios.ledger.api import STUDIES_CHAPTER, ListStudies, NumberedStudies, list_studies
     from p2p_aios.sdk.chapters import require_chapter
 
     asked = ListStudies(parse_owner(account) if account else None, before)
-    ask(lambda client: require_chapter(client, NAME, 1, "a study"))
+    ask(lambda client: require_chapter(client, STUDIES_CHAPTER, 1, "a study"))
     columns = ("number", *(f"record.{name}" for name in ("id", "kind.name", "status", "step")))
     emit_table(ask(lambda client: client.read(list_studies, asked)), NumberedStudies, columns)
 

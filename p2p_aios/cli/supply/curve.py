@@ -4,9 +4,7 @@ from collections.abc import Iterator
 from dataclasses import dataclass
 from typing import TYPE_CHECKING, Final
 
-from p2p_aios.ledger.money.projection import SupplyPoint, project_supply
-from p2p_aios.ledger.money.queries import list_supply_steps
-from p2p_aios.ledger.query import NoParameters
+from p2p_aios.ledger.api import NoParameters, SupplyPoint, list_supply_steps, project_supply
 from p2p_aios.units import Millis
 
 if TYPE_CHECKING:

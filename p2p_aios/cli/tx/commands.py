@@ -26,7 +26,7 @@ from p2p_aios.cli.shell.table_options import TableReading
 from p2p_aios.codec import schema
 from p2p_aios.crypto.keys import format_address
 from p2p_aios.errors import Invalid
-from p2p_aios.ledger.chapters import RULEBOOK
+from p2p_aios.ledger.api import RULEBOOK
 from p2p_aios.system.terminal import say
 from p2p_aios.types.money import Transfer
 from p2p_aios.types.transaction import (

@@ -25,8 +25,7 @@ from p2p_aios.cli.shell.signing import NoWaitOption, Signing, submit
 from p2p_aios.codec import schema
 from p2p_aios.crypto.keys import format_address
 from p2p_aios.errors import Invalid
-from p2p_aios.ledger.registry.queries import Validators, view_validator
-from p2p_aios.ledger.registry.records import VALIDATORS, Validator
+from p2p_aios.ledger.api import VALIDATORS, Validator, Validators, view_validator
 from p2p_aios.system.terminal import warn
 from p2p_aios.types.registry import BackValidator, RetireValidator
 from p2p_aios.units import Address, parse_amount

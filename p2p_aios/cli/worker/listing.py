@@ -20,7 +20,7 @@ from p2p_aios.cli.shell.session import ask, current
 from p2p_aios.codec import schema
 from p2p_aios.crypto.keys import format_address
 from p2p_aios.errors import Invalid, Unavailable
-from p2p_aios.ledger.compute.queries import Workers, WorkerView
+from p2p_aios.ledger.api import Workers, WorkerView
 from p2p_aios.system.terminal import say
 from p2p_aios.types.compute import JobKind, WorkerCondition
 from p2p_aios.types.pretrained import NO_BASES, TABLES_ONLY
