@@ -40,10 +40,12 @@ from p2p_aios.ledger.compute.parts import part_of
 from p2p_aios.ledger.compute.queries import JobView
 from p2p_aios.ledger.compute.records import JobStatus
 from p2p_aios.sdk import Client
+from p2p_aios.sdk.node_jobs import fetch_job_files
 from p2p_aios.tables.options import DEFAULT_OPTIONS
 from p2p_aios.tables.s3 import exists, local_copy
 from p2p_aios.types.batches import PART_BYTES_MAX
 from p2p_aios.types.compute import JobKind
+from p2p_aios.types.node_jobs import INPUT, OUTPUT
 from p2p_aios.units import Cid, Hash
 
 SAMPLE_ROWS: Final = 64
@@ -132,6 +134,21 @@ async def verify_job(
         return outcome
 
     return await trio.to_thread.run_sync(run)
+
+
+async def verify_node_job(
+    client: Client, id: Hash, source: str | Path | None = None, **options: Any
+) -> JobVerification:
+    """Fetch the files of a job that the node has run, and check them with `verify_job`."""
+    with TemporaryDirectory(prefix="aios-") as folder:
+        await fetch_job_files(client, id, Path(folder))
+        rows = source or f"{folder}/{INPUT}"
+        return await verify_job(client, f"{folder}/{OUTPUT}", rows, **options)
+
+
+def is_local_run(output: str | Path) -> bool:
+    """Whether its check needs no node. Raises Invalid(`job_record_unfit`)."""
+    return read_record(output).chain is None
 
 
 def _open_model(record: BatchRecord, name: str | Path) -> ChosenModel:

@@ -6,7 +6,6 @@ from collections.abc import Awaitable, Callable, Sequence
 from dataclasses import asdict
 from functools import partial
 from pathlib import Path
-from tempfile import TemporaryDirectory
 from typing import TYPE_CHECKING, Annotated, Any, TypeVar
 
 import typer
@@ -213,39 +212,27 @@ def verify_job(
     """
     if is_whole and sample is not None:
         raise typer.BadParameter("give either --sample or --all")
-    if os.path.exists(output) or not re.fullmatch("[0-9a-f]{64}", output):
-        _verify_output(output, source, model, sample, is_whole)
-        return
-    from p2p_aios.sdk.node_jobs import fetch_job_files
-    from p2p_aios.types.node_jobs import INPUT, OUTPUT
-
-    with TemporaryDirectory(prefix="aios-") as folder:
-        ask(partial(fetch_job_files, id=Hash(bytes.fromhex(output)), folder=Path(folder)))
-        _verify_output(f"{folder}/{OUTPUT}", source or f"{folder}/{INPUT}", model, sample, is_whole)
-
-
-def _verify_output(
-    output: str, source: str | None, model: str | None, sample: int | None, is_whole: bool
-) -> None:
     import trio
 
-    from compute.batch.api import read_record
+    from compute.verify.batch import is_local_run, verify_job, verify_node_job
 
-    chain = read_record(output).chain
-    trusted = None if chain is None else trust_node()
-    from compute.verify.batch import verify_job
-
+    if os.path.exists(output) or not re.fullmatch("[0-9a-f]{64}", output):
+        check = partial(verify_job, output=output)
+        trusted = None if is_local_run(output) else trust_node()
+    else:
+        check = partial(verify_node_job, id=Hash(bytes.fromhex(output)))
+        trusted = trust_node()
+    if is_whole or sample is not None:
+        check = partial(check, sample=sample)
     with open_progress("checking the rows") as report:
-        check = partial(verify_job, output=output, source=source, model=model, on_progress=report)
-        if is_whole or sample is not None:
-            check = partial(check, sample=sample)
-        found = trio.run(check, None) if chain is None else ask(check, checked=trusted)
+        check = partial(check, source=source, model=model, on_progress=report)
+        found = trio.run(check, None) if trusted is None else ask(check, checked=trusted)
     result = {"verified": not found.differences, **asdict(found)}
     if not current().is_json:
         say(f"model: {found.model}, with the hash {found.model_hash}")
     tell_verdict(result, found.confirmed, found.differences)
-    if chain is not None and not current().is_json:
-        tell_trust("client", chain)
+    if trusted is not None and not current().is_json:
+        tell_trust("client", trusted.chain_id)
 
 
 @app.command("fairness")
