@@ -31,6 +31,8 @@ STRAY_SAMPLE: Final = 200
 _BLANKS: Final = " \t\r\n\0\u00a0\u2009\u202f\u3000\ufeff\u200b"
 _LIKE_NUMBER: Final = r"^[-+(\p{Sc} ]*[\pN.,]*\pN( ?[-)%\p{Sc}]| \pL{1,3})?$"
 """Also with a currency or a unit, and as accountants write it."""
+_NO_WORD: Final = "^[^A-Za-z]"
+"""It spares most columns of text the 3 ms in which Arrow compiles `_LIKE_NUMBER`."""
 _LIKE_DATE: Final = r"\d\d?\.\d\d?\.(\d\d){1,2}"
 _VERSION: Final = re.compile(r"(?<![a-z])(version|release)", re.IGNORECASE)
 _PLAIN_DATE: Final = r"^(\d{4}[-/]\d+[-/]\d+|\d\d?\.\d+\.\d{4})( [\d:]+)?$"
@@ -249,8 +251,9 @@ def _why_text(
 ) -> list[str]:
     """A note if a column is text although most of its values look like numbers."""
     values = bare_values(texts, options)
-    if (pc.mean(matches(values[:STRAY_SAMPLE], _LIKE_NUMBER)).as_py() or 0) <= 0.5:
-        return []
+    for pattern in (_NO_WORD, _LIKE_NUMBER):
+        if (pc.mean(matches(values[:STRAY_SAMPLE], pattern)).as_py() or 0) <= 0.5:
+            return []
     ways = [way for group in _numbers(options).values() for way in group]
     if any(way.read(values) is not None for way in ways):
         return []
