@@ -32,7 +32,7 @@ from testnet.folder.layout import EXAMINING, layout_at, read_plan
 from testnet.health.inspection import compare_nodes, wait_height
 from testnet.rolling import check_undisturbed, wait_voting
 from tests.live.standing_testnet import Standing
-from tests.releases.old_program import TODAY, Program, find_release, refusals
+from tests.releases.old_program import TODAY, Program, refusals, share_release
 from tests.releases.packing import missing
 from tests.sources import PACKAGES
 
@@ -79,7 +79,7 @@ class Mixed(Standing):
 
 @pytest.fixture(scope="module")
 def mixed(tmp_path_factory):
-    old = find_release("023ca4c", tmp_path_factory.mktemp("release"))
+    old = share_release("023ca4c", tmp_path_factory)
     layout = layout_at(tmp_path_factory.mktemp("mixed") / "net")
     old.run(*SUPERVISOR, layout.root)
     mixed = Mixed(layout, read_plan(layout), old)

@@ -2,9 +2,9 @@
 
 import pytest
 
-from tests.releases.old_program import Program, find_release
+from tests.releases.old_program import Program, share_release
 
 
 @pytest.fixture(scope="session")
 def released(tmp_path_factory: pytest.TempPathFactory) -> Program:
-    return find_release("023ca4c", tmp_path_factory.mktemp("release"))
+    return share_release("023ca4c", tmp_path_factory)

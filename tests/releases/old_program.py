@@ -73,6 +73,20 @@ def find_release(commit: str, scratch: Path) -> Program:
     return program
 
 
+def share_release(commit: str, temporaries: pytest.TempPathFactory) -> Program:
+    """The one copy of this run of the tests, so that it is compiled once. Do not change it."""
+    run = temporaries.getbasetemp()
+    if run.name.startswith("popen-gw"):  # Each worker of xdist has a folder in that of the run.
+        run = run.parent
+    if not (source := run / f"release-{commit}").is_dir():
+        own = find_release(commit, temporaries.mktemp("unpacked")).source
+        try:
+            own.rename(source)
+        except OSError:
+            assert source.is_dir(), "only another worker can have been faster"
+    return Program(source)
+
+
 def refusals(answers: dict) -> dict[str, dict]:
     """The queries that the errand `read` asked in vain. All must have been for absent things."""
     refused = {name: answer for name, answer in answers.items() if "refused" in answer}

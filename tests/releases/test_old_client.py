@@ -7,7 +7,7 @@ import pytest
 
 from testnet.folder.creation import Wish
 from tests.live.standing_testnet import standing_testnet
-from tests.releases.old_program import find_release, refusals
+from tests.releases.old_program import refusals, share_release
 
 pytestmark = [pytest.mark.slow, pytest.mark.xdist_group("old_clients")]
 
@@ -28,8 +28,8 @@ def pay_and_read(program, where, **named):
     return answers
 
 
-def test_the_client_of_a583132_uses_the_chapters_of_schema_2(where, tmp_path):
-    program = find_release("a583132", tmp_path)
+def test_the_client_of_a583132_uses_the_chapters_of_schema_2(where, tmp_path_factory):
+    program = share_release("a583132", tmp_path_factory)
     answers = pay_and_read(program, where, version=2, **program.ask("use_second_schema", *where))
     assert not [name for name in refusals(answers) if name.startswith("contract.")]
     assert answers["gov.proposal"]["proposal"]["title"] == "Pay"

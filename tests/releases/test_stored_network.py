@@ -32,7 +32,8 @@ pytestmark = [pytest.mark.slow, pytest.mark.xdist_group("stored network")]
 
 @pytest.fixture(scope="module", params=network.RELEASES)
 def said(request, tmp_path_factory):
-    """With `thawed`: what today's commands print before a site runs."""
+    """With `thawed`: what today's commands print before a site runs. And with `again`: a new
+    study, which runs beside the open one, so that their steps share the blocks."""
     with ExitStack() as stack:
         said = stack.enter_context(network.unpacked(request.param, tmp_path_factory.mktemp("net")))
         stack.enter_context(network.running_node())
@@ -40,7 +41,7 @@ def said(request, tmp_path_factory):
         thawed["open"] = aios(RESEARCHER, f"study show {said['studies']['open']}")
         thawed["jobs"] = aios(RESEARCHER, "job list")
         stack.enter_context(network.running_sites(*SITES))
-        yield said | {"thawed": thawed}
+        yield said | {"thawed": thawed, "again": submit(QUESTIONS["by a rule"])}
 
 
 def nearly(result):
@@ -99,7 +100,7 @@ def test_the_open_batch_ends_and_pays_no_part_twice(said):
 
 
 def test_the_rule_approves_an_ordinary_request(said):
-    study = submit(QUESTIONS["by a rule"])
+    study = said["again"]
     assert collect(study, "again") == nearly(said["results"]["cohort"])
     for site in SITES:
         (decision,) = find_request(site, study)["decisions"]
@@ -131,7 +132,7 @@ def test_the_waiting_study_ends_after_its_approval(said):
 
 
 def test_the_logs_agree_with_the_chain_which_replays(said):
-    wait_for(lambda: has_ended(said["studies"]["open"]))
+    wait_for(lambda: has_ended(said["studies"]["open"]) and has_ended(said["again"]))
     for site in SITES:
         check = aios(site, "worker log --check")["check"]
         assert check["is_complete"], check

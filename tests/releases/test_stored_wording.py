@@ -13,7 +13,7 @@ from pathlib import Path
 import pytest
 
 from compute.verify.earlier_wordings import WORDINGS
-from tests.releases.old_program import unpack_release
+from tests.releases.old_program import share_release
 from tests.sources import python_files
 
 pytestmark = pytest.mark.xdist_group("stored wording")
@@ -56,7 +56,7 @@ def _texts(node: ast.AST) -> Iterator[str]:
 
 @pytest.fixture(scope="module")
 def then(tmp_path_factory):
-    source = unpack_release("4e71361", tmp_path_factory.mktemp("release"))
+    source = share_release("4e71361", tmp_path_factory).source
     return list(source.glob("compute/studies/**/*.py"))
 
 

@@ -25,17 +25,18 @@ from tests.releases.freezing.commands import aios
 from tests.releases.freezing.frozen import LATER_RELEASES, thaw
 from tests.releases.freezing.learning import ALICE, BOB
 from tests.releases.freezing.stage import open_live
-from tests.releases.old_program import TODAY, find_release
+from tests.releases.old_program import TODAY, share_release
 
 pytestmark = pytest.mark.parametrize("release", LATER_RELEASES)
 TASK_S_MAX = 150
 
 
 @pytest.mark.slow
-async def test_contributors_of_both_programs_finish_the_masked_task(release, tmp_path):
+async def test_contributors_of_both_programs_finish_the_masked_task(release, tmp_path_factory):
     """At today's node. Two were upgraded: one before it has shared its seeds, and one after."""
-    frozen = thaw(tmp_path / "frozen", release)
-    programs, id = (find_release(release, tmp_path), TODAY, TODAY), frozen.facts["masked_task"]
+    frozen = thaw(tmp_path_factory.mktemp("masked") / "frozen", release)
+    programs = share_release(release, tmp_path_factory), TODAY, TODAY
+    id = frozen.facts["masked_task"]
     task = bytes.fromhex(id)
     async with open_live(frozen.config) as stage:
         current = read_round(stage.reader, task, 1)

@@ -1,12 +1,15 @@
 """Today's program offers all that each release offered, as `surface-COMMIT.txt` lists it."""
 
+import gc
+import shutil
 from pathlib import Path
 
 import pytest
 
-from tests.releases.old_program import find_release
+from tests.releases.old_program import Program, share_release
 from tests.releases.surface.describe import describe_surface
 from tests.releases.surface.lock import REMEDIES, explain, find_breaches, format_lock, parse_lock
+from tests.releases.surface.source import forget_trees
 
 pytestmark = [pytest.mark.slow, pytest.mark.xdist_group("surface")]
 
@@ -46,7 +49,12 @@ LOSSES = (
 
 @pytest.fixture(scope="module")
 def today():
-    return describe_surface(LOCKS.values())
+    gc.disable()  # Syntax trees are no garbage, but make the collector run again and again.
+    try:
+        return describe_surface(LOCKS.values())
+    finally:
+        forget_trees()
+        gc.enable()
 
 
 @pytest.mark.parametrize("commit", LOCKS)
@@ -64,13 +72,15 @@ def test_no_retired_code_is_in_use(today):
 
 
 @pytest.mark.parametrize("commit", LOCKS)
-def test_a_lock_is_what_the_code_of_its_release_describes(commit, tmp_path):
-    described = find_release(commit, tmp_path).run("-m", "tests.releases.surface.describe")
+def test_a_lock_is_what_the_code_of_its_release_describes(commit, tmp_path_factory):
+    described = share_release(commit, tmp_path_factory).run("-m", "tests.releases.surface.describe")
     assert parse_lock(described) == LOCKS[commit], f"write it again: just lock-release {commit}"
 
 
-def test_the_loss_of_anything_that_studies_need_is_noticed(tmp_path):
-    program = find_release("4e71361", tmp_path)
+def test_the_loss_of_anything_that_studies_need_is_noticed(tmp_path, tmp_path_factory):
+    shared = share_release("4e71361", tmp_path_factory).source
+    unfinished = shutil.ignore_patterns("*.pyc.*")  # Another test may be compiling it.
+    program = Program(shutil.copytree(shared, tmp_path / "changed", ignore=unfinished))
     for file, old, new, _ in LOSSES:
         text = (program.source / file).read_text()
         assert old in text, (file, old)

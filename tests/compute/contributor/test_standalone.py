@@ -9,13 +9,14 @@ from contextlib import AsyncExitStack, asynccontextmanager
 from dataclasses import dataclass, replace
 from functools import partial
 from pathlib import Path
+from types import SimpleNamespace
 
 import numpy as np
 import pytest
 import trio
 
 from compute.contributor.orders import read_trusted
-from compute.contributor.standalone import contact, place, watch
+from compute.contributor.standalone import contact, errands, place, watch
 from compute.exact.parameters import write_parameters
 from compute.exact.shard import make_shard, write_shard
 from compute.models.initial import initial_parameters
@@ -53,6 +54,12 @@ def hurry(monkeypatch):
     monkeypatch.setattr(watch, "LOOK_S", 0.1)
     monkeypatch.setattr(contact, "PATIENCE_S", 0.5)
     monkeypatch.setattr(place, "RETRY_S", 0.05)
+
+
+def hurry_errands(monkeypatch):
+    """A site soon sees what its owner has decided. The search for seats and jobs that no event has
+    named keeps its usual pace, or it would ask for a third of all proofs."""
+    monkeypatch.setattr(errands, "watch", SimpleNamespace(**vars(watch) | {"LOOK_S": 0.3}))
 
 
 class FaultyNode:

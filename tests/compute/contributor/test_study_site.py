@@ -17,7 +17,7 @@ from compute.contributor.approval.desk import RequestDesk
 from compute.contributor.log.kinds import LABELS
 from compute.contributor.log.store import SiteLog
 from compute.contributor.registration import withdraw_studies
-from compute.contributor.standalone import errands, watch
+from compute.contributor.standalone import errands
 from compute.contributor.studies import attending, journal
 from compute.contributor.studies.journal import list_journals, read_study_key
 from compute.privacy.accounts import find_accounts, name_place, read_account
@@ -43,7 +43,7 @@ from p2p_aios.types.privacy import UNBOUNDED
 from p2p_aios.types.studies import StopCause, StudySite, StudyStatus
 from p2p_aios.units import AIOS, ZERO_HASH, Amount
 from tests.cli.test_storage_deals import BLOCK_S, offer_storage, play_providers
-from tests.compute.contributor.test_standalone import open_rig
+from tests.compute.contributor.test_standalone import hurry_errands, open_rig
 from tests.live.aios_here import AiosHere
 from tests.rpc.world import ALICE, GENESIS
 from tests.sdk.test_learning import beside
@@ -59,7 +59,7 @@ ALL = StudyConsent(frozenset({"all"}), RULES)
 @pytest.fixture(autouse=True)
 def hurry(monkeypatch, tmp_path):
     monkeypatch.setenv("AIOS_HOME", str(tmp_path / "home"))
-    monkeypatch.setattr(watch, "LOOK_S", 0.25)
+    hurry_errands(monkeypatch)
 
 
 def rows_of(site):

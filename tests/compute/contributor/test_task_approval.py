@@ -20,7 +20,6 @@ from compute.contributor.log.listing import read_entries
 from compute.contributor.log.store import SiteLog
 from compute.contributor.orders import OrderedRound
 from compute.contributor.rounds import RoundWork
-from compute.contributor.standalone import watch
 from compute.privacy.accounts import find_accounts, name_place, open_account
 from compute.sdk.contributing import Consent, contribute
 from compute.sdk.learning import TaskWishes, draft_task
@@ -48,6 +47,7 @@ from tests.compute.contributor.test_standalone import (
     ROWS,
     Rig,
     follow_the_clock,
+    hurry_errands,
     open_rig,
 )
 from tests.compute.export.training import TEST, TRAIN, register_worker
@@ -62,7 +62,7 @@ TERMS = Terms(ZERO_HASH, 0, 0, 0)
 
 @pytest.fixture(autouse=True)
 def hurry(monkeypatch):
-    monkeypatch.setattr(watch, "LOOK_S", 0.3)
+    hurry_errands(monkeypatch)
 
 
 class Clinics(Rig):

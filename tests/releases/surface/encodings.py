@@ -36,6 +36,7 @@ INDIRECT = {
 }
 """Encoded types that no call of the codec names. `Sealed` is the `Opaque` of release 0.1.0."""
 NAMED_TYPES = ("record", "enum", "union", "scalar")
+_ALIAS = type(Annotated[int, None])
 
 
 class Shapes:
@@ -142,7 +143,8 @@ def _name_union(variants: Variants) -> str:
     """The name of its type alias. Without one, it is named after its first variant."""
     first = variants.by_tag[min(variants.by_tag)]
     for module in filter(sys.modules.__contains__, source.modules()):
-        for name in source.defined_in(module):
-            if any(mark is variants for mark in get_args(getattr(sys.modules[module], name, None))):
+        for name, value in vars(sys.modules[module]).items():
+            is_alias = type(value) is _ALIAS and any(mark is variants for mark in get_args(value))
+            if is_alias and name in source.defined_in(module):
                 return name
     return f"{first.__name__}…"

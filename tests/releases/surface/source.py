@@ -14,14 +14,17 @@ PACKAGES = ("p2p_aios", "compute", "testnet")
 
 
 @cache
-def modules() -> dict[str, ast.Module]:
-    """Syntax trees by the names of their modules."""
+def modules() -> dict[str, Path]:
+    """Files by the names of their modules."""
     paths = sorted(path for package in PACKAGES for path in (ROOT / package).rglob("*.py"))
     names = (".".join(path.relative_to(ROOT).with_suffix("").parts) for path in paths)
-    return {
-        name.removesuffix(".__init__"): ast.parse(path.read_bytes())
-        for name, path in zip(names, paths, strict=True)
-    }
+    return {name.removesuffix(".__init__"): path for name, path in zip(names, paths, strict=True)}
+
+
+def forget_trees() -> None:
+    """Free the syntax trees, which would slow down each later garbage collection."""
+    for cached in (_parse, _walk, definitions):
+        cached.cache_clear()
 
 
 def nodes(kind: type, within: str = "") -> list:
@@ -55,7 +58,7 @@ def defined_in(module: str) -> list[str]:
 @cache
 def definitions(module: str) -> dict[str, ast.stmt]:
     named = {}
-    for node in modules()[module].body:
+    for node in _parse(module).body:
         match node:
             case (
                 ast.ClassDef(name=name)
@@ -84,10 +87,24 @@ def find_type(name: str):
 
 
 @cache
+def _parse(module: str) -> ast.Module:
+    return ast.parse(modules()[module].read_bytes())
+
+
+@cache
 def _walk(module: str) -> dict[type, list[ast.AST]]:
-    by_kind = defaultdict(list)
-    for node in ast.walk(modules()[module]):
-        by_kind[type(node)].append(node)
+    """In the order of `ast.walk`, whose generators take longer."""
+    by_kind, waiting = defaultdict(list), [_parse(module)]
+    for node in waiting:
+        by_kind[kind := type(node)].append(node)
+        if kind is ast.Name or kind is ast.Constant:
+            continue
+        for name in getattr(kind, "_fields", ()):
+            child = getattr(node, name)
+            if type(child) is list:
+                waiting.extend(child)
+            elif isinstance(child, ast.AST):
+                waiting.append(child)
     return by_kind
 
 
