@@ -3,7 +3,7 @@
 Read in this order: `manifest` and `folder` (what is in it), `traits` (what a family adds),
 `weights`, `model` (`load_model`, and predictions), `odd_values`, `graph` (ONNX), `proofs` with
 `record_proofs`, `evaluation` (figures of the test rows) and `review` (what they mean). For people:
-`card` with `card_scores` and `first_card`, `outcome` (for terminals), `descriptions` and `figures`.
+`card` with `card_scores`, `outcome` (for terminals), `descriptions` and `figures`.
 
 Other packages use `api` and `chain_api`. Smaller processes import `manifest`, `descriptions`,
 `record_proofs` or `markup` alone. `scoring`, `figures` and `image_rows` load more than `api` may.

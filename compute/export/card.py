@@ -4,13 +4,13 @@
 released, its words are fixed, also those that come from other modules.
 """
 
+from collections.abc import Callable, Sequence
+from dataclasses import dataclass
 from typing import Final
 
-from compute.export import first_card
 from compute.export.card_scores import describe_decision, write_metadata, write_scores
 from compute.export.descriptions import (
     counted,
-    describe_protection,
     describe_stated,
     describe_updates,
     figures_of,
@@ -27,9 +27,16 @@ from compute.export.review import ModelReview
 from compute.export.traits import USUAL_USE
 from compute.fairness import words
 from compute.features.api import describe_column, describe_notation, inputs_of
-from compute.features.document import CategoryFeature, ClassLabel, TextFeature
+from compute.features.document import (
+    CategoryFeature,
+    ClassLabel,
+    Feature,
+    FeaturesDocument,
+    TextFeature,
+)
 from p2p_aios.codec.cid import format_cid
 from p2p_aios.ledger.learning.records import Ending, LearningTask
+from p2p_aios.units import Cid
 
 _ENDINGS: Final[dict[str | None, str]] = {
     Ending.STOPPED_EARLY: " The task stopped early, because the model no longer improved.",
@@ -115,76 +122,116 @@ describes them."""
 _NO_ONNX: Final = "There is no `model.onnx`. The `.safetensors` files have the weights as float64."
 
 
+@dataclass(frozen=True, slots=True)
+class CardWords:
+    """The parts of a card that differ between the versions of the folder."""
+
+    metadata: str
+    use: str
+    label: tuple[str, str]
+    """The goal, and the classes."""
+    decision: str
+    checks: str
+    describe_input: Callable[[Feature], str]
+    describe_training: Callable[[ModelReview], "TrainingWords"]
+
+
+@dataclass(frozen=True, slots=True)
+class TrainingWords:
+    """The same for the account of the task, if the model had one."""
+
+    summary: str
+    results: str
+    protection: str
+    scope: str
+    warnings: Sequence[str] = ()
+    details: Sequence[str] = ()
+    has_fairness_doubts: bool = False
+
+
 def write_card(review: ModelReview, model: TrainedModel, has_onnx: bool) -> str:
-    """The text of the card, in Markdown, for the version of the manifest."""
-    manifest, features, is_first = review.manifest, model.features, review.manifest.is_first_version
-    label, record, task = features.label, manifest.record, review.proven.task
-    goal, classes = first_card.label(features) if is_first else inputs_of(features).describe_label()
-    stated = review.proven.stated
-    traits, title = model.traits, plain(model.family.title)
-    does, use = traits.verb, describe_use(model, has_onnx, is_first)
-    metadata = "" if is_first else write_metadata(review, traits.metadata, has_onnx)
-    return metadata + _CARD.format(
+    """The text of today's card, in Markdown."""
+    said = CardWords(
+        metadata=write_metadata(review, model.traits.metadata, has_onnx),
+        use=describe_use(model, has_onnx),
+        label=inputs_of(model.features).describe_label(),
+        decision=describe_decision(model.features),
+        checks=_CHECKS,
+        describe_input=describe_input,
+        describe_training=_describe_training,
+    )
+    return fill_card(review, model, has_onnx, said)
+
+
+def fill_card(review: ModelReview, model: TrainedModel, has_onnx: bool, said: CardWords) -> str:
+    manifest, label, task = review.manifest, model.features.label, review.proven.task
+    record, traits, title = manifest.record, model.traits, plain(model.family.title)
+    does, (goal, classes) = traits.verb, said.label
+    if task:
+        training = _training(review, model, task, said.describe_training(review))
+    else:
+        training = f"It was {describe_stated(review.proven.stated)}."
+    return said.metadata + _CARD.format(
         heading=f"{plain(short_name(record))} {does}" if record else f"A model that {does}",
         label=plain(label.name),
         title=traits.opening + title if traits.opening else sentence(title),
         parameters=len(model.parameters),
-        training=_training(review, model, task) if task else f"It was {describe_stated(stated)}.",
-        use=use,
-        columns=_columns(model, has_onnx, is_first),
+        training=training,
+        use=said.use,
+        columns=_columns(model, has_onnx, said.describe_input),
         goal=goal,
         classes=plain(classes),
-        decision="" if is_first else describe_decision(features),
-        checks=first_card.CHECKS if is_first else _CHECKS,
+        decision=said.decision,
+        checks=said.checks,
         origin=_origin(manifest, task),
     )
 
 
-def describe_use(model: TrainedModel, has_onnx: bool, is_first: bool = False) -> str:
+def describe_use(model: TrainedModel, has_onnx: bool, *, with_code: bool = True) -> str:
     features = model.features
     probabilities = " and `probabilities`" if isinstance(features.label, ClassLabel) else ""
     formats = _ONNX.format(probabilities=probabilities) if has_onnx else _NO_ONNX
     use = model.traits.use or USUAL_USE.format(allow="", more="", formats=formats)
     has_words = any(isinstance(f, CategoryFeature | TextFeature) for f in features.features)
-    return use + (_PREPARE if has_onnx and has_words and not is_first else "")
+    return use + (_PREPARE if has_onnx and has_words and with_code else "")
 
 
-def _training(review: ModelReview, model: TrainedModel, task: LearningTask) -> str:
+def _describe_training(review: ModelReview) -> TrainingWords:
+    parts, rounds = review.contributors(), counted(len(review.proven.settled), "round")
+    used = f"{sum(bool(p.used) for p in parts.values())} of {counted(len(parts), 'contributor')}"
+    rows = [["contributor", "updates"], *([f"`{n}`", plain(p.text)] for n, p in parts.items())]
+    return TrainingWords(
+        summary=f"Its task ran {rounds} on an AIOS network. It has updates of {used}.",
+        results=write_results(review.manifest, review.features, review.base),
+        protection=review.protection,
+        scope="" if review.manifest.guarantee is None else _SCOPE,
+        warnings=review.warnings(),
+        details=[*write_scores(review), "## Who is in the model", table(rows)],
+        has_fairness_doubts=True,
+    )
+
+
+def _training(
+    review: ModelReview, model: TrainedModel, task: LearningTask, said: TrainingWords
+) -> str:
     manifest, ending = review.manifest, _ENDINGS.get(task.ending, "")
-    if manifest.is_first_version:
-        summary, protection = first_card.summary(review.proven), first_card.protection(manifest)
-        has_epsilon, warnings, details = (
-            bool(manifest.protection and manifest.protection.noise),
-            [],
-            [],
-        )
-    else:
-        parts, rounds = review.contributors(), counted(len(review.proven.settled), "round")
-        used = (
-            f"{sum(bool(p.used) for p in parts.values())} of {counted(len(parts), 'contributor')}"
-        )
-        summary = f"Its task ran {rounds} on an AIOS network. It has updates of {used}."
-        protection, has_epsilon = review.protection, manifest.guarantee is not None
-        rows = [["contributor", "updates"], *([f"`{n}`", plain(p.text)] for n, p in parts.items())]
-        warnings = review.warnings()
-        details = [*write_scores(review), "## Who is in the model", table(rows)]
     return _TRAINING.format(
-        summary=summary,
-        warnings="".join(f"\n\n> **Warning:** {sentence(plain(text))}." for text in warnings),
-        details="".join(f"\n\n{paragraph}" for paragraph in details),
+        summary=said.summary,
+        warnings="".join(f"\n\n> **Warning:** {sentence(plain(text))}." for text in said.warnings),
+        details="".join(f"\n\n{paragraph}" for paragraph in said.details),
         ending=ending if manifest.is_finished else " The task was not finished yet.",
-        results=_results(review),
+        results=said.results,
         caveat="The test rows of each round were secret until its updates were fixed. Each round "
         "had other rows, so with few of them, the best round may just have had the easiest."
         if task.spec.examiners
         else "The test rows were public, so contributors could have trained on them.",
         unit=" The RMSE has the unit of the label." if "RMSE" in figures_of(manifest.best) else "",
         curve=CURVE_FILE,
-        fairness=_fairness(review, model, task),
-        protection=sentence(protection),
+        fairness=_fairness(review, model, task, said.has_fairness_doubts),
+        protection=sentence(said.protection),
         masking=describe_updates(manifest.masking),
         colluders=_colluders(manifest),
-        scope=(first_card.SCOPE if manifest.is_first_version else _SCOPE) if has_epsilon else "",
+        scope=said.scope,
     )
 
 
@@ -196,10 +243,9 @@ def _colluders(manifest: ModelManifest) -> str:
     return f"\n{what} hold if no more than {members} of a group told others what they knew."
 
 
-def _results(review: ModelReview) -> str:
-    manifest = review.manifest
-    features = None if manifest.is_first_version else review.features
-    start = None if manifest.is_first_version else review.base
+def write_results(
+    manifest: ModelManifest, features: FeaturesDocument | None, start: Cid | None
+) -> str:
     titles = list(figures_of(manifest.best, features) | figures_of(manifest.last, features))
     rows = [["weights", "file", "round", *map(plain, titles), "test rows"]]
     for name, weights in (("best", manifest.best), ("last", manifest.last)):
@@ -210,7 +256,9 @@ def _results(review: ModelReview) -> str:
     return table(rows)
 
 
-def _fairness(review: ModelReview, model: TrainedModel, task: LearningTask) -> str:
+def _fairness(
+    review: ModelReview, model: TrainedModel, task: LearningTask, has_doubts: bool
+) -> str:
     if why := model.traits.no_fairness:
         return f"It was not measured: {why}."
     if not (course := review.proven.fairness):
@@ -220,7 +268,7 @@ def _fairness(review: ModelReview, model: TrainedModel, task: LearningTask) -> s
     tables = (summary, *map(words.group_table, report.columns), words.gap_table(report))
     parts = [table([[*map(plain, row)] for row in rows]) for rows in tables]
     remarks = words.describe_left_out(report)
-    if not review.manifest.is_first_version:
+    if has_doubts:
         remarks += map(sentence, words.describe_no_choice(report))
     parts += (f"{plain(remark)}." for remark in remarks)
     mitigation = words.describe_mitigation(task.spec.plan.mitigation)
@@ -245,8 +293,7 @@ def _origin(manifest: ModelManifest, task: LearningTask | None) -> str:
     return table([["", ""], *([name, str(fact)] for name, fact in facts.items() if fact)])
 
 
-def _columns(model: TrainedModel, has_onnx: bool, is_first: bool) -> str:
-    onnx_input = first_card.onnx_input if is_first else describe_input
+def _columns(model: TrainedModel, has_onnx: bool, onnx_input: Callable[[Feature], str]) -> str:
     rows = [["column", "kind", "values", "in `model.onnx`"]]
     for feature, name in zip(model.features.features, input_names(model.features), strict=True):
         kind, values = describe_column(feature)
@@ -256,13 +303,3 @@ def _columns(model: TrainedModel, has_onnx: bool, is_first: bool) -> str:
             note += "; convert its notation first"
         rows.append([plain(feature.name), kind, plain(values), onnx_input(feature) + note])
     return table([row if has_onnx else row[:-1] for row in rows])
-
-
-def list_warnings(review: ModelReview) -> tuple[str, ...]:
-    """List the weaknesses of a model, and those of an old card."""
-    manifest, warnings = review.manifest, review.warnings()
-    if manifest.is_first_version:
-        warnings.append("the card is of version 1, which names no weakness of a model")
-        if first_card.protection(manifest) != describe_protection(manifest):
-            warnings.append("the ε on the card is no guarantee: the task gave none")
-    return tuple(warnings)

@@ -3,7 +3,14 @@
 It loads the client and the ledger, which `api` does not.
 """
 
-from compute.export.card import describe_use, list_warnings, write_card
+from compute.export.card import (
+    CardWords,
+    TrainingWords,
+    describe_use,
+    fill_card,
+    write_card,
+    write_results,
+)
 from compute.export.folder import write_model
 from compute.export.outcome import describe_outcome, outcome_figures
 from compute.export.proofs import (

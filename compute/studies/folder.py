@@ -1,7 +1,7 @@
 """The folder of a study: the signed result, its proofs, and the tables and pages that show it.
 
 `VERSION` is that of the files' format. The words of the pages are no part of it: to change them,
-see `compute.verify.earlier_wordings`.
+see `compute.verify.legacy.wordings`.
 """
 
 import decimal

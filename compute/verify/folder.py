@@ -28,7 +28,6 @@ from compute.export.chain_api import (
     ProvenModel,
     check_proofs,
     fetch_proofs,
-    list_warnings,
     manifest_of,
     read_counts,
     read_proofs,
@@ -42,7 +41,7 @@ from compute.export.descriptions import (
 from compute.export.manifest import ModelManifest, ModelSource, RecordName, damaged, read_manifest
 from compute.export.record_proofs import ModelProofs, confirm_anchor
 from compute.verify.findings import FolderFindings
-from compute.verify.folder_files import compare_files
+from compute.verify.folder_files import compare_files, list_warnings
 from compute.verify.lineage import Texts, repeat_rounds
 from p2p_aios.codec.cid import format_cid, matches
 from p2p_aios.codec.limits import Size

@@ -15,6 +15,7 @@ from compute.export.chain_api import ModelReview, write_card
 from compute.export.scoring import is_added_score
 from compute.features.document import FIRST_VERSION
 from compute.verify.findings import FolderFindings
+from compute.verify.legacy.first_card import warn_of_first_card, write_first_card
 from p2p_aios.codec.cid import matches
 from p2p_aios.documents import FileMalformed, FileMissing, FileUnreadable, read_file, read_json
 from p2p_aios.types.model import DOCUMENT_BYTES_MAX
@@ -88,7 +89,8 @@ def _compare_card(
     folder: Path, review: ModelReview, best: TrainedModel, has_onnx: bool, findings: FolderFindings
 ) -> None:
     path, manifest = folder / files.CARD_FILE, review.manifest
-    expected = write_card(review, best, has_onnx)
+    write = write_first_card if manifest.is_first_version else write_card
+    expected = write(review, best, has_onnx)
     # git may have changed the ends of the lines.
     given = files.read_part(path, SHOWN_BYTES_MAX).decode(errors="replace").replace("\r\n", "\n")
     if given == expected:
@@ -101,6 +103,12 @@ def _compare_card(
     line, right = next((number, own or "") for number, (other, own) in pairs if other != own)
     hint = f"; it should be: {right[:200]}" if right else ""
     findings.differences.append(f"{path}, line {line}, does not follow from the proofs{hint}")
+
+
+def list_warnings(review: ModelReview) -> tuple[str, ...]:
+    """List the weaknesses of a model, and those of an old card."""
+    of_card = warn_of_first_card(review.manifest) if review.manifest.is_first_version else []
+    return (*review.warnings(), *of_card)
 
 
 def _compare_pictures(folder: Path, review: ModelReview, findings: FolderFindings) -> None:

@@ -10,8 +10,8 @@ from collections.abc import Iterator
 from pathlib import Path
 
 from compute.studies.folder import PresentedStudy, read_study_file
-from compute.verify.earlier_wordings import word_as_before
 from compute.verify.findings import FolderFindings
+from compute.verify.legacy.wordings import word_as_before
 from p2p_aios.errors import Invalid
 
 

@@ -36,7 +36,7 @@ LATER_WORDS = {
 }
 LATER_CHECK = """
 import json, sys
-from compute.verify import earlier_wordings as earlier
+from compute.verify.legacy import wordings as earlier
 from compute.verify.folder import verify_folder
 
 def verify():

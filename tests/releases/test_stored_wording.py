@@ -12,7 +12,7 @@ from pathlib import Path
 
 import pytest
 
-from compute.verify.earlier_wordings import WORDINGS
+from compute.verify.legacy.wordings import WORDINGS
 from tests.releases.old_program import share_release
 from tests.sources import python_files
 
@@ -70,7 +70,7 @@ def test_each_reworded_phrase_of_a_report_is_listed(then, today):
     assert [text for text in texts if text not in today], "without the list, some are lost"
     restored = reduce(lambda text, wording: wording.restore(text), WORDINGS, today)
     lost = sorted(text for text in texts if text not in restored)
-    assert lost == [], "add the changed phrases to compute/verify/earlier_wordings.py"
+    assert lost == [], "add the changed phrases to compute/verify/legacy/wordings.py"
 
 
 def test_the_sentences_that_sites_sign_keep_their_words(then, today):

@@ -2,10 +2,17 @@
 
 from typing import Final
 
+from compute.export.api import TrainedModel, describe_input
+from compute.export.chain_api import (
+    CardWords,
+    ModelReview,
+    TrainingWords,
+    describe_use,
+    fill_card,
+    write_results,
+)
 from compute.export.descriptions import counted, describe_protection
-from compute.export.graph import describe_input
 from compute.export.manifest import ModelManifest
-from compute.export.proofs import ProvenModel
 from compute.features.api import inputs_of
 from compute.features.document import (
     CategoryFeature,
@@ -26,11 +33,30 @@ An ε counts only the updates of this task. It does not cover what a parent mode
 weights had learned before, nor what features and test rows reveal."""
 
 
-def summary(proven: ProvenModel) -> str:
+def write_first_card(review: ModelReview, model: TrainedModel, has_onnx: bool) -> str:
+    use = describe_use(model, has_onnx, with_code=False)
+    said = CardWords("", use, label(model.features), "", CHECKS, onnx_input, describe_training)
+    return fill_card(review, model, has_onnx, said)
+
+
+def warn_of_first_card(manifest: ModelManifest) -> list[str]:
+    warnings = ["the card is of version 1, which names no weakness of a model"]
+    if protection(manifest) != describe_protection(manifest):
+        warnings.append("the ε on the card is no guarantee: the task gave none")
+    return warnings
+
+
+def describe_training(review: ModelReview) -> TrainingWords:
+    manifest, proven = review.manifest, review.proven
     settled = [view for view in proven.rounds if view.score is not None]
     workers = {s.worker for view in settled for s in view.seats if s.verdict is Verdict.ACCEPTED}
     who, rounds = counted(len(workers), "contributor"), counted(len(settled), "round")
-    return f"{who} trained it on an AIOS network, in {rounds}."
+    return TrainingWords(
+        summary=f"{who} trained it on an AIOS network, in {rounds}.",
+        results=write_results(manifest, None, None),
+        protection=protection(manifest),
+        scope=SCOPE if manifest.protection and manifest.protection.noise else "",
+    )
 
 
 def protection(manifest: ModelManifest) -> str:

@@ -1,0 +1,1 @@
+"""What only the folders of earlier releases need. Only the comparisons of their pages import it."""
