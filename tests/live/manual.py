@@ -1,14 +1,14 @@
 """Follows the pages of the manual word for word, as a reader does in a shell."""
 
-import json
 import os
 import re
 import subprocess
 import sys
 from dataclasses import dataclass
 from pathlib import Path
-from typing import Any
 
+from testnet.folder.layout import layout_at, read_plan, variables
+from tests.live.aios_here import AiosHere
 from tests.sources import ROOT
 
 SHELL_S_MAX = 400
@@ -65,8 +65,10 @@ def run(folder: Path, *commands: str) -> str:
     return done.stdout
 
 
-def last_json(printed: str) -> Any:
-    return json.loads(printed.splitlines()[-1])
+def aios_at(folder: Path, testnet: str = ".testnet") -> AiosHere:
+    """For a test's own questions to the testnet that a reader has started in this folder."""
+    layout = layout_at(folder / testnet)
+    return AiosHere(variables(layout, read_plan(layout)) | {"AIOS_HOME": str(folder / "home")})
 
 
 def first_missing(shown: str, printed: str) -> str | None:

@@ -20,7 +20,7 @@ from p2p_aios.sdk import Client
 from p2p_aios.system.children import python_command
 from testnet.ensemble.control import take_down
 from testnet.folder.layout import layout_at, read_plan, variables
-from tests.live.manual import Step, follow, run, steps_in, steps_of, text_of
+from tests.live.manual import Step, aios_at, follow, run, steps_in, steps_of, text_of
 from tests.sdk.test_learning import run_example
 
 pytestmark = [pytest.mark.slow, pytest.mark.large]
@@ -73,7 +73,7 @@ def test_the_pages(tmp_path, monkeypatch, capsys):
                 await run_example(example, {"client": client, "bob": bob})
 
         with serving(tmp_path, own, "--ray", own["AIOS_RAY_ADDRESS"], "--replicas", "2") as url:
-            waiting = Step(f"until aios agent list | grep -F {url}; do :; done")
+            waiting = Step(f"until aios agent list | grep -F {url}; do sleep 1; done")
             follow(tmp_path, joining, waiting, listing, paying, closing)
             trio.run(use, *examples(REGISTERED))
             assert capsys.readouterr().out == "ALIVE 1\n()\n"
@@ -95,15 +95,17 @@ def dispute(folder, joining, retiring, owner):
     claim = replace(true.claim, output=sha256(canonical(output)))
     false = replace(true, output=output, signed=sign_claim(owner, true.signed.chain, claim))
     (folder / "false.json").write_text(json.dumps(false.to_json()))
-    told = run(
-        folder,
-        joining.commands,
-        "! aios agent dispute false.json",
-        "! aios agent dispute answer.json --yes",
-        retiring.commands,  # as late as this, because the bond is free a minute later
-        "aios agent dispute false.json --yes",
-        "! aios verify answer false.json --recompute",
-        "aios agent show 1",
-    )
-    words = ("public, for good", "dispute_unconfirmed", "dismissed", "upheld", "another answer")
-    assert re.search(".*".join((*words, "slashed")), told, re.S), told
+    aios = aios_at(folder, "net")
+
+    def check(line, words, succeeds=True):
+        status, *told = aios.run(*line.split())
+        assert (status == 0, words in "".join(told)) == (succeeds, True), told
+        return "".join(told)
+
+    assert "public, for good" in check("agent dispute false.json", "dispute_unconfirmed", False)
+    check("agent dispute answer.json --yes", "dismissed", succeeds=False)
+    # As late as this, because the bond is free a minute later.
+    run(folder, joining.commands, retiring.commands)
+    check("agent dispute false.json --yes", "upheld")
+    check("verify answer false.json --recompute", "another answer", succeeds=False)
+    check("agent show 1", "slashed")

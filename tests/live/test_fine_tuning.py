@@ -2,26 +2,25 @@
 
 import csv
 import json
-import subprocess
 from importlib.util import find_spec
 
 import pyarrow.csv
 import pytest
 
-from p2p_aios.system.children import python_command
 from tests.compute.pretrained.tiny import BERT, write_pretrained
 from tests.compute.pretrained.tuning import texts
+from tests.live.aios_here import AiosHere
 
 pytestmark = [pytest.mark.slow, pytest.mark.large]
 
 
 @pytest.fixture
-def aios(tmp_path):
+def aios(tmp_path, monkeypatch):
     def run(line):
-        command = python_command("p2p_aios.cli.main", "--json", *line.split())
-        ended = subprocess.run(command, cwd=tmp_path, capture_output=True, text=True, check=False)
-        return ended.returncode, [json.loads(line) for line in ended.stdout.splitlines()]
+        status, out, _ = AiosHere({}).run("--json", *line.split())
+        return status, [json.loads(line) for line in out.splitlines()]
 
+    monkeypatch.chdir(tmp_path)
     if not find_spec("peft"):
         pytest.skip("transformers is not installed")
     return run

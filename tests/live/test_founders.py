@@ -28,7 +28,11 @@ def start(tmp_path):
             log = stack.enter_context(open(tmp_path / f"{name}.log", "w"))
             words = ("-m", "p2p_aios.cli.main", "node", "run", "--config", f"{name}/node.toml")
             process = subprocess.Popen(
-                [sys.executable, *words], stderr=log, cwd=tmp_path, env=os.environ | variables
+                [sys.executable, *words],
+                stderr=log,
+                cwd=tmp_path,
+                env=os.environ | variables,
+                start_new_session=True,  # Linux shares the processors between sessions
             )
             stack.callback(process.wait, 60)
             stack.callback(process.terminate)

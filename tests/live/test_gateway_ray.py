@@ -21,6 +21,7 @@ import numpy as np
 import pytest
 import trio
 
+from compute.cluster.environment import LEAN_START
 from compute.cluster.leftovers import end_leftovers, processes_of
 from compute.cluster.parent_watch import descendants_of
 from compute.exact.parameters import read_model, write_parameters
@@ -128,6 +129,7 @@ class RunningCluster:
 
 
 def launch(root: Path, name: str, *options: Any) -> "subprocess.Popen[bytes]":
+    """One worker has the lean start of a testnet, and the others have all of Ray."""
     command = [sys.executable, "-m", "p2p_aios.cli.worker.commands", *map(str, options)]
     folder = root / "r" / name
     folder.mkdir(parents=True, exist_ok=True, mode=0o700)
@@ -137,6 +139,7 @@ def launch(root: Path, name: str, *options: Any) -> "subprocess.Popen[bytes]":
             stdin=subprocess.DEVNULL,
             stdout=output,
             stderr=output,
+            env=os.environ | {LEAN_START: "1" if name == "worker-1" else "0"},
             start_new_session=True,
         )
 

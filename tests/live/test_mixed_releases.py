@@ -43,6 +43,8 @@ NEW_SERVICES = ("node-1", "node-3", "worker-0")
 """The home of worker-0 is node-0, and that of worker-1 is node-1."""
 SUPERVISOR = ("-m", "tests.live.mixed_testnet")
 CHAIN_S_MAX = 120
+PAYING_S = 0.2
+"""Between two transfers, so that each block has some."""
 WAITING_MAX = 40
 """Transfers. A node takes only 64 of one account, however slow the machine is."""
 LOST_VIEWS_MAX = 6
@@ -81,6 +83,8 @@ class Mixed(Standing):
 def mixed(tmp_path_factory):
     old = share_release("023ca4c", tmp_path_factory)
     layout = layout_at(tmp_path_factory.mktemp("mixed") / "net")
+    # Or else all its processes would compile the same modules at once.
+    old.run("-m", "compileall", "-q", old.source / "p2p_aios", old.source / "compute")
     old.run(*SUPERVISOR, layout.root)
     mixed = Mixed(layout, read_plan(layout), old)
     for service in mixed.plan.service_names():
@@ -196,7 +200,7 @@ async def under_load(mixed, node):
             sent.append(await client.send(payer, Transfer(payee, AIOS)))
             if len(sent) > WAITING_MAX:
                 await client.wait(sent[-WAITING_MAX], CHAIN_S_MAX)
-            await trio.sleep(0.05)
+            await trio.sleep(PAYING_S)
 
     async with mixed.client(node) as client:
         first = await wait_height(client, 1, CHAIN_S_MAX)

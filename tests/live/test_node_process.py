@@ -35,7 +35,10 @@ class NodeProcess:
         self.configure()
         self.running: list[subprocess.Popen[str]] = []
 
-    def configure(self, rpc: str = "127.0.0.1:0", more: str = "") -> None:
+    def configure(self, rpc: str = "127.0.0.1:0", more: str = "", is_nice: bool = False) -> None:
+        """is_nice: the RPC gives way, as by default. Beside such quick blocks, it starts slowly."""
+        if not is_nice:
+            more = f"niceness = 0\n{more}"
         (self.folder / "node.toml").write_text(
             '[node]\ngenesis = "genesis.json"\ndata = "data"\npeer_key = "peer.pem"\n'
             'validator_key = "validator.pem"\n[network]\nlisten = "/ip4/127.0.0.1/tcp/0"\n'
@@ -45,7 +48,9 @@ class NodeProcess:
     def start(self) -> subprocess.Popen[str]:
         config = str(self.folder / "node.toml")
         command = [sys.executable, "-m", "p2p_aios.cli.main", "node", "run", "--config", config]
-        process = subprocess.Popen(command, stderr=subprocess.PIPE, text=True)
+        process = subprocess.Popen(
+            command, stderr=subprocess.PIPE, text=True, start_new_session=True
+        )
         self.running.append(process)
         return process
 

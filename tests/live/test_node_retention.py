@@ -79,7 +79,7 @@ async def running(founders, folder, **settings):
     config = NodeConfig(
         NodeSection(folder, folder, folder),
         NetworkSection("/ip4/127.0.0.1/tcp/0"),
-        RpcSection("127.0.0.1:0"),
+        RpcSection("127.0.0.1:0", niceness=0),
         store=StoreSection(**settings),
     )
     keys = NodeKeys(founders.peer(0), founders.validators[0])

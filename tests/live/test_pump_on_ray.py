@@ -6,7 +6,7 @@ import os
 import subprocess
 import sys
 import threading
-from contextlib import closing
+from contextlib import closing, contextmanager
 from itertools import count
 from pathlib import Path
 from unittest.mock import patch
@@ -35,35 +35,41 @@ pytestmark = [pytest.mark.slow, pytest.mark.large]
 ROWS = 4000
 
 
-def test_two_machines_read_one_snapshot(tmp_path: Path) -> None:
-    """Meanwhile, somebody changes all rows again and again."""
+@contextmanager
+def disturbed(address: str):
+    """Somebody changes all rows again and again."""
     is_over = threading.Event()
 
-    def disturb(address: str) -> None:
+    def disturb() -> None:
         with psycopg.connect(address, password=PASSWORD, autocommit=True) as database:
             while not is_over.wait(0.05):
                 database.execute("UPDATE bank SET money = money + 1")
 
+    writer = threading.Thread(target=disturb)
+    writer.start()
+    try:
+        yield
+    finally:
+        is_over.set()
+        writer.join()
+
+
+def test_two_machines_read_one_snapshot(tmp_path: Path) -> None:
     for address in serve(serve_postgres):
         with psycopg.connect(address, password=PASSWORD, autocommit=True) as database:
             database.execute("CREATE TABLE bank (id int PRIMARY KEY, name text, money int)")
             database.execute(
                 "INSERT INTO bank SELECT i, 'owner ' || i, 0 FROM generate_series(1, %s) i", [ROWS]
             )
-        writer = threading.Thread(target=disturb, args=[address])
-        writer.start()
-        try:
-            with two_machines() as cluster:
+        with two_machines() as cluster:
+            with disturbed(address):
                 done = pump_in(cluster, address, tmp_path / "bank", "--mask", "name")
-                lines = "".join(f"{number},{number:07}\n" for number in range(ROWS))
-                (tmp_path / "t.csv").write_text("id,code\n" + lines)
-                pump_in(cluster, str(tmp_path / "t.csv"), tmp_path / "file")
-                assert cluster.have_all_worked()
-                check_chunks_of_a_study(cluster, tmp_path / "site.parquet")
-                check_embeddings_of_a_study(cluster, tmp_path / "images")
-        finally:
-            is_over.set()
-            writer.join()
+            lines = "".join(f"{number},{number:07}\n" for number in range(ROWS))
+            (tmp_path / "t.csv").write_text("id,code\n" + lines)
+            pump_in(cluster, str(tmp_path / "t.csv"), tmp_path / "file")
+            assert cluster.have_all_worked()
+            check_chunks_of_a_study(cluster, tmp_path / "site.parquet")
+            check_embeddings_of_a_study(cluster, tmp_path / "images")
     assert json.loads(done)["consistency"] == "one_state"
     rows = rows_of(tmp_path / "bank", read_manifest(tmp_path / "bank"))
     assert sorted(id for id, _, _ in rows) == list(range(1, ROWS + 1))

@@ -18,7 +18,6 @@ from testnet.ensemble.roster import AIOS
 from testnet.lab.qa.isolation import UNSHARE, require_namespaces, trial_environment
 from testnet.lab.qa.proxy import SQUID
 from testnet.lab.qa.testbed import PATIENCE_S
-from tests.compute.pretrained.tiny import real_cache
 from tests.live.manual import first_missing, steps_of, text_of
 
 pytestmark = pytest.mark.slow
@@ -161,24 +160,6 @@ def test_the_private_story_follows_the_page_for_clinics(tmp_path) -> None:
     assert "Does each read you exactly this fingerprint?" in log
     (request,) = re.findall(r"```text\n(.*?)```", text_of("start/clinics.md"), re.S)
     assert first_missing(request, log.split("east$ aios worker requests")[1].split("$")[0]) is None
-    assert remains(tmp_path) == []
-
-
-@pytest.mark.large
-def test_invited_workers_share_a_batch_while_a_machine_comes_and_goes(tmp_path, monkeypatch):
-    monkeypatch.setenv("HF_HUB_CACHE", real_cache())
-    monkeypatch.setenv("HF_HUB_OFFLINE", "1")
-    with start_qa(tmp_path, "workers") as qa:
-        try:
-            (trial,) = json.loads(qa.communicate()[0])["trials"]
-        finally:
-            qa.kill()
-    assert {name: how for name, how in trial["checks"].items() if how} == {}
-    assert set(trial["checks"]) > {
-        "other machines reach only the RPC",
-        "every machine calculates rows",
-        "the output has the bytes of a local run",
-    }
     assert remains(tmp_path) == []
 
 

@@ -9,7 +9,7 @@ from typing import Any
 import pytest
 
 from tests.compute.pretrained.tiny import real_cache
-from tests.live.manual import Step, follow, last_json, run, steps_of
+from tests.live.manual import Step, aios_at, follow, run, steps_of
 
 pytestmark = [pytest.mark.slow, pytest.mark.large]
 
@@ -43,7 +43,7 @@ def test_a_reader_starts_a_network_sends_coins_and_trains_a_model(tmp_path: Path
     *using, stopping = steps_of("researchers/tasks.md", "A first task")
 
     def ask(command: str) -> Any:
-        return last_json(run(tmp_path, 'eval "$(aios testnet env)"', f"aios {command} --json"))
+        return aios_at(tmp_path)(*command.split())
 
     try:
         printed = follow(tmp_path, *using)

@@ -56,15 +56,11 @@ async def until(condition: Callable[[], bool]) -> None:
             await trio.sleep(0.02)
 
 
-def test_the_rpc_can_have_the_priority_of_its_node(node: NodeProcess) -> None:
-    node.configure(more="niceness = 0\n")
-    assert os.getpriority(os.PRIO_PROCESS, Running(node).child) == os.nice(0)
-
-
 @pytest.mark.alone
 async def test_a_killed_rpc_costs_the_node_nothing_and_its_clients_a_moment(
     node: NodeProcess,
 ) -> None:
+    node.configure(more=f'token = "{TOKEN}"\n', is_nice=True)
     running = Running(node)
     first = running.child
     assert os.getpriority(os.PRIO_PROCESS, first) == min(19, os.nice(0) + 10)
@@ -89,8 +85,11 @@ async def test_a_killed_rpc_costs_the_node_nothing_and_its_clients_a_moment(
 
 
 @pytest.mark.parametrize("name", ["SIGKILL", "SIGTERM"])
-async def test_the_node_s_end_is_the_rpc_s(node: NodeProcess, name: str) -> None:
+async def test_the_rpc_can_have_its_node_s_priority_and_ends_with_it(
+    node: NodeProcess, name: str
+) -> None:
     running = Running(node)
+    assert os.getpriority(os.PRIO_PROCESS, running.child) == os.nice(0)
     child = read_process(running.child)
     assert child is not None
     running.process.send_signal(getattr(signal, name))

@@ -19,6 +19,7 @@ from pathlib import Path
 import pytest
 import trio
 
+from compute.cluster.environment import LEAN_START
 from compute.contributor.batches.activity import read_activity
 from p2p_aios.crypto.keystore import load_keystore
 from p2p_aios.ledger.compute.records import JobStatus
@@ -164,8 +165,9 @@ def test_a_wrong_output_costs_place_and_bond(testnet: Standing, machine: Machine
 
 
 async def test_a_contributor_drains_leaves_and_comes_back(
-    testnet: Standing, machine: Machine, tmp_path: Path
+    testnet: Standing, machine: Machine, tmp_path: Path, monkeypatch
 ) -> None:
+    monkeypatch.setenv(LEAN_START, "1")  # The test above joins with all of Ray.
     carol = load_keystore(tmp_path / "home/keys/carol.pem", None).address
     allowed = ("--allow-submitter", str(testnet.layout.wallet("treasury")))
     async with testnet.client() as client:

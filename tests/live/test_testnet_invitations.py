@@ -1,4 +1,4 @@
-"""Invitations to a testnet, and `--host`. `test_qa_hosts` uses both from other hosts."""
+"""Invitations to a testnet, and `--host`. `test_qa_workers` uses both from other hosts."""
 
 from pathlib import Path
 
@@ -16,11 +16,17 @@ from testnet.data.samples import write_samples
 from testnet.folder.creation import Wish, create
 from testnet.folder.layout import layout_at
 from testnet.folder.opening import find_open_rpc, set_host
+from tests.live.aios_here import AiosHere
 from tests.live.manual import run
 
 
 @pytest.mark.slow
-def test_of_guests_who_race_for_an_invitation_one_gets_the_coins(tmp_path: Path) -> None:
+def test_of_guests_who_race_for_an_invitation_one_gets_the_coins(tmp_path, monkeypatch) -> None:
+    def refusal(line):
+        status, _, errors = AiosHere({}).run("testnet", *line.split())
+        assert status != 0
+        return errors
+
     async def race():
         invitation, guests = read_invitation(tmp_path / "box"), [generate_key() for _ in range(3)]
         url, chain, refusals = invitation.nodes[0].url, invitation.checkpoint.chain_id, []
@@ -42,17 +48,18 @@ def test_of_guests_who_race_for_an_invitation_one_gets_the_coins(tmp_path: Path)
             assert sorted(balance // AIOS for balance in balances) == [0, 0, 999]
             assert (await client.account(invitation.ticket.address)).balance == 0
 
+    monkeypatch.chdir(tmp_path)
     try:
         run(tmp_path, "aios testnet up --nodes 1 --no-ray --detach")
         assert "only on this machine" in run(tmp_path, "aios testnet invite -o box")
-        assert "file_exists" in run(tmp_path, "! aios testnet invite -o box")
+        assert "file_exists" in refusal("invite -o box")
         trio.run(race)
     finally:
         run(tmp_path, "aios testnet down")
-    assert "testnet_not_running" in run(tmp_path, "! aios testnet invite -o late")
+    assert "testnet_not_running" in refusal("invite -o late")
     genesis = (tmp_path / ".testnet/genesis.json").read_bytes()
     for host in ("0.0.0.0", "203.0.113.254"):
-        assert "testnet_host_wrong" in run(tmp_path, f"! aios testnet up --fresh --host {host}")
+        assert "testnet_host_wrong" in refusal(f"up --fresh --host {host}")
     assert (tmp_path / ".testnet/genesis.json").read_bytes() == genesis
 
 

@@ -5,7 +5,7 @@ from pathlib import Path
 
 import pytest
 
-from tests.live.manual import follow, last_json, run, steps_of
+from tests.live.manual import aios_at, follow, run, steps_of
 
 NETWORK = ".torchnet"
 
@@ -18,15 +18,15 @@ pytestmark = [
 
 def test_a_reader_of_the_manual_trains_a_pytorch_module(tmp_path: Path) -> None:
     first_files = steps_of("researchers/tasks.md", "Rows that are numbers already")
-    use = f'eval "$(aios testnet env --dir {NETWORK})"'
     try:
         follow(
             tmp_path, *first_files, *steps_of("researchers/pytorch.md", "A module without a recipe")
         )
-        (task,) = last_json(run(tmp_path, use, "aios --json learn list"))
+        aios = aios_at(tmp_path, NETWORK)
+        (task,) = aios("learn", "list")
         assert task["is_finished"]
         assert task["score"]["correct"] / task["score"]["rows"] > 0.8
-        rounds = last_json(run(tmp_path, use, f"aios --json learn rounds {task['id']}"))
+        rounds = aios("learn", "rounds", task["id"])
         assert {each["phase"] for each in rounds} == {"settled"}
     finally:
         run(tmp_path, f"aios testnet down --dir {NETWORK}")

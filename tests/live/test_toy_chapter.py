@@ -64,6 +64,7 @@ class Network:
             env=child_environment({**os.environ, "PYTHONPATH": str(ROOT)}),
             stderr=(folder / "log").open("a"),
             text=True,
+            start_new_session=True,  # Linux shares the processors between sessions
         )
         return self.running[node]
 
