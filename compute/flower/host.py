@@ -11,6 +11,7 @@ The files `arrays` and `state` are read, and written again.
 AIOS imports the format of arrays from here, so Flower is imported only when it is needed.
 """
 
+import gc
 import json
 import math
 import pickle
@@ -57,8 +58,13 @@ def unpack_arrays(data: bytes) -> NamedArrays:
 
 class AppHost:
     def __init__(self, folder: Path, order: dict[str, Any]) -> None:
+        # Collections among Flower's modules would take a quarter of the time of a short step.
+        gc.disable()
         from flwr.app import Context, RecordDict
 
+        pkgutil.resolve_name("flwr.clientapp")
+        gc.freeze()
+        gc.enable()
         self._folder, self._order = folder, order
         state = (folder / "state").read_bytes()
         self._context = Context(
