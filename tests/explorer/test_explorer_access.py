@@ -4,6 +4,7 @@ import json
 from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager
 from importlib.resources import files
+from itertools import product
 from pathlib import Path
 from typing import Any
 
@@ -17,7 +18,8 @@ from tests.rpc.world import await_histories, keeping_histories, open_world
 
 pytestmark = [pytest.mark.slow, needs_chromium]
 
-LOOKS = ((1280, "light"), (1280, "dark"), (760, "light"), (390, "dark"), (320, "light"))
+LOOKS = (((1280, "light"), (1280, "dark")), ((320, "light"), (390, "dark"), (760, "light")))
+"""A page is opened in the first look of each row, and stays open for the others."""
 PHONE = 390
 AXE_SCRIPT = files("axe_playwright_python").joinpath("axe.min.js")
 # axe parses the same few colours for each text anew.
@@ -31,22 +33,44 @@ REMEMBER_COLOURS = """{
 }"""
 # Most rules read only the markup, and which parts of it are shown. If a page was checked with the
 # same elements, attributes and parts before, only the rules about colours and places run again.
+# Contrast takes longer than all other rules. It is checked unless each element has passed on this
+# page with the same colours and letters, within the same colours.
 AXE = """
-(() => {
-  const shape = location.hash + [...document.querySelectorAll("*")].map((each) => (
-    each.cloneNode().outerHTML + !each.textContent + getComputedStyle(each).display
-      + each.checkVisibility({visibilityProperty: true, opacityProperty: true})
+(async () => {
+  const all = [...document.querySelectorAll("*")];
+  const isShown = (each) => each.checkVisibility({visibilityProperty: true, opacityProperty: true});
+  const shape = location.hash + all.map((each) => (
+    each.cloneNode().outerHTML + !each.textContent + getComputedStyle(each).display + isShown(each)
   ));
-  const runOnly = (globalThis.checkedShapes ??= new Set()).has(shape)
+  const again = (globalThis.checkedShapes ??= new Set()).has(shape)
     ? ["color-contrast", "link-in-text-block", "target-size", "scrollable-region-focusable"]
     : undefined;
   checkedShapes.add(shape);
-  const rules = {"target-size": {enabled: true}};
-  return axe.run(document, {resultTypes: ["violations"], rules, runOnly});
-})().then(
-  ({violations}) => JSON.stringify(violations.map(({id, nodes}) => (
+
+  const paints = new Map([[null, location.hash]]);
+  for (const each of all) {
+    const {color, backgroundColor, opacity, fontSize, fontWeight} = getComputedStyle(each);
+    const own = [!each.textContent, color, backgroundColor, opacity, fontSize, fontWeight];
+    paints.set(each, paints.get(each.parentElement) + each.tagName + own);
+  }
+  const passed = (globalThis.passedPaints ??= new Set());
+  const fresh = all.filter((each) => isShown(each) && !passed.has(paints.get(each)));
+
+  const rules = {"target-size": {enabled: true}, "color-contrast": {enabled: fresh.length > 0}};
+  const runOnly = again?.filter((id) => rules[id]?.enabled ?? true);
+  const {violations} = await axe.run(document, {resultTypes: ["violations"], rules, runOnly});
+  if (!violations.length) for (const each of fresh) passed.add(paints.get(each));
+  return JSON.stringify(violations.map(({id, nodes}) => (
     [id, nodes.map(({target, failureSummary}) => `${target}: ${failureSummary}`)]
-  ))))
+  )));
+})()
+"""
+# Charts follow the window in the next frame, and some colours change slowly.
+SETTLED = """
+(async () => {
+  for (const _ of [1, 2]) await new Promise(requestAnimationFrame);
+  await Promise.allSettled(document.getAnimations().map((each) => each.finished));
+})()
 """
 # A lineage can be scrolled, also by keyboard.
 CUT_OFF = """
@@ -112,14 +136,16 @@ async def test_every_page_is_accessible(tmp_path: Path) -> None:
         await browser.run("void document.body.append(document.createElement('button'))")
         assert [id for id, _ in await ask(browser, AXE)] == ["button-name"], "axe does look"
         await browser.run("document.body.lastElementChild.remove()")
+        assert await ask(browser, AXE) == []
         await browser.run("document.querySelector('main h1').style.color = '#eee'")
         for _ in range(2):
             assert [id for id, _ in await ask(browser, AXE)] == ["color-contrast"], "each time"
         await browser.run("document.querySelector('main h1').removeAttribute('style')")
-        for width, theme in LOOKS:
-            await browser.show(width, theme=theme)
-            for path in pages:
+        for looks, path in product(LOOKS, pages):
+            for width, theme in looks:
+                await browser.show(width, theme=theme)
                 await visit(browser, path)
+                await browser.run(SETTLED)
                 await check_access(browser, width)
 
 
