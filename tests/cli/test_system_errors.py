@@ -1,4 +1,4 @@
-"""Every command in every trouble that the system can give: a code, a sentence, and an end."""
+"""Every command in every kind of trouble of the system: a code, a sentence, and an end."""
 
 import json
 import re
@@ -23,6 +23,10 @@ ROOT = Path(__file__).parent.parent.parent
 ERROR = re.compile(r"^error \[([a-z0-9_]+)\]: .+", re.MULTILINE)
 WORKS = 36
 """At least so many commands do what they say where nothing is wrong."""
+CLOSED = ("output closed", "all closed", "reader gone")
+"""A command sees a write fail, as if the output were full. Only `main` tells them apart."""
+FOLLOWERS = ("block follow", "contract events", "learn follow", "testnet logs")
+"""Except for these, which end with their reader. They meet all of CLOSED."""
 HEAVY = ("job", "storage", "contract", "data", "pump", "db", "network", "node", "doctor", "testnet")
 HEAVY += ("worker", "learn", "fairness", "verify", "agent", "study", "model")
 """Groups that load large libraries. They come last, in this order: see `troubled`."""
@@ -96,12 +100,15 @@ def test_no_memory_left_has_a_code(run: Run, monkeypatch: pytest.MonkeyPatch, er
 
 
 def choose_cases() -> Iterator[tuple[str, list[str]]]:
-    """Every command with every trouble, but for refusals, which are told by the same words: each
-    command meets one of them. What runs for long meets those that keep it from starting."""
+    """Every command with every trouble, but with only one of CLOSED, and one of the refusals, which
+    are told by the same words. What runs for long meets those that keep it from starting."""
     refusals = [trouble for trouble in TROUBLES if trouble.startswith("refused")]
     lines = command_lines()
     for trouble in TROUBLES:
         for number, (name, words) in enumerate(lines.items()):
+            closed = CLOSED if name in FOLLOWERS else [CLOSED[number % len(CLOSED)]]
+            if trouble in CLOSED and trouble not in closed:
+                continue
             if trouble in refusals:
                 if trouble == refusals[number % len(refusals)] and name not in DISKLESS:
                     yield trouble, words

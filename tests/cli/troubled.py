@@ -113,14 +113,14 @@ def remove_folder() -> None:
 TROUBLES: Final[dict[str, Callable[[], None]]] = {
     "none": lambda: None,
     "output full": fill_output,
-    "output closed": close_output,
-    "all closed": close_all,
-    "reader gone": leave_reader,
     "no home": forget_home,
     "home is a file": put_file_for_home,
     "folder gone": remove_folder,
     "few files": limit_files,
     "poor": be_poor,
+    "output closed": close_output,
+    "all closed": close_all,
+    "reader gone": leave_reader,
     # A real limit, which the databases meet too: every write fails once it would add a byte.
     "no room": lambda: resource.setrlimit(resource.RLIMIT_FSIZE, (0, 0)),
     **{
@@ -205,7 +205,7 @@ def prepare(group: str) -> None:
 
 
 if __name__ == "__main__":
-    plugins._command = cache(plugins._command)  # the parser of a group
+    plugins.make_command = cache(plugins.make_command)  # the parser of a group
     sample = Path(sys.argv[1])
     copy, untouched = sample.parent / FORKS_FOLDER, None
     for trouble, words in json.load(sys.stdin):
