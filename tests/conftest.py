@@ -6,16 +6,19 @@ import os
 import signal
 import sys
 from collections.abc import AsyncIterator, Iterator
+from functools import cache
 from pathlib import Path
 from random import Random
 from types import SimpleNamespace
 from typing import TYPE_CHECKING, Any
 
+import httpx
 import hypothesis
 import pytest
 
 from p2p_aios.crypto import pkcs8
 from p2p_aios.system.names import remember_names
+from p2p_aios.system.process import spare_collector
 from testnet.folder import ports
 from tests import waiting
 from tests.examples import FAST, FULL
@@ -95,7 +98,7 @@ def pytest_collection():
     try:
         return (yield)
     finally:
-        gc.freeze()
+        spare_collector()
         gc.enable()
 
 
@@ -122,6 +125,20 @@ def cheap_passphrases() -> Iterator[None]:
     """Encrypting a key takes long by design, to make guessing dear. The tests encrypt hundreds."""
     with pytest.MonkeyPatch.context() as patch:
         patch.setattr(pkcs8, "PBKDF2_ROUNDS", 1000)
+        yield
+
+
+@pytest.fixture(autouse=True, scope="session")
+def authorities_read_once() -> Iterator[None]:
+    """Each client of httpx would read its bundle of authorities, even for plain HTTP."""
+    usual = cache(httpx.create_ssl_context)
+
+    def create(verify: Any, cert: Any, trust_env: bool) -> Any:
+        is_usual = verify is True and not cert and not trust_env
+        return (usual if is_usual else httpx.create_ssl_context)(verify, cert, trust_env)
+
+    with pytest.MonkeyPatch.context() as patch:
+        patch.setattr("httpx._transports.default.create_ssl_context", create)
         yield
 
 

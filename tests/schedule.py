@@ -39,7 +39,12 @@ def name_of(file: Path) -> str:
 def part_of(file: str, item: pytest.Item) -> str:
     if SUBJECTS["quick"].has_file(file):
         return "quick"
-    return "alone" if item.get_closest_marker("alone") else "rest"
+    return "alone" if item.get_closest_marker("alone") and may_run_alone(file) else "rest"
+
+
+def may_run_alone(file: str) -> bool:
+    """Known without importing the file."""
+    return b"pytest.mark.alone" in (ROOT / file).read_bytes()
 
 
 def group_of(file: str, markers: set[str]) -> str | None:
@@ -90,6 +95,8 @@ class Schedule:
             return None
         file = name_of(collection_path)
         if self._part and (self._part == "quick") != SUBJECTS["quick"].has_file(file):
+            return True
+        if self._part == "alone" and not may_run_alone(file):
             return True
         if self._subjects and not any(subject.has_file(file) for subject in self._subjects):
             return True

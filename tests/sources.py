@@ -31,3 +31,8 @@ def tree(path: Path) -> ast.Module:
     finally:
         gc.freeze()
         gc.enable()
+
+
+@cache
+def nodes_of(path: Path) -> tuple[ast.AST, ...]:
+    return tuple(ast.walk(tree(path)))

@@ -11,7 +11,7 @@ from p2p_aios.node.serving import messages
 from p2p_aios.rpc.jsonrpc.faults import error_object
 from p2p_aios.sdk.transport import fault_of
 from p2p_aios.types import gateway
-from tests.sources import PACKAGES, python_files, shown, tree
+from tests.sources import PACKAGES, nodes_of, python_files, shown
 
 pytestmark = pytest.mark.xdist_group("sources")
 BY_CODE = {
@@ -63,7 +63,7 @@ def decides_by_code(node: ast.AST) -> bool:
 
 def test_nobody_decides_by_code() -> None:
     files = python_files(*PACKAGES)
-    found = {shown(path) for path in files if any(map(decides_by_code, ast.walk(tree(path))))}
+    found = {shown(path) for path in files if any(map(decides_by_code, nodes_of(path)))}
     assert found == set(BY_CODE), "ask `error.has(Trait.…)`, and declare it where it is raised"
 
 
@@ -88,7 +88,7 @@ MARKED = {"p2p_aios/sdk/proofs.py"}
 
 def raised(path: str) -> Iterator[tuple[tuple[str, str], frozenset[str]]]:
     for file in (each for each in python_files(path) if shown(each) not in MARKED):
-        for node in ast.walk(tree(file)):
+        for node in nodes_of(file):
             match node:
                 case ast.Call(
                     func=ast.Name(id="Invalid" | "Unavailable" as kind),

@@ -5,7 +5,7 @@ import ast
 import pytest
 
 from tests import sources
-from tests.sources import PACKAGES, python_files, tree
+from tests.sources import PACKAGES, nodes_of, python_files
 
 pytestmark = pytest.mark.xdist_group("sources")
 SECRETS = {"secret", "token", "rpc_token", "passphrase", "pem", "salt"}
@@ -28,7 +28,7 @@ def test_secret_fields_have_no_repr() -> None:
     shown, hidden = [], 0
     for path in python_files(*PACKAGES):
         place = sources.shown(path)
-        for kind in ast.walk(tree(path)):
+        for kind in nodes_of(path):
             if not isinstance(kind, ast.ClassDef):
                 continue
             for field in kind.body:

@@ -11,7 +11,7 @@ from pathlib import Path
 
 import pytest
 
-from tests.sources import PACKAGES, ROOT, python_files, shown, tree
+from tests.sources import PACKAGES, ROOT, nodes_of, python_files, shown, tree
 
 pytestmark = pytest.mark.xdist_group("sources")
 ARCHITECTURE = ROOT / "ARCHITECTURE.md"
@@ -85,7 +85,7 @@ def test_modules_are_short() -> None:
 def test_functions_are_short() -> None:
     problems = []
     for path in python_files(*PACKAGES, "tests"):
-        for node in ast.walk(tree(path)):
+        for node in nodes_of(path):
             if isinstance(node, ast.FunctionDef | ast.AsyncFunctionDef):
                 length = (node.end_lineno or node.lineno) - node.lineno + 1
                 if length > FUNCTION_LINES_MAX:
@@ -198,7 +198,7 @@ def test_tests_can_fail() -> None:
             {
                 f"{shown(path)}:{line} {why}"
                 for path in python_files("tests")
-                for function in ast.walk(tree(path))
+                for function in nodes_of(path)
                 if isinstance(function, ast.FunctionDef | ast.AsyncFunctionDef)
                 for line, why in weaknesses(function)
             }
@@ -231,7 +231,7 @@ def test_the_check_of_tests_sees(body: str, count: int) -> None:
 def test_the_core_is_determined() -> None:
     problems = []
     for path in core_files():
-        for node in ast.walk(tree(path)):
+        for node in nodes_of(path):
             if (problem := core_problem(node)) is not None:
                 line = getattr(node, "lineno", 0)
                 problems.append(f"{shown(path)}:{line} {problem}")
@@ -297,7 +297,7 @@ def is_there(name: str) -> bool:
 def test_error_codes_are_snake_case() -> None:
     problems = []
     for path in python_files(*PACKAGES):
-        for node in ast.walk(tree(path)):
+        for node in nodes_of(path):
             if not isinstance(node, ast.Call) or not isinstance(node.func, ast.Name):
                 continue
             if node.func.id not in {"Invalid", "Unavailable", "Corrupt"} or not node.args:
@@ -339,7 +339,7 @@ def test_all_output_is_escaped() -> None:
             "or TextConsole"
             for path in python_files(*PACKAGES)
             if shown(path) not in MAY_PRINT
-            for node in ast.walk(tree(path))
+            for node in nodes_of(path)
             if prints_raw(node)
         ]
     )
@@ -360,7 +360,7 @@ def test_nothing_cites_a_document_that_readers_lack() -> None:
 def test_no_stubs() -> None:
     problems = []
     for path in python_files(*PACKAGES):
-        for node in ast.walk(tree(path)):
+        for node in nodes_of(path):
             if isinstance(node, ast.Name) and node.id == "NotImplementedError":
                 problems.append(f"{shown(path)}:{node.lineno} something is not built")
     fail_with(problems)

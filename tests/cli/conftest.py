@@ -6,6 +6,7 @@ import threading
 from collections.abc import Awaitable, Callable, Iterator
 from contextlib import contextmanager
 from dataclasses import dataclass, field
+from functools import cache
 from pathlib import Path
 from typing import Any
 
@@ -14,6 +15,7 @@ import trio
 
 from p2p_aios.cli.main import main
 from p2p_aios.cli.shell.keyring import add_key
+from p2p_aios.cli.shell.plugins import make_command
 from p2p_aios.cli.shell.session import open_session
 from p2p_aios.crypto.keys import KeyPair
 from p2p_aios.solo.chain import Solo
@@ -37,6 +39,13 @@ class Ran:
 
 
 Run = Callable[..., Ran]
+_kept_command = cache(make_command)
+
+
+def _make_once(app: Any, name: str) -> Any:
+    """To build the parser of a group takes longer than most commands. That of `study` is not kept,
+    because it would remember the kinds that a test adds."""
+    return (make_command if name == "study" else _kept_command)(app, name)
 
 
 @pytest.fixture
@@ -51,9 +60,10 @@ def home(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Path:
 
 
 @pytest.fixture
-def run(home: Path, capsys: pytest.CaptureFixture[str]) -> Run:
+def run(home: Path, capsys: pytest.CaptureFixture[str], monkeypatch: pytest.MonkeyPatch) -> Run:
     """Run one command line in this process."""
     assert home.parent.is_dir()
+    monkeypatch.setattr("p2p_aios.cli.shell.plugins.make_command", _make_once)
 
     def run_once(*arguments: str) -> Ran:
         code = main(list(arguments))

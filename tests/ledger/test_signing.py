@@ -6,7 +6,7 @@ from pathlib import Path
 import pytest
 
 from p2p_aios.ledger import signing as terms
-from tests.sources import python_files, shown, tree
+from tests.sources import nodes_of, python_files, shown
 
 pytestmark = pytest.mark.xdist_group("sources")
 CHOOSING = {"TransactionBody", "fee_min"}
@@ -20,9 +20,9 @@ ELSEWHERE = {
 
 
 def chooses(path: Path) -> bool:
-    calls = [node.func for node in ast.walk(tree(path)) if isinstance(node, ast.Call)]
+    calls = [node.func for node in nodes_of(path) if isinstance(node, ast.Call)]
     names = {call.id for call in calls if isinstance(call, ast.Name)}
-    prices = {node.attr for node in ast.walk(tree(path)) if isinstance(node, ast.Attribute)}
+    prices = {node.attr for node in nodes_of(path) if isinstance(node, ast.Attribute)}
     return bool(names & CHOOSING) or "fee_per_byte" in prices
 
 

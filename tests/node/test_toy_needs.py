@@ -1,6 +1,5 @@
 """A node keeps, accepts and guards what a chapter declares, without knowing the chapter."""
 
-import ast
 from contextlib import asynccontextmanager, closing
 from dataclasses import replace
 
@@ -22,7 +21,7 @@ from p2p_aios.types.genesis import chain_id
 from p2p_aios.types.membership import DecideMembership
 from p2p_aios.types.retention import BlobRole
 from tests.rpc.world import ALICE, GENESIS, VALIDATOR
-from tests.sources import python_files, shown, tree
+from tests.sources import nodes_of, python_files, shown
 from tests.toy.greetings import NAME, AnswerGreeting, Greet, GreetingParameters
 from tests.toy.program import BOOK
 
@@ -100,18 +99,20 @@ def files_that_name(word, *folders):
         shown(path).removeprefix("p2p_aios/")
         for path in python_files(*folders)
         if word in path.read_text()
-        for node in ast.walk(tree(path))
+        for node in nodes_of(path)
         for field in ("name", "module", "attr")
         if word in (getattr(node, field, None) or "").split(".")
     }
 
 
+@pytest.mark.xdist_group("sources")
 def test_only_code_about_tasks_names_their_action():
     naming = files_that_name("SubmitTask", "p2p_aios")
     assert "ledger/learning/chapter.py" in naming
     assert not {name for name in naming if not name.startswith(ABOUT_TASKS)}
 
 
+@pytest.mark.xdist_group("sources")
 def test_what_keeps_and_guards_imports_nothing_of_learning():
     general = ("node/archiv", "node/chain/", "node/peers/", "node/pool/", "storage/", "store/")
     general += ("rpc/guests/", "rpc/accounts/", "ledger/membership/", "mempool/")

@@ -105,6 +105,7 @@ def names_in(module):
                     yield node.lineno
 
 
+@pytest.mark.xdist_group("sources")
 def test_only_its_folder_knows_the_name_of_a_kind():
     """The import linter keeps others from its classes."""
     paths = [path for path in python_files(*PACKAGES) if not shown(path).startswith(MAY_NAME)]

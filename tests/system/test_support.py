@@ -17,7 +17,7 @@ import pytest
 
 from p2p_aios.system import support
 from p2p_aios.system.memory_file import open_memory_file
-from tests.sources import PACKAGES, ROOT, python_files, shown, tree
+from tests.sources import PACKAGES, ROOT, nodes_of, python_files, shown
 
 pytestmark = pytest.mark.xdist_group("sources")
 CONDA = os.environ.get("AIOS_CONDA_PYTHON", "")
@@ -116,7 +116,7 @@ def test_a_file_in_memory_needs_no_function_of_python(monkeypatch):
 def unguarded_names():
     """Each name of BUILT_MODULES that a file uses without asking for it, with this file."""
     for path in python_files(*PACKAGES):
-        nodes = list(ast.walk(tree(path)))
+        nodes = nodes_of(path)
         imported = {a.name for node in nodes if isinstance(node, ast.Import) for a in node.names}
         used, guarded = set(), set()
         for node in nodes:
