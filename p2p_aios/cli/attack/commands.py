@@ -13,7 +13,7 @@ from p2p_aios.cli.shell.bases import choose_label
 from p2p_aios.cli.shell.files import TablesOption
 from p2p_aios.cli.shell.optiongroup import spread
 from p2p_aios.cli.shell.progress import open_progress
-from p2p_aios.cli.shell.session import current, reopen_session
+from p2p_aios.cli.shell.session import current
 from p2p_aios.system.terminal import warn
 from testnet.folder.layout import DEFAULT_ROOT
 
@@ -145,7 +145,7 @@ def attack(
         typer.Option("--testnet", help="Attack the running testnet, with real contributors."),
     ] = False,
     root: Annotated[Path, typer.Option("--dir", help="Folder of the testnet.")] = DEFAULT_ROOT,
-    as_json: JsonOption = False,
+    _json: JsonOption = False,
 ) -> None:
     """Attack learning tasks, and show the accuracy and the income of the attackers.
 
@@ -161,7 +161,6 @@ def attack(
     from p2p_aios.cli.attack.showing import show_findings
     from testnet.lab.attack.series import Series, play_attacks, play_beside, play_grid, play_live
 
-    reopen_session(None, as_json)
     if texts != TextOptions() and (is_live or options.grid is not None):
         raise typer.BadParameter("a fine-tuning does not work with --testnet or --grid")
     rules = options.rule or (["default"] if texts.base else [*RULES])

@@ -12,7 +12,7 @@ from p2p_aios.cli.shell.arguments import JsonOption
 from p2p_aios.cli.shell.display import emit_json
 from p2p_aios.cli.shell.plugins import new_group
 from p2p_aios.cli.shell.progress import open_progress
-from p2p_aios.cli.shell.session import current, reopen_session
+from p2p_aios.cli.shell.session import current
 from testnet.lab.bench.api import run_bench
 
 app = new_group("Measure AIOS on this machine, and compare it with others.")
@@ -31,7 +31,7 @@ def bucketing(
     report: Annotated[
         Path | None, typer.Option(help="Also write the results to this file, as Markdown.")
     ] = None,
-    as_json: JsonOption = False,
+    _json: JsonOption = False,
 ) -> None:
     """Accuracy with hostile workers, beside the results of Karimireddy et al. (ICLR 2022).
 
@@ -44,17 +44,16 @@ def bucketing(
     from p2p_aios.cli.attack.showing import show_findings
     from testnet.lab.bucketing.report import play_bucketing
 
-    reopen_session(None, as_json)
     show_findings(play_bucketing(mnist, seeds, file, open_progress), report)
 
 
 def _command_of(name: str, bench: Bench) -> Callable[..., None]:
-    def run(as_json: bool, report: Path | None = None, **options: Any) -> None:
+    def run(_json: bool, report: Path | None = None, **options: Any) -> None:
         from p2p_aios.cli.shell.console import TextConsole
 
         given = {option: value for option, value in options.items() if value not in (None, [])}
         bench.check(given)
-        progress, is_json = TextConsole(stderr=True), as_json or current().is_json
+        progress, is_json = TextConsole(stderr=True), current().is_json
         with progress.status(f"{name}: {bench.measures}"):
             result, table = run_bench(bench.module, given, progress.print, report)
         console, machine = TextConsole(stderr=is_json), result["machine"]
@@ -63,9 +62,9 @@ def _command_of(name: str, bench: Bench) -> Callable[..., None]:
         if is_json:
             emit_json({"bench": name, **result})
 
-    as_json = Parameter("as_json", Parameter.KEYWORD_ONLY, default=False, annotation=JsonOption)
+    json_option = Parameter("_json", Parameter.KEYWORD_ONLY, default=False, annotation=JsonOption)
     run.__doc__ = f"{bench.measures[0].upper()}{bench.measures[1:]}."
-    run.__signature__ = Signature([*bench.options, as_json])  # type: ignore[attr-defined]
+    run.__signature__ = Signature([*bench.options, json_option])  # type: ignore[attr-defined]
     return run
 
 

@@ -10,7 +10,7 @@ from typing import TYPE_CHECKING, Annotated, BinaryIO, Final
 import typer
 
 from p2p_aios.cli.shell.arguments import StdoutOption, checked
-from p2p_aios.cli.shell.display import emit_fields
+from p2p_aios.cli.shell.display import emit_either, emit_fields
 from p2p_aios.cli.shell.files import open_output
 from p2p_aios.cli.shell.plugins import new_group
 from p2p_aios.cli.shell.session import ask, current
@@ -19,7 +19,6 @@ from p2p_aios.documents import FileMissing, FileUnreadable, open_regular
 from p2p_aios.errors import Invalid
 from p2p_aios.system.files import open_spool
 from p2p_aios.system.steady import SteadyFile
-from p2p_aios.system.terminal import say
 from p2p_aios.units import Cid
 
 if TYPE_CHECKING:
@@ -45,10 +44,7 @@ def put(
         with _open_copy(file) as opened:
             cid = format_cid(ask(lambda client, file=opened: client.blobs.put_file(file)))  # type: ignore[misc]
             size = opened.tell()
-        if current().is_json:
-            emit_fields({"file": str(file), "bytes": size, "cid": cid})
-        else:
-            say(f"{cid}  {file}")
+        emit_either({"file": str(file), "bytes": size, "cid": cid}, f"{cid}  {file}")
 
 
 @contextmanager

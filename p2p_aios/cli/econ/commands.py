@@ -11,7 +11,6 @@ from p2p_aios.cli.shell.arguments import JsonOption
 from p2p_aios.cli.shell.files import TablesOption
 from p2p_aios.cli.shell.plugins import new_group
 from p2p_aios.cli.shell.progress import open_progress
-from p2p_aios.cli.shell.session import reopen_session
 
 OWNERS: Final = (1, 10)
 PAYMENTS_AIOS: Final = (0.5, 20.0)
@@ -44,7 +43,7 @@ def sim(
     report: Annotated[
         Path | None, typer.Option(help="Also write the results to this file, as Markdown.")
     ] = None,
-    as_json: JsonOption = False,
+    _json: JsonOption = False,
 ) -> None:
     """Show what each strategy earns, compared with honest work with the same capital.
 
@@ -59,7 +58,6 @@ def sim(
     from p2p_aios.cli.attack.showing import show_findings
     from testnet.lab.economy.report import play_economies
 
-    reopen_session(None, as_json)
     sizes = (owners or OWNERS, payment or PAYMENTS_AIOS, epochs, range(seed, seed + seeds))
     command = shlex.join(["aios", *sys.argv[1:]])
     show_findings(play_economies(strategy, *sizes, command, open_progress), report, output)

@@ -13,15 +13,14 @@ from p2p_aios.cli.shell.arguments import (
     signing_name,
     unlock,
 )
-from p2p_aios.cli.shell.display import emit_fields, emit_json, plain_text, print_table
+from p2p_aios.cli.shell.display import emit_either, emit_fields, emit_rows
 from p2p_aios.cli.shell.keyring import add_key, key_address, key_path, key_public, list_keys
 from p2p_aios.cli.shell.plugins import new_group
-from p2p_aios.cli.shell.session import current
 from p2p_aios.crypto.keys import KeyPair, format_address
 from p2p_aios.crypto.keystore import generate_key, is_encrypted, read_keystore
 from p2p_aios.crypto.publichalf import encode_public_pem, write_public_half
 from p2p_aios.errors import Invalid
-from p2p_aios.system.terminal import say, warn
+from p2p_aios.system.terminal import warn
 
 app = new_group(
     "Create, import, list and show keys. They are files in $AIOS_HOME/keys (~/.aios/keys)."
@@ -83,12 +82,7 @@ def list_all() -> None:
     aios key list
     aios key list --json
     """
-    rows = [_row(name) for name in list_keys()]
-    if current().is_json:
-        emit_json(rows)
-    else:
-        cells = [[*map(plain_text, row.values())] for row in rows]
-        print_table(("name", "address", "encrypted"), cells)
+    emit_rows([_row(name) for name in list_keys()], ("name", "address", "encrypted"))
 
 
 @app.command()
@@ -155,10 +149,7 @@ def export_public(name: NameArgument = "default", passphrase_file: PassphraseOpt
         write_public_half(key_path(name), key)
         public = key.public_key
     pem = encode_public_pem(public)
-    if current().is_json:
-        emit_json({"name": name, "pem": pem})
-    else:
-        say(*pem.splitlines())
+    emit_either({"name": name, "pem": pem}, *pem.splitlines())
 
 
 def _add(name: str, key: KeyPair, passphrase: str | None) -> None:

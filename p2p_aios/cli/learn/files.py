@@ -28,7 +28,7 @@ from p2p_aios.cli.learn.options import (
 from p2p_aios.cli.learn.sites import ask_private
 from p2p_aios.cli.shell.arguments import OutOption, StdoutOption, checked, parse_owner
 from p2p_aios.cli.shell.bases import LABEL_HELP, choose_label, fetch_base_of
-from p2p_aios.cli.shell.display import emit_fields, emit_json, print_table, warn
+from p2p_aios.cli.shell.display import emit_either, emit_fields, emit_json, print_table, warn
 from p2p_aios.cli.shell.files import write_file
 from p2p_aios.cli.shell.model_options import LAYERS, ActivationOption, KindOption, parse_model
 from p2p_aios.cli.shell.optiongroup import spread
@@ -223,10 +223,8 @@ def example(
     if out is not None:
         write_file(out, text.encode())
         emit_fields({"file": str(out)})
-    elif current().is_json:
-        emit_fields({"toml": text})
     else:
-        say(*text.splitlines())
+        emit_either({"toml": text}, *text.splitlines())
 
 
 def _tell_choices(fitted: "FittedFeatures", out: Path, rows_min: int) -> None:

@@ -20,7 +20,7 @@ def recommend(
     flags: ModelFlags,
     top: Annotated[int, typer.Option(min=1, metavar="N", help="Show so many items.")] = 5,
     last: LastOption = False,
-    as_json: JsonOption = False,
+    _json: JsonOption = False,
 ) -> None:
     """Rank the items that go with some known ones, the best first.
 
@@ -33,7 +33,7 @@ def recommend(
     from compute.export.api import Recommender
 
     ranking = Recommender(flags.load(model, last=last)).recommend(known, top)
-    if as_json or current().is_json:
+    if current().is_json:
         emit_json([{"item": item, "probability": share} for item, share in ranking])
     else:
         print_table(("item", "probability"), [(item, f"{share:.6f}") for item, share in ranking])

@@ -13,14 +13,13 @@ from p2p_aios.cli.node.creating import claim, init
 from p2p_aios.cli.node.service import service
 from p2p_aios.cli.node.status import peers, status
 from p2p_aios.cli.shell.arguments import ConfigOption, OutOption, StdoutOption
-from p2p_aios.cli.shell.display import emit_fields, emit_json
+from p2p_aios.cli.shell.display import emit_either, emit_fields, emit_json
 from p2p_aios.cli.shell.files import write_file
 from p2p_aios.cli.shell.plugins import new_group
 from p2p_aios.cli.shell.progress import open_progress
 from p2p_aios.cli.shell.session import ask, current
 from p2p_aios.codec import schema
 from p2p_aios.sdk.checkpoint import encode_checkpoint
-from p2p_aios.system.terminal import say
 
 app = new_group("Run a node, and show its status.")
 
@@ -114,10 +113,7 @@ def address(config: ConfigOption = Path("node.toml")) -> None:
     from p2p_aios.node.api import read_address
 
     reached = read_address(config)
-    if current().is_json:
-        emit_json({"address": reached})
-    else:
-        say(reached)
+    emit_either({"address": reached}, reached)
 
 
 @app.command()

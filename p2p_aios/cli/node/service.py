@@ -6,10 +6,8 @@ from typing import Annotated
 import typer
 
 from p2p_aios.cli.shell.arguments import ConfigOption, StdoutOption
-from p2p_aios.cli.shell.display import emit_fields, emit_json
+from p2p_aios.cli.shell.display import emit_either, emit_fields
 from p2p_aios.cli.shell.files import write_file
-from p2p_aios.cli.shell.session import current
-from p2p_aios.system.terminal import say
 
 CredentialOption = Annotated[
     Path | None,
@@ -44,8 +42,5 @@ def emit_unit(unit: str, out: Path | None) -> None:
     if out is not None:
         write_file(out, unit.encode())
         emit_fields({"file": str(out)})
-    elif current().is_json:
-        emit_json({"unit": unit})
     else:
-        for line in unit.splitlines():
-            say(line)
+        emit_either({"unit": unit}, *unit.splitlines())

@@ -4,7 +4,7 @@ from typing import Annotated, Any
 
 import typer
 
-from p2p_aios.cli.shell.display import emit_fields, emit_json, plain_text, print_table
+from p2p_aios.cli.shell.display import emit_fields, emit_rows
 from p2p_aios.cli.shell.plugins import new_group
 from p2p_aios.cli.shell.session import current
 from p2p_aios.system.settings import choose_profile, read_settings, remove_profile
@@ -32,11 +32,7 @@ def list_all() -> None:
         }
         for name, profile in settings.profiles.items()
     ]
-    if current().is_json:
-        emit_json(rows)
-    else:
-        columns = ("name", "rpc", "key", "has_token", "is_default")
-        print_table(columns, [[*map(plain_text, row.values())] for row in rows])
+    emit_rows(rows, ("name", "rpc", "key", "has_token", "is_default"))
 
 
 @app.command()

@@ -11,7 +11,7 @@ from typing import TYPE_CHECKING, Annotated, Final, ParamSpec, TypeVar
 import typer
 
 from p2p_aios.cli.shell.names import ask_anywhere
-from p2p_aios.cli.shell.session import RPC_DEFAULT, current
+from p2p_aios.cli.shell.session import RPC_DEFAULT, change_session, current
 from p2p_aios.crypto.keys import KeyPair, parse_address
 from p2p_aios.crypto.passphrase import read_passphrase_file
 from p2p_aios.documents import FileMalformed, FileMissing, FileUnreadable
@@ -122,6 +122,11 @@ def parse_place(text: str) -> int | Hash:
         raise
 
 
+def _use_json(is_wanted: bool) -> None:
+    if is_wanted:
+        change_session(is_json=True)
+
+
 AddressArgument = Annotated[
     bytes, typer.Argument(parser=checked(parse_owner), metavar="ADDRESS|KEY")
 ]
@@ -140,8 +145,12 @@ ConfigOption = Annotated[
     Path, typer.Option("--config", "-c", help="Configuration file of the node.")
 ]
 JsonOption = Annotated[
-    bool, typer.Option("--json", help="Print JSON, for programs: one value per line.")
+    bool,
+    typer.Option(
+        "--json", callback=_use_json, help="Print JSON, for programs: one value per line."
+    ),
 ]
+"""A command's own --json. It changes the session, so the command need not read it."""
 OutOption = Annotated[Path, typer.Option("--out", "-o", help="File to write.")]
 StdoutOption = Annotated[
     Path | None, typer.Option("--out", "-o", help="File to write. Default: standard output.")

@@ -95,6 +95,22 @@ def emit_table(entries: Sequence[Any], annotation: Any, columns: Sequence[str]) 
     print_table(columns, [[row.get(column, "") for column in columns] for row in rows])
 
 
+def emit_rows(rows: Sequence[dict[str, Any]], columns: Sequence[str]) -> None:
+    """Print plain records: whole as a JSON array, or as a table of the given fields."""
+    if current().is_json:
+        emit_json(rows)
+    else:
+        print_table(columns, [[plain_text(row[column]) for column in columns] for row in rows])
+
+
+def emit_either(value: Any, *lines: str) -> None:
+    """Print a result: `value` as JSON for programs, or `lines` for people."""
+    if current().is_json:
+        emit_json(value)
+    else:
+        say(*lines)
+
+
 def emit_json(value: Any) -> None:
     """Print one JSON value on its own line, without buffering."""
     say(json_line(value))

@@ -178,11 +178,11 @@ def _url(place: str) -> str:
         raise typer.BadParameter(fault.message) from fault
 
 
-def reopen_session(rpc: str | None, as_json: bool) -> None:
-    """Add options that a command has parsed itself, as those of other packages do."""
+def reopen_session(rpc: str | None) -> None:
+    """Use the node that a command has parsed itself, if there is one."""
     before = current()
     named = before.rpc if before.is_rpc_named else None
-    open_session(rpc or named, as_json or before.is_json).unlocked.update(before.unlocked)
+    open_session(rpc or named, before.is_json).unlocked.update(before.unlocked)
 
 
 def change_session(**changes: Any) -> None:

@@ -4,7 +4,6 @@ import os
 import re
 import stat
 import sys
-from collections.abc import Sequence
 from contextlib import suppress
 from dataclasses import asdict
 from pathlib import Path
@@ -14,7 +13,7 @@ from urllib.parse import quote
 import typer
 
 from p2p_aios.cli.shell.arguments import OutOption, checked, parse_id, parse_owner, signing_name
-from p2p_aios.cli.shell.display import emit, emit_fields, emit_json, plain_text, print_table, warn
+from p2p_aios.cli.shell.display import emit, emit_fields, emit_json, emit_rows, warn
 from p2p_aios.cli.shell.files import open_output
 from p2p_aios.cli.shell.keyring import key_path, key_public
 from p2p_aios.cli.shell.optiongroup import spread
@@ -158,7 +157,7 @@ def list_objects(owning: Owning) -> None:
     aios storage ls
     """
     rows = [*map(_object_row, use_storage(lambda storage: storage.objects(), owning.unlock()))]
-    _print_rows(rows, ("object", "name", "bytes", "stored_bytes", "state", "days_left"))
+    emit_rows(rows, ("object", "name", "bytes", "stored_bytes", "state", "days_left"))
     for row in () if current().is_json else rows:
         if row["days_left"] is not None and row["days_left"] < WARNED_DAYS:
             remedy = f"aios storage extend {row['object']} --days 30"
@@ -182,13 +181,6 @@ def _object_row(listed: "ListedObject") -> dict[str, Any]:
 
 def _columns_of(deal: "StorageDeal") -> str:
     return f"{deal.view.stored} of {len(deal.view.columns)}"
-
-
-def _print_rows(rows: list[dict[str, Any]], columns: Sequence[str]) -> None:
-    if current().is_json:
-        emit_json(rows)
-    else:
-        print_table(columns, [[plain_text(row[column]) for column in columns] for row in rows])
 
 
 @app.command("rm")
@@ -296,7 +288,7 @@ def deals(
         }
         for deal in use_storage(lambda storage: storage.deals(), owning.unlock())
     ]
-    _print_rows(rows, ("object", "columns", "aios_per_day", "days_left", "deal"))
+    emit_rows(rows, ("object", "columns", "aios_per_day", "days_left", "deal"))
 
 
 @app.command()

@@ -14,7 +14,7 @@ import typer
 
 from p2p_aios.cli.shell.arguments import JsonOption
 from p2p_aios.cli.shell.bases import allowed_bases, allowed_batches, fetch_allowed
-from p2p_aios.cli.shell.display import emit_json
+from p2p_aios.cli.shell.display import emit_either, emit_json
 from p2p_aios.cli.shell.plugins import new_group
 from p2p_aios.cli.shell.session import current
 from p2p_aios.cli.testnet import guests
@@ -88,7 +88,7 @@ def up(
     fresh: Annotated[
         bool, typer.Option("--fresh", help="Replace the old chain and its keys with new ones.")
     ] = False,
-    as_json: JsonOption = False,
+    _json: JsonOption = False,
 ) -> None:
     """Start nodes, a Ray cluster and contributors, until you press Ctrl-C.
 
@@ -104,7 +104,7 @@ def up(
     """
     from testnet.starting import check_start, prepare_start
 
-    layout, is_json = layout_at(root), as_json or current().is_json
+    layout = layout_at(root)
     check_start(layout, host)
     accepted = allowed_bases(bases or ())
     fetch_allowed(accepted)
@@ -124,11 +124,11 @@ def up(
     )
     if opened:
         guests.warn_of_opening(opened.url, opened.certificate)
-    _start(layout, is_json, is_detached=detach)
+    _start(layout, is_detached=detach)
 
 
 @app.command()
-def down(root: Folder = DEFAULT_ROOT, as_json: JsonOption = False) -> None:
+def down(root: Folder = DEFAULT_ROOT, _json: JsonOption = False) -> None:
     """Stop the testnet. Processes that do not stop in time are killed.
 
     \b
@@ -141,7 +141,7 @@ def down(root: Folder = DEFAULT_ROOT, as_json: JsonOption = False) -> None:
     begun_s = time.monotonic()
     ended = trio.run(take_down, layout_at(root))
     took_s = round(time.monotonic() - begun_s, 1)
-    if as_json or current().is_json:
+    if current().is_json:
         emit_json({"was_running": ended.was_running, "ended": ended.ended, "took_s": took_s})
     elif ended.ended:
         say(f"stopped after {took_s} s; nothing is left running")
@@ -150,7 +150,7 @@ def down(root: Folder = DEFAULT_ROOT, as_json: JsonOption = False) -> None:
 
 
 @app.command()
-def status(root: Folder = DEFAULT_ROOT, as_json: JsonOption = False) -> None:
+def status(root: Folder = DEFAULT_ROOT, _json: JsonOption = False) -> None:
     """Show the nodes, the Ray cluster and the contributors. Status 3: nothing runs.
 
     \b
@@ -164,7 +164,7 @@ def status(root: Folder = DEFAULT_ROOT, as_json: JsonOption = False) -> None:
 
     layout = layout_at(root)
     overview = trio.run(survey, layout)
-    if as_json or current().is_json:
+    if current().is_json:
         emit_json(overview_json(overview))
     elif overview.is_up:
         # Through a pipe nobody sees the edge: addresses must stay whole.
@@ -183,7 +183,7 @@ def status(root: Folder = DEFAULT_ROOT, as_json: JsonOption = False) -> None:
 
 
 @app.command()
-def env(root: Folder = DEFAULT_ROOT, as_json: JsonOption = False) -> None:
+def env(root: Folder = DEFAULT_ROOT, _json: JsonOption = False) -> None:
     """Print shell variables with which the other commands use this testnet.
 
     \b
@@ -191,11 +191,7 @@ def env(root: Folder = DEFAULT_ROOT, as_json: JsonOption = False) -> None:
     aios node status
     """
     found = variables(layout_at(root), read_plan(layout_at(root)))
-    if as_json or current().is_json:
-        emit_json(found)
-        return
-    for name, value in found.items():
-        say(f"export {name}={_quote(value)}")
+    emit_either(found, *(f"export {name}={_quote(value)}" for name, value in found.items()))
 
 
 def _quote(value: str) -> str:
@@ -211,7 +207,7 @@ def upgrade(
     no_wait: Annotated[
         bool, typer.Option("--no-wait", help="Only vote, and do not wait for the new rules.")
     ] = False,
-    as_json: JsonOption = False,
+    _json: JsonOption = False,
 ) -> None:
     """Let a running testnet of an earlier version adopt the newest rules. Its chain stays.
 
@@ -233,7 +229,7 @@ def upgrade(
         upgrades = trio.run(
             partial(upgrade_testnet, layout_at(root), shown.update, waits=not no_wait)
         )
-    if as_json or current().is_json:
+    if current().is_json:
         emit_json({"upgrades": [asdict(step) for step in upgrades]})
         return
     for step in upgrades:
@@ -245,7 +241,7 @@ def upgrade(
 
 
 @app.command()
-def samples(as_json: JsonOption = False) -> None:
+def samples(_json: JsonOption = False) -> None:
     """Write the invented texts and tables of the first examples into the current folder.
 
     \b
@@ -254,10 +250,7 @@ def samples(as_json: JsonOption = False) -> None:
     from testnet.data.samples import write_samples
 
     rows = {str(path): count for path, count in write_samples(Path()).items()}
-    if as_json or current().is_json:
-        emit_json({"rows": rows})
-    else:
-        say(*(f"{name}: {count} invented rows" for name, count in rows.items()))
+    emit_either({"rows": rows}, *(f"{name}: {count} invented rows" for name, count in rows.items()))
 
 
 app.command()(guests.invite)
@@ -266,10 +259,11 @@ app.command()(kill)
 app.command()(qa)
 
 
-def _start(layout: Layout, is_json: bool, *, is_detached: bool) -> None:
+def _start(layout: Layout, *, is_detached: bool) -> None:
     from p2p_aios.cli.shell.console import TextConsole
     from testnet.starting import run_attached, start_detached
 
+    is_json = current().is_json
     if not is_detached:
         console = TextConsole(stderr=is_json)
         run_attached(layout, console, emit_json if is_json else None)
@@ -277,6 +271,6 @@ def _start(layout: Layout, is_json: bool, *, is_detached: bool) -> None:
         return
     with TextConsole(stderr=True).status("starting") as shown:
         start_detached(layout, shown.update)
-    status(layout.root, is_json)
+    status(layout.root)
     if not is_json:
         say(invite(read_plan(layout)))

@@ -68,7 +68,7 @@ class DemoFlags:
 @spread
 def demo(
     flags: DemoFlags,
-    as_json: JsonOption = False,
+    _json: JsonOption = False,
 ) -> None:
     """Train a neural network on a local network, then check the results.
 
@@ -88,7 +88,7 @@ def demo(
     from testnet.demo.api import DemoOptions, play_demo
 
     _check(flags)
-    is_json = as_json or current().is_json
+    is_json = current().is_json
     options = DemoOptions(
         rounds=flags.rounds or (2 if flags.is_full else 6),
         nodes=flags.nodes,

@@ -9,11 +9,10 @@ import typer
 
 from p2p_aios.cli.node.certificate import parse_name
 from p2p_aios.cli.shell.arguments import JsonOption, OutOption
-from p2p_aios.cli.shell.display import emit_json
-from p2p_aios.cli.shell.session import current
+from p2p_aios.cli.shell.display import emit_either
 from p2p_aios.cli.testnet.processes import Folder
 from p2p_aios.codec.url import is_loopback
-from p2p_aios.system.terminal import say, warn
+from p2p_aios.system.terminal import warn
 from testnet.folder.layout import DEFAULT_ROOT, layout_at, read_plan
 
 HostOption = Annotated[
@@ -33,7 +32,7 @@ def warn_of_opening(url: str, certificate: Path) -> None:
     warn(f"its certificate is {certificate}")
 
 
-def invite(out: OutOption, root: Folder = DEFAULT_ROOT, as_json: JsonOption = False) -> None:
+def invite(out: OutOption, root: Folder = DEFAULT_ROOT, _json: JsonOption = False) -> None:
     """Write a file with which one worker joins the running testnet, once.
 
     It has the node's address and certificate, and coins for the bond and fees. For a worker on
@@ -51,9 +50,10 @@ def invite(out: OutOption, root: Folder = DEFAULT_ROOT, as_json: JsonOption = Fa
     url, plan = trio.run(invite_worker, layout, out).nodes[0].url, read_plan(layout)
     models = () if plan.batches == BATCH_OWNERS else batch_options(plan.batches)
     command = shlex.join(["aios", "worker", "join", "--invite", out.name, *models])
-    if as_json or current().is_json:
-        emit_json({"file": str(out), "rpc": url, "command": command})
-    else:
-        say(f"{out} lets one worker join {url}. Beside that file, run:", f"  {command}")
+    emit_either(
+        {"file": str(out), "rpc": url, "command": command},
+        f"{out} lets one worker join {url}. Beside that file, run:",
+        f"  {command}",
+    )
     if is_loopback(urlsplit(url).hostname or ""):
         warn("it works only on this machine; for others, start the testnet with --host ADDRESS")

@@ -7,7 +7,7 @@ from typing import Annotated, Final
 import typer
 
 from p2p_aios.cli.shell.arguments import JsonOption
-from p2p_aios.cli.shell.display import emit_json
+from p2p_aios.cli.shell.display import emit_either, emit_json
 from p2p_aios.cli.shell.session import current
 from p2p_aios.cli.shell.streams import ends_with_reader
 from p2p_aios.errors import Invalid
@@ -34,7 +34,7 @@ def logs(
     is_followed: Annotated[
         bool, typer.Option("--follow", "-f", help="Continue until you press Ctrl-C.")
     ] = False,
-    as_json: JsonOption = False,
+    _json: JsonOption = False,
 ) -> None:
     """Show the end of the log of a process.
 
@@ -47,7 +47,7 @@ def logs(
 
     log = find_log(layout_at(root), name)
     end, found = size_of(log), list(tail(log, lines))
-    if as_json or current().is_json:
+    if current().is_json:
         emit_json({"name": name, "file": str(log), "lines": found})
         return
     for line in found:
@@ -66,7 +66,7 @@ def kill(
         str, typer.Option("--signal", help="KILL, TERM, STOP or CONT.")
     ] = "KILL",
     root: Folder = DEFAULT_ROOT,
-    as_json: JsonOption = False,
+    _json: JsonOption = False,
 ) -> None:
     """Send a signal to one process, to see that the network continues. It is started again.
 
@@ -79,7 +79,7 @@ def kill(
     if signal_name not in FAULT_SIGNALS:
         raise Invalid("unknown_signal", f"{signal_name!r} is none of {', '.join(FAULT_SIGNALS)}")
     process = faults.send_signal(layout_at(root), name, FAULT_SIGNALS[signal_name])
-    if as_json or current().is_json:
-        emit_json({"name": name, "signal": signal_name, "pid": process.pid})
-    else:
-        say(f"{signal_name} sent to {name} (pid {process.pid})")
+    emit_either(
+        {"name": name, "signal": signal_name, "pid": process.pid},
+        f"{signal_name} sent to {name} (pid {process.pid})",
+    )

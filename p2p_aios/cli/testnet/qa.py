@@ -36,7 +36,7 @@ def qa(
             help="Source of an earlier release. The scenario `upgrade` needs it.",
         ),
     ] = None,
-    as_json: JsonOption = False,
+    _json: JsonOption = False,
 ) -> None:
     """Test nodes under load, delay, loss, partitions and crashes, and write a report with plots.
 
@@ -50,7 +50,7 @@ def qa(
     """
     from testnet.lab.qa.api import PAGE, Campaign, meets_target, run_campaign, summary_of
 
-    is_json = as_json or current().is_json
+    is_json = current().is_json
     campaign = Campaign(out, scenarios or (), seconds, release)
     results = run_campaign(campaign, (lambda _: None) if is_json else warn)
     has_passed = all(result.has_passed for result in results)

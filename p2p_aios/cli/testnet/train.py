@@ -11,7 +11,6 @@ from p2p_aios.cli.shell.arguments import JsonOption
 from p2p_aios.cli.shell.bases import LABEL_HELP, choose_label
 from p2p_aios.cli.shell.optiongroup import spread
 from p2p_aios.cli.shell.progress import print_progress
-from p2p_aios.cli.shell.session import reopen_session
 from p2p_aios.cli.shell.table_options import TableReading
 from p2p_aios.system.process import ending_as_interrupt
 from testnet.trials.request import TrainingRequest
@@ -73,7 +72,7 @@ def train(
     task: TaskOptions,
     reading: TableReading,
     label: Annotated[str | None, typer.Option(metavar="COLUMN", help=LABEL_HELP)] = None,
-    as_json: JsonOption = False,
+    _json: JsonOption = False,
 ) -> None:
     """Train a model from your own tables, on a network that runs only for that.
 
@@ -89,7 +88,6 @@ def train(
     aios testnet train chats.jsonl --base HuggingFaceTB/SmolLM2-135M-Instruct -o assistant
     aios testnet train visits.csv --recommend item --per user --contributors 4
     """
-    reopen_session(None, as_json)
     label, wishes = task.parse(label, reading)
     if label is None and options.start_from is not None:
         from compute.export.api import read_folder_features, read_manifest

@@ -17,7 +17,7 @@ from p2p_aios.cli.shell.arguments import (
     parse_owner,
     unlock,
 )
-from p2p_aios.cli.shell.display import emit, emit_fields, emit_json, warn
+from p2p_aios.cli.shell.display import emit, emit_either, emit_fields, emit_json, warn
 from p2p_aios.cli.shell.optiongroup import spread
 from p2p_aios.cli.shell.plugins import new_group
 from p2p_aios.cli.shell.session import ask, current
@@ -27,13 +27,8 @@ from p2p_aios.codec import schema
 from p2p_aios.crypto.keys import format_address
 from p2p_aios.errors import Invalid
 from p2p_aios.ledger.api import RULEBOOK
-from p2p_aios.system.terminal import say
 from p2p_aios.types.money import Transfer
-from p2p_aios.types.transaction import (
-    TRANSACTION_BYTES_MAX,
-    Transaction,
-    check_transaction,
-)
+from p2p_aios.types.transaction import TRANSACTION_BYTES_MAX, Transaction, check_transaction
 from p2p_aios.units import Address, Amount, Hash
 
 app = new_group("Send coins, and look at transactions.")
@@ -86,10 +81,7 @@ def show(
         emit(status)
         return
     raw = schema.encode(status.transaction).hex()
-    if current().is_json:
-        emit_json({"id": status.id.hex(), "raw": raw})
-    else:
-        say(raw)
+    emit_either({"id": status.id.hex(), "raw": raw}, raw)
 
 
 @app.command()
@@ -137,10 +129,10 @@ def batch(
     from p2p_aios.sdk.transfer_file import read_transfers
 
     def tell(result: LineResult) -> None:
-        if current().is_json:
-            emit_json({**result._asdict(), "id": result.id.hex()})
-        else:
-            say(f"line {result.line}  {result.id.hex()}  height {result.height}  {result.code}")
+        emit_either(
+            {**result._asdict(), "id": result.id.hex()},
+            f"line {result.line}  {result.id.hex()}  height {result.height}  {result.code}",
+        )
 
     transfers = read_transfers(file, reading.options(), warn, parse_owner)
     signer, journals = unlock(key, passphrase_file), current().home / "batches"

@@ -8,7 +8,7 @@ import typer
 from compute.contributor.owner.api import find_account
 from p2p_aios.cli.shell.arguments import JsonOption, checked, parse_owner
 from p2p_aios.cli.shell.display import emit_fields
-from p2p_aios.cli.shell.session import ask, current, reopen_session
+from p2p_aios.cli.shell.session import ask, current
 from p2p_aios.cli.worker.options import parse_data
 from p2p_aios.types.privacy import DELTA_ONE
 from p2p_aios.units import FIXED_ONE
@@ -30,7 +30,7 @@ def budget(
     delta: Annotated[
         float | None, typer.Option(help="δ for ε. Default: that of the worker's limit, or 1e-6.")
     ] = None,
-    as_json: JsonOption = False,
+    _json: JsonOption = False,
 ) -> None:
     """Show the ε that all updates so far have cost: for some data, or for a worker.
 
@@ -43,8 +43,6 @@ def budget(
     from compute.privacy.budget import DELTA, check_delta, epsilon_of
     from compute.sdk.learning import find_budget
 
-    if as_json:
-        reopen_session(None, as_json)
     if worker is None and data is None:
         raise typer.BadParameter("name a worker, or data with --data")
     if delta is not None:

@@ -15,7 +15,7 @@ from p2p_aios.cli.shell.arguments import JsonOption, checked
 from p2p_aios.cli.shell.display import emit_fields, text_of
 from p2p_aios.cli.shell.optiongroup import spread
 from p2p_aios.cli.shell.plugins import PluginGroup, new_group
-from p2p_aios.cli.shell.session import ask, reopen_session
+from p2p_aios.cli.shell.session import ask
 from p2p_aios.cli.shell.signing import Signing, submit
 from p2p_aios.cli.worker.app import show_app
 from p2p_aios.cli.worker.approvals import allow, approve, reject, requests, rules, withdraw
@@ -116,7 +116,7 @@ def head(
     ray_folder: RayFolder = None,
     cpus: Annotated[int, typer.Option(min=1, help="Number of processor cores for Ray.")] = 1,
     has_dashboard: DashboardOption = False,
-    as_json: JsonOption = False,
+    _json: JsonOption = False,
 ) -> None:
     """Run the head of a Ray cluster, until you press Ctrl-C.
 
@@ -128,7 +128,6 @@ def head(
     """
     from compute.cluster import api as cluster
 
-    reopen_session(None, as_json)
     host, _ = checked(parse_host_port)(address)
     checked(check_host)(host)
     dashboard_port = cluster.choose_dashboard_port() if has_dashboard else None
@@ -152,7 +151,7 @@ def attach(
     node_ip: NodeIpOption = None,
     log_file: Annotated[Path, typer.Option(help="File for the output of Ray.")] = Path("ray.log"),
     ray_folder: RayFolder = None,
-    as_json: JsonOption = False,
+    _json: JsonOption = False,
 ) -> None:
     """Add this machine to your own Ray cluster, until you press Ctrl-C.
 
@@ -165,7 +164,6 @@ def attach(
     """
     from compute.cluster.api import RayletConfig, run_attached
 
-    reopen_session(None, as_json)
     require_linux("a Ray cluster")
     host, _ = checked(parse_host_port)(address)
     checked(check_host)(host)

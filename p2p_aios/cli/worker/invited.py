@@ -62,7 +62,7 @@ class InvitedAs:
             if config.chain_id not in (None, self.invitation.checkpoint.chain_id):
                 raise Invalid("chain_differs", "the invitation is to another chain")
             accept_invitation(self.invitation, self.key, passphrase_file)
-            nodes = chain.open_nodes(False)
+            nodes = chain.open_nodes()
             checkpoint = current().read_trusted() or self.invitation.checkpoint
             if isinstance(config.cluster, OperatorCluster):
                 nodes = nodes[:1]

@@ -34,7 +34,7 @@ if TYPE_CHECKING:
     from p2p_aios.crypto.keys import KeyPair
 
 
-WITH_CONFIG: Final = ("config_file", "key", "passphrase_file", "as_json")
+WITH_CONFIG: Final = ("config_file", "key", "passphrase_file", "_json")
 """The options that say nothing which the file says."""
 
 print_event = partial(print_progress, with_text=False)
@@ -75,7 +75,7 @@ def join(
     config_file: SiteConfigOption = None,
     key: KeyOption = "default",
     passphrase_file: PassphraseOption = None,
-    as_json: JsonOption = False,
+    _json: JsonOption = False,
 ) -> None:
     """Contribute data and computing power, until you press Ctrl-C.
 
@@ -96,7 +96,7 @@ def join(
 
     role = find_role(context, invite, key, has_data=bool(tables.data or app.app))
     if config_file is not None:
-        config = _read_config(context, config_file, as_json)
+        config = _read_config(context, config_file)
         return _run(role.accept(config, chain, passphrase_file), unlock(key, passphrase_file))
     studies, kinds = role.studies(studies, work.kinds)
     batches = role.batches(batching).consent(consent.base_parameters_max)
@@ -104,7 +104,7 @@ def join(
         cluster = replace(cluster, address=None)
     config = SiteConfig(
         Path(),  # An invitation may still make the key, which names the folder.
-        chain.open_nodes(as_json),
+        chain.open_nodes(),
         chain.named(),
         data=tables.add_to(use.settings(reading)),
         consent=checked(replace(consent, submitters=None).consent)(),  # only members look up names
@@ -140,7 +140,7 @@ def _prepare(config: "SiteConfig", app: AppOptions) -> "SiteConfig":
     return config
 
 
-def _read_config(context: typer.Context, file: Path, as_json: bool) -> "SiteConfig":
+def _read_config(context: typer.Context, file: Path) -> "SiteConfig":
     """An option beside the file is refused: its owner would count on a limit that does not hold."""
     from compute.contributor.api import read_site_config
 
@@ -149,7 +149,7 @@ def _read_config(context: typer.Context, file: Path, as_json: bool) -> "SiteConf
     if has_others or context.find_root().params.get("rpc"):
         raise typer.BadParameter("with --config, all settings but the key belong into the file")
     config = checked(read_site_config)(file)
-    reopen_session(next(iter(config.nodes), None), as_json)  # A profile's token is for its node.
+    reopen_session(next(iter(config.nodes), None))  # A profile's token is for its node.
     return config
 
 

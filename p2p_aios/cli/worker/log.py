@@ -21,7 +21,7 @@ from compute.contributor.owner.api import (
 from p2p_aios.cli.shell.arguments import JsonOption, unlock
 from p2p_aios.cli.shell.display import emit_fields, emit_json, print_table
 from p2p_aios.cli.shell.optiongroup import spread
-from p2p_aios.cli.shell.session import ask, current, reopen_session
+from p2p_aios.cli.shell.session import ask, current
 from p2p_aios.cli.worker.studies import SiteFolder
 from p2p_aios.errors import Invalid
 from p2p_aios.system.files import open_result
@@ -56,7 +56,7 @@ def log(
     is_checked: Annotated[
         bool, typer.Option("--check", help="Compare the whole log with the chain, with proofs.")
     ] = False,
-    as_json: JsonOption = False,
+    _json: JsonOption = False,
 ) -> None:
     """Show what has left this contributor: by request, or the entries of one request.
 
@@ -68,7 +68,6 @@ def log(
     aios worker log 3f9c
     aios worker log --check --csv log.csv
     """
-    reopen_session(None, as_json)
     store, check = SiteLog(folder := site.find()), None
     with store.understanding():
         _, since, _ = listing.read_beginning(store)

@@ -50,12 +50,11 @@ class ChainOptions:
         ),
     ] = None
 
-    def open_nodes(self, as_json: bool) -> tuple[str, ...]:
+    def open_nodes(self) -> tuple[str, ...]:
         """The URLs of the nodes. The first one becomes that of the session."""
-        reopen_session(None, as_json)
         urls = [] if self.rpc else current().urls
         for given in reversed(self.rpc or ()):
-            reopen_session(given, as_json)
+            reopen_session(given)
             urls.insert(0, current().rpc)
         return tuple(dict.fromkeys(urls))
 

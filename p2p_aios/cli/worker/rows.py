@@ -120,7 +120,7 @@ def examine(
     from compute.cluster.api import run_until_signalled
     from compute.contributor.api import default_folder, run_examiner, settle_source
 
-    limit, urls = checked(parse_amount)(fee_max), chain.open_nodes(False)
+    limit, urls = checked(parse_amount)(fee_max), chain.open_nodes()
     keys = unlock(key, passphrase_file)
     kept = folder or default_folder(current().home, keys.address)
     log_to_stderr()

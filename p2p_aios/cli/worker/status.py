@@ -12,7 +12,7 @@ from compute.contributor.owner.api import WorkerStart, count_machines
 from p2p_aios.cli.shell.arguments import JsonOption, unlock
 from p2p_aios.cli.shell.display import emit_fields, emit_json, print_table, text_of
 from p2p_aios.cli.shell.optiongroup import spread
-from p2p_aios.cli.shell.session import change_session, current, reopen_session
+from p2p_aios.cli.shell.session import change_session, current
 from p2p_aios.cli.worker.listing import CONDITIONS, ago_text, batches_text, earned_text
 from p2p_aios.cli.worker.studies import SiteFolder
 from p2p_aios.codec import schema
@@ -30,7 +30,7 @@ _STATES: Final = {True: "on", False: "off", None: "unknown"}
 
 
 @spread
-def status(site: SiteFolder, as_json: JsonOption = False) -> None:
+def status(site: SiteFolder, _json: JsonOption = False) -> None:
     """Show the worker on this machine: its machines, what it runs, and what it has earned.
 
     It also answers while the worker, its Ray or its node is down. Only a private network needs the
@@ -41,7 +41,6 @@ def status(site: SiteFolder, as_json: JsonOption = False) -> None:
     """
     from compute.sdk.worker_status import find_start, read_status
 
-    reopen_session(None, as_json)
     folder = _find_folder(site)
     _use_node(find_start(folder))
     current().signers.append(lambda: unlock(site.key, None))

@@ -10,12 +10,11 @@ from typer import Option
 from compute.contributor.studies.journal import list_known_studies, read_study_key
 from compute.studies.api import KINDS, LEVELS_MAX, PERMISSIONS, DisclosureRules
 from p2p_aios.cli.shell.arguments import KeyOption
-from p2p_aios.cli.shell.display import emit_fields, emit_json
+from p2p_aios.cli.shell.display import emit_either, emit_fields
 from p2p_aios.cli.shell.optiongroup import spread
 from p2p_aios.cli.shell.session import current
 from p2p_aios.errors import Invalid
 from p2p_aios.system.files import open_result
-from p2p_aios.system.terminal import say
 from p2p_aios.units import Hash
 
 if TYPE_CHECKING:
@@ -184,7 +183,5 @@ def study_key(
         with open_result(out, is_private=True) as file:
             file.write(f"{text}\n".encode())
         emit_fields({"file": str(out)})
-    elif current().is_json:
-        emit_json({"key": text})
     else:
-        say(text)
+        emit_either({"key": text}, text)
