@@ -13,6 +13,7 @@ from dataclasses import replace
 from typing import TYPE_CHECKING, Final, cast
 
 from p2p_aios.errors import Invalid
+from p2p_aios.pump.addresses import DataAddress
 from p2p_aios.pump.growth import GrowingSource
 from p2p_aios.pump.order import PumpOrder
 from p2p_aios.pump.ranges import Bound
@@ -22,7 +23,6 @@ from p2p_aios.tables.dataset import DataColumn, DataTable
 if TYPE_CHECKING:
     import pyarrow as pa
 
-    from p2p_aios.pump.addresses import DataAddress
 
 HASH_BYTES: Final = 16
 KEY_CHARS_MIN: Final = 16
@@ -30,7 +30,7 @@ _LABEL: Final = b"aios pump"
 
 
 def open_redacted_source(
-    place: "DataAddress",
+    place: DataAddress,
     order: PumpOrder,
     readers: int,
     hash_key: str = "",

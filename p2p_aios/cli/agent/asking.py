@@ -23,6 +23,7 @@ from p2p_aios.cli.shell.arguments import KeyOption, PassphraseOption, unlock
 from p2p_aios.cli.shell.display import emit_fields, emit_json, warn
 from p2p_aios.cli.shell.session import ask, current
 from p2p_aios.codec.cid import format_cid
+from p2p_aios.documents import FileMalformed, parse_json
 from p2p_aios.errors import Invalid, Trait, Unavailable
 from p2p_aios.system.files import open_result
 from p2p_aios.system.terminal import say, say_piece
@@ -203,8 +204,6 @@ def _read_message(message: str | None) -> str | None:
 
 def _read_pairs(pairs: list[str]) -> dict[str, Any]:
     """A value is JSON if it can be, and otherwise a text."""
-    from p2p_aios.documents import FileMalformed, parse_json
-
     arguments: dict[str, Any] = {}
     for name, sign, value in (pair.partition("=") for pair in pairs):
         if not sign or name in arguments:

@@ -14,10 +14,10 @@ from p2p_aios.cli.shell.progress import open_progress, open_steps
 from p2p_aios.cli.shell.session import ask, current
 from p2p_aios.cli.shell.storage_access import Owning
 from p2p_aios.codec.cid import format_cid, parse_cid
+from p2p_aios.crypto.keys import KeyPair
 from p2p_aios.units import Cid, format_amount
 
 if TYPE_CHECKING:
-    from p2p_aios.crypto.keys import KeyPair
     from p2p_aios.node.archive.api import ArchiveFolder
 
 
@@ -86,7 +86,7 @@ def _fill(folder: "ArchiveFolder") -> dict[str, Any]:
     return {"archive": str(folder.path) if folder.index.parts else None}
 
 
-def _publish(folder: "ArchiveFolder", key: "KeyPair", days: float) -> dict[str, Any]:
+def _publish(folder: "ArchiveFolder", key: KeyPair, days: float) -> dict[str, Any]:
     from p2p_aios.node.archive.api import publish_archive
     from p2p_aios.sdk.storage import StorageClient
 

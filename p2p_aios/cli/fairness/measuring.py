@@ -5,6 +5,7 @@ from typing import Annotated
 
 import typer
 
+from compute.fairness.words import describe_no_choice
 from compute.planning.api import refuse_overwriting
 from p2p_aios.cli.fairness.options import GroupOptions, PlotOption
 from p2p_aios.cli.model.options import LastOption, ModelArgument, ModelFlags, ModelThresholdOption
@@ -43,7 +44,6 @@ def fairness(
     aios model fairness income
     """
     from compute.export.api import own_paths, read_manifest
-    from compute.fairness.words import describe_no_choice
     from compute.sdk.fairness import measure_fairness, read_fairness
     from compute.sdk.models import prove_model
     from p2p_aios.cli.fairness.showing import draw, tell_report, tell_task

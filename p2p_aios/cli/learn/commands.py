@@ -2,6 +2,7 @@
 
 from compute.export.descriptions import ending_text, metrics_text
 from compute.fairness.words import describe_groups, describe_mitigation
+from compute.planning.api import describe_masking, describe_protection
 from p2p_aios.cli.learn import files, rounds, submitting
 from p2p_aios.cli.learn.sites import ask_private, describe_sites, site_name
 from p2p_aios.cli.shell.arguments import AfterOption, IdArgument, checked, parse_id
@@ -29,7 +30,6 @@ def show(id: IdArgument) -> None:
     \b
     aios learn show 3f9c...
     """
-    from compute.planning.api import describe_masking, describe_protection
     from compute.sdk.following import find_described, list_sites, read_signed
 
     task, is_private = ask(lambda client: read_signed(client, Hash(id))), ask(ask_private)

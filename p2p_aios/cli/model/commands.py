@@ -33,15 +33,15 @@ from p2p_aios.cli.shell.session import ask, current
 from p2p_aios.cli.shell.signing import Signing, deliver
 from p2p_aios.cli.shell.storage_access import Owning
 from p2p_aios.cli.shell.table_options import FormulasOption, TableReading
+from p2p_aios.crypto.keys import KeyPair
 from p2p_aios.errors import AiosError
+from p2p_aios.types.model_records import StatedResults
+from p2p_aios.units import Hash
 
 if TYPE_CHECKING:
     from compute.export.api import ModelSource
     from compute.sdk.models import ChainModel
-    from p2p_aios.crypto.keys import KeyPair
     from p2p_aios.sdk import Client
-    from p2p_aios.types.model_records import StatedResults
-    from p2p_aios.units import Hash
 
 DaysOption = Annotated[
     float | None,
@@ -132,7 +132,7 @@ def export(
                 on_progress=report, **options,
             )  # fmt: skip
 
-    async def keep(client: "Client", key: "KeyPair", days: float) -> str:
+    async def keep(client: "Client", key: KeyPair, days: float) -> str:
         with open_steps() as show:
             cid = await keep_model(
                 client, key, out, days, home=current().folder, on_progress=show, on_warning=warn
@@ -338,7 +338,7 @@ def publish(
 
 
 async def _tell_record(
-    client: "Client", id: "Hash", signing: Signing, stated: "StatedResults | None" = None
+    client: "Client", id: Hash, signing: Signing, stated: StatedResults | None = None
 ) -> None:
     from compute.sdk.models import recorded_by
     from p2p_aios.cli.model.showing import tell_import

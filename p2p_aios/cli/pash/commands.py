@@ -16,7 +16,7 @@ from p2p_aios.cli.shell.plugins import new_group
 from p2p_aios.cli.shell.session import ask, current
 from p2p_aios.crypto.keys import format_address
 from p2p_aios.system.terminal import say
-from p2p_aios.units import FIXED_ONE, Address, Amount, Millis, format_amount
+from p2p_aios.units import FIXED_ONE, Address, Amount, Epoch, Millis, format_amount
 
 if TYPE_CHECKING:
     from p2p_aios.ledger.api import ContributionView, KindRewardView, PayoutView
@@ -193,7 +193,6 @@ def epoch(number: Annotated[int, typer.Argument(metavar="EPOCH", min=0)]) -> Non
     """
     from p2p_aios.ledger.api import GetRewards, get_rewards
     from p2p_aios.types.contribution import Kind
-    from p2p_aios.units import Epoch
 
     found = ask(lambda client: client.read(get_rewards, GetRewards(Epoch(number))))
     if current().is_json:

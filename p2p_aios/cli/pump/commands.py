@@ -6,18 +6,11 @@ from contextlib import AbstractContextManager, contextmanager, nullcontext
 from contextvars import copy_context
 from dataclasses import asdict
 from pathlib import Path
-from typing import TYPE_CHECKING, Annotated, Any, Final
+from typing import Annotated, Any, Final
 
 import typer
 
-from p2p_aios.cli.pump.options import (
-    Choice,
-    Landing,
-    Password,
-    Selection,
-    hash_key,
-    open_place,
-)
+from p2p_aios.cli.pump.options import Choice, Landing, Password, Selection, hash_key, open_place
 from p2p_aios.cli.shell.clusters import Clustered, check_cluster
 from p2p_aios.cli.shell.display import emit_fields, emit_json, print_table
 from p2p_aios.cli.shell.optiongroup import spread
@@ -31,8 +24,10 @@ from p2p_aios.errors import Invalid, Unavailable
 from p2p_aios.pump.api import (
     UNFINISHED,
     ChunkStore,
+    DataAddress,
     NetworkStore,
     PartReader,
+    PumpOrder,
     copy_data,
     estimate_pump,
     find_unfinished,
@@ -48,12 +43,9 @@ from p2p_aios.pump.api import (
     write_out,
 )
 from p2p_aios.system.terminal import say
+from p2p_aios.tables.dataset import Dataset
 from p2p_aios.tables.names import quoted
 from p2p_aios.tables.s3 import is_s3, object_key
-
-if TYPE_CHECKING:
-    from p2p_aios.pump.api import DataAddress, PumpOrder
-    from p2p_aios.tables.dataset import Dataset
 
 GUESSED: Final = ("csv", "jsonl", "excel")
 """Formats in which the reader chooses the types."""
@@ -259,9 +251,9 @@ def verify(dataset: DatasetArgument, owning: Owning) -> None:
 
 
 def _fill(
-    intake: Callable[..., "Dataset"],
-    place: "DataAddress",
-    order: "PumpOrder",
+    intake: Callable[..., Dataset],
+    place: DataAddress,
+    order: PumpOrder,
     dataset: Path,
     readers: int,
     owning: Owning,
@@ -289,7 +281,7 @@ def _work() -> Path:
 
 @contextmanager
 def _open_dataset(
-    dataset: Path, owning: Owning, order: "PumpOrder | None" = None
+    dataset: Path, owning: Owning, order: PumpOrder | None = None
 ) -> Iterator[tuple[Path, ChunkStore | None]]:
     """The folder with its manifest, and its chunks. order: what will be read into it."""
     if not is_s3(dataset):
@@ -303,7 +295,7 @@ def _open_dataset(
 
 
 def _open_chunks(
-    dataset: Path, owning: Owning, order: "PumpOrder | None" = None
+    dataset: Path, owning: Owning, order: PumpOrder | None = None
 ) -> AbstractContextManager[NetworkStore | None]:
     """None if they are in the folder. Then the SDK, which takes long to load, is not needed."""
     if not is_on_network(dataset, order):
@@ -333,7 +325,7 @@ def _open_reader(clustered: Clustered, dialect: str) -> PartReader:
     return open_part_reader(clustered.ray, clustered.ray_token_file, dialect)
 
 
-def _show(dataset: "Dataset", progress: str) -> None:
+def _show(dataset: Dataset, progress: str) -> None:
     facts: dict[str, Any] = {
         "progress": progress,
         "consistency": dataset.consistency.name.lower(),
@@ -358,7 +350,7 @@ def _show(dataset: "Dataset", progress: str) -> None:
         print_table(["left out", "name", "reason"], omissions)
 
 
-def _show_types(dataset: "Dataset") -> None:
+def _show_types(dataset: Dataset) -> None:
     if current().is_json or dataset.dialect not in GUESSED:
         return
     columns = dataset.tables[0].columns

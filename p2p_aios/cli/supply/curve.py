@@ -5,10 +5,10 @@ from dataclasses import dataclass
 from typing import TYPE_CHECKING, Final
 
 from p2p_aios.ledger.api import NoParameters, SupplyPoint, list_supply_steps, project_supply
+from p2p_aios.params import Params
 from p2p_aios.units import Millis
 
 if TYPE_CHECKING:
-    from p2p_aios.params import Params
     from p2p_aios.sdk import Client
 
 YEAR_MS: Final = 31_557_600_000
@@ -56,7 +56,7 @@ async def _read_past(client: "Client") -> list[DatedPoint]:
 
 
 def _expect(
-    now: SupplyPoint, now_ms: int, params: "Params", years: int | None
+    now: SupplyPoint, now_ms: int, params: Params, years: int | None
 ) -> Iterator[DatedPoint]:
     era_ms = params.era_epochs * params.epoch_blocks * params.block_interval_ms
     step_ms = YEAR_MS if years or era_ms > YEAR_MS else era_ms // SHORT_ERA_PARTS

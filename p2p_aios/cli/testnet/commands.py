@@ -7,6 +7,8 @@ import os
 import shlex
 import sys
 import time
+from dataclasses import asdict
+from functools import partial
 from pathlib import Path
 from typing import Annotated, Final
 
@@ -217,9 +219,6 @@ def upgrade(
     \b
     aios testnet up --detach && aios testnet upgrade
     """
-    from dataclasses import asdict
-    from functools import partial
-
     import trio
 
     from p2p_aios.cli.shell.console import TextConsole

@@ -6,6 +6,7 @@ from typing import Annotated
 import typer
 
 from compute.contributor.owner.api import find_account
+from compute.privacy.budget import DELTA, check_delta, epsilon_of
 from p2p_aios.cli.shell.arguments import JsonOption, checked, parse_owner
 from p2p_aios.cli.shell.display import emit_fields
 from p2p_aios.cli.shell.session import ask, current
@@ -40,7 +41,6 @@ def budget(
     aios worker budget --data mine.csv
     aios worker budget aios1...
     """
-    from compute.privacy.budget import DELTA, check_delta, epsilon_of
     from compute.sdk.learning import find_budget
 
     if worker is None and data is None:

@@ -4,7 +4,7 @@ import os
 import sys
 from functools import partial
 from pathlib import Path
-from typing import TYPE_CHECKING, Annotated
+from typing import Annotated
 
 import trio
 import typer
@@ -28,14 +28,12 @@ from p2p_aios.cli.worker.rows import examine, offer_rows, withdraw_rows
 from p2p_aios.cli.worker.service import service
 from p2p_aios.cli.worker.status import status
 from p2p_aios.crypto.keys import format_address
+from p2p_aios.sdk.client import Client
 from p2p_aios.system.cores import count_cores
 from p2p_aios.system.support import require_linux
 from p2p_aios.system.terminal import log_to_stderr, warn
 from p2p_aios.types.compute import RetireWorker, WorkerLeft
 from p2p_aios.units import Amount
-
-if TYPE_CHECKING:
-    from p2p_aios.sdk.client import Client
 
 TokenFileOption = Annotated[
     Path, typer.Option("--token-file", envvar="AIOS_RAY_TOKEN_FILE", help="Token of the cluster.")
@@ -75,7 +73,7 @@ def _drain(signing: Signing) -> None:
     key = signing.unlock()
     fee = signing.amount
 
-    async def run(client: "Client") -> tuple[int, Amount]:
+    async def run(client: Client) -> tuple[int, Amount]:
         # Subscribe first: an idle worker leaves in the same block.
         async with client.subscribe_events(["WorkerLeft"], format_address(key.address)) as found:
             await client.send_and_wait(key, RetireWorker(), fee=fee, timeout_s=signing.timeout_s)

@@ -22,7 +22,7 @@ from p2p_aios.cli.worker.ray_options import RayOptions
 from p2p_aios.cli.worker.studies import DisclosureOptions, StudyConsentOptions
 from p2p_aios.cli.worker.tables import SiteTableOptions
 from p2p_aios.cli.worker.work_options import BatchConsentOptions, ContributorOptions
-from p2p_aios.crypto.keys import parse_address
+from p2p_aios.crypto.keys import KeyPair, parse_address
 from p2p_aios.errors import Invalid
 from p2p_aios.system.process import ONE_THREAD
 from p2p_aios.system.terminal import log_to_stderr
@@ -31,7 +31,6 @@ from p2p_aios.units import parse_amount
 
 if TYPE_CHECKING:
     from compute.contributor.api import SiteConfig
-    from p2p_aios.crypto.keys import KeyPair
 
 
 WITH_CONFIG: Final = ("config_file", "key", "passphrase_file", "_json")
@@ -153,7 +152,7 @@ def _read_config(context: typer.Context, file: Path) -> "SiteConfig":
     return config
 
 
-def _run(config: "SiteConfig", keys: "KeyPair") -> None:
+def _run(config: "SiteConfig", keys: KeyPair) -> None:
     from compute.cluster.api import run_until_signalled
     from compute.contributor.api import run_site
 

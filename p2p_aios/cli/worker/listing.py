@@ -2,7 +2,7 @@
 
 import time
 from collections.abc import Callable, Sequence
-from typing import TYPE_CHECKING, Annotated, Any, Final, get_type_hints
+from typing import Annotated, Any, Final, get_type_hints
 
 import typer
 
@@ -21,14 +21,12 @@ from p2p_aios.codec import schema
 from p2p_aios.crypto.keys import format_address
 from p2p_aios.errors import Invalid, Unavailable
 from p2p_aios.ledger.api import Workers, WorkerView
+from p2p_aios.sdk.client import Client
 from p2p_aios.system.terminal import say
 from p2p_aios.types.compute import JobKind, WorkerCondition
 from p2p_aios.types.pretrained import NO_BASES, TABLES_ONLY
 from p2p_aios.types.work_history import WorkerTotals
 from p2p_aios.units import Address, Amount, Millis
-
-if TYPE_CHECKING:
-    from p2p_aios.sdk.client import Client
 
 CONDITIONS: Final = {
     WorkerCondition.READY: "ready",
@@ -63,7 +61,7 @@ def list_all(
     return _print_sites(sites)
 
 
-async def _count_work(client: "Client") -> tuple[dict[Address, WorkerTotals], list[str]]:
+async def _count_work(client: Client) -> tuple[dict[Address, WorkerTotals], list[str]]:
     """The totals by worker, and what they lack. A node may have none."""
     from p2p_aios.sdk.earnings import describe_gaps, read_totals
 

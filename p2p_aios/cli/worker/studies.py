@@ -9,7 +9,7 @@ from typer import Option
 
 from compute.contributor.studies.journal import list_known_studies, read_study_key
 from compute.studies.api import KINDS, LEVELS_MAX, PERMISSIONS, DisclosureRules
-from p2p_aios.cli.shell.arguments import KeyOption
+from p2p_aios.cli.shell.arguments import KeyOption, signing_name
 from p2p_aios.cli.shell.display import emit_either, emit_fields
 from p2p_aios.cli.shell.optiongroup import spread
 from p2p_aios.cli.shell.session import current
@@ -144,7 +144,6 @@ class SiteFolder:
     def find(self) -> Path:
         """Raises Invalid(`site_folder_missing`), and as `key_address`."""
         from compute.contributor.owner.api import PIN, default_folder
-        from p2p_aios.cli.shell.arguments import signing_name
         from p2p_aios.cli.shell.keyring import key_address, key_path
 
         home, name = current().home, signing_name(self.key)

@@ -11,6 +11,7 @@ import httpx
 import trio
 
 from compute.contributor.batches.activity import read_activity
+from compute.pretrained.api import open_base
 from p2p_aios.system.children import child_environment
 from testnet.data.samples import invent_texts
 from testnet.folder.layout import DEFAULT_ROOT, layout_at, read_plan, variables
@@ -29,8 +30,6 @@ EMBED: Final = f"job run embed texts.csv --text text --model {ENCODER}"
 def fetch_encoder() -> str:
     """The hosts have no internet. Returns the cache that has it. Raises as `open_base`."""
     from huggingface_hub import constants
-
-    from compute.pretrained.api import open_base
 
     open_base(ENCODER)
     return str(Path(constants.HF_HUB_CACHE).absolute())
