@@ -26,6 +26,7 @@ from testnet.ensemble.processes import ProcessId
 from testnet.ensemble.state import EnsembleState
 from testnet.folder.creation import Wish, create
 from testnet.folder.layout import layout_at
+from testnet.lab.bench.api import run_bench
 from testnet.lab.bench.data import pump
 from testnet.lab.bench.ledger import chain, committee, contracts, execute, state
 from testnet.lab.bench.ledger.growth import by_size, exponent, growth_figures, sizes_up_to
@@ -98,7 +99,8 @@ def test_the_saturation_is_the_last_offer_that_became_final():
 def test_executing_counts_every_phase(monkeypatch: pytest.MonkeyPatch) -> None:
     for size in ("ACCOUNTS", "RECIPIENTS", "TRANSFERS"):
         monkeypatch.setattr(execute, size, 200)
-    figures, peers = execute.measure(blocks=1)
+    result, _ = run_bench("ledger.execute", {"blocks": 1}, print, None)
+    figures, peers = result["figures"], result["peers"]
     phases = [value for name, value in figures.items() if name.endswith("_us_per_transfer")]
     assert len(phases) == 3
     assert all(value > 1 for value in phases)

@@ -3,7 +3,8 @@
 A benchmark is a module whose function `measure()` returns (figures, peers): the medians of AIOS and
 those of the other program. A figure's name ends with its unit. `p2p_aios.cli.bench.catalogue` lists
 them with their options, `api` runs one, and `tables` shows its figures. A benchmark with the option
-`--largest` measures growth; `ledger.growth` explains the names of its figures.
+`--largest` measures growth; `ledger.growth` explains the names of its figures. `measure` may be
+async.
 
 The folders: `network` (running nodes), `ledger` (one process), `learning`, `private`, `data`,
 `hub`, and `peers` (the other programs). They share `scratch` (a testnet), `usage` (processor time

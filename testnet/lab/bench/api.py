@@ -1,8 +1,9 @@
 """The front door of the benchmarks. It imports one only to run it: they use large libraries."""
 
 from collections.abc import Callable, Mapping
+from functools import partial
 from importlib import import_module
-from inspect import signature
+from inspect import iscoroutinefunction, signature
 from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
@@ -19,6 +20,8 @@ def run_bench(
 
     report: is told the results so far. page: a file for what its function `write_page` makes.
     """
+    import trio
+
     from testnet.lab.bench.machine import describe_machine
     from testnet.lab.bench.tables import attacks_table, figures_table, growth_table
 
@@ -26,7 +29,8 @@ def run_bench(
     takes = signature(bench.measure).parameters
     if "report" in takes:
         options = {**options, "report": report}
-    figures, peers = bench.measure(**options)
+    measure = partial(bench.measure, **options)
+    figures, peers = trio.run(measure) if iscoroutinefunction(measure) else measure()
     machine = describe_machine()
     if page is not None:
         page.write_text(bench.write_page(figures, peers, machine))

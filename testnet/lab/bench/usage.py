@@ -10,7 +10,7 @@ from pathlib import Path
 from typing import Final
 
 from compute.cluster.parent_watch import descendants_of
-from p2p_aios.errors import invariant
+from p2p_aios.errors import require
 from testnet.ensemble.processes import children_of
 from testnet.ensemble.state import EnsembleState
 from testnet.folder.layout import Plan
@@ -60,9 +60,7 @@ def node_pids(plan: Plan, state: EnsembleState) -> list[int]:
     for node in plan.nodes:
         service = state.service(node.name)
         process = None if service is None else service.process
-        invariant(process is not None, f"{node.name} runs")
-        assert process is not None
-        pids.append(process.pid)
+        pids.append(require(process, f"{node.name} runs").pid)
     return pids
 
 

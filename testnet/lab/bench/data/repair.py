@@ -72,15 +72,11 @@ class RandomFile:
         return self._source.randbytes(size)
 
 
-def measure(megabytes: int = MEGABYTES) -> Measured:
+async def measure(megabytes: int = MEGABYTES) -> Measured:
     """Returns (figures, peers). Needs five times as much space on disk as the file.
 
     Raises Unavailable(`testnet_slow`).
     """
-    return trio.run(_measure, megabytes)
-
-
-async def _measure(megabytes: int) -> Measured:
     nodes = partial(create, wish=Wish(nodes=NODES, workers=0, has_ray=False))
     async with open_local_network(NetworkSpec(nodes, purpose="bench")) as network:
         layout, plan, client = network.layout, network.plan, network.client

@@ -15,8 +15,6 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import Final
 
-import trio
-
 from p2p_aios.consensus.committee import Roster, assemble_certificate
 from p2p_aios.crypto.beacon import BeaconChain, beacon_chain, beacon_seed
 from p2p_aios.crypto.keys import KeyPair
@@ -33,10 +31,7 @@ from p2p_aios.store.writer import SerialWriter
 from p2p_aios.types.action import Action
 from p2p_aios.types.genesis import Genesis, chain_id
 from p2p_aios.types.money import Transfer
-from p2p_aios.types.transaction import (
-    CheckedTransaction,
-    check_transaction,
-)
+from p2p_aios.types.transaction import CheckedTransaction, check_transaction
 from p2p_aios.types.vote import Ballot, Certificate, Vote, VoteKind, ballot_digest
 from p2p_aios.units import AIOS, Address, Amount, Epoch, Millis, View
 from testnet.lab.bench import Measured
@@ -65,12 +60,8 @@ class BenchChain:
     recipients: list[Address]
 
 
-def measure(blocks: int = BLOCKS) -> Measured:
+async def measure(blocks: int = BLOCKS) -> Measured:
     """Returns (figures, peers), measured over `blocks` full blocks after one for warm-up."""
-    return trio.run(_measure, blocks)
-
-
-async def _measure(blocks: int) -> Measured:
     async with open_pair() as pair:
         return transfer_figures(await time_transfers(pair, blocks)), {}
 

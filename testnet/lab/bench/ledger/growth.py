@@ -7,6 +7,7 @@ It is the slope of the figure's logarithm over the logarithm of the size.
 
 import math
 from collections.abc import Mapping
+from statistics import linear_regression
 from typing import Final
 
 EXPONENT: Final = "_exponent"
@@ -50,7 +51,5 @@ def exponent(points: Mapping[int, float]) -> float | None:
     logs = [(math.log(size), math.log(value)) for size, value in points.items() if value > 0]
     if len(logs) < 2:
         return None
-    mean_x = math.fsum(x for x, _ in logs) / len(logs)
-    mean_y = math.fsum(y for _, y in logs) / len(logs)
-    spread = math.fsum((x - mean_x) ** 2 for x, _ in logs)
-    return math.fsum((x - mean_x) * (y - mean_y) for x, y in logs) / spread
+    sizes, values = zip(*logs, strict=True)
+    return linear_regression(sizes, values).slope

@@ -41,12 +41,8 @@ LINK: Final = re.compile(r'(src|href|from|import)[= ]*"([^"]+\.(?:js|css|svg))"'
 """Files that a page or a module loads at once. `import(…)` loads later."""
 
 
-def measure(seconds: float = SECONDS) -> Measured:
+async def measure(seconds: float = SECONDS) -> Measured:
     """Returns (figures, peers) for a node with and without open pages."""
-    return trio.run(_measure, seconds)
-
-
-async def _measure(seconds: float) -> Measured:
     async with open_local_network(only_validators(1)) as network:
         await trio.sleep(WARM_UP_S)
         (voting,) = node_pids(network.plan, network.state)

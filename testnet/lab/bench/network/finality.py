@@ -29,12 +29,8 @@ WARM_UP_S: Final = 5.0
 DRAIN_S_MAX: Final = 5.0
 
 
-def measure(seconds: float = SECONDS) -> Measured:
+async def measure(seconds: float = SECONDS) -> Measured:
     """Returns (figures, peers): medians and high quantiles over `seconds` of traffic."""
-    return trio.run(_measure, seconds)
-
-
-async def _measure(seconds: float) -> Measured:
     begun_s = trio.current_time()
     async with open_local_network(only_validators(NODES)) as network:
         setup_s = trio.current_time() - begun_s
@@ -56,7 +52,7 @@ async def _measure(seconds: float) -> Measured:
 
 async def _run(layout: Layout, plan: Plan, seconds: float) -> tuple[Progress, Traffic]:
     progress = Progress()
-    traffic = Traffic(lambda took_s: progress.on_final(took_s))
+    traffic = Traffic(progress.on_final)
     async with Client(plan.nodes[0].url) as client, trio.open_nursery() as nursery:
         async with trio.open_nursery() as sending:
             sending.start_soon(traffic.run, _wallets(layout, plan), TRANSFERS_PER_S)

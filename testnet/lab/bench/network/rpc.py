@@ -37,12 +37,8 @@ SUBSCRIBERS: Final = 200
 SUBSCRIBE: Final = '{"jsonrpc":"2.0","id":1,"method":"subscribe","params":{"topic":"blocks"}}'
 
 
-def measure(seconds: float = SECONDS) -> Measured:
+async def measure(seconds: float = SECONDS) -> Measured:
     """Returns (figures, peers) for single requests, batches and subscribers."""
-    return trio.run(_measure, seconds)
-
-
-async def _measure(seconds: float) -> Measured:
     accounts = [Address(secrets.token_bytes(20)) for _ in range(ACCOUNTS)]
     funds = tuple((account, Amount(AIOS)) for account in accounts)
     async with open_local_network(only_validators(1, funds)) as network:

@@ -25,7 +25,7 @@ import trio
 from p2p_aios.crypto.hashing import sha256
 from p2p_aios.crypto.keys import KeyPair, is_signed
 from p2p_aios.crypto.keystore import generate_key
-from p2p_aios.errors import AiosError, Unavailable, invariant
+from p2p_aios.errors import AiosError, Unavailable, invariant, require
 from p2p_aios.ledger.signing import expiry, sign_action
 from p2p_aios.node.identity import load_genesis
 from p2p_aios.sdk import Client
@@ -121,7 +121,7 @@ class RateStep:
         return 1000 * (later[-1].cpu_s - first.cpu_s) / (NODES * max(1, final))
 
 
-def measure(
+async def measure(
     seconds: float = SECONDS,
     report: Callable[[str], None] = lambda _: None,
     beside: Path | None = None,
@@ -131,12 +131,7 @@ def measure(
     beside: the source of another version. It runs first, because each needs all cores.
     Raises Unavailable(`testnet_slow`) if transfers that a node took do not become final.
     """
-    other = {} if beside is None else trio.run(measure_other, beside, NAME, seconds)
-    figures, peers = trio.run(_measure, seconds, report)
-    return figures, peers | other
-
-
-async def _measure(seconds: float, report: Callable[[str], None]) -> Measured:
+    other = {} if beside is None else await measure_other(beside, NAME, seconds)
     senders = [generate_key() for _ in range(NODES * ACCOUNTS_PER_NODE)]
     funds = tuple((key.address, BALANCE) for key in senders)
     steps: list[RateStep] = []
@@ -159,7 +154,7 @@ async def _measure(seconds: float, report: Callable[[str], None]) -> Measured:
         final_s, failed = await _read_blocks(client, steps)
         forks = await compare_nodes(plan.nodes)
     figures, peers = summarize(steps, chain_id(genesis), final_s)
-    return figures | {"failed": float(failed), "forks": float(len(forks))}, peers
+    return figures | {"failed": float(failed), "forks": float(len(forks))}, peers | other
 
 
 def summarize(steps: Sequence[RateStep], chain: Hash, final_s: dict[Hash, float]) -> Measured:
@@ -296,8 +291,7 @@ async def _read_blocks(client: Client, steps: list[RateStep]) -> tuple[dict[Hash
     failed = 0
     for seen in (block for step in steps for block in step.blocks):
         block = await client.block(seen.height, has_outcome=True)
-        invariant(block.outcome is not None, "the outcome was asked for")
-        assert block.outcome is not None
+        outcome = require(block.outcome, "the outcome was asked for")
         final_s |= dict.fromkeys(block.transaction_ids, seen.at_s)
-        failed += sum(receipt.code != SUCCESS for receipt in block.outcome.receipts)
+        failed += sum(receipt.code != SUCCESS for receipt in outcome.receipts)
     return final_s, failed

@@ -48,12 +48,8 @@ PAUSE_S: Final = 0.5
 JOIN_S_MAX: Final = 30.0
 
 
-def measure(seconds: float = SECONDS) -> Measured:
+async def measure(seconds: float = SECONDS) -> Measured:
     """Returns (figures, peers): half of `seconds` after the client, half while the peer gossips."""
-    return trio.run(_measure, seconds)
-
-
-async def _measure(seconds: float) -> Measured:
     senders = [generate_key() for _ in range(ACCOUNTS)]
     funds = tuple((key.address, BALANCE) for key in senders)
     with scratch_folder(only_validators(NODES, funds)) as (layout, plan):
