@@ -17,7 +17,7 @@ from p2p_aios.errors import Invalid, Unavailable
 from p2p_aios.system.children import SECRET_VARIABLES
 from p2p_aios.system.files import write_new
 from p2p_aios.system.process import ONE_THREAD
-from p2p_aios.system.refusal import reason
+from p2p_aios.system.refusal import attempting, reason
 
 NAMESPACE: Final = "aios"
 """Ray namespace of all drivers and actors of AIOS."""
@@ -233,15 +233,13 @@ def address_here(head: str) -> str:
     Unavailable(`head_unreachable`).
     """
     host, port = parse_host_port(head)
-    try:
-        with socket.socket(socket.AF_INET, socket.SOCK_DGRAM) as probe:
-            # This sends no packet. It only finds the address that the system would use.
-            probe.connect((host, port))
-            found, reached = probe.getsockname()[0], probe.getpeername()[0]
-    except OSError as error:
-        raise Unavailable(
-            "head_unreachable", f"cannot reach the head at {head}: {reason(error)}"
-        ) from None
+    with (
+        attempting("head_unreachable", f"reach the head at {head}"),
+        socket.socket(socket.AF_INET, socket.SOCK_DGRAM) as probe,
+    ):
+        # This sends no packet. It only finds the address that the system would use.
+        probe.connect((host, port))
+        found, reached = probe.getsockname()[0], probe.getpeername()[0]
     return str(reached if ip_address(reached).is_loopback else found)
 
 

@@ -12,20 +12,14 @@ from typing import Final
 from compute.cluster.environment import address_here
 from compute.contributor.orders import ChainSource, read_trusted
 from p2p_aios.crypto.keys import format_address
-from p2p_aios.documents import (
-    FileMalformed,
-    FileMissing,
-    FileUnreadable,
-    decode_text,
-    read_file,
-)
+from p2p_aios.documents import FileMalformed, FileMissing, FileUnreadable, decode_text, read_file
 from p2p_aios.errors import AiosError, Invalid, Unavailable
 from p2p_aios.sdk.client import Client
 from p2p_aios.sdk.credentials import Signer
 from p2p_aios.sdk.light import require_recent
 from p2p_aios.sdk.proofs import Trusted, trust_genesis
 from p2p_aios.system.files import replace_file, try_lock
-from p2p_aios.system.refusal import reason
+from p2p_aios.system.refusal import attempting
 from p2p_aios.units import Address, Hash
 
 PIN: Final = "chain-id"
@@ -231,7 +225,5 @@ def _read_pin(folder: Path) -> Hash | None:
 
 
 def _write_pin(folder: Path, chain_id: Hash) -> None:
-    try:
+    with attempting("folder_unwritable", f"write {folder}"):
         (folder / PIN).write_text(f"{chain_id.hex()}\n")
-    except OSError as error:
-        raise Unavailable("folder_unwritable", f"cannot write {folder}: {reason(error)}") from None

@@ -54,7 +54,7 @@ class DataAccount:
 
 def find_accounts(folder: Path) -> Path:
     """The file of this user. folder: of the contributor, for a user who can have no home."""
-    if (home := find_home("AIOS_HOME", ".aios")) is not None:
+    if (home := find_home()) is not None:
         with suppress(OSError):
             home.mkdir(parents=True, exist_ok=True, mode=0o700)
             (home / ACCOUNTS.parent).mkdir(exist_ok=True, mode=0o700)

@@ -144,7 +144,7 @@ def journal_place(out: str | Path) -> Path:
     name = full_name(out)
     if not is_s3(name):
         return Path(name + JOURNAL_SUFFIX)
-    home = find_home("AIOS_HOME", ".aios") or Path()
+    home = find_home() or Path()
     return home / "batches" / (sha256(os.fsencode(name)).hex()[:32] + JOURNAL_SUFFIX)
 
 

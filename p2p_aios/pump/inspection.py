@@ -3,6 +3,7 @@ says, and how large a dataset would be."""
 
 import time
 from collections.abc import Callable, Iterator
+from contextlib import closing
 from dataclasses import dataclass
 from pathlib import Path
 from typing import Final
@@ -119,12 +120,9 @@ class PumpEstimate:
 
 def estimate_pump(place: DataAddress, order: PumpOrder) -> Iterator[PumpEstimate]:
     """Read the first part of each table, and conclude from it. Raises as `open_source`."""
-    source = open_source(place, order, 1)
-    try:
+    with closing(open_source(place, order, 1)) as source:
         for number in range(len(source.tables)):
             yield _estimate(source, number, order.part_rows)
-    finally:
-        source.close()
 
 
 def _estimate(source: DataSource, number: int, part_rows: int) -> PumpEstimate:

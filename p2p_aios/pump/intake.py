@@ -63,8 +63,7 @@ def start_intake(
     """
     with _making(folder), holding(folder):
         known = _find_grown(folder, order)
-        source = open_redacted_source(place, order, readers, hash_key, known)
-        try:
+        with closing(open_redacted_source(place, order, readers, hash_key, known)) as source:
             tables = _described(source.tables, order)
             if known:
                 _refuse_more(known, tables)
@@ -82,8 +81,6 @@ def start_intake(
                 raise
             finally:
                 journal.close()
-        finally:
-            source.close()
 
 
 def resume_intake(

@@ -101,14 +101,10 @@ class LightClient:
             "state.proof", StateProof, key=key.hex(), height=height
         )
         header = await self._verify(key, proof)
-        if height is not None and header.height != height:
-            raise Invalid(
-                "proof_off_topic",
-                f"the node proved height {header.height}, not {height}",
-                Trait.UNPROVEN,
-            )
         if height is None:
             self._require_fresh(header, seen)
+        else:
+            _require_height(header, height)
         return proof.value, header
 
     async def accept(self, key: bytes, proof: StateProof) -> None:
@@ -136,12 +132,7 @@ class LightClient:
         """
         proof = await self._source.request("block.proof", FinalityProof, height=height)
         header = await self._check(proof)
-        if header.height != height:
-            raise Invalid(
-                "proof_off_topic",
-                f"the node proved height {header.height}, not {height}",
-                Trait.UNPROVEN,
-            )
+        _require_height(header, height)
         if seen is not None:
             self._require_fresh(header, seen)
         return header
@@ -295,3 +286,9 @@ async def checked_anywhere(read: Callable[[], Awaitable[T]], nodes: Nodes) -> T:
 
 
 aliases.attach(globals())
+
+
+def _require_height(header: Header, height: Height) -> None:
+    if header.height != height:
+        why = f"the node proved height {header.height}, not {height}"
+        raise Invalid("proof_off_topic", why, Trait.UNPROVEN)

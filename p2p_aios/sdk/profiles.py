@@ -38,7 +38,7 @@ def open_profile(name: str | None = None, role: str = "researcher") -> tuple[Cli
 
     Raises Invalid(`unknown_profile`), and as `Settings.choose`, `load_keystore` and `Client`.
     """
-    home = find_home("AIOS_HOME", ".aios")
+    home = find_home()
     settings = Settings(None, {}) if home is None else read_settings(home)
     saved = settings.find(name or os.environ.get("AIOS_PROFILE") or settings.choose(role))
     if home is None or saved.rpc is None or saved.key is None:

@@ -8,6 +8,7 @@ from typing import BinaryIO, Final
 
 from p2p_aios.codec.cid import digest_of, hasher_of, is_cid
 from p2p_aios.errors import Unavailable
+from p2p_aios.system.files import flush_path
 from p2p_aios.system.refusal import reason
 from p2p_aios.units import Cid
 
@@ -47,10 +48,10 @@ def move_into_place(draft: Path, path: Path, *, is_synced: bool) -> None:
     """Give a complete file its final path. Raises OSError."""
     if not path.parent.is_dir():
         path.parent.mkdir(exist_ok=True)
-        _sync_folder(path.parent.parent)
+        flush_path(path.parent.parent)
     draft.rename(path)
     if is_synced:
-        _sync_folder(path.parent)
+        flush_path(path.parent)
 
 
 def quarantine(path: Path, folder: Path) -> None:
@@ -85,12 +86,3 @@ def _cid_of_name(name: str) -> Cid | None:
     except ValueError:
         return None
     return Cid(value) if is_cid(value) else None
-
-
-def _sync_folder(folder: Path) -> None:
-    """Sync renamed and new files in `folder` to disk."""
-    descriptor = os.open(folder, os.O_RDONLY)
-    try:
-        os.fsync(descriptor)
-    finally:
-        os.close(descriptor)

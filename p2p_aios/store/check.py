@@ -173,12 +173,8 @@ def _check_roots(check: _Check, height: int, header: Header) -> None:
     except Corrupt as error:
         check.blame(f"the roots of block {height} are damaged: {error.message}")
         return
-    if roots is not None and not _are_of(roots, header):
+    if roots is not None and roots.hashes() != (header.state_root, header.pash_root):
         check.blame(f"the roots of block {height} do not match its header")
-
-
-def _are_of(roots: Roots, header: Header) -> bool:
-    return roots.hashes() == (header.state_root, header.pash_root)
 
 
 def _check_tries(check: _Check, tip: StoredTip, counts: dict[str, int]) -> tuple[int, int]:

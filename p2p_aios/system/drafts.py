@@ -10,7 +10,7 @@ from typing import Final
 
 from p2p_aios.errors import Unavailable
 from p2p_aios.system.files import sync_folder
-from p2p_aios.system.refusal import reason
+from p2p_aios.system.refusal import attempting
 
 FILE_MODE: Final = 0o666
 """The umask decides."""
@@ -21,7 +21,7 @@ def list_place(folder: Path) -> set[str] | None:
 
     Raises Unavailable(`file_unwritable`).
     """
-    with _writing(folder):
+    with attempting("file_unwritable", f"write {folder}"):
         place = folder.resolve()
         parent = next(path for path in (*place.parents, place) if path.exists())
         if not parent.is_dir() or not os.access(parent, os.W_OK | os.X_OK):
@@ -42,7 +42,7 @@ def open_draft(
     place = folder.resolve()
     draft, replaced = (place.with_name(f".draft.{secrets.token_hex(8)}") for _ in range(2))
     try:
-        with _writing(folder):
+        with attempting("file_unwritable", f"write {folder}"):
             draft.mkdir(parents=True)
             yield draft
             check(folder)
@@ -59,11 +59,3 @@ def open_draft(
             shutil.rmtree(replaced, ignore_errors=True)
     finally:
         shutil.rmtree(draft, ignore_errors=True)
-
-
-@contextmanager
-def _writing(folder: Path) -> Iterator[None]:
-    try:
-        yield
-    except OSError as error:
-        raise Unavailable("file_unwritable", f"cannot write {folder}: {reason(error)}") from None

@@ -35,15 +35,15 @@ def expand_variables() -> None:
             (os.environ[name],) = expand_home([os.environ[name]])
 
 
-def find_home(variable: str, name: str) -> Path | None:
-    """The folder that the variable names, else the folder `name` in the user's home folder.
+def find_home() -> Path | None:
+    """The folder that $AIOS_HOME names, else `.aios` in the user's home folder.
 
     None if the user has no home folder, for example a user without an account in a container.
     """
-    if given := os.environ.get(variable):
+    if given := os.environ.get("AIOS_HOME"):
         return Path(*expand_home([given]))
     try:
-        return Path.home() / name
+        return Path.home() / ".aios"
     except RuntimeError:
         return None
 

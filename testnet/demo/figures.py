@@ -1,9 +1,8 @@
 """The result of the demo, for programs and for people."""
 
 from collections.abc import Mapping, Sequence
-from dataclasses import asdict, dataclass
+from dataclasses import dataclass
 from statistics import fmean
-from typing import Any
 
 from rich.console import Console
 from rich.panel import Panel
@@ -96,10 +95,6 @@ def figures_of(
 def name_of(worker: WorkerPlan) -> str:
     """As the demo shows it."""
     return f"{worker.name} (hostile)" if worker.is_hostile else worker.name
-
-
-def figures_json(figures: DemoFigures) -> dict[str, Any]:
-    return asdict(figures)
 
 
 def shortfalls(figures: DemoFigures, findings: Findings, rounds: int) -> tuple[str, ...]:

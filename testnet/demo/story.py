@@ -5,6 +5,7 @@ round by round, while other accounts send transfers. Then the demo checks the re
 """
 
 from collections.abc import Sequence
+from dataclasses import asdict
 from typing import Any
 
 import trio
@@ -13,17 +14,13 @@ from rich.console import Console
 from p2p_aios.errors import Unavailable
 from p2p_aios.units import Address
 from testnet.demo.checks import Findings, check_everything
-from testnet.demo.figures import figures_json, figures_of, name_of, shortfalls, tell
+from testnet.demo.figures import figures_of, name_of, shortfalls, tell
 from testnet.demo.progress import Progress
 from testnet.demo.stage import DemoOptions
 from testnet.demo.training import make_task, train
 from testnet.demo.view import open_view
 from testnet.folder.creation import Asked, prepare
-from testnet.folder.layout import (
-    Layout,
-    Plan,
-    invite,
-)
+from testnet.folder.layout import Layout, Plan, invite
 from testnet.network import addresses_of, open_local_network
 
 
@@ -60,7 +57,7 @@ async def run_demo(options: DemoOptions, console: Console) -> tuple[dict[str, An
     problems = shortfalls(figures, findings, options.rounds)
     tell(console, figures, findings, problems, task.test_rows)
     options.tell_kept(console, network)
-    return figures_json(figures), problems
+    return asdict(figures), problems
 
 
 async def _check(plan: Plan, progress: Progress) -> Findings:

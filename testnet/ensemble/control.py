@@ -28,7 +28,7 @@ from testnet.ensemble.state import (
     running_refusal,
     supervisor_of,
 )
-from testnet.folder.layout import Layout, Plan, read_any_plan, read_plan, runtime_folder
+from testnet.folder.layout import Layout, read_any_plan, read_plan, runtime_folder
 
 PROGRAM: Final = ("-m", "testnet")
 """Arguments with which Python runs the supervisor. Tests replace them."""
@@ -173,7 +173,7 @@ async def take_down(layout: Layout) -> Ended:
         state = read_state(layout)
         every_leader = {*leaders, *(state.leaders if state else ())}
         stuck = await sweep(plan.id, leaders=every_leader, grace_s=ORPHAN_GRACE_S)
-    _remove_runtime(plan)
+    shutil.rmtree(runtime_folder(plan), ignore_errors=True)
     if stuck or is_supervised(layout):
         raise Unavailable(
             "testnet_stuck",
@@ -195,7 +195,3 @@ async def _end_supervisor(layout: Layout, supervisor: ProcessId) -> None:
         if waited_s > STOP_S_MAX:
             signal_process(supervisor, signal.SIGKILL)
         await trio.sleep(POLL_S)
-
-
-def _remove_runtime(plan: Plan) -> None:
-    shutil.rmtree(runtime_folder(plan), ignore_errors=True)

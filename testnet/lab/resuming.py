@@ -44,7 +44,7 @@ class ResultFile:
 
 def home_file(name: str) -> Path | None:
     """Where results are kept unless the user names a file. None without a home folder."""
-    home = find_home("AIOS_HOME", ".aios")
+    home = find_home()
     return home and home / name
 
 

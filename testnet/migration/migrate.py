@@ -1,6 +1,7 @@
 """All steps of a migration, and its report."""
 
-from collections.abc import Callable, Iterator
+import json
+from collections.abc import Callable, Iterable, Iterator
 from contextlib import AbstractContextManager, ExitStack, nullcontext
 from dataclasses import dataclass
 from pathlib import Path
@@ -17,11 +18,11 @@ from p2p_aios.types.genesis import Genesis, chain_id
 from p2p_aios.units import Address, Amount, Hash, format_amount
 from testnet.folder.layout import MIGRATED, write_json
 from testnet.migration import folders
-from testnet.migration.archive import archive_blocks, archive_state
 from testnet.migration.folders import OldFolder, OldNode
 from testnet.migration.genesis import NewStart, derive_genesis
 from testnet.migration.models import write_models
-from testnet.migration.old_chain import OldChain, OldState, open_old_chain
+from testnet.migration.old_chain import OldChain, OldState, ShowShare, open_old_chain
+from testnet.migration.records import OldRecord
 
 ARCHIVE: Final = Path(MIGRATED, "archive")
 MODELS: Final = Path(MIGRATED, "models")
@@ -166,3 +167,26 @@ def _owner_of(node: OldNode, genesis: Genesis) -> Address | None:
     key = load_identity(node.config).validator
     owners = {founder.public_key: founder.owner for founder in genesis.validators}
     return owners.get(key.public_key) if key else None
+
+
+def archive_blocks(folder: Path, chain: OldChain, height: int, show: ShowShare) -> int:
+    """Write all blocks, also those after `height`. Returns the number of transactions in these."""
+    later = 0
+    with (folder / "blocks.jsonl").open("x") as file:
+        for number, block in enumerate(chain.blocks(), start=1):
+            file.write(_line(block))
+            later += len(block["transactions"]) if number > height else 0
+            show(number / chain.height)
+    return later
+
+
+def archive_state(folder: Path, state: OldState, refunds: Iterable[OldRecord]) -> None:
+    """Write the last state as JSON Lines, one file for each table."""
+    tables = {"genesis": [state.genesis], "refunds": list(refunds), **state.tables}
+    for name, records in tables.items():
+        with (folder / f"{name}.jsonl").open("x") as file:
+            file.writelines(map(_line, records))
+
+
+def _line(record: OldRecord) -> str:
+    return json.dumps(record, separators=(",", ":")) + "\n"

@@ -12,10 +12,7 @@ from compute.planning.api import TaskPlan
 from compute.planning.steps import plan_request
 from p2p_aios.progress import ProgressEvent, ProgressListener
 from p2p_aios.tables.reader import LoadedTable
-from testnet.trials.network import (
-    check_kept_folder,
-    note,
-)
+from testnet.trials.network import check_kept_folder, note
 from testnet.trials.request import TrainingRequest
 
 
@@ -33,7 +30,9 @@ def prepare_training(request: TrainingRequest, tell: ProgressListener) -> Prepar
     """Raises Invalid: `testnet_folder_foreign`, and as `check_place`, `open_device` and
     `plan_request`."""
     tell(note("test rows are public on their network: here, one that runs only on this machine"))
-    _check_folders(request)
+    if request.out is not None:
+        check_place(request.out, may_replace=request.may_replace)
+    check_kept_folder(request.keep, request.out)
     if request.code:
         _open_working_folder(request.device)
     plan, divided = plan_request(request, lambda text: tell(note(text)))
@@ -47,12 +46,6 @@ def prepare_training(request: TrainingRequest, tell: ProgressListener) -> Prepar
     family = AllowedFamily(plan.content.model, documents=plan.content.recipes)
     test = divided.test.table if family.traits(plan.features).has_whole_score else None
     return PreparedTraining(request, plan, divided.parts, test)
-
-
-def _check_folders(request: TrainingRequest) -> None:
-    if request.out is not None:
-        check_place(request.out, may_replace=request.may_replace)
-    check_kept_folder(request.keep, request.out)
 
 
 def _open_working_folder(device: str) -> None:

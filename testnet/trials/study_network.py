@@ -146,7 +146,7 @@ def _permit(rules: DisclosureRules, orders: Sequence[StudyOrder]) -> DisclosureR
 
 def _share_embeddings(layout: Layout) -> None:
     """Let the sites, which have another home, find what the checks have embedded."""
-    cache = (find_home("AIOS_HOME", ".aios") or layout.root) / EMBEDDINGS
+    cache = (find_home() or layout.root) / EMBEDDINGS
     with suppress(OSError):  # It only saves time.
         layout.home.mkdir(mode=0o700, exist_ok=True)
         (layout.home / EMBEDDINGS).symlink_to(cache.resolve(strict=True))

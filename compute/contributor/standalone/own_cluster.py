@@ -9,7 +9,7 @@ gets the rows, and its answers are unpickled. So all its machines must belong to
 import pickle
 import sys
 from collections.abc import AsyncIterator, Callable, Iterable, Iterator
-from contextlib import asynccontextmanager, suppress
+from contextlib import asynccontextmanager, closing, suppress
 from dataclasses import dataclass
 from functools import partial
 from itertools import chain, islice
@@ -109,8 +109,7 @@ class ClusterRunner:
 @asynccontextmanager
 async def open_runner(cluster: OwnCluster, device: str) -> AsyncIterator[ClusterRunner]:
     """Raises Unavailable: `head_unreachable`, `ray_token_missing`, `ray_failed`."""
-    runner = ClusterRunner(cluster, device)
-    try:
+    with closing(ClusterRunner(cluster, device)) as runner:
         with trio.move_on_after(JOINING_S_MAX) as joining:
             # A first piece of work shows that the cluster can run AIOS, and loads its modules.
             await trio.to_thread.run_sync(
@@ -123,8 +122,6 @@ async def open_runner(cluster: OwnCluster, device: str) -> AsyncIterator[Cluster
                 "ray_failed", f"no machine of {cluster.address} has a free processor or GPU"
             )
         yield runner
-    finally:
-        runner.close()
 
 
 def _receive(driver: PipedChild) -> list[Any]:

@@ -84,7 +84,7 @@ def embed_cells(
         np.zeros((count, THUMBNAIL_BYTES * is_image), np.uint8),
         np.zeros(count, bool),
     )
-    home = rows.home and (find_home("AIOS_HOME", ".aios") or rows.home)
+    home = rows.home and (find_home() or rows.home)
     with closing(EmbeddingCache(home, _name_encoder(encoder))) as cache:
         new: dict[bytes, list[int]] = {}
         for row, cell in enumerate(cells):

@@ -11,15 +11,16 @@ from p2p_aios.cli.node.backup import backup, restore, resume
 from p2p_aios.cli.node.certificate import certificate
 from p2p_aios.cli.node.creating import claim, init
 from p2p_aios.cli.node.service import service
-from p2p_aios.cli.node.status import peers, status
 from p2p_aios.cli.shell.arguments import ConfigOption, OutOption, StdoutOption
-from p2p_aios.cli.shell.display import emit_either, emit_fields, emit_json
+from p2p_aios.cli.shell.display import emit, emit_either, emit_fields, emit_json, emit_table
 from p2p_aios.cli.shell.files import write_file
 from p2p_aios.cli.shell.plugins import new_group
 from p2p_aios.cli.shell.progress import open_progress
 from p2p_aios.cli.shell.session import ask, current
 from p2p_aios.codec import schema
 from p2p_aios.sdk.checkpoint import encode_checkpoint
+from p2p_aios.system.terminal import say
+from p2p_aios.types.views import Peers
 
 app = new_group("Run a node, and show its status.")
 
@@ -142,8 +143,41 @@ def snapshot(
     emit_fields({"height": joined.height, "records": joined.records, "earlier_blocks": earlier})
 
 
-app.command()(status)
-app.command()(peers)
+@app.command()
+def status() -> None:
+    """Show the status of a node: its problems, chain, height, peers, compute gateway and work.
+
+    \b
+    aios node status
+    aios node status --rpc http://127.0.0.1:8646 --json
+    """
+    found = ask(lambda client: client.status())
+    if not current().is_json:
+        for problem in found.problems:
+            title = "PROBLEM" if problem.is_fatal else "warning"
+            say(
+                f"{title} {problem.code}: {problem.message}",
+                colour="red" if problem.is_fatal else None,
+            )
+            say(f"  → {problem.remedy}", "")
+    emit(found, apart=("work", "chapters", "problems"))
+    if found.work and not current().is_json:
+        say()
+        emit_table(found.work, None, ("kind", "due", "under_way", "done", "failed"))
+
+
+@app.command()
+def peers() -> None:
+    """List the nodes to which the node is connected.
+
+    \b
+    aios node peers
+    """
+    found = ask(lambda client: client.peers())
+    columns = ("peer_id", "address", "validator", "is_inbound", "height", "round_trip_ms")
+    emit_table(found, Peers, columns)
+
+
 app.command()(service)
 app.command()(backup)
 app.command()(restore)

@@ -136,7 +136,7 @@ def open_session(
     Raises Invalid: `unknown_profile`, `profile_ambiguous`, `settings_malformed`;
     Unavailable(`settings_unreadable`); typer.BadParameter for a malformed URL.
     """
-    home, before = find_home("AIOS_HOME", ".aios"), _CURRENT.get(None)
+    home, before = find_home(), _CURRENT.get(None)
     if profile is None and before is not None:
         profile, checkpoint = before.profile, checkpoint or before.checkpoint
         unlock = before.unlock

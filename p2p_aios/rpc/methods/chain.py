@@ -10,7 +10,6 @@ from p2p_aios.ledger.query import NoParameters
 from p2p_aios.rpc.chain.projection import summarize, view_block
 from p2p_aios.rpc.jsonrpc.registry import Service, answer_query, method
 from p2p_aios.store.snapshot import history_pruned
-from p2p_aios.types.block import FinalizedBlock
 from p2p_aios.types.genesis import Genesis
 from p2p_aios.types.history import AccountHistory, HistoryPlace
 from p2p_aios.types.views import PAGE_MAX, BlockSummaries, BlockSummary, BlockView
@@ -45,7 +44,9 @@ async def genesis(service: Service, _: NoParameters) -> Genesis:
 async def get_block(service: Service, asked: GetBlock) -> BlockView:
     """A finalized block by height or hash."""
     height = await _height(service, asked)
-    finalized = await _block(service, height)
+    finalized = await service.backend.block_at(height)
+    if finalized is None:
+        raise Invalid("unknown_block", f"no finalized block at height {height}", Trait.EARLY)
     outcome = await service.backend.outcome_at(height) if asked.outcome else None
     return view_block(finalized, outcome, asked.transactions, service.rulebook.vocabulary)
 
@@ -88,13 +89,6 @@ async def _height(service: Service, asked: GetBlock) -> Height:
             raise history_pruned(f"block {name}, if it exists,", first)
         raise Invalid("unknown_block", f"no finalized block has hash {name}", Trait.EARLY)
     return height
-
-
-async def _block(service: Service, height: Height) -> FinalizedBlock:
-    finalized = await service.backend.block_at(height)
-    if finalized is None:
-        raise Invalid("unknown_block", f"no finalized block at height {height}", Trait.EARLY)
-    return finalized
 
 
 @dataclass(frozen=True, slots=True)
