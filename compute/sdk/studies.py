@@ -109,7 +109,7 @@ class StudyOrder:
     def bases(self) -> tuple[str, ...]:
         """The pretrained bases that the sites must allow, as the submitter's machine names them."""
         if base := self.options.get("base"):
-            return (os.path.abspath(base) if os.path.isdir(base) else base,)
+            return (os.path.abspath(base) if os.path.isdir(base) else os.fspath(base),)
         return self.algorithm.attached_bases(self.attachment)
 
 

@@ -14,6 +14,7 @@ from compute.contributor.api import Consent, SiteData, StudyConsent
 from compute.flower.child import InstalledApp
 from compute.sdk.studies import StudyOrder
 from compute.studies.frozen.cache import FOLDER as EMBEDDINGS
+from compute.studies.options import as_tuple
 from compute.studies.registry import find_kind
 from compute.studies.rules import DisclosureRules
 from p2p_aios.system.paths import find_home
@@ -120,7 +121,7 @@ def create_sites(
             path = own.path.absolute()
             if own.is_copy:
                 path = Path(shutil.move(path, config.folder / "data.parquet"))
-            data = SiteData.of(path, replace(own.reading, exact=False))
+            data = SiteData.of(path, _plain_reading(own.reading))
             allowed = StudyConsent(frozenset({"all"}), rules, approves_all=True)
         else:
             data, averaging = SiteData(), replace(rules, allows_averaging=True)
@@ -129,6 +130,17 @@ def create_sites(
     if bases:
         _share_embeddings(layout)
     return plan
+
+
+def _plain_reading(reading: TableOptions) -> TableOptions:
+    """Fit it for a site's file. Programs also give one word for a tuple, and numpy's integers."""
+    plain: dict[str, Any] = {"exact": False}
+    for name in ("names", "text", "missing"):
+        plain[name] = tuple(map(str, as_tuple(getattr(reading, name))))
+    for name in ("skip_rows", "skip_footer"):
+        if (rows := getattr(reading, name)) is not None:
+            plain[name] = int(rows)
+    return replace(reading, **plain)
 
 
 def _permit(rules: DisclosureRules, orders: Sequence[StudyOrder]) -> DisclosureRules:

@@ -8,6 +8,7 @@ from dataclasses import replace
 from pathlib import Path
 from types import SimpleNamespace
 
+import numpy as np
 import pytest
 
 from compute.contributor.api import read_site_config
@@ -178,6 +179,19 @@ def test_contributors_read_a_file_as_the_user_said(switch, monkeypatch):
     monkeypatch.setattr("testnet.trials.study_network.create", create)
     create_sites(LocalSites(()), [SiteFile(Path("a.csv"), given, False)], (), layout)
     assert read_site_config(layout.worker("worker-0") / SITE_FILE).data.reading == given
+
+
+def test_one_word_for_missing_values_reaches_the_sites_whole(monkeypatch):
+    given, layout = TableOptions(missing="n/a", skip_rows=np.int64(2)), layout_at(Path("net"))
+    monkeypatch.setattr("testnet.trials.study_network.create", create)
+    create_sites(LocalSites(()), [SiteFile(Path("a.csv"), given, False)], (), layout)
+    stored = read_site_config(layout.worker("worker-0") / SITE_FILE).data.reading
+    assert stored == TableOptions(missing=("n/a",), skip_rows=2)
+
+
+def test_a_base_that_is_no_folder_stays_a_name():
+    order = replace(order_study("describe"), options={"base": Path("owner/encoder")})
+    assert order.bases == ("owner/encoder",)
 
 
 def test_only_light_studies_share_a_process():
