@@ -1,5 +1,6 @@
 """`aios worker service`."""
 
+from contextvars import copy_context
 from pathlib import Path
 from typing import Annotated, Any
 
@@ -30,7 +31,9 @@ def service(
     from p2p_aios.node.api import render_worker_unit
 
     group: Any = context.parent
-    given = group.command.get_command(group, "join").make_context("join", [*options], group).params
+    parse = group.command.get_command(group, "join").make_context
+    # A --json among them is for the worker, and must not change this session.
+    given = copy_context().run(parse, "join", [*options], group).params
     folder = given["folder"]
     has_models = bool(given["allow_batch"] or given["bases"] or not (given["data"] or given["app"]))
     if given["config_file"]:

@@ -108,6 +108,11 @@ def test_the_command_takes_either_options_or_their_file(options, monkeypatch, tm
     assert f'"{tmp_path / "own"}" /tmp' in capsys.readouterr().out
 
 
+def test_the_unit_of_a_worker_that_prints_json_is_plain_text(capsys):
+    assert main(["worker", "service", "--", "--data=a.csv", "--json"]) == 0
+    assert "[Service]" in capsys.readouterr().out.splitlines()
+
+
 @pytest.mark.parametrize("settings", [{"needs_approval": True}, {"studies": StudyConsent()}])
 async def test_an_operators_cluster_gets_no_site_with_studies_or_approvals(tmp_path, settings):
     with pytest.raises(Invalid, match=r"site_config_malformed.*--address"):
