@@ -102,9 +102,10 @@ async def run_in_process(layout: Layout, plan: Plan) -> AsyncIterator[None]:
                 await nursery.start(_serve, solo, node)
                 nursery.start_soon(solo.run_for, len(plan.workers))
                 ready = {worker.name: trio.Event() for worker in plan.workers}
+                turn = trio.CapacityLimiter(1)  # Threads that contend for the GIL are slower.
                 for name, event in ready.items():
                     # The caller's context has its own settings of decimal and numpy.
-                    Context().run(nursery.start_soon, _run_site, layout, name, event)
+                    Context().run(nursery.start_soon, _run_site, layout, name, turn, event)
                 for event in ready.values():
                     await event.wait()
                 yield
@@ -121,7 +122,9 @@ async def _serve(solo: Solo, node: NodePlan, task_status: Any = trio.TASK_STATUS
         await serve_rpc(solo, solo.feed, config, explorer_routes(), task_status=task_status)
 
 
-async def _run_site(layout: Layout, name: str, ready: trio.Event) -> None:
+async def _run_site(
+    layout: Layout, name: str, turn: trio.CapacityLimiter, ready: trio.Event
+) -> None:
     """A trial neither reads nor charges the privacy accounts of its user."""
 
     def hear(news: ProgressEvent) -> None:
@@ -130,7 +133,7 @@ async def _run_site(layout: Layout, name: str, ready: trio.Event) -> None:
 
     folder = layout.worker(name)
     config, key = read_site_config(folder / SITE_FILE), load_keystore(folder / "key.pem", None)
-    await run_site(config, key, hear, accounts=layout.home / "accounts.json")
+    await run_site(config, key, hear, accounts=layout.home / "accounts.json", turn=turn)
 
 
 class _NetworkLog(logging.FileHandler):

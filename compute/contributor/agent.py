@@ -82,6 +82,8 @@ class Policy:
     """For the kind BATCH. By default, it runs only models without a pretrained base."""
     accounts: Path | None = None
     """The file of privacy accounts, in place of the user's."""
+    turn: trio.CapacityLimiter | None = None
+    """The one thread for studies, if the sites of a process share it."""
 
 
 class Agent:

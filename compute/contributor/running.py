@@ -37,11 +37,12 @@ async def run_site(
     tell: ProgressListener = ignore_progress,
     token: str | None = None,
     accounts: Path | None = None,
+    turn: trio.CapacityLimiter | None = None,
 ) -> None:
     """Contribute until cancelled. token: the bearer token of the first node.
 
     It tells `agent` first, `cluster` or `joined` whenever its Ray is up, and `registered` when it
-    is ready. Raises Invalid or Unavailable if it cannot start. accounts: as in `Policy`.
+    is ready. Raises Invalid or Unavailable if it cannot start. accounts, turn: as in `Policy`.
     """
     offer = await trio.to_thread.run_sync(prepare_offer, config, abandon_on_cancel=True)  # type: ignore[call-arg]
     origins = await trio.to_thread.run_sync(find_origins, config.data)
@@ -58,6 +59,7 @@ async def run_site(
         config.needs_approval,
         config.batches,
         accounts,
+        turn,
     )
     with holding_folder(folder):
         if config.invited and folder.name == format_address(key.address):

@@ -31,6 +31,8 @@ LIGHT_STUDY: Final = (6, 512 << 10)
 LIGHT_TRAINING: Final = (4, 64 << 10)
 """The most sites, and bytes of all tables as text. In one process the sites take turns, so beyond
 that, processes of their own can repay their start."""
+LIGHT_BLOCKS_MAX: Final = 1 << 14
+"""Enough for two hours. The beacon needs a hash for each block before the start."""
 CELL_BYTES: Final = 5
 PACKING: Final = 5
 """A user's Parquet, Excel or compressed file counts so many times its size."""
@@ -92,6 +94,8 @@ def create_sites(
 ) -> Plan:
     """Make the folder, with a site for each input. Raises as `create`; OSError."""
     params = quick_params(sites.validators)
+    if fits_one_process(sites, inputs, orders):
+        params = replace(params, beacon_chain_length=LIGHT_BLOCKS_MAX)
     if sites.block_ms:
         params = replace(params, block_interval_ms=Millis(sites.block_ms))
     modules = frozenset(module for order in orders for module in order.modules)

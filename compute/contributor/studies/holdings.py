@@ -57,7 +57,7 @@ class SiteHoldings:
         self.budget = find_table(self._budgets, "")
         """It pays the charges of all tables, which name their accounts."""
         self._stamps: dict[str, object] = {}
-        self._turn = trio.CapacityLimiter(1)
+        self._turn = policy.turn or trio.CapacityLimiter(1)
         self.unlisted: set[StudyId] = set()
         """Studies that the chain has ceased to list for this site. Their apps are stopped."""
         self.is_stopped = False
