@@ -7,6 +7,7 @@ from functools import partial
 from pathlib import Path
 from typing import Any, Final
 
+import ml_dtypes  # noqa: F401  It gives numpy the bfloat16 that safetensors asks for.
 import numpy as np
 import safetensors
 
@@ -58,8 +59,6 @@ def open_tensors(
 
     def read(name: str) -> Any:
         file, stored = found[name]
-        if file.get_slice(stored).get_dtype() == "BF16":
-            import ml_dtypes  # noqa: F401  It gives numpy this type, which takes half a second.
         return file.get_tensor(stored)
 
     with ExitStack() as stack:
