@@ -33,7 +33,7 @@ from p2p_aios.rpc.methods import make_methods
 from p2p_aios.rpc.server import serve_rpc
 from p2p_aios.solo.chain import Solo, open_solo
 from p2p_aios.system.children import public_environment
-from p2p_aios.system.shortcuts import offer_shortcut
+from p2p_aios.system.shortcuts import Shortcut, offer_shortcut
 from p2p_aios.system.terminal import PlainFormatter
 from p2p_aios.types.proof import StateProof
 from p2p_aios.types.studies import AnswerStep, JoinStudy, OfferStudies, SignResult
@@ -115,10 +115,10 @@ async def run_in_process(layout: Layout, plan: Plan) -> AsyncIterator[None]:
 
 
 async def _serve(solo: Solo, node: NodePlan, task_status: Any = trio.TASK_STATUS_IGNORED) -> None:
-    """Blobs, events and the explorer go over the port. The calls of this process need none."""
+    """Uploads, events and the explorer go over the port. The calls of this process need none."""
     service, config = Service(solo, solo.feed, schema=SCHEMA_VERSION), RpcConfig(port=node.rpc_port)
     calls = CallDispatcher(service, make_methods(service.rulebook), is_authorized=True)
-    with offer_shortcut(node.url, calls.answer):
+    with offer_shortcut(node.url, Shortcut(calls.answer, solo.blobs.get)):
         await serve_rpc(solo, solo.feed, config, explorer_routes(), task_status=task_status)
 
 

@@ -95,14 +95,13 @@ def explorer_routes(node: str | None = None, *, rulebook: Rulebook = RULEBOOK) -
     rulebook: the chapters whose records the page can check.
     """
     served = {"local": False} if node is None else {"local": True, "node": node}
-    files = {
-        **read_files(),
-        SERVED: _json_file(served),
-        SHAPES: _json_file(describe_shapes(rulebook)),
-    }
+    files = {**read_files(), SERVED: _json_file(served)}
 
     async def respond(request: Request) -> Response:
-        file = files.get(request.path_params.get("path", INDEX))
+        path = request.path_params.get("path", INDEX)
+        if path == SHAPES and path not in files:  # Making it would delay each start.
+            files[path] = _json_file(describe_shapes(rulebook))
+        file = files.get(path)
         if file is None:
             return Response("there is no such file\n", 404, HEADERS, "text/plain")
         headers = {**HEADERS, "etag": f"W/{file.tag}"}

@@ -22,6 +22,7 @@ from p2p_aios.codec.limits import Size
 from p2p_aios.crypto.leaves import Bytes
 from p2p_aios.errors import Invalid, Trait, Unavailable
 from p2p_aios.sdk.calls import Calls
+from p2p_aios.system.shortcuts import find_shortcut
 from p2p_aios.types.retention import Retention
 from p2p_aios.types.views import BlobView
 from p2p_aios.units import Cid
@@ -73,6 +74,10 @@ class Blobs:
 
     async def get_small(self, cids: Sequence[Cid]) -> list[bytes]:
         """As `get`, in one request: up to 100 blobs of up to 512 KiB, and a few MiB together."""
+        if shortcut := find_shortcut(self._calls.nodes.url):
+            found = [blob for blob in map(shortcut.read_blob, cids) if blob is not None]
+            if len(found) == len(cids):
+                return found
         calls = [(_BlobText, "blob.get", {"cid": format_cid(cid)}) for cid in cids]
         blobs = []
         for cid, text in zip(cids, await self._calls.request_all(calls), strict=True):

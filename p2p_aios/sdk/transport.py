@@ -16,6 +16,7 @@ import httpcore
 import trio
 
 from p2p_aios import aliases
+from p2p_aios.codec.cid import parse_cid
 from p2p_aios.codec.url import bearer_header, check_token
 from p2p_aios.codec.versions import SCHEMA_VERSION
 from p2p_aios.crypto.leaves import Bytes
@@ -133,6 +134,10 @@ class Transport:
 
     async def get_blob(self, cid: str, bytes_max: int) -> bytes:
         """Raises Invalid(`answer_too_large`) if the blob is larger than `bytes_max`."""
+        shortcut = find_shortcut(self._url)
+        if shortcut and (blob := shortcut.read_blob(parse_cid(cid))):
+            _require_size(len(blob), bytes_max)
+            return blob
         status, body = await self._request("GET", f"/blob/{cid}", None, {}, bytes_max)
         if status != 200:
             _result(_parse(body))
@@ -191,7 +196,7 @@ class Transport:
     async def _post(self, request: Any) -> Any:
         body = json.dumps(request, separators=(",", ":")).encode("ascii")
         if shortcut := find_shortcut(self._url):
-            return _parse(await shortcut(body) or b"")
+            return _parse(await shortcut.answer(body) or b"")
         headers = {"content-type": "application/json"}
         _, answer = await self._request("POST", f"/{SCHEMA_QUERY}", body, headers, ANSWER_BYTES_MAX)
         return _parse(answer)
