@@ -95,7 +95,8 @@ def join(
 
     role = find_role(context, invite, key, has_data=bool(tables.data or app.app))
     if config_file is not None:
-        config = _read_config(context, config_file)
+        config = read_config(context, config_file)
+        reopen_session(next(iter(config.nodes), None))  # A profile's token is for its node.
         return _run(role.accept(config, chain, passphrase_file), unlock(key, passphrase_file))
     studies, kinds = role.studies(studies, work.kinds)
     batches = role.batches(batching).consent(consent.base_parameters_max)
@@ -139,7 +140,7 @@ def _prepare(config: "SiteConfig", app: AppOptions) -> "SiteConfig":
     return config
 
 
-def _read_config(context: typer.Context, file: Path) -> "SiteConfig":
+def read_config(context: typer.Context, file: Path) -> "SiteConfig":
     """An option beside the file is refused: its owner would count on a limit that does not hold."""
     from compute.contributor.api import read_site_config
 
@@ -147,9 +148,7 @@ def _read_config(context: typer.Context, file: Path) -> "SiteConfig":
     has_others = any(source and source.name == "COMMANDLINE" for source in others)
     if has_others or context.find_root().params.get("rpc"):
         raise typer.BadParameter("with --config, all settings but the key belong into the file")
-    config = checked(read_site_config)(file)
-    reopen_session(next(iter(config.nodes), None))  # A profile's token is for its node.
-    return config
+    return checked(read_site_config)(file)
 
 
 def _run(config: "SiteConfig", keys: KeyPair) -> None:

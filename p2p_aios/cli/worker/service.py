@@ -9,6 +9,7 @@ import typer
 from p2p_aios.cli.node.service import CredentialOption, emit_unit
 from p2p_aios.cli.shell.arguments import StdoutOption
 from p2p_aios.cli.shell.session import current
+from p2p_aios.cli.worker.joining import read_config
 
 
 def service(
@@ -33,13 +34,12 @@ def service(
     group: Any = context.parent
     parse = group.command.get_command(group, "join").make_context
     # A --json among them is for the worker, and must not change this session.
-    given = copy_context().run(parse, "join", [*options], group).params
+    parsed = copy_context().run(parse, "join", [*options], group)
+    given = parsed.params
     folder = given["folder"]
     has_models = bool(given["allow_batch"] or given["bases"] or not (given["data"] or given["app"]))
     if given["config_file"]:
-        from compute.contributor.api import read_site_config
-
-        config = read_site_config(Path(given["config_file"]))
+        config = read_config(parsed, Path(given["config_file"]))
         folder, has_models = config.folder, bool(config.batches or config.consent.bases.names)
     folders = [Path(each) for each in (current().home, folder) if each]
     root = context.find_root().params

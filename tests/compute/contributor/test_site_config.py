@@ -108,6 +108,14 @@ def test_the_command_takes_either_options_or_their_file(options, monkeypatch, tm
     assert f'"{tmp_path / "own"}" /tmp' in capsys.readouterr().out
 
 
+def test_no_unit_is_written_for_an_option_beside_the_file(tmp_path, capsys):
+    (file := tmp_path / "site.json").write_text(json.dumps(LEAST))
+    assert main(["worker", "service", "--", f"--config={file}", "--min-cell=9"]) == 2
+    printed = capsys.readouterr()
+    assert not printed.out
+    assert "with --config" in printed.err
+
+
 def test_the_unit_of_a_worker_that_prints_json_is_plain_text(capsys):
     assert main(["worker", "service", "--", "--data=a.csv", "--json"]) == 0
     assert "[Service]" in capsys.readouterr().out.splitlines()
