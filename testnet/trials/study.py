@@ -69,7 +69,7 @@ class StudyNetwork(LocalNetwork):
         """key_file: gets the study's key. Raises as `follow_study` and `save_study`."""
         id = await studies.submit_study(self.client, self.key, order, self.sites)
         try:
-            await studies.follow_study(self.client, id, self.key, self.tell)
+            await studies.follow_study(self.client, id, self.key, partial(_tell_own, self.tell))
         except Invalid as fault:  # These sites are the user's, so the error of its code is shown.
             for site, worker in zip(self.sites, self.plan.workers, strict=True):
                 kept = StudyJournal(self.layout.worker(worker.name), id).kept_file(ERROR_FILE)
@@ -85,6 +85,14 @@ class StudyNetwork(LocalNetwork):
             folders = (self.layout.worker(worker.name) for worker in self.plan.workers)
             return _add_comparisons(saved, zip(self.sites, folders, strict=True))
         return saved
+
+
+def _tell_own(tell: ProgressListener, news: ProgressEvent) -> None:
+    """Pass progress on without advice to approve: the user's own sites need no approval."""
+    if news.event == "waiting":
+        stage = news.text.partition(":")[0]
+        news = replace(news, text=f"{stage}: waiting for {listed(news.figures['awaited'])}")
+    tell(news)
 
 
 def study_tables(
