@@ -1,8 +1,8 @@
 """The words that earlier releases had in the reports and model cards of studies.
 
-To reword a report, change its text, and add the phrase to the newest release below. Neither the
-algorithm nor the folder gets a new version. `tests/releases/test_stored_wording.py` names each
-phrase that is missing here.
+To reword a report, change its text, and add the phrase to the entry of the last release. If that
+release has none yet, put a new one first. Neither the algorithm nor the folder gets a new version.
+`tests/releases/test_stored_wording.py` names each phrase that is missing here.
 
 A phrase is replaced in every text of a report. So take enough words that it occurs nowhere else,
 and that no column or category is called so.
