@@ -86,6 +86,8 @@ class StudyFacts:
     """How many sites have no complete row in the cohort."""
     warnings: list[str] = field(default_factory=list)
     """The steps that algorithms share add to them. They come first in the result."""
+    version: int = 2
+    """That of the algorithm. Shared steps must keep the questions and words of each version."""
 
     def sites_with(self, column: str, *kinds: CellKind) -> list[str]:
         pairs = zip(self.sites, self.kinds[column], strict=True)

@@ -18,19 +18,25 @@ _KINDS: Final[tuple[CellKind, ...]] = get_args(CellKind)
 
 
 def take_census(
-    needs: RowNeeds, sites: tuple[str, ...], site_rules: tuple[DisclosureRules, ...], salt: bytes
+    needs: RowNeeds,
+    sites: tuple[str, ...],
+    site_rules: tuple[DisclosureRules, ...],
+    salt: bytes,
+    version: int,
 ) -> Asking[StudyFacts]:
     """Raises Invalid: `unknown_column`, `cohort_too_small`. It counts only exact tables."""
     count, rules = len(sites), strictest(site_rules)
     if needs.privacy or needs.app:
-        return StudyFacts(sites, site_rules, rules, salt, 0, 0, {})
+        return StudyFacts(sites, site_rules, rules, salt, 0, 0, {}, version=version)
     columns = (yield from _find_columns(count)) if needs.columns is None else needs.columns
     rows, incomplete, filled, *codes = yield CountRows(columns, count)
     kinds = {
         name: tuple(_KINDS[code] for code in codes[place :: len(columns)])
         for place, name in enumerate(columns)
     }
-    study = StudyFacts(sites, site_rules, rules, salt, rows, incomplete, kinds, count - filled)
+    study = StudyFacts(
+        sites, site_rules, rules, salt, rows, incomplete, kinds, count - filled, version=version
+    )
     for name in columns:
         lacking = study.sites_with(name, "absent")
         if len(lacking) == count or (lacking and name in needs.complete):

@@ -107,7 +107,8 @@ def _conduct(
     rules: tuple[DisclosureRules, ...],
     salt: bytes,
 ) -> Asking[StudyResult]:
-    study = yield from take_census(algorithm.needs(settings), sites, rules, salt)
+    needs = algorithm.needs(settings)
+    study = yield from take_census(needs, sites, rules, salt, algorithm.kind.version)
     result = yield from algorithm.conduct(settings, study)
     counts = {"rows": study.rows, "rows_incomplete": study.incomplete}
     counts |= {"empty_sites": study.empty_sites} if study.empty_sites else {}

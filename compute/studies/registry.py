@@ -3,8 +3,8 @@
 The folder of a kind is `kinds/NAME`. Each of its modules is imported when it is first needed:
 
 - `options` has `OPTIONS`, a dataclass of what a user can ask (see `compute.studies.options`);
-- `algorithm` has `ALGORITHM`, with the consent text. Version 2 would be `algorithm_v2`, because
-  a released version never changes its bytes;
+- `algorithm` has `ALGORITHM`, the newest version, with the consent text;
+- `algorithm_v1` and so on have the earlier ones, because a released version never changes;
 - `report` has `present(settings, result)`;
 - `checks`, if there is one, has `check(study)` (see `compute.studies.own_tables`).
 """
@@ -90,15 +90,15 @@ class Kind:
 
 
 KINDS: Final = [
-    Kind("describe"),
-    Kind("regress"),
-    Kind("survival"),
-    Kind("score"),
-    Kind("train", is_compiled=True),
+    Kind("describe", newest=2),
+    Kind("regress", newest=2),
+    Kind("survival", newest=2),
+    Kind("score", newest=2),
+    Kind("train", newest=2, is_compiled=True),
     Kind("train-private", variant_of="train", is_private=True, is_compiled=True),
-    Kind("train-head", variant_of="train", is_heavy=True, is_compiled=True),
-    Kind("fedavg", variant_of="train", is_heavy=True),
-    Kind("flower", runs_app=True, is_heavy=True),
+    Kind("train-head", newest=2, variant_of="train", is_heavy=True, is_compiled=True),
+    Kind("fedavg", newest=2, variant_of="train", is_heavy=True),
+    Kind("flower", newest=2, runs_app=True, is_heavy=True),
 ]
 
 
@@ -113,8 +113,9 @@ def find_kind(name: str, version: int = 1) -> Kind:
 
 def find_algorithm(kind: StudyKind) -> "Algorithm[Any]":
     """Raises as `find_kind`."""
-    part = "algorithm" if kind.version == 1 else f"algorithm_v{kind.version}"
-    algorithm: Algorithm[Any] = find_kind(kind.name, kind.version).load(part).ALGORITHM
+    found = find_kind(kind.name, kind.version)
+    part = "algorithm" if kind.version == found.newest else f"algorithm_v{kind.version}"
+    algorithm: Algorithm[Any] = found.load(part).ALGORITHM
     return algorithm
 
 

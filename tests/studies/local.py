@@ -10,6 +10,7 @@ import pandas as pd
 import pyarrow as pa
 
 from compute.studies.course import StudyCourse
+from compute.studies.registry import find_algorithm
 from compute.studies.result import decode_result, encode_result
 from compute.studies.ring import pack_vector
 from compute.studies.rows import CHUNK_ROWS, RowChunk, SiteRows
@@ -91,6 +92,7 @@ def check_golden(name, algorithm, settings, frames, is_exact=True, **options):
     """Stored totals must give the stored questions and result, to the bit. Today's totals must give
     nearly that result. AIOS_WRITE_VECTORS=1 writes the vectors of an unreleased version.
     is_exact: false if the sites train in float32, so that today's totals depend on the machine."""
+    algorithm = find_algorithm(replace(algorithm.kind, version=1))
     course, steps = trace(algorithm, settings, frames, **options)
     totals, expected = VECTORS / f"{name}.totals.z", VECTORS / f"{name}.json"
     if os.environ.get("AIOS_WRITE_VECTORS"):

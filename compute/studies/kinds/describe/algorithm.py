@@ -364,7 +364,7 @@ def _discloses(_settings: DescribeSettings, _rules: DisclosureRules) -> str:
 
 
 ALGORITHM: Final = Algorithm(
-    StudyKind("describe", 1),
+    StudyKind("describe", 2),
     DescribeSettings,
     make_settings,
     needs,

@@ -118,7 +118,7 @@ def _repeats(settings: NetworkSettings, _attachment: bytes) -> Repeatability:
 
 
 ALGORITHM: Final = Algorithm(
-    StudyKind("fedavg", 1),
+    StudyKind("fedavg", 2),
     NetworkSettings,
     make_settings,
     needs,

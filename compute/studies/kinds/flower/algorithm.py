@@ -243,7 +243,7 @@ def _unflatten(weights: Float64s, like: NamedArrays) -> NamedArrays:
 
 
 ALGORITHM: Final = Algorithm(
-    StudyKind("flower", 1),
+    StudyKind("flower", 2),
     FlowerSettings,
     make_request,
     needs,

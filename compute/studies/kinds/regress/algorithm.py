@@ -364,7 +364,7 @@ def _discloses(settings: RegressSettings, _rules: DisclosureRules) -> str:
 
 
 ALGORITHM: Final = Algorithm(
-    StudyKind("regress", 1),
+    StudyKind("regress", 2),
     RegressSettings,
     make_settings,
     needs,

@@ -267,7 +267,7 @@ def _repeats(_settings: ScoreSettings, attachment: bytes) -> Repeatability:
 
 
 ALGORITHM: Final = Algorithm(
-    StudyKind("score", 1),
+    StudyKind("score", 2),
     ScoreSettings,
     make_request,
     needs,

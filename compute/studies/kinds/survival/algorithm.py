@@ -225,7 +225,7 @@ def _discloses(settings: SurvivalSettings, _rules: DisclosureRules) -> str:
 
 
 ALGORITHM: Final = Algorithm(
-    StudyKind("survival", 1),
+    StudyKind("survival", 2),
     SurvivalSettings,
     make_settings,
     needs,

@@ -129,7 +129,7 @@ def _own_consent(settings: TrainSettings) -> str:
 
 
 ALGORITHM: Final = Algorithm(
-    StudyKind("train", 1),
+    StudyKind("train", 2),
     TrainSettings,
     make_settings,
     needs,

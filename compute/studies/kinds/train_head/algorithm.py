@@ -59,7 +59,7 @@ def _discloses(_settings: HeadSettings, rules: DisclosureRules) -> str:
 
 
 ALGORITHM: Final = Algorithm(
-    StudyKind("train-head", 1),
+    StudyKind("train-head", 2),
     HeadSettings,
     make_settings,
     needs,
