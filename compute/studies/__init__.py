@@ -6,6 +6,6 @@
 - `course` (the pure step) with `census`;
 - `protocol` (who can read what) with `ring` and `sealing`;
 - `registry` and `kinds`, built of `descriptive`, `regression`, `scoring` and `distributions`,
-  with `outcomes`, and for models of `training`, `frozen` and `averaging`;
+  with `outcomes` and `spelling`, and for models of `training`, `frozen` and `averaging`;
 - `evidence`, `folder` and `reports`: what the submitter gets; `wording`: a request in words.
 """

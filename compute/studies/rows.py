@@ -13,6 +13,7 @@ import pyarrow.compute as pc
 from compute.exact.quantize import Float64s, Int64s
 from compute.privacy.discrete import RandomBytes
 from compute.privacy.study_noise import StudyPrivacy
+from compute.studies.spelling import place_labels
 from p2p_aios.tables.names import column_key
 from p2p_aios.types.pretrained import NONE_ALLOWED, AllowedBases, PretrainedBase
 
@@ -89,8 +90,7 @@ class RowChunk:
     def codes(self, column: str, levels: Sequence[str]) -> Int64s:
         """For each row its place in `levels`, or `MISSING`, or `UNLISTED`."""
         places, labels = self.labels(column)
-        known = {level: place for place, level in enumerate(levels)}
-        return np.array([*(known.get(label, UNLISTED) for label in labels), MISSING])[places]
+        return np.array([*place_labels(labels, levels, UNLISTED), MISSING])[places]
 
 
 def match_column(column: str, names: Collection[str]) -> str:

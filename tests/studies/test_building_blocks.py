@@ -42,7 +42,8 @@ def answer(asking, values):
 
 
 def levels_of(values, salt=0):
-    study = StudyFacts(("a", "b", "c"), (OPEN,) * 3, OPEN, bytes([salt]), 1000, 0, {})
+    kinds = ("text" if isinstance(values[0], str) else "number",) * 3
+    study = StudyFacts(("a", "b", "c"), (OPEN,) * 3, OPEN, bytes([salt]), 1000, 0, {"x": kinds})
     return answer(find_levels("x", study), values)
 
 
@@ -52,9 +53,11 @@ def test_levels_with_one_row_at_each_site_are_found_and_no_rare_one_is_spelled(s
     rare = [f"rare {n // 2}" for n in range(800)] + ["x" * (LABEL_BYTES_MAX + 1)] * 5
     levels, steps = levels_of([*np.repeat(names, 3), *rare, None], salt)
     assert levels == Levels(tuple(names), (3,) * 40, len(rare))
-    (spelled,) = (total for question, total in steps if isinstance(question, SpellLevels))
-    assert sorted(spelled) == [3 * int.from_bytes(name.encode()) for name in names]
-    assert len(steps) <= 6
+    spelled, folded = (total for question, total in steps if isinstance(question, SpellLevels))
+    assert (
+        sorted(spelled) == sorted(folded) == [3 * int.from_bytes(name.encode()) for name in names]
+    )
+    assert len(steps) <= 12
 
 
 def test_numbers_sort_as_numbers():

@@ -50,7 +50,7 @@ def test_sites_without_rows_are_counted_but_not_named():
 def test_levels_that_differ_only_in_case_get_one_warning(module, options):
     sites = [SITE, SITE, SITE.assign(g=SITE.g.str.title())]
     result = local.run(module.ALGORITHM, module.ALGORITHM.make(**options), sites)
-    assert sum("'g' has levels that differ only in case" in text for text in result.warnings) == 1
+    assert sum("'g', values that differ only in case" in text for text in result.warnings) == 1
 
 
 def test_the_median_does_not_read_as_a_confidence_interval():

@@ -20,6 +20,7 @@ from compute.studies.algorithm import COUNT_BITS, Asking, StudyFacts
 from compute.studies.result import in_quotes
 from compute.studies.ring import SumLayout
 from compute.studies.rows import RowChunk, SiteRows
+from compute.studies.spelling import FoldedLevel, level_key, natural_order
 from p2p_aios.tables.names import column_key
 
 LABEL_BYTES_MAX: Final = 200
@@ -28,13 +29,17 @@ SPARE_VALUES: Final = 50
 """Rare values for each allowed level. A column with more is taken for ids, and not searched."""
 _HASH_BITS, _FIRST_BITS, _NEXT_BITS = 130, 10, 4
 LEVEL_STEPS_MAX: Final = 3 + (_HASH_BITS - _FIRST_BITS) // _NEXT_BITS
+"""Enough for any one search, and for the three of an untidy column unless hashes collide."""
+_SPELLINGS_MAX: Final = 8
+"""Common spellings for each allowed level. With more, levels are shown in lower case."""
 _NUMBER: Final = re.compile(r"-?[0-9]+(\.[0-9]+)?(e[-+][0-9]+)?")
 
 
 @dataclass(frozen=True, slots=True)
 class Levels:
     names: tuple[str, ...] = ()
-    """The levels with at least `cell_min` rows. Numbers come first, by their size."""
+    """The levels with at least `cell_min` rows. Since version 2 they are in natural order,
+    and those of text are `FoldedLevel`s."""
     counts: tuple[int, ...] = ()
     rare: int = 0
     """The number of rows with other values. It may be too small to be shown."""
@@ -54,9 +59,26 @@ def levels_allowed(study: StudyFacts) -> int:
 
 
 def find_levels(column: str, study: StudyFacts, most: int | None = None) -> Asking[Levels]:
-    """most: a limit on the levels, in place of `levels_allowed`."""
+    """Find a column's levels, and warn of spellings that were merged, or that look alike.
+
+    most: a limit on the levels, in place of `levels_allowed`.
+    """
     most = levels_allowed(study) if most is None else most
-    source = HashedColumn(column, most * (len(study.sites) + SPARE_VALUES), study.salt)
+    levels = yield from _search(HashedColumn, column, study, most)
+    if study.version > 1 and "text" in study.kinds.get(column, ["text"]):
+        levels = yield from _merge_spellings(levels, column, study, most)
+    if len(set(map(column_key, levels.names))) < len(levels.names):
+        study.warnings.append(
+            f"Column {in_quotes(column)} has levels that differ only in case or blanks, and that "
+            "are counted apart. If they mean the same, all sites must spell them alike."
+        )
+    return levels
+
+
+def _search(
+    kind: type["HashedColumn"], column: str, study: StudyFacts, most: int
+) -> Asking[Levels]:
+    source = kind(column, most * (len(study.sites) + SPARE_VALUES), study.salt)
     values, *counts = yield CountBuckets(source)
     if values > source.values_max:
         return Levels(has_too_many=True)
@@ -65,12 +87,38 @@ def find_levels(column: str, study: StudyFacts, most: int | None = None) -> Aski
         return Levels(has_too_many=True)
     levels = yield from spell_levels(source, pure)
     names = sorted(levels, key=lambda n: (0, float(n), n) if _NUMBER.fullmatch(n) else (1, 0, n))
-    if len(set(map(column_key, names))) < len(names):
-        study.warnings.append(
-            f"Column {in_quotes(column)} has levels that differ only in case or blanks, and that "
-            "are counted apart. If they mean the same, all sites must spell them alike."
-        )
     return Levels(tuple(names), tuple(levels[n] for n in names), sum(counts) - sum(levels.values()))
+
+
+def _merge_spellings(written: Levels, column: str, study: StudyFacts, most: int) -> Asking[Levels]:
+    """Name each level by its most frequent spelling, or in lower case if all of them are rare.
+
+    written: the search for exact spellings. If it has found all rows, no further step is needed.
+    """
+    folded = written
+    if written.rare or written.has_too_many:
+        folded = yield from _search(FoldedColumn, column, study, most)
+        if folded.has_too_many:
+            return folded
+        if written.has_too_many:
+            written = yield from _search(HashedColumn, column, study, most * _SPELLINGS_MAX)
+    spellings = Counter(dict(zip(written.names, written.counts, strict=True)))
+    usual = {level_key(name): name for name, _ in reversed(spellings.most_common())}
+    counts = Counter[str]()
+    for name, count in zip(folded.names, folded.counts, strict=True):
+        counts[usual.get(level_key(name), name)] += count
+    names = sorted(counts, key=natural_order)
+    merged = [in_quotes(name.strip()) for name in names if counts[name] > spellings[name]]
+    if merged:
+        is_free_text = folded.rare >= counts.total()  # No result shows its values.
+        named = "" if is_free_text else f" ({', '.join(merged)})"
+        study.warnings.append(
+            f"In column {in_quotes(column)}, values that differ only in case or blanks count as "
+            f"one level{named}. If they mean different things, give them different names in the "
+            "files, or with a site's --recode."
+        )
+    levels = tuple(FoldedLevel(name.strip()) for name in names)
+    return Levels(levels, tuple(counts[name] for name in names), folded.rare)
 
 
 def isolate_levels(
@@ -134,8 +182,21 @@ class HashedColumn:
         places, labels = chunk.labels(self.column)
         counts = Counter[bytes]()
         for label, count in zip(labels, np.bincount(places[places >= 0]), strict=True):
-            counts[label.encode()] += int(count)  # 0.0 and -0.0 have the same label.
+            counts[self._spell(label)] += int(count)  # 0.0 and -0.0 have the same label.
         return counts
+
+    def _spell(self, label: str) -> bytes:
+        return label.encode()
+
+
+@dataclass(frozen=True, slots=True)
+class FoldedColumn(HashedColumn):
+    """Counts all spellings of a level as one value."""
+
+    TAG = "FoldedColumn"
+
+    def _spell(self, label: str) -> bytes:
+        return level_key(label).encode()
 
 
 @dataclass(frozen=True, slots=True)

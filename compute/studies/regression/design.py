@@ -30,7 +30,8 @@ from compute.studies.regression.terms import (
     code_terms,
 )
 from compute.studies.ring import SumLayout
-from compute.studies.rows import RowChunk, SiteRows
+from compute.studies.rows import UNLISTED, RowChunk, SiteRows
+from compute.studies.spelling import place_labels
 from p2p_aios.errors import Invalid
 from p2p_aios.tables.names import listed, quoted
 
@@ -271,5 +272,5 @@ def _column_values(columns: Sequence[DesignColumn], chunk: RowChunk) -> Iterator
                 values *= factor.numbers(chunk)
             else:
                 places, names = labels(factor.column)
-                values *= np.array([name == level for name in names], bool)[places]
+                values *= np.equal(place_labels(names, [level], UNLISTED), 0)[places]
         yield values

@@ -10,6 +10,7 @@ import numpy as np
 
 from compute.exact.quantize import Float64s
 from compute.studies.rows import RowChunk
+from compute.studies.spelling import match_level
 from p2p_aios.codec.limits import Size
 from p2p_aios.errors import Invalid
 from p2p_aios.tables.names import quoted
@@ -129,11 +130,11 @@ def _pick_codings(
 def _code_levels(
     factor: Factor, levels: Sequence[str], keeps_all: bool
 ) -> list[tuple[str, str | None]]:
-    reference = factor.reference if factor.form in WITH_REFERENCE else levels[0]
-    if reference not in levels:
+    wanted = factor.reference if factor.form in WITH_REFERENCE else levels[0]
+    if (reference := match_level(wanted, levels)) is None:
         raise Invalid(
             "study_column_unfit",
-            f"column {quoted(factor.column)} has no level {quoted(reference)} for a reference",
+            f"column {quoted(factor.column)} has no level {quoted(wanted)} for a reference",
         )
     if keeps_all:
         return [(f"{factor.name}[{level}]", level) for level in levels]

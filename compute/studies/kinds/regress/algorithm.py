@@ -39,6 +39,7 @@ from compute.studies.result import Figure, StudyResult
 from compute.studies.ring import SumLayout
 from compute.studies.rows import RowChunk, RowNeeds, SiteRows, spell_level
 from compute.studies.rules import DisclosureRules
+from compute.studies.spelling import match_level
 from p2p_aios.codec.limits import Size
 from p2p_aios.errors import Invalid
 from p2p_aios.tables.names import listed, quoted
@@ -158,8 +159,8 @@ def _find_positive(settings: RegressSettings, study: StudyFacts) -> Asking[str]:
     number = {"true": "1", "false": "0"}.get(wanted.lower(), wanted)
     spellings = wanted, wanted.lower(), NUMERAL.fullmatch(number) and spell_level(float(number))
     for level in spellings:
-        if level and level in levels:
-            return level
+        if level and (meant := match_level(level, levels)):
+            return meant
     raise Invalid("study_column_unfit", f"--positive is no value of {outcome}: {listed(levels)}")
 
 
