@@ -17,6 +17,7 @@ from p2p_aios.sdk.chapters import follows_chapter
 from p2p_aios.sdk.client import Client
 from p2p_aios.tables.names import column_key, listed, quoted
 from p2p_aios.types.learning import SubmitTask
+from p2p_aios.types.studies import StudyKind, StudySite
 from p2p_aios.units import Address
 
 
@@ -80,6 +81,20 @@ async def check_offered(
             headers.append(columns)
     if sites and len(headers) == len(sites):
         _require(wanted, sorted({name for names in headers for name in names}), "any of the sites")
+
+
+async def find_older_sites(
+    client: Client, sites: Sequence[StudySite], kind: StudyKind
+) -> dict[str, int]:
+    """Name the sites that offer only earlier versions of this kind, each with its newest."""
+    older = {}
+    for site in sites:
+        with suppress(Invalid):  # The chain will say what a site without an offer lacks.
+            offer = (await client.read(get_site, GetStudySite(site.address))).offer
+            versions = [own.version for own in offer.kinds if own.name == kind.name]
+            if versions and max(versions) < kind.version:
+                older[site.name] = max(versions)
+    return older
 
 
 async def check_task_offered(client: Client, task: SubmitTask, uploads: Iterable[bytes]) -> None:

@@ -18,7 +18,7 @@ from typing import Any, Final
 
 import trio
 
-from compute.sdk.sites import check_offered
+from compute.sdk.sites import check_offered, find_older_sites
 from compute.studies.algorithm import Algorithm
 from compute.studies.cohort import parse_where, read_cohort
 from compute.studies.options import check_given
@@ -127,9 +127,16 @@ def order_study(
     """
     algorithm = find_algorithm(find_kind(name).versions[-1])
     check_given(name, algorithm.options, options)
+    cohort = write_settings(parse_where(where)) if where else ""
+    return _make_order(algorithm, cohort, purpose, table, options)
+
+
+def _make_order(
+    algorithm: Algorithm[Any], cohort: str, purpose: str, table: str, options: Mapping[str, Any]
+) -> StudyOrder:
     made = algorithm.make(**options)
     settings, attachment = made if isinstance(made, tuple) else (made, b"")
-    texts = write_settings(settings), write_settings(parse_where(where)) if where else ""
+    texts = write_settings(settings), cohort
     order = StudyOrder(
         algorithm.kind, *texts, algorithm.needs(settings), attachment, purpose, table, options
     )
@@ -226,6 +233,7 @@ async def submit_study(
     if budget is None:
         is_private = (await client.read(list_members, NoParameters())).is_private
         budget = Amount(0 if is_private else AIOS * len(sites))
+    order = await _fit_version(client, order, sites, tell)
     spec = _draft(order, sites, blocks, budget)
     needed = (*order.needs.complete, *read_cohort(order.cohort).columns)
     wanted = order.needs.columns or order.needs.named
@@ -241,6 +249,26 @@ async def submit_study(
     tell(ProgressEvent("submitted", text, {"study": id.hex()}))
     require_success(await client.wait(id, FINAL_S_MAX))
     return id
+
+
+async def _fit_version(
+    client: Client, order: StudyOrder, sites: Sequence[StudySite], tell: ProgressListener
+) -> StudyOrder:
+    """Order an earlier version if a site has not been upgraded, and say so."""
+    behind = await find_older_sites(client, sites, order.kind)
+    if not behind:
+        return order
+    kind = replace(order.kind, version=min(behind.values()))
+    why = f"version {order.kind.version} of {kind.name} needs an upgrade at {listed([*behind])}"
+    try:
+        earlier = _make_order(
+            find_algorithm(kind), order.cohort, order.purpose, order.table, order.options
+        )
+    except Invalid as fault:
+        raise Invalid(fault.code, f"{fault.message}; {why}") from None
+    risk = "which can give a wrong result without a warning; the changelog lists the cases"
+    tell(ProgressEvent("note", f"warning: {why}. This study uses version {kind.version}, {risk}"))
+    return earlier
 
 
 async def follow_study(

@@ -30,7 +30,7 @@ from itertools import islice
 from typing import Any, Final, Generic, Protocol, TypeVar
 
 from compute.studies.regression.terms import ModelTerms
-from compute.studies.result import StudyResult
+from compute.studies.result import Figure, StudyResult
 from compute.studies.ring import SumLayout, layout_values
 from compute.studies.rows import CellKind, RowNeeds, SiteRows
 from compute.studies.rules import DisclosureRules
@@ -86,6 +86,8 @@ class StudyFacts:
     """How many sites have no complete row in the cohort."""
     warnings: list[str] = field(default_factory=list)
     """The steps that algorithms share add to them. They come first in the result."""
+    facts: dict[str, Figure] = field(default_factory=dict)
+    """What these steps add to the facts of the result."""
     version: int = 2
     """That of the algorithm. Shared steps must keep the questions and words of each version."""
 

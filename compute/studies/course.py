@@ -11,7 +11,7 @@ import numpy as np
 
 from compute.studies.algorithm import Algorithm, Asking, SumQuestion
 from compute.studies.census import CENSUS_STEPS_MAX, take_census
-from compute.studies.result import StudyResult
+from compute.studies.result import Figure, StudyResult
 from compute.studies.ring import add_vectors, layout_bytes, pack_vector, unpack_vector
 from compute.studies.rows import SiteRows
 from compute.studies.rules import DisclosureRules
@@ -40,8 +40,9 @@ class StudyCourse:
         sites: tuple[str, ...],
         rules: tuple[DisclosureRules, ...],
         salt: bytes,
+        has_cohort: bool = False,
     ) -> None:
-        self._asking = _conduct(algorithm, settings, sites, rules, salt)
+        self._asking = _conduct(algorithm, settings, sites, rules, salt, has_cohort)
         self._steps_left = algorithm.steps_max + CENSUS_STEPS_MAX
         self._bytes_max = algorithm.vector_bytes_max
         self.question: SumQuestion | None = None
@@ -106,6 +107,7 @@ def _conduct(
     sites: tuple[str, ...],
     rules: tuple[DisclosureRules, ...],
     salt: bytes,
+    has_cohort: bool,
 ) -> Asking[StudyResult]:
     needs = algorithm.needs(settings)
     study = yield from take_census(needs, sites, rules, salt, algorithm.kind.version)
@@ -113,7 +115,19 @@ def _conduct(
     counts = {"rows": study.rows, "rows_incomplete": study.incomplete}
     counts |= {"empty_sites": study.empty_sites} if study.empty_sites else {}
     warnings = [*sorted(set(study.warnings)), *result.warnings]  # Their order depends on the salt.
-    return replace(result, facts={**counts, **result.facts}, warnings=warnings)
+    facts = {**counts, **study.facts, **result.facts}
+    if study.version > 1:
+        is_chosen = has_cohort and bool(needs.complete)
+        facts |= _hide_incomplete(facts["rows_incomplete"], study.rules.cell_min, is_chosen)
+    return replace(result, facts=facts, warnings=warnings)
+
+
+def _hide_incomplete(count: Figure, cell_min: int, is_chosen: bool) -> dict[str, Figure]:
+    """A chosen cohort can ask whether one person has a gap, so there none must look like one."""
+    least = 0 if is_chosen and cell_min > 1 else 1
+    if isinstance(count, int) and least <= count < cell_min:
+        return {"rows_incomplete": None, "rows_incomplete_below": cell_min}
+    return {}
 
 
 def _plain(value: Any) -> object:

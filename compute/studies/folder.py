@@ -7,6 +7,7 @@ see `compute.verify.legacy.wordings`.
 import decimal
 import io
 import re
+import traceback
 from collections.abc import Iterator, Sequence
 from contextlib import contextmanager
 from dataclasses import dataclass, field, replace
@@ -107,12 +108,14 @@ class PresentedStudy:
 
 
 def present_study(proven: ProvenStudy, data: bytes) -> PresentedStudy:
-    """data: the signed result. Raises Invalid: `unknown_study_kind`, `study_malformed`."""
+    """data: the signed result. Raises Invalid: `unknown_study_kind`, `study_malformed`,
+    `report_failed`."""
     kind, settings = proven.agreement.spec.kind, read_asked(proven.agreement.spec)
     present = find_kind(kind.name).load("report").present
     why = f"the sites have signed something that is no result of {kind.name}"
     with presenting(Invalid("study_malformed", why)):
         result = decode_result(data)
+    with writing_report():
         report: StudyReport = present(settings, result)
         report = replace(report, methods=f"{report.methods} {_methods(proven, result)}")
         return present_report(result, report, _summary(proven, result), _signers(proven))
@@ -124,6 +127,23 @@ def present_report(
     pages = StudyPages(report, summary, result.warnings, origin)
     tables = {_file_name(name): _csv(table) for name, table in result.tables.items()}
     return PresentedStudy(result, report, summary, pages, pages.write(), {**report.files, **tables})
+
+
+@contextmanager
+def writing_report() -> Iterator[None]:
+    """An exception here does not show whether this program or the result is at fault."""
+    try:
+        with decimal.localcontext(DECIMALS):
+            yield
+    except _MISFITS as fault:
+        *_, (frame, line) = traceback.walk_tb(fault.__traceback__)
+        cause = f"{type(fault).__name__} in {frame.f_globals.get('__name__')}, line {line}"
+        raise Invalid(
+            "report_failed",
+            f"this program could not make the report or model from the result ({cause}). Unless "
+            "the result comes from altered programs, that is a fault of AIOS or its installation "
+            "on this machine",
+        ) from fault
 
 
 @contextmanager
@@ -190,6 +210,8 @@ def _summary(proven: ProvenStudy, result: StudyResult) -> str:
     spec, left = proven.agreement.spec, result.facts.get("rows_incomplete")
     where = spec.cohort and f", where {describe_cohort(read_cohort(spec.cohort))}"
     gaps = f" Left out for missing values: {left:,} more." if left else ""
+    if bound := result.facts.get("rows_incomplete_below"):
+        gaps = f" Left out for missing values: fewer than {bound:,}."
     empty = int(result.facts.get("empty_sites") or 0)
     some = f"{len(spec.sites) - empty} of " if empty else ""
     count, guarantee = result.facts.get("rows"), _guarantee(result)

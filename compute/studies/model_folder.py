@@ -13,7 +13,7 @@ from compute.features.api import format_features
 from compute.studies import folder as study_files
 from compute.studies.evidence import ProvenStudy
 from compute.studies.folder import PresentedStudy as PresentedStudy
-from compute.studies.folder import present_report, presenting
+from compute.studies.folder import present_report, presenting, writing_report
 from compute.studies.registry import read_asked
 from compute.studies.reports.blocks import TextTable
 from compute.studies.reports.table_model import report_model
@@ -55,7 +55,9 @@ def read_training(folder: Path) -> SavedTraining:
     proven = study_files.read_study(folder)
     salt, data = study_files.read_result(folder, proven)
     with presenting(Invalid("study_malformed", "the sites have signed no model")):
-        check_signed(folder, proven, result := decode_result(data))
+        result = decode_result(data)
+    with writing_report():
+        check_signed(folder, proven, result)
     return SavedTraining(proven, read_asked(proven.agreement.spec), result, salt, data)
 
 
@@ -94,7 +96,7 @@ def write_adapted(
     manifest = describe_model(model, joint.chain, study, joint.best.cid)
     result = StudyResult({"comparison": comparison}, {"rows": rows, "method": method}, warnings)
     data = encode_result(result)
-    with presenting(Invalid("study_malformed", "the comparison cannot be shown")):
+    with writing_report():
         shown = _present_adapted(manifest, model, decode_result(data))
     contents = shown.files | _model_files(manifest, model) | {files.ADAPTATION_FILE: data}
     with open_folder(out, may_replace=may_replace) as draft:

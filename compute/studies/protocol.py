@@ -99,6 +99,7 @@ class OpenedStudy:
             tuple(site.name for site in spec.sites),
             rules,
             derive_key(key, self._origin, b"study salt"),
+            has_cohort=bool(spec.cohort),
         )
 
     @property

@@ -119,6 +119,11 @@ def find_algorithm(kind: StudyKind) -> "Algorithm[Any]":
     return algorithm
 
 
+def is_superseded(kind: StudyKind) -> bool:
+    """Whether this program has a later version. Raises as `find_kind`."""
+    return kind.version < find_kind(kind.name).newest
+
+
 def read_asked(spec: SubmitStudy) -> Any:
     """Read the settings of a study. Raises Invalid: `unknown_study_kind`, `study_malformed`."""
     return read_settings(find_algorithm(spec.kind).settings, spec.settings)

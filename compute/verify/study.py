@@ -20,7 +20,7 @@ from compute.studies.evidence import ProvenStudy, check_study, prove_study
 from compute.studies.folder import read_study as read_study
 from compute.studies.folder import read_study_file, read_study_manifest, study_damaged
 from compute.studies.protocol import OpenedStudy
-from compute.studies.registry import find_algorithm
+from compute.studies.registry import find_algorithm, is_superseded
 from compute.verify.findings import FolderFindings, Sentences
 from compute.verify.study_files import compare_presented
 from p2p_aios.codec.cid import format_cid, matches
@@ -140,7 +140,10 @@ def compare_study(
     how = "get the study's key from a site, and give --key-file to `aios verify study`"
     if not (folder / files.STEPS_FOLDER).is_dir():
         how = "the folder has no steps"
+    kind = proven.agreement.spec.kind
     doubts = {
+        f"whether a known fault of version {kind.version} of {kind.name} affects the result: "
+        "see the changelog": is_superseded(kind),
         f"the sites' arithmetic: {how}": not has_key,
         "that the sites have added the noise for their ε": "epsilon" in shown.result.facts,
         "whose accounts these are, and that their rows are true": True,

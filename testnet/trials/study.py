@@ -150,6 +150,8 @@ async def open_sites(
             is_kept=keep is not None,
             is_one_process=fits_one_process(sites, inputs, orders),
         )
+        if not spec.is_one_process:
+            tell(note(f"starting a local network with {len(inputs)} sites"))
         opening = open_local_network(spec) if spec.is_one_process else _open_watched(spec, orders)
         async with opening as network:
             layout, plan = network.layout, network.plan
@@ -224,6 +226,8 @@ def name_sites(tables: Mapping[Any, Any] | Sequence[Any]) -> dict[str, Any]:
         folders = [_fit_name(path.parent.name) for path in paths]
         numbered = [f"{stem}-{number}" for number, stem in enumerate(stems, 1)]
         names = next(way for way in (stems, folders, numbered) if len(set(way)) == len(way))
+    for table in filter(_is_path, tables):
+        _check_exists(table)
     studies.check_site_names(names)
     for (name, table), (other, second) in combinations(zip(names, tables, strict=True), 2):
         are_files = all(_is_path(given) and os.path.exists(given) for given in (table, second))
@@ -231,6 +235,14 @@ def name_sites(tables: Mapping[Any, Any] | Sequence[Any]) -> dict[str, Any]:
             why = f"{quoted(name)} and {quoted(other)} are one table; its rows would count twice"
             raise Invalid("site_repeated", why)
     return dict(zip(names, tables, strict=True))
+
+
+def _check_exists(path: str | os.PathLike[str]) -> None:
+    if os.path.lexists(path):
+        return
+    is_pattern = any(mark in os.fspath(path) for mark in "*?")
+    why = f"no file matches {path}" if is_pattern else f"there is no file or folder {path}"
+    raise Invalid("data_file_missing", f"{why}; `aios testnet samples` writes tables to try")
 
 
 def _is_path(table: object) -> bool:

@@ -2,7 +2,7 @@
 
 import sys
 from dataclasses import replace
-from itertools import product
+from itertools import islice, product
 from pathlib import Path
 
 import numpy as np
@@ -18,6 +18,7 @@ from compute.export.scoring import score_table
 from compute.features.document import ClassLabel, FeaturesDocument, NumberFeature, NumberLabel
 from compute.studies.kinds.score.algorithm import ALGORITHM, AssessSites
 from compute.studies.kinds.score.report import present
+from compute.studies.ring import layout_values
 from compute.studies.rows import RowChunk
 from compute.studies.rules import DisclosureRules
 from compute.studies.scoring.attachment import AttachedModel, base_folders, pack_model
@@ -138,6 +139,36 @@ def test_the_auc_keeps_its_bound(center, stretch):
     frame["x"] = stretch(frame.x)
     auc = figures_of(validate(request_for(line()), frame, rules=CLOSED)).estimate.auc
     assert auc == pytest.approx(reference.roc_auc_score(frame.y, frame.x), abs=0.00051)
+
+
+@pytest.mark.parametrize(("rows", "error"), [(100, 0.007), (500, 0.0005)])
+@pytest.mark.parametrize(("center", "spread"), [(0, 2), (-3, 2), (-1, 0.3), (0, 15)])
+def test_labels_are_counted_only_in_wide_bins_and_the_auc_stays_close(rows, error, center, spread):
+    frame, (settings, model) = people(rows, center=center, spread=spread), request_for(line())
+    course, steps = local.trace(ALGORITHM, settings, sites_of(frame), model, rules=CLOSED)
+    seen = {
+        type(question).__name__: (question, total)
+        for step in steps
+        for question, total in parts_of(*step)
+    }
+    assert "CountScores" not in seen
+    survey, total = seen["SurveyBins"]
+    labels, spreads = np.split(np.reshape(total, (-1, 2)), [-len(survey.is_full)])
+    assert labels.sum() == rows
+    assert labels.sum(axis=1).min() >= 20
+    narrow = np.array([count for count in seen["CountUnlabelled"][1] if count])
+    assert not spreads[narrow < 4].any()
+    assert (narrow == 1).sum() <= rows / 20
+    auc = figures_of(course.result).estimate.auc
+    assert auc == pytest.approx(reference.roc_auc_score(frame.y, frame.x), abs=error)
+
+
+def parts_of(question, total):
+    question, values = getattr(question, "joint", question), iter(total)
+    if not hasattr(question, "parts"):
+        yield question, total
+    for part in getattr(question, "parts", ()):
+        yield from parts_of(part, [*islice(values, layout_values(part.layout))])
 
 
 @pytest.mark.parametrize("classes", [4, 12])
@@ -276,7 +307,8 @@ def test_an_attachment_must_be_a_model_and_fit_the_settings():
 def test_rows_without_a_label_are_counted_and_do_not_fill_the_cohort():
     frame, request = people(60), request_for(line())
     frame.loc[:29, "y"] = ["?"] * 28 + [None] * 2
-    assert validate(request, frame, chunk_rows=9).facts == {"rows": 30, "rows_incomplete": 30}
+    facts = validate(request, frame, chunk_rows=9).facts
+    assert (facts["rows"], facts["rows_incomplete"]) == (30, 30)
     assert refusal(validate, request, frame[:35]).code == "cohort_too_small"
 
 

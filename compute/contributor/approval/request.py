@@ -74,6 +74,8 @@ class SiteRequest:
     concerns: Sentences = ""
     """Why a person must decide, whatever the standing rules say."""
     cohort: Sentences = "all rows"
+    is_superseded: Annotated[bool, Since(4)] = False
+    """Whether it asks for an earlier version of its algorithm, which may disclose more."""
 
     @property
     def digest(self) -> Hash:

@@ -8,7 +8,7 @@ from compute.contributor.approval.parties import RequestCircle
 from compute.contributor.approval.request import SiteRequest, UsedData, name_study_request
 from compute.contributor.studies.holdings import SiteHoldings
 from compute.studies.protocol import privacy_of
-from compute.studies.registry import find_algorithm, find_kind
+from compute.studies.registry import find_algorithm, find_kind, is_superseded
 from compute.studies.rules import DisclosureRules
 from compute.studies.wording import describe_disclosure, describe_request
 from p2p_aios.types.studies import StudyId, SubmitStudy
@@ -39,6 +39,7 @@ def word_study(
         guarantee=privacy.guarantee if privacy else None,
         concerns=concerns,
         cohort=words["cohort"],
+        is_superseded=is_superseded(spec.kind),
     )
 
 
@@ -52,6 +53,11 @@ def _say_question(title: str, words: dict[str, str]) -> str:
 
 def _say_what_leaves(spec: SubmitStudy, rules: DisclosureRules, data: UsedData) -> list[str]:
     of_this_kind = describe_disclosure(spec, rules)
+    if is_superseded(spec.kind):
+        of_this_kind += (
+            f" It asks for the old version {spec.kind.version} of its algorithm, which can show "
+            "more of single people than the newest."
+        )
     if find_kind(spec.kind.name).runs_app:
         return [of_this_kind, "The site cannot count or check the rows that the app reads."]
     if privacy_of(spec):

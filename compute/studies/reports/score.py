@@ -29,8 +29,10 @@ _BASELINES: Final = (
     "it selects as many rows as the model, at random. ",
 )
 _F: Final = "F is no F-score: it sums the errors (for classes, the wrong decisions), so 0 is best. "
+_FINE_BINS: Final = "The AUC is within 0.001 of that of the pooled rows, "
+_RANK_SUMS: Final = "The AUC comes from pooled ranks, which are interpolated among close scores, "
 _CLASSIFIER: Final = (
-    "The AUC is within 0.001 of that of the pooled rows, and has DeLong's interval; for more than "
+    "and has DeLong's interval; for more than "
     "two classes it is the mean of each against the rest, with a conservative interval. Shares "
     "have Wilson's interval, and Brier score and log loss a t interval on the logarithmic scale. "
     "The baseline predicts the shares of the classes in these rows; for sensitivity, specificity "
@@ -46,10 +48,11 @@ _FAIRNESS: Final = (
 )
 
 
-def describe_scoring(settings: ScoreSettings) -> str:
+def describe_scoring(settings: ScoreSettings, result: StudyResult) -> str:
+    auc = _RANK_SUMS if "auc_method" in result.facts else _FINE_BINS
     return (
         "Intervals have 95 % confidence, and take the rows as independent. "
-        + (_CLASSIFIER if settings.model.classes else _REGRESSION)
+        + (auc + _CLASSIFIER if settings.model.classes else _REGRESSION)
         + (_FAIRNESS if settings.groups else "")
     )
 

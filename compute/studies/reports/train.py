@@ -45,7 +45,8 @@ def describe_holding(settings: TrainSettings, model: TrainedModel, result: Study
         f"with the seed {settings.seed}. Each such row was scored by a model that was fitted "
         "without it; the saved model was then fitted to all rows. "
         + (_WEIGHTED.format(" and by ".join(weights)) if weights else "")
-        + f"{describe_scoring(score_settings(model.features))} A dash is hidden, or not defined."
+        + f"{describe_scoring(score_settings(model.features), result)} "
+        "A dash is hidden, or not defined."
     )
 
 

@@ -1,14 +1,15 @@
 """The steps and tables of a validation, for an attached model or for the fits of a training."""
 
 from collections.abc import Sequence
+from functools import partial
 from itertools import islice
 from typing import Final
 
 from compute.models.metrics import AUC_CLASSES_MAX
-from compute.studies.algorithm import Asking
+from compute.studies.algorithm import Asking, StudyFacts
 from compute.studies.result import ResultTable, in_quotes
 from compute.studies.scoring import cells as c
-from compute.studies.scoring import figures, ranking
+from compute.studies.scoring import figures, rank_sums, ranking
 from compute.studies.scoring.questions import (
     PART_SIZE,
     ScoreSettings,
@@ -24,18 +25,43 @@ _ROWS_PER_STRAY: Final = 20
 """A group takes in at most one row without a group for so many of its own."""
 
 
+def assess_pooled(
+    settings: ScoreSettings,
+    study: StudyFacts,
+    rows: int,
+    mean: float,
+    columns: Sequence[SensitiveColumn],
+    source: ScoreSource | None = None,
+) -> Asking[tuple[dict[str, ResultTable], c.DecisionCells, list[list[int]]]]:
+    """As `assess`, for so many rows of all sites."""
+    if study.version == 1 or not settings.model.classes:
+        return assess(settings, mean, study.rules.cell_min, columns, source)
+    study.facts["auc_method"] = "rank sums"
+    return assess(settings, mean, study.rules.cell_min, columns, source, rows)
+
+
 def assess(
     settings: ScoreSettings,
     mean: float,
     cell_min: int,
     columns: Sequence[SensitiveColumn] = (),
-    source: ScoreSource = add_attached,
+    source: ScoreSource | None = None,
+    pooled_rows: int | None = None,
 ) -> Asking[tuple[dict[str, ResultTable], c.DecisionCells, list[list[int]]]]:
-    """The tables and the cells of all rows, and the parts of the groups."""
+    """The tables and the cells of all rows, and the parts of the groups.
+
+    source: by default the attached model. pooled_rows: their number, for `rank_sums`. Without
+    it, the totals show the labels of single rows, and must stay at the site.
+    """
+    source = source or partial(add_attached, settings)
     size, watched = len(settings.model.classes), settings.watched
     ranked = [watched] if size == 2 else range(size if size <= AUC_CLASSES_MAX else 0)
-    curves = yield from ranking.rank_scores(settings, [watched, *ranked] if size else [], source)
-    edges = ranking.coarse_edges(curves[watched]) if size else ()
+    places = [watched, *ranked] if size else []
+    if pooled_rows is None:
+        curves = yield from ranking.rank_scores(settings, places, source)
+    else:
+        curves = yield from rank_sums.rank_classes(places, pooled_rows, cell_min, source)
+    edges = ranking.coarse_edges(curves[watched].bins) if size else ()
     sums = iter((yield SumErrors(settings, edges, tuple(columns), mean, source)))
     matrix = [list(islice(sums, size)) for _ in range(size)]
     bins = [list(islice(sums, PART_SIZE)) for _ in range(len(edges) + 1)]

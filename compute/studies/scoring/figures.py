@@ -11,7 +11,7 @@ from compute.studies.distributions import Z_95, t_95
 from compute.studies.result import Figure, ResultTable
 from compute.studies.scoring import cells as c
 from compute.studies.scoring.questions import LIKELIEST, UNIT, ScoreSettings
-from compute.studies.scoring.ranking import ScoreBin, estimate_auc
+from compute.studies.scoring.ranking import Ranking
 from p2p_aios.ledger.fairness.intervals import Estimate, estimate_share
 from p2p_aios.ledger.fairness.report import make_report
 from p2p_aios.types.fairness import DEVIATION_MAX, FairnessTerms, GroupTally, SensitiveColumn
@@ -53,14 +53,14 @@ def class_tables(
     settings: ScoreSettings,
     matrix: Sequence[Sequence[int]],
     bins: Sequence[Sequence[int]],
-    curves: Mapping[int, Sequence[ScoreBin]],
+    curves: Mapping[int, Ranking],
     cell_min: int,
 ) -> dict[str, ResultTable]:
     """matrix: a row for each true class. curves: of the classes that get an AUC."""
     names, watched, pooled = settings.model.classes, settings.watched, c.add_parts(bins)
     rows, view = c.count(pooled), c.pooled_view(pooled, cell_min)
     sizes, shown = zip(*_confusion(matrix, watched, view, cell_min), strict=True)
-    aucs = {k: estimate_auc(curves[k]) if sizes[k] else None for k in curves if sizes[k] != 0}
+    aucs = {k: curves[k].auc if sizes[k] else None for k in curves if sizes[k] != 0}
     shares = [Decimal(size) / rows for size in sizes if size]
     baselines = {
         "brier": (1 - sum(share**2 for share in shares)) / (2 if len(names) == 2 else 1),

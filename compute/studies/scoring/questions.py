@@ -3,7 +3,7 @@
 from collections.abc import Callable, Iterator, Sequence
 from dataclasses import dataclass, field, replace
 from functools import partial
-from typing import Annotated, Final
+from typing import Annotated, Final, Protocol
 
 import numpy as np
 import pyarrow as pa
@@ -39,7 +39,7 @@ PART_SIZE: Final = CELLS + 7
 OUTPUTS: Final = "\0outputs"
 """The column in which a site has the outputs for its images."""
 
-ScoreSource = Callable[["CountScores | SumErrors", SiteRows], list[int]]
+ScoreSource = Callable[["ScoreQuestion", SiteRows], list[int]]
 """Scores a site's rows, and sums what the question adds for each `ScoredBatch`."""
 
 
@@ -86,13 +86,23 @@ class ScoredBatch:
     decided: Decisions
     truth: Decisions
 
+    def scores(self, place: int) -> Int32s:
+        z = np.sort(self.outputs, axis=1) if place == LIKELIEST else self.outputs
+        return log_odds(z, place)
+
     def bins(self, place: int, edges: Sequence[int]) -> Decisions:
         """Each row's bin, by the log odds of a class. edges: where all bins but the first begin."""
-        z = np.sort(self.outputs, axis=1) if place == LIKELIEST else self.outputs
-        return np.searchsorted(edges, log_odds(z, place), "right")
+        return np.searchsorted(edges, self.scores(place), "right")
 
     def chosen(self, place: int) -> Decisions:
         return self.decided if place == LIKELIEST else np.full_like(self.decided, place)
+
+
+class ScoreQuestion(Protocol):
+    @property
+    def layout(self) -> SumLayout: ...
+
+    def add(self, batch: ScoredBatch) -> Iterator[int]: ...
 
 
 @dataclass(frozen=True, slots=True)
@@ -228,9 +238,8 @@ def _groups_of(settings: ScoreSettings, columns: SensitiveColumns, table: pa.Tab
     return number_groups(FairnessTerms(columns, ""), TableColumns(table), settings.model.missing)
 
 
-def add_attached(question: CountScores | SumErrors, rows: SiteRows) -> list[int]:
-    """The `ScoreSource` of the model in the attachment."""
-    settings = question.settings
+def add_attached(settings: ScoreSettings, question: ScoreQuestion, rows: SiteRows) -> list[int]:
+    """With its settings, the `ScoreSource` of the model in the attachment."""
 
     def add(model: TrainedModel, table: pa.Table, truth: Decisions) -> Iterator[list[int]]:
         features, inputs, start = model.features, table, 0

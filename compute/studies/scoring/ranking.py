@@ -2,6 +2,9 @@
 
 Only a positive and a negative row in the same bin have an unknown order. Such a pair counts half,
 so the error is at most half the share of these pairs. In a bin of width 1 they are true ties.
+
+Most of these bins hold one row, and show its label. So they are for a site's own rows at home, and
+for version 1 of the algorithms. Later ones use `rank_sums`.
 """
 
 from collections.abc import Iterable, Sequence
@@ -26,10 +29,17 @@ class ScoreBin(NamedTuple):
     positives: int
 
 
+class Ranking(NamedTuple):
+    bins: Sequence[ScoreBin]
+    """Those that have rows, in ascending order."""
+    auc: tuple[Decimal, Decimal] | None
+    """With its standard error."""
+
+
 def rank_scores(
     settings: ScoreSettings, places: Iterable[int], source: ScoreSource
-) -> Asking[dict[int, list[ScoreBin]]]:
-    """For each of these classes, its bins that have rows, in ascending order."""
+) -> Asking[dict[int, Ranking]]:
+    """Rank the rows by the score of each of these classes."""
     curves: dict[int, list[ScoreBin]] = {}
     asked = dict.fromkeys(places, _divide(range(-(1 << 31), 1 << 31), NEW_BINS))
     while asked:
@@ -39,7 +49,7 @@ def rank_scores(
             bins = (ScoreBin(span, next(counts), next(counts)) for span in spans)
             curves[place] = [part for part in bins if part.negatives or part.positives]
         asked = {place: finer for place in asked if (finer := _refine(curves[place]))}
-    return curves
+    return {place: Ranking(bins, estimate_auc(bins)) for place, bins in curves.items()}
 
 
 def estimate_auc(bins: Sequence[ScoreBin]) -> tuple[Decimal, Decimal] | None:

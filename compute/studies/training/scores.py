@@ -57,8 +57,8 @@ def score_held(
     if isinstance(label := prepared.features.label, NumberLabel):
         mean += float(label.center) / float(label.scale)
     source = HeldScorer(prepared, outputs, settings).add
-    tables, pooled, parts = yield from assessing.assess(
-        settings, mean, rules.cell_min, columns, source
+    tables, pooled, parts = yield from assessing.assess_pooled(
+        settings, study, rows, mean, columns, source
     )
     warnings += assessing.decision_warnings(settings, pooled, rules.cell_min)
     for name, _, low, _, chance in tables["metrics"].rows:
@@ -114,7 +114,7 @@ class HeldScorer:
     outputs: HeldOutputs
     settings: q.ScoreSettings
 
-    def add(self, question: q.CountScores | q.SumErrors, rows: SiteRows) -> list[int]:
+    def add(self, question: q.ScoreQuestion, rows: SiteRows) -> list[int]:
         if self not in rows.memo:
             folds = self.prepared.read(rows).folds
             held = (np.flatnonzero(folds == fold) for fold in self.prepared.table.held)

@@ -79,7 +79,7 @@ def test_a_limit_on_uses_ends_a_series_of_studies(tmp_path):
     assert [attempt.result is not None for attempt in attempts] == [True, True, False]
 
 
-def test_partners_see_most_labels_alone_in_the_bins_of_scores(monkeypatch):
+def test_partners_see_most_labels_alone_in_the_bins_of_version_1(monkeypatch):
     monkeypatch.setattr(comparison, "keep_comparison", lambda *_: None)
     frames = [patients(seed, 150)[["age", "bmi", "cd4"]] for seed in range(3)]
     frames = [frame.assign(ill=(frame.bmi + frame.cd4 / 99 > 32) * 1) for frame in frames]
@@ -89,7 +89,7 @@ def test_partners_see_most_labels_alone_in_the_bins_of_scores(monkeypatch):
     def first_of(question):
         return first_of(question.parts[0]) if hasattr(question, "parts") else question
 
-    _, steps = trace(TRAIN, settings, frames, rules=rules)
+    _, steps = trace(find_algorithm(StudyKind("train", 1)), settings, frames, rules=rules)
     question, total = [step for step in steps if isinstance(first_of(step[0]), CountScores)][-1]
     bins = np.reshape(total[: first_of(question).layout[0][0]], (-1, 2))
     assert bins[bins.min(axis=1) == 0].sum() > bins.sum() / 2

@@ -42,7 +42,8 @@ def present(settings: NetworkSettings, result: StudyResult) -> StudyReport:
         f"rows{f', and a server momentum of {momentum:g}' if momentum else ''}. Held back: "
         f"{result.facts['held_back']}, with the seed {settings.seed}. The saved model has not "
         "learned from these rows, and is that of the round with the least loss on them. "
-        f"{describe_scoring(score_settings(model.features))} A dash is hidden, or not defined."
+        f"{describe_scoring(score_settings(model.features), result)} "
+        "A dash is hidden, or not defined."
     )
     return report_model(f"A joint network that predicts {settings.label}", model, blocks, methods)
 

@@ -33,6 +33,7 @@ from compute.studies.scoring import cells as c
 from compute.studies.scoring import figures, ranking
 from compute.studies.scoring.assessing import (
     assess,
+    assess_pooled,
     decision_warnings,
     fairness_tables,
     has_lone_group,
@@ -146,7 +147,7 @@ def _score(settings: ScoreSettings, study: StudyFacts) -> Asking[StudyResult]:
             "them could follow by subtraction."
         )
     (tables, pooled, parts), slots, holders = yield from together(
-        assess(settings, total / (rows * UNIT), rules.cell_min, columns),
+        assess_pooled(settings, study, rows, total / (rows * UNIT), columns),
         ask(AssessSites(settings, shown, rules)),
         ask(CountHolders(settings, tuple(columns), consenting)),
     )
@@ -252,8 +253,9 @@ def _site_table(
 
 def _discloses(_settings: ScoreSettings, _rules: DisclosureRules) -> str:
     return (
-        "For a model of classes, the other sites see the labels in fine bins of its scores, where "
-        "most rows are alone. A site that knows a person's other columns can then read the label. "
+        "For a model of classes, the other sites see how its scores are spread, and the labels "
+        "in bins of 20 rows or more, of which the model's decisions split some. A site that knows "
+        "a person's other columns can read the label if such a part has only one class. "
         "The submitter has made the model, and can make one whose scores single out a person."
     )
 
