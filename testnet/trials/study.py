@@ -130,6 +130,9 @@ async def open_sites(
 
     Raises as `check_table`, `open_local_network` and `watch_processes`.
     """
+    if isinstance(sites.tables, list | tuple):
+        for path in filter(_is_path, sites.tables):
+            _check_exists(path)
     tables, keep = name_sites(sites.tables), sites.keep
     write_settings(sites.rules)  # refuses numbers with which no contributor would start
     with temporary_layout("aios-study-", lambda text: tell(note(text)), Invalid) as scratch:
@@ -226,8 +229,6 @@ def name_sites(tables: Mapping[Any, Any] | Sequence[Any]) -> dict[str, Any]:
         folders = [_fit_name(path.parent.name) for path in paths]
         numbered = [f"{stem}-{number}" for number, stem in enumerate(stems, 1)]
         names = next(way for way in (stems, folders, numbered) if len(set(way)) == len(way))
-    for table in filter(_is_path, tables):
-        _check_exists(table)
     studies.check_site_names(names)
     for (name, table), (other, second) in combinations(zip(names, tables, strict=True), 2):
         are_files = all(_is_path(given) and os.path.exists(given) for given in (table, second))

@@ -114,3 +114,10 @@ def test_only_its_folder_knows_the_name_of_a_kind():
     assert [f"{shown(path)}:{line}" for path in paths for line in names_in(tree(path))] == []
     for switch in ('WIDE = {"fedavg"}', 'spec.kind.name in ("train", "score")'):
         assert list(names_in(ast.parse(switch))) == [1]
+
+
+def test_a_pattern_without_a_match_is_not_taken_for_one_site(tmp_path, monkeypatch):
+    monkeypatch.chdir(tmp_path)
+    status, _, said = AiosHere({}).run("study", "describe", "site-*.csv")
+    assert status != 0
+    assert "no file matches site-*.csv" in said

@@ -486,5 +486,5 @@ def test_golden_vectors(classes, positive):
 
 def test_spellings_of_a_group_are_one_group():
     frame, request = people(900), request_for(line(), "b", "g")
-    mixed = frame.assign(g=frame.g.where(frame.site > 0, frame.g.str.upper()))
+    mixed = frame.assign(g=frame.g.where(frame.site < 2, frame.g.str.upper()))
     assert validate(request, mixed) == validate(request, frame)

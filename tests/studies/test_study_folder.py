@@ -8,8 +8,10 @@ import pandas as pd
 import pytest
 import trio
 
+from compute.sdk.studies import fetch_study, order_study, submit_study
 from compute.sdk.study_folder import save_study
 from compute.studies import evidence
+from compute.studies.kinds.regress import report
 from compute.studies.kinds.regress.algorithm import ALGORITHM
 from compute.studies.reports.blocks import LinePlot, PlotLine
 from compute.studies.reports.plots import draw_lines
@@ -18,11 +20,11 @@ from p2p_aios.errors import Invalid
 from p2p_aios.ledger.studies.records import STUDIES
 from p2p_aios.sdk import Client
 from p2p_aios.types.money import Transfer
-from p2p_aios.types.studies import SignResult
+from p2p_aios.types.studies import SignResult, StudyKind
 from p2p_aios.units import AIOS
 from tests.ledger.studies.sites import OFFER
 from tests.rpc.serving import serving
-from tests.rpc.world import ALICE, BOB, PEER, WORKER
+from tests.rpc.world import ALICE, BOB, PEER, WORKER, make_blocks
 from tests.studies.test_protocol import SALT, advance, agree, members_of, request
 
 pytestmark = pytest.mark.xdist_group("study_folder")
@@ -90,6 +92,38 @@ def test_it_says_what_it_has_checked(saved, folder):
     assert (whole.differences, whole.trusts) == ((), "checkpoint")
     assert whole.steps == len(read_study(folder).steps) - 1 > 2
     assert verify_study(folder, replace(saved["checkpoint"], chain_id=SALT)).differences
+
+
+def test_a_fault_of_this_program_is_not_blamed_on_the_sites(folder, monkeypatch):
+    monkeypatch.setattr(report, "present", lambda _settings, _result: int("a secret"))
+    (said,) = verify_study(folder).differences
+    assert f"ValueError in {__name__}, line" in said
+    assert "sites" not in said
+    assert "secret" not in said
+
+
+async def test_a_site_of_the_last_release_gets_its_version_with_a_warning():
+    kinds, told = (StudyKind("regress", 1), ALGORITHM.kind), []
+    offer = replace(OFFER, kinds=kinds, submitters=(ALICE.address,))
+    order, named = order_study("regress", formula="y ~ x"), request(ALICE, SITES).sites
+    async with serving() as served, Client(served.url) as client, trio.open_nursery() as nursery:
+
+        def tell(news):
+            told.append(news)
+            if news.event == "submitted":
+                nursery.start_soon(make_blocks, served.backend, 1)
+
+        async def submit():
+            id = await submit_study(client, ALICE, order, named, tell=tell)
+            return (await fetch_study(client, id)).record.kind
+
+        await served.backend.act(*((ALICE, Transfer(site.address, AIOS)) for site in SITES))
+        await served.backend.act(*((site, offer) for site in SITES))
+        assert await submit() == ALGORITHM.kind
+        await served.backend.act((BOB, replace(offer, kinds=kinds[:1])))
+        assert await submit() == kinds[0]
+    (note,) = (news.text for news in told if news.event == "note")
+    assert f"needs an upgrade at '{named[0].name}'. This study uses version 1" in note
 
 
 def test_a_change_or_loss_of_any_file_is_a_difference(saved, folder):
