@@ -59,3 +59,21 @@ def test_a_formula_cannot_expand_without_bound(sign):
     with pytest.raises(Invalid) as refusal:
         parse_terms(sign.join(f"(a{n} + b{n})" for n in range(500)))
     assert refusal.value.code == "study_too_large"
+
+
+def test_the_spellings_of_r_give_the_same_terms():
+    terms = parse_terms("factor(a) * as.factor( b ) + I(x^2) + I(x ^ 3) + factor")
+    assert terms == parse_terms("C(a) * C(b) + I(x**2) + I(x**3) + `factor`")
+
+
+@pytest.mark.parametrize(
+    ("right", "advice"),
+    [("age^2", "I(x^2)"), ("(a + b)**2", "a + b + a:b"), (".", "name each term"),
+     ("a/b", "a + a:b"), ("relevel(g, ref='b')", "reference level"), ("poly(x, 2)", "x + I(x^2)"),
+     ("log(x + 1)", "as log1p(x)"), ("a + (1 | site)", "--site-intercepts"),
+     ("strata(g)", "only by site"), ("I(age/10)", "the sites' tables")],
+)  # fmt: skip
+def test_other_forms_of_r_get_their_own_advice(right, advice):
+    with pytest.raises(Invalid) as refusal:
+        parse_terms(right)
+    assert advice in refusal.value.message

@@ -25,12 +25,34 @@ DEPTH_MAX: Final = 20
 _WORD: Final = r"""[^\s~+\-*:()`'",=/^|]++"""
 _TEXT: Final = r"""'[^']+'|"[^"]+\""""
 _COLUMN: Final = rf"(`[^`]+`|Q\((?:{_TEXT})\)|(?![0-9.]++(?!\w)){_WORD})(?!\s*\()"
+_R_SPELLINGS: Final = {
+    "factor({})": CATEGORY,
+    "as.factor({})": CATEGORY,
+    "I({}^2)": "I({} ** 2)",
+    "I({}^3)": "I({} ** 3)",
+}
+_ADVICE: Final = {
+    r"\^|\*\*": "write a power as I(x^2), and (a + b)^2 as a + b + a:b",
+    r"/|%in%": "write nested terms as a + a:b, and a name with '/' in `backticks`",
+    r"\.(?![\w.])": "name each term, since '.' cannot stand for the other columns",
+    r"(relevel|C|factor|as\.factor)\s*\(": (
+        "write a category as C(x), or with its reference level as C(x, Treatment('level'))"
+    ),
+    r"poly\s*\(": "write a polynomial as x + I(x^2) + I(x^3)",
+    r"(np\.)?log\s*\([^()]*\+\s*1\s*\)": "write log(x + 1) as log1p(x)",
+    r"(scale|center|standardize)\s*\(": "name the column itself, for a coefficient in its own unit",
+    r"strata\s*\(": "write C(x) to adjust for a category; a Cox model is stratified only by site",
+    r"([01][^()|`]*)?\|": "there are no random effects; regress has --site-intercepts",
+    r"cbind\s*\(": "the outcome must be one column, with a row for each person",
+    r"Surv\s*\(": "use `aios study survival` with --time and --event",
+}
+"""For what R or patsy would read, by the text at which this reader stops."""
 _PATTERNS: Final = {
     form: r"\s*".join(
         part if part == "{}" else re.escape(part)
         for part in re.findall(r"\{\}|\*\*|[\w.]+|\S", form)
     ).format(_COLUMN, f"({_TEXT}|-?{_WORD})")
-    for form in (*TRANSFORMS, CATEGORY, *WITH_REFERENCE)
+    for form in (*TRANSFORMS, CATEGORY, *WITH_REFERENCE, *_R_SPELLINGS)
 }
 
 
@@ -93,9 +115,12 @@ class _FormulaReader:
             if match := self._take(pattern):
                 level = match[2] if form in WITH_REFERENCE else ""
                 level = spell_level(float(level)) if NUMERAL.fullmatch(level) else _unquote(level)
-                return Factor(_unquote(match[1]), form, level)
+                return Factor(_unquote(match[1]), _R_SPELLINGS.get(form, form), level)
         known = ", ".join(form.format("x") for form in TRANSFORMS if "np." not in form)
-        self._refuse(f"a column as {known}, C(x) or C(x, Treatment('level'))")
+        self._refuse(
+            f"a column as {known}, C(x) or C(x, Treatment('level')); anything else must be a "
+            "column in the sites' tables"
+        )
 
     def expect(self, pattern: str, wanted: str) -> None:
         if not self._take(pattern):
@@ -124,7 +149,7 @@ class _FormulaReader:
 
     def _product(self, depth: int) -> ModelTerms:
         terms = self._interaction(depth)
-        while self._take(r"\*"):
+        while self._take(r"\*(?!\*)"):
             right = self._interaction(depth)
             terms = _distinct((*terms, *right, *(a + b for a in terms for b in right)))
         return terms
@@ -150,6 +175,9 @@ class _FormulaReader:
 
     def _refuse(self, wanted: str) -> NoReturn:
         place = quoted(self._text) if self._text else "its end"
+        for pattern, advice in _ADVICE.items():
+            if re.match(pattern, self._text):
+                raise Invalid("formula_malformed", f"at {place} in the formula: {advice}")
         raise Invalid("formula_malformed", f"at {place}, the formula needs {wanted}")
 
 
