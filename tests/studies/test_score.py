@@ -16,6 +16,7 @@ from compute.exact.quantize import quantize
 from compute.export.model import AllowedFamily, TrainedModel, as_table, load_model
 from compute.export.scoring import score_table
 from compute.features.document import ClassLabel, FeaturesDocument, NumberFeature, NumberLabel
+from compute.studies.kinds.score import algorithm_v1
 from compute.studies.kinds.score.algorithm import ALGORITHM, AssessSites
 from compute.studies.kinds.score.report import present
 from compute.studies.ring import layout_values
@@ -67,6 +68,15 @@ def people(rows, classes=2, seed=0, center=0.0, spread=2.0):
 
 def sites_of(frame):
     return [part for _, part in frame.groupby("site")]
+
+
+def test_the_event_of_a_known_pair_is_positive(monkeypatch):
+    features = replace(line().features, label=ClassLabel("y", ("case", "control")))
+    model = replace(line(), features=features)
+    monkeypatch.setattr("compute.studies.kinds.score.algorithm.load_model", lambda *_, **__: model)
+    assert ALGORITHM.make("model")[0].positive == "case"
+    assert ALGORITHM.make("model", positive="control")[0].positive == "control"
+    assert algorithm_v1.ALGORITHM.make("model")[0].positive == "control"
 
 
 def request_for(model, positive="b", *groups):

@@ -13,8 +13,10 @@ from compute.features.api import (
     round_scaling,
 )
 from compute.features.cells import class_key, is_number
-from compute.features.document import ClassLabel, NumberFeature, NumberLabel
+from compute.features.document import ClassLabel, FeatureLabel, NumberFeature, NumberLabel
 from compute.studies.algorithm import Asking, StudyFacts, together
+from compute.studies.outcomes import is_yes, known_positive, names_censoring
+from compute.studies.result import in_quotes
 from compute.studies.training.binning import find_grid
 from compute.studies.training.categories import find_values, limit_values
 from compute.studies.training.counting import RowScope
@@ -84,6 +86,23 @@ def scale_label(
             f"both clip them at {LABEL_MAX:,} times its scale. Leave them out with --where."
         )
     return replace(label, center=center, scale=scale)
+
+
+def default_positive(label: FeatureLabel, study: StudyFacts) -> str | None:
+    """Name the event of a known pair if it is not the second class, which is positive anyway.
+
+    Two classes that leave a doubt get a warning. The model predicts both by name.
+    """
+    if not isinstance(label, ClassLabel) or len(label.classes) != 2:
+        return None
+    event, (first, second) = known_positive(label.classes), label.classes
+    if event is None or (is_yes(event) and names_censoring(label.name)):
+        positive, other = (first, second) if event == first else (second, first)
+        study.warnings.append(
+            f"Sensitivity and the other rates take {in_quotes(positive)} as the positive class of "
+            f"{in_quotes(label.name)}. For the other class, give --positive {in_quotes(other)}."
+        )
+    return first if event == first else None
 
 
 def _measures(summary: ColumnSummary) -> bool:

@@ -37,7 +37,7 @@ from compute.studies.training.categories import SEARCHED_MAX, find_values, summa
 from compute.studies.training.choosing import choose_reading, fit_feature
 from compute.studies.training.counting import RowScope, SiteTable, in_portions
 from compute.studies.training.folds import FoldRule, code_site, find_latest, plan_folds
-from compute.studies.training.labels import find_label, scale_label
+from compute.studies.training.labels import default_positive, find_label, scale_label
 from compute.studies.training.profiles import ColumnProfile, profile_column
 from compute.studies.training.settings import COLUMNS_MAX, TrainSettings
 from compute.studies.training.table import CodedRows, PooledTable
@@ -136,7 +136,11 @@ def settle_features(
 ) -> d.FeaturesDocument:
     """summaries: of the label and of the groups."""
     choices = FitChoices(category_rows_min=study.rules.cell_min, groups=settings.groups)
-    choices = replace(choices, positive=settings.positive, threshold=settings.threshold)
+    positive = settings.positive
+    takes_rarer = settings.threshold is not None and not settings.groups
+    if study.version > 1 and positive is None and not takes_rarer:
+        positive = default_positive(label, study)
+    choices = replace(choices, positive=positive, threshold=settings.threshold)
     terms = choose_terms(TableSummary(summaries), label, choices)
     return stamp_features(sort_classes(d.FeaturesDocument(1, label, inputs, MISSING, CLIP, *terms)))
 

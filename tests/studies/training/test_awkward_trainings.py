@@ -33,6 +33,15 @@ def train(y, rows=ROWS, model="linear", **options):
     return run(ALGORITHM, settings, [rows[:100], rows[100:]], rules=WILLING)
 
 
+def test_the_event_of_a_known_pair_is_positive_and_other_classes_get_a_warning():
+    is_event = X + NOISE > 1
+    known, other = (train(np.where(is_event, *pair)) for pair in (("case", "control"), "ba"))
+    assert unpack_outcome(known).features.decision.positive == "case"
+    assert "For the other class" not in "".join(known.warnings)
+    assert "For the other class, give --positive 'a'" in "".join(other.warnings)
+    assert sum(events for _, events, *_ in known.tables["calibration"].rows) == is_event.sum()
+
+
 def test_a_failed_comparison_does_not_lose_the_model(caplog):
     result = train(X + NOISE / 9)
     assert unpack_outcome(result).score(ROWS, X) > 0.99

@@ -25,6 +25,7 @@ from compute.studies.course import DECIMALS
 from compute.studies.descriptive.levels import LEVEL_STEPS_MAX, find_levels
 from compute.studies.kinds.score.options import ScoreOptions
 from compute.studies.options import as_tuple
+from compute.studies.outcomes import known_positive
 from compute.studies.result import ResultTable, StudyResult
 from compute.studies.ring import SumLayout
 from compute.studies.rows import RowNeeds, SiteRows, match_column
@@ -61,7 +62,7 @@ _SITE_METRICS: Final = 3
 _SLOT_SIZE: Final = c.CELLS + 3 * _SITE_METRICS
 
 
-def make_request(options: ScoreOptions) -> tuple[ScoreSettings, bytes]:
+def make_request(options: ScoreOptions, knows_pairs: bool = True) -> tuple[ScoreSettings, bytes]:
     """Settings and attachment. Raises Invalid as `load_model`, `pack_model` and `needs`."""
     trained = load_model(options.model, allow_modules=options.allow_modules)
     if isinstance(trained.features.label, ClassLabel) or options.threshold is not None:
@@ -71,6 +72,8 @@ def make_request(options: ScoreOptions) -> tuple[ScoreSettings, bytes]:
     groups = tuple(_read_wish(wish, outline.columns) for wish in as_tuple(options.group))
     own = features.decision or features.fairness
     named = str(options.positive) if options.positive is not None else own.positive if own else None
+    if named is None and knows_pairs:
+        named = known_positive(outline.classes)
     if named or groups or len(outline.classes) <= 2:
         named = choose_positive(features.label, named)
     needs(settings := ScoreSettings(outline, label, named, groups, bool(image_of(features))))
