@@ -140,7 +140,7 @@ def test_poisson_counts_of_very_different_sizes():
 def test_poisson_returns_from_a_step_that_would_overflow(right):
     frame = people("poisson").assign(y=lambda f: f.y * 10**6)
     frame.loc[0, ["x", "y"]] = 3000, 0
-    table, _ = fit(frame, "y ~ " + right, "poisson", steps_max=30)
+    table, _ = fit(frame, "y ~ " + right, "poisson", RELAXED, steps_max=30)
     model = smf.glm("y ~ " + right, frame, family=Poisson())
     check(table, model.fit(start_params=table.estimate.to_numpy(), maxiter=3))
 
@@ -169,7 +169,7 @@ def test_separated_terms_leave_the_others_right(family, level, terms):
 def test_one_extreme_value_is_no_separation(family):
     frame = people(family)
     frame.loc[0, ["x", "y"]] = -999_999_999, 0
-    table, _ = fit(frame, "y ~ x", family, steps_max=25)
+    table, _ = fit(frame, "y ~ x", family, RELAXED, steps_max=25)
     np.testing.assert_allclose(table.estimate, pooled(frame[1:], "y ~ x", family).params, rtol=1e-8)
 
 
@@ -201,7 +201,7 @@ def test_any_two_values_are_an_outcome(values, positive):
     other, _ = fit(frame, "z ~ x", "logistic", positive=positive)
     np.testing.assert_allclose(other.estimate, -table.estimate)
     report = present(ALGORITHM.make("z ~ x", "logistic"), result)
-    assert report.title == f"Logistic regression of z = {values[1]}"
+    assert report.title.startswith(f"Logistic regression of z = {values[1]}")
     assert report.blocks[0].rows[1][1].startswith(f"{np.exp(table.estimate['x']):.2f} (")
 
 
@@ -302,3 +302,20 @@ def test_golden_vectors(family):
     formula = "y ~ g * sex + x + twice + offset(log(t))"
     settings = ALGORITHM.make(formula, family, site_intercepts=family == "poisson")
     check_golden(f"regress-1-{family}", ALGORITHM, settings, thirds(frame))
+
+
+def test_a_cell_that_is_no_number_is_named_as_the_cause():
+    frame = people().assign(age=(50 + np.arange(300) % 30).astype(str))
+    frame.loc[0, "age"] = ">80"
+    with pytest.raises(Invalid, match=r"study_column_unfit.*'age'.*no numbers[^>]*$"):
+        fit(frame, "y ~ age")
+    frame.loc[:5, "age"] = ">80"
+    assert "each of its numbers is a category" in "".join(fit(frame, "y ~ age")[1].warnings)
+    assert not fit(frame.assign(g=frame.g.map({"a": "0", "b": "1", "c": "2+"})), "y ~ g")[
+        1
+    ].warnings
+
+
+def test_a_linear_model_also_has_the_aic_of_r():
+    expected = pooled(people(), "y ~ x").info_criteria("aic", dk_params=1)
+    assert fit(people(), "y ~ x")[1].facts["aic_with_variance"] == pytest.approx(expected)

@@ -18,7 +18,8 @@ from numpy.typing import NDArray
 
 from compute.exact.quantize import Float64s
 from compute.studies.algorithm import COUNT_BITS, Asking, StudyFacts, ask, together
-from compute.studies.descriptive.levels import LEVEL_STEPS_MAX, find_levels, levels_allowed
+from compute.studies.descriptive.levels import LEVEL_STEPS_MAX
+from compute.studies.regression.categories import find_categories
 from compute.studies.regression.terms import (
     PLAIN,
     TERMS_MAX,
@@ -33,7 +34,7 @@ from compute.studies.ring import SumLayout
 from compute.studies.rows import UNLISTED, RowChunk, SiteRows
 from compute.studies.spelling import place_labels
 from p2p_aios.errors import Invalid
-from p2p_aios.tables.names import listed, quoted
+from p2p_aios.tables.names import quoted
 
 DESIGN_STEPS_MAX: Final = LEVEL_STEPS_MAX + 1
 _SCALE_BITS: Final = 400
@@ -126,22 +127,7 @@ def check_counts(counts: Sequence[int], name: str, study: StudyFacts) -> None:
 def _find_split(factor: Factor, study: StudyFacts) -> Asking[Split | None]:
     is_text = factor.form == PLAIN and not study.sites_with(factor.column, "number", "date")
     if is_text or factor.form not in TRANSFORMS:
-        levels = yield from find_levels(factor.column, study)
-        if levels.has_too_many:
-            raise Invalid(
-                "model_disclosive",
-                f"column {quoted(factor.column)} has more than the {levels_allowed(study)} levels "
-                "that the sites allow; merge some, or leave it out",
-            )
-        if levels.rare:
-            common = f": {listed(levels.names)}" if levels.names else ""
-            raise Invalid(
-                "model_disclosive",
-                f"column {quoted(factor.column)} has a level with fewer than "
-                f"{study.rules.cell_min} rows, or with too long a name; leave it out of the model, "
-                f"merge its levels, or select the common ones with --where{common}",
-            )
-        return factor, levels.names
+        return factor, (yield from find_categories(factor, study))
     study.require_numbers(factor.column)
     undefined, *ones = yield CountHashBits(factor)
     if undefined:

@@ -94,6 +94,13 @@ class SymmetricSolver:
         """vectorᵀ A⁻¹ vector."""
         return dot(reduced := self.reduce(vector), self._divide(reduced))
 
+    def whitening(self) -> Float64s:
+        """Make a matrix T, (rank, width), with |Tv|² = `square(v)`. Its floats are for one site."""
+        inverse, pivots = np.eye(len(self.pivots)), np.array(self.pivots, float)
+        for place, row in enumerate(self._lower):
+            inverse[place] -= np.array(row, float) @ inverse[:place]
+        return np.asarray(inverse[pivots > 0] / np.sqrt(pivots[pivots > 0])[:, None])
+
     def _divide(self, vector: Sequence[Decimal]) -> list[Decimal]:
         return [v / pivot if pivot else _ZERO for v, pivot in zip(vector, self.pivots, strict=True)]
 
@@ -123,6 +130,8 @@ class NewtonFit:
     solver: SymmetricSolver
     floors: list[Decimal]
     """Below these, information has vanished. Infinite for a collinear column."""
+    point: tuple[float, ...] | None = None
+    """The coefficients at which `last` was taken. None after the first step."""
 
     @property
     def rank(self) -> int:
@@ -203,7 +212,7 @@ def _step_from(
     if lowered != floors:
         solver = SymmetricSolver(here.information, lowered)
     ahead = [Decimal(p) + s for p, s in zip(point, solver.solve(here.gradient), strict=True)]
-    return NewtonFit(ahead, first, here, solver, lowered)
+    return NewtonFit(ahead, first, here, solver, lowered, tuple(point))
 
 
 def tabulate(

@@ -6,6 +6,7 @@ import numpy as np
 import pandas as pd
 import pytest
 
+from compute.contributor.studies.part import StudyStopped
 from compute.studies.kinds.train.algorithm import ALGORITHM as TRAIN
 from compute.studies.registry import find_algorithm
 from compute.studies.rules import DisclosureRules
@@ -41,16 +42,32 @@ def told(sites, attempt):
     return sites[0].desk.latest(attempt.id).request.leaves
 
 
-def test_a_term_that_isolates_a_person_gives_the_outcome(sites):
+@pytest.mark.parametrize(
+    ("formula", "family"),
+    [("cd4 ~ parity + I(parity**2)", "linear"), ("visits ~ 1 + offset(bmi)", "poisson")],
+)
+def test_a_fit_that_rests_on_one_person_gives_no_result(sites, caplog, formula, family):
+    with pytest.raises(StudyStopped):
+        ask(sites, "regress", formula=formula, family=family)
+    assert "one row has nearly all the leverage or weight" in caplog.text
+
+
+def test_a_term_that_isolates_two_persons_gives_their_mean(tmp_path):
+    frames = [patients(seed) for seed in range(3)]
+    frames[0].loc[:1, ["cd4", "parity"]] = [187, 7], [413, 7]
+    sites = open_sites(tmp_path, frames)
     attempt = ask(sites, "regress", formula="cd4 ~ parity + I(parity**2)")
-    assert estimates_of(attempt) @ [1, 7, 49] == pytest.approx(187)
+    assert estimates_of(attempt) @ [1, 7, 49] == pytest.approx(300)
     assert "can show that person's outcome" in told(sites, attempt)
 
 
-def test_an_offset_gives_the_maximum(sites):
+def test_an_offset_gives_nearly_the_maximum_if_a_second_value_is_close(tmp_path):
+    frames = [patients(seed) for seed in range(3)]
+    frames[0].loc[:1, "bmi"] = 61.3, 58
+    sites = open_sites(tmp_path, frames)
     mean = estimates_of(ask(sites, "regress", formula="visits ~ 1"))[0]
     attempt = ask(sites, "regress", formula="visits ~ 1 + offset(bmi)", family="poisson")
-    assert np.log(mean * 1800) - estimates_of(attempt)[0] == pytest.approx(61.3)
+    assert np.log(mean * 1800) - estimates_of(attempt)[0] == pytest.approx(61.3, abs=0.05)
     assert "An offset can show the largest value" in told(sites, attempt)
 
 

@@ -1,5 +1,6 @@
 """Linear, logistic and Poisson regression, by iteratively reweighted least squares (IRLS)."""
 
+from collections.abc import Iterator
 from dataclasses import dataclass, replace
 from decimal import Decimal
 from functools import partial
@@ -20,26 +21,24 @@ from compute.studies.algorithm import (
     in_slot,
     together,
 )
-from compute.studies.descriptive.levels import find_levels
 from compute.studies.distributions import LN_2_PI, chi2_p
 from compute.studies.kinds.regress.options import RegressOptions
-from compute.studies.regression import newton
+from compute.studies.kinds.regress.outcome import ModelledValue, find_positive
+from compute.studies.regression import leverage, newton
 from compute.studies.regression.design import (
     DESIGN_STEPS_MAX,
     SCALE_LAYOUT,
     Design,
-    check_counts,
     plan_design,
     read_scale,
     sum_scale,
 )
 from compute.studies.regression.formula import ModelFormula, parse_factor, parse_formula
-from compute.studies.regression.terms import NUMERAL, PLAIN, TRANSFORMS, check_width, columns_of
+from compute.studies.regression.terms import PLAIN, TRANSFORMS, check_width, columns_of
 from compute.studies.result import Figure, StudyResult
 from compute.studies.ring import SumLayout
-from compute.studies.rows import RowChunk, RowNeeds, SiteRows, spell_level
+from compute.studies.rows import RowChunk, RowNeeds, SiteRows
 from compute.studies.rules import DisclosureRules
-from compute.studies.spelling import match_level
 from p2p_aios.codec.limits import Size
 from p2p_aios.errors import Invalid
 from p2p_aios.tables.names import listed, quoted
@@ -58,7 +57,7 @@ class RegressSettings:
     family: Annotated[str, Size(1, 16)]
     formula: ModelFormula
     positive: Annotated[str, Size(1, 256)] | None
-    """The value of a logistic outcome whose odds are modelled. None: the later of the two."""
+    """The value of a logistic outcome whose odds are modelled. None: see `find_positive`."""
     site_intercepts: bool
 
 
@@ -92,7 +91,7 @@ def needs(settings: RegressSettings) -> RowNeeds:
 
 
 def conduct(settings: RegressSettings, study: StudyFacts) -> Asking[StudyResult]:
-    question, variance = yield from _prepare(settings, study)
+    question, variance, outcome = yield from _prepare(settings, study)
     design, width = question.design, len(question.design.names)
     first = newton.read_derivatives((yield question), width)
     if first.likelihood.is_infinite():
@@ -101,23 +100,51 @@ def conduct(settings: RegressSettings, study: StudyFacts) -> Asking[StudyResult]
     residual, df = None, study.rows - fit.rank
     if df < 1:
         raise Invalid("model_disclosive", "the model has as many parameters as rows; use fewer")
+    fit = yield from _finish_fit(question, fit, study)
     if settings.family == "linear":
         fit, squares = _restore_units(fit, question, study.rows)
         facts, notes = _judge_linear(question, squares, variance, study.rows, df)
         residual = squares / df, df
+        if study.version > 1 and isinstance(aic := facts.get("aic"), float):
+            facts["aic_with_variance"] = aic + 2
     else:
-        fit = yield from newton.maximise(question.at, width, study.rows, fit)
         facts, notes = _judge_glm(question, fit, df)
     is_hidden = settings.site_intercepts and not study.rules.allows_site_figures
     table, warnings = newton.tabulate(design, fit, residual, is_hidden * len(design.intercepts))
     if is_hidden:
         notes.append("The sites' intercepts are not shown: not all sites allow their own figures.")
     facts |= {"parameters": fit.rank, "df_residual": df, "references": design.references}
+    if outcome and outcome.alternative is not None:
+        facts["positive_alternative"] = outcome.alternative
     return StudyResult({"coefficients": table}, facts, warnings + notes)
 
 
-def _prepare(settings: RegressSettings, study: StudyFacts) -> Asking[tuple["SumIrls", Decimal]]:
-    """The first question of the fit, and the variance of the outcome."""
+def _finish_fit(
+    question: "SumIrls", start: newton.NewtonFit, study: StudyFacts
+) -> Asking[newton.NewtonFit]:
+    """Go on from the first step, unless one row has nearly all the leverage or weight."""
+    family, is_limited = question.settings.family, leverage.limits_leverage(study)
+    if family == "linear":
+        if is_limited:
+            yield from leverage.check_leverage(question, start.solver)
+        return start
+    fitting = newton.maximise(question.at, len(start.coefficients), study.rows, start)
+    if not is_limited:
+        return (yield from fitting)
+    # Separation takes all weight off an isolated row, so only the first step shows it. The first
+    # logistic weights are equal, but Poisson's follow the counts, of which one may well stand out.
+    most = leverage.ISOLATED if family == "poisson" else leverage.LEVERAGE_MAX
+    fit: newton.NewtonFit
+    _, fit = yield from together(leverage.check_leverage(question, start.solver, most), fitting)
+    if family == "poisson":
+        yield from leverage.check_leverage(replace(question, coefficients=fit.point), fit.solver)
+    return fit
+
+
+def _prepare(
+    settings: RegressSettings, study: StudyFacts
+) -> Asking[tuple["SumIrls", Decimal, ModelledValue | None]]:
+    """Find the first question, and the outcome's variance or, if logistic, its modelled value."""
     model, is_logistic = settings.formula, settings.family == "logistic"
     for factor in model.offsets if is_logistic else (model.outcome, *model.offsets):
         study.require_numbers(factor.column)
@@ -132,8 +159,9 @@ def _prepare(settings: RegressSettings, study: StudyFacts) -> Asking[tuple["SumI
         places = tuple(sum(filled[:site]) for site in range(len(filled)))
     if is_logistic:
         planning = plan_design(model.terms, study, intercepts, model.offsets)
-        positive, design = yield from together(_find_positive(settings, study), planning)
-        return SumIrls(replace(settings, positive=positive), design, places), Decimal(0)
+        finding = find_positive(model.outcome.column, settings.positive, study)
+        value, design = yield from together(finding, planning)
+        return SumIrls(replace(settings, positive=value.level), design, places), Decimal(0), value
     planning = plan_design(model.terms, study, intercepts, (model.outcome, *model.offsets))
     design, (total, squares, uncounted) = yield from together(planning, ask(SumOutcome(settings)))
     mean, variance = read_scale(total, squares, study.rows)
@@ -145,23 +173,8 @@ def _prepare(settings: RegressSettings, study: StudyFacts) -> Asking[tuple["SumI
         raise Invalid("study_column_unfit", f"{outcome} has only one value")
     scale = (variance if intercepts else variance + mean**2).sqrt()
     eta_max = ((abs(mean) + 1) * study.rows).ln() + (1 if intercepts else 8)
-    return SumIrls(settings, design, places, float(mean), float(scale), float(eta_max)), variance
-
-
-def _find_positive(settings: RegressSettings, study: StudyFacts) -> Asking[str]:
-    column = settings.formula.outcome.column
-    found = yield from find_levels(column, study, most=2)
-    levels, outcome = found.names, f"the logistic outcome {quoted(column)}"
-    check_counts([found.rare], column, study)
-    if len(levels) != 2 or found.rare:
-        raise Invalid("study_column_unfit", f"{outcome} needs the same two values at all sites")
-    wanted = settings.positive or levels[1]
-    number = {"true": "1", "false": "0"}.get(wanted.lower(), wanted)
-    spellings = wanted, wanted.lower(), NUMERAL.fullmatch(number) and spell_level(float(number))
-    for level in spellings:
-        if level and (meant := match_level(level, levels)):
-            return meant
-    raise Invalid("study_column_unfit", f"--positive is no value of {outcome}: {listed(levels)}")
+    question = SumIrls(settings, design, places, float(mean), float(scale), float(eta_max))
+    return question, variance, None
 
 
 @dataclass(frozen=True, slots=True)
@@ -250,11 +263,7 @@ class SumIrls:
             products, last = _cross_products(np.column_stack([x, y])), -x.shape[1] - 1
             return [0, 0, *products[last:-1], *products[:last], products[-1], 0]
         is_poisson = self.settings.family == "poisson"
-        if self.coefficients is None:
-            eta = np.log(y + 0.1) if is_poisson else log(3) * (2 * y - 1)
-        else:
-            eta = x @ np.array(self.coefficients) + offset
-        loss, residual, weight = self._poisson(y, eta) if is_poisson else _logistic(y, eta)
+        eta, loss, residual, weight = self._evaluate(x, y, offset)
         if self.coefficients is None:
             residual += weight * (eta - offset)
         extras = [0.0, 0.0]
@@ -265,6 +274,26 @@ class SumIrls:
         sums = newton.pack_floats([-loss.sum(), *(residual @ x), *extras])
         x *= 0 if sums[0] else np.sqrt(weight)[:, None]
         return [*sums[:-2], *_cross_products(x), *sums[-2:]]
+
+    def leverages(self, rows: SiteRows, whitening: Float64s) -> Iterator[float]:
+        return rows.chunks.map(partial(self._leverage, self.places[rows.site], whitening))
+
+    @np.errstate(all="ignore")
+    def _leverage(self, intercept: int, whitening: Float64s, chunk: RowChunk) -> float:
+        x = self.design.matrix(chunk, intercept)
+        if self.settings.family != "linear":
+            *_, weight = self._evaluate(x, *_read_outcome(self.settings, chunk))
+            x *= np.sqrt(weight)[:, None]
+        return leverage.largest_leverage(x, whitening)
+
+    def _evaluate(self, x: Float64s, y: Float64s, offset: Float64s) -> tuple[Float64s, ...]:
+        """Find each row's linear predictor, half its deviance, its residual and its weight."""
+        is_poisson = self.settings.family == "poisson"
+        if self.coefficients is None:
+            eta = np.log(y + 0.1) if is_poisson else log(3) * (2 * y - 1)
+        else:
+            eta = x @ np.array(self.coefficients) + offset
+        return eta, *(self._poisson(y, eta) if is_poisson else _logistic(y, eta))
 
     def _poisson(self, y: Float64s, eta: Float64s) -> tuple[Float64s, Float64s, Float64s]:
         beyond, eta = (eta - self.eta_max).clip(0), eta.clip(None, self.eta_max)
@@ -353,12 +382,17 @@ def _likelihood_facts(likelihood: Decimal, parameters: int) -> dict[str, Figure]
     return {"log_likelihood": float(likelihood), "aic": float(2 * (parameters - likelihood))}
 
 
-def _discloses(settings: RegressSettings, _rules: DisclosureRules) -> str:
-    said = [
-        "The other sites see the sums of products of all terms.",
-        "If one person alone has a value of a term, the coefficients can show that person's "
-        "outcome. So can many regressions on the same few rows.",
-    ]
+def _discloses(settings: RegressSettings, rules: DisclosureRules) -> str:
+    said = ["The other sites see the sums of products of all terms and the outcome."]
+    if rules.cell_min > 1:
+        said.append(
+            "A fit in which one row has nearly all the leverage or weight gives no result. By "
+            "then the other sites have seen its sums, and how many sites have such a row."
+        )
+    said.append(
+        "If a person has a rare value of a term, the sums or coefficients can show that person's "
+        "outcome. So can many regressions on the same few rows."
+    )
     if settings.formula.offsets:
         said.append("An offset can show the largest value of its column.")
     return " ".join(said)
@@ -370,7 +404,7 @@ ALGORITHM: Final = Algorithm(
     make_settings,
     needs,
     conduct,
-    steps_max=1 + DESIGN_STEPS_MAX + newton.NEWTON_STEPS_MAX,
+    steps_max=2 + DESIGN_STEPS_MAX + newton.NEWTON_STEPS_MAX,
     discloses=_discloses,
     options=RegressOptions,
     title="a regression",

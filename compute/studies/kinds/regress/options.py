@@ -20,7 +20,7 @@ class RegressOptions:
     offset: Annotated[str | None, Flag("TERM", "COLUMN or log(COLUMN), with factor 1.")] = None
     positive: Annotated[
         str | float | None,
-        Flag("VALUE", "The outcome whose odds are modelled. Default: 1, or yes."),
+        Flag("VALUE", "The outcome whose odds are modelled. Default: 1, yes, dead, case etc."),
     ] = None
     site_intercepts: Annotated[bool, Flag("", "Give each site its own intercept.")] = False
 

@@ -23,6 +23,7 @@ _FACTS: Final = {
     "dispersion": "Dispersion (Pearson's χ² / df)",
     "log_likelihood": "Log-likelihood",
     "aic": "AIC",
+    "aic_with_variance": "AIC as in R, which counts the variance",
 }
 
 
@@ -42,4 +43,6 @@ def present(settings: RegressSettings, result: StudyResult) -> StudyReport:
     )
     fit = [(label, show_figure(facts[name], 4)) for name, label in _FACTS.items() if name in facts]
     blocks = present_coefficients(result, _MEASURES[settings.family])
+    if (other := facts.get("positive_alternative")) is not None:
+        title += f" (to model the other value, give --positive '{other}')"
     return StudyReport(title, [*blocks, TextTable("Fit", ("Measure", "Value"), fit)], methods)

@@ -10,7 +10,7 @@ from typing import Annotated, Final
 from compute.studies.algorithm import Algorithm, Asking, Repeatability, StudyFacts, together
 from compute.studies.distributions import round_step
 from compute.studies.kinds.survival import life_table
-from compute.studies.kinds.survival.cox import SumCox
+from compute.studies.kinds.survival.cox import LEVERAGE_STEPS, SumCox, check_cox_leverage
 from compute.studies.kinds.survival.follow_up import FollowUp, read_follow_up
 from compute.studies.kinds.survival.kaplan_meier import (
     CurvePoint,
@@ -106,16 +106,19 @@ def conduct(settings: SurvivalSettings, study: StudyFacts) -> Asking[StudyResult
     groups = dict(design.levels)[settings.by] if settings.by else ("all",)
     curves, model = yield from together(
         _estimate_curves(settings, follow_up, groups, study.rules.cell_min),
-        _fit_cox(follow_up, design, events),
+        _fit_cox(follow_up, design, events, study),
     )
     facts = {**curves.facts, "event_value": follow_up.event_value, "references": design.references}
     warnings = [*notes, *curves.warnings, *model.warnings]
     return StudyResult({**curves.tables, **model.tables}, facts, warnings)
 
 
-def _fit_cox(follow_up: FollowUp, design: Design, events: int) -> Asking[StudyResult]:
+def _fit_cox(
+    follow_up: FollowUp, design: Design, events: int, study: StudyFacts
+) -> Asking[StudyResult]:
     if not design.names:
         return StudyResult({})
+    yield from check_cox_leverage(design, study)
     sizes: dict[str, float] = {}
 
     def question_at(coefficients: tuple[float, ...]) -> SumCox:
@@ -230,7 +233,8 @@ ALGORITHM: Final = Algorithm(
     make_settings,
     needs,
     conduct,
-    steps_max=DESIGN_STEPS_MAX + max(newton.NEWTON_STEPS_MAX, life_table.SEARCH_STEPS_MAX + 1),
+    steps_max=DESIGN_STEPS_MAX
+    + max(LEVERAGE_STEPS + newton.NEWTON_STEPS_MAX, life_table.SEARCH_STEPS_MAX + 1),
     discloses=_discloses,
     options=SurvivalOptions,
     title="a survival analysis",

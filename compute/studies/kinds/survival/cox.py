@@ -13,16 +13,25 @@ from dataclasses import dataclass
 from functools import partial, reduce
 from itertools import accumulate, chain, groupby, pairwise
 from operator import add, itemgetter
-from typing import Any
+from typing import Any, Final
 
 import numpy as np
 
 from compute.exact.quantize import Float64s
+from compute.studies.algorithm import Asking, StudyFacts
 from compute.studies.kinds.survival.follow_up import FollowUp
 from compute.studies.regression.design import Design
-from compute.studies.regression.newton import derivatives_layout, pack_derivatives
+from compute.studies.regression.leverage import check_leverage, largest_leverage, limits_leverage
+from compute.studies.regression.newton import (
+    derivatives_layout,
+    pack_derivatives,
+    read_derivatives,
+    take_first_step,
+)
 from compute.studies.ring import SumLayout
 from compute.studies.rows import CHUNK_ROWS, RowChunk, SiteRows
+
+LEVERAGE_STEPS: Final = 2
 
 Piece = tuple[Any, ...]
 """Of a run of rows: its first time, its `sums`, and the hazard that they put on all earlier runs;
@@ -122,3 +131,47 @@ def _efron(
     slope[0] = np.log(q / scale[tie]).sum()
     outer = (r * qq - d * qs) @ r.T + (d * ss - r * qs) @ d.T
     return np.vstack([slope, -outer]), q1 / scale, s1 / scale
+
+
+def check_cox_leverage(design: Design, study: StudyFacts) -> Asking[None]:
+    """Refuse terms that set one row apart within its stratum. Times and events play no part.
+
+    Raises Invalid(`model_disclosive`).
+    """
+    if limits_leverage(study):
+        question = SumWithinSite(design)
+        products = read_derivatives((yield question), len(design.names))
+        yield from check_leverage(question, take_first_step(products, study.rows, digits=13).solver)
+
+
+@dataclass(frozen=True, slots=True)
+class SumWithinSite:
+    """XᵀX about the site's own means, laid out as an information matrix."""
+
+    TAG = "SumWithinSite"
+
+    design: Design
+
+    @property
+    def layout(self) -> SumLayout:
+        return derivatives_layout(len(self.design.names))
+
+    def measure(self, rows: SiteRows) -> list[int]:
+        means = self._means(rows)
+
+        def multiply(chunk: RowChunk) -> list[int]:
+            x = self.design.matrix(chunk) - means
+            return pack_derivatives(0.0, np.zeros_like(means), x.T @ x)
+
+        return rows.add(multiply)
+
+    def leverages(self, rows: SiteRows, whitening: Float64s) -> Iterator[float]:
+        # About the mean of n rows, an isolated one reaches only (n - 1) / n.
+        means, factor = self._means(rows), rows.count / max(1, rows.count - 1)
+        return rows.chunks.map(
+            lambda chunk: factor * largest_leverage(self.design.matrix(chunk) - means, whitening)
+        )
+
+    def _means(self, rows: SiteRows) -> Float64s:
+        sums = rows.chunks.map(lambda chunk: self.design.matrix(chunk).sum(axis=0))
+        return np.asarray(sum(sums) / max(1, rows.count))

@@ -1,0 +1,60 @@
+"""Which of the two values of a logistic outcome is modelled."""
+
+from collections.abc import Sequence
+from dataclasses import dataclass
+
+from compute.studies.algorithm import Asking, StudyFacts
+from compute.studies.descriptive.levels import find_levels
+from compute.studies.outcomes import is_yes, known_positive, names_censoring
+from compute.studies.regression.design import check_counts
+from compute.studies.regression.terms import NUMERAL
+from compute.studies.result import in_quotes
+from compute.studies.rows import spell_level
+from compute.studies.spelling import match_level
+from p2p_aios.errors import Invalid
+from p2p_aios.tables.names import listed, quoted
+
+
+@dataclass(frozen=True, slots=True)
+class ModelledValue:
+    level: str
+    alternative: str | None = None
+    """The other level, if only their order has decided."""
+
+
+def find_positive(column: str, wanted: str | None, study: StudyFacts) -> Asking[ModelledValue]:
+    """Take the wanted value, the event of a known pair, or else the later value, with a warning.
+
+    Raises Invalid: `study_column_unfit`, `study_events_unclear`, `model_disclosive`.
+    """
+    found = yield from find_levels(column, study, most=2)
+    levels, outcome = found.names, f"the logistic outcome {quoted(column)}"
+    check_counts([found.rare], column, study)
+    if len(levels) != 2 or found.rare:
+        raise Invalid("study_column_unfit", f"{outcome} needs the same two values at all sites")
+    if wanted or study.version == 1:
+        return ModelledValue(_read_wanted(wanted or levels[1], levels, outcome))
+    event = known_positive(levels)
+    if event is None:
+        other, later = levels
+        study.warnings.append(
+            f"The odds of {in_quotes(later)} in column {in_quotes(column)} are modelled, only "
+            f"because it sorts last. For the inverse ratios, give --positive {in_quotes(other)}."
+        )
+        return ModelledValue(later, other)
+    if is_yes(event) and names_censoring(column):
+        raise Invalid(
+            "study_events_unclear",
+            f"the name of {outcome} suggests that {quoted(event)} means no event; "
+            f"say with --positive which value is modelled: {listed(levels)}",
+        )
+    return ModelledValue(event)
+
+
+def _read_wanted(wanted: str, levels: Sequence[str], outcome: str) -> str:
+    number = {"true": "1", "false": "0"}.get(wanted.lower(), wanted)
+    spellings = wanted, wanted.lower(), NUMERAL.fullmatch(number) and spell_level(float(number))
+    for level in spellings:
+        if level and (meant := match_level(level, levels)):
+            return meant
+    raise Invalid("study_column_unfit", f"--positive is no value of {outcome}: {listed(levels)}")
