@@ -222,7 +222,8 @@ def _discloses(settings: SurvivalSettings, _rules: DisclosureRules) -> str:
     ]
     if settings.terms:
         said.append(
-            "They also see the sums of the Cox model, where a rare value can show a person."
+            "They also see the sums of the Cox model, where a rare value can show a person, "
+            "and may learn how many sites have such a row."
         )
     return " ".join(said)
 
