@@ -162,7 +162,7 @@ def train(tables: Any = None, *, label: str | None = None, **options: Any) -> Jo
 
 
 def describe(tables: Any = None, **options: Any) -> StudyFrames:
-    """The first table of a paper. options: `by`, `columns`, `categorical`, `reference`."""
+    """A paper's first table. options: `by`, `columns`, `categorical`, `numeric`, `reference`."""
     return _run("describe", tables, options)
 
 

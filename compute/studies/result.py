@@ -16,6 +16,11 @@ class ResultTable:
     def records(self) -> list[dict[str, Figure]]:
         return [dict(zip(self.columns, row, strict=True)) for row in self.rows]
 
+    def before(self, column: str) -> "ResultTable":
+        """Leave out this column and all later ones, for a version that did not have them."""
+        stop = self.columns.index(column)
+        return ResultTable(self.columns[:stop], [row[:stop] for row in self.rows])
+
 
 @dataclass(frozen=True, slots=True)
 class StudyResult:

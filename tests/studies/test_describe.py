@@ -1,13 +1,16 @@
 """`describe` against pandas on the pooled rows, and against a reader who solves equations."""
 
 from dataclasses import replace
+from itertools import product
 
 import numpy as np
 import pandas as pd
 import pytest
 from scipy.optimize import LinearConstraint, milp
 
+from compute.studies.descriptive.suppression import bound_small
 from compute.studies.kinds.describe.algorithm import ALGORITHM
+from compute.studies.kinds.describe.algorithm_v1 import ALGORITHM as FIRST
 from compute.studies.kinds.describe.report import present
 from compute.studies.kinds.describe.summaries import ALL, OTHER
 from compute.studies.result import encode_result
@@ -73,7 +76,7 @@ def test_real_sites_give_the_pooled_figures(shared, name, by, odd):
         if kind == "number" or figures[0] is not None:
             expected = [values.mean(), values.std(), *values.quantile([0.25, 0.5, 0.75])]
             assert figures == pytest.approx(expected, rel=1e-12)
-    for column, level, group, count, _ in result.tables["categories"].rows:
+    for column, level, group, count, *_ in result.tables["categories"].rows:
         labels = groups[group][column].astype(str).str.removesuffix(".0")
         assert level == OTHER or count in (None, (labels == level).sum())
     for column, group, low, high, count in result.tables["histograms"].rows:
@@ -81,10 +84,10 @@ def test_real_sites_give_the_pooled_figures(shared, name, by, odd):
         assert groups[group][column].between(*ends, "left").sum() == count not in (1, 2)
 
 
-def read_equations(result, shape):
+def read_equations(result, shape, bounds):
     """What a result says of the rows by level and group, as weights and their sum (None: hidden).
 
-    The last level and the last group stand for missing values.
+    The last level and the last group stand for missing values. Ranges are added to `bounds`.
     """
     level, group = np.indices(shape).reshape(2, -1)
     has_value = level < shape[0] - 1
@@ -106,8 +109,10 @@ def read_equations(result, shape):
             yield own * level, round(mean * count)
             yield own * level**2, round(std**2 * (count - 1) + count * mean**2)
         assert mean is not None or quartiles == [None] * 3
-    for _, name, of, count, share in tables["categories"]:
+    for _, name, of, count, share, low, high in tables["categories"]:
         assert count is not None or share is None
+        if high is not None:
+            bounds.append((levels[name] & groups[of], low, high))
         yield levels[name] & groups[of], count
     for _, name, count, share, _, ratio in tables["reference"]:
         assert count is not None or share is ratio is None
@@ -127,10 +132,13 @@ def test_an_integer_program_finds_no_small_or_hidden_count(seed):
     frame = frame.mask(frame == frame.max()).loc[frame.index.repeat(cells.ravel())]
     reference = pd.DataFrame({"column": "x", "level": range(level.max()), "count": 1})
     result = describe(frame, replace(OPEN, cell_min=least), by="g", reference=reference)
-    equations, truth = list(read_equations(result, cells.shape)), cells.ravel()
+    equations, truth = list(read_equations(result, cells.shape, bounds := [])), cells.ravel()
     weights, sums = zip(*(pair for pair in equations if pair[1] is not None), strict=True)
     assert list(np.dot(weights, truth)) == list(sums)
-    known = LinearConstraint(np.array(weights, float), sums, sums)
+    known = [LinearConstraint(np.array(weights, float), sums, sums)]
+    for mask, low, high in bounds:
+        assert low <= mask @ truth <= high
+        known.append(LinearConstraint(1.0 * mask, low, high))
     rare_groups = (group == n for n in range(group.max()))
     singles = [*np.eye(len(truth))[level < level.max()], *rare_groups]
     secrets = [mask for mask in singles if 0 < mask @ truth < least]
@@ -223,15 +231,94 @@ def test_no_mean_gives_away_the_one_unusual_value_of_a_group():
     assert list(summary_of(describe(frame, by="g"))["mean"].notna()) == [True, True, False, False]
 
 
-@pytest.mark.parametrize("by", [None, "g"])
 @pytest.mark.parametrize(
     ("size", "rare", "is_named"), [(20, 1, True), (3, 1, False), (30, 2, False)]
 )
-def test_the_level_that_covers_rare_ones_is_named_unless_that_counts_them(by, size, rare, is_named):
+def test_the_group_that_covers_rare_ones_is_named_unless_that_counts_them(size, rare, is_named):
     frame = pd.DataFrame({"g": ["a"] * size + ["b"] * 30 + ["secret"] * rare})
-    warnings = " ".join(describe(frame, by=by).warnings)
+    warnings = " ".join(describe(frame, by="g").warnings)
     assert ("is mostly 'a'" in warnings) == is_named
     assert "secret" not in warnings
+
+
+def lines_of(frame, **options):
+    table = present(ALGORITHM.make(**options), describe(frame, **options)).blocks[0]
+    return {name.strip(): cells for name, *cells in table.rows}
+
+
+def test_one_rare_value_leaves_the_names_and_gives_bounds():
+    one, two = (
+        pd.DataFrame({"x": ["secret"] * rare + ["no"] * (602 - rare), "g": ["a", "b"] * 301})
+        for rare in (1, 2)
+    )
+    lines = lines_of(one, by="g")
+    assert lines["no"] == ["600–601 (99.7–99.8%)", *["299–301 (99.3–100.0%)"] * 2]
+    assert lines[OTHER] == ["< 3"] * 3
+    assert describe(one, by="g") == describe(two, by="g")
+    before = run(FIRST, FIRST.make(columns="x"), divide(one))
+    assert before.tables["categories"].rows == [["x", OTHER, ALL, 602, 1]]
+
+
+@pytest.mark.parametrize(("least", "levels"), [(3, 1), (3, 2), (3, 4), (5, 3)])
+def test_every_small_count_fits_the_bounds_even_if_one_knows_the_rule(least, levels):
+    fitting = {}
+    for *common, rare in product(*[range(least, least + 9)] * levels, range(1, least)):
+        if (cover := bound_small([*common, rare], least)) is None:
+            assert min(common) + rare < 2 * least - 1
+            continue
+        places, low, high = cover
+        assert all(low <= common[place] <= high for place in places)
+        if high < least + 9:
+            shown = ((low, high) if place in places else n for place, n in enumerate(common))
+            fitting.setdefault((*shown, sum(common) + rare), set()).add(rare)
+    assert {len(counts) for counts in fitting.values()} == {least - 1}
+    assert bound_small([600, 1], 2) is None
+
+
+def scores(**groups):
+    rows = [(g, x) for g, counts in groups.items() for x, n in enumerate(counts) for _ in range(n)]
+    return pd.DataFrame(rows, columns=["g", "x"])
+
+
+def test_a_score_has_a_mean_beside_open_counts_or_in_place_of_hidden_ones():
+    frame = scores(a=[10, 20, 10], b=[10, 10, 20])
+    assert lines_of(frame, by="g")["mean (SD)"][1:] == ["1.00 (0.716)", "1.25 (0.840)"]
+    assert "mean (SD)" not in lines_of(frame, by="g", categorical="X")
+    frame = scores(a=[10, 20, 10, 5, 1], b=[10, 10, 20, 2])
+    assert "--numeric" in present(ALGORITHM.make(), describe(frame)).blocks[0].note
+    result = describe(frame, by="g", numeric="X")
+    expected = frame.groupby("g").x.agg(["mean", "std"])
+    np.testing.assert_allclose(summary_of(result)[["mean", "std"]][1:], expected)
+    assert result.tables["categories"].rows == result.tables["histograms"].rows == []
+
+
+@pytest.mark.parametrize(
+    ("groups", "figures"),
+    [
+        ({"a": [30, 1], "b": [30]}, [0, 0, 0]),
+        ({"a": [30, 1], "b": [20, 9], "c": [40, 9]}, [2, 0, 0, 2]),
+        ({"a": [30, 9, 1], "b": [20, 9, 9], "c": [40, 9, 9]}, [2, 1, 1, 2]),
+        ({"a": [30, 2, 2], "b": [20]}, [1, 1, 1]),
+    ],
+)
+def test_mean_and_deviation_of_few_values_cannot_be_solved_for_a_small_count(groups, figures):
+    summary = summary_of(describe(scores(**groups), by="g", numeric="x"))
+    assert list(summary[["mean", "std"]].count(axis=1)) == figures
+
+
+def test_numeric_is_refused_where_it_cannot_hold():
+    assert refusal(describe, patients(30), numeric="sex") == "study_column_unfit"
+    assert refusal(describe, patients(30), numeric="nothing") == "unknown_column"
+    assert refusal(describe, patients(30), numeric="Stage", by="stage") == "study_malformed"
+    assert refusal(FIRST.make, numeric="stage") == "study_malformed"
+
+
+@pytest.mark.parametrize("values", [30, 180])
+def test_a_warning_says_why_numbers_are_read_as_text(values):
+    frame = pd.DataFrame({"age": [">999", *(str(n % values) for n in range(180))]})
+    (warning,) = describe(frame.assign(ward="W" + frame.age, code="0" + frame.age)).warnings
+    assert "'age' has mostly numbers" in warning
+    assert "999" not in warning
 
 
 def test_the_table_has_enough_digits_for_the_spread():
@@ -308,4 +395,4 @@ def test_golden_vectors():
     frames[0].loc[:3, "stage"] = 3
     frames[1]["weight"] *= 2.2
     reference = {"column": ["sex"], "level": ["f"], "share": [0.5]}
-    check_golden("describe", ALGORITHM, ALGORITHM.make(by="sex", reference=reference), frames)
+    check_golden("describe", FIRST, FIRST.make(by="sex", reference=reference), frames)

@@ -17,6 +17,52 @@ def pool_small(counts: Sequence[int], cell_min: int, pooled: Sequence[int] = ())
     return sorted(places)
 
 
+def bound_small(counts: Sequence[int], cell_min: int) -> tuple[list[int], int, int] | None:
+    """Choose counts to show only by bounds, so that their sum with the small ones hides those.
+
+    counts: the last one is never named. Returns their places, and the bounds for each of them; or
+    None if no cover is needed, or if even bounds would narrow down the sum of the small counts.
+
+    The smallest count is chosen, and all that are so near it that the choice would tell something.
+    The bounds follow from the sum. Take any small count from that sum, and divide the rest evenly:
+    those counts give the same answer.
+    """
+    common = sorted((n, place) for place, n in enumerate(counts[:-1]) if n >= cell_min)
+    total, places = sum(counts) - sum(n for n, _ in common), list[int]()
+    if cell_min < 3 or not common or not is_small(total, cell_min):
+        return None
+    for count, place in common:
+        if (count - 1) * len(places) >= total:
+            break
+        places.append(place)
+        total += count
+    least, size = total - cell_min + 1, len(places)
+    if least < size * cell_min:
+        return None
+    high = (total + size - 2) // size
+    return sorted(places), max(cell_min, least - (size - 1) * high), high
+
+
+def hide_moments(parts: Sequence[Sequence[int]], equations: int, cell_min: int) -> list[int]:
+    """Find the parts whose moments would give a small count, and enough others to cover them.
+
+    Count and mean are two equations, which give the counts of two values; a deviation is a third.
+    parts: the rows of each value, and at last of all rare ones. `len(parts)` stands for their sum.
+    """
+
+    def is_solvable(places: Sequence[int]) -> bool:
+        counts = [sum(rows) for rows in zip(*(parts[place] for place in places), strict=True)]
+        common = [count for count in counts[:-1] if count >= cell_min]
+        return 0 < sum(counts) - sum(common) <= (equations - len(common)) * (cell_min - 1)
+
+    places = sorted(range(len(parts)), key=lambda place: sum(parts[place]))
+    hidden = [place for place in places if is_solvable([place])]
+    for place in places:
+        if place not in hidden and is_solvable(hidden):
+            hidden.append(place)
+    return [*hidden, len(parts)] if is_solvable(places) else hidden
+
+
 def merge_sparse(bins: Sequence[Sequence[int]], cell_min: int) -> list[range]:
     """Runs of neighbouring bins, none empty or with a small sum, unless only one run is left."""
 

@@ -1,1 +1,1 @@
-"""Descriptive statistics: the cohort table, with `summaries` and a reference `population`."""
+"""Descriptive statistics: the cohort table, with `summaries`, `numerals` and a `population`."""

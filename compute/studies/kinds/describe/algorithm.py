@@ -20,6 +20,7 @@ from compute.studies.descriptive.levels import LEVEL_STEPS_MAX, Levels, find_lev
 from compute.studies.descriptive.moments import EVERYBODY, Grouping, find_moments
 from compute.studies.descriptive.quantiles import QUANTILE_STEPS_MAX, GroupSet
 from compute.studies.descriptive.suppression import is_small, pool_small
+from compute.studies.kinds.describe.numerals import warn_of_numerals
 from compute.studies.kinds.describe.options import DescribeOptions
 from compute.studies.kinds.describe.population import (
     WHOLE,
@@ -36,7 +37,7 @@ from compute.studies.kinds.describe.summaries import (
     printed_name,
 )
 from compute.studies.options import as_tuple
-from compute.studies.result import ResultTable, StudyResult, in_quotes
+from compute.studies.result import Figure, ResultTable, StudyResult, in_quotes
 from compute.studies.ring import SumLayout
 from compute.studies.rows import RowChunk, RowNeeds, SiteRows, distinct_columns
 from compute.studies.rules import DisclosureRules
@@ -52,7 +53,7 @@ CODES_MAX: Final = 10
 """Numbers with at most so many values are categories."""
 TABLES: Final = {
     "summary": "column group kind count missing mean std q1 median q3",
-    "categories": "column level group count share",
+    "categories": "column level group count share count_min count_max",
     "histograms": "column group low high count",
     "groups": "group rows",
     "differences": "site column difference",
@@ -78,6 +79,20 @@ class DescribeSettings:
         """The columns that must have categories."""
         return [*filter(None, [self.by]), *self.categorical, *(r.column for r in self.reference)]
 
+    @property
+    def measured(self) -> tuple[str, ...]:
+        """The columns that get a mean in place of categories."""
+        return ()
+
+
+@dataclass(frozen=True, slots=True)
+class DescribeSettingsV2(DescribeSettings):
+    numeric: Annotated[tuple[ColumnName, ...], Size(0, COLUMNS_MAX)] = ()
+
+    @property
+    def measured(self) -> tuple[str, ...]:
+        return self.numeric
+
 
 @dataclass(frozen=True, slots=True)
 class CohortGroups:
@@ -91,11 +106,15 @@ def make_settings(options: DescribeOptions) -> DescribeSettings:
     """Raises as `read_population`."""
     chosen, coded = as_tuple(options.columns), as_tuple(options.categorical)
     shares = () if options.reference is None else read_population(options.reference)
-    return DescribeSettings(chosen, options.by, coded, shares)
+    return DescribeSettingsV2(chosen, options.by, coded, shares, as_tuple(options.numeric))
 
 
 def needs(settings: DescribeSettings) -> RowNeeds:
-    names = distinct_columns([*settings.columns, *settings.counted])
+    names = distinct_columns([*settings.columns, *settings.counted, *settings.measured])
+    counted = set(map(column_key, settings.counted))
+    if both := [name for name in settings.measured if column_key(name) in counted]:
+        why = "cannot also be in --by, --categorical or --reference"
+        raise Invalid("study_malformed", f"column {listed(both)} of --numeric {why}")
     _check_size(len(names), 1)
     return RowNeeds(names) if settings.columns else RowNeeds(None, named=names)
 
@@ -105,9 +124,13 @@ def conduct(settings: DescribeSettings, study: StudyFacts) -> Asking[StudyResult
     names = distinct_columns([*study.kinds])
     _check_size(len(names), 1)
     counted = find_columns(names, settings.counted, "the cohort")
+    measured = find_columns(names, settings.measured, "the cohort")
+    for name in measured:
+        study.require_numbers(name)
     by = counted[0] if settings.by else None
     columns = [name for name in names if name != by]
-    sorting = (_sort_column(name, name in counted, bool(settings.columns), study) for name in names)
+    chosen = names if settings.columns else measured
+    sorting = (_sort_column(name, name in counted, name in chosen, study) for name in names)
     sorts: dict[str, tuple[str, Levels]]
     sorts = dict(zip(names, (yield from together(*sorting)), strict=True))
     groups = CohortGroups(EVERYBODY, {ALL: (0,)}, {ALL: study.rows})
@@ -115,7 +138,7 @@ def conduct(settings: DescribeSettings, study: StudyFacts) -> Asking[StudyResult
         groups = yield from _find_groups(by, sorts[by][1], study)
     _check_size(len(columns), len(groups.members))
     parts = yield from together(
-        *(_describe(name, *sorts[name], groups, study) for name in columns),
+        *(_describe(name, *sorts[name], name in measured, groups, study) for name in columns),
         *(_find_differences(name, *sorts[name], study) for name in names),
     )
     rows: TableRows = {name: [] for name in TABLES}
@@ -199,6 +222,9 @@ def _sort_column(
         levels = yield from find_levels(column, study, CODES_MAX if may_be_measured else None)
         has_codes = len(levels.names) + levels.rare // max(2, study.rules.cell_min) <= CODES_MAX
         is_coded = levels.rare < sum(levels.counts) and (has_codes or not is_numeric)
+        is_long = not is_coded or len(levels.names) > CODES_MAX
+        if is_long and not (is_numeric or is_counted) and study.version > 1:
+            yield from warn_of_numerals(column, study)
         if is_coded or (is_counted and not levels.has_too_many):
             return "category", levels
         kind = "number" if is_numeric else "text"
@@ -236,8 +262,15 @@ class SurveyColumn:
 
 
 def _describe(
-    column: str, kind: str, levels: Levels, groups: CohortGroups, study: StudyFacts
+    column: str,
+    kind: str,
+    levels: Levels,
+    is_measured: bool,
+    groups: CohortGroups,
+    study: StudyFacts,
 ) -> Asking[TableRows]:
+    is_score = is_measured and kind == "category"
+    kind = "number" if is_score else kind
     summary: dict[str, FigureRow] = {name: {"group": name, "kind": kind} for name in groups.members}
     rows: TableRows = {"summary": [*summary.values()]}
     if kind == "withheld":
@@ -257,21 +290,25 @@ def _describe(
     if not sizes[ALL]:
         return rows
     if kind == "category":
-        cells = grouped.categories(levels.names, table)
+        cells = grouped.categories(levels.names, table, has_bounds=study.version > 1)
         rows["categories"] = [
-            {"level": level, "group": name, "count": n, "share": _divide(n, sizes.get(name))}
+            {"level": level, "group": name, **cell, "share": share}
             for level in (cells[ALL] if len(levels.names) <= levels_allowed(study) else ())
             for name in groups.members
-            for n in [cells.get(name, {}).get(level)]
+            for cell in [cells.get(name, {}).get(level, {})]
+            for share in [_divide(cell.get("count"), sizes.get(name))]
         ]
         # The mean of codes is an equation for their counts, so it needs all of them in the open.
         has_numbers &= OTHER not in cells[ALL]
-        whole = {name: groups.members[name] for name in cells if None not in cells[name].values()}
-        grouped = replace(grouped, shown=whole)
-    if has_numbers:
+        whole = (name for name in cells if {"count": None} not in cells[name].values())
+        grouped = replace(grouped, shown={name: groups.members[name] for name in whole})
+    figures: dict[str, FigureRow] = {}
+    if is_score:
+        figures = yield from grouped.scores(moments[0], table)
+    elif has_numbers:
         figures, rows["histograms"] = yield from grouped.numbers(moments[0], kind == "number")
-        for name, own in figures.items():
-            summary[name].update(own)
+    for name, own in figures.items():
+        summary[name].update(own)
     return rows
 
 
@@ -306,7 +343,9 @@ def _compare(
     spellings = (printed_name(share.level), *alike, share.level.removesuffix(".0"))
     level = next((level for level in spellings if level in counts), None)
     count = counts.get(level, 0 if counts and OTHER not in counts else None)
-    seen, expected = _divide(count, sum(counts.values())), share.share / WHOLE
+    sizes = (row.get("count") for row in rows["summary"] if row["column"] == column)
+    whole = sum(counts.values()) if column == by else next(sizes)
+    seen, expected = _divide(count, whole), share.share / WHOLE
     figures = (column, share.level, count, seen, expected, _divide(seen, expected))
     return dict(zip(TABLES["reference"].split(), figures, strict=True))
 
@@ -315,12 +354,12 @@ def _shown_counts(column: str, by: str | None, rows: TableRows) -> dict[Any, Any
     if column == by:
         return {row["group"]: row["rows"] for row in rows["groups"][1:]}
     own = (row for row in rows["categories"] if (row["column"], row["group"]) == (column, ALL))
-    return {row["level"]: row["count"] for row in own}
+    return {row["level"]: row.get("count") for row in own}
 
 
 def _name_cover(column: str, levels: Levels, shown: dict[str, int], study: StudyFacts) -> list[str]:
     """The common level that has joined `OTHER`, if any small count of rare rows still fits."""
-    other, least = shown.get(OTHER, 0), study.rules.cell_min
+    other, least = shown.get(OTHER) or 0, study.rules.cell_min
     return [
         f"In column {in_quotes(column)}, {OTHER} is mostly {in_quotes(level)}."
         for level, count in zip(levels.names, levels.counts, strict=True)
@@ -329,8 +368,8 @@ def _name_cover(column: str, levels: Levels, shown: dict[str, int], study: Study
     ]
 
 
-def _divide(part: float | None, whole: float | None) -> float | None:
-    return part / whole if part is not None and whole else None
+def _divide(part: Figure, whole: Figure) -> float | None:
+    return float(part) / float(whole) if part is not None and whole else None
 
 
 def _warn(rows: TableRows, groups: CohortGroups, left_out: int) -> Iterator[str]:
@@ -355,21 +394,24 @@ def _warn(rows: TableRows, groups: CohortGroups, left_out: int) -> Iterator[str]
         )
 
 
-def _discloses(_settings: DescribeSettings, _rules: DisclosureRules) -> str:
-    return (
+def _discloses(settings: DescribeSettings, _rules: DisclosureRules) -> str:
+    said = (
         "The other sites see counts, also those that the result hides, and can find single "
         "values near the quartiles. If another study has nearly the same rows as a group of this "
         "one, the difference of the results can show one person."
     )
+    if settings.measured:
+        said += " The mean of a score can show a small count that another study hides."
+    return said
 
 
-ALGORITHM: Final = Algorithm(
+ALGORITHM: Final[Algorithm[DescribeSettings]] = Algorithm(
     StudyKind("describe", 2),
-    DescribeSettings,
+    DescribeSettingsV2,
     make_settings,
     needs,
     conduct,
-    LEVEL_STEPS_MAX + QUANTILE_STEPS_MAX + 3,
+    LEVEL_STEPS_MAX + QUANTILE_STEPS_MAX + 4,
     discloses=_discloses,
     options=DescribeOptions,
     title="descriptive statistics",

@@ -4,7 +4,14 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import Annotated, Any, Final
 
-from compute.studies.options import ByOption, CategoricalOption, ColumnsOption, Flag
+from compute.studies.options import (
+    COLUMNS,
+    ByOption,
+    CategoricalOption,
+    ColumnsOption,
+    Flag,
+    Several,
+)
 
 
 @dataclass(frozen=True)
@@ -21,6 +28,12 @@ class DescribeOptions:
     reference: Annotated[
         Path | Any, Flag("TABLE", "A population to compare with: column, level, share or count.")
     ] = None
+    numeric: Annotated[
+        Several,
+        Flag(
+            "A,B,…", "Scores and counts: a mean in place of categories.", COLUMNS, has_commas=True
+        ),
+    ] = ()
 
 
 OPTIONS: Final = DescribeOptions

@@ -8,6 +8,7 @@ from typing import Any, Final
 from compute.studies.descriptive.differences import DIFFERENCES
 from compute.studies.kinds.describe.algorithm import DescribeSettings
 from compute.studies.kinds.describe.summaries import ALL, OTHER
+from compute.studies.regression.terms import NUMERAL
 from compute.studies.reports.blocks import (
     NO_FIGURE,
     BarPlot,
@@ -19,6 +20,7 @@ from compute.studies.reports.blocks import (
 )
 from compute.studies.result import StudyResult
 from compute.studies.rows import spell_level
+from p2p_aios.tables.names import column_key
 
 METHODS: Final = (
     "Numbers are given as mean and sample standard deviation (SD), and as median and quartiles, "
@@ -38,11 +40,14 @@ def present(settings: DescribeSettings, result: StudyResult) -> StudyReport:
     tables: dict[str, Records] = {name: table.records() for name, table in result.tables.items()}
     categories = _split(tables["categories"], "column")
     lines = [["Rows", *(show_figure(group["rows"]) for group in tables["groups"])]]
+    has_bounds = "count_min" in result.tables["categories"].columns
+    scores = _find_scores(categories, settings) if has_bounds else []
     for column, summary in _split(tables["summary"], "column").items():
-        lines += _lines(column, summary, categories.get(column, []))
+        lines += _lines(column, summary, categories.get(column, []), column in scores)
+    note = _explain(tables, scores) if has_bounds else _NOTE
     title = f"The cohort by {settings.by}" if settings.by else "The cohort"
     head = ["", *(_titled(group["group"], settings) for group in tables["groups"])]
-    blocks: list[ReportBlock] = [TextTable("Characteristics", head, lines, _NOTE)]
+    blocks: list[ReportBlock] = [TextTable("Characteristics", head, lines, note)]
     if odd := tables["differences"]:
         lines = [[row["site"], row["column"], DIFFERENCES[row["difference"]]] for row in odd]
         head = ["Site", "Column", "Difference"]
@@ -58,15 +63,45 @@ def present(settings: DescribeSettings, result: StudyResult) -> StudyReport:
     return StudyReport(title, blocks, METHODS)
 
 
+def _find_scores(categories: dict[str, Records], settings: DescribeSettings) -> list[str]:
+    """Numbers with three or more values may be scores, unless the user has called them codes."""
+    coded = set(map(column_key, settings.categorical))
+    return [
+        column
+        for column, cells in categories.items()
+        if column_key(column) not in coded and len(levels := _split(cells, "level")) > 2
+        if all(level == OTHER or NUMERAL.fullmatch(level) for level in levels)
+    ]
+
+
+def _explain(tables: dict[str, Records], scores: list[str]) -> str:
+    note = f"{NO_FIGURE} is hidden by a disclosure rule, or not defined."
+    if any(row["level"] == OTHER for row in tables["categories"]):
+        note += (
+            f" {OTHER} holds the rare values. If they are too few, the smallest category is given "
+            "as a range, or joins them."
+        )
+    if any(row["mean"] is None for row in tables["summary"] if row["column"] in scores):
+        note += (
+            " A mean is left out where it would show a hidden count; --numeric gives it in place "
+            "of the counts."
+        )
+    return note
+
+
 def _titled(group: str, settings: DescribeSettings) -> str:
     return group if group in (ALL, OTHER) else f"{settings.by} = {group}"
 
 
-def _lines(column: str, summary: Records, categories: Records) -> Iterator[list[str]]:
+def _lines(
+    column: str, summary: Records, categories: Records, is_score: bool
+) -> Iterator[list[str]]:
     if categories:
         yield [f"{column}, n (%)", *[""] * len(summary)]
         for level, cells in _split(categories, "level").items():
-            yield [f"  {level}", *map(_counted, cells)]
+            yield [f"  {level}", *map(_count_or_bounds, cells, summary)]
+        if is_score and summary[0]["mean"] is not None:
+            yield ["  mean (SD)", *map(_mean, summary)]
     elif summary[0]["mean"] is not None or summary[0]["kind"] == "number":
         yield [f"{column}, mean (SD)", *map(_mean, summary)]
         medians = (
@@ -89,6 +124,15 @@ def _digits(row: dict[str, Any]) -> int:
     if not (row["mean"] and row["std"]):
         return 3
     return max(3, 2 + Decimal(row["mean"]).adjusted() - Decimal(row["std"]).adjusted())
+
+
+def _count_or_bounds(cell: dict[str, Any], group: dict[str, Any]) -> str:
+    if cell.get("count_max") is None:
+        return _counted(cell)
+    low, high, rows = cell["count_min"], cell["count_max"], group["count"]
+    if cell["level"] == OTHER:
+        return f"< {high + 1:,}"
+    return f"{low:,}–{high:,} ({100 * low / rows:.1f}–{high / rows:.1%})"
 
 
 def _counted(row: dict[str, Any]) -> str:

@@ -18,7 +18,14 @@ from compute.studies.descriptive.quantiles import (
     is_quantile_allowed,
     search_ranks,
 )
-from compute.studies.descriptive.suppression import hide_cells, is_small, merge_sparse, pool_small
+from compute.studies.descriptive.suppression import (
+    bound_small,
+    hide_cells,
+    hide_moments,
+    is_small,
+    merge_sparse,
+    pool_small,
+)
 from compute.studies.distributions import round_step
 from compute.studies.result import Figure
 from compute.studies.ring import SumLayout
@@ -80,22 +87,58 @@ class GroupedColumn:
     cell_min: int
 
     def categories(
-        self, levels: Sequence[str], table: list[list[int]]
-    ) -> dict[str, dict[str, int | None]]:
-        """Counts by group and level. The last row of `table` has the rare values."""
-        cells = self._by_part(table)
-        pooled = pool_small(list(map(sum, cells)), self.cell_min, [len(levels)])
-        rows = {printed_name(name): cells[n] for n, name in enumerate(levels) if n not in pooled}
+        self, levels: Sequence[str], table: list[list[int]], has_bounds: bool
+    ) -> dict[str, dict[str, FigureRow]]:
+        """Count by group and level. The last row of `table` has the rare values.
+
+        has_bounds: whether a level that covers a few rare rows keeps its name, and gets bounds.
+        """
+        cells, names = self._by_part(table), [*map(printed_name, levels), OTHER]
+        totals = list(map(sum, cells))
+        cover = bound_small(totals, self.cell_min) if has_bounds else None
+        covering, low, high = cover or ([], 0, 0)
+        pooled = pool_small(totals, self.cell_min, [*covering, len(levels)])
+        rows = {name: cells[n] for n, name in enumerate(names) if n not in pooled}
         rows[OTHER] = [sum(column) for column in zip(*(cells[n] for n in pooled), strict=True)]
         rows = {level: row for level, row in rows.items() if any(row)}
         safe = dict(zip(rows, hide_cells([*rows.values()], self.cell_min), strict=True))
-        return {
-            name: {
+        shown = {}
+        for name, groups in self.shown.items():
+            counts = {
                 level: sum(row) if name == ALL else safe[level][self.parts.index(groups)]
                 for level, row in rows.items()
             }
-            for name, groups in self.shown.items()
-        }
+            figures: dict[str, FigureRow] = {level: {"count": n} for level, n in counts.items()}
+            if covering:
+                common, figures[OTHER] = _between(low, high), _between(1, self.cell_min - 1)
+                if name != ALL:
+                    common, figures[OTHER] = self._divide_cover(counts[OTHER], len(covering))
+                figures |= {names[place]: common for place in covering}
+            shown[name] = {level: figures[level] for level in names if level in figures}
+        return shown
+
+    def _divide_cover(self, rows: int | None, levels: int) -> tuple[FigureRow, FigureRow]:
+        """Bound a group's rows of a covering level, and its rare rows, from their sum alone."""
+        if not rows:
+            return {"count": rows}, {"count": rows}
+        rare_max = self.cell_min - 1
+        return _between(rows - rare_max, rows) if levels == 1 else {}, _between(0, rare_max)
+
+    def scores(
+        self, moments: list[Moments], table: list[list[int]]
+    ) -> Asking[dict[str, FigureRow]]:
+        """Summarise numbers with few values, in place of their counts in `table`.
+
+        They get no histogram: together with the mean, it would divide its merged bins again.
+        """
+        figures, _ = yield from self.numbers(moments, has_histogram=False)
+        counts, parts = [*zip(*self._by_part(table), strict=True)], [*self.parts, self.shown[ALL]]
+        for equations, keys in ((2, ("mean", "std")), (3, ("std",))):
+            hidden = [parts[place] for place in hide_moments(counts, equations, self.cell_min)]
+            for name, groups in self.shown.items():
+                if groups in hidden:
+                    figures[name] |= dict.fromkeys(keys)
+        return figures
 
     def numbers(
         self, moments: list[Moments], has_histogram: bool
@@ -172,6 +215,10 @@ class GroupedColumn:
 def printed_name(level: str) -> str:
     """A value that looks like `ALL` or `OTHER` gets quotes."""
     return f"'{level}'" if level.strip("'") in (ALL, OTHER) else level
+
+
+def _between(low: int, high: int) -> FigureRow:
+    return {"count_min": low, "count_max": high}
 
 
 def _round_edges(quartiles: dict[str, float], moments: Moments) -> tuple[float, ...]:
