@@ -53,10 +53,12 @@ def check_curves(result, frame, by="arm", error=1e-12, test_error=1e-10):
         ours, fit = curves[curves.group == group], KaplanMeierFitter().fit(rows.time, rows.status)
         theirs = fit.survival_function_.join(fit.confidence_interval_).asof(ours.time.to_numpy())
         assert len(ours)
-        errors, counted = abs(ours.iloc[:, 5:] - theirs.to_numpy()), ours.dropna()
+        errors, counted = abs(ours.iloc[:, 5:8] - theirs.to_numpy()), ours.dropna(subset="at_risk")
         assert (errors.max(axis=1, skipna=False) <= error + 0.005 * ours.at_risk.isna()).all()
         assert ours.survival.is_monotonic_decreasing
         assert list(counted.at_risk) == [(rows.time > time).sum() for time in counted.time]
+        known = ours.dropna(subset="n_risk")
+        assert list(known.n_risk) == [(rows.time >= time).sum() for time in known.time]
         after, median = groups.loc[group, ["median_after", "median"]]
         assert after <= fit.median_survival_time_ <= (np.inf if pd.isna(median) else median)
     test = multivariate_logrank_test(frame.time, frame[by], frame.status)
@@ -94,17 +96,50 @@ def test_published_cohorts_give_the_pooled_answer(shared, name, by, adjust):
     "convert",
     [
         lambda days: days / 365.25,
-        lambda days: np.where(days.index % 2, days * 0.1, days / 10),
-        lambda days: (days + np.sin(days.index) ** 2) * 1e-30,
+        lambda days: (days + days.index / 1000) * 1e-30,
         lambda days: np.where(days < 30, -0.0, days * 86400e9),
     ],
-    ids=["years", "last bit", "no ties", "zeros"],
+    ids=["years", "no ties", "zeros"],
 )
 def test_times_are_exact_in_any_unit(convert):
     frame = patients(groups=4).assign(time=lambda rows: convert(rows.time))
     result = study(frame, by="arm")
     check_curves(result, frame)
     assert (result.facts["survival_error_max"], result.warnings) == (0, [])
+
+
+def with_rounding_errors(frame):
+    entry = np.random.RandomState(0).uniform(20, 80, len(frame)).round(1)
+    return frame.assign(time=(entry + frame.time).round(1) - entry)
+
+
+@pytest.mark.parametrize(("chunk_rows", "times"), [(65536, None), (7, "0.3,0.5,0.8")])
+@pytest.mark.parametrize(
+    "spoil", [with_rounding_errors, lambda rows: rows.eval("time = time + index % 2 * 1e-8")]
+)
+def test_times_that_differ_by_rounding_are_ties(spoil, chunk_rows, times):
+    frame = patients().assign(time=lambda rows: rows.time // 100 / 10)
+    result = study(spoil(frame), chunk_rows, by="arm", times=times)
+    assert result.tables["curves"] == study(frame, by="arm", times=times).tables["curves"]
+    check_curves(result, frame)
+    # From survdiff and coxph of R, on the spoilt times.
+    assert result.tables["log_rank"].rows[0][0] == pytest.approx(7.9289315427, rel=1e-9)
+    assert result.tables["coefficients"].rows[0][1] == pytest.approx(-0.41019528884, rel=1e-7)
+
+
+def test_close_times_beyond_the_tolerance_stay_apart():
+    frame = patients().assign(time=lambda rows: rows.time // 100 / 10 + rows.index % 3 * 2e-8)
+    check_curves(result := study(frame, by="arm"), frame)
+    check_cox(result, frame, "C(arm)")
+
+
+def test_rows_at_risk_are_counted_at_the_time_unless_that_gives_a_small_count():
+    times = np.repeat([6, 12, 15, 18, 20, 24, 30], [42, 21, 9, 1, 2, 9, 7])
+    result = study(patients(91).assign(time=times, status=1), times="6,12,18,24")
+    assert [line[2] for line in result.tables["curves"].rows] == [49, 28, 18, 7]
+    assert [line[8] for line in result.tables["curves"].rows] == [91, 49, None, None]
+    table = present(ALGORITHM.make("time", "status"), result).blocks[3]
+    assert [row[1] for row in table.rows[1:]] == ["91", "49", "≥ 18", "≥ 7"]
 
 
 def test_too_many_times_are_rounded_within_the_stated_error(monkeypatch):
@@ -166,7 +201,9 @@ def test_no_small_count_or_last_time_follows_from_the_tables(seed):
     curves = frame_of(result, "curves")
     for group, rows, events, *median in result.tables["groups"].rows:
         curve, people = curves[curves.group == group], frame[frame.arm == int(group)]
-        times, curve = curve.time, curve.dropna()
+        times, curve = curve.time, curve.dropna(subset="at_risk")
+        numbers = curves[curves.group == group][["n_risk", "at_risk"]].stack().dropna()
+        assert all(n == 0 or n >= cell_min for n in -np.diff([rows, *numbers, 0]))
         counts = [rows, *curve.at_risk, *curve.events, *curve.censored]
         counts += [*np.diff([0, *(people.status[people.time <= time].sum() for time in times)])]
         if events is not None:
@@ -182,8 +219,8 @@ def test_a_single_censored_row_ends_the_counts_and_hides_the_total():
     frame = patients(60).assign(time=range(1, 61), status=lambda rows: 1 * (rows.time != 45))
     result = study(frame, times="0, 20,30,40,50")
     assert result.tables["groups"].rows == [["all", 60, None, 20, 30]]
-    assert result.tables["curves"].rows[-1] == ["all", 50, None, None, None, 0.18, 0.09, 0.29]
-    assert "rounded" in present(ALGORITHM.make("time", "status"), result).blocks[2].note
+    assert result.tables["curves"].rows[-1] == ["all", 50, None, None, None, 0.18, 0.09, 0.29, None]
+    assert "rounded" in present(ALGORITHM.make("time", "status"), result).blocks[3].note
     assert "only 1 of the times" in study(frame, times="20,21").warnings[-1]
 
 
@@ -220,7 +257,7 @@ def coded(*codes):
         ([(1, 2)], None),
         ([(1, 2)], 2.0),
         ([(1, 0)], False),
-        ([("alive", "dead"), ("lost", "Dead")], "dead"),
+        ([("alive", "dead"), ("Alive", "Dead")], "dead"),
     ],
 )
 def test_codes_of_events(codes, value):
@@ -237,6 +274,42 @@ def test_sites_that_code_differently_are_noticed():
         assert "Check that" in study(coded((0, 1), other), event_value=1).warnings[0]
     assert "study_events_unclear" in refusal(coded(("yes", "yes"), (1, 2)))
     assert "Check that" in study(coded((0, 1), (1, 1))).warnings[0]
+
+
+@pytest.mark.parametrize("name", ["CNSR", "is_censored", "Alive"])
+def test_a_name_that_suggests_censoring_needs_the_value_of_an_event(name):
+    with pytest.raises(Invalid, match="--event-value 0"):
+        ALGORITHM.make("time", name)
+    settings, frame = ALGORITHM.make("time", name, 0), patients(90)
+    result = run(ALGORITHM, settings, sites_of(frame.eval(f"{name} = 1 - status")))
+    assert result.tables == study(frame).tables
+    assert present(settings, result).title == f"Survival (event: {name} = '0')"
+
+
+@pytest.mark.parametrize(
+    ("others", "named", "warns"),
+    [
+        (["Alive"] * 9 + ["ALIVE"], "'Alive'", False),
+        (["no", "0"] * 5, "'0', 'no'", False),
+        (["Alive", "Deceased"] * 5, "'Alive', 'Deceased'", True),
+        (["Alive"] * 9 + ["secret"], "'Alive' and one or more rare values", True),
+        (["secret"], "all other values", False),
+        ([f"secret {n}" for n in range(9)], "all other values", True),
+    ],
+)
+def test_censored_values_are_listed_unless_they_are_rare(others, named, warns):
+    frame = patients(60).assign(status=others + ["Dead"] * (60 - len(others)))
+    result = study(frame, event_value="dead")
+    table = present(ALGORITHM.make("time", "status"), result).blocks[0]
+    assert table.rows == [("Event", "'Dead'"), ("Censored", named)]
+    assert (f"count as censored: {named}." in " ".join(result.warnings)) == warns
+    assert "secret" not in str(result)
+
+
+@pytest.mark.parametrize(("rows", "status", "warns"), [(4, 0, False), (6, 1, False), (20, 0, True)])
+def test_a_small_site_may_have_one_outcome_by_chance(rows, status, warns):
+    frame = pd.concat([patients(), patients(rows).assign(site=3, status=status)])
+    assert ("Check that" in " ".join(study(frame).warnings)) == warns
 
 
 def test_unfit_rows_are_refused():

@@ -55,7 +55,7 @@ def test_levels_that_differ_only_in_case_get_one_warning(module, options):
 
 def test_the_median_does_not_read_as_a_confidence_interval():
     settings = survival.ALGORITHM.make("t", "e")
-    groups = present(settings, local.run(survival.ALGORITHM, settings, [SITE] * 3)).blocks[0]
+    groups = present(settings, local.run(survival.ALGORITHM, settings, [SITE] * 3)).blocks[1]
     assert groups.rows[0][-1].startswith("between")
     assert "no confidence interval" in groups.note
 

@@ -1,1 +1,1 @@
-"""Survival analysis. Read in this order: `follow_up`, `life_table`, `kaplan_meier`, `cox`."""
+"""Survival analysis. Read in order: `follow_up`, `life_table`, `ties`, `kaplan_meier`, `cox`."""

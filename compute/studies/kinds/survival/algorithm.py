@@ -9,12 +9,19 @@ from typing import Annotated, Final
 
 from compute.studies.algorithm import Algorithm, Asking, Repeatability, StudyFacts, together
 from compute.studies.distributions import round_step
-from compute.studies.kinds.survival import life_table
+from compute.studies.kinds.survival import life_table, ties
 from compute.studies.kinds.survival.cox import LEVERAGE_STEPS, SumCox, check_cox_leverage
-from compute.studies.kinds.survival.follow_up import FollowUp, read_follow_up
+from compute.studies.kinds.survival.follow_up import (
+    FollowUp,
+    find_outcomes,
+    name_outcomes,
+    read_follow_up,
+    require_clear_event,
+)
 from compute.studies.kinds.survival.kaplan_meier import (
     CurvePoint,
     Exits,
+    count_at_risk,
     fill_gap,
     log_rank,
     merge_intervals,
@@ -44,7 +51,7 @@ GRID_MAX: Final = 100
 EVENT_TIMES_MAX: Final = 10_000
 CELLS_MAX: Final = 50_000
 """Event times × groups. Beyond either limit, times are rounded."""
-_CURVES: Final = "group time at_risk events censored survival conf_low conf_high"
+_CURVES: Final = "group time at_risk events censored survival conf_low conf_high n_risk"
 _GROUPS: Final = "group rows events median_after median"
 _Text = Annotated[str, Size(1, 256)]
 
@@ -61,7 +68,11 @@ class SurvivalSettings:
 
 
 def make_settings(options: SurvivalOptions) -> SurvivalSettings:
-    """Raises Invalid: `formula_malformed`, `study_malformed`, `study_too_large`."""
+    """Read the options.
+
+    Raises Invalid: `formula_malformed`, `study_events_unclear`, `study_malformed`,
+    `study_too_large`.
+    """
     by, times, text = options.by, options.times, " + ".join(as_tuple(options.adjust))
     terms, group = parse_terms(text) if text else (), None
     if by:
@@ -72,6 +83,7 @@ def make_settings(options: SurvivalOptions) -> SurvivalSettings:
     listed = times.replace(",", " ").split() if isinstance(times, str) else times
     grid = () if listed is None else tuple(map(str, listed))
     value = None if options.event_value is None else str(options.event_value)
+    require_clear_event(options.event, value)
     needs(settings := SurvivalSettings(options.time, options.event, value, group, terms, grid))
     return settings
 
@@ -100,16 +112,35 @@ def _read_times(settings: SurvivalSettings) -> list[float]:
 
 def conduct(settings: SurvivalSettings, study: StudyFacts) -> Asking[StudyResult]:
     reading = read_follow_up(settings.time, settings.event, settings.event_value, study)
-    (follow_up, events, notes), design = yield from together(
-        reading, plan_design(settings.terms, study)
+    (follow_up, events, notes), design, outcomes, tolerance = yield from together(
+        reading,
+        plan_design(settings.terms, study),
+        find_outcomes(settings.event, study),
+        ties.find_tolerance(settings.time),
     )
-    groups = dict(design.levels)[settings.by] if settings.by else ("all",)
+    named, doubts = name_outcomes(follow_up, outcomes, study.rows - events, study.rules.cell_min)
+    result = yield from analyse(settings, follow_up, design, events, study, tolerance)
+    return StudyResult(
+        result.tables, {**result.facts, **named}, [*notes, *doubts, *result.warnings]
+    )
+
+
+def analyse(
+    settings: SurvivalSettings,
+    follow_up: FollowUp,
+    design: Design,
+    events: int,
+    study: StudyFacts,
+    tolerance: float,
+) -> Asking[StudyResult]:
+    """Estimate the curves, and fit the Cox model. tolerance: the largest gap within a tie."""
+    fitting = _fit_cox(follow_up, design, events, study)
     curves, model = yield from together(
-        _estimate_curves(settings, follow_up, groups, study.rules.cell_min),
-        _fit_cox(follow_up, design, events, study),
+        _estimate_curves(settings, follow_up, design, study.rules.cell_min, tolerance),
+        ties.with_ties(fitting, settings.time, tolerance) if tolerance else fitting,
     )
     facts = {**curves.facts, "event_value": follow_up.event_value, "references": design.references}
-    warnings = [*notes, *curves.warnings, *model.warnings]
+    warnings = [*curves.warnings, *model.warnings]
     return StudyResult({**curves.tables, **model.tables}, facts, warnings)
 
 
@@ -143,24 +174,27 @@ def _fit_cox(
 
 
 def _estimate_curves(
-    settings: SurvivalSettings, follow_up: FollowUp, groups: tuple[str, ...], cell_min: int
+    settings: SurvivalSettings, follow_up: FollowUp, design: Design, cell_min: int, tolerance: float
 ) -> Asking[StudyResult]:
+    groups = dict(design.levels)[settings.by] if settings.by else ("all",)
     times_max = min(EVENT_TIMES_MAX, CELLS_MAX // len(groups))
     ranges = yield from life_table.find_event_times(follow_up, times_max)
-    grid = _read_times(settings) or _round_times(ranges, cell_min)
+    grid = _read_times(settings) or _round_times(ranges, cell_min, tolerance)
     # Each time of the grid gets a range to itself, so counts up to it are exact in any case.
-    edges = {life_table.key_of(time) + after for time in grid for after in (0, 1)}
-    keys = tuple(sorted({0, *edges, *(start for start, _, _ in ranges)}))
+    keys, exact = ties.cut_at_ties(ranges, grid, tolerance)
+    unrounded = {start for start, stop, _ in ranges if stop == start + 1}
+    exact = exact if tolerance else unrounded
     by = settings.by.column if settings.by else None
-    counts = iter((yield life_table.CountExits(follow_up, keys, by, groups)))
-    exits = {group: {key: (next(counts), next(counts)) for key in keys} for group in groups}
-    exact = {start for start, stop, _ in ranges if stop == start + 1}
+    counts = iter((yield life_table.CountExits(follow_up, tuple(keys), by, groups)))
+    exits = {
+        group: {key: (next(counts), next(counts)) for key in keys.values()} for group in groups
+    }
     curves = {group: list(trace_curve(exits[group], exact, grid, cell_min)) for group in groups}
     tables, warnings = _tabulate(exits, curves, cell_min, _read_times(settings))
     if len(groups) > 1:
         tables["log_rank"] = log_rank(list(exits.values()))
     bound = 0.0
-    if len(exact) < len(ranges):
+    if len(unrounded) < len(ranges):
         error = max([Decimal("1e-16"), *(p.error for points in curves.values() for p in points)])
         bound = float(f"1e{error.adjusted() + 1}")
         warnings.append(
@@ -170,11 +204,12 @@ def _estimate_curves(
     return StudyResult(tables, {"survival_error_max": bound}, warnings)
 
 
-def _round_times(ranges: life_table.KeyRanges, cell_min: int) -> list[float]:
+def _round_times(ranges: life_table.KeyRanges, cell_min: int, tolerance: float) -> list[float]:
     """A grid whose first 20 times cover 95 % of the events. The last events do not affect it."""
     later = list(accumulate(count for _, _, count in reversed(ranges)))
     skipped = sum(count < max(cell_min, later[-1] // 20) for count in later)
-    step = round_step(Decimal(repr(life_table.time_of(ranges[-1 - skipped][0]) or 20)) / 20)
+    reach = max(0.0, life_table.time_of(ranges[-1 - skipped][0]) - tolerance)
+    step = round_step(Decimal(repr(reach or 20)) / 20)
     return [float(step * n) for n in range(1, GRID_MAX + 1)]
 
 
@@ -196,10 +231,13 @@ def _tabulate(
                 shown += fill_gap(points, last, point, cell_min, digits)
         shown.sort(key=lambda point: point.time)
         median: list[Figure] = [shown[-1].time, None]
+        start = shown[0]
         for last, point in pairwise(shown):
+            start = last if last in counts else start
+            n_risk = count_at_risk(exits[group], start, point, point in counts, cell_min)
             figures = [float(point.survival), *point.interval()]
             figures = figures if point in counts else [round(x, digits) for x in figures]
-            lines.append([group, point.time, *counts.get(point, [None] * 3), *figures])
+            lines.append([group, point.time, *counts.get(point, [None] * 3), *figures, n_risk])
             if float(point.survival) <= 0.5 < float(last.survival):
                 median = [last.time, point.time]
         groups.append([group, rows, events if has_total else None, *median])
@@ -214,7 +252,15 @@ def _tabulate(
     }, warnings
 
 
-def _discloses(settings: SurvivalSettings, _rules: DisclosureRules) -> str:
+def _discloses(settings: SurvivalSettings, rules: DisclosureRules) -> str:
+    return (
+        f"{analysis_discloses(settings, rules)} They see the mean and variance of all times, and "
+        "the count of each value of the event's column. The result names its common values."
+    )
+
+
+def analysis_discloses(settings: SurvivalSettings, _rules: DisclosureRules) -> str:
+    """Tell a site's owner what `analyse` shows."""
     said = [
         "The other sites see the time of every event, with its group, and how many rows are "
         "censored between these times. Whoever knows when a person left the study can tell "

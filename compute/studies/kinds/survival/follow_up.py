@@ -1,18 +1,23 @@
 """The outcome of a survival study: a time, and whether an event or censoring came at that time."""
 
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from typing import Final
 
 import numpy as np
 from numpy.typing import NDArray
 
 from compute.studies.algorithm import COUNT_BITS, Asking, StudyFacts, in_slot
+from compute.studies.descriptive.levels import Levels, find_levels
+from compute.studies.outcomes import names_censoring, names_surviving
+from compute.studies.result import Figure, in_quotes
 from compute.studies.ring import SumLayout
 from compute.studies.rows import RowChunk, SiteRows
 from p2p_aios.errors import Invalid
 from p2p_aios.tables.names import column_key, listed, quoted
 
 _WORDS: Final = {"false": "0", "no": "0", "true": "1", "yes": "1"}
+_FALSE_ALARMS: Final = 0.01
+"""At most this share of studies with alike sites is warned of a site without events by chance."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -31,6 +36,19 @@ class FollowUp:
 def _code(label: str) -> str:
     key = column_key(label).removesuffix(".0")
     return _WORDS.get(key, key)
+
+
+def require_clear_event(event: str, value: str | None) -> None:
+    """Ask which value is the event if the name suggests that 1 is not.
+
+    Raises Invalid(`study_events_unclear`).
+    """
+    if value is None and (names_censoring(event) or names_surviving(event)):
+        raise Invalid(
+            "study_events_unclear",
+            f"the name of column {quoted(event)} suggests that 1 or yes means no event; if so, "
+            "give --event-value 0, and otherwise the value of an event, such as --event-value 1",
+        )
 
 
 def read_follow_up(
@@ -59,12 +77,64 @@ def read_follow_up(
     if events < study.rules.cell_min:
         why = f"fewer than {study.rules.cell_min} rows have the event '{value or 1}'"
         raise Invalid("cohort_too_small", f"{why} in {column}; check --event-value and the cohort")
+    follow_up = FollowUp(time, event, value or "1")
+    if uniform and events < study.rows and study.version > 1:
+        (uniform,) = yield FlagUniformSite(follow_up, events, study.rows, len(study.sites))
     if uniform or (binary and like_r):
         warnings.append(
             f"Check that '{value or 1}' in {column} means an event at every site: some "
             "have only events, no events, or other codes than the rest."
         )
-    return FollowUp(time, event, value or "1"), events, warnings
+    return follow_up, events, warnings
+
+
+def find_outcomes(event: str, study: StudyFacts) -> Asking[Levels]:
+    """Find the common values of the event's column. Case never counts there, so nothing warns."""
+    return find_levels(event, replace(study, warnings=[]))
+
+
+def name_outcomes(
+    follow_up: FollowUp, levels: Levels, censored_rows: int, cell_min: int
+) -> tuple[dict[str, Figure], list[str]]:
+    """List the values of events and of censored rows. Warn if the latter have several."""
+    censored = dict(zip(levels.names, levels.counts, strict=True))
+    events = [name for name in censored if _code(name) == _code(follow_up.event_value)]
+    for name in events:
+        del censored[name]
+    rare = censored_rows - sum(censored.values())
+    named = ", ".join(map(in_quotes, censored)) or "all other values"
+    if censored and rare:
+        named += " and one or more rare values"
+    event = ", ".join(map(in_quotes, events or [follow_up.event_value]))
+    facts: dict[str, Figure] = {"event_values": event, "censored_values": named}
+    if len(set(map(_code, censored))) + bool(rare) < 2 and rare < cell_min:
+        return facts, []
+    return facts, [
+        f"Several values of column {in_quotes(follow_up.event)} count as censored: {named}. If one "
+        f"also means {event}, correct the files, or use a site's --recode. If one means unknown, "
+        "leave it out with --where. If one is a competing event, the curves overstate the risk."
+    ]
+
+
+@dataclass(frozen=True, slots=True)
+class FlagUniformSite:
+    """Whether a site has only events or none, in more rows than the others' share explains."""
+
+    TAG = "FlagUniformSite"
+
+    follow_up: FollowUp
+    events: int
+    rows: int
+    sites: int
+    layout: SumLayout = ((1, 16),)
+
+    def measure(self, rows: SiteRows) -> list[int]:
+        (events,) = rows.add(lambda chunk: [self.follow_up.events(chunk).sum()])
+        if 0 < events < rows.count:
+            return [0]
+        # Fisher's exact test: the chance that so many rows, drawn from all, have this outcome.
+        alike, drawn = self.events if events else self.rows - self.events, np.arange(rows.count)
+        return [int(np.prod((alike - drawn) / (self.rows - drawn)) * self.sites < _FALSE_ALARMS)]
 
 
 @dataclass(frozen=True, slots=True)

@@ -98,6 +98,23 @@ def fill_gap(
             yield (start := point)
 
 
+def count_at_risk(
+    exits: Exits, start: CurvePoint, point: CurvePoint, has_counts: bool, cell_min: int
+) -> int | None:
+    """Count the rows at risk at a time, with those that leave at that time, as R's `n.risk` does.
+
+    This divides the interval since `start`, the last point with counts. So it is hidden if either
+    part has a small count. A point without counts can only repeat the number after `start`.
+    """
+    lost, died = exits[key_of(point.time)]
+    events, censored = point.since(start)
+    earlier = events - died, censored - lost
+    is_sparse = any(is_small(count, cell_min) for count in (*earlier, died, lost))
+    if any(earlier) and (is_sparse or not has_counts):
+        return None
+    return sum(map(sum, exits.values())) - start.events - start.censored - sum(earlier)
+
+
 def log_rank(groups: Sequence[Exits]) -> ResultTable:
     deaths = [[died for _, died in exits.values()] for exits in groups]
     risks = [[*accumulate(Decimal(sum(n)) for n in [*e.values()][::-1])][::-1] for e in groups]
