@@ -20,3 +20,16 @@ ProgressListener = Callable[[ProgressEvent], None]
 
 def ignore_progress(_: ProgressEvent) -> None:
     """The listener of a caller who wants only the result."""
+
+
+class LongStep(str):
+    """The name of a step that commands also print where they show no bar, such as a download."""
+
+    __slots__ = ()
+
+
+def describe_duration(seconds: float) -> str:
+    for unit, size in (("days", 86_400), ("hours", 3600), ("minutes", 60)):
+        if seconds >= 2 * size:
+            return f"{seconds / size:.0f} {unit}"
+    return f"{seconds:.0f} s"

@@ -27,6 +27,7 @@ from huggingface_hub.utils._http import hf_request_event_hook
 
 from compute.pretrained.config import malformed
 from p2p_aios.errors import Invalid, Unavailable
+from p2p_aios.progress import LongStep
 from p2p_aios.sdk.authorities import read_authorities
 from p2p_aios.system.files import replace_file, try_lock
 from p2p_aios.types.pretrained import HUB_PART
@@ -35,6 +36,8 @@ DownloadReport = Callable[[str, float], None]
 """Gets the name of a step, and which share of it is done."""
 TRIES_MAX: Final = 3
 """Of requests in a row that bring no byte."""
+LARGE_BYTES: Final = 10**6
+"""From this size on, a download is announced."""
 PAUSE_S: Final = 0.5
 WAIT_S_MAX: Final = 300
 """If a busy hub asks for a longer wait, the download ends."""
@@ -59,7 +62,8 @@ _CAUSES: Final = {
 }
 """By the header X-Error-Code."""
 
-# Its log would print the server's words unescaped.
+log = logging.getLogger(__name__)
+# The library's log would print the server's words unescaped.
 logging.getLogger("huggingface_hub").setLevel(logging.ERROR)
 
 
@@ -228,6 +232,11 @@ class HubSnapshot:
         if draft.tell():
             headers["Range"] = f"bytes={draft.tell()}-"
         url, timeout_s = self._url(self.commit, file), constants.HF_HUB_DOWNLOAD_TIMEOUT
+        step = f"downloading {file}"
+        if size >= LARGE_BYTES:
+            step = LongStep(f"{step} of {self.repository} ({size / 10**6:,.0f} MB)")
+            log.info("%s", step)
+        self._report(step, draft.tell() / size)
         session = huggingface_hub.get_session()
         with session.stream("GET", url, headers=headers, timeout=timeout_s) as response:
             response.raise_for_status()
@@ -236,7 +245,7 @@ class HubSnapshot:
             for chunk in response.iter_bytes():
                 draft.write(chunk[draft.tell() - at : size - at])
                 at += len(chunk)
-                self._report(f"downloading {file}", draft.tell() / size)
+                self._report(step, draft.tell() / size)
                 if at >= size:
                     break
 

@@ -27,8 +27,9 @@ from p2p_aios.ledger.api import (
     is_passing,
     value_text,
 )
+from p2p_aios.progress import describe_duration
 from p2p_aios.sdk.client import Client
-from p2p_aios.sdk.governance.client import describe_duration, find_obstacle
+from p2p_aios.sdk.governance.client import find_obstacle
 from p2p_aios.system.terminal import say
 from p2p_aios.types.proposals import DAO_ADDRESS, Effect, Effects
 

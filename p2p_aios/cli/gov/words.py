@@ -14,11 +14,11 @@ from p2p_aios.ledger.api import (
     unit_of,
     value_text,
 )
+from p2p_aios.progress import describe_duration
 from p2p_aios.scales import parse_scaled
 from p2p_aios.sdk.client import Client
 from p2p_aios.sdk.contracts.abi import decode_fields
 from p2p_aios.sdk.contracts.client import open_contract
-from p2p_aios.sdk.governance.client import describe_duration
 from p2p_aios.types import proposals
 from p2p_aios.types.contracts import ContractEmitted
 from p2p_aios.types.money import Transferred

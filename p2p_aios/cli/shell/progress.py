@@ -2,18 +2,21 @@
 
 import sys
 import threading
+import time
 from collections.abc import Callable, Iterator
 from contextlib import ExitStack, contextmanager
 from typing import TYPE_CHECKING, Final
 
 from p2p_aios.cli.shell.display import emit_json
 from p2p_aios.cli.shell.session import current
-from p2p_aios.progress import ProgressEvent
+from p2p_aios.progress import LongStep, ProgressEvent, describe_duration
 from p2p_aios.system.terminal import escape, say
 
 if TYPE_CHECKING:
     from rich.progress import Progress, ProgressColumn
 
+LINE_S: Final = 10.0
+"""Between two lines about a `LongStep`."""
 _SHOWN: Final = threading.Lock()
 """Held while there is a bar: two would write over each other."""
 
@@ -35,8 +38,11 @@ def open_progress(what: str) -> Iterator[Callable[[float], None]]:
     """Shows on stderr which share of the work is done, 0 to 1, until the context ends.
 
     Shows nothing to programs: with `--json`, or where stderr is no terminal. Nor does it if this is
-    a part of some work that has a bar already.
+    a part of some work that has a bar already. But without a terminal, a `LongStep` gets lines.
     """
+    if isinstance(what, LongStep) and not current().is_json and not sys.stderr.isatty():
+        yield _begin_lines(what)
+        return
     with _open_bar(_share_columns) as bar:
         if bar is None:
             yield lambda _: None
@@ -78,6 +84,23 @@ def open_row_progress(what: str) -> Iterator[Callable[[int, int], None]]:
             bar.update(task, completed=done, total=max(done, expected), speed=speed)
 
         yield report
+
+
+def _begin_lines(what: str) -> Callable[[float], None]:
+    say(what, is_aside=True)
+    told_s, told_share = time.monotonic(), None
+
+    def report(share: float) -> None:
+        nonlocal told_s, told_share
+        spent_s = time.monotonic() - told_s
+        if told_share is None:  # A download may go on from the middle.
+            told_share = share
+        elif spent_s >= LINE_S and told_share < share < 1:
+            wait = describe_duration(spent_s * (1 - share) / (share - told_share))
+            say(f"{what}: {100 * share:.0f} %, about {wait} left", is_aside=True)
+            told_s, told_share = told_s + spent_s, share
+
+    return report
 
 
 @contextmanager

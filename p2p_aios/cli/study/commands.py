@@ -157,7 +157,7 @@ def _find(text: str) -> StudyId:
 
 
 def _time_until(height: int) -> str:
-    from p2p_aios.sdk.governance.client import describe_duration
+    from p2p_aios.progress import describe_duration
 
     blocks = max(0, height - ask(lambda client: client.status()).height)
     return describe_duration(blocks * ask(lambda client: client.params()).block_interval_ms / 1000)

@@ -16,6 +16,7 @@ from p2p_aios.ledger.governance import queries
 from p2p_aios.ledger.governance.lifecycle import ProposalState, check_reached
 from p2p_aios.ledger.governance.queries import ProposalTrial, ProposalView
 from p2p_aios.ledger.governance.records import NAME, PollVote
+from p2p_aios.progress import describe_duration
 from p2p_aios.sdk.chapters import require_chapter
 from p2p_aios.sdk.client import Client
 from p2p_aios.sdk.contracts.client import with_spare
@@ -201,13 +202,6 @@ async def wait_for_state(
             await trio.sleep(LOOK_S)
         else:
             return view
-
-
-def describe_duration(seconds: float) -> str:
-    for unit, size in (("days", 86_400), ("hours", 3600), ("minutes", 60)):
-        if seconds >= 2 * size:
-            return f"{seconds / size:.0f} {unit}"
-    return f"{seconds:.0f} s"
 
 
 def number_in(status: TransactionStatus) -> int:

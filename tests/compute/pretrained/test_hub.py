@@ -15,6 +15,7 @@ from huggingface_hub import constants
 
 from compute.pretrained import hub as hub_module
 from compute.sdk.pretrained import open_pretrained
+from p2p_aios.cli.shell import progress
 from p2p_aios.errors import Invalid, Unavailable
 from tests.compute.pretrained.tiny import LLAMA, change, write_image_model, write_pretrained
 
@@ -110,6 +111,18 @@ def test_a_model_of_images_is_downloaded_without_a_tokenizer(hub, tmp_path):
     assert base.id == open_pretrained(hub.folder).id
     asked = {path.rpartition("/")[2] for _, path, _ in hub.requests}
     assert asked == {*base.hashes} == {"config.json", "preprocessor_config.json", WEIGHTS}
+
+
+def test_a_large_download_is_told_also_without_a_terminal(hub, monkeypatch, capsys):
+    with (hub.folder / "config.json").open("a") as file:
+        file.write(" " * 2 * 10**6)
+    monkeypatch.setattr(progress, "LINE_S", 0)
+    monkeypatch.setattr(progress, "current", lambda: SimpleNamespace(is_json=False))
+    with progress.open_steps() as show:
+        hub_module.HubSnapshot(NAME, False, show).fetch("config.json")
+    first, second, *_ = capsys.readouterr().err.splitlines()
+    assert first == f"downloading config.json of {NAME} (2 MB)"
+    assert second.endswith(" left")
 
 
 def test_a_model_is_downloaded_once_and_the_library_of_the_hub_finds_it(hub):
