@@ -226,4 +226,10 @@ def test_without_consent_it_is_served_but_never_uploaded(run, node, trained):
             Path("answer.json").write_text(json.dumps(receipt.to_json()))
             told = run(*checking, "--model", given)
             assert words in told.out + told.err
-        assert "--model" in error_of(run(*checking))
+            if given == folder:  # It is found by the agent's name.
+                found = run(*checking)
+                assert (found.code, found.out) == (told.code, told.out)
+    Path("own").rename("moved")
+    Path("joint").rename("own")  # the right name, with other weights
+    missed = run(*checking)
+    assert (missed.code, "model_folder_missing" in missed.err) == (3, True)

@@ -81,7 +81,14 @@ def _check_trained(
     from compute.sdk.models import fetch_model
 
     if model is None and not find_changes(receipt):
-        source_of(receipt)  # One that names no model says so, also without a node.
+        if not agents.is_of_study(receipt):
+            source_of(receipt)  # One that names no model says so, also without a node.
+        elif (model := agents.find_folder(receipt, file)) is None:
+            raise Unavailable(
+                "model_folder_missing",
+                f"only the folder of its study has this model, and no {quoted(receipt.claim.name)} "
+                "with these weights is here or beside the receipt; give it with --model",
+            )
     is_online = model is None and probe_chain() == receipt.signed.chain
     folder = model or agents.find_folder(receipt, file)
     if is_online:

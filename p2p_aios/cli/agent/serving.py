@@ -181,7 +181,10 @@ class _Opener:
             key, modules = self._signer, self.modules
             return ask(lambda client: fetch_agent(client, text, key, modules, own_keys(), warn))
         except Unavailable as fault:
-            fault.message = f"AGENT is no model folder here, and {fault.message}"
+            fault.message = (
+                "there is no model folder of this name here; `aios study train … -o FOLDER` makes "
+                f"one. If you mean a model or an agent of a network: {fault.message}"
+            )
             raise
 
     def _registered(self, text: str) -> "AgentView | None":
