@@ -8,10 +8,12 @@ from p2p_aios.types.model import Objective
 from p2p_aios.types.pretrained import EmbeddingRule
 
 
-def inherited_rule(model: TrainedModel) -> EmbeddingRule | None:
+def inherited_rule(
+    model: TrainedModel, stated: EmbeddingRule | None = None
+) -> EmbeddingRule | None:
     """That of its base. None if it embeds nothing, or the base has no rule that AIOS can follow.
 
-    Raises as `find_base`.
+    stated: as in `embedding_rule`. Raises as `find_base`.
     """
     if (base := model.traits.base) is None or model.family.spec.objective is Objective.CHAT:
         return None
@@ -19,5 +21,5 @@ def inherited_rule(model: TrainedModel) -> EmbeddingRule | None:
 
     pretrained = find_base(base)
     with suppress(Invalid):
-        return embedding_rule(pretrained)
+        return embedding_rule(pretrained, stated=stated)
     return None

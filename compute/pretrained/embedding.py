@@ -1,6 +1,7 @@
 """Reads how sentence-transformers embeds with a model. What is not built is refused by name."""
 
 import re
+from dataclasses import replace
 from pathlib import Path
 from typing import Any, Final
 
@@ -15,10 +16,22 @@ _MODULES: Final = ["Transformer", "Pooling", "Normalize"]
 _POOLINGS: Final = {pooling.name.lower(): pooling for pooling in Pooling}
 _OLD_MODE: Final = re.compile(r"pooling_mode_(\w+?)(?:_tokens?)?")
 """Older versions write a truth value for each mode."""
+_HARMLESS: Final = ("padding", "pad_to_multiple_of", "return_tensors")
+_USUAL: Final[dict[str, tuple[object, ...]]] = {
+    "truncation": (True, "longest_first", "only_first"),
+    "add_special_tokens": (True,),
+    "padding_side": ("right",),
+}
+"""Arguments of a tokenizer, with the values that change no vector."""
 
 
-def embedding_rule(pretrained: Pretrained, renew: bool = False) -> EmbeddingRule:
+def embedding_rule(
+    pretrained: Pretrained, renew: bool = False, stated: EmbeddingRule | None = None
+) -> EmbeddingRule:
     """A model without modules.json gets what that library gives it: the mean, not normalised.
+
+    stated: the rule of a receipt, job or folder that is being checked. It also counts if it only
+    ignores `processing_kwargs`, as release 0.13.0 did.
 
     Raises Invalid(`pretrained_misfit`), and as `open_pretrained`.
     """
@@ -41,7 +54,26 @@ def embedding_rule(pretrained: Pretrained, renew: bool = False) -> EmbeddingRule
         if (pooling := fetch(f"{folders[1]}/config.json")) is None:
             raise malformed(f"{folders[1]}/config.json is missing")
         tokens = _read_length(pretrained, fetch, settings)
-        return EmbeddingRule(_read_pooling(pooling), tokens, len(folders) == len(_MODULES))
+        rule = EmbeddingRule(_read_pooling(pooling), tokens, len(folders) == len(_MODULES))
+        if rule == stated or (length := _read_processing(settings)) is None:
+            return rule
+        return replace(rule, tokens=min(length, pretrained.architecture.context))
+
+
+def _read_processing(settings: dict[str, Any]) -> int | None:
+    """The `max_length` among the arguments that newer versions pass to the tokenizer."""
+    try:
+        groups = {**(settings.get("processing_kwargs") or {})}
+        arguments = {**(groups.get("text") or {}), **(groups.get("common") or {})}
+    except TypeError:
+        raise malformed("processing_kwargs must be an object of objects") from None
+    length = arguments.pop("max_length", None)
+    for name, value in arguments.items():
+        if name not in _HARMLESS and value not in _USUAL.get(name, ()):
+            raise unsupported(f"its processing_kwargs set {name[:60]}")
+    if length is None or (isinstance(length, int) and length >= 2):
+        return length
+    raise malformed("max_length in processing_kwargs must be a whole number above 1")
 
 
 def _read_modules(path: Path) -> list[str]:

@@ -208,7 +208,8 @@ def recompute_answer(
     if cids != (claim.weights, claim.features):
         why = "this model has other weights or features than the receipt names"
         raise Invalid("answer_unrepeatable", why)
-    rule = inherited_rule(model) if any(own.claim.embedding for own in receipt.batch) else None
+    has_rule = any(own.claim.embedding for own in receipt.batch)
+    rule = inherited_rule(model, claim.embedding) if has_rule else None
     verification = _repeat(verification, receipt, Engine(model), rule)
     return _check_remarks(verification, receipt, model.features)
 
@@ -236,7 +237,9 @@ def recompute_pretrained(
         why = f"{folder or base.name} has other files than the receipt names"
         return replace(verification, differences=(*verification.differences, why))
     pretrained.check_headless()
-    rule = None if pretrained.architecture.is_decoder else embedding_rule(pretrained)
+    rule = None
+    if not pretrained.architecture.is_decoder:
+        rule = embedding_rule(pretrained, stated=receipt.claim.embedding)
     if base.name and folder:
         note = f"the folder has the receipt's model; nothing shows that this is {base.title}"
         verification = replace(verification, notes=(*verification.notes, note))

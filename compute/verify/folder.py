@@ -174,7 +174,7 @@ async def prove_model_again(client: Client, source: ModelSource) -> ModelProofs:
 def _compare_rule(manifest: ModelManifest, best: TrainedModel, findings: FolderFindings) -> None:
     field = f"'embedding' in {files.MANIFEST_FILE}"
     try:
-        if manifest.embedding and manifest.embedding != inherited_rule(best):
+        if manifest.embedding and manifest.embedding != inherited_rule(best, manifest.embedding):
             findings.differences.append(f"{field} is not the rule of the base")
     except (Invalid, Unavailable):
         findings.unchecked.append(f"{field}: the base is not here")

@@ -67,6 +67,9 @@ def test_without_modules_the_tokenizer_gives_the_length(tmp_path, length, tokens
         ("1_Pooling/config", {"pooling_mode": ["cls", "mean"]}, "cls and mean"),
         ("sentence_bert_config", {"do_lower_case": True}, "do_lower_case"),
         ("sentence_bert_config", {"max_seq_length": "long"}, "max_seq_length"),
+        ("sentence_bert_config", {"processing_kwargs": [1]}, "processing_kwargs"),
+        ("sentence_bert_config", {"processing_kwargs": {"text": {"max_length": "9"}}}, "max_len"),
+        ("sentence_bert_config", {"processing_kwargs": {"common": {"truncation": False}}}, "trunc"),
         ("tokenizer_config", {"truncation_side": "left"}, "truncation_side"),
         ("config_sentence_transformers", {"truncate_dim": 8}, "truncate_dim"),
         (
@@ -80,6 +83,14 @@ def test_what_would_change_a_vector_is_refused_by_name(tmp_path, file, values, w
     change(publish(tmp_path, {}) / f"{file}.json", **values)
     with pytest.raises(Invalid, match=word):
         Embedder(tmp_path, as_published=True)
+
+
+def test_the_length_of_newer_files_counts_and_earlier_receipts_stay_valid(tmp_path):
+    earlier = embedding_rule(base := open_pretrained(publish(tmp_path, {})))
+    arguments = {"text": {"max_length": 8, "truncation": True, "padding": "max_length"}}
+    change(tmp_path / "sentence_bert_config.json", processing_kwargs=arguments)
+    stated = (None, earlier, EmbeddingRule(Pooling.MEAN, 9, False))
+    assert [embedding_rule(base, stated=rule).tokens for rule in stated] == [8, 20, 8]
 
 
 def test_no_head_is_dropped_in_silence(tmp_path):
