@@ -48,7 +48,7 @@ class PictureSkill(DecideSkill):
         super().__init__(model)
         self.image: ImageFeature = require(image_of(model.features), "its family takes images")
         self.description = self.description.replace("the features of one case", "an image")
-        file = "A JPEG, PNG, TIFF or WebP file, in base64 or as a data: URL."
+        file = "A JPEG, PNG, TIFF, WebP, BMP or PPM file, in base64 or as a data: URL."
         resized = "In place of a file: {0} × {0} pixels, row by row in RGB, in base64."
         told = {UPLOAD: file, PIXELS: resized.format(self.image.side)}
         self.input_schema = arguments_schema(

@@ -1,5 +1,6 @@
 """The front door for the files and the model of a batch."""
 
+from compute.batch.embedding_requests import keep_request_ids
 from compute.batch.entries import read_entries, rebuild_results, without_message
 from compute.batch.models import (
     ROW_WORK_PER_S,

@@ -1,11 +1,11 @@
 """The lines of OpenAI's batch files: `BatchRequestInput` and `BatchRequestOutput` of its API."""
 
 import sqlite3
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
 from contextlib import closing
 from operator import index
 from pathlib import Path
-from typing import Final
+from typing import Final, TypeVar
 
 from compute.answers.api import chat_arguments, chat_completion
 from compute.answers.chat import ChatSkill
@@ -22,15 +22,18 @@ from p2p_aios.errors import Invalid
 from p2p_aios.tables import faults
 from p2p_aios.tables.lines import open_json
 from p2p_aios.tables.options import TableOptions
+from p2p_aios.tables.unpacking import PlainFile
 from p2p_aios.types.answers import ModelQuestion, Skill
 
 URL: Final = "/v1/chat/completions"
 
+T = TypeVar("T")
 
-def read_chats(
-    path: Path, skill: ChatSkill, options: TableOptions, notes: list[str]
-) -> Iterator[tuple[bytes | Invalid, str | None]]:
-    """The question or the fault of each line that is not empty, and its `custom_id`."""
+
+def read_requests(
+    path: Path, read: Callable[[Json], T], options: TableOptions, notes: list[str]
+) -> Iterator[tuple[T | Invalid, str | None]]:
+    """What `read` makes of each line that is not empty, or its fault; and its `custom_id`."""
     # Without a name, SQLite keeps on disk what exceeds its small cache.
     database = closing(sqlite3.connect("", check_same_thread=False))
     with database as seen, open_plain(path, options, notes) as (file, form):
@@ -38,19 +41,23 @@ def read_chats(
             raise faults.malformed(path, "chats must be JSON Lines, each with `body` or `messages`")
         seen.execute("CREATE TABLE ids (id BLOB PRIMARY KEY) WITHOUT ROWID")
         line = b""
-        for start, end in open_json(file, options).ranges():
-            for line in filter(bytes.strip, file.read(start, end).splitlines()):
-                name = None
-                try:
-                    request, name = _read_line(line)
-                    noting = "INSERT OR IGNORE INTO ids VALUES (?)"
-                    if name is not None and not seen.execute(noting, [name.encode()]).rowcount:
-                        raise Invalid("duplicate_custom_id", "an earlier line has this custom_id")
-                    yield _read_request(request, skill), name
-                except Invalid as fault:
-                    yield fault, name
+        for line in list_lines(file, options):
+            name = None
+            try:
+                request, name = _read_line(line)
+                noting = "INSERT OR IGNORE INTO ids VALUES (?)"
+                if name is not None and not seen.execute(noting, [name.encode()]).rowcount:
+                    raise Invalid("duplicate_custom_id", "an earlier line has this custom_id")
+                yield read(request), name
+            except Invalid as fault:
+                yield fault, name
         if not line:
             raise faults.malformed(path, "it is empty")
+
+
+def list_lines(file: PlainFile, options: TableOptions) -> Iterator[bytes]:
+    for start, end in open_json(file, options).ranges():
+        yield from filter(bytes.strip, file.read(start, end).splitlines())
 
 
 def _read_line(line: bytes) -> tuple[Json, str | None]:
@@ -66,13 +73,20 @@ def _read_line(line: bytes) -> tuple[Json, str | None]:
     return request, name
 
 
-def _read_request(request: Json, skill: ChatSkill) -> bytes:
-    method, url = request.pop("method", "POST"), request.pop("url", URL)
-    if method != "POST" or url not in (URL, URL.removeprefix("/v1")):
-        raise malformed(f"`method` must be POST, and `url` must be {URL}")
+def read_body(request: Json, endpoint: str) -> Json:
+    """The body of a request to this endpoint. Raises Invalid(`question_malformed`)."""
+    method, url = request.pop("method", "POST"), request.pop("url", endpoint)
+    if method != "POST" or url not in (endpoint, endpoint.removeprefix("/v1")):
+        others = "`aios job run chat` takes chats, and `aios job run embed` embeddings"
+        raise malformed(f"`method` must be POST, and `url` must be {endpoint}; {others}")
     if not isinstance(body := request.get("body", request), dict):
         raise malformed("`body` must be a JSON object")
-    arguments = chat_arguments(body)
+    return body
+
+
+def read_chat(skill: ChatSkill, request: Json) -> bytes:
+    """The question that a worker gets. Raises Invalid if a hub would refuse the request."""
+    arguments = chat_arguments(read_body(request, URL))
     read = skill.read(arguments)
     question = encode_input(read | {"seed": arguments.get("seed", 0)})
     skill.begin(ReadQuestion(ModelQuestion(Skill.CHAT, question, version=2), read))  # Does it fit?

@@ -13,6 +13,7 @@ from compute.export.api import TrainedModel, load_model
 from compute.export.manifest import is_model_folder, read_manifest
 from compute.features.api import encode_features
 from compute.features.document import ImageFeature, image_of
+from compute.images.formats import ReaderVersion
 from compute.pretrained.api import OnStep, embedding_rule, find_base, open_base, quietly
 from p2p_aios.codec.cid import cid_of
 from p2p_aios.errors import Invalid, require
@@ -46,15 +47,29 @@ class ChosenModel:
     """Numbers in the result of a row; 0 for chats."""
     image: ImageFeature | None = None
     """How its images are read, if it takes such."""
+    reader: ReaderVersion | None = None
+    """By which rules. None: the newest that this machine has."""
 
 
-def choose_model(task: BatchTask, name: str | Path, on_progress: OnStep = quietly) -> ChosenModel:
+def choose_model(
+    task: BatchTask,
+    name: str | Path,
+    on_progress: OnStep = quietly,
+    stated: EmbeddingRule | None = None,
+) -> ChosenModel:
     """name: a model folder, a folder of transformers, or OWNER/NAME of Hugging Face.
 
+    stated: as in `embedding_rule`.
     Raises Invalid: `pretrained_misfit`, `model_inexact`, and as `load_model` and `embedding_rule`.
     """
-    if task is BatchTask.PREDICT or is_model_folder(str(name)):
+    if is_model_folder(str(name)):
         return _choose_trained(task, Path(name), on_progress)
+    if task is BatchTask.PREDICT:
+        raise Invalid(
+            "unknown_model",
+            f"{name} is no model folder of AIOS, and `predict` runs no pretrained classifiers, as "
+            "those of Hugging Face; `aios study train --base` trains one on a pretrained encoder",
+        )
     pretrained = open_base(str(name), on_progress)
     base = pretrained.base
     if task is BatchTask.EMBED and pretrained.takes_images:
@@ -65,7 +80,7 @@ def choose_model(task: BatchTask, name: str | Path, on_progress: OnStep = quietl
         return ChosenModel(model, (), base, base.title, shape.embedding_width, image)
     sizes = pretrained.architecture
     if task is BatchTask.EMBED:
-        model = BatchModel(task, base, embedding=embedding_rule(pretrained))
+        model = BatchModel(task, base, embedding=embedding_rule(pretrained, stated=stated))
         return ChosenModel(model, (), base, base.title, sizes.width)
     if not sizes.is_decoder:
         raise Invalid("pretrained_misfit", "this model is an encoder, and cannot chat")

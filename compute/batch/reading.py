@@ -7,6 +7,7 @@ import json
 from base64 import b64encode
 from collections.abc import Callable, Iterable, Iterator
 from dataclasses import dataclass, replace
+from functools import partial
 from pathlib import Path
 from typing import Any, Final, cast
 
@@ -17,7 +18,8 @@ from compute.answers.api import skills_of
 from compute.answers.chat import ChatSkill
 from compute.answers.skills import PIXELS
 from compute.batch.cells import SentColumn, find_inputs
-from compute.batch.chats import read_chats
+from compute.batch.chats import read_chat, read_requests
+from compute.batch.embedding_requests import has_requests, read_text
 from compute.batch.models import ChosenModel
 from compute.batch.record import ReadingOptions as ReadingOptions
 from compute.batch.table_parts import BROKEN, open_marked
@@ -92,13 +94,16 @@ def read_rows(
 def _read(path: Path, chosen: ChosenModel, options: ReadingOptions, notes: list[str]) -> _Questions:
     if chosen.model.task is BatchTask.CHAT:
         skill = cast(ChatSkill, skills_of(chosen.source)[Skill.CHAT])
-        for asked, name in read_chats(path, skill, options.table, notes):
+        for asked, name in read_requests(path, partial(read_chat, skill), options.table, notes):
             yield (
                 asked if isinstance(asked, bytes) else RowError(asked.code, asked.message),
                 (name,),
             )
         return
-    if chosen.image and (images := named_images(chosen.image, path)):
+    if has_requests(path, chosen, options):
+        yield from _read_requested_texts(path, chosen, options, notes)
+        return
+    if chosen.image and (images := named_images(chosen.image, path, chosen.reader)):
         cells = images.table.append_column(BROKEN, [np.zeros(len(images.cells), np.bool_)])
         kept = [FILE_COLUMN, *_find_columns(images.table, *options.keep)]
         yield from _with_kept(cells, _ask_images(chosen, images.reader, images.cells), kept)
@@ -118,6 +123,17 @@ def _read(path: Path, chosen: ChosenModel, options: ReadingOptions, notes: list[
             yield from _read_texts(table, header, kept, options.text)
         else:
             yield from _read_inputs(table, header, kept, cast(TrainedModel, chosen.source), notes)
+
+
+def _read_requested_texts(
+    path: Path, chosen: ChosenModel, options: ReadingOptions, notes: list[str]
+) -> _Questions:
+    for text, name in read_requests(path, partial(read_text, chosen.width), options.table, notes):
+        kept = (pa.scalar(name, pa.string()),) if options.keep else ()
+        if isinstance(text, Invalid):
+            yield RowError(text.code, text.message), kept
+        else:
+            yield _encode({"text": text}) if text else _BLANK, kept
 
 
 def _read_texts(table: UntypedTable, header: pa.Table, kept: list[str], name: str) -> _Questions:
@@ -165,8 +181,9 @@ def _read_inputs(
 def _read_paths(
     table: UntypedTable, header: pa.Table, kept: list[str], chosen: ChosenModel, notes: list[str]
 ) -> _Questions:
-    reader = ImageReader(require(chosen.image, "it takes images"), table.path.parent)
-    name = find_paths(reader.feature, next(table.read(), header).select(header.column_names))
+    reader = ImageReader(require(chosen.image, "it takes images"), table.path.parent, chosen.reader)
+    first = next(table.read(), header).select(header.column_names)
+    name = find_paths(reader.feature, first, chosen.reader)
     table = replace(table, options=replace(table.options, text=(*table.options.text, name)))
     for part in _slices(ScannedTable(table, lambda _: False), [name, *kept]):
         with naming_cell(name):

@@ -52,7 +52,8 @@ class BatchRecord:
     """None for a local run."""
     parts: Annotated[tuple[RecordedPart, ...], Size(0, 1 << 20)] = ()
     """In order, they hold the rows that have a question."""
-    version: Annotated[int, Range(1, 1)] = 1
+    version: Annotated[int, Range(1, 3)] = 1
+    """For a batch of images, the `ReaderVersion` that has decoded them."""
 
 
 def identify_batch(chain: Hash, model: BatchModel, rows_digest: bytes) -> Hash:

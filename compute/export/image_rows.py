@@ -15,13 +15,13 @@ from compute.features.api import ImageInputs, TableColumns
 from compute.features.document import ImageFeature
 from compute.images.decoding import read_image
 from compute.images.folders import (
-    SUFFIXES,
     find_file,
     is_image_file,
     is_image_folder,
     list_images,
     readable,
 )
+from compute.images.formats import ReaderVersion, installed_version
 from p2p_aios.errors import Invalid
 from p2p_aios.tables.dataset import MANIFEST
 from p2p_aios.tables.names import listed
@@ -36,6 +36,7 @@ class ImageReader:
     feature: ImageFeature
     folder: Path
     """Where relative paths begin."""
+    version: ReaderVersion | None = None
     clipped: int = 0
 
     def read(self, cell: object) -> bytes | Invalid:
@@ -46,7 +47,8 @@ class ImageReader:
         if not isinstance(cell, str) or not cell.strip():
             return Invalid("image_damaged", "the row names no file")
         try:
-            return read_image(find_file(self.folder, cell), side, window, self._clip).tobytes()
+            file = find_file(self.folder, cell)
+            return read_image(file, side, window, self._clip, self.version).tobytes()
         except Invalid as fault:
             return fault.again()
 
@@ -94,15 +96,17 @@ class ImageRows:
         return told + self.reader.notes
 
 
-def named_images(feature: ImageFeature, rows: object) -> ImageRows | None:
+def named_images(
+    feature: ImageFeature, rows: object, version: ReaderVersion | None = None
+) -> ImageRows | None:
     """None if it is a table, or the path of one. Raises Invalid(`image_folder_unfit`)."""
     folder, labels, strays = Path(), None, tuple[str, ...]()
     if isinstance(rows, str | os.PathLike):
         path = Path(rows)
         if os.path.isdir(path) and (is_image_folder(path) or not os.path.exists(path / MANIFEST)):
-            listing = list_images(path)
+            listing = list_images(path, version)
             if not listing.files:
-                raise Invalid("image_folder_unfit", f"{path} has no JPEG, PNG, TIFF or WebP image")
+                raise Invalid("image_folder_unfit", f"{path} has no image that AIOS reads")
             folder, names, labels, strays = path, listing.files, listing.labels, listing.strays
         elif os.path.isfile(path) and is_image_file(path):
             folder, names = path.parent, (path.name,)
@@ -116,7 +120,7 @@ def named_images(feature: ImageFeature, rows: object) -> ImageRows | None:
             return None
         names = tuple(map(os.fspath, names))
     table = pa.table({FILE_COLUMN: pa.array(map(readable, names), pa.string())})
-    return ImageRows(ImageReader(feature, folder), names, table, labels, strays)
+    return ImageRows(ImageReader(feature, folder, version), names, table, labels, strays)
 
 
 def table_images(feature: ImageFeature, table: pa.Table, folder: Path) -> ImageRows:
@@ -125,19 +129,23 @@ def table_images(feature: ImageFeature, table: pa.Table, folder: Path) -> ImageR
     return ImageRows(ImageReader(feature, folder), column.to_pylist(), table)
 
 
-def find_paths(feature: ImageFeature, table: pa.Table) -> str:
+def find_paths(feature: ImageFeature, table: pa.Table, version: ReaderVersion | None = None) -> str:
     """The column that the model names, or else the only one that has names of images.
 
     Raises Invalid(`column_missing`).
     """
-    names = table.column_names
-    if any(map(_names_image, names)):
+    names, suffixes = table.column_names, (version or installed_version()).suffixes
+
+    def names_image(cell: object) -> bool:
+        return isinstance(cell, str) and Path(cell.strip()).suffix.lower() in suffixes
+
+    if any(map(names_image, names)):
         why = "the first row names an image, not a column; give --no-header"
         raise Invalid("column_missing", why, columns=[feature.name])
     found = [
         name
         for name, column in zip(names, table.slice(0, LOOKED_AT_MAX).columns, strict=True)
-        if any(map(_names_image, column.to_pylist()))
+        if any(map(names_image, column.to_pylist()))
     ]
     own = TableColumns(table).spelling(feature.name)
     if own is not None and (own in found or not found):
@@ -146,7 +154,3 @@ def find_paths(feature: ImageFeature, table: pa.Table) -> str:
         return str((found or names)[0])
     why = f"call the column with the paths of the images {feature.name!r}; the table has"
     raise Invalid("column_missing", f"{why} {listed(names)}", columns=[feature.name])
-
-
-def _names_image(cell: object) -> bool:
-    return isinstance(cell, str) and Path(cell.strip()).suffix.lower() in SUFFIXES

@@ -2,6 +2,7 @@
 
 import sys
 from collections.abc import Callable
+from dataclasses import dataclass
 from typing import Any, Final
 
 import numpy as np
@@ -29,12 +30,39 @@ def is_deep(image: ImageFile) -> bool:
     return bits > 8 or (image.format == "PNG" and ";16" in _layout(image))
 
 
-class DeepImage:
-    """Maps the values from LOW to HIGH of a window to 0 to 255. Alpha keeps its own range."""
+@dataclass(slots=True)
+class ValueWindow:
+    """Maps the values from LOW to HIGH to 0 to 255, and notes whether any lay outside."""
 
-    def __init__(self, opened: Callable[[], ImageFile], window: tuple[int, int]) -> None:
-        """Raises Invalid(`image_unsupported`)."""
-        self._window, self.image, self.is_clipped = window, opened(), False
+    ends: tuple[int, int] | None
+    is_clipped: bool = False
+
+    def require(self) -> tuple[int, int]:
+        """LOW and HIGH. Raises Invalid(`image_window_missing`)."""
+        if self.ends is None:
+            raise Invalid(
+                "image_window_missing",
+                "this image has more than 8 bits a value, so its model must be trained with "
+                "--window LOW,HIGH: the values for black and white, such as 0,4095",
+                needs_window=True,
+            )
+        return self.ends
+
+    def apply(self, values: npt.NDArray[Any]) -> Pixels:
+        low, high = self.require()
+        inside = np.clip(np.nan_to_num(values.astype(np.float64), nan=low), low, high)
+        self.is_clipped |= bool((inside != values).any())
+        levels: Pixels = np.floor((inside - low) * 255 / (high - low) + 0.5).astype(np.uint8)
+        return levels
+
+
+class DeepImage:
+    """Shows an image of Pillow through a window. Alpha keeps its own range."""
+
+    def __init__(self, opened: Callable[[], ImageFile], window: ValueWindow) -> None:
+        """Raises Invalid: `image_window_missing`, `image_unsupported`."""
+        window.require()
+        self._windowed, self.image = window.apply, opened()
         tags, layout = _tags(self.image), _layout(self.image)
         self._is_negative = tags.get(PHOTOMETRIC_INTERPRETATION) == 0
         self._is_unsigned = self.image.mode == "I" and tags.get(SAMPLEFORMAT, (1,))[0] == 1
@@ -43,7 +71,7 @@ class DeepImage:
             if self.image.tile[0].codec_name == "libtiff":
                 _set_layout(self.image, _NATIVE.get(layout, layout))
         elif tags.get(PLANAR_CONFIGURATION) == 2 or layout.startswith(("CMYK", "RGBa")):
-            why = "AIOS reads 16-bit colours only as RGB, pixel by pixel, and not premultiplied"
+            why = "AIOS reads 16-bit colours only as RGB, and not premultiplied"
             raise Invalid("image_unsupported", why)
         elif layout == "LA;16B":  # Pillow has no other order for it, but its bytes are four, too.
             _, grey, _, alpha = _set_layout(opened(), "RGBA").split()
@@ -58,13 +86,6 @@ class DeepImage:
             return Image.fromarray(~grey if self._is_negative else grey)
         whole = values.astype(np.uint16) << 8 | np.asarray(self._low_bytes.crop(box))
         return Image.fromarray(np.dstack([self._windowed(whole[:, :, :3]), values[:, :, 3:]]))
-
-    def _windowed(self, values: npt.NDArray[Any]) -> Pixels:
-        low, high = self._window
-        inside = np.clip(np.nan_to_num(values.astype(np.float64), nan=low), low, high)
-        self.is_clipped |= bool((inside != values).any())
-        levels: Pixels = np.floor((inside - low) * 255 / (high - low) + 0.5).astype(np.uint8)
-        return levels
 
 
 def _tags(image: ImageFile) -> Any:

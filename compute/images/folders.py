@@ -9,6 +9,7 @@ from itertools import islice
 from pathlib import Path
 from typing import Final
 
+from compute.images.formats import SIGNATURE_BYTES, ReaderVersion, format_of, installed_version
 from p2p_aios.documents import FileMissing, FileUnreadable, open_regular
 from p2p_aios.errors import Invalid
 
@@ -16,23 +17,6 @@ ENTRIES_MAX: Final = 2_000_000
 """Of a folder, with all folders in it."""
 GLANCE_ENTRIES: Final = 2000
 WINDOW_VALUE_MAX: Final = 1 << 32
-SIGNATURE_BYTES: Final = 132
-SUFFIXES: Final = frozenset(
-    {".jpg", ".jpeg", ".jpe", ".jfif", ".mpo", ".png", ".tif", ".tiff", ".webp"}
-    | {".heic", ".heif", ".avif", ".gif", ".bmp", ".dcm"}
-)
-"""The second line is listed only so that each such file is refused by name."""
-_SIGNATURES: Final = {
-    "JPEG": rb"\xff\xd8\xff",
-    "PNG": rb"\x89PNG\r\n\x1a\n",
-    "WebP": rb"RIFF....WEBP",
-    "DICOM": rb".{128}DICM",
-    "TIFF": rb"II[*+]\0|MM\0[*+]",
-    "HEIC": rb"....ftyp(hei|mif1)",
-    "AVIF": rb"....ftypavi",
-    "GIF": rb"GIF8[79]a",
-    "BMP": rb"BM....\0\0\0\0",
-}
 _OF_SYSTEMS: Final = frozenset({"__MACOSX", "@eaDir", "$RECYCLE.BIN", "lost+found"})
 _WINDOW: Final = re.compile(r"\s*([+-]?[0-9]{1,10})\s*,\s*([+-]?[0-9]{1,10})\s*")
 
@@ -47,9 +31,9 @@ class ImageListing:
     """What is left out as no image. Hidden files and folders are not even listed here."""
 
 
-def list_images(folder: Path) -> ImageListing:
+def list_images(folder: Path, version: ReaderVersion | None = None) -> ImageListing:
     """Raises Invalid(`image_folder_unfit`). Its messages name no path."""
-    entries = list(islice(_walk(folder), ENTRIES_MAX + 1))
+    entries = list(islice(_walk(folder, version), ENTRIES_MAX + 1))
     if len(entries) > ENTRIES_MAX:
         raise Invalid("image_folder_unfit", f"the folder has more than {ENTRIES_MAX:,} entries")
     entries.sort(key=lambda entry: (readable(entry[0]), entry[0]))
@@ -66,9 +50,9 @@ def is_image_folder(path: Path) -> bool:
         return False
 
 
-def is_image_file(path: Path) -> bool:
+def is_image_file(path: Path, version: ReaderVersion | None = None) -> bool:
     """By its suffix, or else by its first bytes. A camera's raw file starts as a TIFF does."""
-    if path.suffix.lower() in SUFFIXES:
+    if path.suffix.lower() in (version or installed_version()).suffixes:
         return True
     try:
         if not path.is_file():  # To open a pipe would disturb its writer.
@@ -95,10 +79,6 @@ def endangered(source: Path, out: Path) -> Path | None:
     return out if is_image_file(out) else None
 
 
-def format_of(start: bytes) -> str | None:
-    return next((name for name, mark in _SIGNATURES.items() if re.match(mark, start, re.S)), None)
-
-
 def readable(name: str) -> str:
     """In NFC, and with `\\xe9` for a byte that is no UTF-8."""
     text = name.encode(errors="surrogateescape").decode(errors="backslashreplace")
@@ -114,7 +94,7 @@ def parse_window(text: str) -> tuple[int, int]:
     return int(ends[1]), int(ends[2])
 
 
-def _walk(root: Path) -> Iterator[tuple[str, bool]]:
+def _walk(root: Path, version: ReaderVersion | None = None) -> Iterator[tuple[str, bool]]:
     """Each file, and whether it is an image. A link to a folder is followed, unless that folder
     holds, or lies in, one that is read already."""
     waiting, trees = [""], [Path(os.path.realpath(root))]
@@ -123,7 +103,7 @@ def _walk(root: Path) -> Iterator[tuple[str, bool]]:
             name, path = prefix + entry.name, Path(entry.path)
             if not os.path.isdir(path):
                 is_special = os.path.exists(path) and not os.path.isfile(path)
-                yield name, not is_special and is_image_file(path)
+                yield name, not is_special and is_image_file(path, version)
                 continue
             if entry.is_symlink():
                 real = path.resolve()

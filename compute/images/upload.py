@@ -8,6 +8,7 @@ import numpy.ma  # noqa: F401
 from PIL import Image, ImageCms, ImageOps  # noqa: F401
 
 from compute.images.decoding import read_image
+from compute.images.formats import ReaderVersion, format_of
 from p2p_aios.errors import Invalid
 from p2p_aios.system.sandbox.inside import ProcessLimits, ReadPiece, serve
 
@@ -23,7 +24,11 @@ def decode_upload(read: ReadPiece) -> str:
     except ValueError:
         why = "send the image itself, in base64 or as a data: URL (`aios agent ask` has --image)"
         raise Invalid("question_malformed", why) from None
-    return b64encode(read_image(file, side, window and tuple(window)).tobytes()).decode()
+    if format_of(file) == "HEIC":  # Its decoder starts a thread, which the sandbox forbids.
+        how = "send a JPEG, or use `aios agent ask --image`, which decodes it on your machine"
+        raise Invalid("image_unsupported", f"a hub decodes no HEIC; {how}")
+    pixels = read_image(file, side, window and tuple(window), version=ReaderVersion.WITHOUT_HEIC)
+    return b64encode(pixels.tobytes()).decode()
 
 
 if __name__ == "__main__":

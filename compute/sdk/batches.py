@@ -27,6 +27,7 @@ from compute.batch.api import (
     check_output,
     choose_model,
     identify_batch,
+    keep_request_ids,
     read_rows,
     write_output,
     write_record,
@@ -35,6 +36,7 @@ from compute.batch.calculating import answer_rows
 from compute.batch.parts import RowResult, decode_results
 from compute.export.api import own_paths
 from compute.images.folders import endangered, is_image_folder, list_images
+from compute.images.formats import ReaderVersion, installed_version
 from compute.planning.api import refuse_overwriting
 from compute.pretrained.api import OnStep, quietly
 from compute.sdk.batch_cancelling import Cancellation, cancel_batch, cancel_job
@@ -160,8 +162,12 @@ def open_batch(
         chosen = chosen or choose_model(task, model, on_progress)
         if file.is_dir() and not chosen.image:
             raise Invalid("pretrained_misfit", f"{source} has images, and this model takes none")
+        options = keep_request_ids(file, chosen, options)
         check_output(out, chosen, options)
         record = BatchRecord(chosen.model, with_folders([str(model)], Path())[0], source, options)
+        if chosen.image:
+            reader = _choose_reader(journal)
+            chosen, record = replace(chosen, reader=reader), replace(record, version=int(reader))
         spool = RowSpool(stack.enter_context(TemporaryFile(dir=place.parent)), chosen)
         yield FileBatch(chosen, record, file, out, overwrite, spool, journal)
 
@@ -295,6 +301,8 @@ class FileBatch:
                 workers = orders.present(fitting) or fitting
                 parts = self._spool.divide(len(workers), terms.part_rows, usual_part_s(workers))
                 journal.begin(identity, parts)
+                if self.chosen.reader:
+                    journal.note_fact("reader", b"%d" % self.chosen.reader)
             await orders.collect()
         return orders
 
@@ -372,6 +380,14 @@ class FileBatch:
 async def require_batches(client: Client) -> None:
     """Raises Invalid(`unknown_action`)."""
     await require_chapter(client, "compute", 3, "a batch")
+
+
+def _choose_reader(journal: PartJournal) -> ReaderVersion:
+    """An unfinished batch keeps the rules with which it began, since its rows are paid for."""
+    has_ended = journal.read("fact", "written") or journal.read("fact", "cancelled")
+    if journal.has_orders and not has_ended:
+        return ReaderVersion(int(journal.read("fact", "reader") or ReaderVersion.FIRST))
+    return installed_version()
 
 
 def _hash_file(path: Path) -> bytes:

@@ -2,6 +2,7 @@
 
 from collections.abc import Callable, Iterator, Sequence
 from dataclasses import replace
+from itertools import compress
 from typing import Any, BinaryIO
 
 import numpy as np
@@ -16,7 +17,7 @@ from compute.export.scoring import TableScore, score_parts
 from compute.features.api import VALUE_MAX, TableColumns, read_labels, scale_numbers
 from compute.features.document import NumberLabel
 from p2p_aios.errors import Invalid
-from p2p_aios.tables.names import column_key
+from p2p_aios.tables.names import column_key, listed
 from p2p_aios.tables.writer import CsvWriter
 from p2p_aios.types.model import ModelKind, ModelSpec
 
@@ -70,6 +71,9 @@ class ImageRun:
         scored = score_parts(self._model.features, passing, weights, [shard])
         unlabelled = int((~is_labelled).sum())
         notes = [f"images without a label are left out: {unlabelled:,}"] if unlabelled else []
+        folders = self._images.labels or ()
+        if lost := sorted(filter(None, {*folders} - {*compress(folders, is_read)})):
+            notes.append(f"classes without an image that can be read: {listed(lost)}")
         return replace(scored, notes=(*scored.notes, *notes))
 
     def _labels(self) -> tuple[npt.NDArray[Any], npt.NDArray[np.bool_]]:

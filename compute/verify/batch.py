@@ -33,6 +33,7 @@ from compute.batch.api import (
 )
 from compute.batch.calculating import answer_rows
 from compute.batch.parts import RowResult, decode_results, encode_results, encode_rows
+from compute.images.formats import ReaderVersion
 from p2p_aios.codec.cid import format_cid, matches
 from p2p_aios.crypto.keys import format_address
 from p2p_aios.errors import Invalid, Unavailable, require
@@ -152,14 +153,14 @@ def is_local_run(output: str | Path) -> bool:
 
 
 def _open_model(record: BatchRecord, name: str | Path) -> ChosenModel:
-    chosen, base = choose_model(record.model.task, name), record.model.pretrained
-    own = chosen.model
+    chosen = choose_model(record.model.task, name, stated=record.model.embedding)
+    own, base = chosen.model, record.model.pretrained
     if base and own.pretrained and own.pretrained.id == base.id:
         own = replace(own, pretrained=base)  # The same files may have several names.
     if own != record.model:
         wanted = (base and base.name) or "FOLDER"
         raise Invalid("job_record_unfit", f"{name} is not the recorded model; use --model {wanted}")
-    return replace(chosen, model=own)
+    return replace(chosen, model=own, reader=ReaderVersion(record.version))
 
 
 def _name_model(chosen: ChosenModel) -> tuple[str, str]:

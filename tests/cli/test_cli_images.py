@@ -2,6 +2,7 @@
 
 import csv
 import json
+import sys
 import tracemalloc
 from io import StringIO
 from pathlib import Path
@@ -19,13 +20,27 @@ from compute.export.model import load_model
 from compute.export.scoring import score_table
 from compute.features.encoding import encode_features
 from compute.images.decoding import read_image
+from compute.images.formats import ReaderVersion
 from compute.models.vision.family import embed_pixels
 from compute.planning.planner import planner_in_file
 from compute.pretrained.bases import open_base
+from compute.sdk.batch_journal import PartEntry, journal_place, open_part_journal
+from compute.sdk.batches import open_batch
 from compute.verify.judge import _read_features
 from p2p_aios.errors import Invalid
 from p2p_aios.types.batches import BatchTask
-from tests.compute.images.pictures import COLOURS, deep_png, png, write_model, write_photos
+from tests.compute.images.pictures import (
+    COLOURS,
+    coloured,
+    deep_png,
+    heic,
+    noise,
+    png,
+    saved,
+    tiff,
+    write_model,
+    write_photos,
+)
 
 TRUE = [colour for colour in COLOURS for _ in range(2)]
 
@@ -151,6 +166,41 @@ def test_a_batch_gives_the_same_predictions_and_is_verified(run, names, source):
     assert run("verify", "job", "out.csv").code == 1
 
 
+@pytest.mark.parametrize(("version", "read"), [*zip(ReaderVersion, (7, 10, 11), strict=True)])
+@pytest.mark.usefixtures("names")
+def test_a_batch_is_verified_by_the_rules_that_it_had(run, monkeypatch, version, read):
+    red = coloured("red")
+    files = {"a.bmp": saved(red, "BMP"), "a.ppm": saved(red, "PPM"), "a.heic": heic(red)}
+    files |= {"signed.tif": tiff(noise(8, 8, 1, dtype="i1")), "float.tif": tiff(red.astype("f8"))}
+    for name, data in files.items():
+        Path("photos/red", name).write_bytes(data)
+    monkeypatch.setattr("compute.sdk.batches.installed_version", lambda: version)
+    run("job", "run", "predict", "photos", "--model", "model", "-o", "out.csv", "--local")
+    assert f"✓ a local run: {read} of {read}" in run("verify", "job", "out.csv").out
+    monkeypatch.setitem(sys.modules, "pillow_heif", None)
+    ran, needs_extra = run("verify", "job", "out.csv"), version is ReaderVersion.WITH_HEIC
+    assert (ran.code, "[heic]" in ran.err) == (3 if needs_extra else 0, needs_extra)
+
+
+@pytest.mark.usefixtures("names")
+@pytest.mark.parametrize(
+    ("facts", "version"), [({}, 1), ({"reader": b"2"}, 2), ({"written": b"x"}, 3)]
+)
+def test_an_unfinished_batch_goes_on_by_its_rules(facts, version):
+    with open_part_journal(journal_place("out.csv")) as journal:
+        journal.begin(b"", [PartEntry(0, 1, 1, fees=1)])
+        for fact in facts.items():
+            journal.note_fact(*fact)
+    with open_batch(BatchTask.PREDICT, "photos", "model", "out.csv") as batch:
+        assert batch.chosen.reader == version
+
+
+def test_a_score_names_a_class_without_a_usable_image(run, names):
+    for name in names[:2]:
+        Path("photos", name).write_bytes(b"")
+    assert "that can be read: 'blue'" in run("model", "score", "model", "photos").err
+
+
 def test_a_batch_embeds_images(run, names):
     ran = run("job", "run", "embed", "photos", "--model", "base", "-o", "out.parquet", "--local")
     assert ran.code == 0, ran.err
@@ -179,6 +229,7 @@ def test_no_task_is_planned_or_judged_with_images():
 @pytest.mark.parametrize(
     ("command", "words"),
     [
+        ("job run predict t.csv --model a/sst-2 -o o.csv --local", "no pretrained classifiers"),
         ("model chat model", "pretrained_misfit"),
         ("model recommend model red", "recommender_misfit"),
         ("job run embed photos --model model -o out.csv --local", "cannot embed"),

@@ -33,6 +33,7 @@ from tests.compute.images.pictures import (
     png,
     saved,
     served_colours,
+    tiff,
     write_model,
 )
 from tests.hub.serving import agents_of, checked_output, hub_in_thread, open_hub
@@ -92,6 +93,18 @@ def test_each_protocol_signs_the_resized_pixels(http, colours, path, body_of, fi
     output = checked_output(answer, served_colours(colours))
     assert output["decision"] == ("red" if file is RED else "blue")
     assert verify_answer_offline(receipt, colours).differences == ()
+
+
+def test_the_sandbox_reads_bitmaps_and_rare_tiffs(http):
+    red = coloured("red")
+    signed = tiff((red ^ 128).view("i1"), is_packed=True)
+    plain = b"P3 40 24 255 " + b" ".join(b"%d" % value for value in red.flat)
+    pixels = b64encode(read_image(saved(red), 16).tobytes()).decode()
+    for file in (saved(red, "BMP"), plain, signed):
+        answer = http.post("/agents/colours", json={"arguments": {"image": data_url(file)}})
+        assert parse_receipt(answer.json()).input == {"pixels": pixels}
+    refused = http.post("/v1/chat/completions", json=chat(data_url(b"\0\0\0\x18ftypheic")))
+    assert (refused.status_code, "aios agent ask --image" in refused.text) == (400, True)
 
 
 async def test_an_mcp_tool_takes_a_large_file(http):

@@ -21,6 +21,7 @@ from compute.images.decoding import read_image
 from compute.sdk.adapting import adapt_model
 from compute.sdk.studies import choose_kind, order_study
 from compute.studies.cohort import parse_where
+from compute.studies.fixed_files import FixedFile
 from compute.studies.frozen import embedding
 from compute.studies.frozen.copies import find_alike, join_rows, thumbnail_of
 from compute.studies.frozen.usable import read_cells
@@ -37,6 +38,8 @@ from p2p_aios.errors import Invalid
 from p2p_aios.tables.options import TableOptions
 from p2p_aios.types.compute import JobKind
 from p2p_aios.types.pretrained import AllowedBases
+from testnet.trials.checks import run_checks
+from tests.compute.images.pictures import noise, tiff
 from tests.compute.pretrained import tiny
 from tests.ledger.studies.sites import request
 from tests.studies.local import OPEN, begin
@@ -163,6 +166,49 @@ def test_a_site_may_have_no_usable_image(base, tmp_path):
         train(farms, replace(WILLING, allows_two_sites=False), base=base)
 
 
+def test_classes_are_shown_first_and_a_lost_one_is_named(base, tmp_path):
+    farms, told = write_farms(tmp_path / "farms", 12), []
+    for name, count in (("rust", 10), ("rare", 1)):
+        (farms[0] / name).mkdir()
+        for number in range(count):
+            picture("red", number).save(farms[0] / name / f"{number}.gif")
+    files = {farm.name: (farm, TableOptions()) for farm in farms}
+    run_checks(order_study("train-head", base=base), files, tmp_path, told.append)
+    assert told[0].text == "blue: classes: 'blue' (12), 'rare' (1), 'rust' (10)"
+    assert told[2].figures == {"site": "red", "classes": {"red": 12}}
+    assert any(event.text.endswith("can be read: 'rare', 'rust'") for event in told)
+    warnings = train(farms, replace(WILLING, cell_min=3), base=base).result.warnings
+    (lost,) = (warning for warning in warnings if "lacks these classes" in warning)
+    assert "rust" in lost
+    assert not any(name in lost for name in ("rare", *TINTS))
+
+
+def test_the_result_warns_if_each_site_has_offered_one_split(base, tmp_path):
+    farms = write_farms(tmp_path, 12)
+    (farms[0] / "blue").rename(farms[0] / "seg_train")
+    (farms[1] / "green").rename(farms[1] / "seg_test")
+    assert "look like splits" in " ".join(train(farms, base=base).result.warnings)
+
+
+def test_only_an_open_study_keeps_the_embedding_of_a_misread_file(base, tmp_path):
+    order, values = order_study("train-head", base=base), noise(8, 8, 1)
+    rows, cells = site_rows(write_farms(tmp_path, 1)[0], order), []
+    for number, own in enumerate((values.view("i1"), values, values ^ 128)):
+        (path := tmp_path / f"{number}.tif").write_bytes(tiff(own))
+        cells.append(str(FixedFile.of(path)))
+    encoder, as_in_0_13 = settings_of(order).encoder, cells[0].rpartition("/")[0]
+    (old,) = embedding.embed_cells(encoder, [as_in_0_13], rows).vectors.T.tolist()
+    new, wrapped, right = embedding.embed_cells(encoder, cells, rows).vectors.T.tolist()
+    assert old == wrapped != new == right
+
+
+def test_embedding_says_how_much_is_left(base, tmp_path, monkeypatch):
+    monkeypatch.setattr(embedding, "time", SimpleNamespace(monotonic=iter([0, 8, 8, 9]).__next__))
+    told = []
+    embed(write_farms(tmp_path, 20)[0], order_study("train-head", base=base), told.append)
+    assert told[:2] == ["images to embed: 20", "embedded 16 of 20 images, about 2 s left"]
+
+
 def test_folders_of_splits_are_no_classes(base, tmp_path):
     write_farms(tmp_path / "farm", 2, site_of=lambda _, number: ("Train", "test")[number])
     with pytest.raises(Invalid, match="splits such as train and test"):
@@ -258,7 +304,10 @@ def test_the_cache_serves_the_same_bytes_and_may_be_damaged(base, tmp_path, home
     monkeypatch.setattr(embedding, "read_image", lambda *a: decoded.append(a) or read_image(*a))
     picture("blue", 77).save(farm / "blue/zz.png")
     second = embed(farm, order, told.append)
-    assert (len(decoded), told) == (1, ["embedded 21 of 21 images (20 from the cache)"])
+    assert (len(decoded), told) == (
+        1,
+        ["images to embed: 1", "embedded 21 of 21 images (20 from the cache)"],
+    )
     assert np.array_equal(second.vectors[:, :20], first.vectors)
     assert np.array_equal(second.thumbnails[:20], first.thumbnails)
     embed(farm, order_study("train-head", base=base, pixels=16))

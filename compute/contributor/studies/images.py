@@ -11,6 +11,7 @@ import pyarrow.compute as pc
 
 from compute.contributor.data.origin import has_images
 from compute.features.cells import CellUnfit, read_texts
+from compute.images.classes import check_classes
 from compute.images.folders import ImageListing, find_file, list_images, readable
 from compute.studies.fixed_files import FixedFile, spell_path, unspell_path
 from compute.studies.rows import FILE_COLUMN, LABEL_COLUMN
@@ -24,23 +25,19 @@ from p2p_aios.units import Cid
 CLASSES_NAMED_MAX: Final = 200
 NAME_CHARS_MAX: Final = 400
 """Longer than the name of any folder."""
-_SPLITS: Final = {"train", "training", "test", "testing", "val", "valid", "validation"}
 
 
 def open_folder(folder: Path, options: TableOptions) -> UntypedTable:
     """A row for each image. Raises Invalid(`image_folder_unfit`), and as `list_images`."""
     listing = list_images(folder)
-    labels = {label.lower() for label in listing.labels if label}
-    if labels <= _SPLITS and any(name.count("/") > 1 for name in listing.files):
-        why = "this folder has splits such as train and test, and no classes; name one of these"
-        raise Invalid("image_folder_unfit", why)
+    doubts = [*check_classes(listing)]
     cells = [*map(spell_path, listing.files)], listing.labels
     table = pa.table([pa.array(own, pa.string()) for own in cells], [FILE_COLUMN, LABEL_COLUMN])
 
     def read() -> Iterator[pa.Table]:
         yield table
 
-    notes = tuple(f"{folder}: {note}" for note in _name_left_out(listing))
+    notes = tuple(f"{folder}: {note}" for note in (*doubts, *_name_left_out(listing)))
     reading = TableOptions(text=(FILE_COLUMN, LABEL_COLUMN), missing=options.missing)
     return UntypedTable(folder, read, reading, notes=notes)
 

@@ -118,7 +118,7 @@ function skillForm(agent, skill, { description, input }) {
   const isText = ["chat", "classify", "complete", "embed"].includes(skill);
   const entries = isText || agent.image ? [] : Object.entries(input.properties);
   const fields = isText ? [make("label", {}, "text", make("textarea", { name: "text", required: "" }))] : entries.map(([name, schema]) => field(name, schema));
-  if (agent.image) fields.push(make("label", {}, "image: JPEG, PNG, TIFF or WebP", make("input", { name: "image", type: "file", accept: "image/jpeg,image/png,image/tiff,image/webp", required: "" })));
+  if (agent.image) fields.push(make("label", {}, "image: JPEG, PNG, TIFF, WebP, BMP or PPM", make("input", { name: "image", type: "file", accept: "image/jpeg,image/png,image/tiff,image/webp,image/bmp,.ppm,.pgm,.pbm,.pnm", required: "" })));
   const answer = make("div", { class: "answer", "aria-live": "polite" });
   const button = make("button", {}, "Ask");
   const form = make("form", { "data-skill": skill }, make("h3", {}, description), make("div", { class: "fields" }, fields), button, answer);

@@ -28,6 +28,7 @@ from compute.studies.rows import SiteRows
 from p2p_aios.codec import schema
 from p2p_aios.crypto.hashing import sha256
 from p2p_aios.errors import Invalid, Trait
+from p2p_aios.progress import describe_duration
 from p2p_aios.system.paths import find_home
 
 BATCH_IMAGES: Final = 16
@@ -35,8 +36,7 @@ BATCH_TEXTS: Final = 64
 PROGRESS_S: Final = 5.0
 NAMED_MAX: Final = 20
 """Unusable files that a command names. The log of a site names all."""
-_READER: Final = b"1"
-"""Raise it when `read_image` gives other pixels for a file, since caches have the old ones."""
+_CACHE_LAYOUT: Final = b"1"
 
 log = logging.getLogger(__name__)
 
@@ -96,6 +96,9 @@ def embed_cells(
         done, told_s = count - sum(map(len, new.values())), time.monotonic()
         noun = "images" if is_image else "texts"
         known = f" ({done:,} from the cache)" if done else ""
+        cached, began_s = done, told_s
+        if new:
+            tell(f"{noun} to embed: {count - cached:,}")
         for values in _embed_new(encoder, cells, new, embedded, rows):
             cache.put(values)
             for key, value in values.items():
@@ -104,7 +107,9 @@ def embed_cells(
                     embedded.fill(row, value)
             if time.monotonic() >= told_s + PROGRESS_S:
                 told_s = time.monotonic()
-                tell(f"embedded {done:,} of {count:,} {noun}")
+                left = count - done - len(embedded.faults)
+                wait = describe_duration(left * (told_s - began_s) / (done - cached))
+                tell(f"embedded {done:,} of {count:,} {noun}, about {wait} left")
     if not embedded.unwindowed:
         tell(f"embedded {done:,} of {count:,} {noun}{known}")
     return embedded
@@ -155,8 +160,8 @@ def _read_cell(encoder: FrozenEncoder, cell: str) -> tuple[Any, bytes]:
     if not isinstance(encoder, FrozenImages):
         return cell[: 1 + TOKEN_CHARS_MAX * encoder.feature.length], b""
     feature, clipped = encoder.feature, list[bool]()
-    data = FixedFile.parse(cell).read()
-    pixels = read_image(data, feature.side, feature.window, partial(clipped.append, True))
+    file, on_clipped = FixedFile.parse(cell), partial(clipped.append, True)
+    pixels = read_image(file.read(), feature.side, feature.window, on_clipped, file.reader)
     return pixels, bytes([any(clipped)]) + thumbnail_of(pixels)
 
 
@@ -168,4 +173,4 @@ def _key_of(encoder: FrozenEncoder, cell: str) -> bytes:
 def _name_encoder(encoder: FrozenEncoder) -> bytes:
     """Neither the column nor the place of the base counts."""
     feature = replace(encoder.feature, name="-", base=replace(encoder.feature.base, name=""))
-    return schema.encode(feature) + encoder.recipe.arithmetic.to_bytes(8) + _READER
+    return schema.encode(feature) + encoder.recipe.arithmetic.to_bytes(8) + _CACHE_LAYOUT

@@ -41,7 +41,11 @@ class BatchFlags:
     ]
     model: Annotated[
         str,
-        typer.Option("--model", metavar="MODEL", help="A folder, or OWNER/NAME of Hugging Face."),
+        typer.Option(
+            "--model",
+            metavar="MODEL",
+            help="A folder; for embed and chat also OWNER/NAME of Hugging Face.",
+        ),
     ]
     out: Annotated[str, typer.Option("--out", "-o", metavar="FILE", help="A file, or s3://….")]
     overwrite: Annotated[bool, typer.Option("--overwrite", help="Replace the output.")] = False
@@ -70,6 +74,8 @@ def embed(
     escapes: FormulasOption = True,
 ) -> None:
     """Calculate a vector for each text of the column --text, or for each image.
+
+    A batch file of OpenAI for /v1/embeddings gives one vector for each custom_id.
 
     \b
     aios job run embed texts.csv --text text --model OWNER/NAME -o vectors.parquet

@@ -9,6 +9,7 @@ import pandas as pd
 import pyarrow as pa
 import pyarrow.parquet as pq
 import pytest
+import trio
 
 from compute.batch.models import choose_model
 from compute.batch.parts import RowResult
@@ -17,6 +18,8 @@ from compute.batch.record import ReadingOptions
 from compute.batch.writing import check_output
 from compute.export.model import as_table, write_predictions
 from compute.features.document import AmountNotation, DateNotation, VectorFeature
+from compute.sdk.batches import open_batch
+from compute.verify.batch import verify_job
 from p2p_aios.errors import Invalid
 from p2p_aios.types.batches import BatchTask
 from tests.compute.batch.local_runs import PLAIN, chat_line, predictor, run_file
@@ -203,3 +206,28 @@ def test_what_cannot_be_written_is_refused_beforehand(encoder):
         check_output("out.xlsx", encoder, PLAIN)
     with pytest.raises(Invalid, match="two columns 'error'"):
         check_output("out.csv", encoder, ReadingOptions(keep=("error",)))
+
+
+def test_a_batch_file_of_openai_gives_a_vector_for_each_custom_id(tmp_path):
+    model = write_pretrained(tmp_path / "bert", BERT)
+
+    def embed(name, lines):
+        source, out = tmp_path / f"{name}.jsonl", tmp_path / f"{name}.parquet"
+        source.write_text("\n".join(map(json.dumps, lines)))
+        with open_batch(BatchTask.EMBED, source, model, out) as batch:
+            batch.run_here()
+        assert not trio.run(verify_job, None, out).differences
+        return pq.read_table(out).to_pydict()
+
+    ids, texts = ["007", "NA", "c", "d", "e", "007", "g"], [" a  rive\u0301r ", "the sea"]
+    bodies = [{"input": own} for own in (texts[0], texts[1:], texts, " ", "\ud800", "again")]
+    bodies.append({"input": "short", "dimensions": 2})
+    head = {"method": "POST", "url": "/v1/embeddings"}
+    lines = [head | {"custom_id": id, "body": body} for id, body in zip(ids, bodies, strict=True)]
+    table = embed("requests", lines)
+    assert table["custom_id"] == ids
+    assert table["embedding"][:2] == embed("texts", [{"text": t} for t in texts])["embedding"]
+    assert [error.partition(":")[0] for error in table["error"][2:]] == [
+        *("question_malformed", "text_blank", "question_malformed"),
+        *("duplicate_custom_id", "unsupported_parameter"),
+    ]

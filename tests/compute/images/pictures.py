@@ -30,6 +30,13 @@ def saved(image, form="PNG", **options):
     return file.getvalue()
 
 
+def heic(values, **options):
+    import pillow_heif
+
+    pillow_heif.from_pillow(Image.fromarray(values)).save(file := BytesIO(), quality=95, **options)
+    return file.getvalue()
+
+
 def noise(*shape, seed=0, most=256, dtype=np.uint8):
     return np.random.default_rng(seed).integers(0, most, shape).astype(dtype)
 

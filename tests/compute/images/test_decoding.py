@@ -8,13 +8,14 @@ from io import BytesIO
 
 import numpy as np
 import pytest
-from PIL import Image, ImageCms, ImageOps
+from PIL import Image, ImageCms, ImageOps, PngImagePlugin
 
 from compute.exact import pixels
 from compute.images import decoding
 from compute.images.decoding import read_image
+from compute.images.formats import ReaderVersion
 from p2p_aios.errors import Invalid
-from tests.compute.images.pictures import deep_png, noise, png, saved, tiff
+from tests.compute.images.pictures import deep_png, heic, noise, png, saved, tiff
 
 PHOTO = noise(24, 40, 3)
 GREY = noise(8, 8)
@@ -134,6 +135,10 @@ def deep_files():
         for is_packed in (False, True):
             kinds = [values, colours, *map(values.astype, ("i2", "i4", "f4"))]
             yield from (tiff(own, order, is_packed) for own in kinds)
+    yield b"P5 8 8 65535 " + values.astype(">u2").tobytes()
+    yield b"P6\n# a scanner\n8 8\n4095\n" + colours.astype(">u2").tobytes()
+    yield b"P2 8 8 4095 # plain\r\n" + b"\r\n".join(b"%d" % value for value in values.flat)
+    yield tiff(values, ">", tags={284: 2})  # a single plane
     yield tiff(4080 - values, tags={262: 0})  # 0 is white
 
 
@@ -173,14 +178,20 @@ def test_several_pages_are_refused_but_previews_are_passed_over():
 
 
 def test_other_formats_and_layouts_are_refused():
-    planes = tiff(noise(4, 4, 3, dtype="u2"), is_packed=True, tags={284: 2})
-    for data in (saved(GREY, "GIF"), saved(GREY, "BMP"), b"\0\0\0\x18ftypheic", planes):
+    jpeg, bitmap, grey = saved(GREY, "JPEG"), saved(GREY, "BMP"), GREY[:, :, None]
+    for data in (
+        *(saved(GREY, form) for form in ("GIF", "JPEG2000", "EPS")),
+        jpeg.replace(b"\xff\xc0\0\x0b\x08", b"\xff\xc1\0\x0b\x0c"),  # 12 bits
+        bitmap[:30] + b"\x05" + bitmap[31:],  # a PNG within
+        *(tiff(grey, tags={259: code}) for code in (34712, 34887)),  # JPEG 2000, LERC
+        tiff(noise(4, 4, 4, dtype="u2"), tags={262: 5}),
+    ):
         assert refusal(data, (0, 1)) == "image_unsupported"
-    for data in (b"", b"notes", saved(GREY, "PPM"), saved(GREY, "EPS")):
+    for data in (b"", b"notes", b"P2 2 1 9 3 10", b"P2 2 1 9 3 x", b"P2 1 1 9  "):
         assert refusal(data) == "image_damaged"
 
 
-@pytest.mark.parametrize("form", ["JPEG", "PNG", "TIFF", "WEBP"])
+@pytest.mark.parametrize("form", ["JPEG", "PNG", "TIFF", "WEBP", "BMP", "PPM"])
 def test_a_cut_file_is_damaged_and_no_changed_byte_crashes(form):
     data = saved(PHOTO, form)
     cuts = [refusal(data[:end]) for end in range(0, len(data) - 40, len(data) // 40)]
@@ -211,3 +222,34 @@ def test_no_message_names_the_path_and_a_pipe_does_not_block(tmp_path):
         with pytest.raises(Invalid, match="image_damaged") as caught:
             read_image(path, 8)
         assert "secret" not in caught.value.message
+
+
+@pytest.mark.parametrize("form", ["BMP", "PPM"])
+@pytest.mark.parametrize("mode", ["1", "L", "RGB"])
+def test_bitmaps_give_the_pixels_of_a_png(form, mode):
+    image = Image.fromarray(PHOTO).convert(mode)
+    assert (read_image(saved(image, form), 16) == read_image(saved(image), 16)).all()
+
+
+def test_a_pgm_names_its_white():
+    for data in (b"P2 2 2 15 0 1 5 15", b"P5 2 2 15 \0\1\5\x0f"):
+        assert read_image(data, 2)[:, :, 0].tolist() == [[0, 17], [85, 255]]
+
+
+def test_a_png_may_have_a_large_profile_or_text():
+    (exif := Image.Exif())[ORIENTATION] = 6
+    (notes := PngImagePlugin.PngInfo()).add_text("Comment", "x" * (2 << 20), zip=True)
+    for large in ({"icc_profile": bytes(2 << 20)}, {"pnginfo": notes}):
+        data = saved(PHOTO, exif=exif, **large)
+        assert (read_image(data, 16) == np.rot90(resized(PHOTO, 16), 3)).all()
+        assert refusal(data[:-200]) == "image_damaged"
+
+
+def test_a_heic_is_read_upright_or_says_what_to_install():
+    photo = GREY.repeat(8, 0).repeat(12, 1)[:, :, None].repeat(3, 2)
+    (exif := Image.Exif())[ORIENTATION] = 6
+    data = heic(photo, exif=exif.tobytes())
+    assert distance(read_image(data, 8), np.rot90(resized(photo, 8), 3)) <= 2
+    assert refusal(data[:-50]) == refusal(data[:100]) == "image_damaged"
+    with pytest.raises(Invalid, match=r"image_unsupported.*pip install .*\[heic\]"):
+        read_image(data, 8, version=ReaderVersion.WITHOUT_HEIC)

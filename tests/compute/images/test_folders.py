@@ -5,6 +5,7 @@ import os
 import pytest
 
 from compute.images import folders
+from compute.images.classes import check_classes
 from compute.images.folders import find_file, is_image_folder, list_images, parse_window, readable
 from p2p_aios.errors import Invalid
 from tests.compute.images.pictures import noise, saved
@@ -64,3 +65,55 @@ def test_a_window_is_two_rising_whole_numbers():
     for text in ("", "4095", "5,5", "9,1", "0,0.5", "0,1,2", "0,9999999999", "٠,٥"):
         with pytest.raises(Invalid, match="image_window_malformed"):
             parse_window(text)
+
+
+def doubts(root, folders):
+    write(root, {f"{folder}/1.jpg": JPEG for folder in folders.split()})
+    return " ".join(check_classes(list_images(root)))
+
+
+@pytest.mark.parametrize(
+    "layout",
+    [
+        "seg_train/seg_train/sea seg_test/seg_test/sea seg_pred/seg_pred",
+        "TrainSet/0 TrainSet/1 val2017/0 val2017/1",
+        "train/cat train/dog test/cat test/dog samples",
+        "train/cat",
+    ],
+)
+def test_splits_are_refused(tmp_path, layout):
+    with pytest.raises(Invalid, match="image_folder_unfit"):
+        doubts(tmp_path, layout)
+
+
+@pytest.mark.parametrize(
+    ("layout", "words"),
+    [
+        ("lernen/cat lernen/dog prüfen/Cat prüfen/Dog", "folders in them ('cat', 'dog')"),
+        ("fold1/images/cat fold2/images/cat", "top folders ('fold1', 'fold2')"),
+        ("download/cat download/dog", "folders in them ('cat', 'dog')"),
+        ("train test1", "'test1', 'train' count as classes"),
+    ],
+)
+def test_what_may_be_splits_is_told(tmp_path, layout, words):
+    assert words in doubts(tmp_path, layout)
+
+
+@pytest.mark.parametrize(
+    "layout",
+    [
+        "bus train valley",
+        "valid invalid",
+        "test_positive/p1 test_negative/p2",
+        "cat/images dog/images",
+        "cat/train cat/test dog/train dog/test",
+        "ill/p1 ill/p2 ill/p3 well/p3 well/p4 well/p5",
+    ],
+)
+def test_sound_classes_draw_no_warning(tmp_path, layout):
+    assert not doubts(tmp_path, layout)
+
+
+def test_a_folder_without_images_is_named(tmp_path):
+    write(tmp_path, {"rust/1.NEF": TIFF, "mould/1.pgm": b"", "healthy/ids.txt": b"P1 2 3"})
+    assert doubts(tmp_path, "healthy").endswith("no classes: 'rust'")

@@ -8,6 +8,7 @@ from compute.studies.algorithm import Algorithm, Asking, Repeatability, StudyFac
 from compute.studies.census import CENSUS_STEPS_MAX
 from compute.studies.frozen.encoders import with_head
 from compute.studies.frozen.usable import on_embedded
+from compute.studies.kinds.train_head.classes import with_class_warnings
 from compute.studies.kinds.train_head.options import HeadOptions
 from compute.studies.kinds.train_head.preparing import VALUES_MAX, embed_rows, prepare_embedded
 from compute.studies.kinds.train_head.settings import HeadSettings, make_settings, needs
@@ -30,7 +31,10 @@ def conduct(settings: HeadSettings, study: StudyFacts) -> Asking[StudyResult]:
         raise Invalid("model_disclosive", _NOT_WIDE)
     if settings.publishes:
         study.require_publishing()
-    return on_embedded(partial(embed_rows, settings), _fit(settings, study))
+    fitting = on_embedded(partial(embed_rows, settings), _fit(settings, study))
+    if study.version > 1 and settings.images:
+        return with_class_warnings(fitting, settings.person, study)
+    return fitting
 
 
 def _fit(settings: HeadSettings, study: StudyFacts) -> Asking[StudyResult]:
