@@ -39,6 +39,8 @@ from compute.features.identifiers import (
     find_identifiers,
     identify,
     is_code,
+    may_number_persons,
+    numbers_persons,
     why_named,
 )
 from compute.features.inputs import (

@@ -20,7 +20,7 @@ from compute.features.cells import CellUnfit, read_texts, value_key
 from compute.features.choices import CATEGORY_ROWS_MIN
 from compute.features.document import AmountNotation, DateNotation
 from compute.features.scaling import are_compact_dates, are_whole, share_written
-from compute.features.summary import CODES_MAX, ColumnSummary, summarize
+from compute.features.summary import CODES_MAX, ColumnSummary, name_words, summarize
 from p2p_aios.tables.texts import is_text
 
 ROLES_MAX: Final = 5
@@ -46,6 +46,16 @@ _PERSONAL: Final = re.compile(
     rf"|^(id|identifiant|n[uú]m[eé]ro|c[oó]digo) ?(d[eu]? |del )?({_WHO}|{_FILE})$"
 )
 _BARE: Final = re.compile(rf"^(?!pt$)({_WHO}|name)$")
+_NUMBERED_PERSON: Final = re.compile(
+    rf"\b({_WHO}|record) ?(id|identifier|nr|number|nummer)$|^id ?({_WHO})$|\b(mrn|ssn|pseudonym)$"
+)
+_STUDY_ID: Final = re.compile(r"^(study ?(id|no|number)|eid|seqn)$")
+"""REDCap, UK Biobank and NHANES call a participant's number so."""
+_SHARED: Final = re.compile(
+    r"name\b|^name|household|\b(insurance|policy) ?code$"
+    r"|\b(site|cent(er|re)|clinic|hospital|ward|department) [ug]uid$"
+)
+"""What several persons have in common."""
 _ID: Final = re.compile(r"\b(id|identifier|mrn)\b|(visit|encounter|stay|study|session|order)id$")
 _NUMBERING: Final = re.compile(r"\b(id|key|no|nr|number|index|name|email|phone|unnamed [0-9]+)$")
 _THING: Final = re.compile(
@@ -114,6 +124,18 @@ def is_code(column: ColumnSummary) -> bool:
     """Whether whole numbers that are no identifiers name something, as postcodes do."""
     is_id = column.is_named(_ID) and column.is_named(_NUMBERING)
     return is_id or column.is_named(_POSTCODE) or _is_padded(column)
+
+
+def numbers_persons(name: str) -> bool:
+    """Whether a column's name says that each person has a value of their own, as `mrn` does."""
+    words = name_words(name)
+    return bool(_NUMBERED_PERSON.search(words)) and not _SHARED.search(words)
+
+
+def may_number_persons(name: str) -> bool:
+    """As `numbers_persons`, but also for names such as `id`, where the values must decide."""
+    words, patterns = name_words(name), (_NUMBERED_PERSON, _PERSONAL, _BARE, _STUDY_ID)
+    return any(pattern.search(words) for pattern in patterns) and not _SHARED.search(words)
 
 
 def why_named(column: ColumnSummary, values: int) -> str | None:

@@ -81,7 +81,7 @@ class ColumnSummary:
         return bool(pa.types.is_integer(self.values.type) or pa.types.is_floating(self.values.type))
 
     def is_named(self, pattern: re.Pattern[str]) -> bool:
-        return bool(pattern.search(_name_words(self.name)))
+        return bool(pattern.search(name_words(self.name)))
 
     def numbers(self) -> Float64s:
         return cells.read_numbers(self.values, self.missing)
@@ -151,7 +151,7 @@ def summarize(
             persons = number_users(read_texts(*TableColumns(table).require([choices.person])), gaps)
     columns = list(zip(table.schema, table.columns, strict=True))
     for head, column in columns:
-        if _TRAIT.search(_name_words(head.name)):
+        if _TRAIT.search(name_words(head.name)):
             with suppress(CellUnfit):
                 traits.append(number_users(read_texts(column), gaps))
     return TableSummary(tuple(_summarize_column(*own, gaps, persons, traits) for own in columns))
@@ -164,7 +164,7 @@ def ordered(texts: Collection[str]) -> tuple[str, ...]:
     return tuple(sorted(texts, key=value_key))
 
 
-def _name_words(name: str) -> str:
+def name_words(name: str) -> str:
     """`PatientID2` is `patient id 2`."""
     return " ".join(words_of(value_key(_WORD_BORDER.sub(" ", name))))
 

@@ -90,6 +90,8 @@ class StudyFacts:
     """What these steps add to the facts of the result."""
     version: int = 2
     """That of the algorithm. Shared steps must keep the questions and words of each version."""
+    unused: set[str] = field(default_factory=set)
+    """The algorithm adds the columns that it leaves out, so that no check warns of them."""
 
     def sites_with(self, column: str, *kinds: CellKind) -> list[str]:
         pairs = zip(self.sites, self.kinds[column], strict=True)
@@ -107,6 +109,25 @@ class StudyFacts:
                 "study_column_unfit",
                 f"column {quoted(column)} needs numbers, but has other cells at {listed(sites)}",
             )
+
+
+@dataclass(frozen=True, slots=True)
+class DataChecks:
+    """What `compute.studies.quality` checks beside an algorithm, and how that reads its cells."""
+
+    columns: tuple[str, ...] | None = None
+    """Those to compare between the sites. None: all that the study reads, but for `ignored`."""
+    ignored: tuple[str, ...] = ()
+    missing: tuple[str, ...] = ()
+    """Cells that the algorithm takes for missing values."""
+    label: str | None = None
+    """That of a model, whose classes may end with a full stop."""
+    event: str | None = None
+    """A column in which it takes no and yes for 0 and 1."""
+    holds_back: bool = False
+    """Whether it scores a model on held-back rows, and so has --person."""
+    person: str | None = None
+    """With it, identifiers may repeat."""
 
 
 class Repeatability(Enum):
@@ -156,6 +177,11 @@ class Algorithm(Generic[Settings]):
     """At the submitter: the folders of the pretrained bases that its attachment needs."""
     own_consent: Callable[[Settings], str] = lambda _: ""
     """For a study of the user's own files: what their sites allow, and real ones may not."""
+    checks: Callable[[Settings], DataChecks] | None = None
+    """For an exact study of a table, from version 2 on."""
+
+    def checks_of(self, settings: Settings) -> DataChecks | None:
+        return self.checks(settings) if self.checks and self.kind.version > 1 else None
 
     def make(self, *values: Any, **named: Any) -> Settings | tuple[Settings, bytes]:
         """Make the settings from the fields of `options`. Raises as `settle`."""

@@ -11,6 +11,7 @@ import numpy as np
 
 from compute.studies.algorithm import Algorithm, Asking, SumQuestion
 from compute.studies.census import CENSUS_STEPS_MAX, take_census
+from compute.studies.quality.checking import with_checks
 from compute.studies.result import Figure, StudyResult
 from compute.studies.ring import add_vectors, layout_bytes, pack_vector, unpack_vector
 from compute.studies.rows import SiteRows
@@ -111,7 +112,10 @@ def _conduct(
 ) -> Asking[StudyResult]:
     needs = algorithm.needs(settings)
     study = yield from take_census(needs, sites, rules, salt, algorithm.kind.version)
-    result = yield from algorithm.conduct(settings, study)
+    conducting = algorithm.conduct(settings, study)
+    if checks := algorithm.checks_of(settings):
+        conducting = with_checks(conducting, checks, study, algorithm.vector_bytes_max)
+    result = yield from conducting
     counts = {"rows": study.rows, "rows_incomplete": study.incomplete}
     counts |= {"empty_sites": study.empty_sites} if study.empty_sites else {}
     warnings = [*sorted(set(study.warnings)), *result.warnings]  # Their order depends on the salt.

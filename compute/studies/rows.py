@@ -4,7 +4,7 @@ from collections.abc import Callable, Collection, Iterable, Iterator, Mapping, S
 from dataclasses import dataclass, field
 from itertools import repeat
 from pathlib import Path
-from typing import Any, Final, Literal, Protocol, TypeVar
+from typing import Annotated, Any, Final, Literal, Protocol, TypeVar
 
 import numpy as np
 import pyarrow as pa
@@ -14,6 +14,7 @@ from compute.exact.quantize import Float64s, Int64s
 from compute.privacy.discrete import RandomBytes
 from compute.privacy.study_noise import StudyPrivacy
 from compute.studies.spelling import place_labels
+from p2p_aios.codec.limits import Size
 from p2p_aios.tables.names import column_key
 from p2p_aios.types.pretrained import NONE_ALLOWED, AllowedBases, PretrainedBase
 
@@ -127,6 +128,15 @@ class ChunkSource(Protocol):
 
 
 @dataclass(frozen=True, slots=True)
+class RepeatedIdentifier:
+    """A column that identifies persons, and that a study need not use."""
+
+    column: Annotated[str, Size(0, 1 << 20)]
+    rows: int
+    """Those whose value an earlier row has."""
+
+
+@dataclass(frozen=True, slots=True)
 class SiteRows:
     """The rows of the cohort that are complete."""
 
@@ -155,6 +165,8 @@ class SiteRows:
     app: Callable[[int, Mapping[str, Any], bytes], tuple[bytes, bytes]] | None = None
     """From the number of a step, an order for `compute.flower.host` and arrays, to its reply and
     arrays. The same number gives the same answer."""
+    repeated: RepeatedIdentifier | None = None
+    """Of the offered identifiers, the one that repeats most among these rows."""
 
     def kind_of(self, column: str) -> CellKind:
         return self.kinds.get(match_column(column, self.kinds), "absent")

@@ -1,7 +1,7 @@
 """What a study asks, in words, so that the owner of a site can judge it."""
 
 from dataclasses import fields, is_dataclass
-from typing import Any
+from typing import Any, Final
 
 from compute.studies.cohort import describe_cohort, read_cohort
 from compute.studies.registry import find_algorithm, find_kind, read_asked
@@ -9,6 +9,15 @@ from compute.studies.rules import DisclosureRules
 from p2p_aios.errors import Invalid
 from p2p_aios.types.pretrained import PretrainedBase
 from p2p_aios.types.studies import SubmitStudy
+
+_COMPARED: Final = (
+    "To find other units and codes, the sites see each other's rough medians and shares of "
+    "frequent values, without names. Yours is named if it seems to have a code such as 999."
+)
+_REPEATS: Final = (
+    "If any offered column that identifies persons repeats, its name leaves, and the other sites "
+    "see that it is yours."
+)
 
 
 def describe_request(spec: SubmitStudy) -> dict[str, str]:
@@ -27,6 +36,8 @@ def describe_disclosure(spec: SubmitStudy, rules: DisclosureRules) -> str:
     algorithm = find_algorithm(spec.kind)
     asked = read_asked(spec)
     said = algorithm.discloses(asked, rules)
+    if checks := algorithm.checks_of(asked):
+        said += f" {_COMPARED}" if checks.person else f" {_COMPARED} {_REPEATS}"
     if not (algorithm.has_model or find_kind(spec.kind.name).runs_app):
         return said
     publishes = getattr(asked, "publishes", False)

@@ -253,10 +253,11 @@ def test_a_refusal_names_the_levels_to_select():
 @pytest.mark.parametrize("term", ["home", "C(home)", "x:home"])
 def test_a_term_that_marks_a_site_needs_its_consent(term):
     frame, rules = people(), DisclosureRules()
-    fit(frame.assign(home=1 * (frame.index < 50)), f"y ~ {term}", rules=rules)
-    fit(marked := frame.assign(home=1 * (frame.index < 100)), f"y ~ {term}")
-    with pytest.raises(Invalid, match="marks the rows of one site"):
-        fit(marked, f"y ~ {term}", rules=rules)
+    fit(frame.assign(home=1 * (frame.index < 150)), f"y ~ {term}", rules=rules)
+    for rows in 50, 100:
+        fit(marked := frame.assign(home=1 * (frame.index < rows)), f"y ~ {term}")
+        with pytest.raises(Invalid, match="marks the rows of one site"):
+            fit(marked, f"y ~ {term}", rules=rules)
 
 
 @pytest.mark.parametrize(

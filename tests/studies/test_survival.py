@@ -263,7 +263,9 @@ def coded(*codes):
 def test_codes_of_events(codes, value):
     result = study(coded(*codes), event_value=value)
     assert result.tables == study(coded((0, 1))).tables
-    assert len(result.warnings) == (codes == [(1, 2)] and value is None)
+    own = [text for text in result.warnings if not text.startswith("At 'site-1'")]
+    assert (own != result.warnings) == (("lost", "Dead") in codes)
+    assert len(own) == (codes == [(1, 2)] and value is None)
 
 
 def test_sites_that_code_differently_are_noticed():
@@ -271,7 +273,7 @@ def test_sites_that_code_differently_are_noticed():
         why = refusal(coded((0, 1), other))
         assert why.startswith("study_events_unclear")
         assert "at 'site-1', nor" in why
-        assert "Check that" in study(coded((0, 1), other), event_value=1).warnings[0]
+        assert "Check that" in str(study(coded((0, 1), other), event_value=1).warnings)
     assert "study_events_unclear" in refusal(coded(("yes", "yes"), (1, 2)))
     assert "Check that" in study(coded((0, 1), (1, 1))).warnings[0]
 

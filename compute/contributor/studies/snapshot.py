@@ -27,6 +27,7 @@ from compute.contributor.studies.chunks import (
     sort_descending,
 )
 from compute.contributor.studies.conditions import RowFlags
+from compute.contributor.studies.identifiers import RepeatCounter, word_untold
 from compute.contributor.studies.images import ImageSummary, fix_files, open_folder
 from compute.contributor.studies.singling import CohortCounter, CohortCounts, find_singling
 from compute.contributor.studies.source import list_offered, open_source
@@ -38,6 +39,7 @@ from compute.studies.rows import (
     LABEL_COLUMN,
     CellKind,
     ChunkRunner,
+    RepeatedIdentifier,
     RowNeeds,
     SiteRows,
     match_column,
@@ -71,6 +73,7 @@ class SnapshotManifest:
     data: UsedData
     """Its columns include those that only choose the rows."""
     cohort: Annotated[CohortCounts | None, Since(4)] = None
+    repeated: Annotated[RepeatedIdentifier | None, Since(4)] = None
 
 
 @dataclass(frozen=True, slots=True)
@@ -100,7 +103,14 @@ class RowSnapshot:
     def rows(self, runner: ChunkRunner | None = None) -> SiteRows:
         manifest, chunks = self.manifest, StoredChunks(self.paths, self.manifest.chunks, runner)
         kinds = zip(manifest.columns, cast(tuple[CellKind, ...], manifest.kinds), strict=True)
-        return SiteRows(chunks, dict(kinds), self.use.count, manifest.incomplete, runner=runner)
+        return SiteRows(
+            chunks,
+            dict(kinds),
+            self.use.count,
+            manifest.incomplete,
+            runner=runner,
+            repeated=manifest.repeated,
+        )
 
 
 def take_snapshot(
@@ -123,6 +133,8 @@ def take_snapshot(
     folder.mkdir(0o700, parents=True)
     if needs.privacy:
         manifest = _copy_written(folder, origin, reader, needs, cohort)
+        if manifest.repeated:
+            on_note(word_untold(manifest.repeated))
     else:
         manifest = _copy_typed(folder, origin, reader, needs, cohort, memory, on_note)
     snapshot = RowSnapshot(folder, manifest)
@@ -146,7 +158,9 @@ def _copy_written(
     digests = _write_chunks(folder, iter([rows]), wanted)
     use = RowUse(len(rows), ZERO_HASH, (RowSketcher(()).finish(),))
     told = UsedData(origin.name, version, tuple(dict.fromkeys(names.values())), len(table))
-    return SnapshotManifest(digests, wanted, ("text",) * len(wanted), 0, use, told)
+    repeats, kinds = RepeatCounter(offered), ("text",) * len(wanted)
+    repeats.add(table, chosen.to_numpy())
+    return SnapshotManifest(digests, wanted, kinds, 0, use, told, None, repeats.find_most(offered))
 
 
 def _copy_typed(
@@ -172,7 +186,10 @@ def _copy_typed(
                 stack.close()
             raise
         with _hiding_cause(origin, stamp), stack.pop_all():
-            return selection.write(folder, memory)
+            manifest = selection.write(folder, memory)
+    if not manifest.repeated and (hidden := selection.repeats.find_most(selection.hidden)):
+        on_note(word_untold(hidden))
+    return manifest
 
 
 def open_snapshot(folder: Path) -> RowSnapshot:
@@ -227,6 +244,9 @@ class _RowSelection:
         analysed = [own for name, own in self._names.items() if self.kinds[name] != "absent"]
         self._counter = CohortCounter(cohort, self.cells, analysed, counts_gaps=not needs.complete)
         self._images = ImageSummary(origin.place)
+        self.repeats = RepeatCounter(self._table.types)
+        self.hidden = [name for name in self.repeats.columns if name not in self._offered]
+        """Identifiers that the owner does not offer. Nothing about them enters the snapshot."""
 
     def write(self, folder: Path, memory: UsedRows) -> SnapshotManifest:
         of_used, of_cohort = memory.sketchers(self._offered), memory.sketchers(self._offered)
@@ -248,14 +268,16 @@ class _RowSelection:
         used = tuple(name for name in self._offered if name in read)
         name, version, images = self._origin.name, hash_version(self._origin), self._images
         told = UsedData(name, version, used, self._count, images.folder, images.classes)
-        counts = self._counter.finish()
-        return SnapshotManifest(digests, columns, kinds, self._incomplete, use, told, counts)
+        counts, repeated = self._counter.finish(), self.repeats.find_most(self._offered)
+        return SnapshotManifest(
+            digests, columns, kinds, self._incomplete, use, told, counts, repeated
+        )
 
     def _parts(
         self, of_used: list[RowSketcher], of_cohort: list[RowSketcher]
     ) -> Iterator[pa.Table]:
         label = self._find_label()
-        for typed in self._table.parts(self._offered):
+        for typed in self._table.parts([*self._offered, *self.hidden]):
             rows = self.cells.normalise(typed)
             source = typed if self._needs.verbatim else rows
             columns = {
@@ -267,6 +289,7 @@ class _RowSelection:
             is_used = is_selected & is_complete
             self._count += int(is_used.sum())
             self._incomplete += int(is_selected.sum() - is_used.sum())
+            self.repeats.add(typed, is_used)
             for used, cohort in zip(of_used, of_cohort, strict=True):
                 hashes = used.hash_rows(rows)
                 used.add(hashes, is_used)

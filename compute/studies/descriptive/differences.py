@@ -1,4 +1,4 @@
-"""Which site has other units, codes or types in a column?
+"""Which site has other units or codes, for version 1 of `describe`? Later studies ask `quality`.
 
 A site compares its column with the total at home, and answers with a flag. Each site counts once
 in that total, whatever its size: the pooled rows would make a large odd site look usual.
@@ -15,35 +15,17 @@ import numpy as np
 from compute.studies.algorithm import COUNT_BITS, Asking, StudyFacts, ask, in_slot, together
 from compute.studies.descriptive.levels import HashedColumn, Levels
 from compute.studies.descriptive.moments import Moments, find_moments, pool_moments
+from compute.studies.quality.differences import DIFFERENCES
+from compute.studies.quality.tallies import MISSING_CODES
 from compute.studies.ring import SumLayout
 from compute.studies.rows import RowChunk, SiteRows
 
-DIFFERENCES: Final = {
-    "absent": "is missing",
-    "empty": "has no values",
-    "type": "has another type (number, text or date)",
-    "units": "seems to have other units",
-    "codes": "seems to have other codes for its categories",
-    "missing_code": "seems to have a number such as 0 or 999 in place of missing values",
-}
-MISSING_CODES: Final = (0, -1, 9, -9, 99, -99, 999, -999, 9999, -9999, 99999)
 _VALUES_MIN: Final = 10
 """A site with fewer values is not compared."""
 _SURPRISE: Final = 5
 """Rows that must be expected before their absence counts."""
 _OCTAVE, _SIZES = 8, 768
 """Absolute values are counted in eight bins for each doubling, from 2^-32 to 2^64."""
-
-
-def compare_types(column: str, study: StudyFacts) -> dict[str, str]:
-    """Each site that differs, with a key of `DIFFERENCES`."""
-    kinds = study.kinds[column]
-    held = [kind for kind in kinds if kind not in DIFFERENCES]
-    return {
-        site: "type" if kind in held else kind
-        for site, kind in zip(study.sites, kinds, strict=True)
-        if 2 * held.count(kind) <= len(held)
-    }
 
 
 def compare_values(column: str, levels: Levels, study: StudyFacts) -> Asking[dict[str, str]]:

@@ -175,13 +175,16 @@ def _check_cells(
     crossed = tuple((factor, splits[factor]) for factor in term if factor in splits)
     if len(term) == 1 and (not crossed or study.rules.allows_site_figures):
         return
-    total = yield CountCrossing(crossed, tuple(f for f in term if f not in splits))
+    counting = CountCrossing if study.version == 1 else CountCrossingSites
+    total = yield counting(crossed, tuple(f for f in term if f not in splits))
     check_counts(total[::2], name := ":".join(factor.name for factor in term), study)
     if 1 in total[1::2] and not study.rules.allows_site_figures:
+        part = "" if study.version == 1 else " or a part of them (--where can exclude a level)"
         raise Invalid(
             "model_disclosive",
-            f"{quoted(name)} marks the rows of one site, and not all sites allow figures of their "
-            "own; leave it out (regress has --site-intercepts, and Cox is stratified by site)",
+            f"{quoted(name)} marks the rows of one site{part}, and not all sites allow figures of "
+            "their own; leave it out (regress has --site-intercepts, and Cox is stratified by "
+            "site)",
         )
 
 
@@ -216,6 +219,16 @@ class CountCrossing:
         for factor in self.slopes:
             counted &= factor.numbers(chunk) != 0
         return list(np.bincount(cells[counted], minlength=self.layout[0][0] // 2))
+
+
+@dataclass(frozen=True, slots=True)
+class CountCrossingSites(CountCrossing):
+    """For each cell its rows and its sites. A part of one site has that site's figures, too."""
+
+    TAG = "CountCrossingSites"
+
+    def measure(self, rows: SiteRows) -> list[int]:
+        return [n for count in rows.add(self._count) for n in (count, count > 0)]
 
 
 @dataclass(frozen=True, slots=True)

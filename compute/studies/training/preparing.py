@@ -195,6 +195,7 @@ def _list_inputs(settings: TrainSettings, study: StudyFacts) -> list[str]:
             study.warnings.append(_say_left_out(tidy(name), why))
         else:
             inputs.append(name)
+    study.unused.update(name for name in study.kinds if study.sites_with(name, "absent"))
     if len(inputs) > COLUMNS_MAX or study.rows > min(ROWS_MAX, CELLS_MAX // len(study.kinds)):
         raise Invalid(
             "study_too_large",
@@ -234,6 +235,7 @@ def _fit_features(
         why = "no column is left from which a model can learn."
         raise Invalid("features_empty", " ".join([why, *(notes + study.warnings)[:5]]))
     study.warnings.extend(notes)
+    study.unused.update(name for name, why in results.items() if isinstance(why, str))
     return dict(own for own in results.values() if not isinstance(own, str))
 
 

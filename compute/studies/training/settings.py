@@ -6,8 +6,10 @@ from dataclasses import dataclass
 from typing import Annotated, Final
 
 from compute.exact.tabular import DEPTH_MAX
+from compute.features.api import MISSING
 from compute.features.cells import class_key, is_number, tidy, value_key
 from compute.features.document import FeatureText
+from compute.studies.algorithm import DataChecks
 from compute.studies.options import as_tuple
 from compute.studies.rows import RowNeeds, distinct_columns
 from compute.studies.settings import write_settings
@@ -105,6 +107,14 @@ def make_settings(options: TableTraining) -> TrainSettings:
     write_settings(settings)
     needs(settings)
     return settings
+
+
+def choose_checks(settings: TrainSettings, has_inputs: bool = True) -> DataChecks:
+    """Choose the columns to compare. has_inputs: false for a model of images or texts."""
+    columns = None if has_inputs else (settings.label, *settings.sensitive)
+    return DataChecks(
+        columns, settings.ignore, MISSING, settings.label, holds_back=True, person=settings.person
+    )
 
 
 def needs(settings: TrainSettings) -> RowNeeds:

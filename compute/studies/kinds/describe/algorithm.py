@@ -11,11 +11,12 @@ from compute.studies.algorithm import (
     COUNT_BITS,
     Algorithm,
     Asking,
+    DataChecks,
     Repeatability,
     StudyFacts,
     together,
 )
-from compute.studies.descriptive.differences import DIFFERENCES, compare_types, compare_values
+from compute.studies.descriptive.differences import compare_values
 from compute.studies.descriptive.levels import LEVEL_STEPS_MAX, Levels, find_levels, levels_allowed
 from compute.studies.descriptive.moments import EVERYBODY, Grouping, find_moments
 from compute.studies.descriptive.quantiles import QUANTILE_STEPS_MAX, GroupSet
@@ -37,6 +38,7 @@ from compute.studies.kinds.describe.summaries import (
     printed_name,
 )
 from compute.studies.options import as_tuple
+from compute.studies.quality.differences import DIFFERENCES, compare_columns, compare_types
 from compute.studies.result import Figure, ResultTable, StudyResult, in_quotes
 from compute.studies.ring import SumLayout
 from compute.studies.rows import RowChunk, RowNeeds, SiteRows, distinct_columns
@@ -328,7 +330,12 @@ def _hide_groups(
 def _find_differences(
     column: str, kind: str, levels: Levels, study: StudyFacts
 ) -> Asking[TableRows]:
-    odd = (yield from compare_values(column, levels, study)) if kind in _COMPARED else {}
+    if kind not in _COMPARED:
+        odd = {}
+    elif study.version == 1:
+        odd = yield from compare_values(column, levels, study)
+    else:
+        odd = (yield from compare_columns([column], DataChecks(), study))[column]
     odd |= compare_types(column, study)
     return {"differences": [{"site": site, "difference": odd[site]} for site in sorted(odd)]}
 
@@ -414,6 +421,7 @@ ALGORITHM: Final[Algorithm[DescribeSettings]] = Algorithm(
     LEVEL_STEPS_MAX + QUANTILE_STEPS_MAX + 4,
     discloses=_discloses,
     options=DescribeOptions,
+    checks=lambda _: DataChecks(columns=()),
     title="descriptive statistics",
     repeats=Repeatability.ALWAYS,
 )

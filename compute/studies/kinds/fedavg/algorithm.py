@@ -30,6 +30,7 @@ from compute.studies.result import Figure, ResultTable, StudyResult
 from compute.studies.rules import DisclosureRules
 from compute.studies.training.outcome import pack_model
 from compute.studies.training.scores import score_held
+from compute.studies.training.settings import choose_checks
 from p2p_aios.errors import Invalid
 from p2p_aios.types.model import count_parameters
 from p2p_aios.types.studies import STEPS_MAX, StudyKind
@@ -127,6 +128,7 @@ ALGORITHM: Final = Algorithm(
     discloses=_discloses,
     vector_bytes_max=LARGE_VECTOR_BYTES_MAX,
     options=NetworkOptions,
+    checks=lambda settings: choose_checks(settings.table, has_inputs=not settings.base),
     title="a neural network, trained by federated averaging",
     repeats=_repeats,
     has_model=True,

@@ -77,6 +77,7 @@ def prepare_inputs(settings: NetworkSettings, study: StudyFacts) -> Asking[Netwo
         tokens = d.TokenFeature(text, settings.base, settings.max_tokens, False)
         inputs: Sequence[d.Feature] = [tokens]
     elif array := _find_array(settings, study):
+        study.unused.update(feature.name for feature in array)  # Pixels differ with the classes.
         prepared = yield from _prepare_given(inputs := array, settings.person, settings, study)
     else:
         prepared = yield from prepare_table(settings.table, study)

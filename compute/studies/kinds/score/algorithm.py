@@ -15,6 +15,7 @@ from compute.features.document import ClassLabel, image_of
 from compute.studies.algorithm import (
     Algorithm,
     Asking,
+    DataChecks,
     Repeatability,
     StudyFacts,
     ask,
@@ -263,6 +264,12 @@ def _discloses(_settings: ScoreSettings, _rules: DisclosureRules) -> str:
     )
 
 
+def _choose_checks(settings: ScoreSettings) -> DataChecks:
+    inputs = () if settings.images else settings.model.columns
+    columns = (settings.label, *inputs, *(group.name for group in settings.groups))
+    return DataChecks(columns, missing=settings.model.missing, label=settings.label)
+
+
 def _repeats(_settings: ScoreSettings, attachment: bytes) -> Repeatability:
     try:
         spec = schema.decode(AttachedModel, attachment, ATTACHMENT_BYTES_MAX).spec
@@ -280,6 +287,7 @@ ALGORITHM: Final = Algorithm(
     steps_max=LEVEL_STEPS_MAX + ranking.RANKING_STEPS_MAX + 1,
     discloses=_discloses,
     options=ScoreOptions,
+    checks=_choose_checks,
     title="how well the submitter's model predicts",
     repeats=_repeats,
     reads_images=True,

@@ -7,7 +7,14 @@ from itertools import accumulate, pairwise
 from math import inf
 from typing import Annotated, Final
 
-from compute.studies.algorithm import Algorithm, Asking, Repeatability, StudyFacts, together
+from compute.studies.algorithm import (
+    Algorithm,
+    Asking,
+    DataChecks,
+    Repeatability,
+    StudyFacts,
+    together,
+)
 from compute.studies.distributions import round_step
 from compute.studies.kinds.survival import life_table, ties
 from compute.studies.kinds.survival.cox import LEVERAGE_STEPS, SumCox, check_cox_leverage
@@ -284,6 +291,7 @@ ALGORITHM: Final = Algorithm(
     + max(LEVERAGE_STEPS + newton.NEWTON_STEPS_MAX, life_table.SEARCH_STEPS_MAX + 1),
     discloses=_discloses,
     options=SurvivalOptions,
+    checks=lambda settings: DataChecks(event=settings.event),
     title="a survival analysis",
     repeats=Repeatability.ALWAYS,
     terms=lambda settings: settings.terms,

@@ -14,7 +14,7 @@ from compute.studies.training.linear import explain_excess, fit_linear, is_wide
 from compute.studies.training.outcome import pack_outcome
 from compute.studies.training.preparing import prepare_table
 from compute.studies.training.scores import score_held, table_outputs
-from compute.studies.training.settings import TrainSettings, make_settings, needs
+from compute.studies.training.settings import TrainSettings, choose_checks, make_settings, needs
 from compute.studies.training.summing import Summing, across_sites
 from compute.studies.training.table import FittedModels, PooledTable
 from p2p_aios.errors import Invalid
@@ -137,6 +137,7 @@ ALGORITHM: Final = Algorithm(
     steps_max=STEPS_MAX - 1 - CENSUS_STEPS_MAX,
     discloses=_discloses,
     options=TrainOptions,
+    checks=choose_checks,
     title="a model, trained from exact sums",
     repeats=Repeatability.ALWAYS,
     has_model=True,

@@ -17,6 +17,7 @@ from compute.studies.rules import DisclosureRules
 from compute.studies.training.linear import fit_linear
 from compute.studies.training.outcome import pack_model
 from compute.studies.training.scores import score_held, table_outputs
+from compute.studies.training.settings import choose_checks
 from compute.studies.training.summing import across_sites
 from p2p_aios.errors import Invalid
 from p2p_aios.types.studies import STEPS_MAX, StudyKind
@@ -71,6 +72,7 @@ ALGORITHM: Final = Algorithm(
     steps_max=STEPS_MAX - 1 - CENSUS_STEPS_MAX,
     discloses=_discloses,
     options=HeadOptions,
+    checks=lambda settings: choose_checks(settings.training, has_inputs=False),
     title="a linear head on a pretrained encoder, trained from exact sums",
     repeats=Repeatability.ALWAYS,
     has_model=True,

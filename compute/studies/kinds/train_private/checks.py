@@ -1,6 +1,7 @@
 """Compares the schema or the public rows with the user's own files. Real sites report no misfit."""
 
-from collections.abc import Iterator, Sequence
+from collections.abc import Iterator, Mapping, Sequence
+from functools import partial
 from typing import Final
 
 import numpy as np
@@ -18,7 +19,8 @@ from compute.features.api import (
     hash_rows,
     without_unfit,
 )
-from compute.features.cells import class_key, map_cells, value_key
+from compute.features.cells import class_key, map_cells, read_numbers, value_key
+from compute.studies.algorithm import DataChecks, StudyFacts, SumQuestion
 from compute.studies.kinds.train_private.settings import (
     START_BYTES_MAX,
     AttachedStart,
@@ -26,6 +28,12 @@ from compute.studies.kinds.train_private.settings import (
     needs,
 )
 from compute.studies.own_tables import OwnStudy, OwnTable
+from compute.studies.quality.checking import word_differences
+from compute.studies.quality.differences import compare_columns
+from compute.studies.rows import CellKind, RowChunk, SiteRows
+from compute.studies.rules import DisclosureRules
+from compute.studies.training.own_rows import OneChunk
+from compute.studies.training.summing import answer_all
 from p2p_aios.codec.schema import decode
 from p2p_aios.errors import Invalid
 from p2p_aios.progress import ProgressEvent
@@ -39,7 +47,9 @@ def check(study: OwnStudy[PrivateSettings]) -> None:
     """Raises Invalid(`wish_malformed`)."""
     start = decode(AttachedStart, study.attachment, START_BYTES_MAX)
     option = "--public" if start.weights else "--schema"
-    for note in list(_check_declared(decode_features(start.features), option, study.tables)):
+    features = decode_features(start.features)
+    notes = list(_check_declared(features, option, study.tables))
+    for note in [*notes, *_compare_files(features, study.tables)]:
         study.tell(ProgressEvent("note", note))
     if (public := study.options.get("public")) is not None:
         for table in study.tables:
@@ -75,6 +85,39 @@ def _check_declared(
         if all(unfit == filled for unfit, filled in counts.values()):
             raise Invalid("wish_malformed", why)
         yield f"{why}; the training goes on without these values"
+
+
+def _compare_files(features: d.FeaturesDocument, files: Sequence[OwnTable]) -> Iterator[str]:
+    """Run the checks of exact studies on the numbers, here. Nothing of that enters the result."""
+    uses = (features.label, *features.features)
+    numbers = {use.name: use for use in uses if isinstance(use, d.NumberFeature | d.NumberLabel)}
+    sites = []
+    for place, file in enumerate(files):
+        with file.open_rows() as rows:
+            table = pa.concat_tables(rows.chunks.map(partial(_read_numbers, numbers)))
+        sites.append(SiteRows(OneChunk(table), {}, rows.count, 0, place))
+        if rows.repeated:
+            yield (
+                f"the identifier {quoted(rows.repeated.column)} repeats in {quoted(file.site)}; "
+                "the ε holds for a row, and protects a person with several rows less"
+            )
+
+    def add_sites(question: SumQuestion) -> list[int]:
+        return [sum(values) for values in zip(*map(question.measure, sites), strict=True)]
+
+    kinds: dict[str, tuple[CellKind, ...]] = dict.fromkeys(numbers, ("number",) * len(files))
+    names, rules = tuple(file.site for file in files), DisclosureRules(allows_two_sites=True)
+    study = StudyFacts(names, (), rules, b"", sum(rows.count for rows in sites), 0, kinds)
+    odd = answer_all(compare_columns(list(numbers), DataChecks(), study), add_sites)
+    yield from word_differences(odd, study)
+
+
+def _read_numbers(uses: Mapping[str, ScaledColumn], chunk: RowChunk) -> pa.Table:
+    columns = {}
+    for name, use in uses.items():
+        cells, _ = without_unfit(use, chunk.table[name], MISSING_KEYS)
+        columns[name] = read_numbers(cells, MISSING_KEYS)
+    return pa.table(columns)
 
 
 def _count_unfit(use: object, cells: pa.ChunkedArray) -> tuple[int, int]:

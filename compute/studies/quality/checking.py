@@ -1,0 +1,147 @@
+"""Runs the checks beside an algorithm's own steps, and words what they find."""
+
+from collections.abc import Iterable, Mapping
+from dataclasses import replace
+from typing import Final
+
+from compute.studies.algorithm import (
+    Asking,
+    DataChecks,
+    JointQuestion,
+    StudyFacts,
+    SumQuestion,
+    relay,
+    together,
+)
+from compute.studies.quality.differences import DIFFERENCES, OddSites, compare_columns
+from compute.studies.quality.persons import find_repeats
+from compute.studies.result import StudyResult, in_quotes
+from compute.studies.ring import layout_bytes, layout_values
+from p2p_aios.errors import Invalid
+from p2p_aios.tables.names import column_key
+
+COLUMNS_MAX: Final = 2000
+"""Only an array has more. With 64 sites, their votes take a third of a message."""
+NAMES_MAX: Final = 8
+"""Of sites or columns in one sentence."""
+CAUSES_MAX: Final = 2
+"""The differences that an error tells, since its length is limited."""
+_ADVICE: Final = {
+    "empty": "Check the site's table, or leave the column out.",
+    "units": "If so, the site must convert it in its table.",
+    "codes": "If so, change them in the site's table, or with its --recode.",
+    "missing_code": "If so, empty these cells, or name the number with the site's --missing.",
+}
+
+
+def with_checks(
+    conducting: Asking[StudyResult], checks: DataChecks, study: StudyFacts, bytes_max: int
+) -> Asking[StudyResult]:
+    """Add what the checks find to an algorithm's warnings, or to its error.
+
+    They join its first two steps that have room for them, so they cost no step of their own.
+    """
+    comparing = compare_columns(_choose_columns(checks, study), checks, study)
+    beside = _ChecksBeside(comparing, checks, study, bytes_max)
+    try:
+        result = yield from relay(conducting, beside.join)
+    except Invalid as fault:
+        if not beside.has_begun:  # After a refusal for lack of consent, nothing more may leave.
+            raise
+        yield from beside.finish()
+        if not (causes := word_differences(beside.differences, study)[:CAUSES_MAX]):
+            raise
+        why = f"{fault.message.removesuffix('.')}. This may be the cause: {' '.join(causes)}"
+        raise Invalid(fault.code, why, *fault.traits, **fault.details) from None
+    yield from beside.finish()
+    warnings = word_differences(beside.differences, study)
+    if beside.repeats:
+        warnings.append(_word_repeats(beside.repeats, checks, study))
+    return replace(result, warnings=[*warnings, *result.warnings])
+
+
+class _ChecksBeside:
+    """The checks, while they wait for steps of the algorithm."""
+
+    def __init__(
+        self,
+        comparing: Asking[dict[str, OddSites]],
+        checks: DataChecks,
+        study: StudyFacts,
+        bytes_max: int,
+    ) -> None:
+        self._asking = together(comparing, *([] if checks.person else [find_repeats(study)]))
+        self._bytes_max = bytes_max
+        self._question: SumQuestion | None = next(self._asking, None)
+        self.has_begun = False
+        self.differences: dict[str, OddSites] = {}
+        self.repeats: dict[str, str] = {}
+
+    def join(self, question: SumQuestion) -> Asking[list[int]]:
+        """Ask a question of the algorithm, with that of the checks if both fit into a message."""
+        joint = self._question and JointQuestion((question, self._question))
+        if joint is None or layout_bytes(joint.layout) > self._bytes_max:
+            return (yield question)
+        total, count = (yield joint), layout_values(question.layout)
+        self._advance(total[count:])
+        return total[:count]
+
+    def finish(self) -> Asking[None]:
+        while self._question is not None:
+            self._advance((yield self._question))
+
+    def _advance(self, total: list[int]) -> None:
+        self.has_begun = True
+        try:
+            self._question = self._asking.send(total)
+        except StopIteration as end:
+            self._question = None
+            self.differences, *repeats = end.value
+            self.repeats = dict(*repeats)
+
+
+def _choose_columns(checks: DataChecks, study: StudyFacts) -> list[str]:
+    keys = {*map(column_key, study.kinds if checks.columns is None else checks.columns)}
+    keys -= {*map(column_key, (*checks.ignored, checks.person or ""))}
+    return sorted(column for column in study.kinds if column_key(column) in keys)[:COLUMNS_MAX]
+
+
+def word_differences(differences: Mapping[str, OddSites], study: StudyFacts) -> list[str]:
+    """Write one warning for all columns that differ at the same sites in the same way."""
+    unused = {*map(column_key, study.unused)}
+    filled = {site for c in study.kinds for site in study.sites_with(c, "number", "text", "date")}
+    alike: dict[tuple[str, tuple[str, ...]], list[str]] = {}
+    for column, flagged in differences.items():
+        if column_key(column) in unused:
+            continue
+        odd = flagged | {
+            site: "empty" for site in study.sites_with(column, "empty") if site in filled
+        }
+        for difference in _ADVICE:
+            if sites := tuple(sorted(site for site in odd if odd[site] == difference)):
+                alike.setdefault((difference, sites), []).append(column)
+    return [
+        f"At {_list_names(sites)}, {'each of the columns' if columns[1:] else 'column'} "
+        f"{_list_names(columns)} {DIFFERENCES[difference]}. {_ADVICE[difference]}"
+        for (difference, sites), columns in alike.items()
+    ]
+
+
+def _word_repeats(repeats: Mapping[str, str], checks: DataChecks, study: StudyFacts) -> str:
+    sites = _list_names(repeats) if study.rules.allows_site_figures else "one site or more"
+    said = f"At {sites}, the identifier {_list_names(repeats.values())} repeats."
+    if checks.holds_back:
+        return (
+            f"{said} A person's rows can be both learned and held back, which makes the scores too "
+            "good. Name the column with --person."
+        )
+    return (
+        f"{said} Each row counts as a person of its own, so counts are too high, and intervals and "
+        "p-values can be wrong. Choose one row for each person, as with --where."
+    )
+
+
+def _list_names(names: Iterable[str]) -> str:
+    ordered = sorted(set(names))
+    more = f" and {len(ordered) - NAMES_MAX} more" if len(ordered) > NAMES_MAX else ""
+    return ", ".join(map(in_quotes, ordered[:NAMES_MAX])) + more
