@@ -39,7 +39,7 @@ from compute.export.odd_values import (
 )
 from compute.export.place import check_place, open_folder, own_paths
 from compute.export.recommending import Recommender
-from compute.export.tabular import as_tabular, as_trained, importances
+from compute.export.tabular import as_tabular, as_trained, importances, share_by_feature
 from compute.export.traits import USUAL_USE, ExportTraits
 from compute.export.weights import TensorForm, WeightsLayout
 from compute.export.xgboost import encode_xgboost, xgboost_frame

@@ -60,7 +60,14 @@ OWN_NAMES: Final = frozenset(
     | {ADAPTER_FILE, ADAPTER_CONFIG_FILE, BASE_FILE, CALIBRATION_FILE, REPORT_FILE}
 )
 ADAPTATION_FILE: Final = "adaptation.json"
-ADAPTED_NAMES: Final = {ADAPTATION_FILE, "comparison.csv", "importances.svg", "report.html"}
+IMPORTANCES_PLOT: Final = "importances.svg"
+ADAPTED_NAMES: Final = {
+    ADAPTATION_FILE,
+    "comparison.csv",
+    "importances.csv",
+    IMPORTANCES_PLOT,
+    "report.html",
+}
 """What the folder of an adapted model has besides."""
 
 

@@ -2,13 +2,12 @@
 
 from collections.abc import Iterator
 from math import fsum
-from statistics import pstdev
 
 import numpy as np
 
 from compute.exact.margins import clamp_forest
 from compute.exact.quantize import ONE, Float64s
-from compute.exact.tabular import UNSPLIT, Forest, LinearModel, TableModel
+from compute.exact.tabular import UNSPLIT, Forest, TableModel
 from compute.export.model import AllowedFamily, TrainedModel
 from compute.features.api import has_columns, name_columns
 from compute.features.document import FeaturesDocument
@@ -33,15 +32,18 @@ def as_tabular(model: TrainedModel) -> TableModel | None:
 
 
 def importances(model: TrainedModel) -> list[tuple[str, float]]:
-    """Each column's share, the largest first. The same bits everywhere. Empty for another family.
+    """Find each column's share of the gain of all splits. The same bits everywhere.
 
-    Trees: of the gain of all splits. A linear model: of the absolute weights of the scaled numbers,
-    and the standard deviations of the weights of categories.
+    Empty unless it has trees: those of a linear model do not follow from its weights alone.
     """
-    if (own := as_tabular(model)) is None:
+    if not isinstance(forest := as_tabular(model), Forest):
         return []
-    sizes = _column_gains(clamp_forest(own)) if isinstance(own, Forest) else _weight_sizes(own)
-    sums = {f.name: fsum(next(sizes) for _ in name_columns(f)) for f in model.features.features}
+    return share_by_feature(model.features, _column_gains(clamp_forest(forest)))
+
+
+def share_by_feature(features: FeaturesDocument, sizes: Iterator[float]) -> list[tuple[str, float]]:
+    """Turn a size for each code into a share for each feature, the largest first."""
+    sums = {f.name: fsum(next(sizes) for _ in name_columns(f)) for f in features.features}
     total = fsum(sums.values()) or 1
     return sorted(((name, size / total) for name, size in sums.items()), key=lambda pair: -pair[1])
 
@@ -66,10 +68,3 @@ def weigh_nodes(forest: Forest) -> tuple[Float64s, Float64s, Float64s]:
 def _column_gains(forest: Forest) -> Iterator[float]:
     gains = weigh_nodes(forest)[2][:, : forest.splits.shape[1]]
     return (fsum(gains[forest.splits == column]) for column in range(len(forest.columns)))
-
-
-def _weight_sizes(model: LinearModel) -> Iterator[float]:
-    start = 0
-    for column in model.columns:
-        weights = model.weights[:, start : (start := start + column.width)].tolist()
-        yield fsum(pstdev(own) if column.categories else abs(own[0]) for own in weights)

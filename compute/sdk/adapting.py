@@ -27,8 +27,11 @@ from compute.studies.model_folder import read_training, write_adapted
 from compute.studies.result import Figure
 from compute.studies.training.adapting import fit_site
 from compute.studies.training.comparison import compare_at_home
+from compute.studies.training.importances import find_importances
 from compute.studies.training.own_rows import code_own_rows
 from compute.studies.training.settings import TrainSettings
+from compute.studies.training.shortcuts import has_shortcut
+from compute.studies.training.summing import at_home
 from p2p_aios.errors import Invalid
 from p2p_aios.tables.options import DEFAULT_OPTIONS, TableOptions
 from p2p_aios.tables.scanning import ScannedTable, UntypedTable
@@ -44,6 +47,10 @@ _MAYBE_SEEN: Final = (
     "If these rows were part of the study, the joint model has learned from them. Then the scores "
     "of joint, and less so of adapted, are too good: rely on the comparison that the site got in "
     "the study. For other rows, all three are held-back scores."
+)
+_INHERITED: Final = (
+    "The card of the joint model warns that a column or the site gives away the label. This model "
+    "builds on that one, so read its warnings, too."
 )
 
 
@@ -102,7 +109,9 @@ def adapt_model(
     shown = write_adapted(
         out, parent, adapted := as_trained(features, site.adapted), comparison,
         rows=len(coded.labels), method=f"Its margins are a weighted mean (stacking): {parts}.",
-        warnings=[_MAYBE_SEEN], may_replace=may_replace,
+        warnings=[_MAYBE_SEEN, _INHERITED] if has_shortcut(training.result) else [_MAYBE_SEEN],
+        importances=at_home(find_importances(features, site.adapted), coded),
+        may_replace=may_replace,
     )  # fmt: skip
     return AdaptedModel(adapted, site.shares, comparison.records(), shown)
 

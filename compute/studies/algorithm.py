@@ -177,6 +177,8 @@ class Algorithm(Generic[Settings]):
     """At the submitter: the folders of the pretrained bases that its attachment needs."""
     own_consent: Callable[[Settings], str] = lambda _: ""
     """For a study of the user's own files: what their sites allow, and real ones may not."""
+    shows_own_sums: Callable[[Settings], bool] = lambda _: False
+    """Whether each site's sums follow from the totals, however many sites there are."""
     checks: Callable[[Settings], DataChecks] | None = None
     """For an exact study of a table, from version 2 on."""
 

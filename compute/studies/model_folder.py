@@ -88,13 +88,15 @@ def write_adapted(
     rows: int,
     method: str,
     warnings: Sequence[str] = (),
+    importances: ResultTable | None = None,
     may_replace: bool = False,
 ) -> PresentedStudy:
     """parent: a folder that `read_training` accepts. Raises as `open_folder`."""
     joint = read_manifest(parent)
     study = require(joint.study, "the parent is from a study")
     manifest = describe_model(model, joint.chain, study, joint.best.cid)
-    result = StudyResult({"comparison": comparison}, {"rows": rows, "method": method}, warnings)
+    tables = {"comparison": comparison} | ({"importances": importances} if importances else {})
+    result = StudyResult(tables, {"rows": rows, "method": method}, warnings)
     data = encode_result(result)
     with writing_report():
         shown = _present_adapted(manifest, model, decode_result(data))
@@ -140,7 +142,8 @@ def _present_adapted(
 ) -> PresentedStudy:
     title = f"An adapted model that predicts {model.features.label.name}"
     table = compare_sites(result.tables["comparison"], "Estimates: see the warnings.")
-    report = report_model(title, model, [table] if table.rows else [], str(result.facts["method"]))
+    method, importances = str(result.facts["method"]), result.tables.get("importances")
+    report = report_model(title, model, [table] if table.rows else [], method, importances)
     origin = [
         ("weights", format_cid(require(manifest.adapted_from, "it is adapted"))),
         ("study", require(manifest.study, "it is adapted").hex()),

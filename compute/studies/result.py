@@ -33,6 +33,11 @@ class StudyResult:
     documents: Mapping[str, str] = field(default_factory=dict, repr=False)
     """What is not for people to read, such as a model."""
 
+    def joined(self, part: "StudyResult") -> "StudyResult":
+        """Add the tables, facts and warnings that a part of the algorithm has found."""
+        tables, facts = {**self.tables, **part.tables}, {**self.facts, **part.facts}
+        return StudyResult(tables, facts, [*self.warnings, *part.warnings], self.documents)
+
 
 def in_quotes(name: object) -> str:
     """For a warning. `quoted` would depend on the Unicode tables of each site's Python."""

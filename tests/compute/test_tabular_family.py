@@ -18,7 +18,7 @@ from compute.exact.quantize import INT32_MAX, INT32_MIN, ONE, quantize
 from compute.exact.tabular import InputColumn, LinearModel, TableGoal
 from compute.export.graph import encode_onnx
 from compute.export.model import as_table
-from compute.export.tabular import as_tabular, as_trained, importances
+from compute.export.tabular import as_tabular, as_trained, importances, share_by_feature
 from compute.export.weights import WeightsLayout
 from compute.export.xgboost import xgboost_frame
 from compute.features.codes import code_table
@@ -30,6 +30,7 @@ from compute.planning.planner import planner_for
 from compute.planning.wishes import TaskWishes
 from compute.studies.result import StudyResult
 from compute.studies.training.outcome import pack_outcome, unpack_outcome
+from compute.verify.legacy.weight_sizes import weight_sizes
 from p2p_aios.codec.cid import cid_of
 from p2p_aios.errors import Invalid
 from tests.compute.table_models import (
@@ -179,11 +180,8 @@ def test_xgboost_takes_a_plain_frame_and_finds_the_same_importances():
     assert dict(importances(model)) == pytest.approx(dict(gains / gains.sum()), rel=1e-4)
 
 
-def test_importances_of_a_linear_model():
-    model = trained(trees=None, columns=COLUMNS[:3])
-    linear = replace(as_tabular(model), weights=np.int32([[0, 0, -6, 7, 3, 7, 3]]))
-    shares = importances(as_trained(model.features, linear))
-    assert shares == [("dose", 0.75), ("sex", 0.25), ("age", 0)]
+def test_the_weights_of_a_linear_model_alone_give_no_importances():
+    assert importances(trained(trees=None)) == []
 
 
 @pytest.mark.parametrize("goal", [TableGoal.BINARY, TableGoal.MULTICLASS, TableGoal.POISSON])
@@ -222,7 +220,9 @@ def test_outputs_and_files_keep_their_bytes():
     digest = hashlib.sha256()
     for model in (trained(goal, trees) for goal in TableGoal for trees in (None, 5)):
         files = model.traits.files(model.parameters, "").values()
-        packed = str((pack_outcome(model.features, as_tabular(model)), importances(model)))
+        tabular = as_tabular(model)
+        shares = importances(model) or share_by_feature(model.features, weight_sizes(tabular))
+        packed = str((pack_outcome(model.features, tabular), shares))
         for part in (answers(model).tobytes(), encode_onnx(model), *files, packed.encode()):
             digest.update(part)
     assert digest.hexdigest()[:16] == "d37a37d290baac0b"

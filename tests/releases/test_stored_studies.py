@@ -9,6 +9,7 @@ import pytest
 
 from compute.verify.study import verify_study
 from p2p_aios import study
+from p2p_aios.cli.main import main
 from tests.releases.packing import missing
 from tests.releases.studied.results import RELEASES, unpacked
 from tests.releases.surface.lock import parse_lock
@@ -71,6 +72,15 @@ def test_earlier_words_are_named_and_hide_no_changed_figure(name, tmp_path):
     (folder / "report.html").write_text(re.sub(r"<td>(?=\d)", "<td>1", page, count=1))
     (difference,) = verify_study(folder).differences
     assert "report.html does not follow" in difference
+
+
+@pytest.mark.parametrize("name", ["linear", "private", "trees"])
+@pytest.mark.usefixtures("said")
+def test_the_wrong_importances_of_a_linear_model_are_called_wrong(name, capsys):
+    unchecked = verify_study(f"models/{name}").unchecked
+    assert ("importances" in str(unchecked)) == (name != "trees")
+    assert main(["model", "show", f"models/{name}"]) == 0
+    assert ("importances" in capsys.readouterr().err) == (name != "trees")
 
 
 def test_each_answer_is_calculated_again(said):

@@ -7,7 +7,7 @@ from PIL import Image
 
 from compute.studies.frozen.embedding import embed_cells
 from compute.studies.frozen.usable import read_cells
-from compute.studies.kinds.train_head.settings import HeadSettings
+from compute.studies.kinds.train_head.algorithm import ALGORITHM
 from compute.studies.settings import read_settings
 from p2p_aios.types.pretrained import AllowedBases
 from tests.studies.snapshots import snap
@@ -36,7 +36,7 @@ def site_rows(path, order, **more):
 
 
 def settings_of(order):
-    return read_settings(HeadSettings, order.settings)
+    return read_settings(ALGORITHM.settings, order.settings)
 
 
 def embed(path, order, tell=lambda _: None, **more):

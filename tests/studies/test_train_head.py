@@ -13,6 +13,7 @@ from hypothesis import given
 from hypothesis import strategies as st
 from PIL import Image
 from sklearn.linear_model import LogisticRegression
+from sklearn.model_selection import LeaveOneGroupOut, cross_val_score
 
 from compute.contributor.offering import check_tunable
 from compute.contributor.studies.snapshot import check_table
@@ -87,7 +88,10 @@ def test_sites_with_one_class_each_get_the_pooled_head(base, tmp_path):
     farms = write_farms(tmp_path / "apart")
     mixed = write_farms(tmp_path / "mixed", site_of=lambda _, number: "aaaaabbc"[number % 8])
     trained, order = train(farms, base=base), order_study("train-head", base=base)
-    assert np.array_equal(trained.model.parameters, train(mixed, base=base).model.parameters)
+    sharing = train(mixed, base=base, leave_site_out=True)
+    assert np.array_equal(trained.model.parameters, sharing.model.parameters)
+    assert "The site largely determines the label" in trained.result.warnings[-1]
+    assert not sharing.result.facts["site_determines_label"]
 
     x = np.hstack([embed(farm, order).vectors for farm in farms]).T / 2**24
     pooled = LogisticRegression(C=1 / trained.result.facts["penalty"], tol=1e-8, max_iter=2000)
@@ -97,6 +101,13 @@ def test_sites_with_one_class_each_get_the_pooled_head(base, tmp_path):
     assert trained.model.classes.tolist() == [*TINTS]
     (accuracy,) = (r for r in trained.result.tables["metrics"].rows if r[0] == "accuracy")
     assert accuracy[1] > 0.6 > accuracy[4]
+
+    sites, y = ["aaaaabbc"[int(path.stem) % 8] for path in files], np.repeat([*TINTS], 24)
+    right = cross_val_score(
+        pooled, x, y, groups=sites, cv=LeaveOneGroupOut(), scoring="neg_log_loss"
+    )
+    losses = [row[2] for row in sharing.result.tables["left_out"].rows if row[1] == "log_loss"]
+    assert losses == pytest.approx(-right[:2], abs=0.01), "the third site has only nine images"
 
 
 def test_dinov2_learns_bean_leaves_from_sites_with_one_class(shared, tmp_path, monkeypatch):
@@ -131,6 +142,9 @@ def test_the_folder_verifies_without_the_base_and_refuses_adapting(base, tmp_pat
     saved, key = save_training(tmp_path / "m", rows, kind="train-head", base=own, with_steps=True)
     assert len(load_model(saved.folder).predict(farms[0])) == 12
     assert "pipeline_tag: image-classification" in (saved.folder / "README.md").read_text()
+    for page in ((saved.folder / name).read_text() for name in ("README.md", "report.html")):
+        assert "The site largely determines the label" in page
+        assert "expect a little less" not in page
     check_score_at_other_sites(saved.folder, write_farms(tmp_path / "others", 20), own)
     with pytest.raises(Invalid, match="only trees and linear models"):
         adapt_model(saved.folder, farms[0], tmp_path / "adapted")

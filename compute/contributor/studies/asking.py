@@ -8,7 +8,7 @@ from compute.contributor.approval.parties import RequestCircle
 from compute.contributor.approval.request import SiteRequest, UsedData, name_study_request
 from compute.contributor.studies.holdings import SiteHoldings
 from compute.studies.protocol import privacy_of
-from compute.studies.registry import find_algorithm, find_kind, is_superseded
+from compute.studies.registry import find_algorithm, find_kind, is_superseded, read_asked
 from compute.studies.rules import DisclosureRules
 from compute.studies.wording import describe_disclosure, describe_request
 from p2p_aios.types.studies import StudyId, SubmitStudy
@@ -93,6 +93,8 @@ def _say_who_sees_it(spec: SubmitStudy, rules: DisclosureRules, circle: RequestC
 def _say_what_sites_see(spec: SubmitStudy) -> str:
     if len(spec.sites) == 2:
         return "The other site sees your own sums, where a small group can show a person."
+    if find_algorithm(spec.kind).shows_own_sums(read_asked(spec)):
+        return "All other sites see your own sums, where a small group can show a person."
     return (
         "The sites see all totals, where a small group can show a person. Your own sums stay "
         "hidden from a site only while another honest site has rows that it does not know."

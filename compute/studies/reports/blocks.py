@@ -6,9 +6,12 @@ four basic operations, or by `decimal`.
 
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field
-from typing import Final
+from typing import TYPE_CHECKING, Final
 
 from compute.studies.result import Figure
+
+if TYPE_CHECKING:
+    from compute.export.api import TrainedModel
 
 NO_FIGURE: Final = "—"
 
@@ -88,6 +91,8 @@ class StudyReport:
     """Only the report of a model has it: the YAML with which its card begins."""
     files: Mapping[str, bytes] = field(default_factory=dict, repr=False)
     """Further files of the folder, which are not text."""
+    model: "TrainedModel | None" = field(default=None, compare=False, repr=False)
+    """What a card describes. The cards of earlier releases are written again from it."""
 
 
 def show_figure(value: Figure, digits: int = 3) -> str:

@@ -94,10 +94,12 @@ def score_blocks(
         ("sites", "Sites", _DASH),
     ):
         if name in rows:
-            yield TextTable(title, *_widen(result.tables[name]), note, is_printed=name == "gaps")
+            yield TextTable(
+                title, *widen_metrics(result.tables[name]), note, is_printed=name == "gaps"
+            )
 
 
-def _widen(table: ResultTable) -> tuple[list[str], list[list[str]]]:
+def widen_metrics(table: ResultTable) -> tuple[list[str], list[list[str]]]:
     """A column for each metric, or a row for each if that makes the table much narrower."""
     lines: dict[tuple[str, ...], dict[str, str]] = {}
     for *key, metric, value, low, high in table.rows:

@@ -1,14 +1,22 @@
 """What a report says about the model itself, whether it is joint, private or adapted."""
 
 import re
-from collections.abc import Iterable, Iterator
+from collections.abc import Iterable, Iterator, Mapping
 from typing import Final
 
 from compute.export.api import TrainedModel, as_tabular, describe_input, importances, input_names
 from compute.export.chain_api import describe_use
 from compute.features.api import describe_column, describe_notation, inputs_of
 from compute.features.document import image_of
-from compute.studies.reports.blocks import BarPlot, ReportBlock, ReportText, StudyReport, TextTable
+from compute.studies.reports.blocks import (
+    NO_FIGURE,
+    BarPlot,
+    ReportBlock,
+    ReportText,
+    StudyReport,
+    TextTable,
+)
+from compute.studies.result import ResultTable
 
 BARS_MAX: Final = 15
 _USE: Final = "“aios model predict FOLDER new.csv” predicts. README.md has code for other programs."
@@ -17,17 +25,32 @@ _CHECKS: Final = (
     "checks these files, so keep your own notes in another one. No licence is given for this "
     "model: ask its owners."
 )
+NO_IMPORTANCES: Final = ReportText(
+    "Importances",
+    [
+        "There are none. Those of a linear model need the spread of each column over the rows, "
+        "which was not measured for this model: with an ε, that would use up a part of it. "
+        "scikit-learn's permutation_importance finds importances on your own rows."
+    ],
+)
 
 
 def report_model(
-    title: str, model: TrainedModel, findings: Iterable[ReportBlock], methods: str
+    title: str,
+    model: TrainedModel,
+    findings: Iterable[ReportBlock],
+    methods: str,
+    measured: ResultTable | None = None,
 ) -> StudyReport:
+    """Add the model's own blocks to the findings. measured: the importances in the result."""
     pipeline = "classification" if len(model.classes) else "regression"
     tags = {"pipeline_tag": f"tabular-{pipeline}", **model.traits.metadata}
     tags["tags"] = "[aios, federated-learning]"
     metadata = "\n".join(f"{name}: {value}" for name, value in tags.items())
-    blocks = _blocks(model) if as_tabular(model) else _plain_blocks(model)
-    return StudyReport(title, [*findings, *blocks], methods, metadata)
+    pairs = measured.rows if measured else importances(model)
+    shares = {str(name): float(share or 0) for name, share in pairs}
+    blocks = describe_table_model(model, shares) if as_tabular(model) else _plain_blocks(model)
+    return StudyReport(title, [*findings, *blocks], methods, metadata, model=model)
 
 
 def _plain_blocks(model: TrainedModel) -> Iterator[ReportBlock]:
@@ -45,10 +68,11 @@ def _label(model: TrainedModel) -> str:
     return f"The label is {model.features.label.name} ({said})."
 
 
-def _blocks(model: TrainedModel) -> Iterator[ReportBlock]:
-    features, shares = model.features, dict(importances(model))
-    top = list(shares)[:BARS_MAX]
-    yield BarPlot("Importances", "share in %", top, [("", [100 * shares[name] for name in top])])
+def describe_table_model(model: TrainedModel, shares: Mapping[str, float]) -> Iterator[ReportBlock]:
+    """Make the last blocks of a report of trees or a linear model. shares: the largest first."""
+    features, top = model.features, list(shares)[:BARS_MAX]
+    bars = [("", [100 * shares[name] for name in top])]
+    yield BarPlot("Importances", "share in %", top, bars) if shares else NO_IMPORTANCES
     yield ReportText("Use it", [_USE, _CHECKS], f"{describe_use(model, True)}\n\n{_CHECKS}")
     rows = []
     for feature, name in zip(features.features, input_names(features), strict=True):
@@ -58,10 +82,12 @@ def _blocks(model: TrainedModel) -> Iterator[ReportBlock]:
             onnx += f"; called {name}"
         if notation := describe_notation(feature):
             values, onnx = f"{values}; {notation}", f"{onnx}; convert its notation first"
-        rows.append((feature.name, f"{shares[feature.name]:.1%}", kind, values, onnx))
+        share = f"{shares[feature.name]:.1%}" if shares else NO_FIGURE
+        rows.append((feature.name, share, kind, values, onnx))
     note = (
         f"{_label(model)} An importance is a column's share of the gain of all splits, or of the "
-        "sizes of the scaled weights. It does not say what causes the label."
+        "standard deviations of what the columns add to a linear model. It does not say what "
+        "causes the label."
     )
     head = ("column", "importance", "kind", "values", "in model.onnx")
     yield TextTable("Columns", head, rows, note, is_printed=False)

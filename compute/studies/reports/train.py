@@ -14,16 +14,23 @@ from compute.studies.reports.blocks import (
     TextTable,
     show_figure,
 )
-from compute.studies.reports.score import describe_scoring, metric_title, score_blocks
+from compute.studies.reports.score import (
+    describe_scoring,
+    metric_title,
+    score_blocks,
+    widen_metrics,
+)
 from compute.studies.result import ResultTable, StudyResult
 from compute.studies.training.scores import score_settings
 from compute.studies.training.settings import TrainSettings
+from compute.studies.training.shortcuts import LEAK_FACT, SITE_FACT, has_shortcut
 
 SEEN: Final = "What the other sites could see"
 STATED: Final = "The sites state these scores; no validator has checked them."
 _WORDED: Final = (
     *("model", "reason", "rows", "rows_incomplete"),
     *("empty_sites", "epsilon", "delta", "folds"),
+    *(LEAK_FACT, SITE_FACT),
 )
 """Sentences say these facts, and a table lists all others."""
 _WEIGHTED: Final = (
@@ -34,6 +41,33 @@ _COMPARED: Final = (
     "Alone: trained on the site's rows only. Adapted: a blend of the joint model and the site's "
     "own, as “aios model adapt” makes it. With few rows, small differences can be chance."
 )
+_SHORTCUT: Final = "They may be far too good for new rows: see the warnings."
+_SAME_SITES: Final = "For the scores at a new site, see --leave-site-out."
+_LEFT_OUT: Final = (
+    "All rows of each site, scored by a model that was fitted to the other sites, with 95 % "
+    "intervals. These are the better guide to a new site. Features and tuning are those of the "
+    "joint model. A dash is hidden, or not defined."
+)
+_OWN_SUMS: Final = (
+    "All sites agreed to be left out in turn. That shows each site's own sums, and its counts of "
+    "the classes, to every other site."
+)
+
+
+def qualify_scores(result: StudyResult, optimism: str, may_leave_out: bool = False) -> str:
+    """Say how far the scores hold for new rows. optimism: if the label has no shortcut."""
+    if has_shortcut(result):
+        return f"{STATED} {_SHORTCUT}"
+    if "left_out" in result.tables:
+        return f"{STATED} They hold for these sites. For a new site, see the next table."
+    if may_leave_out and SITE_FACT in result.facts:  # Version 1 has neither fact nor option.
+        return f"{STATED} {optimism} {_SAME_SITES}"
+    return f"{STATED} {optimism}"
+
+
+def describe_seen(paragraphs: list[str], leaves_site_out: bool) -> ReportText:
+    own_sums = [_OWN_SUMS] if leaves_site_out else []
+    return ReportText(SEEN, [*paragraphs, *own_sums, NO_GUARANTEE])
 
 
 def describe_holding(settings: TrainSettings, model: TrainedModel, result: StudyResult) -> str:
@@ -64,6 +98,10 @@ def describe_outcome(
         if isinstance(block, TextTable) and block.title == "Performance":
             if block.rows:
                 yield replace(block, title="Scores on held-back rows")
+            if left_out := result.tables.get("left_out"):
+                yield TextTable(
+                    "Scores with each site left out", *widen_metrics(left_out), _LEFT_OUT
+                )
         elif isinstance(block, TextTable):
             yield replace(block, is_printed=block.title == "Fairness")
         else:

@@ -37,8 +37,13 @@ WARM_UP: Final = 10
 """Rounds in which the rate rises, so that a table with little to learn can stop in time."""
 
 
-def fit_trees(table: PooledTable, settings: TreeSettings) -> Summing[FittedModels]:
-    """Without a fold that is held back, it runs all rounds. Raises Invalid(`study_too_large`)."""
+def fit_trees(
+    table: PooledTable, settings: TreeSettings, fixed_rounds: int | None = None
+) -> Summing[FittedModels]:
+    """Boost until the held-back loss stops falling, or for `fixed_rounds` of the settings' rounds.
+
+    Without a fold that is held back, it runs all rounds. Raises Invalid(`study_too_large`).
+    """
     plan, run, losses = plan_boosting(table, settings), object(), list[float]()
     starts = zip(table.fits, (yield from find_intercepts(table)), strict=True)
     forests = [GrowingForest(table, plan, fold, bias) for fold, bias in starts]
@@ -50,8 +55,8 @@ def fit_trees(table: PooledTable, settings: TreeSettings) -> Summing[FittedModel
         if rounds >= 0:
             loss, weight = (sum(int(total[place]) for total in totals) for place in (0, 1))
             losses.append(loss / max(1, weight))
-            best = losses.index(min(losses)) if table.held else rounds
-        if rounds in (best + PATIENCE, settings.rounds):
+            best = losses.index(min(losses)) if table.held and fixed_rounds is None else rounds
+        if rounds in (best + PATIENCE, settings.rounds, fixed_rounds):
             break
         for forest, fit, total in zip(forests, question.fits, totals, strict=True):
             forest.grow(fit.level, total[2:].reshape(2, -1))
@@ -66,7 +71,7 @@ def fit_trees(table: PooledTable, settings: TreeSettings) -> Summing[FittedModel
     facts = {"trees": best * plan.trees, "depth": plan.depth, "rounds": best}
     curve = [(rounds * plan.trees, loss) for rounds, loss in enumerate(losses)]
     warnings = []
-    if losses[-1] < 0.99 * losses[-PATIENCE:][0]:
+    if fixed_rounds is None and losses[-1] < 0.99 * losses[-PATIENCE:][0]:
         limit = "the largest model; try a lower --depth" if is_full else "the last of the --rounds"
         warnings.append(f"The trees were still improving when they reached {limit}.")
     return FittedModels(final, tuple(held), losses[best], facts, curve, warnings)

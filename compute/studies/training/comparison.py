@@ -43,7 +43,7 @@ def compare_at_sites(
     willing = [site for site, rules in enumerate(study.site_rules) if rules.allows_site_figures]
     shows_sums = may_add(willing, study.empty_sites)
     total = iter((yield CompareModels(shows_sums, study, prepared, fitted, settings)))
-    slots = [[*map(_decode_figure, islice(total, _SLOT_SIZE))] for _ in study.sites]
+    slots = [[*map(decode_figure, islice(total, _SLOT_SIZE))] for _ in study.sites]
     shown, table = [site for site in willing if any(slots[site])], list[tuple[Figure, ...]]()
     adds = may_add(shown, next(total))
     for site in shown:
@@ -77,9 +77,9 @@ class CompareModels:
         unusual = len(labels) - np.unique(labels, return_counts=True)[1].max(initial=0)
         is_enough = len(labels) >= study.rules.cohort_min and unusual >= study.rules.cell_min
         if own and is_enough and study.site_rules[rows.site].allows_site_figures:
-            slot[1::2] = map(_encode_figure, own.rows[0][2:])
+            slot[1::2] = map(encode_figure, own.rows[0][2:])
             if self.shows_sums:
-                slot[::2] = map(_encode_figure, [len(labels), *own.rows[1][2:]])
+                slot[::2] = map(encode_figure, [len(labels), *own.rows[1][2:]])
         return [*in_slot(slot, rows.site, len(study.sites)), int(not len(labels))]
 
 
@@ -155,11 +155,11 @@ def _area(positives: Float64s, negatives: Float64s) -> float:
     return float(sum(below)) / (2 * len(negatives))
 
 
-def _encode_figure(figure: Figure) -> int:
+def encode_figure(figure: Figure) -> int:
     """The bits of a float, since an RMSE can have any size. 0 is no figure."""
     return 0 if figure is None else 1 + int(np.float64(figure).view(np.uint64))
 
 
-def _decode_figure(code: int) -> float | None:
+def decode_figure(code: int) -> float | None:
     figure = float(np.uint64((code - 1) % 2**64).view(np.float64))
     return figure if np.isfinite(figure) else None

@@ -23,9 +23,11 @@ from p2p_aios.errors import Invalid
 NEWTON_TERMS_MAX: Final = 120
 PENALTIES: Final = tuple(4096 / 4**place for place in range(10))
 """Each times half the squared weights is added to the sum of the losses."""
-_VALUES_MAX: Final = 187_000
+VALUES_MAX: Final = 187_000
 """Of one step, which then has under 1.5 MB."""
 _STEPS_MAX: Final = 97
+_FIXED_STEPS_MAX: Final = 80
+"""Of a second fit in the same study, at the penalty that the first has chosen."""
 _PENALTY_STEPS_MAX: Final = 5
 _PLATEAU_PENALTY: Final = 16
 """Stronger ones leave rare categories almost without weight, so the path never ends there."""
@@ -40,14 +42,16 @@ def is_wide(table: PooledTable, rules: DisclosureRules) -> bool:
     return count_terms(table) > min(NEWTON_TERMS_MAX, table.rows * rules.parameters_percent // 100)
 
 
-def explain_excess(table: PooledTable, values_max: int = _VALUES_MAX) -> str | None:
+def explain_excess(table: PooledTable, values_max: int = VALUES_MAX) -> str | None:
     """Why the model is too large even with that consent, if it is."""
     most = (values_max // len(table.fits) - table.outputs * len(table.columns)) // 2
     why = f"it has {count_terms(table):,} terms, and at most {max(0, most):,} fit in a step"
     return why if count_terms(table) > most else None
 
 
-def fit_linear(table: PooledTable, values_max: int = _VALUES_MAX) -> Summing[FittedModels]:
+def fit_linear(
+    table: PooledTable, values_max: int = VALUES_MAX, fixed_penalty: float | None = None
+) -> Summing[FittedModels]:
     """In at most 100 steps. Raises Invalid(`study_too_large`)."""
     if why := explain_excess(table, values_max):
         raise Invalid("study_too_large", f"use fewer columns for a linear model: {why}")
@@ -60,7 +64,10 @@ def fit_linear(table: PooledTable, values_max: int = _VALUES_MAX) -> Summing[Fit
     }
     yield from _try_points(fits, dict(zip(fits, starts, strict=True)), 0, has_curvature=True)
     penalties = PENALTIES if any(fit.held[1] for fit in fits.values()) else (1.0,)
-    curve, best, kept, left = dict[float, float](), penalties[0], fits, _STEPS_MAX
+    left = _STEPS_MAX
+    if fixed_penalty:
+        penalties, left = (fixed_penalty,), _FIXED_STEPS_MAX
+    curve, best, kept = dict[float, float](), penalties[0], fits
     for penalty in penalties:
         left -= yield from _descend(fits, penalty, 1e-4, _PENALTY_STEPS_MAX)
         curve[penalty] = _held_loss(fits)

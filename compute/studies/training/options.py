@@ -18,6 +18,9 @@ from p2p_aios.errors import Invalid
 ENCODER: Final = "A pretrained encoder"
 _HELD: Final = "Held-back rows"
 TimeOption = Annotated[str | None, Flag("COLUMN", "Hold the latest rows back.", _HELD)]
+LeaveSiteOutOption = Annotated[
+    bool, Flag("", "Also score each site by a fit without it. Sites see each other's sums.", _HELD)
+]
 BaseOption = Annotated[
     str | Path | None,
     Flag("MODEL", "A pretrained encoder for images or --text: a name or folder.", ENCODER),

@@ -13,6 +13,7 @@ from dataclasses import dataclass, fields, is_dataclass, replace
 from typing import Any, Final
 
 from compute.studies.folder import StudyPages
+from compute.verify.legacy import weight_sizes
 
 
 @dataclass(frozen=True, slots=True)
@@ -32,7 +33,8 @@ class EarlierWording:
         elif isinstance(part, list | tuple):
             part = [self.restore(item) for item in part]
         elif is_dataclass(part) and not isinstance(part, type):
-            restored = {f.name: self.restore(getattr(part, f.name)) for f in fields(part)}
+            names = [field.name for field in fields(part) if field.compare]
+            restored = {name: self.restore(getattr(part, name)) for name in names}
             part = replace(part, **restored)
         return part
 
@@ -42,6 +44,9 @@ WORDINGS: Final = (
         "0.13.0",
         {
             "sites sent masked sums, and combined them": "sites kept their rows, and combined sums",
+            "standard deviations of what the columns add to a linear model": (
+                "sizes of the scaled weights"
+            ),
         },
         withdrawn=("that the sites “kept their rows”: exact sums can show single rows",),
     ),
@@ -52,5 +57,8 @@ WORDINGS: Final = (
 def word_as_before(pages: StudyPages) -> Iterator[tuple[EarlierWording, StudyPages]]:
     """Today's pages as each earlier release wrote them."""
     for wording in WORDINGS:
+        withdrawn = wording.withdrawn
+        if wording.release == "0.13.0" and (earlier := weight_sizes.restore_importances(pages)):
+            pages, withdrawn = earlier, (*withdrawn, weight_sizes.WITHDRAWN)
         pages = wording.restore(pages)
-        yield wording, pages
+        yield replace(wording, withdrawn=withdrawn), pages

@@ -5,6 +5,7 @@ from pathlib import Path
 from typing import Final
 
 from compute.export.api import ModelManifest
+from compute.export.manifest import IMPORTANCES_PLOT
 from compute.features.api import FeaturesDocument
 from compute.studies.api import TextTable
 from compute.studies.model_folder import present_folder
@@ -14,9 +15,13 @@ from p2p_aios.cli.study.printing import print_report
 from p2p_aios.codec import schema
 from p2p_aios.codec.cid import format_cid
 from p2p_aios.errors import Invalid
-from p2p_aios.system.terminal import say
+from p2p_aios.system.terminal import say, warn
 
 _STATED: Final = "The sites state these figures, from their held-back rows."
+_WRONG_CARD: Final = (
+    "The importances in this folder's card and report are wrong, as for all linear models of "
+    "AIOS 0.13.0. Its predictions and scores are not affected."
+)
 
 
 def tell_studied(
@@ -24,6 +29,8 @@ def tell_studied(
 ) -> None:
     shown = present_folder(Path(folder))
     result = shown.result
+    if IMPORTANCES_PLOT not in shown.files and Path(folder, IMPORTANCES_PLOT).exists():
+        warn(f"warning: {_WRONG_CARD}")
     if current().is_json:
         tables = {name: table.records() for name, table in result.tables.items()}
         stated = {"facts": result.facts, "tables": tables, "warnings": result.warnings}

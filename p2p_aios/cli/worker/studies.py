@@ -65,7 +65,11 @@ class StudyConsentOptions:
         ),
     ] = None
     allows_two_sites: Annotated[
-        bool, Option("--allow-two-sites", help="Also with one partner, which then sees your sums.")
+        bool,
+        Option(
+            "--allow-two-sites",
+            help="Partners may see your sums: as one of two, or by --leave-site-out.",
+        ),
     ] = False
     allows_site_figures: Annotated[
         bool, Option("--allow-site-figures", help="Results may have figures of your site alone.")

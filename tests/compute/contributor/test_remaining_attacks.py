@@ -101,12 +101,13 @@ def test_partners_see_most_labels_alone_in_the_bins_of_version_1(monkeypatch):
     frames = [patients(seed, 150)[["age", "bmi", "cd4"]] for seed in range(3)]
     frames = [frame.assign(ill=(frame.bmi + frame.cd4 / 99 > 32) * 1) for frame in frames]
     frames = [frame.drop(columns="cd4") for frame in frames]
-    settings, rules = TRAIN.make("ill", model="linear"), DisclosureRules()
+    first = find_algorithm(StudyKind("train", 1))
+    settings, rules = first.make("ill", model="linear"), DisclosureRules()
 
     def first_of(question):
         return first_of(question.parts[0]) if hasattr(question, "parts") else question
 
-    _, steps = trace(find_algorithm(StudyKind("train", 1)), settings, frames, rules=rules)
+    _, steps = trace(first, settings, frames, rules=rules)
     question, total = [step for step in steps if isinstance(first_of(step[0]), CountScores)][-1]
     bins = np.reshape(total[: first_of(question).layout[0][0]], (-1, 2))
     assert bins[bins.min(axis=1) == 0].sum() > bins.sum() / 2

@@ -4,13 +4,11 @@ from dataclasses import replace
 from pathlib import Path
 from types import SimpleNamespace
 
-from compute.studies.algorithm import Algorithm
 from compute.studies.kinds.train.algorithm import ALGORITHM
 from compute.studies.result import StudyResult
 from compute.studies.ring import layout_bytes
 from compute.studies.training.preparing import prepare_table
-from compute.studies.training.settings import TrainSettings, make_settings, needs
-from p2p_aios.types.studies import StudyKind
+from compute.studies.training.settings import needs
 from tests.studies.local import OPEN, begin, rows_of
 from tests.studies.snapshots import snap
 
@@ -24,7 +22,7 @@ def prepare(parts, label="y", rules=TREES, salt=bytes(32), **options):
         seen.prepared = yield from prepare_table(settings, study)
         return StudyResult({})
 
-    algorithm = Algorithm(StudyKind("train", 1), TrainSettings, make_settings, needs, conduct, 40)
+    algorithm = replace(ALGORITHM, conduct=conduct, steps_max=40)
     course, read = begin(algorithm, settings, len(parts), rules, salt), needs(settings)
     seen.sites = [
         snap(part, needs=read).rows() if isinstance(part, Path) else rows_of(part, read)

@@ -43,8 +43,8 @@ def test_the_event_of_a_known_pair_is_positive_and_other_classes_get_a_warning()
 
 
 def test_a_failed_comparison_does_not_lose_the_model(caplog):
-    result = train(X + NOISE / 9)
-    assert unpack_outcome(result).score(ROWS, X) > 0.99
+    result = train(X + NOISE / 2)
+    assert unpack_outcome(result).score(ROWS, X) > 0.98
     assert "sites" not in result.tables
     assert not result.warnings
     assert "has failed (MemoryError)" in caplog.text

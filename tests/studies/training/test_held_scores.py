@@ -8,7 +8,6 @@ import pytest
 from sklearn import metrics as reference
 
 from compute.exact.margins import margins_of
-from compute.studies.algorithm import Algorithm
 from compute.studies.kinds.train.algorithm import ALGORITHM
 from compute.studies.result import StudyResult
 from compute.studies.rules import DisclosureRules
@@ -16,9 +15,8 @@ from compute.studies.training.linear import fit_linear
 from compute.studies.training.losses import expected_labels
 from compute.studies.training.preparing import prepare_table
 from compute.studies.training.scores import score_held, table_outputs
-from compute.studies.training.settings import TrainSettings, make_settings, needs
+from compute.studies.training.settings import needs
 from compute.studies.training.summing import across_sites
-from p2p_aios.types.studies import StudyKind
 from tests.studies import local
 
 CLOSED = DisclosureRules()
@@ -41,7 +39,7 @@ def scored(frame, rules=CLOSED, **options):
         scoring = score_held(made[0], table_outputs(*made), replace(study, rules=rules))
         return StudyResult((yield from scoring), {}, [])
 
-    algorithm = Algorithm(StudyKind("train", 1), TrainSettings, make_settings, needs, conduct, 200)
+    algorithm = replace(ALGORITHM, conduct=conduct)
     result = local.run(algorithm, settings, [frame[n::3] for n in range(3)], rules=CLOSED)
     prepared, fitted = made
     coded = prepared.read(local.rows_of(frame, needs(settings)))

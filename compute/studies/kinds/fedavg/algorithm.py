@@ -28,6 +28,7 @@ from compute.studies.kinds.fedavg.planned import agree_on_network
 from compute.studies.kinds.fedavg.settings import NetworkSettings, make_settings, needs
 from compute.studies.result import Figure, ResultTable, StudyResult
 from compute.studies.rules import DisclosureRules
+from compute.studies.training import shortcuts
 from compute.studies.training.outcome import pack_model
 from compute.studies.training.scores import score_held
 from compute.studies.training.settings import choose_checks
@@ -54,9 +55,10 @@ def conduct(settings: NetworkSettings, study: StudyFacts) -> Asking[StudyResult]
     planned = yield from agree_on_network(settings, inputs.features, inputs.table.rows, sites)
     network = JointNetwork(settings, inputs, planned)
     trained = yield from train_network(network, sites)
-    scores, trivial = yield from together(
+    scores, trivial, found = yield from together(
         score_held(inputs, partial(network.held_outputs, trained.parameters), study),
         find_trivial_loss(network),
+        shortcuts.find_shortcuts(inputs.prepared, study, has_columns=bool(inputs.table.columns)),
     )
     losses = trained.losses
     if isinstance(label := inputs.features.label, NumberLabel):
@@ -73,7 +75,7 @@ def conduct(settings: NetworkSettings, study: StudyFacts) -> Asking[StudyResult]
         facts,
         [_TRIVIAL] if is_trivial else [],
         pack_model(TrainedModel(inputs.features, network.family, trained.parameters)),
-    )
+    ).joined(found)
 
 
 def _list_facts(network: JointNetwork, trained: TrainedNetwork) -> dict[str, Figure]:
@@ -99,6 +101,10 @@ def _list_facts(network: JointNetwork, trained: TrainedNetwork) -> dict[str, Fig
 
 
 def _discloses(settings: NetworkSettings, rules: DisclosureRules) -> str:
+    return f"{say_what_fit_discloses(settings, rules)} {shortcuts.DISCLOSED}"
+
+
+def say_what_fit_discloses(settings: NetworkSettings, rules: DisclosureRules) -> str:
     if not rules.allows_averaging:
         return "No network is trained: that needs --allow-averaging."
     said = ""

@@ -6,4 +6,9 @@ from typing import Final
 from compute.studies.kinds.fedavg import algorithm
 from p2p_aios.types.studies import StudyKind
 
-ALGORITHM: Final = replace(algorithm.ALGORITHM, kind=StudyKind("fedavg", 1), steps_max=252)
+ALGORITHM: Final = replace(
+    algorithm.ALGORITHM,
+    kind=StudyKind("fedavg", 1),
+    discloses=algorithm.say_what_fit_discloses,
+    steps_max=252,
+)

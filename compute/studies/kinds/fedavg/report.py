@@ -15,7 +15,7 @@ from compute.studies.reports.blocks import (
 )
 from compute.studies.reports.score import describe_scoring, metric_title
 from compute.studies.reports.table_model import report_model
-from compute.studies.reports.train import SEEN, STATED, describe_outcome
+from compute.studies.reports.train import SEEN, describe_outcome, qualify_scores
 from compute.studies.result import StudyResult
 from compute.studies.training.outcome import unpack_outcome
 from compute.studies.training.scores import score_settings
@@ -34,7 +34,7 @@ _SEEN: Final = (
 
 def present(settings: NetworkSettings, result: StudyResult) -> StudyReport:
     model = unpack_outcome(result)
-    blocks = [*describe_outcome(model, result, f"{STATED} {_OPTIMISM}")]
+    blocks = [*describe_outcome(model, result, qualify_scores(result, _OPTIMISM))]
     blocks += [*_show_rounds(result), ReportText(SEEN, _SEEN)]
     momentum = result.facts["server_momentum"]
     methods = (

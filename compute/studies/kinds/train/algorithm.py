@@ -1,6 +1,6 @@
 """A model as from the pooled rows: the better of boosted trees and a penalised linear model."""
 
-from dataclasses import replace
+from dataclasses import dataclass, fields, replace
 from typing import Final
 
 from compute.studies.algorithm import Algorithm, Asking, Repeatability, StudyFacts, together
@@ -8,15 +8,17 @@ from compute.studies.census import CENSUS_STEPS_MAX
 from compute.studies.kinds.train.options import TrainOptions
 from compute.studies.result import Figure, ResultTable, StudyResult
 from compute.studies.rules import DisclosureRules
+from compute.studies.training import left_out, shortcuts
 from compute.studies.training.boosting import fit_trees
 from compute.studies.training.comparison import compare_at_sites
+from compute.studies.training.importances import find_importances
 from compute.studies.training.linear import explain_excess, fit_linear, is_wide
 from compute.studies.training.outcome import pack_outcome
 from compute.studies.training.preparing import prepare_table
 from compute.studies.training.scores import score_held, table_outputs
 from compute.studies.training.settings import TrainSettings, choose_checks, make_settings, needs
 from compute.studies.training.summing import Summing, across_sites
-from compute.studies.training.table import FittedModels, PooledTable
+from compute.studies.training.table import CodedTable, FittedModels, PooledTable
 from p2p_aios.errors import Invalid
 from p2p_aios.types.studies import STEPS_MAX, StudyKind
 
@@ -30,11 +32,26 @@ _NOT_WIDE: Final = (
 )
 
 
+@dataclass(frozen=True, slots=True)
+class TrainSettingsV2(TrainSettings):
+    leaves_site_out: bool = False
+
+
+def _settle(options: TrainOptions) -> TrainSettings:
+    first = make_settings(options)
+    if options.leave_site_out and first.trees.rounds > left_out.ROUNDS_MAX:
+        why = f"with --leave-site-out, --rounds takes at most {left_out.ROUNDS_MAX}"
+        raise Invalid("study_malformed", why)
+    shared = {field.name: getattr(first, field.name) for field in fields(first)}
+    return TrainSettingsV2(**shared, leaves_site_out=bool(options.leave_site_out))
+
+
 def conduct(settings: TrainSettings, study: StudyFacts) -> Asking[StudyResult]:
     if settings.model == "trees" and not study.rules.allows_trees:
         raise Invalid("model_disclosive", f"trees cannot be fitted: {_NO_TREES}")
     if settings.publishes:
         study.require_publishing()
+    left_out.require_consent(settings, study.rules)
     if settings.model == "linear":  # Consent to a model that is not fitted lifts no limit.
         study = replace(study, rules=replace(study.rules, allows_trees=False))
     prepared = yield from prepare_table(settings, study)
@@ -43,9 +60,11 @@ def conduct(settings: TrainSettings, study: StudyFacts) -> Asking[StudyResult]:
     fits: dict[str, FittedModels] = dict(zip(learners, results, strict=True))
     name = min(fits, key=lambda name: fits[name].loss)
     best = fits[name]
-    scores, comparison = yield from together(
+    scores, comparison, importances, found = yield from together(
         score_held(prepared, table_outputs(prepared, best), study),
         compare_at_sites(prepared, best, settings, study),
+        _weigh_columns(prepared, best, study),
+        shortcuts.find_shortcuts(prepared, study),
     )
     # A loss is a score, and each curve begins at the baseline, so they are hidden with these.
     metrics = [*scores["metrics"].records()]
@@ -58,11 +77,24 @@ def conduct(settings: TrainSettings, study: StudyFacts) -> Asking[StudyResult]:
         "candidates": ResultTable(("model", "held_back_loss", "is_kept"), candidates),
         "tuning": ResultTable(("model", "trees_or_penalty", "held_back_loss"), curves),
         **comparison,
+        **importances,
     }
     facts: dict[str, Figure] = {"model": name, "reason": _explain(name, losses)}
     facts |= {**prepared.facts, **best.facts} | ({} if metrics else {"held_rows": None})
     documents = pack_outcome(prepared.features, best.final)
-    return StudyResult(tables, facts, [*warnings, *best.warnings], documents)
+    result = StudyResult(tables, facts, [*warnings, *best.warnings], documents).joined(found)
+    if left_out.is_asked(settings):
+        return result.joined((yield from left_out.score_left_out(prepared, best, study)))
+    return result
+
+
+def _weigh_columns(
+    prepared: CodedTable, fitted: FittedModels, study: StudyFacts
+) -> Asking[dict[str, ResultTable]]:
+    if study.version == 1:
+        return {}
+    table = yield from across_sites(find_importances(prepared.features, fitted.final), prepared)
+    return {"importances": table}
 
 
 def _choose_learners(
@@ -99,6 +131,11 @@ def _explain(name: str, losses: dict[str, float | None]) -> str:
 
 
 def _discloses(settings: TrainSettings, rules: DisclosureRules) -> str:
+    fit = say_what_fit_discloses(settings, rules)
+    return " ".join([fit, shortcuts.DISCLOSED, *left_out.say_disclosed(settings, rules)])
+
+
+def say_what_fit_discloses(settings: TrainSettings, rules: DisclosureRules) -> str:
     said = []
     if settings.model != "linear":
         said.append(
@@ -119,19 +156,22 @@ def _discloses(settings: TrainSettings, rules: DisclosureRules) -> str:
 
 
 def _own_consent(settings: TrainSettings) -> str:
-    if settings.model == "linear":
-        return ""
-    return (
-        "they also allow trees and wide models. Real sites must agree with --allow-trees and "
-        "--allow-wide-models: exact histograms show single rows, labels included, to the other "
-        "sites"
-    )
+    said = []
+    if settings.model != "linear":
+        said.append(
+            "they also allow trees and wide models. Real sites must agree with --allow-trees and "
+            "--allow-wide-models: exact histograms show single rows, labels included, to the other "
+            "sites"
+        )
+    if left_out.is_asked(settings):
+        said.append(left_out.OWN_CONSENT)
+    return "; ".join(said)
 
 
-ALGORITHM: Final = Algorithm(
+ALGORITHM: Final[Algorithm[TrainSettings]] = Algorithm(
     StudyKind("train", 2),
-    TrainSettings,
-    make_settings,
+    TrainSettingsV2,
+    _settle,
     needs,
     conduct,
     steps_max=STEPS_MAX - 1 - CENSUS_STEPS_MAX,
@@ -141,5 +181,6 @@ ALGORITHM: Final = Algorithm(
     title="a model, trained from exact sums",
     repeats=Repeatability.ALWAYS,
     has_model=True,
+    shows_own_sums=left_out.is_asked,
     own_consent=_own_consent,
 )

@@ -3,7 +3,7 @@
 from dataclasses import dataclass
 from typing import Final
 
-from compute.studies.training.options import TableTraining
+from compute.studies.training.options import LeaveSiteOutOption, TableTraining
 
 
 @dataclass(frozen=True)
@@ -19,6 +19,8 @@ class TrainOptions(TableTraining):
     aios study train site-*.csv --label disease --model mlp --hidden 64,32
     aios study train farm-a/ farm-b/ farm-c/ --base facebook/dinov2-small -o leaves
     """
+
+    leave_site_out: LeaveSiteOutOption = False
 
 
 OPTIONS: Final = TrainOptions

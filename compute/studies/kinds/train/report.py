@@ -4,20 +4,19 @@ from dataclasses import replace
 from typing import Final
 
 from compute.studies.reports.blocks import (
-    ReportText,
     StudyReport,
 )
 from compute.studies.reports.table_model import report_model
 from compute.studies.reports.train import (
-    NO_GUARANTEE,
-    SEEN,
-    STATED,
     compare_sites,
     describe_holding,
     describe_outcome,
+    describe_seen,
     plot_tuning,
+    qualify_scores,
 )
 from compute.studies.result import StudyResult
+from compute.studies.training import left_out
 from compute.studies.training.outcome import unpack_outcome
 from compute.studies.training.settings import TrainSettings
 
@@ -44,11 +43,15 @@ def present(settings: TrainSettings, result: StudyResult) -> StudyReport:
     model = unpack_outcome(result)
     tables = {name: table for name, table in result.tables.items() if name != "sites"}
     fitted = [str(row[0]) for row in tables["candidates"].rows]
-    blocks = [*describe_outcome(model, replace(result, tables=tables), f"{STATED} {_OPTIMISM}")]
+    leaves_site_out = left_out.is_asked(settings)
+    caveat = qualify_scores(result, _OPTIMISM, may_leave_out=not leaves_site_out)
+    blocks = [*describe_outcome(model, replace(result, tables=tables), caveat)]
     if "sites" in result.tables:
-        blocks.insert(2, compare_sites(result.tables["sites"], _AGREED))
-    seen = [_SUMS, _HISTOGRAMS, NO_GUARANTEE] if "trees" in fitted else [_SUMS, NO_GUARANTEE]
-    blocks += [ReportText(SEEN, seen), *plot_tuning(tables["tuning"].rows)]
+        place = 3 if "left_out" in tables else 2
+        blocks.insert(place, compare_sites(result.tables["sites"], _AGREED))
+    seen = [_SUMS, _HISTOGRAMS] if "trees" in fitted else [_SUMS]
+    blocks += [describe_seen(seen, leaves_site_out), *plot_tuning(tables["tuning"].rows)]
     holding = describe_holding(settings, model, result)
     methods = f"Features, bins and categories came from sums. {holding}"
-    return report_model(f"A joint model that predicts {settings.label}", model, blocks, methods)
+    title = f"A joint model that predicts {settings.label}"
+    return report_model(title, model, blocks, methods, tables.get("importances"))

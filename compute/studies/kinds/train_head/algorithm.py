@@ -1,10 +1,11 @@
 """A linear head on a frozen encoder of images or texts, as from the pooled rows."""
 
+from dataclasses import dataclass, fields
 from functools import partial
 from typing import Final
 
 from compute.exact.tabular import LinearModel
-from compute.studies.algorithm import Algorithm, Asking, Repeatability, StudyFacts
+from compute.studies.algorithm import Algorithm, Asking, Repeatability, StudyFacts, together
 from compute.studies.census import CENSUS_STEPS_MAX
 from compute.studies.frozen.encoders import with_head
 from compute.studies.frozen.usable import on_embedded
@@ -14,6 +15,7 @@ from compute.studies.kinds.train_head.preparing import VALUES_MAX, embed_rows, p
 from compute.studies.kinds.train_head.settings import HeadSettings, make_settings, needs
 from compute.studies.result import ResultTable, StudyResult
 from compute.studies.rules import DisclosureRules
+from compute.studies.training import left_out, shortcuts
 from compute.studies.training.linear import fit_linear
 from compute.studies.training.outcome import pack_model
 from compute.studies.training.scores import score_held, table_outputs
@@ -27,11 +29,23 @@ _NOT_WIDE: Final = (
 )
 
 
+@dataclass(frozen=True, slots=True)
+class HeadSettingsV2(HeadSettings):
+    leaves_site_out: bool = False
+
+
+def _settle(options: HeadOptions) -> HeadSettings:
+    first = make_settings(options)
+    shared = {field.name: getattr(first, field.name) for field in fields(first)}
+    return HeadSettingsV2(**shared, leaves_site_out=bool(options.leave_site_out))
+
+
 def conduct(settings: HeadSettings, study: StudyFacts) -> Asking[StudyResult]:
     if not study.rules.allows_wide_models:
         raise Invalid("model_disclosive", _NOT_WIDE)
     if settings.publishes:
         study.require_publishing()
+    left_out.require_consent(settings, study.rules)
     fitting = on_embedded(partial(embed_rows, settings), _fit(settings, study))
     if study.version > 1 and settings.images:
         return with_class_warnings(fitting, settings.person, study)
@@ -41,7 +55,12 @@ def conduct(settings: HeadSettings, study: StudyFacts) -> Asking[StudyResult]:
 def _fit(settings: HeadSettings, study: StudyFacts) -> Asking[StudyResult]:
     prepared = yield from prepare_embedded(settings, study)
     fit = yield from across_sites(fit_linear(prepared.table, VALUES_MAX), prepared)
-    scores = yield from score_held(prepared, table_outputs(prepared, fit), study)
+    scoring = score_held(prepared, table_outputs(prepared, fit), study)
+    if study.version == 1:  # A shared step would change the hashes of its questions.
+        scores, found = (yield from scoring), StudyResult({})
+    else:
+        checking = shortcuts.find_shortcuts(prepared, study, has_columns=False)
+        scores, found = yield from together(scoring, checking)
     # A loss is a score, so it is hidden with them.
     metrics = [*scores["metrics"].records()]
     is_known = any(row["baseline"] for row in metrics if row["metric"] in ("log_loss", "rmse"))
@@ -49,10 +68,18 @@ def _fit(settings: HeadSettings, study: StudyFacts) -> Asking[StudyResult]:
     facts = {**prepared.facts, **fit.facts} | ({} if metrics else {"held_rows": None})
     assert isinstance(fit.final, LinearModel)
     model = with_head(settings.encoder, prepared.features, fit.final)
-    return StudyResult(scores | {"tuning": tuning}, facts, fit.warnings, pack_model(model))
+    if left_out.is_asked(settings):
+        found = found.joined((yield from left_out.score_left_out(prepared, fit, study, VALUES_MAX)))
+    result = StudyResult(scores | {"tuning": tuning}, facts, fit.warnings, pack_model(model))
+    return result.joined(found)
 
 
-def _discloses(_settings: HeadSettings, rules: DisclosureRules) -> str:
+def _discloses(settings: HeadSettings, rules: DisclosureRules) -> str:
+    fit = say_what_fit_discloses(settings, rules)
+    return " ".join([fit, shortcuts.DISCLOSED, *left_out.say_disclosed(settings, rules)])
+
+
+def say_what_fit_discloses(_settings: HeadSettings, rules: DisclosureRules) -> str:
     if not rules.allows_wide_models:
         return "The study ends without --allow-wide-models."
     return (
@@ -63,10 +90,10 @@ def _discloses(_settings: HeadSettings, rules: DisclosureRules) -> str:
     )
 
 
-ALGORITHM: Final = Algorithm(
+ALGORITHM: Final[Algorithm[HeadSettings]] = Algorithm(
     StudyKind("train-head", 2),
-    HeadSettings,
-    make_settings,
+    HeadSettingsV2,
+    _settle,
     needs,
     conduct,
     steps_max=STEPS_MAX - 1 - CENSUS_STEPS_MAX,
@@ -76,5 +103,7 @@ ALGORITHM: Final = Algorithm(
     title="a linear head on a pretrained encoder, trained from exact sums",
     repeats=Repeatability.ALWAYS,
     has_model=True,
+    shows_own_sums=left_out.is_asked,
     reads_images=True,
+    own_consent=lambda settings: left_out.OWN_CONSENT if left_out.is_asked(settings) else "",
 )

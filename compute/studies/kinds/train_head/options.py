@@ -4,7 +4,13 @@ from dataclasses import dataclass
 from typing import Annotated, Final
 
 from compute.studies.options import Flag, Variant
-from compute.studies.training.options import ENCODER, BaseOption, TokensOption, WeightOptions
+from compute.studies.training.options import (
+    ENCODER,
+    BaseOption,
+    LeaveSiteOutOption,
+    TokensOption,
+    WeightOptions,
+)
 
 
 @dataclass(frozen=True, kw_only=True)
@@ -22,6 +28,7 @@ class HeadOptions(WeightOptions):
         Flag("LOW,HIGH", "With --base: black and white in 16-bit images.", ENCODER),
     ] = None
     max_tokens: TokensOption = None
+    leave_site_out: LeaveSiteOutOption = False
 
 
 OPTIONS: Final = HeadOptions

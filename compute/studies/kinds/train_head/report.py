@@ -4,9 +4,10 @@ from typing import Final
 
 from compute.studies.kinds.train_head.settings import HeadSettings
 from compute.studies.reports import train
-from compute.studies.reports.blocks import ReportText, StudyReport
+from compute.studies.reports.blocks import StudyReport
 from compute.studies.reports.table_model import report_model
 from compute.studies.result import StudyResult
+from compute.studies.training import left_out
 from compute.studies.training.outcome import unpack_outcome
 
 _OPTIMISM: Final = "The same rows chose the penalty, so expect a little less on new rows."
@@ -21,9 +22,11 @@ _SUMS: Final = (
 
 def present(settings: HeadSettings, result: StudyResult) -> StudyReport:
     model = unpack_outcome(result)
+    leaves_site_out = left_out.is_asked(settings)
+    caveat = train.qualify_scores(result, _OPTIMISM, may_leave_out=not leaves_site_out)
     blocks = [
-        *train.describe_outcome(model, result, f"{train.STATED} {_OPTIMISM}"),
-        ReportText(train.SEEN, [_SUMS, train.NO_GUARANTEE]),
+        *train.describe_outcome(model, result, caveat),
+        train.describe_seen([_SUMS], leaves_site_out),
         *train.plot_tuning([("linear", *row) for row in result.tables["tuning"].rows]),
     ]
     methods = (

@@ -1,0 +1,216 @@
+"""Finds shortcuts to the label: a column that leaks it, and sites that stand in for it.
+
+Held-back rows have the same shortcuts as all others, so the scores cannot show them.
+
+A table of labels by value would show single rows, and one by site the sites' own figures. So each
+site judges its own rows, and adds one coarsely rounded number for each column, and one for itself.
+Both checks divide the variance of the *targets*: the indicators of the classes, or the label.
+"""
+
+import math
+from dataclasses import dataclass, field
+from typing import Final
+
+import numpy as np
+
+from compute.exact.quantize import Float64s, Int32s, Int64s
+from compute.exact.tabular import InputColumn, TableGoal
+from compute.features.api import name_columns
+from compute.studies.algorithm import Asking, StudyFacts
+from compute.studies.result import Figure, StudyResult, in_quotes
+from compute.studies.ring import SumLayout
+from compute.studies.rows import SiteRows
+from compute.studies.training.counting import mix_bits
+from compute.studies.training.losses import LOSS_ONE, sum_rounded
+from compute.studies.training.table import CodedTable, PooledTable
+
+LEAK_FACT: Final = "leaking_columns"
+SITE_FACT: Final = "site_determines_label"
+DISCLOSED: Final = (
+    "From rounded sums, the result warns if one column or the site nearly determines the label. "
+    "That names no site, but tells that the sites' labels differ."
+)
+_CLASS_REST, _NUMBER_REST = 0.2, 0.1
+"""A column leaks if it leaves less than this share of the variance within the sites."""
+_EVIDENCE_ROWS: Final = 16
+"""In so few rows, a column can fit the label perfectly by chance."""
+_SITE_SHARE: Final = 0.5
+_LEAK_UNITS, _SITE_UNITS = 64, 8
+"""Times the number of sites, they stand for the whole variance. With exact sums, one of three
+sites could solve for the other two's counts of the classes."""
+_LEVELS_MAX: Final = 8
+"""Numbers with so few values are judged as categories."""
+_JUDGED_ROWS: Final = 50_000
+"""A larger site judges its columns by a sample."""
+_LABEL_REACH: Final = 3
+"""In units of its scale. Otherwise one outlier could hold all the variance."""
+
+
+def find_shortcuts(
+    prepared: CodedTable, study: StudyFacts, has_columns: bool = True
+) -> Asking[StudyResult]:
+    """Find the facts and warnings, in two steps. has_columns: false for images, texts or arrays."""
+    if study.version == 1:
+        return StudyResult({})
+    table, sites = prepared.table, len(study.sites) - study.empty_sites
+    totals = yield SumTargets(prepared)
+    square, *means = (total / (table.rows * LOSS_ONE) for total in totals)
+    variance = max(1 / LOSS_ONE, square - math.fsum(mean * mean for mean in means))
+    features = prepared.features.features if has_columns else ()
+    names = [feature.name for feature in features for _ in name_columns(feature)]
+    between, *margins = yield JudgeShortcuts(tuple(means), variance, sites, len(names), prepared)
+
+    # For classes, a row counts as in two equal classes, so a rare class needs more rows.
+    evidence = _CLASS_REST / (2 * variance) if count_classes(table) else _NUMBER_REST
+    least = evidence * _EVIDENCE_ROWS / table.rows * _LEAK_UNITS * sites
+    leaks = sorted({name for name, margin in zip(names, margins, strict=True) if margin > least})
+    is_confounded = between / (_SITE_UNITS * sites) > _site_threshold(table, sites)
+
+    label = in_quotes(prepared.features.label.name)
+    warnings = [_say_leak(in_quotes(name), label) for name in leaks]
+    if is_confounded:
+        warnings.append(_say_confounded(label))
+    facts: dict[str, Figure] = {SITE_FACT: int(is_confounded)}
+    if has_columns:
+        facts[LEAK_FACT] = len(leaks)
+    return StudyResult({}, facts, warnings)
+
+
+def has_shortcut(result: StudyResult) -> bool:
+    return bool(result.facts.get(LEAK_FACT) or result.facts.get(SITE_FACT))
+
+
+def count_classes(table: PooledTable) -> int:
+    return {TableGoal.BINARY: 2, TableGoal.MULTICLASS: table.outputs}.get(table.goal, 0)
+
+
+def _say_leak(column: str, label: str) -> str:
+    return (
+        f"Column {column} alone nearly gives away the label {label}, by its value or by whether it "
+        "is missing. If it is not known at the time of a prediction, the scores are too good: "
+        "leave it out with --ignore."
+    )
+
+
+def _say_confounded(label: str) -> str:
+    return (
+        f"The site largely determines the label {label}. So the model may have learned what tells "
+        "the sites apart, such as a camera, a device or a way of recording, and fail elsewhere. "
+        "The held-back rows are from the same sites, and cannot show that. Test the model at "
+        "another site. If the sites' labels overlap, --leave-site-out does so for trees, linear "
+        "models and heads."
+    )
+
+
+def _site_threshold(table: PooledTable, sites: int) -> float:
+    """Raise the share by what chance gives: the mean of χ², and two standard deviations."""
+    freedom = max(1, count_classes(table) - 1) * (sites - 1)
+    chance = (freedom + 2 * math.sqrt(2 * freedom)) / _largest_chi_square(table, sites)
+    return _SITE_SHARE + (1 - _SITE_SHARE) * chance
+
+
+def _largest_chi_square(table: PooledTable, sites: int) -> int:
+    return table.rows * max(1, min(count_classes(table), sites) - 1)
+
+
+@dataclass(frozen=True, slots=True)
+class SumTargets:
+    """The sum of all squared targets, and the sum of each target."""
+
+    TAG = "SumTargets"
+
+    prepared: CodedTable = field(compare=False)
+
+    @property
+    def layout(self) -> SumLayout:
+        return ((1 + max(1, count_classes(self.prepared.table)), 64),)
+
+    def measure(self, rows: SiteRows) -> list[int]:
+        targets = _Targets.of(self.prepared.table, self.prepared.read(rows).labels)
+        sums = (targets.values[targets.places == place] for place in range(targets.width))
+        return [sum_rounded(np.square(targets.values)), *map(sum_rounded, sums)]
+
+
+@dataclass(frozen=True, slots=True)
+class JudgeShortcuts:
+    """How far the site determines the label, and each column's margin beyond the bound of a leak.
+
+    The first is Cramér's V² for classes, and η² for numbers.
+    """
+
+    TAG = "JudgeShortcuts"
+
+    means: tuple[float, ...]
+    variance: float
+    sites: int
+    columns: int
+    prepared: CodedTable = field(compare=False)
+
+    @property
+    def layout(self) -> SumLayout:
+        return ((1 + self.columns, 32),)
+
+    def measure(self, rows: SiteRows) -> list[int]:
+        table, coded = self.prepared.table, self.prepared.read(rows)
+        if not (count := len(coded.labels)):
+            return [0] * (1 + self.columns)
+        has_classes = count_classes(table) > 0
+        deviations = _Targets.of(table, coded.labels).means() - self.means
+        scales = np.maximum(self.means, 1 / table.rows) if has_classes else self.variance
+        chi_square = count * math.fsum(np.square(deviations) / scales)
+        vector = [chi_square / _largest_chi_square(table, self.sites) * _SITE_UNITS]
+
+        stride = math.ceil(count / _JUDGED_ROWS)
+        sample = np.flatnonzero(mix_bits(np.arange(count)) % stride == 0)
+        targets = _Targets.of(table, coded.labels[sample])
+        allowed = _CLASS_REST if has_classes else _NUMBER_REST
+        for column, codes in zip(table.columns[: self.columns], coded.codes, strict=False):
+            rest, by_chance = _unexplained(column, codes[sample], targets)
+            margin = stride * (allowed * by_chance - rest)
+            vector.append(margin / (table.rows * self.variance) * _LEAK_UNITS)
+        return [round(value * self.sites) for value in vector]
+
+
+@dataclass(frozen=True, slots=True, eq=False)
+class _Targets:
+    """A sparse matrix of (rows, width), with one value in each row."""
+
+    width: int
+    places: Int64s
+    values: Float64s
+
+    @classmethod
+    def of(cls, table: PooledTable, labels: Float64s) -> "_Targets":
+        if classes := count_classes(table):
+            return cls(classes, labels.astype(np.int64), np.ones(len(labels)))
+        # The root evens out the variance of counts.
+        values = np.sqrt(labels) - 1 if table.goal is TableGoal.POISSON else labels
+        return cls(1, np.zeros(len(labels), np.int64), values.clip(-_LABEL_REACH, _LABEL_REACH))
+
+    def means(self) -> Float64s:
+        return np.bincount(self.places, self.values, self.width) / len(self.values)
+
+    def squared_deviations(self) -> Float64s:
+        means = self.means()
+        squares: Float64s = self.values * (self.values - 2 * means[self.places])
+        return squares + math.fsum(means * means)
+
+
+def _unexplained(column: InputColumn, codes: Int32s, targets: _Targets) -> tuple[float, float]:
+    """Estimate the sum of squares that a column leaves, and what an unrelated one would leave.
+
+    Rows with one value, or without any, are a group. For categories, the rest is that within the
+    groups. For numbers, the differences between neighbouring groups count too (as in von Neumann's
+    successive differences), but for the few jumps that even a perfect column needs.
+    """
+    _, groups, sizes = np.unique(codes, return_inverse=True, return_counts=True)
+    rows, cells = len(codes), groups * targets.width + targets.places
+    sums = np.bincount(cells, targets.values, len(sizes) * targets.width).reshape(len(sizes), -1)
+    means, deviations = sums / sizes[:, None], targets.squared_deviations()
+    within = np.square(targets.values).sum() - (sums * means).sum()
+    if column.categories or len(sizes) <= min(_LEVELS_MAX, rows // 3):
+        return within, deviations.sum() * (rows - len(sizes)) / max(1, rows - 1)
+    weights = sizes[1:] * sizes[:-1] / (sizes[1:] + sizes[:-1])
+    jumps = np.sort(weights * np.square(np.diff(means, axis=0)).sum(axis=1))
+    needed = max(1, int(np.count_nonzero(targets.means())) - 1)
+    return within + jumps[:-needed].sum(), max(0.0, deviations.sum() - needed * deviations.max())
