@@ -217,6 +217,7 @@ def _summary(proven: ProvenStudy, result: StudyResult) -> str:
     count, guarantee = result.facts.get("rows"), _guarantee(result)
     rows = f"{count:,} rows" if count or not guarantee else "Rows"
     rows = f"About {rows} (a noisy count)" if count and guarantee else rows
+    rows = f"{count:,} examples, as the app counts them," if "examples" in result.facts else rows
     rows += spec.table and f" of the table “{spec.table}”"
     outcome = "".join(f" {text}" for text in (result.facts.get("reason"), guarantee) if text)
     purpose = spec.purpose and f" Purpose, in the submitter's words: “{spec.purpose}”"

@@ -15,11 +15,12 @@ def test_an_app_runs_from_its_own_environment_and_its_result_can_be_repeated(tmp
     app, aios = write_app(tmp_path / "app", code), AiosHere({"AIOS_HOME": str(tmp_path / "home")})
     (app / ".venv").symlink_to(PYTHON.parents[1])
     out, key = tmp_path / "result", tmp_path / "key"
-    sites = "--node-config=rows=30", "--node-config=rows=10"
+    sites = "--node-config=rows=3", "--node-config=rows=1"
     options = "--rounds=1", "--run-config=step.size=4", f"--save-key={key}"
     result = aios("study", "flower", app, *sites, *options, "-o", out)
     metrics = {row["metric"]: row["value"] for row in result["tables"]["metrics"]}
     assert metrics == {"calls": 1, "round": 1, "pair[0]": 0.25, "pair[1]": 2, "seen": 1005}
     assert safetensors.numpy.load_file(out / "model.safetensors")["weight"].tolist() == [[1005, 5]]
+    assert "4 examples, as the app counts them, at 2 sites" in (out / "report.html").read_text()
     assert "<svg" in (out / "report.html").read_text()
     assert aios("verify", "study", out, "--key-file", key)["steps"] == 5

@@ -6,6 +6,7 @@ from typing import Annotated, Any, ClassVar
 
 import typer
 
+from compute.studies.api import DisclosureRules
 from p2p_aios.cli.study.running import StudyOptions, option, print_saved, showing_whole_error, tell
 from p2p_aios.cli.worker.app import AppArgument, refuse_epsilon
 from p2p_aios.errors import Invalid
@@ -73,10 +74,17 @@ def run_app(kind: str, own: dict[str, Any], local: AppSites, study: AppStudyOpti
         with ending_as_interrupt(), showing_whole_error():
             order = order_study(kind, purpose=study.purpose, app=apps[0], **asked)
             if not study.site:
-                here = LocalSites(name_app_sites(apps), keep=study.keep)
-                return print_saved(study_tables(here, order, out, study.save_key, tell))
+                # A trial must also run an app that reports one example, as Flower's quickstart.
+                rules = DisclosureRules(cell_min=1, cohort_min=1)
+                here = LocalSites(name_app_sites(apps), rules=rules, keep=study.keep)
+                saved = study_tables(here, order, out, study.save_key, tell)
+                if int(saved.result.facts["rows"] or 0) < (least := DisclosureRules().cohort_min):
+                    warn(f"by default, real sites refuse an app with fewer than {least} examples")
+                return print_saved(saved)
     except Invalid as fault:
         if fault.details.get("whole", "").rpartition("\n")[2].startswith("ModuleNotFoundError"):
             warn(f"install the app's libraries: {apps[0].python} -m pip install -e {local.folder}")
         raise
+    for text in order.asked.explain_skipped():  # The result may take days.
+        warn(text)
     return study.submit(order, out)

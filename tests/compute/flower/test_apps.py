@@ -8,8 +8,11 @@ import pytest
 import safetensors.numpy
 
 from compute.flower.child import HostReply
-from compute.studies.kinds.flower.algorithm import ALGORITHM, CallApp
+from compute.studies.kinds.flower import algorithm_v1
+from compute.studies.kinds.flower.algorithm import ALGORITHM
+from compute.studies.kinds.flower.calls import CallApp
 from compute.studies.kinds.flower.report import WEIGHTS_FILE, present
+from compute.studies.kinds.flower.strategy import SurveyReplies
 from compute.studies.rows import SiteRows
 from p2p_aios.errors import Invalid
 from tests.compute.flower.apps import MESSAGES, NUMPY, install, needs_flower, write_app
@@ -102,6 +105,16 @@ def test_what_needs_a_server_is_refused_by_name(tmp_path, code, named):
         ALGORITHM.make(install(write_app(tmp_path, MESSAGES + code)))
 
 
+def test_a_second_phase_is_named_and_no_later_code_runs(tmp_path):
+    later = "    Path('saved').touch()\n    choose(grid).start(grid, start, 3)\n"
+    *_, result = run(write_app(tmp_path, MESSAGES + later), rounds=1)
+    assert "only the first phase" in result.warnings[0]
+    assert f"app.py, line {len(MESSAGES.splitlines())}," in result.warnings[0]
+    assert not (tmp_path / "saved").exists()
+    with pytest.raises(Invalid, match=r"flower_unsupported: .*second phase"):
+        algorithm_v1.ALGORITHM.make(install(tmp_path))
+
+
 @pytest.fixture(scope="module")
 def train_once(tmp_path_factory):
     app = install(write_app(tmp_path_factory.mktemp("app")))
@@ -109,7 +122,7 @@ def train_once(tmp_path_factory):
 
     def train(fault, arrays=START):
         step = CallApp(replace(settings, run_config=json.dumps({"fault": fault})), 1, arrays)
-        return step.train(site_of(app), np.zeros(3), 1)
+        return SurveyReplies(step).measure(site_of(app))
 
     return train
 
@@ -132,5 +145,5 @@ def test_a_crash_and_an_unfit_reply_are_named(train_once):
     with pytest.raises(Invalid, match=r"failed with exit status 3$") as caught:
         train_once("print('last words'); os._exit(3)")
     assert caught.value.details["whole"].endswith("last words")
-    with pytest.raises(Invalid, match=r"flower_reply_unfit: .* the 3 arrays"):
-        train_once("", START | {"extra": np.zeros(1)})
+    with pytest.raises(Invalid, match=r"flower_reply_unfit: .* one MetricRecord"):
+        train_once("globals()['MetricRecord'] = ConfigRecord")

@@ -12,7 +12,10 @@ if TYPE_CHECKING:
 
 @dataclass(frozen=True)
 class FlowerOptions:
-    """Run a Flower app, unchanged, with masks and without a server. Its code has your rights.
+    """Run a Flower app with masks and without a server. Its code has your rights.
+
+    The app needs its own environment, .venv in its folder. Its ClientApp runs unchanged. Its
+    ServerApp runs only until it starts FedAvg, FedAvgM or FedProx.
 
     \b
     aios study flower ./my-app --contributors 3 --rounds 5 -o result

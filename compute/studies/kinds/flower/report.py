@@ -6,7 +6,7 @@ from typing import Any, Final
 import safetensors.numpy
 
 from compute.flower.host import unpack_arrays
-from compute.studies.kinds.flower.algorithm import FlowerSettings
+from compute.studies.kinds.flower.settings import FlowerSettings
 from compute.studies.reports import blocks
 from compute.studies.reports.blocks import LinePlot, PlotLine, StudyReport, TextTable, show_figure
 from compute.studies.result import StudyResult
