@@ -3,6 +3,7 @@
 import json
 import os
 import shutil
+from contextlib import suppress
 from dataclasses import dataclass
 from pathlib import Path
 from typing import Final
@@ -23,7 +24,7 @@ from p2p_aios.errors import Invalid, Unavailable, require
 from p2p_aios.sdk import Client
 from p2p_aios.system.drafts import FILE_MODE, list_place, open_draft
 from p2p_aios.system.files import write_new
-from p2p_aios.types.studies import StudyId, SubmitStudy
+from p2p_aios.types.studies import MESSAGE_BYTES_MAX, StudyId, SubmitStudy
 from p2p_aios.units import Hash
 
 __all__ = ["save_study"]
@@ -126,7 +127,19 @@ async def _open_result(client: Client, proven: ProvenStudy, key: KeyPair) -> byt
     return open_box(box, result_secret(key, spec))
 
 
+async def _has_large_steps(client: Client, proven: ProvenStudy) -> bool:
+    """Ask for sizes first: under a node's limits, a download in vain takes over a minute."""
+    size = 0
+    if proven.agreement.spec.message_bytes_max > MESSAGE_BYTES_MAX:
+        with suppress(Unavailable):
+            for step in proven.steps[1:]:
+                size += len(step.messages) * (await client.blobs.size(step.messages[0]) or 0)
+    return size > STEPS_BYTES_MAX
+
+
 async def _save_steps(client: Client, proven: ProvenStudy, place: Path, must: bool | None) -> bool:
+    if not must and await _has_large_steps(client, proven):
+        return False
     place.mkdir()
     size = 0
     for cid in (cid for step in proven.steps[1:] for cid in step.messages):

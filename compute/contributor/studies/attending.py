@@ -60,6 +60,8 @@ class AttendedStudy:
         self._agreement: StudyAgreement | None = None
         self._sent: dict[int, Cid] = {}
         """By step. A long step would otherwise read all earlier messages again and again."""
+        self._fetched: dict[Cid, bytes] = {}
+        """What has arrived of one step. A node's limits may never allow all of it in one go."""
 
     def wake(self) -> None:
         self._woken_s = trio.current_time()
@@ -114,7 +116,7 @@ class AttendedStudy:
 
     async def _begin(self, visit: NodeVisit, part: SitePart) -> None:
         cids = [] if part.spec.attachment is None else [part.spec.attachment]
-        sealed = await _fetch(visit, cids, ATTACHMENT_BYTES_MAX)
+        sealed = await _fetch(visit, cids, ATTACHMENT_BYTES_MAX, {})
         await self._call(part, partial(part.begin, *sealed))
 
     def _agree(self, part: SitePart, step: int) -> bool:
@@ -137,7 +139,8 @@ class AttendedStudy:
                 raise unsigned_order()
             own = await self._call(part, partial(part.recall, step, cids[part.place]))
             others = cids[: part.place] + cids[part.place + 1 :]
-            messages = await _fetch(visit, others, part.message_bytes_max)
+            messages = await _fetch(visit, others, part.message_bytes_max, self._fetched)
+            self._fetched.clear()
             messages.insert(part.place, own)
             await self._call(part, partial(part.absorb, messages, cids))
             self._serves_at_s = trio.current_time() + STALLED_S
@@ -197,14 +200,17 @@ async def _prove(visit: NodeVisit, table: Table[Record], key: bytes) -> Record:
     return record
 
 
-async def _fetch(visit: NodeVisit, cids: Sequence[Cid], bytes_max: int) -> list[bytes]:
-    blobs: dict[Cid, bytes] = {}
+async def _fetch(
+    visit: NodeVisit, cids: Sequence[Cid], bytes_max: int, blobs: dict[Cid, bytes]
+) -> list[bytes]:
+    """Download what `blobs` lacks into it, so that the next attempt goes on after a failure."""
     # All sites fetch all messages at the same moment, perhaps from the same node.
-    if len(cids) > 2 and max(len(cids), FETCHES_MAX) * bytes_max <= BATCH_BYTES_MAX:
+    if not blobs and len(cids) > 2 and max(len(cids), FETCHES_MAX) * bytes_max <= BATCH_BYTES_MAX:
         # A node may limit batches, or fetch from its peers only after a new sign-in.
         with visit.contact.patiently(FINDING_S, BATCH_BYTES_MAX), suppress(Invalid, Unavailable):
             return await visit.client.blobs.get_small(cids)
-    wanted, lanes = iter(cids), 1 if len(cids) > FETCHES_MAX else len(cids)
+    wanted = (cid for cid in cids if cid not in blobs)
+    lanes = 1 if len(cids) > FETCHES_MAX else len(cids)
 
     async def fetch() -> None:
         for cid in wanted:

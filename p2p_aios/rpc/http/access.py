@@ -37,6 +37,7 @@ class AccessControl:
         self._sign_in = sign_in
         self.limits = config.limits
         self._rates = Rates(config.limits.calls_per_s, config.limits.calls_burst)
+        self._downloads = Rates(config.limits.calls_per_s, config.limits.calls_burst)
         self.throttle = ByteThrottle(config.limits)
 
     async def identify(self, host: str, headers: Headers) -> Caller:
@@ -76,6 +77,16 @@ class AccessControl:
         if not caller.is_exempt:
             owed_s = self._rates.owe(caller.name, calls, trio.current_time())
             await trio.sleep(min(owed_s, PAUSE_S_MAX))
+
+    def charge_download(self, caller: Caller, calls: int) -> float:
+        """Count a piece of a large blob. Returns the seconds to wait before it is sent.
+
+        It leaves the client's calls alone. A site whose calls are refused gives up the node, and
+        the download with it, so it would never get the blob.
+        """
+        if caller.is_exempt:
+            return 0.0
+        return self._downloads.owe(caller.name, calls, trio.current_time())
 
     def is_own(self, host: str) -> bool:
         """Whether the client is a program on this machine. Such programs have no limits."""

@@ -6,8 +6,9 @@ Clients can ask for a part of a blob with the header `Range`.
 
 import os
 import re
-from collections.abc import AsyncIterator
+from collections.abc import AsyncIterator, Callable
 from contextlib import AbstractContextManager, ExitStack
+from functools import partial
 from typing import BinaryIO, Final, NamedTuple
 
 import trio
@@ -51,7 +52,7 @@ BLOB_GRACE_S: Final = 10
 BLOB_BYTES_PER_CALL: Final = 1 << 14
 """Number of bytes that count as one call."""
 BONDED_BYTES_PER_CALL: Final = 1 << 17
-"""The same for a worker. After the largest model, it still has calls for its transactions."""
+"""The same for a worker."""
 _RANGE: Final = re.compile(r"bytes=([0-9]{0,15})-([0-9]{0,15})", re.ASCII | re.IGNORECASE)
 
 
@@ -150,6 +151,10 @@ class BlobRoutes:
             if is_head:
                 return Response(headers=blob_headers(cid, size, part))
             sent = (size if part is None else part.length) - reading.bytes
+            if sent > BLOCK_BYTES_MAX:
+                calls = BLOB_PIECE_BYTES // bytes_per_call
+                charge = partial(self._access.charge_download, caller, calls)
+                return _Sending(stack.pop_all(), cid, file, size, part, charge)
             self._access.charge_afterwards(caller, sent // bytes_per_call)
             return _Sending(stack.pop_all(), cid, file, size, part)
         raise outdone()
@@ -193,28 +198,39 @@ class _Sending(StreamingResponse):
     """Closes `stack`, with the file and the slot, when all is written or the time is up."""
 
     def __init__(
-        self, stack: ExitStack, cid: Cid, file: BinaryIO, size: int, part: ByteRange | None
+        self,
+        stack: ExitStack,
+        cid: Cid,
+        file: BinaryIO,
+        size: int,
+        part: ByteRange | None,
+        charge: Callable[[], float] = lambda: 0.0,
     ) -> None:
+        """charge: counts a piece, and returns the seconds to wait before it is sent."""
         start, length = (0, size) if part is None else part
         file.seek(start)
         super().__init__(
-            _pieces(file, length),
+            self._pieces(file, length, charge),
             200 if part is None else 206,
             blob_headers(cid, size, part),
             "application/octet-stream",
         )
         self._stack = stack
-        self._seconds_max = BLOB_GRACE_S + length / BLOB_BYTES_PER_S_MIN
+        self._limit = trio.move_on_after(BLOB_GRACE_S + length / BLOB_BYTES_PER_S_MIN)
 
     async def __call__(self, scope: Scope, receive: Receive, send: Send) -> None:
-        with self._stack, trio.move_on_after(self._seconds_max):
+        with self._stack, self._limit:
             await super().__call__(scope, receive, send)
 
-
-async def _pieces(file: BinaryIO, length: int) -> AsyncIterator[bytes]:
-    while piece := await trio.to_thread.run_sync(file.read, min(length, BLOB_PIECE_BYTES)):
-        length -= len(piece)
-        yield piece
+    async def _pieces(
+        self, file: BinaryIO, length: int, charge: Callable[[], float]
+    ) -> AsyncIterator[bytes]:
+        while piece := await trio.to_thread.run_sync(file.read, min(length, BLOB_PIECE_BYTES)):
+            length -= len(piece)
+            if pause_s := charge():
+                self._limit.deadline += pause_s  # It is not the client that is slow.
+                await trio.sleep(pause_s)
+            yield piece
 
 
 def read_range(header: str | None, size: int) -> ByteRange | None:

@@ -40,7 +40,7 @@ from p2p_aios.types.membership import DecideMembership
 from p2p_aios.types.money import Transfer
 from p2p_aios.types.transaction import Transaction, transaction_id
 from p2p_aios.units import AIOS, ZERO_HASH, Amount, Millis
-from tests.rpc.serving import serving
+from tests.rpc.serving import DEFAULT, serving
 from tests.rpc.world import ALICE, GENESIS, TASK, VALIDATOR, WORKER, register_worker
 
 CAROL = KeyPair.from_secret(b"\x33" * 32)
@@ -125,7 +125,7 @@ def follow_the_clock(solo):
 
 
 @asynccontextmanager
-async def open_rig(folder, has_events=True, age_days=0, **changes):
+async def open_rig(folder, has_events=True, age_days=0, rpc=DEFAULT, **changes):
     born_ms = time.time_ns() // 10**6 - age_days * 86_400_000
     save_local_data(folder / "mine.npz", ROWS)
     async with AsyncExitStack() as stack:
@@ -135,7 +135,7 @@ async def open_rig(folder, has_events=True, age_days=0, **changes):
         first = FaultyNode(solo)
         if not has_events:
             first.feed = Feed()
-        served = [await stack.enter_async_context(serving(backend=b)) for b in (first, solo)]
+        served = [await stack.enter_async_context(serving(rpc, b)) for b in (first, solo)]
         solo.blobs.put(BASE)
         await solo.act((ALICE, Transfer(CAROL.address, Amount(50 * AIOS))))
         yield Rig(solo, first, [each.url for each in served], folder)

@@ -1,15 +1,42 @@
 """Real sites train a network: with large messages, and only with code that the owner allows."""
 
+from contextlib import aclosing
 from dataclasses import replace
+from types import SimpleNamespace
 
+import pytest
+import trio
+
+from compute.contributor.standalone.contact import NodeContact
+from compute.contributor.studies import attending
 from compute.contributor.studies.journal import read_study_key
+from compute.sdk import study_folder
 from compute.sdk.studies import order_study, submit_study
 from compute.sdk.study_folder import save_study
+from compute.studies.evidence import check_study, prove_study
 from compute.verify.study import verify_study
+from p2p_aios.codec.cid import format_cid
+from p2p_aios.errors import Unavailable
 from p2p_aios.ledger.studies.records import AGREEMENTS
-from p2p_aios.types.studies import MESSAGE_BYTES_MAX, StopCause, StudyStatus
-from tests.compute.contributor.test_study_site import ALL, RULES, SITES, hurry, sites  # noqa: F401
+from p2p_aios.sdk import Client
+from p2p_aios.sdk.failover import hint_s
+from p2p_aios.types.studies import (
+    LARGE_MESSAGE_BYTES_MAX,
+    MESSAGE_BYTES_MAX,
+    StopCause,
+    StudyStatus,
+)
+from tests.compute.contributor.test_study_site import (  # noqa: F401
+    ALL,
+    RULES,
+    SITES,
+    hurry,
+    open_consortium,
+    sites,
+)
 from tests.compute.pretrained.tiny import BERT, write_pretrained
+from tests.rpc.serving import serving
+from tests.rpc.test_rpc_sign_in import public
 from tests.rpc.world import ALICE
 from tests.studies.trained import patients
 
@@ -24,7 +51,18 @@ async def submit(sites, **options):  # noqa: F811
     return (await sites.rig.until(lambda: ids))[0]
 
 
-async def test_messages_and_a_result_above_four_mebibytes_arrive(sites):  # noqa: F811
+@pytest.fixture
+async def remote(tmp_path):
+    """Sites behind one address, with the limits that a node has for other machines."""
+    async with (
+        open_consortium(tmp_path, rpc=public()) as consortium,
+        Client(consortium.rig.urls[1], signer=ALICE) as consortium.client,
+    ):
+        yield consortium
+
+
+async def test_messages_and_a_result_above_four_mebibytes_arrive(remote, monkeypatch):
+    sites = remote  # noqa: F811
     for site, file in enumerate(sites.files):
         patients(60, site).to_csv(file, index=False)
         await sites.start(site, studies=replace(ALL, rules=replace(RULES, allows_averaging=True)))
@@ -37,6 +75,39 @@ async def test_messages_and_a_result_above_four_mebibytes_arrive(sites):  # noqa
     found = verify_study(folder, key=read_study_key(sites.folders[0], id))
     assert found.steps
     assert not found.differences
+    monkeypatch.setattr(study_folder, "STEPS_BYTES_MAX", largest)
+    proven = check_study(await prove_study(sites.client, id), id)
+    assert await study_folder._has_large_steps(sites.client, proven)
+
+
+async def test_a_step_arrives_although_the_node_never_allows_all_of_it_at_once():
+    async with serving(public(calls_burst=20, calls_per_s=100)) as served:
+        messages = [bytes([site]) * (1 << 19) for site in range(5)]
+        cids, fetched = [*map(served.backend.blobs.put, messages)], {}
+        contact = NodeContact(SimpleNamespace(url=served.url, others=()), ALICE)
+        async with Client(served.url, tries=1) as client:
+            visit, arrived = SimpleNamespace(client=client, contact=contact), None
+            for _ in range(3 * len(cids)):
+                try:
+                    arrived = await attending._fetch(visit, cids, 1 << 19, fetched)
+                except Unavailable as fault:
+                    await trio.sleep(hint_s(fault))
+    assert arrived == messages
+
+
+async def test_large_downloads_are_slowed_down_and_leave_the_calls_of_their_address():
+    """A site whose call was refused broke off its download, and began it again without end."""
+    async with serving(public()) as served, Client(served.url, tries=1) as neighbour:
+        cid = served.backend.blobs.put(bytes(LARGE_MESSAGE_BYTES_MAX))
+        began_s, size = trio.current_time(), 0
+        async with (
+            served.http.stream("GET", f"/blob/{format_cid(cid)}") as answer,
+            aclosing(answer.aiter_raw(1 << 20)) as pieces,
+        ):
+            while size < 19 << 20:
+                size += len(await anext(pieces))
+                assert await neighbour.has_blob(cid)
+        assert trio.current_time() - began_s > 0.9, "16.4 MB come at once, and then 3.3 a second"
 
 
 async def test_a_site_declines_a_module_or_a_base_before_it_joins(sites, tmp_path):  # noqa: F811
