@@ -29,6 +29,30 @@ def cnn() -> Any:
     )
 
 
+class Extremes(nn.Linear):
+    """Has a mask, and statistics that are very small and very large."""
+
+    def __init__(self, variance: float = 1.0) -> None:
+        super().__init__(64, 10)
+        self.register_buffer("mask", torch.tensor([0, -torch.inf]))
+        self.register_buffer("small", torch.tensor(variance))
+        self.register_buffer("large", torch.tensor(variance))
+
+    def forward(self, x: Any) -> Any:
+        if self.training:
+            self.small.fill_(4e-9)
+            self.large.fill_(1.3e10)
+        return super().forward(x) * self.mask.exp().sum()
+
+
+def extremes() -> Any:
+    return Extremes()
+
+
+def infinite_start() -> Any:
+    return Extremes(torch.inf)
+
+
 class Scale(nn.Module):
     """Has buffers that never change, also integers, and a value that fixed point cannot hold."""
 

@@ -240,6 +240,19 @@ def test_a_module_that_does_not_fit_the_rows_is_refused(frames, words):
     assert (b"Traceback" in kept.get("error", b"")) == words.startswith("module_broken")
 
 
+@needs_torch
+def test_a_mask_stays_and_values_that_fixed_point_cannot_hold_are_named():
+    def train_module(name):
+        module = f"tests.compute.torch_nets:{name}"
+        settings = ALGORITHM.make("y", module=module, rounds=2)
+        return train_allowed([bars(100, 1), bars(100, 2)], settings, modules=frozenset({module}))
+
+    assert "All values of 'small' are zero" in " ".join(train_module("extremes").warnings)
+    assert "All values" not in " ".join(train_module("cnn").warnings)
+    with pytest.raises(Invalid, match=r"module_misfit: .* in 'small'"):
+        train_module("infinite_start")
+
+
 @needs_peft
 def test_lora_learns_texts_and_is_repeated_without_its_base(tmp_path):
     # No other test has opened a base with this id.

@@ -16,7 +16,7 @@ from compute.models import permission
 from compute.models.family import ModelFamily
 from compute.models.local_data import LocalData
 from compute.models.pytorch.running import import_extra, open_device, running, seeded
-from compute.models.pytorch.state import ModuleRecipe, TensorRole
+from compute.models.pytorch.state import ModuleRecipe, TensorRole, split_parameters
 from compute.privacy.dp_sgd import DpSgd
 from p2p_aios.errors import Invalid
 from p2p_aios.types.model import ModelSpec, RecipeTerms, TrainingPlan
@@ -61,12 +61,17 @@ class RecipeModuleFamily(ModelFamily):
         recipe = self.recipe
         module = build_module(recipe.module, recipe.inputs, recipe.outputs, seed)
         check_tensors(recipe, module)
-        try:
-            return quantize(read_parameters(recipe, module))
-        except Invalid:
-            raise Invalid(
-                "module_misfit", f"{recipe.module} begins with a parameter outside -128..128"
-            ) from None
+        parts = []
+        for name, values in split_parameters(recipe, read_parameters(recipe, module)).items():
+            try:
+                parts.append(quantize(values))
+            except Invalid:
+                raise Invalid(
+                    "module_misfit",
+                    f"{recipe.module} begins with a parameter outside -128..128, in {name!r}; only "
+                    "a buffer that training does not change can have any value",
+                ) from None
+        return np.concatenate(parts)
 
     def train(
         self,

@@ -128,9 +128,10 @@ def _unprotectable(cause: str) -> Invalid:
 
 def decode_state(recipe: ModuleRecipe, parameters: Int32s) -> dict[str, Float64s]:
     """The values of the sent tensors, under each of their names."""
-    ends = np.cumsum([prod(tensor.shape) for tensor in recipe.tensors])
+    parts = split_parameters(recipe, parameters / ONE)
     state: dict[str, Float64s] = {}
-    for tensor, values in zip(recipe.tensors, np.split(parameters / ONE, ends[:-1]), strict=True):
+    for tensor in recipe.tensors:
+        values = parts[tensor.names[0]]
         if tensor.role is not TensorRole.TRAINED:
             values = np.sinh(STATISTIC_SCALE * values)
         if tensor.role is TensorRole.VARIANCE:
@@ -152,6 +153,13 @@ def encode_state(recipe: ModuleRecipe, state: Mapping[str, Float64s]) -> Float64
                 values = np.arcsinh(values) / STATISTIC_SCALE
             parts.append(values)
     return np.concatenate(parts)
+
+
+def split_parameters(recipe: ModuleRecipe, flat: npt.NDArray[Any]) -> dict[str, npt.NDArray[Any]]:
+    """Divide the flat parameters among the tensors, each under its first name."""
+    ends = np.cumsum([prod(tensor.shape) for tensor in recipe.tensors])
+    names = (tensor.names[0] for tensor in recipe.tensors)
+    return dict(zip(names, np.split(flat, ends[:-1]), strict=True))
 
 
 def hash_frozen(frozen: Mapping[str, npt.NDArray[Any]]) -> Hash | None:

@@ -7,6 +7,8 @@ from typing import Final
 
 from compute.export.api import TrainedModel
 from compute.features.document import NumberLabel
+from compute.models.opening import family_of
+from compute.models.pytorch.state import ModuleRecipe, split_parameters
 from compute.studies.algorithm import (
     LARGE_VECTOR_BYTES_MAX,
     Algorithm,
@@ -33,10 +35,13 @@ from compute.studies.training.outcome import pack_model
 from compute.studies.training.scores import score_held
 from compute.studies.training.settings import choose_checks
 from p2p_aios.errors import Invalid
+from p2p_aios.tables.names import listed
 from p2p_aios.types.model import count_parameters
 from p2p_aios.types.studies import STEPS_MAX, StudyKind
 from p2p_aios.units import FIXED_ONE
 
+_UNITS_MIN: Final = 10
+"""With fewer units of fixed point, a value has at most one digit."""
 _TRIVIAL: Final = (
     "No round has beaten the trivial baseline, a constant, on the held-back rows. Try another "
     "--rate, more --rounds, or a simpler model."
@@ -70,12 +75,29 @@ def conduct(settings: NetworkSettings, study: StudyFacts) -> Asking[StudyResult]
     baseline = shown.get("baseline") if trivial is None else trivial
     is_trivial = bool(shown) and min(losses) >= Decimal(baseline or 0)
     facts = _list_facts(network, trained) | ({} if shown else {"held_rows": None})
+    if study.version > 1:
+        study.warnings.extend(_explain_rounded(network, trained))
     return StudyResult(
         {**scores, "rounds": ResultTable(("round", name), curve)},
         facts,
         [_TRIVIAL] if is_trivial else [],
         pack_model(TrainedModel(inputs.features, network.family, trained.parameters)),
     ).joined(found)
+
+
+def _explain_rounded(network: JointNetwork, trained: TrainedNetwork) -> list[str]:
+    """Name the tensors of a module that are too small for fixed point. The model shows as much."""
+    with network.family.allowed():
+        recipe = getattr(family_of(network.planned.spec), "recipe", None)
+    if not isinstance(recipe, ModuleRecipe):
+        return []
+    tensors = split_parameters(recipe, trained.parameters)
+    small = [name for name, units in tensors.items() if abs(units).max() < _UNITS_MIN]
+    warning = (
+        f"All values of {listed(small)} are zero, or nearly. A model is stored in steps of about "
+        "1e-7, and smaller values are lost. If they matter, scale them up in the module."
+    )
+    return [warning] if small else []
 
 
 def _list_facts(network: JointNetwork, trained: TrainedNetwork) -> dict[str, Figure]:
