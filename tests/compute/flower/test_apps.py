@@ -35,18 +35,21 @@ def site_of(app, attachment=b""):
     return SiteRows(HeldChunks([]), {}, 0, 0, attachment=attachment, app=call)
 
 
-def run(folder, rules=RULES, **options):
-    settings, attachment = ALGORITHM.make(install(folder), **options)
-    course = begin(ALGORITHM, settings, 2, rules)
+def run(folder, rules=RULES, algorithm=ALGORITHM, **options):
+    settings, attachment = algorithm.make(install(folder), **options)
+    course = begin(algorithm, settings, 2, rules)
     list(course.run_locally([site_of(install(folder, site), attachment) for site in range(2)]))
     weights = safetensors.numpy.load(present(settings, course.result).files[WEIGHTS_FILE])
     metrics = {tuple(row[:3]): row[3] for row in course.result.tables["metrics"].rows}
     return weights, metrics, course.result
 
 
-def test_the_message_api_with_momentum_keeps_names_types_and_state(tmp_path):
+@pytest.mark.parametrize("algorithm", [algorithm_v1.ALGORITHM, ALGORITHM], ids=["v1", "v2"])
+def test_the_message_api_with_momentum_keeps_names_types_and_state(tmp_path, algorithm):
     code = MESSAGES.replace("FedAvg(", "FedAvgM(server_momentum=0.5, ")
-    weights, metrics, result = run(write_app(tmp_path, code), run_config={"step.size": 3})
+    weights, metrics, result = run(
+        write_app(tmp_path, code), algorithm=algorithm, run_config={"step.size": 3}
+    )
     # Each round's mean change is 3 × (10 × 1 + 20 × 2) / 30 = 5. The second gets half of the first.
     assert (weights["weight"].dtype, weights["weight"].tolist()) == ("f4", [[1012.5, 12.5]])
     assert (weights["batches"].dtype, weights["batches"].shape, weights["batches"]) == ("i8", (), 9)

@@ -93,7 +93,7 @@ class BlockCode:
         if self.block.is_exact:
             divisor, sums = self.shares << _VALUE_POINT, islice(totals, self.block.count)
             return np.array([total / divisor for total in sums]), has_lost
-        mean = unpack_array(self._run, [next(totals)]) * math.ldexp(1, -self.shift)
+        mean = np.ldexp(unpack_array(self._run, [next(totals)]), -self.shift)
         return (mean + self.block.read(old) if self.sends_changes else mean), has_lost
 
     @property
