@@ -51,7 +51,7 @@ def hide_moments(parts: Sequence[Sequence[int]], equations: int, cell_min: int) 
     """
 
     def is_solvable(places: Sequence[int]) -> bool:
-        counts = [sum(rows) for rows in zip(*(parts[place] for place in places), strict=True)]
+        counts: list[int] = [*map(sum, zip(*(parts[place] for place in places), strict=True))]
         common = [count for count in counts[:-1] if count >= cell_min]
         return 0 < sum(counts) - sum(common) <= (equations - len(common)) * (cell_min - 1)
 
