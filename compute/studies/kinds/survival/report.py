@@ -84,8 +84,9 @@ def _at_risk(at_time: int | None, after: int | None) -> str:
 
 
 def _explain_numbers(curves: list[list[Any]], has_n_risk: bool) -> str:
-    when = "at" if has_n_risk else "after"
-    note = f"At risk {when} each time; events and censored rows since the last line with counts."
+    note = "At risk at each time; events and censored rows since the last line with counts."
+    if not has_n_risk:
+        note = "At risk after each time; events and censored rows since the last line with counts."
     if has_n_risk and any(line[8] is None and line[2] for line in curves):
         note += " A number with ≥ is counted just after the time, to hide a small count."
     if any(None in line[:8] for line in curves):
