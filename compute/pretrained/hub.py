@@ -15,7 +15,7 @@ from email.utils import parsedate_to_datetime
 from functools import cache
 from http import HTTPStatus
 from pathlib import Path
-from typing import BinaryIO, Final
+from typing import Any, BinaryIO, Final
 from urllib.parse import quote
 
 import httpx2
@@ -305,12 +305,23 @@ def _check_proxy() -> None:
         ) from None
 
 
+class _TrustingClient(httpx2.Client):
+    """Checks an https:// proxy by our rules, too. No option does so for those of variables."""
+
+    def _get_proxy_map(self, *given: Any, **named: Any) -> dict[str, httpx2.Proxy | None]:
+        proxies = super()._get_proxy_map(*given, **named)
+        for proxy in proxies.values():
+            if proxy is not None and proxy.url.scheme == "https":
+                proxy.ssl_context = read_authorities()
+        return proxies
+
+
 @cache
 def _trust_own_authorities() -> None:
     """The library's own client knows only $SSL_CERT_FILE. Raises as `read_authorities`."""
     hooks, tls = {"request": [hf_request_event_hook]}, read_authorities()
     huggingface_hub.set_client_factory(
-        lambda: httpx2.Client(event_hooks=hooks, follow_redirects=True, timeout=None, verify=tls)
+        lambda: _TrustingClient(event_hooks=hooks, follow_redirects=True, timeout=None, verify=tls)
     )
 
 

@@ -12,7 +12,6 @@ gives its other reasons as text. The RPC answers 401 to a wrong password, and gi
 
 import base64
 import re
-import ssl
 from dataclasses import dataclass
 from pathlib import Path
 from time import monotonic, sleep
@@ -30,6 +29,7 @@ from p2p_aios.documents import FileMalformed, FileMissing, FileUnreadable, parse
 from p2p_aios.errors import Invalid, Trait, Unavailable
 from p2p_aios.system.proxies import find_proxy
 from p2p_aios.system.terminal import warn
+from p2p_aios.system.tls import client_context
 
 HEADERS_MAX: Final = 2000
 """Headers that Bitcoin Core gives at once."""
@@ -61,10 +61,12 @@ class Core:
     @classmethod
     def open(cls, url: str, cookie: Path | None = None, wait_s: float | None = WAIT_S) -> "Core":
         # Loading the certificates takes long.
-        tls = url.startswith("https") and ssl.create_default_context()
+        tls = url.startswith("https") and client_context()
         # Without TLS, a proxy would read the password of the cookie.
-        route = find_proxy(url) if tls else None
-        proxy = None if route is None else httpx.Proxy(route.url, headers=route.login)
+        proxy = None
+        if tls and (route := find_proxy(url)):
+            to_proxy = client_context() if route.url.startswith("https") else None
+            proxy = httpx.Proxy(route.url, ssl_context=to_proxy, headers=route.login)
         client = httpx.Client(timeout=wait_s, trust_env=False, verify=tls, proxy=proxy)
         return cls(f"{url.rstrip('/')}/", cookie, client)
 

@@ -24,11 +24,16 @@ def make_certificate(names: Sequence[str], begin: datetime, end: datetime) -> tu
         x509.DNSName(name) if (address := parse_host(name)) is None else x509.IPAddress(address)
         for name in names
     ]
+    # Strict clients demand key identifiers, and squid's copy has them only if the original does.
+    key_id = x509.SubjectKeyIdentifier.from_public_key(key.public_key())
+    issuer_id = x509.AuthorityKeyIdentifier.from_issuer_subject_key_identifier(key_id)
     certificate = (
         x509.CertificateBuilder(subject, subject, key.public_key(), serial, begin, end)
         .add_extension(x509.SubjectAlternativeName(own), critical=False)
         .add_extension(x509.BasicConstraints(ca=False, path_length=None), critical=True)
         .add_extension(x509.ExtendedKeyUsage([ExtendedKeyUsageOID.SERVER_AUTH]), critical=False)
+        .add_extension(key_id, critical=False)
+        .add_extension(issuer_id, critical=False)
         .sign(key, hashes.SHA256())
     )
     secret = key.private_bytes(Encoding.PEM, PrivateFormat.PKCS8, NoEncryption())

@@ -9,6 +9,7 @@ from typing import Final
 from p2p_aios.documents import FileMalformed, FileMissing, FileUnreadable, decode_text, read_file
 from p2p_aios.errors import Invalid, Trait, Unavailable
 from p2p_aios.system.proxies import find_proxy
+from p2p_aios.system.tls import client_context
 
 CA_FILE_BYTES_MAX: Final = 4 << 20
 _CERTIFICATE: Final = re.compile(
@@ -26,7 +27,7 @@ def read_authorities(ca_file: Path | str | None = None) -> ssl.SSLContext:
 
     A file may also have self-signed certificates of nodes. Raises Invalid(`ca_file_unusable`).
     """
-    context = ssl.create_default_context()
+    context = client_context()
     for file in (each for each in (ca_file, os.environ.get("AIOS_CA_FILE")) if each):
         try:
             context.load_verify_locations(cadata=read_certificates(Path(file)))

@@ -16,6 +16,7 @@ from p2p_aios.system.proxies import ProxyRoute, find_proxy, host_and_port
 TUNNEL_S_MAX: Final = 4.5
 """Below the time limits of callers, so that their error names the proxy."""
 HEAD_BYTES_MAX: Final = 64 << 10
+_CHALLENGE: Final = re.compile(rb"(?im)^proxy-authenticate:(.*)")
 _ANSWER: Final = re.compile(rb"HTTP/1\.[01] +([0-9]{3}).*?\n\r?\n", re.DOTALL)
 
 
@@ -88,7 +89,8 @@ async def _ask_for_tunnel(stream: trio.abc.Stream, proxy: ProxyRoute) -> None:
             raise trio.BrokenResourceError("it does not answer in HTTP")
         head += more
     if not 200 <= (status := int(answer[1])) < 300:
-        raise proxy.refusal(status)
+        challenges = b",".join(_CHALLENGE.findall(answer[0])).decode("latin-1")
+        raise proxy.refusal(status, challenges=challenges)
 
 
 def _secured(stream: trio.abc.Stream, url: str, tls: ssl.SSLContext | None) -> trio.abc.Stream:

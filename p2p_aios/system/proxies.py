@@ -17,6 +17,7 @@ from p2p_aios.codec.url import parse_url
 from p2p_aios.errors import Invalid, Trait, Unavailable
 
 _WITH_PORT: Final = re.compile(r"(\[.*\]|[^:]*):([0-9]{1,5})")
+_SCHEMES: Final = ("NTLM", "Negotiate", "Kerberos", "Digest", "Bearer")
 _BYPASS: Final = "if you reach {} without a proxy, add it to NO_PROXY"
 
 
@@ -35,19 +36,34 @@ class ProxyRoute:
     def describe(self, what: str) -> str:
         return f"the proxy {self.url} of {self.variable} {what}; {_BYPASS.format(self.host)}"
 
-    def refusal(self, status: int, *traits: Trait) -> Unavailable:
-        """What an HTTP status of the proxy means. Its own words might repeat the password."""
+    def refusal(self, status: int, *traits: Trait, challenges: str = "") -> Unavailable:
+        """What an HTTP status of the proxy means. Its own words might repeat the password.
+
+        challenges: its headers Proxy-Authenticate, joined by commas, if the caller has them.
+        """
         place = f"port {self.port} of {self.host} ({status})"
         if status >= 500:
             why = f"cannot reach {place}, or does not trust its certificate"
             return Unavailable("node_unreachable", self.describe(why), Trait.AGAIN, *traits)
         if status == 407:
-            why = "refuses the name or password" if self.login else "wants a name and a password"
-            why += " (407): write them as NAME:PASSWORD@ before its host, percent-encoded"
+            why = self._explain_login(challenges)
         else:
             why = f"forbids {place}: ask its operator to allow CONNECT to it"
             why += "" if self.port == 443 else ", since most proxies allow only port 443"
         return Unavailable("proxy_refused", self.describe(why), Trait.ELSEWHERE, *traits)
+
+    def _explain_login(self, challenges: str) -> str:
+        bare = re.sub(r'"(\\.|[^"\\])*"?', "", challenges).lower()
+        offered = {word for part in bare.split(",") for word in part.split()[:1]}
+        if offered and "basic" not in offered:
+            schemes = " or ".join(name for name in _SCHEMES if name.lower() in offered)
+            return (
+                f"wants a login by {schemes or 'an unknown scheme'} (407), but AIOS has only "
+                "Basic: ask its operator to allow Basic, or this host without a login"
+            )
+        why = "refuses the name or password" if self.login else "wants a name and a password"
+        why += " (407): write them as NAME:PASSWORD@ before its host, percent-encoded"
+        return why if offered else f"{why}; it must allow Basic, as AIOS lacks NTLM and Kerberos"
 
 
 def find_proxy(url: str) -> ProxyRoute | None:

@@ -1,12 +1,16 @@
 """Clients behind a real squid. Only squid knows the address of `node.test`."""
 
 import socket
+import ssl
 import subprocess
 from contextlib import asynccontextmanager
 from dataclasses import replace
+from functools import partial
 
+import httpx
 import pytest
 import trio
+from cryptography import x509
 from huggingface_hub.utils import _http
 
 from compute.pretrained import hub as pretrained
@@ -14,6 +18,7 @@ from compute.sdk.hub_client import HubClient
 from p2p_aios.bitcoin.core import Core
 from p2p_aios.errors import Invalid, Unavailable
 from p2p_aios.sdk import Client, subscription
+from p2p_aios.sdk.authorities import read_authorities
 from p2p_aios.sdk.socket import open_socket
 from p2p_aios.system.proxies import find_proxy
 from testnet.folder.ports import choose_ports
@@ -23,6 +28,7 @@ from tests.rpc.test_rpc_sign_in import GIFT, public
 from tests.rpc.test_rpc_tls import expect, secured
 from tests.rpc.world import ALICE
 
+WITH_TLS = "https_port 127.0.0.1:{port} tls-cert=hospital.crt tls-key=hospital.key"
 INSPECTING = """\
 http_port 127.0.0.1:{port} ssl-bump tls-cert=hospital.crt tls-key=hospital.key
 sslcrtd_program /usr/lib/squid/security_file_certgen
@@ -143,11 +149,14 @@ async def test_a_tunnel_with_a_password_and_its_refusals(hospital, tmp_path, mon
     await expect(Unavailable, "^(?!.*sesame).*proxy_unreachable.*NO_PROXY", url)
 
 
+@pytest.mark.parametrize("scheme", ["http", "https"])
 async def test_hugging_face_and_bitcoin_core_are_asked_through_the_proxy(
-    hospital, tmp_path, monkeypatch
+    hospital, tmp_path, monkeypatch, scheme
 ):
     monkeypatch.setattr(_http, "_GLOBAL_CLIENT_FACTORY", _http.default_client_factory)
-    async with hospital(INSPECTING) as (_, url, _):
+    async with hospital(INSPECTING if scheme == "http" else WITH_TLS, scheme) as (_, url, _):
+        with (tmp_path / "hospital.crt").open("a") as trusted:
+            trusted.write((tmp_path / "rpc.crt").read_text())
         pretrained._trust_own_authorities.cache_clear()
         pretrained._check_proxy()
         monkeypatch.setenv("SSL_CERT_FILE", str(tmp_path / "hospital.crt"))
@@ -160,8 +169,7 @@ async def test_hugging_face_and_bitcoin_core_are_asked_through_the_proxy(
 
 
 async def test_a_proxy_with_tls_of_its_own(hospital, tmp_path, monkeypatch):
-    settings = "https_port 127.0.0.1:{port} tls-cert=hospital.crt tls-key=hospital.key"
-    async with hospital(settings, "https") as (served, url, _):
+    async with hospital(WITH_TLS, "https") as (served, url, _):
         await work(served, url, tmp_path / "rpc.crt")
         monkeypatch.delenv("AIOS_CA_FILE")
         await expect(Unavailable, "proxy_unreachable.*not trusted", url, tmp_path / "rpc.crt")
@@ -204,3 +212,51 @@ async def test_subscriptions_outlast_a_proxy_that_cuts_idle_tunnels(
     async with hospital("http_port 127.0.0.1:{port}\nread_timeout 4 seconds") as (served, url, _):
         monkeypatch.setenv("AIOS_CA_FILE", str(tmp_path / "rpc.crt"))
         await work(served, url, None, until_cut)
+
+
+async def test_a_strict_client_trusts_squids_copy_of_a_new_certificate(hospital, tmp_path):
+    strict = ssl.create_default_context(cafile=tmp_path / "hospital.crt")
+    strict.verify_flags |= ssl.VERIFY_X509_STRICT
+    async with hospital(INSPECTING) as (_, url, _), httpx.AsyncClient(verify=strict) as http:
+        assert (await http.get(f"{url}/health")).is_success
+
+
+async def test_an_old_certificate_passes_with_the_defaults_of_python_3_13(hospital, monkeypatch):
+    create, add = ssl.create_default_context, x509.CertificateBuilder.add_extension
+
+    def create_strict(*given, **named):
+        context = create(*given, **named)
+        context.verify_flags |= ssl.VERIFY_X509_STRICT
+        return context
+
+    def add_no_identifier(draft, extension, critical):
+        is_new = isinstance(extension, x509.SubjectKeyIdentifier | x509.AuthorityKeyIdentifier)
+        return draft if is_new else add(draft, extension, critical)
+
+    monkeypatch.setattr(ssl, "create_default_context", create_strict)
+    monkeypatch.setattr(x509.CertificateBuilder, "add_extension", add_no_identifier)
+    async with hospital(INSPECTING) as (served, url, _):
+        await work(served, url, None)
+
+
+def test_a_named_certificate_needs_no_issuer():
+    assert read_authorities().verify_flags & ssl.VERIFY_X509_PARTIAL_CHAIN
+
+
+@pytest.mark.parametrize(
+    ("challenges", "words"),
+    [
+        ("Negotiate\r\nproxy-authenticate: NTLM", "by NTLM or Negotiate .*only Basic"),
+        ('Digest realm="a, basic b", qop=auth', "by Digest "),
+        ("sesame", "an unknown scheme"),
+        ('NTLM, basic realm="a"', "refuses the name or password"),
+    ],
+)
+async def test_a_scheme_of_login_that_we_lack_is_named(nursery, monkeypatch, challenges, words):
+    async def refuse(stream):
+        await stream.receive_some()
+        await stream.send_all(f"HTTP/1.1 407 \r\nProxy-Authenticate: {challenges}\r\n\r\n".encode())
+
+    (listener,) = await nursery.start(partial(trio.serve_tcp, refuse, 0, host="127.0.0.1"))
+    monkeypatch.setenv("HTTPS_PROXY", f"me:sesame@127.0.0.1:{listener.socket.getsockname()[1]}")
+    await expect(Unavailable, f"^(?!.*sesame).*proxy_refused.*{words}", "https://node.test")

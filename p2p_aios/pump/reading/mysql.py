@@ -23,6 +23,7 @@ from p2p_aios.pump.reading.lookout import LOCK_S_MAX, Lookout, gave_way, locked_
 from p2p_aios.pump.reading.mysql_catalog import SHAPES, is_binary, make_column, type_word
 from p2p_aios.pump.reading.sql import PIECE_BYTES, Relation, SqlTable, naming, query_table
 from p2p_aios.pump.sql_quoting import quote_mysql_name, quote_query, refuse_rows
+from p2p_aios.system.tls import client_context
 from p2p_aios.tables.dataset import DataColumn, Omission
 
 CONNECT_S_MAX: Final = 15
@@ -308,14 +309,12 @@ def _encryption(options: dict[str, str]) -> dict[str, Any]:
 def _checking(root: str | None, *, checks_name: bool) -> ssl.SSLContext:
     """PyMySQL's own context checks no name unless it is given a root certificate."""
     try:
-        context = ssl.create_default_context(cafile=root)
+        context = client_context(root)
     except OSError:
         raise Invalid(
             "data_address_wrong", f"sslrootcert: {root} is no file with certificates in PEM"
         ) from None
     context.check_hostname = checks_name
-    # The certificates that MySQL makes for itself lack extensions that Python 3.13 demands.
-    context.verify_flags &= ~ssl.VERIFY_X509_STRICT
     return context
 
 

@@ -6,7 +6,6 @@ A test compares the commands that are typed here with those of the page.
 import csv
 import math
 import re
-import ssl
 from statistics import mean, stdev
 from typing import Final
 
@@ -14,6 +13,7 @@ import httpx
 import pyarrow.csv
 import trio
 
+from p2p_aios.system.tls import client_context
 from testnet.data.census import invent_census
 from testnet.lab.qa.logs import read_blocks
 from testnet.lab.qa.nodes import RPC_PORT, HostedNode, until_progress
@@ -152,7 +152,7 @@ class ClinicsStory:
         stranger.variables |= {"AIOS_RPC": URL, "AIOS_CA_FILE": "rpc.crt"}
         await self._refused("a stranger's key cannot sign in", stranger, "sign_in_not_member")
         rule = "a stranger gets only `/health` and a refusal"
-        tls = ssl.create_default_context(cafile=folder / "rpc.crt")
+        tls = client_context(folder / "rpc.crt")
         async with httpx.AsyncClient(base_url=URL, verify=tls, timeout=PATIENCE_S) as http:
             self._expect(rule, (await http.get("/health")).json(), {"ok": True})
             call = await http.post("/", json={"jsonrpc": "2.0", "id": 1, "method": "rpc.discover"})

@@ -3,7 +3,6 @@
 import filecmp
 import re
 import signal
-import ssl
 from pathlib import Path
 from typing import Any, Final
 
@@ -13,6 +12,7 @@ import trio
 from compute.contributor.batches.activity import read_activity
 from compute.pretrained.api import open_base
 from p2p_aios.system.children import child_environment
+from p2p_aios.system.tls import client_context
 from testnet.data.samples import invent_texts
 from testnet.folder.layout import DEFAULT_ROOT, layout_at, read_plan, variables
 from testnet.folder.opening import find_open_rpc
@@ -86,7 +86,7 @@ class WorkersStory:
         """From the router, as a client without AIOS."""
         rpc = find_open_rpc(self._layout, read_plan(self._layout))
         assert rpc is not None
-        tls = ssl.create_default_context(cafile=rpc.certificate)
+        tls = client_context(rpc.certificate)
         async with httpx.AsyncClient(base_url=rpc.url, verify=tls, timeout=PATIENCE_S) as http:
 
             async def call(method: str, **params: Any) -> Any:
