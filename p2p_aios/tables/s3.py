@@ -1,14 +1,15 @@
 """Files in S3, named `s3://BUCKET/KEY`. They pass through a temporary file, so that readers and
 writers need not know of S3. Other names pass through as they are.
 
-All functions raise Invalid: `data_address_wrong`, `password_in_address`, `s3_refused`; and
-Unavailable(`s3_silent`).
+All functions raise Invalid: `data_address_wrong`, `password_in_address`, `s3_refused`,
+`proxy_malformed`; and Unavailable(`s3_silent`).
 """
 
 import configparser
 import os
 import re
 import shutil
+from base64 import b64decode
 from collections.abc import Iterator
 from contextlib import contextmanager, suppress
 from functools import lru_cache
@@ -18,6 +19,8 @@ from tempfile import TemporaryDirectory
 from typing import Any, Final
 
 from p2p_aios.errors import AiosError, Invalid, Unavailable
+from p2p_aios.system.proxies import ProxyRoute, find_proxy, host_and_port
+from p2p_aios.system.terminal import warn
 
 BLOCK_BYTES: Final = 8 << 20
 CONNECT_S_MAX: Final = 5
@@ -25,7 +28,14 @@ LOOKUP_S_MAX: Final = 8
 SILENCE_S_MAX: Final = 300
 """A server may say nothing while it copies a large object."""
 ATTEMPTS_MAX: Final = 3
-_PASSING: Final = re.compile(r"NETWORK|TIMEOUT|SLOW_DOWN|THROTTL|UNAVAILABLE|INTERNAL|status 5")
+_PASSING: Final = re.compile(
+    r"NETWORK|TIMEOUT|SLOW_DOWN|THROTTL|UNAVAILABLE|INTERNAL|status (5|429)"
+)
+_KIND: Final = re.compile(r"AWS Error (\w+( \(HTTP status \d+\))?)")
+_ELSEWHERE: Final = re.compile(r"the bucket is located in '([a-z0-9-]{1,40})'")
+_AwsVariables = frozenset[tuple[str, str]]
+_regions: Final[dict[tuple[_AwsVariables, str], str]] = {}
+"""For each bucket that was used: its region, or nothing if that is the configured one."""
 
 
 def is_s3(name: str | Path) -> bool:
@@ -107,8 +117,20 @@ def upload(path: Path, name: str | Path, *, overwrite: bool = True) -> None:
                 raise Invalid("file_exists", f"s3://{key} exists already")
             s3.copy_file(draft, key)
         finally:
-            with suppress(OSError):
-                s3.delete_file(draft)
+            try:
+                with suppress(FileNotFoundError):
+                    s3.delete_file(draft)
+            except OSError:
+                _warn_of_drafts(key.rpartition("/")[0])
+
+
+@lru_cache(maxsize=16)
+def _warn_of_drafts(prefix: str) -> None:
+    """Warn only once, although a dataset has a draft for each chunk."""
+    warn(
+        f"warning: could not delete s3://{prefix}/.aios-draft-…, so a second copy of the data may "
+        "stay there: remove it, and ask for the right to delete objects"
+    )
 
 
 @contextmanager
@@ -117,41 +139,90 @@ def open_s3(name: str | Path, silence_s: int = SILENCE_S_MAX) -> Iterator[tuple[
     because its text can quote the signed request."""
     key = object_key(name)
     variables = frozenset(pair for pair in os.environ.items() if pair[0].startswith("AWS_"))
+    bucket = key.partition("/")[0]
     try:
-        yield _connect(variables, silence_s), key
+        if (region := _regions.get((variables, bucket))) is None:
+            region = _regions[variables, bucket] = _ask_region(variables, bucket, key)
+        yield _connect(variables, silence_s, bucket, region), key
     except OSError as error:
-        if not (kind := re.search(r"AWS Error (\w+( \(HTTP status \d+\))?)", str(error))):
+        region = _regions.pop((variables, bucket), "")
+        if not (kind := _KIND.search(str(error))):
             raise
+        proxy = _find_route(_read_settings(variables, region), bucket)
+        way = f"; {proxy.describe('is on the way')}" if proxy else ""
         if _PASSING.search(kind[1]):
             advice = "check the server, its certificate and AWS_ENDPOINT_URL"
+            if re.search("429|SLOW_DOWN|THROTTL", kind[1]):
+                advice = "the server gets too many requests, so try again later"
             raise Unavailable(
-                "s3_silent", f"no answer for s3://{key} ({kind[1]}): {advice}"
+                "s3_silent", f"no answer for s3://{key} ({kind[1]}): {advice}{way}"
             ) from None
         raise Invalid(
             "s3_refused",
             f"the server refuses s3://{key} ({kind[1]}): check the bucket, AWS_REGION, and the "
-            "credentials in AWS_PROFILE, or in AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY",
+            f"credentials in AWS_PROFILE, or in AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY{way}",
         ) from None
 
 
-@lru_cache(maxsize=2)
-def _connect(variables: frozenset[tuple[str, str]], silence_s: int) -> Any:
-    """pyarrow finds the credentials itself, but not the endpoint."""
+def _ask_region(variables: _AwsVariables, bucket: str, key: str) -> str:
+    """Ask the user's own server: pyarrow's `resolve_s3_region` would always ask Amazon."""
+    try:
+        _connect(variables, LOOKUP_S_MAX, bucket, "").get_file_info(key)
+    except OSError as error:
+        if elsewhere := _ELSEWHERE.search(str(error)):
+            return elsewhere[1]
+        if (kind := _KIND.search(str(error))) and _PASSING.search(kind[1]):
+            raise
+    return ""
+
+
+@lru_cache(maxsize=8)
+def _connect(variables: _AwsVariables, silence_s: int, bucket: str = "", region: str = "") -> Any:
+    """pyarrow finds the credentials itself, but neither the endpoint nor the proxy."""
     from pyarrow import fs
 
-    given = dict(variables).get
-    profile = _read_profile(given("AWS_PROFILE") or given("AWS_DEFAULT_PROFILE") or "default").get
-    endpoint = given("AWS_ENDPOINT_URL_S3") or given("AWS_ENDPOINT_URL") or profile("endpoint_url")
-    region = given("AWS_REGION") or given("AWS_DEFAULT_REGION") or profile("region")
+    settings = _read_settings(variables, region)
+    proxy = _find_route(settings, bucket)
     return fs.S3FileSystem(
-        endpoint_override=endpoint,
-        region=region or ("us-east-1" if endpoint else None),
-        tls_ca_file_path=given("AWS_CA_BUNDLE") or profile("ca_bundle"),
+        **settings,
+        proxy_options=_proxy_options(proxy) if proxy else None,
         connect_timeout=CONNECT_S_MAX,
         request_timeout=silence_s,
         retry_strategy=fs.AwsDefaultS3RetryStrategy(ATTEMPTS_MAX - 1),
         background_writes=False,  # They would queue the whole file in memory.
     )
+
+
+def _read_settings(variables: _AwsVariables, bucket_region: str) -> dict[str, str | None]:
+    """Find the server in the variables and the profile, as arguments of pyarrow."""
+    given = dict(variables).get
+    profile = _read_profile(given("AWS_PROFILE") or given("AWS_DEFAULT_PROFILE") or "default").get
+    endpoint = given("AWS_ENDPOINT_URL_S3") or given("AWS_ENDPOINT_URL") or profile("endpoint_url")
+    region = given("AWS_REGION") or given("AWS_DEFAULT_REGION") or profile("region")
+    return {
+        "endpoint_override": endpoint,
+        "region": bucket_region or region or ("us-east-1" if endpoint else None),
+        "tls_ca_file_path": given("AWS_CA_BUNDLE") or profile("ca_bundle"),
+    }
+
+
+def _find_route(settings: dict[str, str | None], bucket: str) -> ProxyRoute | None:
+    amazon = f"{bucket}.s3.{settings['region'] or 'us-east-1'}.amazonaws.com"
+    server = settings["endpoint_override"] or amazon
+    return find_proxy(server if "://" in server else f"https://{server}")
+
+
+def _proxy_options(proxy: ProxyRoute) -> dict[str, object]:
+    host, port = host_and_port(proxy.url)
+    login = b64decode(proxy.login.get("Proxy-Authorization", "").removeprefix("Basic "))
+    name, _, password = login.partition(b":")
+    return {
+        "scheme": proxy.url.partition(":")[0],
+        "host": f"[{host}]" if ":" in host else host,
+        "port": port,
+        "username": name,
+        "password": password,
+    }
 
 
 def _read_profile(name: str) -> dict[str, str]:
