@@ -10,6 +10,7 @@ import json
 import os
 import runpy
 import sys
+import warnings
 from contextlib import suppress
 from importlib import import_module
 from pathlib import Path
@@ -24,6 +25,8 @@ def main() -> None:
             import_module(name)
     gc.freeze()  # a collection would write to each shared page, and so copy it
     gc.enable()
+    # Arrow's allocator has a thread, of which Python 3.12 warns. It prepares for forks by itself.
+    warnings.filterwarnings("ignore", ".*use of fork", DeprecationWarning, "__main__")
     for service in order["services"]:
         sys.stdout.flush()
         if (pid := os.fork()) == 0:

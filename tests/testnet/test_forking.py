@@ -81,3 +81,8 @@ async def test_forks_end_if_they_are_stopped_at_once(tmp_path):
     async with running(tmp_path, ("heavy",)) as (_, services):
         pass
     assert all(service.exit_status in (7, -signal.SIGTERM) for service in services)
+
+
+async def test_the_thread_of_arrow_draws_no_warning(tmp_path, capfd):
+    async with running(tmp_path, ("heavy", "pyarrow")):
+        assert "fork" not in capfd.readouterr().err
