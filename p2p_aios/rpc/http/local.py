@@ -20,6 +20,7 @@ from p2p_aios.rpc.config import RpcConfig
 from p2p_aios.rpc.http.access import AccessControl, SameSite
 from p2p_aios.rpc.http.bodies import refuse, with_headers
 from p2p_aios.rpc.server import serve_app
+from p2p_aios.system.terminal import warn
 
 HEADERS: Final = {
     "cache-control": "no-store",
@@ -59,6 +60,8 @@ async def open_in_browser(link: str) -> None:
 
     Returns after OPENING_S, when the file is removed.
     """
+    # A browser that is installed as a snap has a temporary folder of its own.
+    warn('If the browser says "File not found", as on Ubuntu, paste the link into it.')
     with TemporaryDirectory(prefix="aios-") as folder:
         file = Path(folder, "open.html")
         text = f'<meta http-equiv="refresh" content="0;url={html.escape(link)}">'
