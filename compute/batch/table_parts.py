@@ -46,7 +46,7 @@ def open_plain(
 
 @contextmanager
 def open_marked(path: Path, options: TableOptions, notes: list[str]) -> Iterator[UntypedTable]:
-    """Datasets, workbooks and .npz files are loaded as a whole. Raises as `load_table`."""
+    """Only CSV, JSON and Parquet are read in parts. Raises as `load_table`."""
 
     def table(
         read: Callable[[], _MarkedParts], is_written: bool = False, separator: str = ""

@@ -24,7 +24,7 @@ from compute.features.choices import FitChoices
 from compute.features.columns import TableColumns, naming_cell
 from p2p_aios.errors import Invalid
 from p2p_aios.tables.habits import Habit, habit_of
-from p2p_aios.tables.names import quoted
+from p2p_aios.tables.names import quoted, unnumbered
 from p2p_aios.tables.texts import is_text
 
 CODES_MAX: Final = 20
@@ -166,7 +166,7 @@ def ordered(texts: Collection[str]) -> tuple[str, ...]:
 
 def name_words(name: str) -> str:
     """`PatientID2` is `patient id 2`."""
-    return " ".join(words_of(value_key(_WORD_BORDER.sub(" ", name))))
+    return " ".join(words_of(value_key(_WORD_BORDER.sub(" ", unnumbered(name)))))
 
 
 def _summarize_column(

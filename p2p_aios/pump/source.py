@@ -12,6 +12,7 @@ from p2p_aios.pump.growth import limit_growth
 from p2p_aios.pump.order import PumpOrder
 from p2p_aios.pump.ranges import Bound, TableKey
 from p2p_aios.tables.dataset import DataTable, Definition, Omission
+from p2p_aios.tables.formats import READSTAT_FORMATS
 from p2p_aios.tables.names import quoted
 from p2p_aios.tables.options import DEFAULT_OPTIONS
 
@@ -22,7 +23,7 @@ if TYPE_CHECKING:
 
 LIBRARIES: Final = ("psycopg", "pymysql", "adbc_driver_postgresql", "adbc_driver_sqlite")
 """What the extra `pump` installs."""
-FILES: Final = ("csv", "jsonl", "parquet", "excel", "npz")
+FILES: Final = ("csv", "jsonl", "parquet", "excel", "npz", *READSTAT_FORMATS)
 """Dialects of files with one table."""
 Named = TypeVar("Named", DataTable, "Relation")
 

@@ -19,6 +19,7 @@ from p2p_aios.tables.habits import Habit
 from p2p_aios.tables.names import column_key
 from p2p_aios.tables.notations import TEXT, Notation, grouped_number, matches
 from p2p_aios.tables.options import TableOptions
+from p2p_aios.tables.serials import SERIAL_NOTE, find_serial
 
 MISSING_WORDS: Final = (
     *("NA", "N/A", "n/a", "na", "n.a.", "#N/A", "<NA>", "NaN", "nan", "NAN", "-nan", "NaT"),
@@ -85,11 +86,15 @@ def guess_types(
     chosen = {}
     for name, ways in readings.items():
         way = _settle(ways, proven, options) if len(ways) > 1 else next(iter(ways), None)
+        is_open = name not in kept and column_key(name) not in settled
+        serial = find_serial(name, texts[name], is_text=not ways) if is_open else None
+        if serial is not None:
+            notes.append(f"{locate(serial, name)}: {SERIAL_NOTE}")
         if way is not None:
             chosen[name] = replace(way, habit=_find_habit(way, texts[name], options))
             continue
         chosen[name] = ColumnReading(TEXT, texts[name], habit=usual)
-        if name in kept or column_key(name) in settled:
+        if not is_open:
             continue
         if ways:
             assert ways[0].choice is not None, "two ways differ in a choice"
@@ -98,7 +103,8 @@ def guess_types(
                 f"{_CHOICES[ways[0].choice[0]]}, or keep the column with "
                 f"--text {as_argument(name)}",
             )
-        notes.extend(_why_text(name, texts[name], options, locate))
+        if serial is None:
+            notes.extend(_why_text(name, texts[name], options, locate))
     return chosen
 
 

@@ -1,7 +1,7 @@
 """Which format a file has, by its name."""
 
 from collections.abc import Collection
-from pathlib import PurePath
+from pathlib import Path, PurePath
 from typing import Final
 
 TABLE_ENDINGS: Final = {
@@ -10,7 +10,12 @@ TABLE_ENDINGS: Final = {
     ".parquet": "parquet",
     **dict.fromkeys((".xlsx", ".xlsm", ".xlsb", ".xls", ".ods"), "excel"),
     ".npz": "npz",
+    **dict.fromkeys((".sav", ".zsav"), "spss"),
+    ".dta": "stata",
+    ".sas7bdat": "sas",
+    ".xpt": "xpt",
 }
+READSTAT_FORMATS: Final = ("spss", "stata", "sas", "xpt")
 PACKED_ENDINGS: Final = (".gz", ".bz2", ".xz", ".zst", ".zip")
 FILE_NUMBER: Final = "number in a file"
 """Origin of a dataset's column such as `12.50`, which is a decimal only to keep its last zeros.
@@ -29,6 +34,15 @@ def unpacked_name(name: str) -> PurePath:
 def format_of(name: str) -> str:
     """The format that the ending names, also before that of a compression. Empty if none."""
     return TABLE_ENDINGS.get(unpacked_name(name).suffix.lower(), "")
+
+
+def find_catalogue(table: Path) -> Path | None:
+    """Find the value labels of a SAS file: beside it, under its own name or SAS's usual one."""
+    if format_of(table.name) not in ("sas", "xpt"):
+        return None
+    names = (f"{unpacked_name(table.name).stem}.sas7bcat", "formats.sas7bcat")
+    paths = (table.with_name(spelled) for name in names for spelled in (name, name.upper()))
+    return next(filter(Path.is_file, paths), None)
 
 
 def zip_format(members: Collection[str]) -> str:

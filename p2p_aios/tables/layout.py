@@ -15,7 +15,7 @@ from typing import Final
 from p2p_aios.errors import Invalid
 from p2p_aios.tables.columns import MISSING_WORDS
 from p2p_aios.tables.faults import ambiguous, malformed, place
-from p2p_aios.tables.names import column_key, default_name, quoted
+from p2p_aios.tables.names import column_key, default_name, listed, number_repeats, quoted
 from p2p_aios.tables.options import TableOptions
 
 HEAD_ROWS: Final = 60
@@ -82,7 +82,11 @@ def find_layout(
     given = options.names
     if given and len(cells) - _unused(rows[titles:]) <= len(given):
         given = (*given, *[""] * (len(cells) - len(given)))
-    names = name_columns(where, cells, given)
+    numbered = number_repeats(cells)
+    names = name_columns(where, numbered, given)
+    if numbered != cells and not given:
+        repeats = [name for name, cell in zip(numbered, cells, strict=True) if name != cell]
+        notes.append(f"{where}: repeated names are numbered from the left: {listed(repeats)}")
     if not has_header:
         # Empty rows at the top are then rows like others.
         return TableLayout(names, head.index(top) if titles else 0)

@@ -14,7 +14,7 @@ from p2p_aios.tables.archive import read_arrays
 from p2p_aios.tables.csv_format import CsvFormat, Positions
 from p2p_aios.tables.dataset import CHUNKS, SUFFIX, DataChunk, damaged, read_manifest
 from p2p_aios.tables.faults import ambiguous, check_columns, check_loaded, malformed, unfit_value
-from p2p_aios.tables.formats import FILE_NUMBER
+from p2p_aios.tables.formats import FILE_NUMBER, READSTAT_FORMATS
 from p2p_aios.tables.json_format import JsonLines, JsonMisfit, find_rounded, spell_records
 from p2p_aios.tables.lines import LineFile, open_csv, open_json
 from p2p_aios.tables.names import default_name, listed
@@ -56,6 +56,10 @@ def load_cells(
         from p2p_aios.tables.workbook import read_sheet
 
         return TableCells(*read_sheet(file, options, notes, is_strict=is_strict), is_written=True)
+    if form in READSTAT_FORMATS:
+        from p2p_aios.tables.readstat import read_labelled
+
+        return TableCells(read_labelled(file, form, options, notes, is_strict=is_strict))
     check_loaded(file.path, 0, 0, file.size)
     if form == "jsonl":
         records = open_json(file, options)

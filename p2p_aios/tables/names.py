@@ -1,5 +1,7 @@
 """Names of columns: when two are the same, and what a column without one is called."""
 
+import re
+from collections import Counter
 from collections.abc import Sequence
 from itertools import groupby
 from typing import Final
@@ -45,6 +47,28 @@ def default_name(place: int) -> str:
     return f"column_{place + 1}"
 
 
+def number_repeats(names: Sequence[str]) -> list[str]:
+    """Tell equal names apart, as `Complete? (1 of 2)` and `Complete? (2 of 2)`.
+
+    None keeps the bare name, which would choose it in silence. The total keeps a column from being
+    matched with one of a file that has more or fewer of them.
+    """
+    repeated = {column_key(name) for name, count in Counter(names).items() if name and count > 1}
+    if not repeated:
+        return list(names)
+    keys = list(map(column_key, names))
+    totals, seen, numbered = Counter(keys), Counter[str](), []
+    for name, key in zip(names, keys, strict=True):
+        seen[key] += 1
+        numbered.append(f"{name} ({seen[key]} of {totals[key]})" if key in repeated else name)
+    return numbered
+
+
+def unnumbered(name: str) -> str:
+    """Undo `number_repeats`."""
+    return re.sub(r" \(\d+ of \d+\)$", "", name)
+
+
 def find_columns(names: Sequence[str], wanted: Sequence[str], owner: object) -> list[str]:
     """The names that are meant, as `names` spells them. An exact spelling goes first.
 
@@ -57,6 +81,9 @@ def find_columns(names: Sequence[str], wanted: Sequence[str], owner: object) -> 
     for name in wanted:
         alike = spellings.get(column_key(name), [])
         if name not in alike and len(alike) != 1:
+            alike = alike or [
+                own for own in names if column_key(unnumbered(own)) == column_key(name)
+            ]
             raise Invalid(
                 "unknown_column",
                 f"{owner} has no column {quoted(name)}; columns: {listed(alike or names)}",

@@ -6,12 +6,22 @@ from typing import Final
 
 from p2p_aios.tables.encodings import as_utf8
 from p2p_aios.tables.faults import malformed
-from p2p_aios.tables.formats import format_of, zip_format
+from p2p_aios.tables.formats import READSTAT_FORMATS, format_of, zip_format
 from p2p_aios.tables.json_array import unwrap_array
 from p2p_aios.tables.options import TableOptions
 from p2p_aios.tables.unpacking import PlainFile, unpack
 
-_SIGNS: Final = {b"PAR1\x15": "parquet", b"\xd0\xcf\x11\xe0": "excel", b"\x93NUMPY": "npz"}
+_SAS: Final = bytes(12) + b"\xc2\xea\x81"
+_SIGNS: Final = {
+    b"PAR1\x15": "parquet",
+    b"\xd0\xcf\x11\xe0": "excel",
+    b"\x93NUMPY": "npz",
+    **dict.fromkeys((b"$FL2", b"$FL3"), "spss"),
+    b"<stata_dta>": "stata",
+    **{bytes((release, order, 1)): "stata" for release in range(104, 116) for order in (1, 2)},
+    _SAS + b"\x60": "sas",
+    b"HEADER RECORD*******LIB": "xpt",
+}
 _OTHERS: Final = {
     b"SQLite format 3\0": "it is a database: make a dataset of it with `aios pump in`",
     b"%PDF-": "it is a PDF document, not a table",
@@ -19,6 +29,9 @@ _OTHERS: Final = {
     b"<!doctype ": "it is a web page, not a table",
     b"<html": "it is a web page, not a table",
     b"<?xml ": "it is XML: save the table as CSV or .xlsx",
+    _SAS + b"\x63": "it is a SAS catalogue of labels: name the .sas7bdat file beside it",
+    b"**COMPRESSED**": "it is a file of SAS's PROC CPORT: export the table as XPT or CSV",
+    "ASCII SPSS PORT".encode("cp500"): "it is a portable file of SPSS: save it as .sav or CSV",
 }
 
 
@@ -46,7 +59,7 @@ def open_file(
 
 def _binary_format(file: PlainFile) -> str:
     """The first bytes go before the name: many an .xls file is CSV."""
-    start = file.read(0, 16)
+    start = file.read(0, 32)
     for sign, why in _OTHERS.items():
         if start.startswith(sign):
             raise malformed(file.path, why)
@@ -61,4 +74,6 @@ def _binary_format(file: PlainFile) -> str:
         return inner
     named = format_of(str(file.name))
     signed = (name for sign, name in _SIGNS.items() if start.startswith(sign))
-    return next(signed, named if named in ("parquet", "npz") else "")
+    # Text may have such an ending, too. Even in UTF-32, it has no six zero bytes in a row.
+    is_damaged = named in READSTAT_FORMATS and bytes(6) in file.read(0, 1024)
+    return next(signed, named if is_damaged or named in ("parquet", "npz") else "")

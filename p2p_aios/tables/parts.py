@@ -1,7 +1,8 @@
 """Reads a table in parts, in bounded memory, and by several threads or machines at once.
 
 No value is changed (`TableOptions.exact`). The first records of CSV and JSON Lines decide the
-types, and a later value that does not fit is refused. Workbooks and .npz files are read as a whole.
+types, and a later value that does not fit is refused. Parquet has its own types. Files of other
+formats are read as a whole.
 """
 
 from collections import Counter

@@ -114,8 +114,8 @@ def load_table(
     """The table in a file or dataset, with the lines of its rows.
 
     Raises Invalid: `data_file_missing`, `data_file_malformed`, `data_file_ambiguous`,
-    `data_file_too_large`, `table_option_wrong`, `unknown_column`; Unavailable(`data_unreadable`);
-    OSError; and as `load_dataset` and `watch_file`.
+    `data_file_too_large`, `table_option_wrong`, `unknown_column`, `readstat_not_installed`;
+    Unavailable(`data_unreadable`); OSError; and as `load_dataset` and `watch_file`.
     """
     notes: list[str] = []
     if path.is_dir():

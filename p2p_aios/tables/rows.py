@@ -15,7 +15,7 @@ from numpy.typing import NDArray
 
 from p2p_aios.tables.columns import trimmed
 from p2p_aios.tables.faults import ambiguous
-from p2p_aios.tables.names import column_key, default_name
+from p2p_aios.tables.names import column_key, default_name, number_repeats, unnumbered
 from p2p_aios.tables.notations import matches
 
 TOTAL_COLUMNS: Final = 3
@@ -52,8 +52,9 @@ def find_headers(cells: pa.Table) -> Iterator[tuple[int, list[int]]]:
     if cells.num_columns < 2:
         return
     names = cells.column_names
+    words = {*names, *map(unnumbered, names)}
     known = pa.array(
-        [*names, *map(str.lower, names), *map(str.upper, names), *map(str.title, names)]
+        [*words, *map(str.lower, words), *map(str.upper, words), *map(str.title, words)]
     )
     is_suspect = pc.is_in(trimmed(cells.column(0)), value_set=known)
     if not pc.any(is_suspect).as_py():
@@ -62,7 +63,8 @@ def find_headers(cells: pa.Table) -> Iterator[tuple[int, list[int]]]:
     keys = list(map(column_key, names))
     for row in np.flatnonzero(is_suspect.to_numpy()).tolist():
         written = (column[row].as_py() or default_name(n) for n, column in enumerate(cells.columns))
-        places = {column_key(name): number for number, name in enumerate(written)}
+        numbered = number_repeats([name.strip() for name in written])
+        places = {column_key(name): number for number, name in enumerate(numbered)}
         if len(places) == len(keys) and places.keys() == set(keys):
             yield row, [places[key] for key in keys]
 

@@ -48,7 +48,7 @@ class UntypedTable:
     is_written: bool = False
     """As in `TableCells`. Such a file may lack its header."""
     notes: tuple[str, ...] = ()
-    """For the user: what the source has left out."""
+    """For the user: what the source has assumed or left out."""
 
     def locate(self, _row: int, column: str) -> str:
         return f"{self.path}, column {quoted(column)}"
@@ -70,14 +70,15 @@ class UntypedTable:
 
 @contextmanager
 def open_untyped(path: Path, options: TableOptions) -> Iterator[UntypedTable]:
-    """Workbooks and .npz files are loaded as a whole. Raises as `reader.load_table`."""
+    """Only CSV, JSON and Parquet are read in parts. Raises as `reader.load_table`."""
+    notes: list[str] = []
     with watch_file(path):
-        file, form = open_file(path, options, [], UNPACKED_BYTES_MAX, UNPACKED_BYTES_MAX)
+        file, form = open_file(path, options, notes, UNPACKED_BYTES_MAX, UNPACKED_BYTES_MAX)
         with closing(file):
             read: Callable[[], Iterator[pa.Table]]
             separator, is_written, records = "", False, None
             if form == "csv":
-                records = open_csv(file, options, [])
+                records = open_csv(file, options, notes)
                 read = partial(_csv_parts, records)
                 separator, is_written = records.form.separator, True
             elif form == "jsonl":
@@ -85,10 +86,10 @@ def open_untyped(path: Path, options: TableOptions) -> Iterator[UntypedTable]:
             elif form == "parquet":
                 read = ParquetParts(file).stream
             else:
-                cells = load_cells(file, form, options, [])
+                cells = load_cells(file, form, options, notes)
                 read, is_written = [cells.table].__iter__, cells.is_written
             options = replace(options, separator=separator)
-            table = UntypedTable(path, read, options, records, is_written)
+            table = UntypedTable(path, read, options, records, is_written, tuple(notes))
             yield replace(table, read=partial(_rows_of_values if is_written else _named, table))
 
 

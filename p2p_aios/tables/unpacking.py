@@ -22,7 +22,7 @@ from p2p_aios.documents import FileMissing, FileUnreadable, open_regular
 from p2p_aios.errors import Invalid, Unavailable
 from p2p_aios.system.support import is_linux
 from p2p_aios.tables.faults import ambiguous, malformed, too_large
-from p2p_aios.tables.formats import format_of, unpacked_name, zip_format
+from p2p_aios.tables.formats import READSTAT_FORMATS, format_of, unpacked_name, zip_format
 from p2p_aios.tables.names import listed
 
 BLOCK_BYTES: Final = 1 << 20
@@ -153,7 +153,10 @@ def _choose_member(path: Path, archive: zipfile.ZipFile, member: str) -> str:
     named = [name for name in files if member in (name, PurePath(name).name)]
     tables = [name for name in files if format_of(name)]
     # Beside a table, a .txt file is a description.
-    chosen = named or [name for name in tables if not name.endswith(".txt")] or tables or files
+    tables = [name for name in tables if not name.endswith(".txt")] or tables
+    # Archives often have the same table also for SPSS or Stata, which needs an extra.
+    plain = [name for name in tables if format_of(name) not in READSTAT_FORMATS]
+    chosen = named or plain or tables or files
     if not chosen:
         raise malformed(path, "the archive is empty")
     if len(chosen) > 1 or (member and not named and format_of(chosen[0]) != "excel"):

@@ -16,6 +16,7 @@ from p2p_aios.tables.faults import ambiguous, malformed, too_large
 from p2p_aios.tables.layout import HEAD_ROWS, HeadRow, find_layout
 from p2p_aios.tables.names import column_key, listed, quoted
 from p2p_aios.tables.options import TableOptions
+from p2p_aios.tables.serials import convert_serials, find_epoch
 from p2p_aios.tables.unpacking import PlainFile
 from p2p_aios.tables.workbook_trial import try_workbook
 
@@ -48,6 +49,7 @@ def read_sheet(
         _check_on_trial(file)
         with file.location.open("rb") as opened, CalamineWorkbook.from_filelike(opened) as book:
             sheet = _choose_sheet(file, book, options.sheet, notes)
+        epoch = None if is_strict or options.exact else find_epoch(file)
     except _DAMAGE:
         raise malformed(file.path, "the workbook is damaged, or has a password") from None
     mark = options.decimal or "."
@@ -67,7 +69,22 @@ def read_sheet(
     while batch := list(islice(rows, BATCH_ROWS)):
         parts.append(_table(batch, layout.names))
     cells = pa.concat_tables(parts)
+    if epoch is not None:
+        cells = _with_dates(file, cells, epoch, options, notes)
     return cells, np.arange(cells.num_rows) + skipped + layout.first + 1
+
+
+def _with_dates(
+    file: PlainFile, cells: pa.Table, epoch: datetime, options: TableOptions, notes: list[str]
+) -> pa.Table:
+    """Convert the date serials in columns that also have real dates."""
+    kept, converted = set(map(column_key, options.text)), {}
+    for name in (name for name in cells.column_names if column_key(name) not in kept):
+        if (dates := convert_serials(name, cells[name], epoch, options.missing)) is not None:
+            converted[name] = dates
+    if converted:
+        notes.append(f"{file.path}: in {listed([*converted])}, date serials are read as dates")
+    return pa.table({name: converted.get(name, cells[name]) for name in cells.column_names})
 
 
 def _table(rows: list[list[str | None]], names: tuple[str, ...]) -> pa.Table:

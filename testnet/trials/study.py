@@ -50,7 +50,7 @@ from testnet.trials.network import check_kept_folder, describe_kept, note, watch
 from testnet.trials.study_network import LocalSites, SiteFile, create_sites, fits_one_process
 
 _AT_HOME: Final = "No ε holds for this table, so the folder lacks it. A real site keeps it at home."
-_ENDINGS: Final = re.compile(r"\.[a-z]+(\.(gz|bz2|xz|zst|zip))?$", re.IGNORECASE)
+_ENDINGS: Final = re.compile(r"\.([a-z]+|sas7bdat)(\.(gz|bz2|xz|zst|zip))?$", re.IGNORECASE)
 CONSENT_TEXT: Final = (
     "these tables are your own, so their contributors consent to all kinds of study, to only two "
     "sites, and to figures of single sites; the disclosure rules still hold"

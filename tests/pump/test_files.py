@@ -185,8 +185,8 @@ def test_one_column_can_be_null(tmp_path: Path) -> None:
     made = pump(tmp_path / "t.csv", tmp_path / "out")
     assert rows_of(tmp_path / "out", made) == [(1,), (None,), (2,)]
     (tmp_path / "twice.csv").write_text("a,a\n1,2\n")
-    with pytest.raises(Invalid, match=r"data_file_malformed.*two columns 'a'"):
-        pump(tmp_path / "twice.csv", tmp_path / "out2")
+    (table,) = pump(tmp_path / "twice.csv", tmp_path / "out2").tables
+    assert [column.name for column in table.columns] == ["a (1 of 2)", "a (2 of 2)"]
 
 
 def test_a_table_goes_through_all_files(tmp_path: Path) -> None:

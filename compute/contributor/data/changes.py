@@ -14,6 +14,7 @@ from p2p_aios.codec import schema
 from p2p_aios.crypto.keys import KeyPair
 from p2p_aios.system.steady import stamp_of
 from p2p_aios.tables.dataset import MANIFEST
+from p2p_aios.tables.formats import find_catalogue
 from p2p_aios.tables.options import DEFAULT_OPTIONS
 from p2p_aios.units import Cid, Hash
 
@@ -47,6 +48,8 @@ def stamp_place(place: Path | Cid) -> tuple[int, ...] | None:
         if has_images(place):  # It is asked often, so it looks only at the folders of the classes.
             folders = (place, *filter(Path.is_dir, sorted(place.iterdir())))
             return tuple(part for folder in folders for part in stamp_of(folder.stat()))
+        if catalogue := find_catalogue(place):
+            return (*stamp_of(place.stat()), *stamp_of(catalogue.stat()))
         return stamp_of((place / MANIFEST if place.is_dir() else place).stat())
     except OSError:
         return None
@@ -63,6 +66,8 @@ def hash_version(origin: DataOrigin) -> Hash:
     elif isinstance(place, Path):
         with (place / MANIFEST if place.is_dir() else place).open("rb") as file:
             digest = hashlib.file_digest(file, "sha256")
+        if catalogue := find_catalogue(place):  # Other labels are other values.
+            digest.update(catalogue.read_bytes())
     else:
         digest = hashlib.sha256(place)
     digest.update(b"".join(map(schema.encode, origin.use.mapping.columns)))

@@ -14,7 +14,7 @@ from typing import TYPE_CHECKING, Annotated, Final
 from p2p_aios.codec.limits import Size
 from p2p_aios.errors import Invalid
 from p2p_aios.tables.dataset import DataText, DataTexts
-from p2p_aios.tables.names import column_key, find_columns, quoted
+from p2p_aios.tables.names import column_key, find_columns, quoted, unnumbered
 
 if TYPE_CHECKING:
     import pyarrow as pa
@@ -68,7 +68,8 @@ class TableMapping:
 
     def rename(self, cells: "pa.Table") -> "pa.Table":
         names = self.common(*cells.column_names)
-        kept = [place for place, name in enumerate(names) if column_key(name) not in self.dropped]
+        keys = ({column_key(name), column_key(unnumbered(name))} for name in names)
+        kept = [place for place, own in enumerate(keys) if own.isdisjoint(self.dropped)]
         return cells.rename_columns(names).select(kept)
 
 

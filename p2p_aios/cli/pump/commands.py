@@ -60,7 +60,7 @@ SourceArgument = Annotated[
     typer.Argument(
         metavar="SOURCE",
         help="postgresql://USER@HOST/DATABASE, mysql://…, or a file: .db, .csv, .jsonl, .parquet, "
-        ".xlsx, .npz, also compressed, or as s3://BUCKET/KEY.",
+        ".xlsx, .sav, .dta, .sas7bdat, .xpt, .npz, also compressed, or as s3://BUCKET/KEY.",
     ),
 ]
 TargetArgument = Annotated[
