@@ -105,9 +105,9 @@ def embed_cells(
                 done += len(new[key])
                 for row in new[key]:
                     embedded.fill(row, value)
-            if time.monotonic() >= told_s + PROGRESS_S:
+            left = count - done - len(embedded.faults)
+            if left and time.monotonic() >= told_s + PROGRESS_S:
                 told_s = time.monotonic()
-                left = count - done - len(embedded.faults)
                 wait = describe_duration(left * (told_s - began_s) / (done - cached))
                 tell(f"embedded {done:,} of {count:,} {noun}, about {wait} left")
     if not embedded.unwindowed:
