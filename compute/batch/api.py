@@ -18,6 +18,7 @@ from compute.batch.record import (
     RecordedPart,
     identify_batch,
     read_record,
+    read_record_and_reader,
     write_record,
 )
 from compute.batch.writing import WrittenOutput, check_output, write_output

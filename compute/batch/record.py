@@ -5,6 +5,7 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import Annotated, Final
 
+from compute.images.formats import ReaderVersion
 from p2p_aios.codec import schema
 from p2p_aios.codec.limits import Range, Size
 from p2p_aios.crypto.hashing import sha256
@@ -18,6 +19,8 @@ from p2p_aios.units import Hash
 
 RECORD_SUFFIX: Final = ".job.json"
 RECORD_BYTES_MAX: Final = 128 << 20
+_READER: Final = "image_reader"
+"""A key beside the fields of `BatchRecord`, whose released form cannot change."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -52,8 +55,7 @@ class BatchRecord:
     """None for a local run."""
     parts: Annotated[tuple[RecordedPart, ...], Size(0, 1 << 20)] = ()
     """In order, they hold the rows that have a question."""
-    version: Annotated[int, Range(1, 3)] = 1
-    """For a batch of images, the `ReaderVersion` that has decoded them."""
+    version: Annotated[int, Range(1, 1)] = 1
 
 
 def identify_batch(chain: Hash, model: BatchModel, rows_digest: bytes) -> Hash:
@@ -61,22 +63,33 @@ def identify_batch(chain: Hash, model: BatchModel, rows_digest: bytes) -> Hash:
     return sha256(chain + schema.encode(model) + rows_digest)
 
 
-def write_record(out: str | Path, record: BatchRecord) -> str:
-    """Returns the name of the file."""
+def write_record(out: str | Path, record: BatchRecord, reader: ReaderVersion | None = None) -> str:
+    """Returns the name of the file. reader: that which has decoded the images, if any."""
+    fields = schema.to_json(record) | ({_READER: int(reader)} if reader else {})
     name = f"{out}{RECORD_SUFFIX}"
     with uploading(name) as path, open_result(path) as file:
-        file.write(json.dumps(schema.to_json(record), indent=1).encode() + b"\n")
+        file.write(json.dumps(fields, indent=1).encode() + b"\n")
     return name
 
 
 def read_record(out: str | Path) -> BatchRecord:
     """Raises Invalid(`job_record_unfit`), and as `local_copy`."""
+    return read_record_and_reader(out)[0]
+
+
+def read_record_and_reader(out: str | Path) -> tuple[BatchRecord, ReaderVersion]:
+    """The record, and the rules by which its images were read. Raises as `read_record`."""
     name = f"{out}{RECORD_SUFFIX}"
     with local_copy(name) as path:
         try:
-            return schema.from_json(BatchRecord, read_json(path, RECORD_BYTES_MAX))
+            fields, reader = read_json(path, RECORD_BYTES_MAX), ReaderVersion.FIRST
+            if isinstance(fields, dict):
+                reader = ReaderVersion(fields.pop(_READER, reader))
+            return schema.from_json(BatchRecord, fields), reader
         except FileMissing:
             why = "is missing; `aios job run` writes it, and it must stay beside the output"
         except (FileMalformed, FileUnreadable, Invalid) as fault:
             why = f"is damaged, or of a newer release: {fault}"
+        except ValueError:
+            why = f"is damaged, or of a newer release: its {_READER} is unknown"
     raise Invalid("job_record_unfit", f"{name} {why}")

@@ -166,8 +166,7 @@ def open_batch(
         check_output(out, chosen, options)
         record = BatchRecord(chosen.model, with_folders([str(model)], Path())[0], source, options)
         if chosen.image:
-            reader = _choose_reader(journal)
-            chosen, record = replace(chosen, reader=reader), replace(record, version=int(reader))
+            chosen = replace(chosen, reader=_choose_reader(journal))
         spool = RowSpool(stack.enter_context(TemporaryFile(dir=place.parent)), chosen)
         yield FileBatch(chosen, record, file, out, overwrite, spool, journal)
 
@@ -353,7 +352,7 @@ class FileBatch:
                 raise changed(self._file)
 
         written = write_output(self._out, self.chosen, record.options, pair())
-        write_record(self._out, record)
+        write_record(self._out, record, self.chosen.reader)
         self.notes += written.notes
         return written
 

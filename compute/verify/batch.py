@@ -26,6 +26,7 @@ from compute.batch.api import (
     identify_batch,
     read_entries,
     read_record,
+    read_record_and_reader,
     read_rows,
     rebuild_results,
     without_message,
@@ -33,7 +34,6 @@ from compute.batch.api import (
 )
 from compute.batch.calculating import answer_rows
 from compute.batch.parts import RowResult, decode_results, encode_results, encode_rows
-from compute.images.formats import ReaderVersion
 from p2p_aios.codec.cid import format_cid, matches
 from p2p_aios.crypto.keys import format_address
 from p2p_aios.errors import Invalid, Unavailable, require
@@ -114,7 +114,7 @@ async def verify_job(
     """
 
     def run() -> JobVerification:
-        record = read_record(output)
+        record, reader = read_record_and_reader(output)
         is_local = record.chain is None
         if not is_local and (not client or trio.from_thread.run(client.chain)[0] != record.chain):
             why = f"this batch ran on chain {(record.chain or b'').hex()}; ask one of its nodes"
@@ -124,7 +124,7 @@ async def verify_job(
         with local_copy(given) as rows, local_copy(output) as written:
             if not written.is_file():
                 raise Invalid("data_file_missing", f"there is no file {output}")
-            chosen = _open_model(record, model or record.model_name)
+            chosen = replace(_open_model(record, model or record.model_name), reader=reader)
             assumed, named = _list_assumed(record.options), _name_model(chosen)
             outcome = JobVerification(is_local, len(record.parts), assumed, *named)
             check = _OutputCheck(client, record, chosen, rows, written, outcome, on_progress)
@@ -160,7 +160,7 @@ def _open_model(record: BatchRecord, name: str | Path) -> ChosenModel:
     if own != record.model:
         wanted = (base and base.name) or "FOLDER"
         raise Invalid("job_record_unfit", f"{name} is not the recorded model; use --model {wanted}")
-    return replace(chosen, model=own, reader=ReaderVersion(record.version))
+    return replace(chosen, model=own)
 
 
 def _name_model(chosen: ChosenModel) -> tuple[str, str]:

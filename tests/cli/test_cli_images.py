@@ -176,6 +176,10 @@ def test_a_batch_is_verified_by_the_rules_that_it_had(run, monkeypatch, version,
         Path("photos/red", name).write_bytes(data)
     monkeypatch.setattr("compute.sdk.batches.installed_version", lambda: version)
     run("job", "run", "predict", "photos", "--model", "model", "-o", "out.csv", "--local")
+    if version is ReaderVersion.FIRST:  # Release 0.13.0 wrote no such key.
+        record = json.loads(Path("out.csv.job.json").read_text())
+        del record["image_reader"]
+        Path("out.csv.job.json").write_text(json.dumps(record))
     assert f"✓ a local run: {read} of {read}" in run("verify", "job", "out.csv").out
     monkeypatch.setitem(sys.modules, "pillow_heif", None)
     ran, needs_extra = run("verify", "job", "out.csv"), version is ReaderVersion.WITH_HEIC

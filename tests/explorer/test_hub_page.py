@@ -133,7 +133,7 @@ async def test_a_person_uploads_an_image_and_sees_its_pixels(tmp_path):
         await browser.send("Page.navigate", url=url)
         await browser.until(field := "document.querySelector('[type=file]')")
         element = (await browser.send("Runtime.evaluate", expression=field))["result"]["objectId"]
-        for name, words in (("notes.jpg", "this is no JPEG"), ("red.tif", "16 × 16 pixels")):
+        for name, words in (("notes.jpg", "this is no image"), ("red.tif", "16 × 16 pixels")):
             files = [str(tmp_path / name)]
             await browser.send("DOM.setFileInputFiles", objectId=element, files=files)
             await submit(browser, "form")

@@ -40,7 +40,6 @@ from p2p_aios.tables.options import TableOptions
 from p2p_aios.types.compute import JobKind
 from p2p_aios.types.pretrained import AllowedBases
 from testnet.trials.checks import run_checks
-from tests.compute.images.pictures import noise, tiff
 from tests.compute.pretrained import tiny
 from tests.ledger.studies.sites import request
 from tests.studies.local import OPEN, begin
@@ -205,10 +204,11 @@ def test_the_result_warns_if_each_site_has_offered_one_split(base, tmp_path):
 
 
 def test_only_an_open_study_keeps_the_embedding_of_a_misread_file(base, tmp_path):
-    order, values = order_study("train-head", base=base), noise(8, 8, 1)
+    order, values = order_study("train-head", base=base), np.array(picture("red", 0).convert("L"))
     rows, cells = site_rows(write_farms(tmp_path, 1)[0], order), []
-    for number, own in enumerate((values.view("i1"), values, values ^ 128)):
-        (path := tmp_path / f"{number}.tif").write_bytes(tiff(own))
+    signed = {339: 2}
+    for number, (own, tags) in enumerate([(values, signed), (values, {}), (values ^ 128, {})]):
+        Image.fromarray(own).save(path := tmp_path / f"{number}.tif", tiffinfo=tags)
         cells.append(str(FixedFile.of(path)))
     encoder, as_in_0_13 = settings_of(order).encoder, cells[0].rpartition("/")[0]
     (old,) = embedding.embed_cells(encoder, [as_in_0_13], rows).vectors.T.tolist()
