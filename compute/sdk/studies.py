@@ -13,6 +13,7 @@ import secrets
 from collections.abc import Iterable, Mapping, Sequence
 from contextlib import suppress
 from dataclasses import dataclass, field, replace
+from functools import lru_cache
 from pathlib import Path
 from typing import Any, Final
 
@@ -23,7 +24,7 @@ from compute.studies.algorithm import Algorithm
 from compute.studies.cohort import parse_where, read_cohort
 from compute.studies.options import check_given
 from compute.studies.protocol import message_bytes_needed, steps_needed
-from compute.studies.registry import find_algorithm, find_kind
+from compute.studies.registry import find_algorithm, find_kind, read_asked
 from compute.studies.rows import RowNeeds
 from compute.studies.sealing import SHARED_REASON, box_key, open_reason, result_secret, seal_box
 from compute.studies.settings import read_settings, write_settings
@@ -343,6 +344,9 @@ def describe_progress(view: StudyView, *, is_late: bool = True) -> ProgressEvent
     status, step = view.record.status, view.record.step
     figures = {"status": status.name.lower(), "step": step}
     text = f"step {step + 1}" if status is StudyStatus.RUNNING else status.name.lower()
+    if status is StudyStatus.RUNNING and (usual := _usual_steps(view.agreement.spec)):
+        figures["steps_usual"] = usual
+        text += f" of usually up to {usual}" if step < usual else " (more than usual)"
     if not is_late:
         return ProgressEvent("step", text, figures)
     names = [site.name for site in view.agreement.spec.sites if site.address in view.awaited]
@@ -354,6 +358,15 @@ def describe_progress(view: StudyView, *, is_late: bool = True) -> ProgressEvent
         if step <= 1:
             text += ", or must approve again because its table has changed"
     return ProgressEvent("waiting", text, {**figures, "awaited": names})
+
+
+@lru_cache(maxsize=1)
+def _usual_steps(spec: studies.SubmitStudy) -> int | None:
+    """The totals decide how many steps a study takes, and only the sites see them."""
+    try:
+        return find_algorithm(spec.kind).usual_steps(read_asked(spec))
+    except Invalid:
+        return None
 
 
 def explain_ending(view: StudyView, key: KeyPair | None = None) -> Invalid | None:

@@ -185,6 +185,9 @@ class Algorithm(Generic[Settings]):
     def checks_of(self, settings: Settings) -> DataChecks | None:
         return self.checks(settings) if self.checks and self.kind.version > 1 else None
 
+    usual_steps: Callable[[Settings], int] = lambda _: 15
+    """For the display of progress: a number of steps that few such studies exceed."""
+
     def make(self, *values: Any, **named: Any) -> Settings | tuple[Settings, bytes]:
         """Make the settings from the fields of `options`. Raises as `settle`."""
         return self.settle(self.options(*values, **named))

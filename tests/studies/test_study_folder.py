@@ -3,12 +3,13 @@
 import json
 import shutil
 from dataclasses import replace
+from types import SimpleNamespace
 
 import pandas as pd
 import pytest
 import trio
 
-from compute.sdk.studies import fetch_study, order_study, submit_study
+from compute.sdk.studies import describe_progress, fetch_study, order_study, submit_study
 from compute.sdk.study_folder import save_study
 from compute.studies import evidence
 from compute.studies.kinds.regress import report
@@ -20,7 +21,7 @@ from p2p_aios.errors import Invalid
 from p2p_aios.ledger.studies.records import STUDIES
 from p2p_aios.sdk import Client
 from p2p_aios.types.money import Transfer
-from p2p_aios.types.studies import SignResult, StudyKind
+from p2p_aios.types.studies import SignResult, StudyKind, StudyStatus
 from p2p_aios.units import AIOS
 from tests.ledger.studies.sites import OFFER
 from tests.rpc.serving import serving
@@ -124,6 +125,16 @@ async def test_a_site_of_the_last_release_gets_its_version_with_a_warning():
         assert await submit() == kinds[0]
     (note,) = (news.text for news in told if news.event == "note")
     assert f"needs an upgrade at '{named[0].name}'. This study uses version 1" in note
+
+
+@pytest.mark.parametrize(
+    ("step", "text"), [(2, "3 of usually up to 15"), (15, "16 (more than usual)")]
+)
+def test_progress_says_how_many_steps_to_expect(folder, step, text):
+    proven = read_study(folder)
+    record = replace(proven.record, status=StudyStatus.RUNNING, step=step)
+    view = SimpleNamespace(record=record, agreement=proven.agreement)
+    assert describe_progress(view, is_late=False).text == f"step {text}"
 
 
 def test_a_change_or_loss_of_any_file_is_a_difference(saved, folder):

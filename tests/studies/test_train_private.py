@@ -70,6 +70,12 @@ def train(made, frames, **changes):
     return course.result, sums
 
 
+def test_the_event_of_a_known_pair_is_the_positive_class():
+    frame = patients(30).replace({"ill": {"yes": "case", "no": "control"}})
+    result, _ = train(order(schema=SCHEMA | {"ill": ["control", "case"]}), [frame] * 3)
+    assert unpack_outcome(result).features.decision.positive == "case"
+
+
 def parts_of(question):
     return [own for part in getattr(question, "parts", ()) for own in parts_of(part)] or [question]
 

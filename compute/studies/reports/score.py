@@ -29,10 +29,10 @@ _BASELINES: Final = (
     "it selects as many rows as the model, at random. ",
 )
 _F: Final = "F is no F-score: it sums the errors (for classes, the wrong decisions), so 0 is best. "
-_FINE_BINS: Final = "The AUC is within 0.001 of that of the pooled rows, "
-_RANK_SUMS: Final = "The AUC comes from pooled ranks, which are interpolated among close scores, "
+_BOUND: Final = "is within 0.001 of that of the pooled rows"
+_RANK_SUMS: Final = "comes from pooled ranks, which are interpolated among close scores"
 _CLASSIFIER: Final = (
-    "and has DeLong's interval; for more than "
+    "The AUC is within 0.001 of that of the pooled rows, and has DeLong's interval; for more than "
     "two classes it is the mean of each against the rest, with a conservative interval. Shares "
     "have Wilson's interval, and Brier score and log loss a t interval on the logarithmic scale. "
     "The baseline predicts the shares of the classes in these rows; for sensitivity, specificity "
@@ -49,10 +49,12 @@ _FAIRNESS: Final = (
 
 
 def describe_scoring(settings: ScoreSettings, result: StudyResult) -> str:
-    auc = _RANK_SUMS if "auc_method" in result.facts else _FINE_BINS
+    methods = _CLASSIFIER if settings.model.classes else _REGRESSION
+    if "auc_method" in result.facts:
+        methods = methods.replace(_BOUND, _RANK_SUMS)
     return (
         "Intervals have 95 % confidence, and take the rows as independent. "
-        + (auc + _CLASSIFIER if settings.model.classes else _REGRESSION)
+        + methods
         + (_FAIRNESS if settings.groups else "")
     )
 

@@ -148,6 +148,7 @@ ALGORITHM: Final[Algorithm[Any]] = Algorithm(
     steps_max=3 + ROUND_STEPS * ROUNDS_MAX,
     discloses=discloses,
     vector_bytes_max=LARGE_VECTOR_BYTES_MAX,
+    usual_steps=lambda settings: ROUND_STEPS * settings.rounds + 5,
     options=FlowerOptions,
     title="a Flower app that you have installed, with federated averaging",
 )

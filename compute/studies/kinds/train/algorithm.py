@@ -176,6 +176,7 @@ ALGORITHM: Final[Algorithm[TrainSettings]] = Algorithm(
     conduct,
     steps_max=STEPS_MAX - 1 - CENSUS_STEPS_MAX,
     discloses=_discloses,
+    usual_steps=lambda settings: 60 if settings.model == "linear" else settings.trees.rounds + 30,
     options=TrainOptions,
     checks=choose_checks,
     title="a model, trained from exact sums",

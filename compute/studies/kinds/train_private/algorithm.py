@@ -110,6 +110,7 @@ ALGORITHM: Final = Algorithm(
     conduct,
     steps_max=NOISY_ROUNDS_MAX + SCALING_STEPS + 6,
     discloses=lambda settings, _: f"Differential privacy holds, with {settings.privacy}.",
+    usual_steps=lambda settings: settings.rounds + SCALING_STEPS + 8,
     options=PrivateOptions,
     title="a linear model, trained from noisy sums",
     repeats=Repeatability.ALWAYS,

@@ -44,6 +44,7 @@ from compute.studies.kinds.train_private.settings import (
     shape_of,
 )
 from compute.studies.options import as_tuple
+from compute.studies.outcomes import known_positive
 from compute.studies.training.linear import fit_linear
 from compute.studies.training.summing import at_home
 from compute.studies.training.table import FOLDS, PooledTable
@@ -87,6 +88,8 @@ def make_private(options: PrivateOptions) -> tuple[PrivateSettings, bytes]:
     features = (_fit_public if schema is None else _declare)(source, names, choices, counts)
     # Poisson's link would blow up far inputs, whose clipped gradients can hardly object.
     features = stamp_features(replace(sort_classes(features), clip=WINDOW if counts else CLIP))
+    if options.positive is None and options.threshold is None:
+        features = _name_event(features)
     shape_of(features, counts)
     label, *names = features.column_names
     privacy, unknown = StudyPrivacy(guarantee, options.colluders), StartOutline(cid_of(b""), 1)
@@ -105,6 +108,14 @@ def make_private(options: PrivateOptions) -> tuple[PrivateSettings, bytes]:
     start = encode(AttachedStart(encode_features(features), weights))
     outline = StartOutline(cid_of(start), len(start), len(source) if weights else 0)
     return replace(settings, start=outline), start
+
+
+def _name_event(features: d.FeaturesDocument) -> d.FeaturesDocument:
+    """Of a known pair such as case/control, the event is positive even if it comes first."""
+    label = features.label
+    if isinstance(label, d.ClassLabel) and known_positive(label.classes) == label.classes[0]:
+        return stamp_features(replace(features, decision=d.DecisionRule(label.classes[0])))
+    return features
 
 
 def _fit_public(
