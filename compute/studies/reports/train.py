@@ -30,7 +30,7 @@ STATED: Final = "The sites state these scores; no validator has checked them."
 _WORDED: Final = (
     *("model", "reason", "rows", "rows_incomplete"),
     *("empty_sites", "epsilon", "delta", "folds"),
-    *(LEAK_FACT, SITE_FACT),
+    *("auc_method", LEAK_FACT, SITE_FACT),
 )
 """Sentences say these facts, and a table lists all others."""
 _WEIGHTED: Final = (
@@ -59,7 +59,7 @@ def qualify_scores(result: StudyResult, optimism: str, may_leave_out: bool = Fal
     if has_shortcut(result):
         return f"{STATED} {_SHORTCUT}"
     if "left_out" in result.tables:
-        return f"{STATED} They hold for these sites. For a new site, see the next table."
+        return f"{STATED} The same rows tuned the model. For a new site, see the next table."
     if may_leave_out and SITE_FACT in result.facts:  # Version 1 has neither fact nor option.
         return f"{STATED} {optimism} {_SAME_SITES}"
     return f"{STATED} {optimism}"
