@@ -7,7 +7,7 @@ from p2p_aios.codec import schema
 from p2p_aios.ledger.activation.chapter import ACTIVATION
 from p2p_aios.ledger.agents.chapter import AGENT_CHAPTER, AGENT_CHAPTER_2
 from p2p_aios.ledger.compute.chapter import COMPUTE, COMPUTE_2, COMPUTE_3, COMPUTE_4
-from p2p_aios.ledger.contracts.chapter import CONTRACT_CHAPTER
+from p2p_aios.ledger.contracts.chapter import CONTRACT_CHAPTER, CONTRACT_CHAPTER_2
 from p2p_aios.ledger.datasets.chapter import PROVENANCE
 from p2p_aios.ledger.fairness.chapter import FAIRNESS
 from p2p_aios.ledger.governance.chapter import GOVERNANCE
@@ -41,6 +41,7 @@ CHAPTERS: Final = (
     LEARNING_3,
     FAIRNESS,
     CONTRACT_CHAPTER,
+    CONTRACT_CHAPTER_2,
     STORAGE,
     SCORES,
     GOVERNANCE,

@@ -4,6 +4,7 @@ Wasmtime is imported at the first contract, so that other programs start without
 """
 
 from collections.abc import Callable
+from dataclasses import dataclass
 from functools import lru_cache
 from typing import TYPE_CHECKING, Final
 
@@ -18,6 +19,12 @@ PROGRAMS_MAX: Final = 256
 """More than a block can pay for. A block counts the work for each only once."""
 
 
+@dataclass(slots=True)
+class _KnownCode:
+    program: MeteredProgram | None = None
+    compiled: "Compiled | None" = None
+
+
 def check(wasm: bytes) -> MeteredProgram:
     """The verdict of every node. Raises Invalid as `read_program` and `engine.validate`."""
     verdict = _judge(wasm)
@@ -26,14 +33,22 @@ def check(wasm: bytes) -> MeteredProgram:
     return verdict
 
 
+def check_stored(code: Hash, read: Callable[[], bytes]) -> MeteredProgram:
+    """As `check`, for the module with the sha256 `code`. read: returns it, if that is needed."""
+    known = _place(code)
+    if known.program is None:
+        known.program = check(read())
+    return known.program
+
+
 def load(code: Hash, read: Callable[[], bytes]) -> "Compiled":
-    """read: returns the module with the sha256 `code`. Raises as `check`."""
-    place = _place(code)
-    if not place:
+    """Compile the program of `check_stored`. Raises as `check`."""
+    known = _place(code)
+    if known.compiled is None:
         from p2p_aios.vm.engine import compile_program
 
-        place.append(compile_program(check(read())))
-    return place[0]
+        known.compiled = compile_program(check_stored(code, read))
+    return known.compiled
 
 
 def forget() -> None:
@@ -43,9 +58,8 @@ def forget() -> None:
 
 
 @lru_cache(PROGRAMS_MAX)
-def _place(_: Hash) -> list["Compiled"]:
-    """Empty until the code is compiled."""
-    return []
+def _place(_: Hash) -> _KnownCode:
+    return _KnownCode()
 
 
 @lru_cache(PROGRAMS_MAX)

@@ -16,6 +16,7 @@ Two more additions cost no gas and change no result: see `GROWTH_FAILED` and `SP
 """
 
 from dataclasses import dataclass
+from functools import lru_cache
 from typing import Final, NamedTuple
 
 from p2p_aios.errors import Invalid
@@ -51,11 +52,28 @@ GROWTH_FAILED: Final = 1 << 62
 """`memory.grow` gives -1 also if this machine lacks the memory, and a contract must not see that.
 So the rewritten code puts this number into the counter of room, and traps."""
 SPILL_HEIGHT: Final = 64
-"""The register allocator needs quadratic time for many values that are live at once, but the
-prices count them only at edges. Its search for a register ends early at a call. So while locals and
-operands are more than this, an empty function is called after each SPILL_INSTRUCTIONS."""
+"""The register allocator needs quadratic time for many values that are live at once, but its
+search for a register ends early at a call. So while locals and operands are more than this, an
+empty function is called after each SPILL_INSTRUCTIONS."""
 SPILL_INSTRUCTIONS: Final = 32
+CROWD_SURCHARGE: Final = 10
+"""For each pair of an instruction and an operand above FREE_OPERANDS that waits on the stack."""
+BRANCH_SURCHARGE: Final = 1_400
+"""For each pair of a branch and such an operand. A way out of the function, also for lack of gas,
+cuts the live range of each, and the register allocator handles every piece."""
+GROWTH_SURCHARGE: Final = 500
+"""For each pair of a `memory.grow` and a local above FREE_OPERANDS, for the same reason."""
+EDGES_SURCHARGE: Final = 4
+"""For the square of a function's edges above FREE_EDGES."""
+LENGTH_SURCHARGE: Final = 1
+"""For the square of its instructions above FREE_INSTRUCTIONS."""
+FREE_INSTRUCTIONS: Final = 2_048
+FREE_OPERANDS: Final = 12
+FREE_EDGES: Final = 512
+"""The other prices cover this much, and compilers seldom write more."""
 _BY_SIZE: Final = {op.MEMORY_GROW: PAGE_GAS, op.MEMORY_COPY: BYTE_GAS, op.MEMORY_FILL: BYTE_GAS}
+_BRANCHES: Final = [bytes([op.BR]) + leb(depth) for depth in range(NESTING_MAX + 1)]
+_PIECES_MAX: Final = 1024
 _WIDTHS: Final = (op.I32, op.I64)
 
 
@@ -63,6 +81,14 @@ class FunctionType(NamedTuple):
     parameters: bytes
     """The code of each type."""
     results: bytes
+
+
+class MeteredFunction(NamedTuple):
+    code: bytes
+    """The new entry of the code section."""
+    load_gas: int
+    surcharge: int
+    """These two are its parts of those of a `MeteredProgram`."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -98,8 +124,8 @@ def check_widths(types: bytes) -> None:
         raise forbidden("has a value that is no integer, such as a floating-point number")
 
 
-def meter_function(body: bytes, signature: FunctionType, module: ModuleIndex) -> tuple[bytes, int]:
-    """The new entry of the code section, and the gas to compile it.
+def meter_function(body: bytes, signature: FunctionType, module: ModuleIndex) -> MeteredFunction:
+    """Rewrite a function, and find the gas to compile it.
 
     The body may be invalid: only a validator of the original notices all faults. Raises Invalid:
     `wasm_malformed`; `code_forbidden` and `code_too_complex`, whose messages lack their subject.
@@ -130,7 +156,10 @@ def meter_function(body: bytes, signature: FunctionType, module: ModuleIndex) ->
     )
     live = LIVE_LOAD * (count + rewriter.height_max) * rewriter.edges
     live += MERGE_LOAD * count * rewriter.branches
-    return sized(b"".join(code)), FUNCTION_LOAD + VALUE_LOAD * count + rewriter.load + live
+    load = FUNCTION_LOAD + VALUE_LOAD * count + rewriter.load + live
+    surcharge = rewriter.surcharge + EDGES_SURCHARGE * max(0, rewriter.edges - FREE_EDGES) ** 2
+    surcharge += LENGTH_SURCHARGE * max(0, rewriter.instructions - FREE_INSTRUCTIONS) ** 2
+    return MeteredFunction(sized(b"".join(code)), load, surcharge)
 
 
 class _Rewriter:
@@ -145,6 +174,7 @@ class _Rewriter:
         self._height = self._loops = self._high_instructions = 0
         self.out: list[bytes] = []
         self.gas = self.load = self.edges = self.branches = self.size = self.height_max = 0
+        self.surcharge = self.instructions = 0
 
     def run(self) -> None:
         cursor, labels = self._cursor, self._labels
@@ -162,8 +192,13 @@ class _Rewriter:
             self.load += load
             self.edges += edges
             self.size += 1 + edges
-            if opcode <= op.CALL_INDIRECT:
-                self._control(opcode, start)
+            self.instructions += 1
+            if opcode == op.RETURN:
+                self.out += cursor.data[self._copied : start], _BRANCHES[len(labels) - 1]
+                self._copied = cursor.at
+                self._height = max(self._height, labels[-1].height)
+            elif opcode <= op.CALL_INDIRECT:
+                self._control(opcode)
             elif operand is Operand.MEMORIES:
                 self._memory(opcode, start)
             elif operand is not Operand.NONE:
@@ -172,6 +207,8 @@ class _Rewriter:
                     if first > 3:
                         raise malformed("an access to memory has a wrong alignment")
                     cursor.number()
+            if self._height > FREE_OPERANDS:
+                self.surcharge += CROWD_SURCHARGE * (self._height - FREE_OPERANDS)
             if self._height > self.height_max:
                 self.height_max = self._height
         if not cursor.is_done:
@@ -184,11 +221,16 @@ class _Rewriter:
             self._copy(self._cursor.at)
             self.out.append(bytes([op.CALL]) + leb(len(self._module.functions)))
 
-    def _control(self, opcode: int, start: int) -> None:
+    def _price_branches(self, count: int) -> None:
+        if self._height > FREE_OPERANDS:
+            self.surcharge += BRANCH_SURCHARGE * count * (self._height - FREE_OPERANDS)
+
+    def _control(self, opcode: int) -> None:
         cursor, labels = self._cursor, self._labels
         if op.BLOCK <= opcode <= op.BR_TABLE:
             edges = INSTRUCTIONS[opcode].edges
             self.branches += edges
+            self._price_branches(edges)
             self.gas += MERGE_GAS * self._locals * edges
             self.size += self._locals * (opcode <= op.IF)
         match opcode:
@@ -207,10 +249,7 @@ class _Rewriter:
                 self.load += VALUE_LOAD * count
                 self.edges += count
                 self.branches += count
-            case op.RETURN:
-                self._copy(start)
-                self.out.append(bytes([op.BR]) + leb(len(labels) - 1))
-                self._copied = cursor.at
+                self._price_branches(count)
             case op.CALL:
                 self._call(self._module.functions, cursor.number())
             case op.CALL_INDIRECT:
@@ -218,7 +257,9 @@ class _Rewriter:
                 if cursor.number():
                     raise forbidden("uses a second table")
         # Code that is never reached may take values that are not there.
-        self._height = max(self._height, labels[-1].height if labels else 0)
+        lowest = labels[-1].height if labels else 0
+        if self._height < lowest:
+            self._height = lowest
 
     def _open(self, is_loop: bool, result: int) -> None:
         if result != op.NO_RESULT and result not in _WIDTHS:
@@ -242,7 +283,7 @@ class _Rewriter:
         self._height = label.height + label.results
         if label.outer is not None:
             place, outside = label.outer
-            self.out[place] = self._pay(_constant(self.gas), len(self._labels) + 1)
+            self.out[place] = _pay(self._module.gas, _constant(self.gas), len(self._labels) + 1)
             self.gas = outside
             self._loops -= 1
 
@@ -258,36 +299,53 @@ class _Rewriter:
         if any(self._cursor.take(2 if opcode == op.MEMORY_COPY else 1)):
             raise forbidden("uses a second memory")
         if opcode in _BY_SIZE:
-            # The size is the topmost operand.
-            size = bytes([op.LOCAL_GET, *self._scratch, op.I64_EXTEND_U])
-            price = size + _constant(_BY_SIZE[opcode]) + bytes([op.I64_MUL])
+            self._price_branches(2 if opcode == op.MEMORY_GROW else 1)
             self._copy(start)
-            self.out += bytes([op.LOCAL_TEE, *self._scratch]), self._pay(price, len(self._labels))
+            self.out.append(_pay_size(self._module.gas, self._scratch, opcode, len(self._labels)))
         if opcode == op.MEMORY_GROW:
-            self._check_growth()
-
-    def _check_growth(self) -> None:
-        """Trap if the memory has fewer pages than were wanted, although it may have so many."""
-        pages, wanted = bytes([op.MEMORY_SIZE, 0]), bytes([op.LOCAL_GET, *self._scratch])
-        self.out += pages, wanted, bytes([op.I32_ADD, op.LOCAL_SET, *self._scratch])
-        self._copy(self._cursor.at)
-        self.out += (
-            pages + wanted + bytes([op.I32_LT_U]),
-            wanted + bytes([op.I32_CONST, *leb(self._module.pages_max + 1), op.I32_LT_U]),
-            bytes([op.I32_AND, op.IF, op.NO_RESULT]) + _constant(GROWTH_FAILED),
-            bytes([op.GLOBAL_SET, *leb(self._module.gas + 1), op.UNREACHABLE, op.END]),
-        )
-
-    def _pay(self, price: bytes, depth: int) -> bytes:
-        """depth: the number of open blocks, with the former body."""
-        gas = self._module.gas
-        return _change(gas, op.I64_SUB, price) + _leave_if_negative(_get(gas), depth)
+            self.surcharge += GROWTH_SURCHARGE * max(0, self._locals - FREE_OPERANDS)
+            before, after = _check_growth(self._module.gas, self._scratch, self._module.pages_max)
+            self.out.append(before)
+            self._copy(self._cursor.at)
+            self.out.append(after)
 
     def _copy(self, end: int) -> None:
         self.out.append(self._cursor.data[self._copied : end])
         self._copied = end
 
 
+# A module that is refused pays only for its bytes, so two of them must not take long to rewrite.
+@lru_cache(_PIECES_MAX)
+def _pay_size(gas: int, scratch: bytes, opcode: int, depth: int) -> bytes:
+    """Pay for an operation on memory, whose size is the topmost operand."""
+    size = bytes([op.LOCAL_GET, *scratch, op.I64_EXTEND_U])
+    price = size + _constant(_BY_SIZE[opcode]) + bytes([op.I64_MUL])
+    return bytes([op.LOCAL_TEE, *scratch]) + _pay(gas, price, depth)
+
+
+@lru_cache(_PIECES_MAX)
+def _check_growth(gas: int, scratch: bytes, pages_max: int) -> tuple[bytes, bytes]:
+    """The code before and after `memory.grow`.
+
+    It traps if the memory has fewer pages than were wanted, although it may have so many.
+    """
+    pages, wanted = bytes([op.MEMORY_SIZE, 0]), bytes([op.LOCAL_GET, *scratch])
+    after = (
+        pages + wanted + bytes([op.I32_LT_U]),
+        wanted + bytes([op.I32_CONST, *leb(pages_max + 1), op.I32_LT_U]),
+        bytes([op.I32_AND, op.IF, op.NO_RESULT]) + _constant(GROWTH_FAILED),
+        bytes([op.GLOBAL_SET, *leb(gas + 1), op.UNREACHABLE, op.END]),
+    )
+    return pages + wanted + bytes([op.I32_ADD, op.LOCAL_SET, *scratch]), b"".join(after)
+
+
+@lru_cache(_PIECES_MAX)
+def _pay(gas: int, price: bytes, depth: int) -> bytes:
+    """Take a price from the counter. depth: the number of open blocks, with the former body."""
+    return _change(gas, op.I64_SUB, price) + _leave_if_negative(_get(gas), depth)
+
+
+@lru_cache(_PIECES_MAX)
 def _constant(value: int) -> bytes:
     return bytes([op.I64_CONST]) + leb(value)
 

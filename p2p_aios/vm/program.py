@@ -37,6 +37,7 @@ BYTE_LOAD: Final = 1_200
 TRAMPOLINE_LOAD: Final = 200_000
 """For each type, method and function in the table: the compiler makes a bridge to the host."""
 ENTRY_LOAD: Final = 40_000
+LOAD_GAS_MAX: Final = LOAD_BYTES_MAX * GAS_PER_BYTE
 START_GAS: Final = 150_000
 """To make an instance, without its memory."""
 ENTRY_START_GAS: Final = 300
@@ -64,6 +65,24 @@ class MeteredProgram:
     """To check and compile it."""
     start_gas: int
     """For each call, before its first instruction."""
+    surcharge: int
+    """What version 2 of `contracts` adds to `load_gas`, for functions that are very long or have
+    a deep stack. Compiling these takes quadratic time. For most modules it is 0."""
+
+    @property
+    def full_load_gas(self) -> int:
+        """With the surcharge. It may be more than LOAD_GAS_MAX."""
+        return self.load_gas + self.surcharge
+
+
+def check_load(gas: int) -> None:
+    """Refuse a module that costs too much to compile. Raises Invalid(`code_too_complex`)."""
+    if gas > LOAD_GAS_MAX:
+        raise Invalid(
+            "code_too_complex",
+            f"compiling the module costs {gas:,} gas, but the limit is {LOAD_GAS_MAX:,}; "
+            "split it into several contracts",
+        )
 
 
 def check_gas(wasm: bytes) -> int:
@@ -80,10 +99,10 @@ def read_program(wasm: bytes, names: dict[int, str] | None = None) -> MeteredPro
         why = f"the module has {len(wasm):,} bytes, but the limit is {CODE_BYTES_MAX:,}"
         raise Invalid("code_too_large", why)
     parts = _Parts(_split(wasm))
-    bodies, load = [], check_gas(wasm) + parts.load
+    bodies, load, surcharge = [], check_gas(wasm) + parts.load, 0
     for index, body in enumerate(parts.bodies, len(parts.imports)):
         try:
-            metered, gas = meter_function(body, parts.module.functions[index], parts.module)
+            function = meter_function(body, parts.module.functions[index], parts.module)
         except Invalid as fault:
             known = {index: name for name, index in parts.methods.items()}
             name = (known | (names or binary.read_function_names(wasm))).get(index)
@@ -91,19 +110,15 @@ def read_program(wasm: bytes, names: dict[int, str] | None = None) -> MeteredPro
             is_whole = fault.message.startswith("this is")
             said = f"{fault.message}, in {subject}" if is_whole else f"{subject} {fault.message}"
             raise Invalid(fault.code, said, function=name or index) from None
-        bodies.append(metered)
-        load += gas
+        bodies.append(function.code)
+        load += function.load_gas
+        surcharge += function.surcharge
     _as_module(check_widths, parts.value_types)
-    if load > LOAD_BYTES_MAX * GAS_PER_BYTE:
-        raise Invalid(
-            "code_too_complex",
-            f"compiling the module costs {load:,} gas, but the limit is "
-            f"{LOAD_BYTES_MAX * GAS_PER_BYTE:,}; split it into several contracts",
-        )
+    check_load(load)
     start = START_GAS + PAGE_GAS * parts.pages + ENTRY_START_GAS * parts.entries
     start += len(parts.sections.get(DATA, b""))
     metered = parts.write(bodies)
-    return MeteredProgram(metered, tuple(parts.methods), parts.pages, load, start)
+    return MeteredProgram(metered, tuple(parts.methods), parts.pages, load, start, surcharge)
 
 
 def _split(wasm: bytes) -> dict[int, bytes]:

@@ -17,6 +17,7 @@ from p2p_aios.sdk.contracts import project
 from p2p_aios.sdk.contracts.abi import decode_fields, parse_abi, read_abi
 from p2p_aios.solo.contracts import open_contract_chain
 from p2p_aios.vm.binary import with_only_custom
+from p2p_aios.vm.program import read_program
 from tests.ledger.contracts.deploying import COUNTER
 from tests.rpc.serving import serving
 from tests.rpc.world import ALICE, BOB, GENESIS, await_histories, keeping_histories
@@ -54,6 +55,10 @@ def test_a_wrong_line_is_named(line):
     with pytest.raises(Invalid, match="abi_malformed: line 3"):
         parse_abi(f"# note\nok()\n{line}")
     assert not read_abi(with_only_custom(COUNTER, "aios.abi", f"ok()\n{line}".encode())).methods
+
+
+def test_the_token_pays_no_surcharge():
+    assert read_program(token_code()).surcharge == 0
 
 
 def test_a_build_depends_only_on_the_source(tmp_path, monkeypatch):

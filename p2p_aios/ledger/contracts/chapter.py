@@ -4,16 +4,18 @@ Gas counts as weight, so the limit of a block also limits its gas. No contract r
 transaction is in a block, because only there is its fee certain.
 """
 
+from dataclasses import replace
 from typing import Final
 
 from p2p_aios.errors import Trait, Unavailable
-from p2p_aios.ledger.chapter import Chapter, Rule, Situation
+from p2p_aios.ledger.chapter import Chapter, Rule, Situation, keep_state
 from p2p_aios.ledger.contracts.queries import QUERIES
 from p2p_aios.ledger.contracts.records import (
     CONTRACT_CODES,
     CONTRACT_NUMBERS,
     CONTRACT_VALUES,
     CONTRACTS,
+    NAME,
 )
 from p2p_aios.ledger.contracts.running import open_stack
 from p2p_aios.ledger.environment import Environment
@@ -30,7 +32,6 @@ from p2p_aios.types.contracts import (
 from p2p_aios.units import Address
 from p2p_aios.vm.traps import Trapped
 
-NAME: Final = "contracts"
 CONTRACT_BYTES: Final = 256
 """Most bytes that a contract adds to the state, without its code."""
 
@@ -96,3 +97,6 @@ CONTRACT_CHAPTER: Final = Chapter(
     tables=(CONTRACTS, CONTRACT_CODES, CONTRACT_VALUES, CONTRACT_NUMBERS),
     queries=QUERIES,
 )
+CONTRACT_CHAPTER_2: Final = replace(CONTRACT_CHAPTER, version=2, upgrade=keep_state)
+"""Charges `MeteredProgram.surcharge`, also for earlier contracts. Other chapters call contracts
+too, so `running` looks up the version."""

@@ -12,6 +12,8 @@ from p2p_aios.ledger.table import Count, table
 from p2p_aios.types.contracts import CallData, Wasm
 from p2p_aios.units import Address, Hash, Height
 
+NAME: Final = "contracts"
+
 ContractNumber = Annotated[int, Range(1, 2**64 - 1)]
 """Place of a contract among all of the chain, from 1."""
 
@@ -27,7 +29,7 @@ class ContractRecord:
     code: Hash
     """The sha256 of its module."""
     load_gas: Count
-    """What it costs to compile the code."""
+    """What it costs to compile the code, by the prices at its deployment."""
 
 
 @dataclass(frozen=True, slots=True)

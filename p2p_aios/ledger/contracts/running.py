@@ -12,12 +12,14 @@ from typing import Final
 
 from p2p_aios.crypto.hashing import sha256
 from p2p_aios.errors import Invalid
+from p2p_aios.ledger.activation.records import active_version
 from p2p_aios.ledger.contracts.context import CallContext
 from p2p_aios.ledger.contracts.host import ContractHost
 from p2p_aios.ledger.contracts.records import (
     CONTRACT_CODES,
     CONTRACT_NUMBERS,
     CONTRACTS,
+    NAME,
     ContractCode,
     ContractPointer,
     ContractRecord,
@@ -43,7 +45,7 @@ from p2p_aios.types.contracts import (
 )
 from p2p_aios.units import Address, Hash, Height
 from p2p_aios.vm import loading
-from p2p_aios.vm.program import check_gas
+from p2p_aios.vm.program import LOAD_GAS_MAX, MeteredProgram, check_gas, check_load
 from p2p_aios.vm.traps import Meter, Trapped
 
 DEPLOY_GAS: Final = 400_000
@@ -103,7 +105,8 @@ class CallStack:
         self._frames.append(ContractFrame(address, INIT))
         self._meter.charge(DEPLOY_GAS)
         self._pay_load(code, check_gas(wasm))
-        load_gas = loading.check(wasm).load_gas
+        load_gas = self._price(loading.check(wasm))
+        check_load(load_gas)
         number = count_contracts(state) + 1
         record = ContractRecord(address, number, deployer, self.context.height, code, load_gas)
         state.put(CONTRACTS, address, record)
@@ -123,10 +126,23 @@ class CallStack:
         record = self._state.get(CONTRACTS, contract)
         if record is None:
             raise Trapped("unknown_contract")
+
+        def read() -> bytes:
+            return self._state.require(CONTRACT_CODES, record.code).wasm
+
+        # The recorded price may be an earlier one, but it pays for finding today's.
         self._pay_load(record.code, record.load_gas)
-        return loading.load(
-            record.code, lambda: self._state.require(CONTRACT_CODES, record.code).wasm
-        )
+        price = self._price(loading.check_stored(record.code, read))
+        if price > record.load_gas:
+            # With a price that no transaction can pay, the contract's coins would be lost.
+            self._pay_load(record.code, min(price, LOAD_GAS_MAX))
+        return loading.load(record.code, read)
+
+    def _price(self, program: MeteredProgram) -> int:
+        """The gas to load a program. Most have no surcharge, and need not read the version."""
+        if program.surcharge and active_version(self._state, NAME) != 1:
+            return program.full_load_gas
+        return program.load_gas
 
     def failure(self, trapped: Trapped) -> ContractFailed:
         return ContractFailed(tuple(self._frames), trapped.cause, trapped.message)

@@ -18,10 +18,9 @@ import trio
 from p2p_aios.crypto.keys import KeyPair, format_address
 from p2p_aios.errors import Invalid, Trait, require
 from p2p_aios.ledger.contracts import queries
-from p2p_aios.ledger.contracts.chapter import NAME
 from p2p_aios.ledger.contracts.queries import NOBODY, CallOutcome, SimulateCall, SimulateDeploy
-from p2p_aios.ledger.contracts.records import ContractRecord
-from p2p_aios.sdk.chapters import require_chapter
+from p2p_aios.ledger.contracts.records import NAME, ContractRecord
+from p2p_aios.sdk.chapters import follows_chapter, require_chapter
 from p2p_aios.sdk.client import Client
 from p2p_aios.sdk.contracts.abi import Abi, AbiFields, AbiMethod, decode_fields, read_abi
 from p2p_aios.sdk.transactions import explain_failure
@@ -47,6 +46,7 @@ from p2p_aios.types.history import HistoryPlace
 from p2p_aios.types.views import TransactionStatus
 from p2p_aios.units import Address, Amount, Hash, Height
 from p2p_aios.vm import loading
+from p2p_aios.vm.program import LOAD_GAS_MAX
 
 SPARE_PERCENT: Final = 25
 """Gas beyond the estimate, because the state can change before the transaction runs."""
@@ -297,10 +297,17 @@ async def name_policies(client: Client, contracts: Sequence[Address], gas: int =
         if not {ALLOW_TASK, ALLOW_MODEL} & {*loading.check(contract.wasm).methods}:
             why = f"{format_address(contract.address)} is no policy: it has neither `{ALLOW_TASK}`"
             raise Invalid("method_missing", f"{why} nor `{ALLOW_MODEL}`")
-    records = [contract.record for contract in opened]
-    preloads = (Preload(record.code, weight_of_gas(record.load_gas)) for record in records)
-    addresses = tuple(record.address for record in records)
+    preloads = [await _preload_of(client, contract) for contract in opened]
+    addresses = tuple(contract.address for contract in opened)
     return Policies(addresses, gas or POLICY_GAS * len(addresses), tuple(dict.fromkeys(preloads)))
+
+
+async def _preload_of(client: Client, contract: Contract) -> Preload:
+    """At today's price, which may be higher than the one in its record."""
+    gas, full_gas = contract.record.load_gas, loading.check(contract.wasm).full_load_gas
+    if full_gas > gas and await follows_chapter(client, NAME, 2):
+        gas = min(full_gas, LOAD_GAS_MAX)
+    return Preload(contract.record.code, weight_of_gas(gas))
 
 
 def with_spare(gas_used: int) -> int:

@@ -22,7 +22,7 @@ from p2p_aios.system.terminal import join_lines, warn
 from p2p_aios.types.contracts import CODE_BYTES_MAX
 from p2p_aios.vm import loading
 from p2p_aios.vm.binary import find_custom, read_function_names, with_only_custom
-from p2p_aios.vm.program import read_program
+from p2p_aios.vm.program import LOAD_GAS_MAX, read_program
 
 TEMPLATES: Final = Path(__file__).with_name("templates")
 RUNTIME: Final = TEMPLATES / "runtime.c"
@@ -208,11 +208,16 @@ def describe_module(wasm: bytes) -> dict[str, object]:
     program = loading.check(wasm)
     if not read_abi(wasm).methods:
         warn("warning: it has no ABI, so the arguments of its methods are hexadecimal bytes")
+    if program.full_load_gas > LOAD_GAS_MAX:
+        warn(
+            "warning: chains with version 2 of `contracts` refuse it, because compiling it costs "
+            f"more than {LOAD_GAS_MAX:,} gas; split its longest functions"
+        )
     return {
         "code": sha256(wasm).hex(),
         "bytes": len(wasm),
         "methods": list(program.methods),
-        "load_gas": program.load_gas,
+        "load_gas": program.full_load_gas,
     }
 
 

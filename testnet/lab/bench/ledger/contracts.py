@@ -42,7 +42,7 @@ from p2p_aios.types.fairness import GROUPS_MAX
 from p2p_aios.types.receipt import SUCCESS
 from p2p_aios.units import Address, Amount
 from p2p_aios.vm import loading
-from p2p_aios.vm.program import read_program
+from p2p_aios.vm.program import check_gas, read_program
 from testnet.lab.bench import Measured
 from testnet.lab.bench.ledger import execute, worst_contracts
 
@@ -145,6 +145,8 @@ class _WorstBlocks:
             deployed.append(self.time(f"deploy {name}", map(_deployment, modules).__iter__))
             calls = self._fill(self._with_gas(self._call_of(wasm)) for wasm in modules)
             called.append(self.time(f"cold {name}", calls.__iter__))
+        refused = map(_refused_deployment, self._salts)
+        deployed.append(self.time("deploy refused", refused.__iter__, "code_too_complex"))
         return max(deployed), max(called)
 
     def time(self, name: str, make: Callable[[], Iterable[Action]], code: str = SUCCESS) -> float:
@@ -198,12 +200,18 @@ class _WorstBlocks:
 
 
 def _preload(wasm: bytes) -> Preload:
-    return Preload(sha256(wasm), weight_of_gas(read_program(wasm).load_gas))
+    return Preload(sha256(wasm), weight_of_gas(read_program(wasm).full_load_gas))
 
 
 def _deployment(wasm: bytes, arguments: bytes = b"") -> DeployContract:
     gas = INIT_GAS if arguments else running.DEPLOY_GAS
     return DeployContract(wasm, arguments, NO_COINS, gas, (_preload(wasm),))
+
+
+def _refused_deployment(salt: int) -> DeployContract:
+    wasm = worst_contracts.slow_to_refuse(salt)
+    preload = Preload(sha256(wasm), weight_of_gas(check_gas(wasm)))
+    return DeployContract(wasm, b"", NO_COINS, running.DEPLOY_GAS, (preload,))
 
 
 def _build_large() -> bytes:

@@ -124,7 +124,10 @@ def host_loops(
 
 
 def slow_to_compile() -> Iterator[tuple[str, Callable[..., bytes]]]:
-    """Each takes a `salt`. Modules with different ones are compiled separately."""
+    """Each takes a `salt`. Modules with different ones are compiled separately.
+
+    The large ones have sizes of which two to four nearly fill a block.
+    """
     never = "(i32.lt_s (global.get $g) (i32.const 0))"
     loops = "".join(
         f"loop (br_if {min(n, 1)} {never}) " + f"(br_if 0 {never})" * 12 for n in range(8)
@@ -137,10 +140,19 @@ def slow_to_compile() -> Iterator[tuple[str, Callable[..., bytes]]]:
     yield "functions", partial(module, "", more="(func)" * 250)
     yield "merges", partial(module, merges, count=LOCALS)
     # The register allocator is slow if many values are live while others come and go.
-    yield "deep stack", partial(module, _sum(6500))
-    yield "crowded stack", partial(module, _sum(3200, _sum(12) * 270))
-    yield "stack and branches", partial(module, _sum(300, f"{G} br_if 0 " * 1900), count=0)
-    yield "growths", partial(module, "(drop (memory.grow (local.get 0)))" * 1200)
+    yield "deep stack", partial(module, _sum(1700))
+    yield "crowded stack", partial(module, _sum(750, _sum(12) * 145))
+    yield "stack and branches", partial(module, _sum(50, f"{G} br_if 0 " * 1150), count=0)
+    yield "long sums", partial(module, _sum(60) * 50)
+    fill = " ".join(f"{G} local.set {n}" for n in range(LOCALS))
+    # A salt above 0 skips them, because no call could pay for their pages.
+    growths = f"{G} br_if 0 {fill} {_sum(12, 'memory.grow ' * 560)} {USE}"
+    yield "growths", partial(module, growths, count=LOCALS)
+
+
+def slow_to_refuse(salt: int) -> bytes:
+    """It pays only for being read, and turns out to be too long at its very end."""
+    return module(G + "memory.grow " * 14_000 + "drop", salt=salt)
 
 
 def _sum(count: int, between: str = "") -> str:
