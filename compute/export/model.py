@@ -66,6 +66,10 @@ from p2p_aios.types.model import DOCUMENT_BYTES_MAX, ModelSpec, check_model, cou
 
 BATCH_CELLS_MAX: Final = 1 << 21
 """Largest number of inputs, or of outputs, in memory at once. It does not change the result."""
+CODED_ROWS: Final = 1 << 15
+CODED_CELLS_MAX: Final = 1 << 24
+"""Each batch has a fixed cost for each column. So a model that needs only one code for a cell takes
+CODED_ROWS of a wide table at once, up to so many cells."""
 _Recipe = TypeVar("_Recipe")
 _INTEGER: Final = re.compile(r"0|-?[1-9][0-9]{0,17}")
 
@@ -328,7 +332,10 @@ class TrainedModel:
         )
         shortcut = self.traits.table_outputs
         width = len(self.features.features) if shortcut else self.features.width
-        step = min(max(1, BATCH_CELLS_MAX // max(width, len(classes))), inputs.rows_at_once)
+        step = BATCH_CELLS_MAX // width
+        if shortcut:
+            step = max(step, min(CODED_ROWS, CODED_CELLS_MAX // width))
+        step = max(1, min(step, BATCH_CELLS_MAX // max(1, len(classes)), inputs.rows_at_once))
         for start in range(0, max(1, table.num_rows), step):
             if shortcut:
                 yield shortcut(self.parameters, table.slice(start, step), start), 0

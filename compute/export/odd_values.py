@@ -130,6 +130,8 @@ def _among_numbers(
     feature: NumberFeature | DateFeature, numbers: Float64s, by_row: bool
 ) -> dict[OddProblem, Rows]:
     center, scale = float(feature.center), float(feature.scale)
+    if _has_usual_extremes(numbers, center, scale):
+        return {OddProblem.MISSING: np.isnan(numbers)}
     distance = np.abs(numbers - center)
     is_far = distance > FAR_SCALES * scale
     if isinstance(feature, NumberFeature):
@@ -142,6 +144,18 @@ def _among_numbers(
             # The rare value of a column of 0 and 1 is many scales away, and no mistake.
             is_far &= (numbers != 0) & (numbers != 1)
     return {OddProblem.OUT_OF_RANGE: is_far, OddProblem.MISSING: np.isnan(numbers)}
+
+
+def _has_usual_extremes(numbers: Float64s, center: float, scale: float) -> bool:
+    """Whether the extremes rule out each way of being out of range, which saves many passes."""
+    lowest, highest = (float(f.reduce(numbers, initial=np.nan)) for f in (np.fmin, np.fmax))
+    reach = max(center - lowest, highest - center)
+    return (
+        reach <= FAR_SCALES * scale
+        and (min(reach, 2 * abs(center)) <= SHRUNK_SCALES * scale or lowest >= abs(center) / 2)
+        and lowest > max(SENTINELS)
+        and max(-lowest, highest) >= abs(center) / 10
+    )
 
 
 def _among_categories(

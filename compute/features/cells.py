@@ -138,7 +138,8 @@ def read_numbers(column: pa.ChunkedArray, missing: Collection[str]) -> Float64s:
                 numbers[rows] = _other_numbers(read_texts(column.take(rows)), missing)
             except CellUnfit as fault:
                 raise CellUnfit(int(rows[fault.row]), fault.why) from None
-    numbers[np.isin(numbers, [float(key) for key in missing if _NUMBER.fullmatch(key)])] = np.nan
+    if marks := [float(key) for key in missing if _NUMBER.fullmatch(key)]:
+        numbers[np.isin(numbers, marks)] = np.nan
     return numbers
 
 
@@ -187,7 +188,9 @@ def _other_numbers(distinct: DistinctTexts, missing: Collection[str]) -> Float64
 
 
 def _floats(column: pa.ChunkedArray) -> Float64s:
-    return np.array(column.cast(pa.float64(), safe=False).to_numpy(), np.float64)
+    if not pa.types.is_float64(column.type):
+        column = column.cast(pa.float64(), safe=False)
+    return np.array(column.to_numpy(), np.float64)
 
 
 def as_text(column: pa.ChunkedArray) -> pa.ChunkedArray:

@@ -51,17 +51,17 @@ def code_table(document: FeaturesDocument, table: pa.Table, first_row: int = 0) 
     """What the inputs of `transform` stand for, without making them. Raises as `transform`."""
     codes, place = np.empty((len(input_columns(document)), table.num_rows), np.int32), 0
     columns = TableColumns(table, document).of_features(document)
+    missing = {*map(value_key, document.missing)}
     for feature, ((name, cells),) in zip(document.features, columns, strict=True):
         with naming_cell(name, first_row):
-            for column in _code_cells(document, feature, cells):
+            for column in _code_cells(document, feature, cells, missing):
                 codes[place], place = column, place + 1
     return codes
 
 
 def _code_cells(
-    document: FeaturesDocument, feature: Feature, cells: pa.ChunkedArray
+    document: FeaturesDocument, feature: Feature, cells: pa.ChunkedArray, missing: set[str]
 ) -> Iterator[npt.NDArray[Any]]:
-    missing = {*map(value_key, document.missing)}
     if isinstance(feature, CategoryFeature):
         yield category_numbers(feature, cells, missing)
     elif isinstance(feature, NumberFeature | DateFeature):

@@ -275,9 +275,12 @@ def _fill(
 
 def scale_numbers(numbers: Float64s, scaling: ScaledColumn, clip: float) -> Float32s:
     with np.errstate(over="ignore"):
-        scaled = (numbers - float(scaling.center)) / float(scaling.scale)
+        scaled = numbers - float(scaling.center)
+        scaled /= float(scaling.scale)
+    result: Float32s = scaled.clip(-clip, clip, out=scaled).astype(np.float32)
+    result[np.isnan(result)] = 0
     # Adding 0 turns -0 into 0, so that equal values have equal bits.
-    result: Float32s = np.nan_to_num(np.clip(scaled, -clip, clip)).astype(np.float32) + 0
+    result += 0
     return result
 
 

@@ -33,6 +33,9 @@ def test_numbers(center, scale, odd, usual):
     document = only(NumberFeature("x", center, scale, True))
     (found,) = find_odd_values(document, pa.table({"x": [*odd, *usual, None]}))
     assert found.rows.nonzero()[0].tolist() == [*range(len(odd))]
+    for number in (*odd, *usual):
+        beside_center = find_odd_values(document, pa.table({"x": [number, float(center), None]}))
+        assert len([*beside_center]) == (number in odd), "no other value is needed to notice it"
 
 
 def test_a_whole_column_shows_its_unit_but_an_answer_ignores_other_questions():

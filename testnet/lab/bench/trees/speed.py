@@ -1,5 +1,6 @@
 """The processor time of one fit and of a prediction, beside XGBoost with as many trees."""
 
+import gc
 import time
 from collections import deque
 from collections.abc import Callable
@@ -68,6 +69,7 @@ def measure_speed(count: int, columns: int) -> Measured:
 
 
 def _timed(figures: dict[str, float], name: str, work: Callable[[], T]) -> T:
+    gc.collect()  # A full collection takes half as long as a prediction, and can hit either side.
     clocks = {f"{name}_cpu_s": time.process_time, f"{name}_s": time.perf_counter}
     began = {name: clock() - figures.get(name, 0) for name, clock in clocks.items()}
     result = work()
