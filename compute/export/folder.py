@@ -19,7 +19,7 @@ from p2p_aios.system.files import write_new
 
 def write_model(draft: Path, review: ModelReview, best: TrainedModel, last: TrainedModel) -> None:
     """Write the files that follow from the models. Raises OSError."""
-    manifest, onnx = review.manifest, encode_onnx(best, has_metadata=True)
+    manifest, onnx = review.manifest, encode_onnx(best, has_metadata=True, has_patterns=True)
     traits, base = best.traits, None
     layout, pictures = WeightsLayout(manifest.tensors, traits.tensor_form), _draw_pictures(review)
     report = CardReport(review.counts, tuple(cid_of(pictures[name]) for name in review.pictures))

@@ -13,6 +13,7 @@ import numpy as np
 
 from compute.exact.parameters import write_parameters
 from compute.export.model import TrainedModel
+from compute.export.spellings import spelling_pattern
 from compute.fairness.tally import positive_of
 from compute.features.api import inputs_of
 from compute.features.cells import is_number, value_key
@@ -37,6 +38,9 @@ OPSET: Final = 17
 ML_OPSET: Final = 2
 IR_VERSION: Final = 8
 """Old versions on purpose, so that old runtimes open the file."""
+PATTERN_OPSET: Final = 20
+PATTERN_IR_VERSION: Final = 9
+"""The first ones with regular expressions. Only a model with categories needs them."""
 OUTPUTS: Final = ("prediction", "probabilities")
 _ML: Final = "ai.onnx.ml"
 
@@ -58,6 +62,14 @@ class GraphBuilder:
         self.nodes.append(helper.make_node(operator, names, [output], **attributes))
         return output
 
+    def add_unique(self, values: str) -> list[str]:
+        """Add `Unique`. Returns the distinct values, their first rows, and each row's place."""
+        from onnx import helper
+
+        outputs = [next(self._names) for _ in range(3)]
+        self.nodes.append(helper.make_node("Unique", [values], outputs))
+        return outputs
+
     def _constant(self, value: Any) -> str:
         from onnx import numpy_helper
 
@@ -66,10 +78,14 @@ class GraphBuilder:
         return name
 
 
-def encode_onnx(model: TrainedModel, *, has_metadata: bool = False) -> bytes | None:
+def encode_onnx(
+    model: TrainedModel, *, has_metadata: bool = False, has_patterns: bool = False
+) -> bytes | None:
     """The content of `model.onnx`. None if the model's family has no graph.
 
     has_metadata: whether it describes itself. That of an older folder does not.
+    has_patterns: whether it finds a category in any case and with any blanks. That of a folder up
+    to 0.13.0 knows only a few spellings.
     """
     from onnx import helper
 
@@ -78,10 +94,12 @@ def encode_onnx(model: TrainedModel, *, has_metadata: bool = False) -> bytes | N
         return None
     names = input_names(features)
     graph = GraphBuilder({*names})
+    has_patterns &= any(isinstance(feature, CategoryFeature) for feature in features.features)
+    opset, version = (PATTERN_OPSET, PATTERN_IR_VERSION) if has_patterns else (OPSET, IR_VERSION)
     parts = [
         part
         for feature, name in zip(features.features, names, strict=True)
-        for part in _add_feature(graph, feature, name, features)
+        for part in _add_feature(graph, feature, name, features, has_patterns)
     ]
     outputs = model.family.add_outputs(graph, model.parameters, graph.add("Concat", *parts, axis=1))
     if outputs is None:
@@ -93,8 +111,8 @@ def encode_onnx(model: TrainedModel, *, has_metadata: bool = False) -> bytes | N
     ]
     whole = helper.make_model(
         helper.make_graph(graph.nodes, "model", inputs, answers, graph.constants),
-        opset_imports=[helper.make_opsetid("", OPSET), helper.make_opsetid(_ML, ML_OPSET)],
-        ir_version=IR_VERSION,
+        opset_imports=[helper.make_opsetid("", opset), helper.make_opsetid(_ML, ML_OPSET)],
+        ir_version=version,
         producer_name="aios",
     )
     if has_metadata:
@@ -155,22 +173,15 @@ def _input_form(feature: Feature) -> tuple[int, list[str | int]]:
 
 
 def _add_feature(
-    graph: GraphBuilder, feature: Feature, name: str, document: FeaturesDocument
+    graph: GraphBuilder, feature: Feature, name: str, document: FeaturesDocument, has_patterns: bool
 ) -> Iterator[str]:
     """Matrices of float32 that are the inputs of this column, side by side."""
     match feature:
         case NumberFeature() | DateFeature():
             yield from _add_number(graph, feature, name, document)
         case CategoryFeature():
-            places = _spellings(feature, document)
-            numbers = graph.add(
-                "LabelEncoder",
-                name,
-                domain=_ML,
-                keys_strings=list(places),
-                values_int64s=list(places.values()),
-                default_int64=len(feature.categories),
-            )
+            add_places = _add_matching if has_patterns else _add_lookup
+            numbers = add_places(graph, feature, name, document)
             yield _add_one_hot(graph, _add_axis(graph, numbers), width_of(feature))
         case TextFeature() | VectorFeature():
             yield name
@@ -199,14 +210,45 @@ def _add_number(
         yield _add_one_hot(graph, graph.add("Where", is_missing, np.int64(-1), step), steps)
 
 
-def _spellings(feature: CategoryFeature, document: FeaturesDocument) -> dict[str, int]:
-    """ONNX compares bytes. So each value is listed in the spellings that are likely."""
+def _add_matching(
+    graph: GraphBuilder, feature: CategoryFeature, name: str, document: FeaturesDocument
+) -> str:
+    """The place of each row's category. Each pattern sees each distinct text once."""
+    texts, _, rows = graph.add_unique(name)
+    places = _add_lookup(graph, feature, texts, document)
+    for text, place in _known_texts(feature, document):
+        if place != len(feature.categories):
+            is_match = graph.add("RegexFullMatch", texts, pattern=spelling_pattern(text))
+            places = graph.add("Where", is_match, np.int64(place), places)
+    return graph.add("Gather", places, rows)
+
+
+def _add_lookup(
+    graph: GraphBuilder, feature: CategoryFeature, name: str, document: FeaturesDocument
+) -> str:
+    places = _spellings(feature, document)
+    return graph.add(
+        "LabelEncoder",
+        name,
+        domain=_ML,
+        keys_strings=list(places),
+        values_int64s=list(places.values()),
+        default_int64=len(feature.categories),
+    )
+
+
+def _known_texts(feature: CategoryFeature, document: FeaturesDocument) -> list[tuple[str, int]]:
+    """Each with its place. Of two that mean the same, the later one counts."""
     missing = len(feature.categories) + feature.marks_missing
     places = [(text, missing) for text in ("", *document.missing)]
-    places += [(text, place) for place, text in enumerate(feature.categories)]
+    return places + [(text, place) for place, text in enumerate(feature.categories)]
+
+
+def _spellings(feature: CategoryFeature, document: FeaturesDocument) -> dict[str, int]:
+    """A lookup compares bytes. So each value is listed in the spellings that are likely."""
     return {
         spelling: place
-        for text, place in places
+        for text, place in _known_texts(feature, document)
         for key in [value_key(text)]
         for spelling in (text, key, key.upper(), key.title(), key.capitalize(), f"{key}.0")
         if value_key(spelling) == key

@@ -125,7 +125,7 @@ def joint_files(proven: ProvenStudy, result: StudyResult) -> dict[str, bytes]:
 
 
 def _model_files(manifest: ModelManifest, model: TrainedModel) -> dict[str, bytes]:
-    traits, onnx = model.traits, encode_onnx(model, has_metadata=True)
+    traits, onnx = model.traits, encode_onnx(model, has_metadata=True, has_patterns=True)
     layout = WeightsLayout(manifest.tensors, traits.tensor_form)
     return {
         files.MANIFEST_FILE: files.format_manifest(manifest),

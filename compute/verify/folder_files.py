@@ -64,6 +64,10 @@ def compare_exports(
     """The files for other programs. Returns their names."""
     traits = best.traits
     onnx = encode_onnx(best, has_metadata=not manifest.is_first_version)
+    # A folder of the second version has either graph. Both follow from the same model.
+    is_earlier = onnx and _has_content(folder / files.ONNX_FILE, onnx, None)
+    if onnx and not is_earlier and not manifest.is_first_version:
+        onnx = encode_onnx(best, has_metadata=True, has_patterns=True)
     derived = {files.ONNX_FILE: onnx} if onnx else {}
     derived |= traits.files(best.parameters, "")
     for name, content in derived.items():

@@ -118,7 +118,7 @@ def _write_model(folder: Path, manifest: ModelManifest, task: OldRecord, blob: b
         files.MANIFEST_FILE: format_manifest(manifest),
         files.FEATURES_FILE: format_features(model.features),
         files.BEST_FILE: WeightsLayout(manifest.tensors, None).encode(model.parameters),
-        files.ONNX_FILE: encode_onnx(model, has_metadata=True),
+        files.ONNX_FILE: encode_onnx(model, has_metadata=True, has_patterns=True),
         files.CARD_FILE: card.encode(),
     }
     folder.mkdir(parents=True)

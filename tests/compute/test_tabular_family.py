@@ -67,7 +67,7 @@ def in_onnx(model, frame=FRAME):
     cells = (age, dose, sex.fillna(""), town.fillna(""), (day - pd.Timestamp(0)).dt.total_seconds())
     options = onnxruntime.SessionOptions()
     options.intra_op_num_threads = 1
-    session = onnxruntime.InferenceSession(encode_onnx(model), options)
+    session = onnxruntime.InferenceSession(encode_onnx(model, has_patterns=True), options)
     return session.run(None, {own.name: own.to_numpy() for own in cells})[-1]
 
 

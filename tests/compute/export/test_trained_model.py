@@ -39,7 +39,7 @@ def untrained(features, kind, *widths, activation=Activation.RELU):
 
 
 def run_onnx(model, feed):
-    content = encode_onnx(model)
+    content = encode_onnx(model, has_patterns=True)
     onnx.checker.check_model(content, full_check=True)
     options = onnxruntime.SessionOptions()
     options.intra_op_num_threads = 1
