@@ -215,13 +215,14 @@ def test_an_error_of_the_node_is_never_the_result_of_a_call():
         world.execute([world.transaction(ALICE, call_of(counter.address, COUNTER))])
 
 
-def test_a_failure_of_wasmtime_is_never_recorded(monkeypatch):
+def test_a_failure_of_wasmtime_is_never_recorded(monkeypatch, request):
     """Another machine might succeed, and the chain could not be replayed there."""
     world = new_world()
     counter = Deployed(world, COUNTER)
     failing = world.transaction(ALICE, call_of(counter.address, COUNTER))
     other = world.transaction(BOB, Transfer(counter.address, 1))
     loading.forget()
+    request.addfinalizer(loading.forget)  # It remembers the broken program.
     monkeypatch.setattr(
         loading, "check", lambda _: replace(read_program(COUNTER), metered=b"\0asm")
     )
