@@ -137,7 +137,13 @@ def test_a_rare_level_gets_no_vote():
     poll, frame = PollColumns(("sex",), 3, 3, DataChecks()), patients(0)
     frames = (frame.assign(sex=frame.sex.mask(frame.index < 2, rare)) for rare in "xy")
     first, second = (poll.measure(rows_of(frame, RowNeeds(None))) for frame in frames)
-    assert first == second != [0] * len(first)
+    assert first == second == poll.measure(rows_of(frame[2:], RowNeeds(None)))
+    assert any(first)
+
+
+@pytest.mark.parametrize("classes", [("a", "a", "bc"), ("ab", "cd", "ef"), ("ab", "ab", "c")])
+def test_sites_may_have_classes_of_their_own(classes):
+    assert not find_odd([pd.DataFrame({"label": [*own] * 30}) for own in classes])
 
 
 @pytest.mark.parametrize("tail", [[6, 7], [6], [7, 11]])

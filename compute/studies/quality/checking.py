@@ -79,7 +79,8 @@ class _ChecksBeside:
 
     def join(self, question: SumQuestion) -> Asking[list[int]]:
         """Ask a question of the algorithm, with that of the checks if both fit into a message."""
-        joint = self._question and JointQuestion((question, self._question))
+        parts = question.parts if isinstance(question, JointQuestion) else (question,)
+        joint = self._question and JointQuestion((*parts, self._question))
         if joint is None or layout_bytes(joint.layout) > self._bytes_max:
             return (yield question)
         total, count = (yield joint), layout_values(question.layout)

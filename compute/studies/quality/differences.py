@@ -169,7 +169,8 @@ def _vote(tally: ColumnTally, cell_min: int) -> Votes:
             frequent[_bucket_of(level)] += count
     if 4 * frequent.total() >= 3 * tally.count:
         votes.levels.update([*frequent, _BUCKETS])
-        votes.shares.update({at: round(_WHOLE * n / tally.count) for at, n in frequent.items()})
+        rows = frequent.total()  # Shares of all rows would show how many are rare.
+        votes.shares.update({at: round(_WHOLE * n / rows) for at, n in frequent.items()})
     # A constant, such as the number of a hospital's beds, may differ by any factor.
     if not tally.sizes.any() or max((tally.levels or {"": 0}).values()) > tally.count - cell_min:
         return votes
@@ -203,14 +204,14 @@ def _has_other_units(tally: ColumnTally, own: Votes, votes: Votes) -> bool:
 def _has_other_codes(tally: ColumnTally, own: Votes, votes: Votes) -> bool:
     """Whether the site lacks usual levels, and has unusual ones.
 
-    That is no sign if it has only one class, or if the other sites do not agree among themselves.
+    That is no sign if it has only one class, or if the other sites have one or do not agree.
     """
     voters, held = votes.levels[_BUCKETS], {*map(_bucket_of, tally.levels or ())}
     if not own.levels or not tally.varies or voters < 2:
         return False
     others = {at: n / _WHOLE / (voters - 1) for at, n in (votes.shares - own.shares).items()}
     usual = [at for at in others if 2 * (votes.levels[at] - own.levels[at]) >= voters]
-    if sum(others[at] for at in usual) <= 0.5:
+    if len(others) < 2 or sum(others[at] for at in usual) <= 0.5:
         return False
     lacking = sum(others[at] for at in usual if at not in held)
     unusual = [at for at in own.shares if 2 * votes.levels[at] <= voters]

@@ -5,9 +5,9 @@ from decimal import Decimal
 from itertools import pairwise
 from typing import Any, Final
 
-from compute.studies.descriptive.differences import DIFFERENCES
 from compute.studies.kinds.describe.algorithm import DescribeSettings
 from compute.studies.kinds.describe.summaries import ALL, OTHER
+from compute.studies.quality.differences import DIFFERENCES
 from compute.studies.regression.terms import NUMERAL
 from compute.studies.reports.blocks import (
     NO_FIGURE,

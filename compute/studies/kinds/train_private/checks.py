@@ -105,7 +105,8 @@ def _compare_files(features: d.FeaturesDocument, files: Sequence[OwnTable]) -> I
     def add_sites(question: SumQuestion) -> list[int]:
         return [sum(values) for values in zip(*map(question.measure, sites), strict=True)]
 
-    kinds: dict[str, tuple[CellKind, ...]] = dict.fromkeys(numbers, ("number",) * len(files))
+    kind: tuple[CellKind, ...] = ("number",)
+    kinds = dict.fromkeys(numbers, kind * len(files))
     names, rules = tuple(file.site for file in files), DisclosureRules(allows_two_sites=True)
     study = StudyFacts(names, (), rules, b"", sum(rows.count for rows in sites), 0, kinds)
     odd = answer_all(compare_columns(list(numbers), DataChecks(), study), add_sites)
