@@ -258,6 +258,8 @@ def coded(*codes):
         ([(1, 2)], 2.0),
         ([(1, 0)], False),
         ([("alive", "dead"), ("Alive", "Dead")], "dead"),
+        ([("alive", "Dead")], None),
+        ([("Unchecked", "Checked")], None),
     ],
 )
 def test_codes_of_events(codes, value):

@@ -156,7 +156,7 @@ ALGORITHM: Final = Algorithm(
     steps_max=STEPS_MAX - 1 - CENSUS_STEPS_MAX,
     discloses=_discloses,
     vector_bytes_max=LARGE_VECTOR_BYTES_MAX,
-    usual_steps=lambda settings: ROUND_STEPS * (settings.rounds or 50) + 20,
+    usual_steps=lambda settings: ROUND_STEPS * (settings.rounds or 10) + 20,
     options=NetworkOptions,
     checks=lambda settings: choose_checks(settings.table, has_inputs=not settings.base),
     title="a neural network, trained by federated averaging",

@@ -15,6 +15,7 @@ from compute.studies.algorithm import (
     StudyFacts,
     together,
 )
+from compute.studies.descriptive.levels import LEVEL_STEPS_MAX
 from compute.studies.distributions import round_step
 from compute.studies.kinds.survival import life_table, ties
 from compute.studies.kinds.survival.cox import LEVERAGE_STEPS, SumCox, check_cox_leverage
@@ -287,7 +288,8 @@ ALGORITHM: Final = Algorithm(
     make_settings,
     needs,
     conduct,
-    steps_max=DESIGN_STEPS_MAX
+    steps_max=LEVEL_STEPS_MAX
+    + DESIGN_STEPS_MAX
     + max(LEVERAGE_STEPS + newton.NEWTON_STEPS_MAX, life_table.SEARCH_STEPS_MAX + 1),
     discloses=_discloses,
     options=SurvivalOptions,

@@ -8,7 +8,7 @@ from numpy.typing import NDArray
 
 from compute.studies.algorithm import COUNT_BITS, Asking, StudyFacts, in_slot
 from compute.studies.descriptive.levels import Levels, find_levels
-from compute.studies.outcomes import names_censoring, names_surviving
+from compute.studies.outcomes import known_positive, names_censoring, names_surviving
 from compute.studies.result import Figure, in_quotes
 from compute.studies.ring import SumLayout
 from compute.studies.rows import RowChunk, SiteRows
@@ -67,6 +67,10 @@ def read_follow_up(
         raise Invalid("study_column_unfit", why)
     if value is None and (sites := [s for s, n in zip(study.sites, strange, strict=True) if n]):
         if binary or like_r < len(sites):
+            if study.version > 1:
+                levels = yield from find_outcomes(event, study)
+                if not levels.rare and (known := known_positive(levels.names)):
+                    return (yield from read_follow_up(time, event, str(known), study))
             raise Invalid(
                 "study_events_unclear",
                 f"{column} is not coded 0/1, false/true or no/yes at {listed(sites)}, nor 1/2 at "
