@@ -164,7 +164,7 @@ def test_unusable_files_are_counted_and_named_only_at_their_site(base, tmp_path,
     trained = train(farms, base=base)
     assert np.array_equal(trained.model.parameters, clean.model.parameters)
     assert trained.result.facts["images_left_out"] == 4
-    assert trained.result.facts["rows_incomplete"] == 1
+    assert trained.result.facts["rows_incomplete_below"] == 3
     assert "2 damaged or missing, 1 too large, 1 of a kind" in " ".join(trained.result.warnings)
     assert all(name in caplog.text for name in ("patient-4711", "notes.txt", "no-class.png"))
     assert "patient" not in repr((trained.result, [question for question, _ in trained.steps]))

@@ -22,7 +22,7 @@ def prepare(parts, label="y", rules=TREES, salt=bytes(32), **options):
         seen.prepared = yield from prepare_table(settings, study)
         return StudyResult({})
 
-    algorithm = replace(ALGORITHM, conduct=conduct, steps_max=40)
+    algorithm = replace(ALGORITHM, conduct=conduct, steps_max=40, checks=None)
     course, read = begin(algorithm, settings, len(parts), rules, salt), needs(settings)
     seen.sites = [
         snap(part, needs=read).rows() if isinstance(part, Path) else rows_of(part, read)
