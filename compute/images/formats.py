@@ -18,7 +18,11 @@ _SUFFIXES: Final = frozenset(
     | {".heic", ".heif", ".avif", ".gif", ".bmp", ".dcm"}
 )
 """Some are listed only so that each such file is refused by name."""
-_ALL_SUFFIXES: Final = _SUFFIXES | {".ppm", ".pgm", ".pbm", ".pnm"}
+_ALL_SUFFIXES: Final = (
+    _SUFFIXES
+    | {".ppm", ".pgm", ".pbm", ".pnm"}
+    | {".jp2", ".jxl", ".exr", ".qoi", ".tga", ".pcx", ".sgi", ".dds"}
+)
 _SIGNATURES: Final = {
     "JPEG": rb"\xff\xd8\xff",
     "PNG": rb"\x89PNG\r\n\x1a\n",
@@ -49,6 +53,10 @@ _WEAK_SIGNATURES: Final = {
     "SVG": rb".*<svg",
     "compressed archive": rb"\x1f\x8b|PK\x03\x04",
     "video or raw file": rb"....ftyp|FUJIFILM|IIRO|IIU\0",
+    "DDS": rb"DDS \x7c",
+    "SGI": rb"\x01\xda[\0\x01][\x01\x02]",
+    "PCX": rb"\x0a[\0\x02-\x05][\0\x01][\x01\x02\x04\x08]",
+    "TGA": rb".(\0[\x02\x03\x0a\x0b]|\x01[\x01\x09]).{13}[\x01\x08\x0f\x10\x18\x20]",
 }
 """They only tell the format of a file that the user, or its suffix, has called an image."""
 

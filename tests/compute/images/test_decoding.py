@@ -13,6 +13,7 @@ from PIL import Image, ImageCms, ImageOps, PngImagePlugin
 from compute.exact import pixels
 from compute.images import decoding
 from compute.images.decoding import read_image
+from compute.images.folders import list_images
 from compute.images.formats import ReaderVersion
 from p2p_aios.errors import Invalid
 from tests.compute.images.pictures import deep_png, heic, noise, png, saved, tiff
@@ -177,10 +178,17 @@ def test_several_pages_are_refused_but_previews_are_passed_over():
     assert refusal(saved(first, "TIFF", tiffinfo={254: 1})) == "image_unsupported"  # a raw file
 
 
+def test_a_class_in_another_format_is_listed_so_that_its_loss_is_told(tmp_path):
+    (tmp_path / "fox").mkdir()
+    (tmp_path / "fox" / "a.tga").write_bytes(saved(GREY, "TGA"))
+    assert list_images(tmp_path).labels == ("fox",)
+
+
 def test_other_formats_and_layouts_are_refused():
     jpeg, bitmap, grey = saved(GREY, "JPEG"), saved(GREY, "BMP"), GREY[:, :, None]
     for data in (
-        *(saved(GREY, form) for form in ("GIF", "JPEG2000", "EPS")),
+        *(saved(GREY, form) for form in ("GIF", "JPEG2000", "EPS", "PCX", "SGI", "DDS")),
+        *(saved(image, "TGA", rle=rle) for image in (GREY, PHOTO) for rle in (False, True)),
         jpeg.replace(b"\xff\xc0\0\x0b\x08", b"\xff\xc1\0\x0b\x0c"),  # 12 bits
         bitmap[:30] + b"\x05" + bitmap[31:],  # a PNG within
         *(tiff(grey, tags={259: code}) for code in (34712, 34887)),  # JPEG 2000, LERC
