@@ -63,6 +63,10 @@ _Asked = Iterable[bytes | RowError]
 _Questions = Iterator[tuple[bytes | RowError, tuple[Any, ...]]]
 _BLANK: Final = RowError("text_blank", "the text is blank")
 _LARGE: Final = RowError("question_too_large", f"a row may have {ROW_BYTES_MAX >> 20} MiB")
+_NO_OBJECTS: Final = (
+    'each line must be one JSON object, such as {"text": "a text"}; a file with an array of such '
+    "objects needs the suffix .json"
+)
 BROKEN_LINE: Final = RowError(
     "row_malformed",
     "the line is no row of this table; CSV needs a value for each column, in quotes if it holds "
@@ -112,7 +116,7 @@ def _read(path: Path, chosen: ChosenModel, options: ReadingOptions, notes: list[
     with open_marked(path, options.table, notes) as table:
         names = {name: () for part in table.read() for name in part.column_names if name != BROKEN}
         if not names:
-            raise faults.malformed(path, "it is empty")
+            raise faults.malformed(path, _NO_OBJECTS if any(table.read()) else "it is empty")
         header = pa.table(names)
         kept = _find_columns(header, *options.keep)
         if chosen.image:

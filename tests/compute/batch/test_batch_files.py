@@ -201,6 +201,13 @@ def test_an_empty_file_is_refused(tmp_path, encoder, task, content):
         list(read_rows("in.jsonl", chosen, PLAIN))
 
 
+@pytest.mark.parametrize("content", ['[{"text": "a"}]', '[\n"a",\n"b"\n]', "a text\n"])
+def test_lines_without_an_object_are_not_called_empty(tmp_path, encoder, content):
+    (tmp_path / "in.jsonl").write_text(content)
+    with pytest.raises(Invalid, match=r"an array of such objects needs the suffix \.json"):
+        list(read_rows("in.jsonl", encoder, PLAIN))
+
+
 def test_what_cannot_be_written_is_refused_beforehand(encoder):
     with pytest.raises(Invalid, match="must end in"):
         check_output("out.xlsx", encoder, PLAIN)
