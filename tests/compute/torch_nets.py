@@ -30,10 +30,11 @@ def cnn() -> Any:
 
 
 class Extremes(nn.Linear):
-    """Has a mask, and statistics that are very small and very large."""
+    """Has a mask, weights that stay zero, and statistics that are very small and very large."""
 
     def __init__(self, variance: float = 1.0) -> None:
         super().__init__(64, 10)
+        self.idle = nn.Parameter(torch.zeros(3))
         self.register_buffer("mask", torch.tensor([0, -torch.inf]))
         self.register_buffer("small", torch.tensor(variance))
         self.register_buffer("large", torch.tensor(variance))

@@ -89,11 +89,18 @@ def conduct(settings: NetworkSettings, study: StudyFacts) -> Asking[StudyResult]
 def _explain_rounded(network: JointNetwork, trained: TrainedNetwork) -> list[str]:
     """Name the tensors of a module that are too small for fixed point. The model shows as much."""
     with network.family.allowed():
-        recipe = getattr(family_of(network.planned.spec), "recipe", None)
-    if not isinstance(recipe, ModuleRecipe):
-        return []
+        family = family_of(network.planned.spec)
+        if not isinstance(recipe := getattr(family, "recipe", None), ModuleRecipe):
+            return []
+        # A weight that gets no gradient stays zero. A running statistic has been measured.
+        is_idle = family.descended() & (trained.parameters == 0)
+    idle = split_parameters(recipe, is_idle)
     tensors = split_parameters(recipe, trained.parameters)
-    small = [name for name, units in tensors.items() if abs(units).max() < _UNITS_MIN]
+    small = [
+        name
+        for name, units in tensors.items()
+        if not idle[name].all() and abs(units).max() < _UNITS_MIN
+    ]
     warning = (
         f"All values of {listed(small)} are zero, or nearly. A model is stored in steps of about "
         "1e-7, and smaller values are lost. If they matter, scale them up in the module."
@@ -156,7 +163,7 @@ ALGORITHM: Final = Algorithm(
     steps_max=STEPS_MAX - 1 - CENSUS_STEPS_MAX,
     discloses=_discloses,
     vector_bytes_max=LARGE_VECTOR_BYTES_MAX,
-    usual_steps=lambda settings: ROUND_STEPS * (settings.rounds or 10) + 20,
+    usual_steps=lambda settings: ROUND_STEPS * (settings.rounds or 10) + 25,
     options=NetworkOptions,
     checks=lambda settings: choose_checks(settings.table, has_inputs=not settings.base),
     title="a neural network, trained by federated averaging",
