@@ -25,7 +25,7 @@ from compute.studies.registry import find_kind, read_asked
 from compute.studies.reports.blocks import StudyReport, TextTable
 from compute.studies.reports.card import write_card_files
 from compute.studies.reports.page import write_page
-from compute.studies.result import ResultTable, StudyResult, decode_result
+from compute.studies.result import ResultTable, StudyResult, decode_result, in_quotes
 from compute.studies.rules import strictest
 from p2p_aios.codec import schema
 from p2p_aios.codec.limits import Range
@@ -219,9 +219,18 @@ def _summary(proven: ProvenStudy, result: StudyResult) -> str:
     rows = f"About {rows} (a noisy count)" if count and guarantee else rows
     rows = f"{count:,} examples, as the app counts them," if "examples" in result.facts else rows
     rows += spec.table and f" of the table “{spec.table}”"
-    outcome = "".join(f" {text}" for text in (result.facts.get("reason"), guarantee) if text)
+    sentences = (_say_positive(result), result.facts.get("reason"), guarantee)
+    outcome = "".join(f" {text}" for text in sentences if text)
     purpose = spec.purpose and f" Purpose, in the submitter's words: “{spec.purpose}”"
     return f"{rows} at {some}{len(spec.sites)} sites{where}.{gaps}{outcome}{purpose}"
+
+
+def _say_positive(result: StudyResult) -> str:
+    if "positive_class" not in result.facts:
+        return ""
+    positive = in_quotes(str(result.facts["positive_class"]))
+    other = in_quotes(str(result.facts["positive_alternative"]))
+    return f"The positive class is {positive}; for the other, give --positive {other}."
 
 
 def _guarantee(result: StudyResult) -> str:

@@ -239,3 +239,23 @@ def test_a_private_training_compares_only_the_users_own_files(tmp_path, caplog):
     assert order.algorithm.checks is None
     snap(files["a"][0], needs=order.needs)
     assert "the submitter is not told" in caplog.text
+
+
+@pytest.mark.parametrize(
+    ("label", "words"),
+    [
+        (lambda frame, _: frame.days > frame.days.median(), "'days' alone nearly gives away"),
+        (lambda frame, site: [site == "a"] * len(frame), "The site largely determines"),
+    ],
+)
+def test_a_private_training_finds_shortcuts_in_the_users_own_files(tmp_path, label, words):
+    schema = {"ill": ["cat", "dog"], "days": {"min": 0, "max": 3000}}
+    order, notes = order_study("train-private", label="ill", epsilon=1, schema=schema), []
+    files = {site: (tmp_path / f"{site}.csv", TableOptions()) for site in "abc"}
+    for seed, (site, (path, _)) in enumerate(files.items()):
+        frame = patients(seed)
+        frame.assign(ill=np.where(label(frame, site), "cat", "dog")).to_csv(path, index=False)
+    run_checks(order, files, tmp_path, notes.append)
+    positive, shortcut = (note.text for note in notes)
+    assert "give --positive 'cat'" in positive
+    assert words in shortcut

@@ -30,8 +30,15 @@ _ADVICE: Final = {
     "empty": "Check the site's table, or leave the column out.",
     "units": "If so, the site must convert it in its table.",
     "codes": "If so, change them in the site's table, or with its --recode.",
-    "missing_code": "If so, empty these cells, or name the number with the site's --missing.",
+    "missing_code": (
+        "If so, empty these cells, or name the number with the site's --missing, unless it is a "
+        "real value in another column."
+    ),
 }
+_SHIFTED_LABEL: Final = (
+    "At {}, the label {} is much larger or smaller than elsewhere. That may be real, but check "
+    "that all sites use the same units."
+)
 
 
 def with_checks(
@@ -49,12 +56,12 @@ def with_checks(
         if not beside.has_begun:  # After a refusal for lack of consent, nothing more may leave.
             raise
         yield from beside.finish()
-        if not (causes := word_differences(beside.differences, study)[:CAUSES_MAX]):
+        if not (causes := word_differences(beside.differences, study, checks.label)[:CAUSES_MAX]):
             raise
         why = f"{fault.message.removesuffix('.')}. This may be the cause: {' '.join(causes)}"
         raise Invalid(fault.code, why, *fault.traits, **fault.details) from None
     yield from beside.finish()
-    warnings = word_differences(beside.differences, study)
+    warnings = word_differences(beside.differences, study, checks.label)
     if beside.repeats:
         warnings.append(_word_repeats(beside.repeats, checks, study))
     return replace(result, warnings=[*warnings, *result.warnings])
@@ -107,11 +114,14 @@ def _choose_columns(checks: DataChecks, study: StudyFacts) -> list[str]:
     return sorted(column for column in study.kinds if column_key(column) in keys)[:COLUMNS_MAX]
 
 
-def word_differences(differences: Mapping[str, OddSites], study: StudyFacts) -> list[str]:
+def word_differences(
+    differences: Mapping[str, OddSites], study: StudyFacts, label: str | None
+) -> list[str]:
     """Write one warning for all columns that differ at the same sites in the same way."""
     unused = {*map(column_key, study.unused)}
     filled = {site for c in study.kinds for site in study.sites_with(c, "number", "text", "date")}
     alike: dict[tuple[str, tuple[str, ...]], list[str]] = {}
+    of_label = []
     for column, flagged in differences.items():
         if column_key(column) in unused:
             continue
@@ -119,9 +129,12 @@ def word_differences(differences: Mapping[str, OddSites], study: StudyFacts) -> 
             site: "empty" for site in study.sites_with(column, "empty") if site in filled
         }
         for difference in _ADVICE:
-            if sites := tuple(sorted(site for site in odd if odd[site] == difference)):
+            sites = tuple(sorted(site for site in odd if odd[site] == difference))
+            if sites and difference == "units" and column_key(column) == column_key(label or ""):
+                of_label.append(_SHIFTED_LABEL.format(_list_names(sites), in_quotes(column)))
+            elif sites:
                 alike.setdefault((difference, sites), []).append(column)
-    return [
+    return of_label + [
         f"At {_list_names(sites)}, {'each of the columns' if columns[1:] else 'column'} "
         f"{_list_names(columns)} {DIFFERENCES[difference]}. {_ADVICE[difference]}"
         for (difference, sites), columns in alike.items()

@@ -30,7 +30,7 @@ STATED: Final = "The sites state these scores; no validator has checked them."
 _WORDED: Final = (
     *("model", "reason", "rows", "rows_incomplete"),
     *("empty_sites", "epsilon", "delta", "folds"),
-    *("auc_method", LEAK_FACT, SITE_FACT),
+    *("auc_method", "positive_class", "positive_alternative", LEAK_FACT, SITE_FACT),
 )
 """Sentences say these facts, and a table lists all others."""
 _WEIGHTED: Final = (

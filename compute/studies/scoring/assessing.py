@@ -7,6 +7,7 @@ from typing import Final
 
 from compute.models.metrics import AUC_CLASSES_MAX
 from compute.studies.algorithm import Asking, StudyFacts
+from compute.studies.outcomes import known_positive, names_censoring
 from compute.studies.result import ResultTable, in_quotes
 from compute.studies.scoring import cells as c
 from compute.studies.scoring import figures, rank_sums, ranking
@@ -37,7 +38,18 @@ def assess_pooled(
     if study.version == 1 or not settings.model.classes:
         return assess(settings, mean, study.rules.cell_min, columns, source)
     study.facts["auc_method"] = "rank sums"
+    study.facts.update(_name_positive(settings))
     return assess(settings, mean, study.rules.cell_min, columns, source, rows)
+
+
+def _name_positive(settings: ScoreSettings) -> dict[str, str]:
+    """Give the facts for the top of a report, if it is not evident which of two is the event."""
+    classes, positive = settings.model.classes, settings.positive
+    is_evident = positive == known_positive(classes) and not names_censoring(settings.label)
+    if len(classes) != 2 or positive is None or is_evident:
+        return {}
+    other = classes[1] if positive == classes[0] else classes[0]
+    return {"positive_class": positive, "positive_alternative": other}
 
 
 def assess(

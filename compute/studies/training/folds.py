@@ -117,11 +117,13 @@ def plan_folds(
         or held.min() < rules.cell_min
         or min(held.sum(), rows - held.max()) < rules.cohort_min
     ):
+        may_be_chance = study.version > 1 and not rule.latest
         raise Invalid(
             "cohort_too_small",
             f"there are too few {'persons or ' if scope.person else ''}rows to hold some back: the "
             f"sites demand {rules.cell_min} in each of {FOLDS} folds, and {rules.cohort_min} rows "
-            "each to learn from and to score",
+            "each to learn from and to score"
+            + (". With a few dozen rows, another --seed may do" if may_be_chance else ""),
         )
     return rule, tuple(range(len(held))), counts
 

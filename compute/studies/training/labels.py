@@ -91,16 +91,17 @@ def scale_label(
 def default_positive(label: FeatureLabel, study: StudyFacts) -> str | None:
     """Name the event of a known pair if it is not the second class, which is positive anyway.
 
-    Two classes that leave a doubt get a warning. The model predicts both by name.
+    A name that suggests the opposite gets a warning. The model predicts both by name.
     """
     if not isinstance(label, ClassLabel) or len(label.classes) != 2:
         return None
     event, (first, second) = known_positive(label.classes), label.classes
-    if event is None or (is_yes(event) and names_censoring(label.name)):
-        positive, other = (first, second) if event == first else (second, first)
+    if event is not None and is_yes(event) and names_censoring(label.name):
+        other = second if event == first else first
         study.warnings.append(
-            f"Sensitivity and the other rates take {in_quotes(positive)} as the positive class of "
-            f"{in_quotes(label.name)}. For the other class, give --positive {in_quotes(other)}."
+            f"The name {in_quotes(label.name)} suggests that {in_quotes(event)} means no event, "
+            "but sensitivity and the other rates take it as the positive class. For the other "
+            f"class, give --positive {in_quotes(other)}."
         )
     return first if event == first else None
 

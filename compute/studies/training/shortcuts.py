@@ -52,7 +52,14 @@ def find_shortcuts(
     """Find the facts and warnings, in two steps. has_columns: false for images, texts or arrays."""
     if study.version == 1:
         return StudyResult({})
-    table, sites = prepared.table, len(study.sites) - study.empty_sites
+    return (yield from judge_shortcuts(prepared, len(study.sites) - study.empty_sites, has_columns))
+
+
+def judge_shortcuts(
+    prepared: CodedTable, sites: int, has_columns: bool = True
+) -> Asking[StudyResult]:
+    """As `find_shortcuts`, also outside a study. sites: those that have rows."""
+    table = prepared.table
     totals = yield SumTargets(prepared)
     square, *means = (total / (table.rows * LOSS_ONE) for total in totals)
     variance = max(1 / LOSS_ONE, square - math.fsum(mean * mean for mean in means))
@@ -98,7 +105,7 @@ def _say_confounded(label: str) -> str:
         "the sites apart, such as a camera, a device or a way of recording, and fail elsewhere. "
         "The held-back rows are from the same sites, and cannot show that. Test the model at "
         "another site. If the sites' labels overlap, --leave-site-out does so for trees, linear "
-        "models and heads."
+        "models and heads without an ε."
     )
 
 

@@ -11,7 +11,7 @@ from compute.studies.kinds.train.algorithm import ALGORITHM
 from compute.studies.training import comparison
 from compute.studies.training.outcome import unpack_outcome
 from p2p_aios.errors import Invalid
-from tests.studies.local import run
+from tests.studies.local import run, trace
 from tests.studies.trained import WILLING, save_training
 
 X, NOISE = np.random.default_rng(0).normal(size=(2, 300))
@@ -33,13 +33,47 @@ def train(y, rows=ROWS, model="linear", **options):
     return run(ALGORITHM, settings, [rows[:100], rows[100:]], rules=WILLING)
 
 
-def test_the_event_of_a_known_pair_is_positive_and_other_classes_get_a_warning():
+def test_the_event_of_a_known_pair_is_positive_and_only_a_censoring_flag_gets_a_warning():
     is_event = X + NOISE > 1
     known, other = (train(np.where(is_event, *pair)) for pair in (("case", "control"), "ba"))
     assert unpack_outcome(known).features.decision.positive == "case"
-    assert "For the other class" not in "".join(known.warnings)
-    assert "For the other class, give --positive 'a'" in "".join(other.warnings)
+    assert "--positive" not in "".join([*known.warnings, *other.warnings])
+    assert "positive_class" not in known.facts
+    rows, settings = ROWS.assign(CNSR=is_event * 1), ALGORITHM.make("CNSR", model="linear")
+    flag = run(ALGORITHM, settings, [rows[:100], rows[100:]], rules=WILLING)
+    assert "For the other class, give --positive '0'" in "".join(flag.warnings)
     assert sum(events for _, events, *_ in known.tables["calibration"].rows) == is_event.sum()
+
+
+def test_the_top_of_a_card_names_the_positive_class_of_an_unknown_pair(tmp_path):
+    rows = ROWS.assign(ill=np.where(X > NOISE, "cat", "dog"))
+    save_training(tmp_path / "m", [rows[n::3] for n in range(3)], model="linear", rounds=None)
+    top = (tmp_path / "m" / "README.md").read_text().partition("\n## ")[0].replace("\\", "")
+    assert "The positive class is 'dog'; for the other, give --positive 'cat'." in top
+
+
+def test_a_label_that_differs_by_site_is_not_said_to_have_other_units():
+    said = " ".join(train((20 + X + NOISE) * np.repeat([1, 3], [100, 200])).warnings)
+    assert "the label 'y' is much larger or smaller" in said
+    assert "other units" not in said
+
+
+def test_a_fold_that_is_small_by_chance_is_mended_by_another_seed():
+    rows, refusals = ROWS.assign(y=X + NOISE), []
+    for seed in range(6):
+        try:
+            run(ALGORITHM, ALGORITHM.make("y", model="linear", seed=seed), [rows[:12], rows[12:24]])
+        except Invalid as fault:
+            refusals.append(fault.message)
+    assert 0 < len(refusals) < 6
+    assert all("another --seed" in message for message in refusals)
+
+
+def test_the_usual_steps_cover_the_fits_without_each_site():
+    rows = ROWS.assign(y=(abs(X) > 0.7) * 1)
+    settings = ALGORITHM.make("y", model="trees", depth=2, leave_site_out=True)
+    _, steps = trace(ALGORITHM, settings, [rows[:150], rows[150:]], rules=WILLING)
+    assert 80 < len(steps) <= ALGORITHM.usual_steps(settings)
 
 
 def test_a_failed_comparison_does_not_lose_the_model(caplog):

@@ -155,6 +155,12 @@ def say_what_fit_discloses(settings: TrainSettings, rules: DisclosureRules) -> s
     return " ".join(said)
 
 
+def _usual_steps(settings: TrainSettings) -> int:
+    """The linear model shares its steps with the trees. All fits without a site share theirs."""
+    fit = max(30, 0 if settings.model == "linear" else settings.trees.rounds)
+    return 35 + fit * (2 if left_out.is_asked(settings) else 1)
+
+
 def _own_consent(settings: TrainSettings) -> str:
     said = []
     if settings.model != "linear":
@@ -176,7 +182,7 @@ ALGORITHM: Final[Algorithm[TrainSettings]] = Algorithm(
     conduct,
     steps_max=STEPS_MAX - 1 - CENSUS_STEPS_MAX,
     discloses=_discloses,
-    usual_steps=lambda settings: 60 if settings.model == "linear" else settings.trees.rounds + 30,
+    usual_steps=_usual_steps,
     options=TrainOptions,
     checks=choose_checks,
     title="a model, trained from exact sums",

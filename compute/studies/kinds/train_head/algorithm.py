@@ -98,7 +98,7 @@ ALGORITHM: Final[Algorithm[HeadSettings]] = Algorithm(
     conduct,
     steps_max=STEPS_MAX - 1 - CENSUS_STEPS_MAX,
     discloses=_discloses,
-    usual_steps=lambda _: 70,
+    usual_steps=lambda settings: 110 if left_out.is_asked(settings) else 70,
     options=HeadOptions,
     checks=lambda settings: choose_checks(settings.training, has_inputs=False),
     title="a linear head on a pretrained encoder, trained from exact sums",

@@ -1,6 +1,7 @@
 """Compares the schema or the public rows with the user's own files. Real sites report no misfit."""
 
 from collections.abc import Iterator, Mapping, Sequence
+from dataclasses import dataclass
 from functools import partial
 from typing import Final
 
@@ -17,23 +18,29 @@ from compute.features.api import (
     decode_features,
     has_copies,
     hash_rows,
+    input_columns,
     without_unfit,
 )
 from compute.features.cells import class_key, map_cells, read_numbers, value_key
 from compute.studies.algorithm import DataChecks, StudyFacts, SumQuestion
+from compute.studies.kinds.train_private.reading import PrivateReader
 from compute.studies.kinds.train_private.settings import (
     START_BYTES_MAX,
     AttachedStart,
     PrivateSettings,
     needs,
+    shape_of,
 )
+from compute.studies.outcomes import known_positive
 from compute.studies.own_tables import OwnStudy, OwnTable
 from compute.studies.quality.checking import word_differences
 from compute.studies.quality.differences import compare_columns
 from compute.studies.rows import CellKind, RowChunk, SiteRows
 from compute.studies.rules import DisclosureRules
 from compute.studies.training.own_rows import OneChunk
+from compute.studies.training.shortcuts import judge_shortcuts
 from compute.studies.training.summing import answer_all
+from compute.studies.training.table import CodedRows, PooledTable
 from p2p_aios.codec.schema import decode
 from p2p_aios.errors import Invalid
 from p2p_aios.progress import ProgressEvent
@@ -48,8 +55,9 @@ def check(study: OwnStudy[PrivateSettings]) -> None:
     start = decode(AttachedStart, study.attachment, START_BYTES_MAX)
     option = "--public" if start.weights else "--schema"
     features = decode_features(start.features)
-    notes = list(_check_declared(features, option, study.tables))
-    for note in [*notes, *_compare_files(features, study.tables)]:
+    reader = PrivateReader(study.settings, features, logs_misfits=False)
+    notes = [*_check_declared(features, option, study.tables), *_check_positive(features)]
+    for note in [*notes, *_compare_files(reader, study.tables)]:
         study.tell(ProgressEvent("note", note))
     if (public := study.options.get("public")) is not None:
         for table in study.tables:
@@ -87,14 +95,23 @@ def _check_declared(
         yield f"{why}; the training goes on without these values"
 
 
-def _compare_files(features: d.FeaturesDocument, files: Sequence[OwnTable]) -> Iterator[str]:
-    """Run the checks of exact studies on the numbers, here. Nothing of that enters the result."""
+def _check_positive(features: d.FeaturesDocument) -> Iterator[str]:
+    classes = features.label.classes if isinstance(features.label, d.ClassLabel) else ()
+    if len(classes) == 2 and not features.decision and known_positive(classes) != classes[1]:
+        other, positive = map(quoted, classes)
+        yield f"the positive class is {positive}; for the other, give --positive {other}"
+
+
+def _compare_files(reader: PrivateReader, files: Sequence[OwnTable]) -> Iterator[str]:
+    """Run the checks of exact studies, here. Nothing of that enters the result."""
+    features = reader.features
     uses = (features.label, *features.features)
     numbers = {use.name: use for use in uses if isinstance(use, d.NumberFeature | d.NumberLabel)}
-    sites = []
+    sites, coded = [], []
     for place, file in enumerate(files):
         with file.open_rows() as rows:
             table = pa.concat_tables(rows.chunks.map(partial(_read_numbers, numbers)))
+            coded.append(reader.read(rows))
         sites.append(SiteRows(OneChunk(table), {}, rows.count, 0, place))
         if rows.repeated:
             yield (
@@ -110,7 +127,28 @@ def _compare_files(features: d.FeaturesDocument, files: Sequence[OwnTable]) -> I
     names, rules = tuple(file.site for file in files), DisclosureRules(allows_two_sites=True)
     study = StudyFacts(names, (), rules, b"", sum(rows.count for rows in sites), 0, kinds)
     odd = answer_all(compare_columns(list(numbers), DataChecks(), study), add_sites)
-    yield from word_differences(odd, study)
+    yield from word_differences(odd, study, features.label.name)
+    if count := sum(len(own.labels) for own in coded):
+        shape = shape_of(features, reader.settings.counts)
+        pooled = PooledTable(*shape, input_columns(features), (), count, (), 1)
+        filled = sum(len(own.labels) > 0 for own in coded)
+        judging = judge_shortcuts(_CodedFiles(features, pooled, coded), filled)
+        yield from answer_all(judging, add_sites).warnings
+
+
+@dataclass(frozen=True, slots=True)
+class _CodedFiles:
+    """A `CodedTable` whose rows are all in this process."""
+
+    features: d.FeaturesDocument
+    table: PooledTable
+    sites: Sequence[CodedRows]
+
+    def read(self, rows: SiteRows) -> CodedRows:
+        return self.sites[rows.site]
+
+    def groups(self, _rows: SiteRows) -> None:
+        return None
 
 
 def _read_numbers(uses: Mapping[str, ScaledColumn], chunk: RowChunk) -> pa.Table:

@@ -2,7 +2,7 @@
 
 import logging
 from collections import Counter
-from dataclasses import dataclass, replace
+from dataclasses import dataclass, field, replace
 
 import numpy as np
 import pyarrow as pa
@@ -25,6 +25,7 @@ log = logging.getLogger(__name__)
 class PrivateReader:
     settings: PrivateSettings
     features: FeaturesDocument
+    logs_misfits: bool = field(default=True, compare=False)
 
     def read(self, rows: SiteRows) -> CodedRows:
         if rows.memo.get(PrivateReader, (None,))[0] != self:
@@ -41,7 +42,7 @@ class PrivateReader:
         for use in (document.label, *document.features):
             if isinstance(use, ScaledColumn):
                 cells[use.name], odd = without_unfit(use, cells[use.name], missing)
-                if odd:
+                if odd and self.logs_misfits:
                     log.warning("%s: %s; such cells count as missing", quoted(use.name), odd.why)
         plain = (
             replace(use, notation=None) if isinstance(use, ScaledColumn) else use
@@ -49,7 +50,7 @@ class PrivateReader:
         )
         codes = code_table(replace(document, features=tuple(plain)), pa.table(cells))
         labels = self._labels(cells[document.label.name], missing)
-        if not (kept := ~np.isnan(labels)).all():
+        if not (kept := ~np.isnan(labels)).all() and self.logs_misfits:
             log.warning("%d of %d rows have no known label", (~kept).sum(), len(kept))
         return CodedRows(codes.compress(kept, 1), labels[kept], np.ones(kept.sum()), folds[kept])
 
