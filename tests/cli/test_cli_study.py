@@ -137,9 +137,9 @@ def test_a_training_names_only_values_that_can_fit(options, said):
 
 
 def test_cells_that_a_private_training_would_lose_get_a_note():
-    Path("b.csv").write_text("x;y\n" + "1,5;2\n2;1\n;1\nNA;\n" * 10)
+    Path("b.csv").write_text("x;y\n" + "1,5;2\n1,5;1\n2;1\n2;2\n;1\nNA;\n" * 5)
     schema = {"y": [1, 2], "x": {"min": 0, "max": 9}}
-    order = order_study("train-private", label="y", epsilon=1, schema=schema)
+    order = order_study("train-private", label="y", positive=2, epsilon=1, schema=schema)
     own = {name: (Path(f"{name}.csv"), TableOptions()) for name in "ab"}
     notes = []
     run_checks(order, own, Path(), notes.append)

@@ -82,9 +82,8 @@ def make_private(options: PrivateOptions) -> tuple[PrivateSettings, bytes]:
     unused = {*map(column_key, (label, options.person or "", *ignored))}
     names = [label, *dict.fromkeys(name for name in wanted if column_key(name) not in unused)]
     kinds, counts = dict.fromkeys(coded, FeatureKind.CATEGORY), goal == "poisson"
-    choices = FitChoices(
-        _GOALS[goal], kinds, positive=options.positive, threshold=options.threshold
-    )
+    positive = None if options.positive is None else str(options.positive)
+    choices = FitChoices(_GOALS[goal], kinds, positive=positive, threshold=options.threshold)
     features = (_fit_public if schema is None else _declare)(source, names, choices, counts)
     # Poisson's link would blow up far inputs, whose clipped gradients can hardly object.
     features = stamp_features(replace(sort_classes(features), clip=WINDOW if counts else CLIP))
