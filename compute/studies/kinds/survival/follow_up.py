@@ -67,20 +67,22 @@ def read_follow_up(
         raise Invalid("study_column_unfit", why)
     if value is None and (sites := [s for s, n in zip(study.sites, strange, strict=True) if n]):
         if binary or like_r < len(sites):
-            if study.version > 1:
-                levels = yield from find_outcomes(event, study)
-                if not levels.rare and (known := known_positive(levels.names)):
-                    return (yield from read_follow_up(time, event, str(known), study))
+            levels = (yield from find_outcomes(event, study)) if study.version > 1 else Levels()
+            if not levels.rare and (known := known_positive(levels.names)):
+                return (yield from read_follow_up(time, event, str(known), study))
             raise Invalid(
                 "study_events_unclear",
                 f"{column} is not coded 0/1, false/true or no/yes at {listed(sites)}, nor 1/2 at "
-                "all sites; use the same codes everywhere, and name the event by --event-value",
+                "all sites; use the same codes everywhere, and name the event by --event-value"
+                + _offer_values(levels),
             )
         value, events = "2", study.rows - events
         warnings.append(f"The {column} was read as in R: 1 is censored, and 2 is an event.")
     if events < study.rules.cell_min:
         why = f"fewer than {study.rules.cell_min} rows have the event '{value or 1}'"
-        raise Invalid("cohort_too_small", f"{why} in {column}; check --event-value and the cohort")
+        why += f" in {column}; check --event-value and the cohort"
+        levels = (yield from find_outcomes(event, study)) if study.version > 1 else Levels()
+        raise Invalid("cohort_too_small", why + _offer_values(levels))
     follow_up = FollowUp(time, event, value or "1")
     if uniform and events < study.rows and study.version > 1:
         (uniform,) = yield FlagUniformSite(follow_up, events, study.rows, len(study.sites))
@@ -90,6 +92,11 @@ def read_follow_up(
             "have only events, no events, or other codes than the rest."
         )
     return follow_up, events, warnings
+
+
+def _offer_values(levels: Levels) -> str:
+    """A single common value is not named, since it may be the outcome of the whole cohort."""
+    return f"; its common values are {listed(levels.names)}" if levels.names[1:] else ""
 
 
 def find_outcomes(event: str, study: StudyFacts) -> Asking[Levels]:
