@@ -107,7 +107,8 @@ class StudyFacts:
         if sites := self.sites_with(column, "text", "date"):
             raise Invalid(
                 "study_column_unfit",
-                f"column {quoted(column)} needs numbers, but has other cells at {listed(sites)}",
+                f"column {quoted(column)} needs numbers, but has other cells at {listed(sites)}; "
+                "replace words, dates or value labels by numbers in these tables",
             )
 
 
@@ -185,7 +186,7 @@ class Algorithm(Generic[Settings]):
     def checks_of(self, settings: Settings) -> DataChecks | None:
         return self.checks(settings) if self.checks and self.kind.version > 1 else None
 
-    usual_steps: Callable[[Settings], int] = lambda _: 15
+    usual_steps: Callable[[Settings], int] = lambda _: 20
     """For the display of progress: a number of steps that few such studies exceed."""
 
     def make(self, *values: Any, **named: Any) -> Settings | tuple[Settings, bytes]:

@@ -146,6 +146,30 @@ def test_sites_may_have_classes_of_their_own(classes):
     assert not find_odd([pd.DataFrame({"label": [*own] * 30}) for own in classes])
 
 
+@pytest.mark.parametrize("codes", [[888], [-8], [88], [998, 999], [77, 99], [-8, -9], [7777, 9999]])
+def test_codes_for_a_refusal_are_found_and_hide_no_other_code(codes):
+    frames = spoilt()
+    frames[1].loc[:5, "bmi"] = np.resize(codes, 6)
+    assert find_odd(frames) == [(1, "bmi", "missing_code")]
+
+
+def test_describe_tells_each_difference_once_and_with_advice(tmp_path):
+    frames = [frame.assign(form=None, instance=None) for frame in spoilt("bmi")]
+    frames[2] = frames[2].assign(sex=frames[2].ill).drop(columns="days")
+    warnings = warnings_of("describe", frames, tmp_path)
+    assert len(warnings) == 4
+    for words in ("'form', 'instance' has no", "--rename", "value labels", "in another column"):
+        assert words in " ".join(warnings)
+
+
+@pytest.mark.parametrize("value", [None, 1])
+def test_an_unclear_event_lists_the_common_values(value, tmp_path):
+    frames = [frame.assign(ill=frame.ill.map({0: "NED", 1: "DOD"})) for frame in spoilt()]
+    frames[0].loc[0, "ill"] = "secret"
+    with pytest.raises(Invalid, match=r"--event-value.*; its common values are 'DOD', 'NED'$"):
+        warnings_of("survival", frames, tmp_path, event_value=value)
+
+
 @pytest.mark.parametrize("tail", [[6, 7], [6], [7, 11]])
 def test_nine_pregnancies_are_no_missing_code(tail):
     usual = np.repeat([1, 2, 3, 4, 5], [60, 40, 20, 10, 4])

@@ -128,7 +128,7 @@ async def test_a_site_of_the_last_release_gets_its_version_with_a_warning():
 
 
 @pytest.mark.parametrize(
-    ("step", "text"), [(2, "3 of usually up to 15"), (15, "16 (more than usual)")]
+    ("step", "text"), [(2, "3 of usually up to 20"), (20, "21 (more than usual)")]
 )
 def test_progress_says_how_many_steps_to_expect(folder, step, text):
     proven = read_study(folder)

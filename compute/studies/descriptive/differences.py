@@ -16,10 +16,10 @@ from compute.studies.algorithm import COUNT_BITS, Asking, StudyFacts, ask, in_sl
 from compute.studies.descriptive.levels import HashedColumn, Levels
 from compute.studies.descriptive.moments import Moments, find_moments, pool_moments
 from compute.studies.quality.differences import DIFFERENCES
-from compute.studies.quality.tallies import MISSING_CODES
 from compute.studies.ring import SumLayout
 from compute.studies.rows import RowChunk, SiteRows
 
+MISSING_CODES: Final = (0, -1, 9, -9, 99, -99, 999, -999, 9999, -9999, 99999)
 _VALUES_MIN: Final = 10
 """A site with fewer values is not compared."""
 _SURPRISE: Final = 5

@@ -27,6 +27,8 @@ NAMES_MAX: Final = 8
 CAUSES_MAX: Final = 2
 """The differences that an error tells, since its length is limited."""
 _ADVICE: Final = {
+    "absent": "If it has another name, change that in the site's table, or with its --rename.",
+    "type": "Look for words or value labels where other sites have numbers.",
     "empty": "Check the site's table, or leave the column out.",
     "units": "If so, the site must convert it in its table.",
     "codes": "If so, change them in the site's table, or with its --recode.",

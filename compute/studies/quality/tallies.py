@@ -16,7 +16,10 @@ from compute.studies.rules import LEVELS_MAX
 from p2p_aios.tables import reader
 from p2p_aios.tables.names import column_key
 
-MISSING_CODES: Final = (0, -1, 9, -9, 99, -99, 999, -999, 9999, -9999, 99999)
+_NINES: Final = (9, -9, 99, -99, 999, -999, 9999, -9999, 99999, 999999)
+_REFUSALS: Final = (-7, -8, -77, -88, 77, 88, 98, 777, 888, 997, 998, 7777, 8888, 9998)
+"""Surveys have these for "refused" or "not applicable". Unknown, a 998 would also hide a 999."""
+MISSING_CODES: Final = (0, -1, *_NINES, *_REFUSALS)
 CODES_MAX: Final = 10
 """Numbers with at most so many values can be categories."""
 OCTAVE: Final = 8

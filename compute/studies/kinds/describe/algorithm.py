@@ -38,6 +38,7 @@ from compute.studies.kinds.describe.summaries import (
     printed_name,
 )
 from compute.studies.options import as_tuple
+from compute.studies.quality.checking import word_differences
 from compute.studies.quality.differences import DIFFERENCES, compare_columns, compare_types
 from compute.studies.result import Figure, ResultTable, StudyResult, in_quotes
 from compute.studies.ring import SumLayout
@@ -155,7 +156,7 @@ def conduct(settings: DescribeSettings, study: StudyFacts) -> Asking[StudyResult
         if name != "reference" or settings.reference
     }
     left_out = study.rows - groups.rows[ALL]
-    warnings = [*_warn(rows, groups, left_out)]
+    warnings = [*_warn_of_sites(rows["differences"], study), *_warn(rows, groups, left_out)]
     for name in names:
         warnings += _name_cover(name, sorts[name][1], _shown_counts(name, by, rows), study)
     return StudyResult(tables, {"rows_without_group": left_out}, warnings)
@@ -379,10 +380,20 @@ def _divide(part: Figure, whole: Figure) -> float | None:
     return float(part) / float(whole) if part is not None and whole else None
 
 
+def _warn_of_sites(differences: list[FigureRow], study: StudyFacts) -> list[str]:
+    odd: dict[str, dict[str, str]] = {}
+    for row in differences:
+        odd.setdefault(str(row["column"]), {})[str(row["site"])] = str(row["difference"])
+    if study.version > 1:
+        return word_differences(odd, study, label=None)
+    return [
+        f"At {in_quotes(site)}, column {in_quotes(column)} {DIFFERENCES[difference]}."
+        for column, sites in odd.items()
+        for site, difference in sites.items()
+    ]
+
+
 def _warn(rows: TableRows, groups: CohortGroups, left_out: int) -> Iterator[str]:
-    for row in rows["differences"]:
-        column, site, difference = (str(row[key]) for key in ("column", "site", "difference"))
-        yield f"At {in_quotes(site)}, column {in_quotes(column)} {DIFFERENCES[difference]}."
     for row in rows["summary"]:
         if (row["group"], row["kind"]) == (ALL, "withheld"):
             yield f"Too few sites or rows have values of {in_quotes(row['column'])} to show them."
