@@ -1,7 +1,7 @@
 """What the submitter gets, after the disclosure rules. All sites make the same bytes of it."""
 
 import json
-from collections.abc import Mapping, Sequence
+from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import asdict, dataclass, field
 
 Figure = str | int | float | None
@@ -42,6 +42,13 @@ class StudyResult:
 def in_quotes(name: object) -> str:
     """For a warning. `quoted` would depend on the Unicode tables of each site's Python."""
     return f"'{name}'"
+
+
+def list_names(names: Iterable[str], most: int = 8) -> str:
+    """Sort and quote names for a warning, where `listed` would differ between Pythons too."""
+    ordered = sorted(set(names))
+    more = f" and {len(ordered) - most} more" if len(ordered) > most else ""
+    return ", ".join(map(in_quotes, ordered[:most])) + more
 
 
 def encode_result(result: StudyResult) -> bytes:

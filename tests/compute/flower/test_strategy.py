@@ -67,6 +67,12 @@ def average(start, train, rounds=1, shares=(10, 20, 30), momentum_ppm=0):
     return arrays, course.result.warnings, layout_bytes(asked[-2].layout)
 
 
+def test_a_warning_does_not_depend_on_the_unicode_tables():
+    name = "\U0001fae8\U0002ebf0\u0378"  # Printable since Python 3.12, since 3.13, and in none.
+    _, (warning,), _ = average({"w": np.ones(2), name: np.ones(2)}, lambda old, _: {"w": old["w"]})
+    assert f"did not return '{name}'" in warning
+
+
 @needs_flower
 def test_names_types_and_values_are_those_of_flower(tmp_path):
     subprocess.run([PYTHON, "-I", "-c", CASES + IN_FLOWER], cwd=tmp_path, check=True)

@@ -29,14 +29,13 @@ from compute.studies.kinds.fedavg.network import (
 from compute.studies.kinds.fedavg.options import NetworkOptions
 from compute.studies.kinds.fedavg.planned import agree_on_network
 from compute.studies.kinds.fedavg.settings import NetworkSettings, make_settings, needs
-from compute.studies.result import Figure, ResultTable, StudyResult
+from compute.studies.result import Figure, ResultTable, StudyResult, list_names
 from compute.studies.rules import DisclosureRules
 from compute.studies.training import shortcuts
 from compute.studies.training.outcome import pack_model
 from compute.studies.training.scores import score_held
 from compute.studies.training.settings import choose_checks
 from p2p_aios.errors import Invalid
-from p2p_aios.tables.names import listed
 from p2p_aios.types.model import count_parameters
 from p2p_aios.types.studies import STEPS_MAX, StudyKind
 from p2p_aios.units import FIXED_ONE
@@ -102,8 +101,8 @@ def _explain_rounded(network: JointNetwork, trained: TrainedNetwork) -> list[str
         if not idle[name].all() and abs(units).max() < _UNITS_MIN
     ]
     warning = (
-        f"All values of {listed(small)} are zero, or nearly. A model is stored in steps of about "
-        "1e-7, and smaller values are lost. If they matter, scale them up in the module."
+        f"All values of {list_names(small)} are zero, or nearly. A model is stored in steps of "
+        "about 1e-7, and smaller values are lost. If they matter, scale them up in the module."
     )
     return [warning] if small else []
 

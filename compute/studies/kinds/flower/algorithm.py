@@ -29,10 +29,9 @@ from compute.studies.kinds.flower.settings import (
     needs,
 )
 from compute.studies.kinds.flower.strategy import JointArrays
-from compute.studies.result import Figure, ResultTable, StudyResult
+from compute.studies.result import Figure, ResultTable, StudyResult, list_names
 from compute.studies.rules import DisclosureRules
 from p2p_aios.errors import Invalid
-from p2p_aios.tables.names import listed
 from p2p_aios.types.studies import StudyKind
 
 
@@ -51,7 +50,7 @@ def conduct(settings: FlowerRequest, study: StudyFacts) -> Asking[StudyResult]:
     warnings = [*settings.explain_skipped(), *result.warnings]
     metrics = result.tables["metrics"].records()
     if empty := sorted({str(row["metric"]) for row in metrics if row["value"] is None}):
-        warnings.append(f"{listed(empty)}: no mean where a value was NaN, or beyond ±1.8e19.")
+        warnings.append(f"{list_names(empty)}: no mean where a value was NaN, or beyond ±1.8e19.")
     # Many apps count batches, so this fact keeps the summary from speaking of rows.
     facts = {**result.facts, "examples": result.facts["rows"]}
     return replace(result, facts=facts, warnings=warnings)

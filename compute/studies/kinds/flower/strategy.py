@@ -19,6 +19,7 @@ from compute.studies.averaging import ERROR_BITS
 from compute.studies.kinds.flower import means
 from compute.studies.kinds.flower.calls import CallApp, name_arrays
 from compute.studies.kinds.flower.settings import ARRAYS_BYTES_MAX
+from compute.studies.result import list_names
 from compute.studies.ring import SumLayout, layout_values
 from compute.studies.rows import SiteRows
 from p2p_aios.errors import Invalid
@@ -68,8 +69,8 @@ class JointArrays:
     def explain(self) -> list[str]:
         """Say where the final arrays are not what their user may expect."""
         lost = (
-            f"Some values of {listed(self._lost)} are so small that they were rounded to zero, or "
-            "lost all their digits. Scale them up, or give them an array without larger values."
+            f"Some values of {list_names(self._lost)} are so small that they were rounded to zero, "
+            "or lost all their digits. Scale them up, or give them an array without larger values."
         )
         return [*dict.fromkeys(self.warnings), *([lost] if self._lost else [])]
 
@@ -85,7 +86,7 @@ class JointArrays:
                 lost.add(block.name)
         if dropped := [name for name in old if name not in flat]:
             self.warnings.append(
-                f"The app did not return {listed(dropped)}. As in Flower, later rounds and the "
+                f"The app did not return {list_names(dropped)}. As in Flower, later rounds and the "
                 "result have only the other arrays."
             )
         new = {name: _cast(self._push(name, flat[name]), old[name], votes[name]) for name in flat}
@@ -105,7 +106,7 @@ class JointArrays:
         if sum(array.nbytes for array in arrays.values()) > ARRAYS_BYTES_MAX:
             wide = [name for name, array in arrays.items() if array.dtype == np.float64]
             arrays |= {name: arrays[name].astype(np.float32) for name in wide}
-            self.warnings.append(f"To fit into {limit}, {listed(wide)} became float32.")
+            self.warnings.append(f"To fit into {limit}, {list_names(wide)} became float32.")
         if sum(array.nbytes for array in arrays.values()) > ARRAYS_BYTES_MAX:
             raise Invalid("flower_reply_unfit", f"the trained arrays need more than {limit}")
         return arrays
