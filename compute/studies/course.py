@@ -78,6 +78,7 @@ class StudyCourse:
         try:
             with decimal.localcontext(DECIMALS):
                 question = self._asking.send(total)
+            size = layout_bytes(question.layout)
         except StopIteration as end:
             self.result = end.value
             return
@@ -86,7 +87,7 @@ class StudyCourse:
             why = f"the algorithm cannot use the totals ({type(fault).__name__})"
             raise Invalid("study_failed", why) from fault
         self._steps_left -= 1
-        if self._steps_left < 0 or layout_bytes(question.layout) > self._bytes_max:
+        if self._steps_left < 0 or size > self._bytes_max:
             raise Invalid(
                 "study_too_large",
                 f"the study needs too many steps, or more than {round(self._bytes_max / 2**20)} "

@@ -19,11 +19,12 @@ from compute.features.document import ClassLabel, FeaturesDocument, NumberFeatur
 from compute.studies.kinds.score import algorithm_v1
 from compute.studies.kinds.score.algorithm import ALGORITHM, AssessSites
 from compute.studies.kinds.score.report import present
-from compute.studies.ring import layout_values
+from compute.studies.ring import layout_values, pack_vector
 from compute.studies.rows import RowChunk
 from compute.studies.rules import DisclosureRules
 from compute.studies.scoring.attachment import AttachedModel, base_folders, pack_model
 from compute.studies.scoring.questions import GroupWish, ScoreSettings
+from compute.studies.scoring.rank_sums import CountUnlabelled
 from p2p_aios.codec import schema
 from p2p_aios.codec.cid import cid_of
 from p2p_aios.errors import Invalid
@@ -171,6 +172,38 @@ def test_labels_are_counted_only_in_wide_bins_and_the_auc_stays_close(rows, erro
     assert (narrow == 1).sum() <= rows / 20
     auc = figures_of(course.result).estimate.auc
     assert auc == pytest.approx(reference.roc_auc_score(frame.y, frame.x), abs=error)
+
+
+def test_only_a_perfect_ranking_has_an_auc_of_1_without_an_interval():
+    request = request_for(line())
+    for seed in range(12):
+        frame = people(36, seed=seed).sort_values("x", ignore_index=True)
+        frame["y"] = np.where(frame.x > 0, "b", "a")
+        _, *auc, _ = validate(request, frame).tables["metrics"].rows[0]
+        assert auc == [1, None, None]
+        first = (frame.y == "a").sum()
+        frame.loc[[first - 1, first], "y"] = "b", "a"
+        auc = figures_of(validate(request, frame)).loc["auc"]
+        assert auc.conf_low <= reference.roc_auc_score(frame.y, frame.x) <= auc.conf_high
+
+
+@pytest.mark.parametrize(("rows", "least", "is_rough"), [(20, 3, 1), (50, 3, 0), (50, 10, 1)])
+def test_the_auc_of_very_few_rows_is_called_rough(rows, least, is_rough):
+    result = validate(request_for(line()), people(rows), rules=replace(OPEN, cell_min=least))
+    assert sum("The AUC is rough" in text for text in result.warnings) == is_rough
+
+
+@pytest.mark.parametrize("count", [0, -1, 1 << 30])
+def test_false_counts_of_scores_end_the_study(count):
+    (settings, model), frames = request_for(line()), sites_of(people(100))
+    course = local.begin(ALGORITHM, settings, 3)
+    for question, total in local.trace(ALGORITHM, settings, frames, model)[1]:
+        if isinstance(next(parts_of(question, total))[0], CountUnlabelled):
+            break
+        course.step(pack_vector(question.layout, total))
+    _, counts = next(parts_of(question, total))
+    false = pack_vector(question.layout, [count] * len(counts) + total[len(counts) :])
+    assert refusal(course.step, false).code == "study_failed"
 
 
 def parts_of(question, total):

@@ -1,6 +1,7 @@
 """The steps and tables of a validation, for an attached model or for the fits of a training."""
 
 from collections.abc import Sequence
+from decimal import Decimal
 from functools import partial
 from itertools import islice
 from typing import Final
@@ -35,11 +36,19 @@ def assess_pooled(
     source: ScoreSource | None = None,
 ) -> Asking[tuple[dict[str, ResultTable], c.DecisionCells, list[list[int]]]]:
     """As `assess`, for so many rows of all sites."""
+    cell_min = study.rules.cell_min
     if study.version == 1 or not settings.model.classes:
-        return assess(settings, mean, study.rules.cell_min, columns, source)
+        return (yield from assess(settings, mean, cell_min, columns, source))
     study.facts["auc_method"] = "rank sums"
     study.facts.update(_name_positive(settings))
-    return assess(settings, mean, study.rules.cell_min, columns, source, rows)
+    tables, pooled, parts = yield from assess(settings, mean, cell_min, columns, source, rows)
+    has_error = any(row[0] == "auc" and row[2] is not None for row in tables["metrics"].rows)
+    if has_error and rank_sums.is_rough(rows, cell_min):
+        study.warnings.append(
+            "The AUC is rough, and can be off by 0.1 or more: so few rows cannot be ranked well "
+            "without showing their labels."
+        )
+    return tables, pooled, parts
 
 
 def _name_positive(settings: ScoreSettings) -> dict[str, str]:
@@ -80,6 +89,9 @@ def assess(
     groups = [list(islice(sums, PART_SIZE)) for _ in range(fairness.count_groups(columns))]
     if size:
         curves = {place: curves[place] for place in ranked}
+        is_faultless = size == 2 and matrix[0][1] == matrix[1][0] == 0
+        if pooled_rows and is_faultless and curves[watched].auc:  # The threshold parts the classes.
+            curves[watched] = curves[watched]._replace(auc=(Decimal(1), Decimal(0)))
         tables = figures.class_tables(settings, matrix, bins, curves, cell_min)
     else:
         tables = figures.regression_tables(settings, bins[0])

@@ -13,6 +13,7 @@ from dataclasses import dataclass, field
 from decimal import Decimal
 from itertools import accumulate, pairwise
 from math import ceil, isqrt, sqrt
+from operator import mul
 from typing import Any, Final, NamedTuple, cast
 
 import numpy as np
@@ -52,6 +53,15 @@ def rank_classes(
     return dict(zip(parts, (yield from asking), strict=True))
 
 
+def is_rough(rows: int, cell_min: int) -> bool:
+    """Tell whether there are so few narrow bins that the AUC can be off by 0.1."""
+    return rows < 3 * _usual_rows(rows, cell_min)
+
+
+def _usual_rows(rows: int, cell_min: int) -> int:
+    return max(_NARROW_ROWS, 2 * cell_min, rows // _NARROW_BINS)
+
+
 def _rank(place: int, rows: int, cell_min: int) -> Generator[Any, list[int], Ranking]:
     narrow = yield from _find_narrow_bins(place, rows, cell_min)
     runs = _join(narrow, max(WIDE_ROWS_MIN, cell_min, isqrt(rows)))
@@ -79,7 +89,7 @@ def _find_narrow_bins(
     place: int, rows: int, cell_min: int
 ) -> Generator[Any, list[int], list[NarrowBin]]:
     """Divide only bins that have rows for several parts, so that few rows end up alone."""
-    usual = max(_NARROW_ROWS, 2 * cell_min, rows // _NARROW_BINS)
+    usual = _usual_rows(rows, cell_min)
     crowded = max(2 * usual, min(4 * usual, rows // 10), rows // 100)
     bins = [NarrowBin(_ALL_SCORES, rows)]
     for _ in range(_DIVISIONS_MAX):
@@ -91,6 +101,8 @@ def _find_narrow_bins(
             for span in _divide(part.scores, min(part.rows // usual, _PARTS_MAX))
         ]
         counts = yield CountUnlabelled(place, tuple(span.start for span in spans[1:]))
+        if min(counts) < 0 or sum(counts) != rows:  # False counts could ask for millions of bins.
+            raise ValueError("no rows give these counts")
         bins = [part for part in map(NarrowBin, spans, counts) if part.rows]
     return bins
 
@@ -144,9 +156,13 @@ def _estimate_auc(
     # The AUC if all rows of a wide bin were tied. Each class's placements add a part of the rest.
     ends = zip(positives, pairwise(accumulate(negatives, initial=0)), strict=True)
     pairs = sum(rows * (low + high) for rows, (low, high) in ends)
-    tied = Decimal(pairs) / (2 * sum(negatives) * sum(positives))
-    auc = round(means[1] + (1 - means[0]) - tied, 8).max(0).min(1)
-    return auc, round(variance.sqrt(), 8) if 0 < auc < 1 else Decimal(0)
+    whole = Decimal(2 * sum(negatives) * sum(positives))
+    auc = means[1] + (1 - means[0]) - pairs / whole
+    # Estimated ranks can overshoot, but only pairs within a wide bin have an unknown order.
+    # So an AUC of 1 may be a little less, and keeps its error.
+    unknown = sum(map(mul, negatives, positives))
+    auc = auc.max((pairs - unknown) / whole).min((pairs + unknown) / whole)
+    return round(auc, 8), round(variance.sqrt(), 8)
 
 
 @dataclass(frozen=True, slots=True)
