@@ -12,11 +12,11 @@ from p2p_aios.types.studies import SubmitStudy
 
 _COMPARED: Final = (
     "To find other units and codes, the sites see each other's rough medians and shares of "
-    "frequent values, without names. Yours is named if it seems to have a code such as 999."
+    "frequent values, without names. Your site is named if it seems to have a code such as 999."
 )
 _REPEATS: Final = (
-    "If any offered column that identifies persons repeats, its name leaves, and the other sites "
-    "see that it is yours."
+    "A flag leaves if any offered identifier of persons repeats, with its name only if the study "
+    "uses it."
 )
 
 

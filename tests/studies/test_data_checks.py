@@ -7,12 +7,14 @@ import pandas as pd
 import pyarrow as pa
 import pytest
 
+from compute.contributor.studies.api import check_table
 from compute.sdk.studies import order_study
 from compute.studies.algorithm import VECTOR_BYTES_MAX, Algorithm, DataChecks
+from compute.studies.cohort import parse_where
 from compute.studies.quality.checking import COLUMNS_MAX
 from compute.studies.quality.differences import PollColumns
 from compute.studies.quality.tallies import tally_columns
-from compute.studies.registry import find_algorithm
+from compute.studies.registry import find_algorithm, find_kind
 from compute.studies.result import StudyResult
 from compute.studies.ring import layout_bytes
 from compute.studies.rows import RepeatedIdentifier, RowNeeds, SiteRows
@@ -82,7 +84,8 @@ def test_each_kind_names_the_odd_site_and_the_repeated_identifier(kind, tmp_path
         (text,) = (text for text in warnings if f"'{column}'" in text)
         assert text.startswith("At 'site-1', ")
         assert difference in text
-    (text,) = (text for text in warnings if "'site-2', the identifier 'PatientID' repeats" in text)
+    (text,) = (text for text in warnings if text.startswith("At 'site-2', ") and "repeats" in text)
+    assert ("the identifier 'PatientID'" in text) == (kind not in ("regress", "survival"))
     assert ("--person" in text) == ("label" in OPTIONS[kind])
 
 
@@ -130,7 +133,37 @@ def test_small_counts_draw_no_warning_and_repeats_name_no_site_without_consent(t
     assert not warnings_of("describe", frames, tmp_path, CLOSED, columns=["bmi"])
     frames[2]["mrn"] %= 57
     (text,) = warnings_of("describe", frames, tmp_path, CLOSED, columns=["bmi"])
-    assert text.startswith("At one site or more, the identifier 'mrn' repeats.")
+    assert text.startswith("At one site or more, an identifier of persons repeats;")
+
+
+def test_the_totals_show_neither_an_unused_identifier_nor_its_site():
+    algorithm = find_algorithm(StudyKind("regress", 2))
+    settings, states = algorithm.make("days ~ bmi"), set()
+    for site, name in enumerate(["mrn", "hiv_patient_id"]):
+        sites = [rows_of(frame, algorithm.needs(settings)) for frame in spoilt()]
+        sites[site] = replace(sites[site], repeated=RepeatedIdentifier(name, 9 + site))
+        list((course := begin(algorithm, settings, 3, CLOSED)).run_locally(sites))
+        assert "repeats" in course.result.warnings[0]
+        states.add(course.state)
+    assert len(states) == 1
+
+
+@pytest.mark.parametrize("kind", ["regress", "train"])
+def test_reports_show_no_bound_as_if_it_were_the_count_of_incomplete_rows(kind):
+    algorithm, frames = find_algorithm(StudyKind(kind, 2)), spoilt()
+    frames[0]["ill"] = frames[0].ill.mask(frames[0].index == 0)
+    result = run(algorithm, settings := algorithm.make(**OPTIONS[kind]), frames)
+    assert result.facts["rows_incomplete_below"] == 3
+    shown = repr(find_kind(kind).load("report").present(settings, result))
+    assert "incomplete below" not in shown
+    assert ("missing values', 'fewer than 3'" in shown) == (kind == "regress")
+
+
+@pytest.mark.parametrize("version", [1, 2])
+def test_a_request_tells_of_the_flag_for_leverage_only_where_it_leaves(version):
+    algorithm = find_algorithm(StudyKind("survival", version))
+    said = algorithm.discloses(algorithm.make(**OPTIONS["survival"]), CLOSED)
+    assert ("how many sites have such a row" in said) == (version == 2)
 
 
 def test_a_rare_level_gets_no_vote():
@@ -248,6 +281,18 @@ def test_other_columns_may_repeat(tmp_path):
 def test_only_the_owner_hears_of_an_identifier_that_is_not_offered(tmp_path, caplog):
     assert repeats_of(tmp_path, {"mrn": PAIRS}, left_out=("mrn",)) is None
     assert "'mrn' repeats in 30 of the study's rows" in caplog.text
+
+
+def test_the_owner_and_the_user_of_own_files_get_the_name_of_an_unused_identifier(tmp_path, caplog):
+    def notes(*columns, where=""):
+        needs = RowNeeds(columns, columns)
+        return check_table(tmp_path / "a.csv", TableOptions(), needs, parse_where(where))[1]
+
+    repeats_of(tmp_path, {"mrn": PAIRS, "age": 50, "bmi": [27, None] * 30})
+    said = "the identifier 'mrn' repeats in 30 of the study's rows"
+    assert said in caplog.text
+    assert notes("age") == [f"{tmp_path / 'a.csv'}: {said}"]
+    assert notes("age", where="visit == 1") == notes("bmi") == notes("mrn") == []
 
 
 def test_a_private_training_compares_only_the_users_own_files(tmp_path, caplog):

@@ -67,6 +67,13 @@ def test_the_warning_repeats_no_free_text():
     assert "count as one level." in warnings
 
 
+def test_the_warning_names_no_level_that_covers_a_rare_row():
+    levels, warnings = counted({"common": 30, "cover": 2, "Cover": 1, "rare": 1})
+    assert levels == {"common": 30, "(other)": 4}
+    assert "count as one level." in warnings
+    assert "cover" not in warnings
+
+
 def test_spellings_do_not_count_against_the_limit_on_levels():
     counts = {f"{word} {n}": rows for n in range(30) for word, rows in (("Ward", 6), ("WARD", 3))}
     assert [*counted(counts)[0].items()] == [(f"Ward {n}", 9) for n in range(30)]

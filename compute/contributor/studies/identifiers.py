@@ -43,12 +43,16 @@ class RepeatCounter:
         return max(repeated, key=lambda identifier: identifier.rows, default=None)
 
 
+def word_repeated(repeated: RepeatedIdentifier) -> str:
+    """Tell the owner of the table what no result says."""
+    name = quoted(repeated.column)
+    return f"the identifier {name} repeats in {repeated.rows:,} of the study's rows"
+
+
 def word_untold(repeated: RepeatedIdentifier) -> str:
     """Tell the owner of repeats about which nothing leaves the site."""
-    return (
-        f"the identifier {quoted(repeated.column)} repeats in {repeated.rows:,} of the study's "
-        "rows, and each counts as a person of its own; the submitter is not told"
-    )
+    said = word_repeated(repeated)
+    return f"{said}, and each counts as a person of its own; the submitter is not told"
 
 
 def _hash_cells(name: str, cells: pa.ChunkedArray) -> Int64s:

@@ -27,7 +27,7 @@ from compute.contributor.studies.chunks import (
     sort_descending,
 )
 from compute.contributor.studies.conditions import RowFlags
-from compute.contributor.studies.identifiers import RepeatCounter, word_untold
+from compute.contributor.studies.identifiers import RepeatCounter, word_repeated, word_untold
 from compute.contributor.studies.images import ImageSummary, fix_files, open_folder
 from compute.contributor.studies.singling import CohortCounter, CohortCounts, find_singling
 from compute.contributor.studies.source import list_offered, open_source
@@ -187,7 +187,9 @@ def _copy_typed(
             raise
         with _hiding_cause(origin, stamp), stack.pop_all():
             manifest = selection.write(folder, memory)
-    if not manifest.repeated and (hidden := selection.repeats.find_most(selection.hidden)):
+    if manifest.repeated:
+        on_note(word_repeated(manifest.repeated))
+    elif hidden := selection.repeats.find_most(selection.hidden):
         on_note(word_untold(hidden))
     return manifest
 
@@ -210,12 +212,14 @@ def check_table(
     opened = nullcontext(open_folder(path, options)) if has_images(path) else None
     with opened or open_untyped(path, options) as source:
         selection = _RowSelection(source, DataOrigin(path, TableUse(), ""), needs, cohort)
-    try:
-        selection.cells.check(cohort)
-    except Invalid as fault:
-        why = "; ".join([f"{path}: {fault.message}", *selection.notes])
-        raise Invalid(fault.code, why) from None
-    return selection.kinds, selection.notes
+        notes = list(selection.notes)
+        try:
+            selection.cells.check(cohort)
+        except Invalid as fault:
+            raise Invalid(fault.code, "; ".join([f"{path}: {fault.message}", *notes])) from None
+        if not needs.privacy and (repeated := selection.find_unused_repeats()):
+            notes.append(f"{path}: {word_repeated(repeated)}")
+    return selection.kinds, notes
 
 
 class _RowSelection:
@@ -272,6 +276,21 @@ class _RowSelection:
         return SnapshotManifest(
             digests, columns, kinds, self._incomplete, use, told, counts, repeated
         )
+
+    def find_unused_repeats(self) -> RepeatedIdentifier | None:
+        """Count the identifiers that no result would name, without copying the rows."""
+        repeats = RepeatCounter(name for name in self._offered if name not in self._names.values())
+        if not repeats.columns:
+            return None
+        choosing = (*self._needs.complete, *self._cohort.columns, *repeats.columns)
+        read = {*self._names.values(), *(match_column(name, self._offered) for name in choosing)}
+        names = [name for name in self._offered if name in read]
+        cells = StudyCells(self._table, names)
+        for typed in self._table.parts(names):
+            rows = cells.normalise(typed)
+            is_complete = self._find_complete(typed if self._needs.verbatim else rows)
+            repeats.add(typed, cells.select(self._cohort, rows).to_numpy() & is_complete)
+        return repeats.find_most(names)
 
     def _parts(
         self, of_used: list[RowSketcher], of_cohort: list[RowSketcher]

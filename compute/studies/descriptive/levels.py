@@ -110,8 +110,8 @@ def _merge_spellings(written: Levels, column: str, study: StudyFacts, most: int)
     names = sorted(counts, key=natural_order)
     merged = [in_quotes(name.strip()) for name in names if counts[name] > spellings[name]]
     if merged:
-        is_free_text = folded.rare >= counts.total()  # No result shows its values.
-        named = "" if is_free_text else f" ({', '.join(merged)})"
+        # A result may hide a common level among the rare values, so that it covers their count.
+        named = "" if folded.rare else f" ({', '.join(merged)})"
         study.warnings.append(
             f"In column {in_quotes(column)}, values that differ only in case or blanks count as "
             f"one level{named}. If they mean different things, give them different names in the "

@@ -1,6 +1,6 @@
 """Runs the checks beside an algorithm's own steps, and words what they find."""
 
-from collections.abc import Iterable, Mapping
+from collections.abc import Mapping
 from dataclasses import replace
 from typing import Final
 
@@ -14,16 +14,14 @@ from compute.studies.algorithm import (
     together,
 )
 from compute.studies.quality.differences import DIFFERENCES, OddSites, compare_columns
-from compute.studies.quality.persons import find_repeats
-from compute.studies.result import StudyResult, in_quotes
+from compute.studies.quality.persons import Repeats, find_repeats
+from compute.studies.result import StudyResult, in_quotes, list_names
 from compute.studies.ring import layout_bytes, layout_values
 from p2p_aios.errors import Invalid
 from p2p_aios.tables.names import column_key
 
 COLUMNS_MAX: Final = 2000
 """Only an array has more. With 64 sites, their votes take a third of a message."""
-NAMES_MAX: Final = 8
-"""Of sites or columns in one sentence."""
 CAUSES_MAX: Final = 2
 """The differences that an error tells, since its length is limited."""
 _ADVICE: Final = {
@@ -65,7 +63,7 @@ def with_checks(
     yield from beside.finish()
     warnings = word_differences(beside.differences, study, checks.label)
     if beside.repeats:
-        warnings.append(_word_repeats(beside.repeats, checks, study))
+        warnings.append(_word_repeats(beside.repeats, checks))
     return replace(result, warnings=[*warnings, *result.warnings])
 
 
@@ -84,7 +82,7 @@ class _ChecksBeside:
         self._question: SumQuestion | None = next(self._asking, None)
         self.has_begun = False
         self.differences: dict[str, OddSites] = {}
-        self.repeats: dict[str, str] = {}
+        self.repeats: Repeats | None = None
 
     def join(self, question: SumQuestion) -> Asking[list[int]]:
         """Ask a question of the algorithm, with that of the checks if both fit into a message."""
@@ -107,7 +105,7 @@ class _ChecksBeside:
         except StopIteration as end:
             self._question = None
             self.differences, *repeats = end.value
-            self.repeats = dict(*repeats)
+            self.repeats = repeats[0] if repeats else None
 
 
 def _choose_columns(checks: DataChecks, study: StudyFacts) -> list[str]:
@@ -133,19 +131,21 @@ def word_differences(
         for difference in _ADVICE:
             sites = tuple(sorted(site for site in odd if odd[site] == difference))
             if sites and difference == "units" and column_key(column) == column_key(label or ""):
-                of_label.append(_SHIFTED_LABEL.format(_list_names(sites), in_quotes(column)))
+                of_label.append(_SHIFTED_LABEL.format(list_names(sites), in_quotes(column)))
             elif sites:
                 alike.setdefault((difference, sites), []).append(column)
     return of_label + [
-        f"At {_list_names(sites)}, {'each of the columns' if columns[1:] else 'column'} "
-        f"{_list_names(columns)} {DIFFERENCES[difference]}. {_ADVICE[difference]}"
+        f"At {list_names(sites)}, {'each of the columns' if columns[1:] else 'column'} "
+        f"{list_names(columns)} {DIFFERENCES[difference]}. {_ADVICE[difference]}"
         for (difference, sites), columns in alike.items()
     ]
 
 
-def _word_repeats(repeats: Mapping[str, str], checks: DataChecks, study: StudyFacts) -> str:
-    sites = _list_names(repeats) if study.rules.allows_site_figures else "one site or more"
-    said = f"At {sites}, the identifier {_list_names(repeats.values())} repeats."
+def _word_repeats(repeats: Repeats, checks: DataChecks) -> str:
+    sites = list_names(repeats.sites) or "one site or more"
+    said = f"At {sites}, an identifier of persons repeats; the table's owner is told which."
+    if repeats.columns:
+        said = f"At {sites}, the identifier {list_names(repeats.columns)} repeats."
     if checks.holds_back:
         return (
             f"{said} A person's rows can be both learned and held back, which makes the scores too "
@@ -155,9 +155,3 @@ def _word_repeats(repeats: Mapping[str, str], checks: DataChecks, study: StudyFa
         f"{said} Each row counts as a person of its own, so counts are too high, and intervals and "
         "p-values can be wrong. Choose one row for each person, as with --where."
     )
-
-
-def _list_names(names: Iterable[str]) -> str:
-    ordered = sorted(set(names))
-    more = f" and {len(ordered) - NAMES_MAX} more" if len(ordered) > NAMES_MAX else ""
-    return ", ".join(map(in_quotes, ordered[:NAMES_MAX])) + more

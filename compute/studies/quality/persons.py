@@ -1,39 +1,48 @@
 """Rows are not people: does an identifier of persons repeat among a site's rows?"""
 
 from dataclasses import dataclass
-from typing import Final
+from itertools import compress
 
-from compute.studies.algorithm import Asking, StudyFacts, in_slot
+from compute.studies.algorithm import Asking, StudyFacts
 from compute.studies.ring import SumLayout
 from compute.studies.rows import SiteRows
-
-NAME_BYTES_MAX: Final = 64
-
-
-def find_repeats(study: StudyFacts) -> Asking[dict[str, str]]:
-    """Find the sites where an identifier repeats, each with the name of its column."""
-    names = yield NameRepeated(len(study.sites), study.rules.cell_min)
-    return {
-        site: name.to_bytes(NAME_BYTES_MAX).lstrip(b"\0").decode(errors="ignore")
-        for site, name in zip(study.sites, names, strict=True)
-        if name
-    }
+from p2p_aios.tables.names import column_key
 
 
 @dataclass(frozen=True, slots=True)
-class NameRepeated:
-    """Each site names its column, unless only a small count of rows repeats. No count leaves."""
+class Repeats:
+    sites: tuple[str, ...]
+    """Empty unless all sites allow figures of their own."""
+    columns: tuple[str, ...]
+    """Only those that the study reads, since a site has approved no others."""
 
-    TAG = "NameRepeated"
+
+def find_repeats(study: StudyFacts) -> Asking[Repeats | None]:
+    """Find out whether an identifier repeats at any site."""
+    sites, columns = study.sites if study.rules.allows_site_figures else (), tuple(study.kinds)
+    flagged, *flags = yield FlagRepeats(len(sites), columns, study.rules.cell_min)
+    if not flagged:
+        return None
+    return Repeats(tuple(compress(sites, flags)), tuple(compress(columns, flags[len(sites) :])))
+
+
+@dataclass(frozen=True, slots=True)
+class FlagRepeats:
+    """Whether more than a small count of rows repeats: at all, at each site, and in each column."""
+
+    TAG = "FlagRepeats"
 
     sites: int
+    columns: tuple[str, ...]
     cell_min: int
 
     @property
     def layout(self) -> SumLayout:
-        return ((self.sites, 8 * NAME_BYTES_MAX + 8),)
+        return ((1 + self.sites + len(self.columns), 8),)
 
     def measure(self, rows: SiteRows) -> list[int]:
-        repeated = rows.repeated
-        name = repeated.column if repeated and repeated.rows >= self.cell_min else ""
-        return in_slot([int.from_bytes(name.encode()[:NAME_BYTES_MAX])], rows.site, self.sites)
+        if not rows.repeated or rows.repeated.rows < self.cell_min:
+            return [0] * self.layout[0][0]
+        key = column_key(rows.repeated.column)
+        sites = (site == rows.site for site in range(self.sites))
+        return [1, *sites, *(column_key(name) == key for name in self.columns)]

@@ -28,7 +28,7 @@ from compute.studies.training.shortcuts import LEAK_FACT, SITE_FACT, has_shortcu
 SEEN: Final = "What the other sites could see"
 STATED: Final = "The sites state these scores; no validator has checked them."
 _WORDED: Final = (
-    *("model", "reason", "rows", "rows_incomplete"),
+    *("model", "reason", "rows", "rows_incomplete", "rows_incomplete_below"),
     *("empty_sites", "epsilon", "delta", "folds"),
     *("auc_method", "positive_class", "positive_alternative", LEAK_FACT, SITE_FACT),
 )

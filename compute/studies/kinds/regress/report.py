@@ -41,6 +41,8 @@ def present(settings: RegressSettings, result: StudyResult) -> StudyReport:
         f"{', '.join(parts)}. The 95 % confidence intervals and two-sided p-values are those of "
         f"{test} tests, without adjustment for multiple comparisons."
     )
+    if bound := facts.get("rows_incomplete_below"):
+        facts = {**facts, "rows_incomplete": f"fewer than {bound:,}"}
     fit = [(label, show_figure(facts[name], 4)) for name, label in _FACTS.items() if name in facts]
     blocks = present_coefficients(result, _MEASURES[settings.family])
     if (other := facts.get("positive_alternative")) is not None:

@@ -261,9 +261,12 @@ def _tabulate(
 
 
 def _discloses(settings: SurvivalSettings, rules: DisclosureRules) -> str:
+    said = analysis_discloses(settings, rules)
+    if settings.terms:
+        said += " They may learn how many sites have such a row."
     return (
-        f"{analysis_discloses(settings, rules)} They see the mean and variance of all times, and "
-        "the count of each value of the event's column. The result names its common values."
+        f"{said} They see the mean and variance of all times, and the count of each value of the "
+        "event's column. The result names its common values."
     )
 
 
@@ -276,8 +279,7 @@ def analysis_discloses(settings: SurvivalSettings, _rules: DisclosureRules) -> s
     ]
     if settings.terms:
         said.append(
-            "They also see the sums of the Cox model, where a rare value can show a person, "
-            "and may learn how many sites have such a row."
+            "They also see the sums of the Cox model, where a rare value can show a person."
         )
     return " ".join(said)
 

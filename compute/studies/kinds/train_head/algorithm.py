@@ -86,7 +86,8 @@ def say_what_fit_discloses(_settings: HeadSettings, rules: DisclosureRules) -> s
         "No image, text or name of a file leaves, but the names of your classes do. "
         "The other sites see sums of embeddings for each class. The sums of a class that only you "
         "have are yours alone. Sums and weights can show whether a known image or text was used, "
-        "and for a small class what it looks like. The model has no ε."
+        "and for a small class what it looks like. Counts of scores can show single labels. "
+        "The model has no ε."
     )
 
 
