@@ -213,14 +213,24 @@ def _add_number(
 def _add_matching(
     graph: GraphBuilder, feature: CategoryFeature, name: str, document: FeaturesDocument
 ) -> str:
-    """The place of each row's category. Each pattern sees each distinct text once."""
-    texts, _, rows = graph.add_unique(name)
-    places = _add_lookup(graph, feature, texts, document)
-    for text, place in _known_texts(feature, document):
-        if place != len(feature.categories):
-            is_match = graph.add("RegexFullMatch", texts, pattern=spelling_pattern(text))
-            places = graph.add("Where", is_match, np.int64(place), places)
-    return graph.add("Gather", places, rows)
+    """The place of each row's category.
+
+    Patterns are slow, so they see only the distinct texts that the lookup does not know.
+    """
+    listed = _add_lookup(graph, feature, name, document)
+    unknown = np.int64(len(feature.categories))
+    is_unknown = graph.add("Equal", listed, unknown)
+    texts, _, rows = graph.add_unique(graph.add("Where", is_unknown, name, np.array([""], object)))
+    places = graph.add("Expand", unknown, graph.add("Shape", texts))
+    # With the two operators in turn, ONNX Runtime plans its memory in quadratic time.
+    matches = [
+        (graph.add("RegexFullMatch", texts, pattern=spelling_pattern(text)), place)
+        for text, place in _known_texts(feature, document)
+        if place != unknown
+    ]
+    for is_match, place in matches:
+        places = graph.add("Where", is_match, np.int64(place), places)
+    return graph.add("Where", is_unknown, graph.add("Gather", places, rows), listed)
 
 
 def _add_lookup(

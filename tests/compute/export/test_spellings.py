@@ -64,7 +64,7 @@ def test_only_categories_need_a_newer_runtime():
 
 
 def test_the_patterns_never_change():
-    assert sha256(encode_onnx(model_of(), has_patterns=True)).hexdigest()[:16] == "18f08ab85a8f428e"
+    assert sha256(encode_onnx(model_of(), has_patterns=True)).hexdigest()[:16] == "6c59b835d99babbf"
 
 
 @pytest.mark.parametrize("has_patterns", [True, False])
