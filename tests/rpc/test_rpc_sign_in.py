@@ -16,6 +16,7 @@ from p2p_aios.rpc.config import RpcConfig, RpcLimits
 from p2p_aios.rpc.guests import sign_in
 from p2p_aios.rpc.guests.standing import Standings
 from p2p_aios.rpc.http.access import AccessControl
+from p2p_aios.rpc.http.caller import Caller
 from p2p_aios.rpc.methods import METHODS
 from p2p_aios.sdk import Client, sign_action
 from p2p_aios.solo.rounds import find_round
@@ -278,3 +279,14 @@ async def test_trust_in_loopback_is_for_programs_of_this_machine_alone():
         assert not (await AccessControl(config).identify(host, Headers(headers))).is_operator
     async with serving(replace(config, is_private=True)) as served:
         assert code_of(await served.http.put("/blob", content=b"a")) == "members_only"
+
+
+async def test_downloads_that_were_cut_off_leave_no_debt(autojump_clock):
+    access = AccessControl(public(calls_per_s=16, calls_burst=16))
+    caller, limit = Caller("192.0.2.1", False, False), trio.CancelScope(deadline=10)
+    await access.pace_download(caller, 16, limit)
+    for _ in range(100):
+        with trio.move_on_after(0):
+            await access.pace_download(caller, 16, trio.CancelScope())
+    await access.pace_download(caller, 16, limit)
+    assert (autojump_clock.current_time(), limit.deadline) == (1, 11)

@@ -78,15 +78,22 @@ class AccessControl:
             owed_s = self._rates.owe(caller.name, calls, trio.current_time())
             await trio.sleep(min(owed_s, PAUSE_S_MAX))
 
-    def charge_download(self, caller: Caller, calls: int) -> float:
-        """Count a piece of a large blob. Returns the seconds to wait before it is sent.
+    async def pace_download(self, caller: Caller, calls: int, limit: trio.CancelScope) -> None:
+        """Wait until a piece of a large blob may be sent, and extend the time limit as much.
 
         It leaves the client's calls alone. A site whose calls are refused gives up the node, and
         the download with it, so it would never get the blob.
         """
         if caller.is_exempt:
-            return 0.0
-        return self._downloads.owe(caller.name, calls, trio.current_time())
+            return
+        pause_s = self._downloads.owe(caller.name, calls, trio.current_time())
+        limit.deadline += pause_s
+        try:
+            await trio.sleep(pause_s)
+        except trio.Cancelled:
+            # Debts for unsent pieces would pile up, and let a download hold its slot for hours.
+            self._downloads.owe(caller.name, -calls, trio.current_time())
+            raise
 
     def is_own(self, host: str) -> bool:
         """Whether the client is a program on this machine. Such programs have no limits."""

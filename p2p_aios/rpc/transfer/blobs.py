@@ -6,7 +6,7 @@ Clients can ask for a part of a blob with the header `Range`.
 
 import os
 import re
-from collections.abc import AsyncIterator, Callable
+from collections.abc import AsyncIterator, Awaitable, Callable
 from contextlib import AbstractContextManager, ExitStack
 from functools import partial
 from typing import BinaryIO, Final, NamedTuple
@@ -153,8 +153,8 @@ class BlobRoutes:
             sent = (size if part is None else part.length) - reading.bytes
             if sent > BLOCK_BYTES_MAX:
                 calls = BLOB_PIECE_BYTES // bytes_per_call
-                charge = partial(self._access.charge_download, caller, calls)
-                return _Sending(stack.pop_all(), cid, file, size, part, charge)
+                pace = partial(self._access.pace_download, caller, calls)
+                return _Sending(stack.pop_all(), cid, file, size, part, pace)
             self._access.charge_afterwards(caller, sent // bytes_per_call)
             return _Sending(stack.pop_all(), cid, file, size, part)
         raise outdone()
@@ -204,32 +204,29 @@ class _Sending(StreamingResponse):
         file: BinaryIO,
         size: int,
         part: ByteRange | None,
-        charge: Callable[[], float] = lambda: 0.0,
+        pace: Callable[[trio.CancelScope], Awaitable[None]] | None = None,
     ) -> None:
-        """charge: counts a piece, and returns the seconds to wait before it is sent."""
+        """pace: gets the time limit, and waits until the next piece may be sent."""
         start, length = (0, size) if part is None else part
         file.seek(start)
         super().__init__(
-            self._pieces(file, length, charge),
+            self._pieces(file, length),
             200 if part is None else 206,
             blob_headers(cid, size, part),
             "application/octet-stream",
         )
-        self._stack = stack
+        self._stack, self._pace = stack, pace
         self._limit = trio.move_on_after(BLOB_GRACE_S + length / BLOB_BYTES_PER_S_MIN)
 
     async def __call__(self, scope: Scope, receive: Receive, send: Send) -> None:
         with self._stack, self._limit:
             await super().__call__(scope, receive, send)
 
-    async def _pieces(
-        self, file: BinaryIO, length: int, charge: Callable[[], float]
-    ) -> AsyncIterator[bytes]:
+    async def _pieces(self, file: BinaryIO, length: int) -> AsyncIterator[bytes]:
         while piece := await trio.to_thread.run_sync(file.read, min(length, BLOB_PIECE_BYTES)):
             length -= len(piece)
-            if pause_s := charge():
-                self._limit.deadline += pause_s  # It is not the client that is slow.
-                await trio.sleep(pause_s)
+            if self._pace:
+                await self._pace(self._limit)
             yield piece
 
 
