@@ -67,7 +67,8 @@ def open_marked(path: Path, options: TableOptions, notes: list[str]) -> Iterator
         elif form == "parquet":
             yield table(lambda: ((part, []) for part in ParquetParts(file).stream()))
         else:
-            cells = load_cells(file, form, options, notes)
+            # A batch of 0.13.0 goes on and verifies only if its file gives the same rows.
+            cells = load_cells(file, form, options, notes, keeps_serials=True)
             yield table(lambda: iter([(cells.table, [])]), cells.is_written)
 
 

@@ -42,10 +42,17 @@ class TableCells:
 
 
 def load_cells(
-    file: PlainFile, form: str, options: TableOptions, notes: list[str], *, is_strict: bool = False
+    file: PlainFile,
+    form: str,
+    options: TableOptions,
+    notes: list[str],
+    *,
+    is_strict: bool = False,
+    keeps_serials: bool = False,
 ) -> TableCells:
     """form: the format. is_strict: no row decides the layout, or the type of another's cell.
 
+    keeps_serials: the date serials of a workbook stay numbers.
     Raises as `reader.load_table`.
     """
     if form == "parquet":
@@ -55,7 +62,8 @@ def load_cells(
     if form == "excel":
         from p2p_aios.tables.workbook import read_sheet
 
-        return TableCells(*read_sheet(file, options, notes, is_strict=is_strict), is_written=True)
+        sheet = read_sheet(file, options, notes, is_strict=is_strict, keeps_serials=keeps_serials)
+        return TableCells(*sheet, is_written=True)
     if form in READSTAT_FORMATS:
         from p2p_aios.tables.readstat import read_labelled
 

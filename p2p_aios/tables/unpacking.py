@@ -9,6 +9,7 @@ import bz2
 import gzip
 import lzma
 import os
+import re
 import tempfile
 import zipfile
 import zlib
@@ -25,6 +26,9 @@ from p2p_aios.tables.faults import ambiguous, malformed, too_large
 from p2p_aios.tables.formats import READSTAT_FORMATS, format_of, unpacked_name, zip_format
 from p2p_aios.tables.names import listed
 
+_DESCRIPTION: Final = re.compile(
+    r"read.?me|code.?book|licen[cs]e|dictionary|descr|document|variables|notes|manifest", re.I
+)
 BLOCK_BYTES: Final = 1 << 20
 RATIO_MAX: Final = 500
 """How many times larger than its compressed bytes a table may be. Real ones reach about 100."""
@@ -152,11 +156,13 @@ def _choose_member(path: Path, archive: zipfile.ZipFile, member: str) -> str:
     ]
     named = [name for name in files if member in (name, PurePath(name).name)]
     tables = [name for name in files if format_of(name)]
-    # Beside a table, a .txt file is a description.
-    tables = [name for name in tables if not name.endswith(".txt")] or tables
     # Archives often have the same table also for SPSS or Stata, which needs an extra.
     plain = [name for name in tables if format_of(name) not in READSTAT_FORMATS]
-    chosen = named or plain or tables or files
+    labelled = [name for name in tables if format_of(name) in READSTAT_FORMATS]
+    # Beside a plain table, a .txt file is a description. Beside the others, only its name tells.
+    usual = [name for name in plain if not name.endswith(".txt")]
+    texts = [name for name in plain if not (labelled and _DESCRIPTION.search(PurePath(name).name))]
+    chosen = named or usual or texts or labelled or files
     if not chosen:
         raise malformed(path, "the archive is empty")
     if len(chosen) > 1 or (member and not named and format_of(chosen[0]) != "excel"):

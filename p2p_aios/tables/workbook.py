@@ -38,7 +38,12 @@ _DIMENSION: Final = re.compile(rb'<(?:\w+:)?dimension ref="[A-Z]+\d+:([A-Z]{1,3}
 
 
 def read_sheet(
-    file: PlainFile, options: TableOptions, notes: list[str], *, is_strict: bool = False
+    file: PlainFile,
+    options: TableOptions,
+    notes: list[str],
+    *,
+    is_strict: bool = False,
+    keeps_serials: bool = False,
 ) -> tuple[pa.Table, Positions]:
     """The cells below the header, and the number of each row in the sheet.
 
@@ -49,7 +54,7 @@ def read_sheet(
         _check_on_trial(file)
         with file.location.open("rb") as opened, CalamineWorkbook.from_filelike(opened) as book:
             sheet = _choose_sheet(file, book, options.sheet, notes)
-        epoch = None if is_strict or options.exact else find_epoch(file)
+        epoch = None if keeps_serials or is_strict or options.exact else find_epoch(file)
     except _DAMAGE:
         raise malformed(file.path, "the workbook is damaged, or has a password") from None
     mark = options.decimal or "."

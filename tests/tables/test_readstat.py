@@ -198,3 +198,11 @@ def test_with_a_privacy_budget_no_row_changes_another(labels):
 )
 def test_dates(form, display, number, value):
     assert read([number, None], {}, form, display)[0] == [value, None]
+
+
+def test_a_text_file_beside_one_of_stata_is_the_table_unless_it_describes_it(tmp_path):
+    stata = write(tmp_path / "t.dta", {"x": [1, 2]}).read_bytes()
+    (path := tmp_path / "both.zip").write_bytes(zipped(data_txt=CLEAN, t_dta=stata))
+    assert read_table(path) == TABLE
+    path.write_bytes(zipped(README_txt="A survey", t_dta=stata))
+    assert read_table(path).column_names == ["x"]

@@ -25,6 +25,7 @@ from p2p_aios.types.batches import BatchTask
 from tests.compute.batch.local_runs import PLAIN, chat_line, predictor, run_file
 from tests.compute.features.samples import DOCUMENT
 from tests.compute.pretrained.tiny import BERT, write_pretrained
+from tests.tables.test_reader import workbook
 
 AGE, TOWN, JOINED, NOTE = DOCUMENT.features
 NOTED = replace(
@@ -238,3 +239,11 @@ def test_a_batch_file_of_openai_gives_a_vector_for_each_custom_id(tmp_path):
         *("question_malformed", "text_blank", "question_malformed"),
         *("duplicate_custom_id", "unsupported_parameter"),
     ]
+
+
+def test_a_workbook_with_a_date_serial_gives_the_rows_of_the_last_release(tmp_path):
+    cells = [["joined"], [date(2020, 1, 1)], [43832]]
+    (path := tmp_path / "in.xlsx").write_bytes(workbook(a=cells))
+    dated, serial = read_rows(path, predictor(replace(DOCUMENT, features=(JOINED,))), PLAIN)
+    assert b"2020-01-01" in dated.question
+    assert (serial.question, serial.error.code) == (None, "cell_unfit")
