@@ -6,6 +6,7 @@ await follow_study(client, id, key)
 saved = await save_study(client, id, key, "odds")      # in `study_folder`
 """
 
+import json
 import math
 import os
 import re
@@ -269,7 +270,12 @@ async def _fit_version(
         raise Invalid(fault.code, f"{fault.message}; {why}") from None
     risk = "which can give a wrong result without a warning; the changelog lists the cases"
     tell(ProgressEvent("note", f"warning: {why}. This study uses version {kind.version}, {risk}"))
-    return earlier
+    # The options only show what that version refuses and lacks: since the order was made, its
+    # settings may have been replaced, or the lists and files that the options name.
+    given = json.loads(order.settings)
+    kept = {name: given[name] for name in json.loads(earlier.settings) if name in given}
+    settings = read_settings(earlier.algorithm.settings, json.dumps(kept))
+    return replace(order, kind=kind, settings=write_settings(settings))
 
 
 async def follow_study(

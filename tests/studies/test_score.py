@@ -77,7 +77,7 @@ def test_the_event_of_a_known_pair_is_positive(monkeypatch):
     monkeypatch.setattr("compute.studies.kinds.score.algorithm.load_model", lambda *_, **__: model)
     assert ALGORITHM.make("model")[0].positive == "case"
     assert ALGORITHM.make("model", positive="control")[0].positive == "control"
-    assert algorithm_v1.ALGORITHM.make("model")[0].positive == "control"
+    assert algorithm_v1.ALGORITHM.make("model")[0].positive == "case"
 
 
 def request_for(model, positive="b", *groups):

@@ -14,6 +14,7 @@ from compute.sdk.study_folder import save_study
 from compute.studies import evidence
 from compute.studies.kinds.regress import report
 from compute.studies.kinds.regress.algorithm import ALGORITHM
+from compute.studies.registry import read_asked
 from compute.studies.reports.blocks import LinePlot, PlotLine
 from compute.studies.reports.plots import draw_lines
 from compute.verify.study import read_study, read_study_key, verify_study
@@ -104,9 +105,10 @@ def test_a_fault_of_this_program_is_not_blamed_on_the_sites(folder, monkeypatch)
 
 
 async def test_a_site_of_the_last_release_gets_its_version_with_a_warning():
-    kinds, told = (StudyKind("regress", 1), ALGORITHM.kind), []
+    kinds, told, columns = (StudyKind("describe", 1), StudyKind("describe", 2)), [], ["x"]
     offer = replace(OFFER, kinds=kinds, submitters=(ALICE.address,))
-    order, named = order_study("regress", formula="y ~ x"), request(ALICE, SITES).sites
+    order, named = order_study("describe", columns=columns), request(ALICE, SITES).sites
+    columns.append("for the next study")
     async with serving() as served, Client(served.url) as client, trio.open_nursery() as nursery:
 
         def tell(news):
@@ -116,11 +118,14 @@ async def test_a_site_of_the_last_release_gets_its_version_with_a_warning():
 
         async def submit():
             id = await submit_study(client, ALICE, order, named, tell=tell)
-            return (await fetch_study(client, id)).record.kind
+            spec = (await fetch_study(client, id)).agreement.spec
+            assert read_asked(spec).columns == ("x",)
+            assert ("numeric" in spec.settings) == (spec.kind.version == 2)
+            return spec.kind
 
         await served.backend.act(*((ALICE, Transfer(site.address, AIOS)) for site in SITES))
         await served.backend.act(*((site, offer) for site in SITES))
-        assert await submit() == ALGORITHM.kind
+        assert await submit() == kinds[1]
         await served.backend.act((BOB, replace(offer, kinds=kinds[:1])))
         assert await submit() == kinds[0]
     (note,) = (news.text for news in told if news.event == "note")

@@ -63,7 +63,7 @@ _SITE_METRICS: Final = 3
 _SLOT_SIZE: Final = c.CELLS + 3 * _SITE_METRICS
 
 
-def make_request(options: ScoreOptions, knows_pairs: bool = True) -> tuple[ScoreSettings, bytes]:
+def make_request(options: ScoreOptions) -> tuple[ScoreSettings, bytes]:
     """Settings and attachment. Raises Invalid as `load_model`, `pack_model` and `needs`."""
     trained = load_model(options.model, allow_modules=options.allow_modules)
     if isinstance(trained.features.label, ClassLabel) or options.threshold is not None:
@@ -73,7 +73,7 @@ def make_request(options: ScoreOptions, knows_pairs: bool = True) -> tuple[Score
     groups = tuple(_read_wish(wish, outline.columns) for wish in as_tuple(options.group))
     own = features.decision or features.fairness
     named = str(options.positive) if options.positive is not None else own.positive if own else None
-    if named is None and knows_pairs:
+    if named is None:
         named = known_positive(outline.classes)
     if named or groups or len(outline.classes) <= 2:
         named = choose_positive(features.label, named)

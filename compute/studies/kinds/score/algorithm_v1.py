@@ -1,7 +1,6 @@
 """Version 1 of `score`, for the studies and sites of release 0.13.0."""
 
 from dataclasses import replace
-from functools import partial
 from typing import Final
 
 from compute.studies.kinds.score import algorithm
@@ -16,7 +15,6 @@ _DISCLOSES: Final = (
 ALGORITHM: Final = replace(
     algorithm.ALGORITHM,
     kind=StudyKind("score", 1),
-    settle=partial(algorithm.make_request, knows_pairs=False),
     discloses=lambda _settings, _rules: _DISCLOSES,
     steps_max=46,
 )
