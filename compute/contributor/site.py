@@ -63,8 +63,8 @@ class RunningSite:
             lines.append(f"least protection {protection_text(consent.protection)}")
         if policy.batches:
             lines.append(f"runs batches: {', '.join((TABLES_ONLY, *policy.batches.bases.names))}")
-        if offered := policy.studies.offered:
-            lines.append(f"answers studies: {', '.join(kind.name for kind in offered)}")
+        if names := policy.studies.offered_names:
+            lines.append(f"answers studies: {', '.join(names)}")
         if consent.epsilon_max is not None:
             lines.append(f"privacy budget ε = {consent.epsilon_max:g}, δ = {consent.delta:g}")
         figures = {"address": self.name, "chain_id": chain, "folder": folder}

@@ -29,6 +29,11 @@ class StudyConsent:
     app: InstalledApp | None = None
 
     @property
+    def offered_names(self) -> list[str]:
+        """Each kind once, although all its versions are offered."""
+        return list(dict.fromkeys(kind.name for kind in self.offered))
+
+    @property
     def offered(self) -> tuple[StudyKind, ...]:
         named = (kind for kind in KINDS if {kind.name, "all"} & set(self.kinds))
         served = (kind for kind in named if self.app or not kind.runs_app)

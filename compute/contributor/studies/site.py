@@ -93,7 +93,7 @@ class OfferedSite:
             return self._offer
         if not self._is_offered:
             self._is_offered = True
-            kinds = ", ".join(dict.fromkeys(kind.name for kind in self._offer.kinds))
+            kinds = ", ".join(self.holdings.studies.offered_names)
             log.info("studies on offer: %s", kinds or "none")
             self._offered()
         return None

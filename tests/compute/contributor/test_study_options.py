@@ -26,10 +26,10 @@ def test_studies_and_training_are_allowed_separately(start):
     usual = start(f"--standalone {PARTNER}")
     assert (usual.choose_kinds(), usual.studies) == (tuple(JobKind)[:4], None)
     site = start(f"--standalone {PARTNER} --allow-study score --min-cell 5 --allow-two-sites")
-    assert (site.choose_kinds(), [kind.name for kind in site.studies.offered]) == ((), ["score"])
+    assert (site.choose_kinds(), site.studies.offered_names) == ((), ["score"])
     assert site.studies.rules == DisclosureRules(cell_min=5, allows_two_sites=True)
     both = start(f"--standalone {PARTNER} --allow-study describe,regress --kinds train")
-    assert (both.choose_kinds(), len(both.studies.offered)) == ((JobKind.TRAIN,), 2)
+    assert (both.choose_kinds(), len(both.studies.offered_names)) == ((JobKind.TRAIN,), 2)
     leaving = start("--standalone --allow-study none")
     assert (leaving.choose_kinds(), leaving.studies.offered) == ((), ())
 
