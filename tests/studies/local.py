@@ -10,7 +10,7 @@ import pandas as pd
 import pyarrow as pa
 
 from compute.studies.course import StudyCourse
-from compute.studies.registry import find_algorithm
+from compute.studies.registry import find_algorithm, find_kind
 from compute.studies.result import decode_result, encode_result
 from compute.studies.ring import pack_vector
 from compute.studies.rows import CHUNK_ROWS, RowChunk, SiteRows
@@ -88,15 +88,22 @@ def frame_of(result, name):
     return pd.DataFrame(result.tables[name].rows, columns=result.tables[name].columns)
 
 
-def check_golden(name, algorithm, settings, frames, is_exact=True, **options):
+def check_golden(name, algorithm, settings, frames, **options):
+    """Check each version of the algorithm that has such settings."""
+    for kind in find_kind(algorithm.kind.name).versions:
+        if (own := find_algorithm(kind)).settings is type(settings):
+            file = name if kind.version == 1 else f"v{kind.version}/{name.replace('-1-', '-')}"
+            check_version(file, own, settings, frames, **options)
+
+
+def check_version(name, algorithm, settings, frames, is_exact=True, **options):
     """Stored totals must give the stored questions and result, to the bit. Today's totals must give
     nearly that result. AIOS_WRITE_VECTORS=1 writes the vectors of an unreleased version.
     is_exact: false if the sites train in float32, so that today's totals depend on the machine."""
-    algorithm = find_algorithm(replace(algorithm.kind, version=1))
     course, steps = trace(algorithm, settings, frames, **options)
     totals, expected = VECTORS / f"{name}.totals.z", VECTORS / f"{name}.json"
-    if os.environ.get("AIOS_WRITE_VECTORS"):
-        VECTORS.mkdir(exist_ok=True)
+    if os.environ.get("AIOS_WRITE_VECTORS") and algorithm.kind.version > 1:
+        totals.parent.mkdir(exist_ok=True)
         totals.write_bytes(zlib.compress(json.dumps([total for _, total in steps]).encode()))
         expected.write_text(outcome_of(course))
     again = begin(algorithm, settings, len(frames), options.get("rules", OPEN))

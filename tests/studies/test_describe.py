@@ -395,4 +395,5 @@ def test_golden_vectors():
     frames[0].loc[:3, "stage"] = 3
     frames[1]["weight"] *= 2.2
     reference = {"column": ["sex"], "level": ["f"], "share": [0.5]}
-    check_golden("describe", FIRST, FIRST.make(by="sex", reference=reference), frames)
+    for version in FIRST, ALGORITHM:
+        check_golden("describe", version, version.make(by="sex", reference=reference), frames)

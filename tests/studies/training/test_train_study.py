@@ -41,9 +41,11 @@ def test_every_division_and_every_machine_gets_the_same_trees():
     other = run(ALGORITHM, settings, by_label, rules=TREES, salt=bytes(range(32)))
     assert other.documents == course.result.documents
     hashes = [course.state.hex(), sha256(encode_result(course.result)).hexdigest()]
-    if os.environ.get("AIOS_WRITE_VECTORS"):
-        golden.write_text(json.dumps(hashes) + "\n")
     assert json.loads(golden.read_text()) == hashes
+    newest, digest = VECTORS / "v2" / "train.json", sha256(encode_result(other)).hexdigest()
+    if os.environ.get("AIOS_WRITE_VECTORS"):
+        newest.write_text(json.dumps(digest) + "\n")
+    assert json.loads(newest.read_text()) == digest
 
 
 def test_the_linear_model_is_kept_if_it_is_better():
