@@ -286,7 +286,8 @@ async def test_downloads_that_were_cut_off_leave_no_debt(autojump_clock):
     caller, limit = Caller("192.0.2.1", False, False), trio.CancelScope(deadline=10)
     await access.pace_download(caller, 16, limit)
     for _ in range(100):
-        with trio.move_on_after(0):
+        with trio.move_on_after(0) as download:
             await access.pace_download(caller, 16, trio.CancelScope())
+        assert download.cancelled_caught
     await access.pace_download(caller, 16, limit)
     assert (autojump_clock.current_time(), limit.deadline) == (1, 11)

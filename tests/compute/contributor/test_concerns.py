@@ -177,7 +177,7 @@ def test_the_count_of_incomplete_rows_answers_no_question_about_a_person(sites, 
 
 def test_incomplete_rows_count_in_the_memory(sites):
     """Both studies use the same rows. Their counts of incomplete rows differ by the man of 82."""
-    assert mean_of(sites, "sex == 'm'", "bmi").result.facts["rows_incomplete"] == 1
+    assert mean_of(sites, "sex == 'm'", "bmi").result.facts["rows_incomplete_below"] == 3
     concerns = mean_of(sites, "sex == 'm' and age != 82", "bmi").concerns
     assert list(concerns) == [EAST]
     assert concerns[EAST].startswith("with the rows that are left out as incomplete, its rows")
