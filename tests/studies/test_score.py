@@ -210,8 +210,9 @@ def test_a_released_folder_scores_as_with_aios_model_score(stored, name):
     expected["log_loss"] = expected["loss"]
     common = expected.keys() & {*figures.index}
     assert len(common) >= 2
+    auc_error = 0.002 if len(table) < 100 else 0.001  # Few rows make the ranks rougher.
     for metric in common:
-        slack = 0.001 if metric == "auc" else 1e-6
+        slack = auc_error if metric == "auc" else 1e-6
         assert figures[metric] == pytest.approx(expected[metric], rel=1e-6, abs=slack)
 
 
