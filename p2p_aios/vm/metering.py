@@ -67,6 +67,9 @@ EDGES_SURCHARGE: Final = 4
 """For the square of a function's edges above FREE_EDGES."""
 LENGTH_SURCHARGE: Final = 1
 """For the square of its instructions above FREE_INSTRUCTIONS."""
+MERGES_DIVISOR: Final = 2
+"""The square of its pairs of a branch and a local above FREE_MERGES is divided by this."""
+FREE_MERGES: Final = 2_048
 FREE_INSTRUCTIONS: Final = 2_048
 FREE_OPERANDS: Final = 12
 FREE_EDGES: Final = 512
@@ -159,6 +162,7 @@ def meter_function(body: bytes, signature: FunctionType, module: ModuleIndex) ->
     load = FUNCTION_LOAD + VALUE_LOAD * count + rewriter.load + live
     surcharge = rewriter.surcharge + EDGES_SURCHARGE * max(0, rewriter.edges - FREE_EDGES) ** 2
     surcharge += LENGTH_SURCHARGE * max(0, rewriter.instructions - FREE_INSTRUCTIONS) ** 2
+    surcharge += max(0, count * rewriter.branches - FREE_MERGES) ** 2 // MERGES_DIVISOR
     return MeteredFunction(sized(b"".join(code)), load, surcharge)
 
 

@@ -56,6 +56,8 @@ def upgrade(world):
         (waiting(13, "memory.grow "), 10 * 2 + 2 * 1400),
         (waiting(13, f"block {G} br_table 0 1 end "), 10 * 6 + 4 * 1400),
         (f"(local {'i32 ' * 13})" + waiting(1, "memory.grow "), 3 * 500),
+        (f"(local {'i32 ' * 30})" + f"{G} br_if 0 " * 64, 0),
+        (f"(local {'i32 ' * 30})" + f"{G} br_if 0 " * 74, (32 * 10) ** 2 // 2),
         ("nop " * 2047, 0),
         ("nop " * 3047, 1000**2),
         ("call $nothing " * 512, 0),

@@ -61,13 +61,14 @@ def instruction_loops() -> Iterator[tuple[str, bytes]]:
     }
     for name, turn in turns.items():
         yield name, module(f"(loop {turn} br 0)", pages=16)
-    # Each end of a block is reached by two ways, on one of which all locals may have changed.
-    table = f"block (br_table {' '.join(map(str, range(1, 101)))} 0 (local.get 0)) end"
-    merges = f"{'block ' * 100} {table} loop {SHIFT} end {'end ' * 100}"
-    yield (
-        "merges",
-        module(f"loop {merges} (br_if 0 (i32.eqz (local.get 0))) end {USE}", count=LOCALS),
-    )
+    yield "merges", module(nested_merges(40), count=LOCALS)
+
+
+def nested_merges(blocks: int) -> str:
+    """Each end of a block is reached by two ways, on one of which all locals may have changed."""
+    table = f"block (br_table {' '.join(map(str, range(1, blocks + 1)))} 0 (local.get 0)) end"
+    merges = f"{'block ' * blocks} {table} loop {SHIFT} end {'end ' * blocks}"
+    return f"loop {merges} (br_if 0 (i32.eqz (local.get 0))) end {USE}"
 
 
 def short_calls() -> Iterator[tuple[str, bytes]]:
@@ -130,7 +131,7 @@ def slow_to_compile() -> Iterator[tuple[str, Callable[..., bytes]]]:
     """
     never = "(i32.lt_s (global.get $g) (i32.const 0))"
     loops = "".join(
-        f"loop (br_if {min(n, 1)} {never}) " + f"(br_if 0 {never})" * 12 for n in range(8)
+        f"loop (br_if {min(n, 1)} {never}) " + f"(br_if 0 {never})" * 11 for n in range(8)
     )
     merges = f"{loops} {SHIFT} (br_if 0 {never}) {'end ' * 8} {USE}"
     yield "smallest", partial(module, "")
@@ -139,6 +140,8 @@ def slow_to_compile() -> Iterator[tuple[str, Callable[..., bytes]]]:
     yield "copies", partial(module, f"{G} {G} i32.const 120 memory.copy " * 100)
     yield "functions", partial(module, "", more="(func)" * 250)
     yield "merges", partial(module, merges, count=LOCALS)
+    # A salt above 0 skips the endless loop.
+    yield "nested merges", partial(module, f"{G} br_if 0 {nested_merges(40)}", count=LOCALS)
     # The register allocator is slow if many values are live while others come and go.
     yield "deep stack", partial(module, _sum(1700))
     yield "crowded stack", partial(module, _sum(750, _sum(12) * 145))
