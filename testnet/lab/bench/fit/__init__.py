@@ -1,0 +1,1 @@
+"""`aios bench fit`: training jobs. `parts` runs the chosen measurements."""
