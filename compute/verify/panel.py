@@ -53,11 +53,11 @@ def judge_round(asked: JudgeRound, inputs: Sequence[bytes]) -> Answered[Judged]:
 
 
 def open_bases(asked: OpenBases, _: Sequence[bytes]) -> Answered[BasesOpened]:
-    """Raises as `accept_bases` and `checked_kernels`."""
-    from compute.exact.transformer.known import checked_kernels
+    """Raises as `accept_bases` and `check_arithmetic`."""
+    from compute.exact.transformer.known import check_arithmetic
     from compute.pretrained.api import accept_bases
 
-    checked_kernels()
+    check_arithmetic(1)
     return Answered(BasesOpened(accept_bases(asked.allowed)))
 
 

@@ -13,13 +13,12 @@ from typing import Final
 import numpy as np
 
 from compute.exact.quantize import Float32s
-from compute.exact.transformer import reference
+from compute.exact.transformer import v1
 from compute.exact.transformer.architecture import Architecture, Rope
 from compute.exact.transformer.decoder import Decoder, KeyValueCache
 from compute.exact.transformer.encoder import Encoder
 from compute.exact.transformer.image_architecture import ImageArchitecture
 from compute.exact.transformer.image_encoder import ImageEncoder
-from compute.exact.transformer.layers import Kernels
 from compute.exact.transformer.sampling import TokenSampling, canonical, generate
 from p2p_aios.errors import Unavailable
 
@@ -37,35 +36,20 @@ _log = logging.getLogger(__name__)
 
 
 @cache
-def checked_kernels(is_compiled: bool = True, takes_images: bool = False) -> Kernels:
-    """Kernels that give the known hash here: numpy's, if the compiled ones do not.
-
-    Raises Unavailable(`arithmetic_differs`).
-    """
-    hashed, known = (image_hash, KNOWN_IMAGE_HASH) if takes_images else (known_hash, KNOWN_HASH)
-    if is_compiled:
-        try:
-            from compute.exact.transformer import compiled
-
-            if hashed(compiled) == known:
-                return compiled
-            why = "calculates wrongly"
-        except Exception as error:  # noqa: BLE001  Also of Numba's cache: a full disk, a cut file.
-            why = f"fails ({type(error).__name__}: {error})"
-        _log.warning("compiled code %s, so models run more slowly", why)
-    if hashed(reference) != known:
+def check_arithmetic(arithmetic: int) -> None:
+    """Raises Unavailable(`arithmetic_differs`)."""
+    if arithmetic == 1 and (known_hash(), image_hash()) != (KNOWN_HASH, KNOWN_IMAGE_HASH):
         raise Unavailable(
             "arithmetic_differs",
             "this machine does not calculate transformers as all others do; "
             "use numpy with the OpenBLAS of its own package",
         )
-    return reference
 
 
-def known_hash(kernels: Kernels) -> str:
+def known_hash() -> str:
     texts = [list(hashlib.shake_128(bytes([n])).digest(n)) for n in (1, 7, 7, 90)]
-    encoder = Encoder(ENCODER, seeded_tensors(ENCODER).__getitem__, kernels)
-    decoder = Decoder(DECODER, seeded_tensors(DECODER).__getitem__, kernels)
+    encoder = Encoder(v1.Bert(ENCODER, seeded_tensors(ENCODER).__getitem__))
+    decoder = Decoder(v1.Llama(DECODER, seeded_tensors(DECODER).__getitem__))
     trail = hashlib.sha256(canonical(encoder.embed(texts)))
     trail.update(canonical(np.concatenate(decoder.losses(texts))))
     answer = generate(decoder, texts[1], TokenSampling(0.8, 0.9, 1), KeyValueCache())
@@ -74,11 +58,11 @@ def known_hash(kernels: Kernels) -> str:
     return trail.hexdigest()
 
 
-def image_hash(kernels: Kernels) -> str:
+def image_hash() -> str:
     pixels = np.frombuffer(hashlib.shake_128(b"images").digest(3 * 20 * 20 * 3), np.uint8)
     trail = hashlib.sha256()
     for sizes in IMAGE_ENCODERS:
-        encoder = ImageEncoder(sizes, seeded_tensors(sizes).__getitem__, kernels)
+        encoder = ImageEncoder(v1.Vit(sizes, seeded_tensors(sizes).__getitem__))
         trail.update(canonical(encoder.embed(pixels.reshape(3, 20, 20, 3))))
     return trail.hexdigest()
 

@@ -18,7 +18,6 @@ import numpy as np
 
 from compute.exact.pixels import Pixels
 from compute.exact.quantize import ONE, Float64s
-from compute.exact.transformer.known import checked_kernels
 from compute.exact.transformer.sampling import canonical
 from compute.images.decoding import read_image
 from compute.images.folders import list_images
@@ -79,7 +78,7 @@ def fingerprint(pretrained: Pretrained, is_alone: bool = False, is_compiled: boo
     side = pretrained.image_architecture.default_side
     noise = hashlib.shake_128(b"pixels").digest(5 * side * side * 3)
     pixels = np.frombuffer(noise, np.uint8).reshape(5, side, side, 3)
-    encoder = pretrained.load_image_encoder(checked_kernels(is_compiled, takes_images=True))
+    encoder = pretrained.load_image_encoder()
     groups = np.split(pixels, len(pixels) if is_alone else 1)
     return hashlib.sha256(canonical(np.vstack([*map(encoder.embed, groups)]))).hexdigest()
 

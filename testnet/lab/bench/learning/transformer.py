@@ -19,10 +19,8 @@ from typing import Any, Final
 import numpy as np
 
 from compute.exact.quantize import Float64s
-from compute.exact.transformer import reference
 from compute.exact.transformer.decoder import Decoder, KeyValueCache
 from compute.exact.transformer.encoder import Encoder
-from compute.exact.transformer.known import checked_kernels
 from compute.exact.transformer.sampling import TokenSampling, canonical, generate, repeat
 from compute.models.pytorch.running import import_extra
 from compute.planning.api import open_table
@@ -83,10 +81,9 @@ def fingerprint(
     encoder: Pretrained, decoder: Pretrained, is_alone: bool = False, is_compiled: bool = True
 ) -> str:
     """A hash of all bits of embeddings, losses and an answer. is_alone: one text at a time."""
-    kernels = checked_kernels(is_compiled)
     texts = [list(range(10, 10 + length)) for length in (9, 2, 21, 9)]
     groups = [[text] for text in texts] if is_alone else [texts]
-    embedder, model = encoder.load(Encoder, kernels), decoder.load(Decoder, kernels)
+    embedder, model = encoder.load(Encoder), decoder.load(Decoder)
     results = [embedder.embed(group) for group in groups]
     results += [losses for group in groups for losses in model.losses(group)]
     *_, last = islice(generate(model, texts[0], TokenSampling(0.8), KeyValueCache()), 3)
@@ -116,7 +113,7 @@ def _measure_encoder(pretrained: Pretrained, texts: list[str]) -> Measured:
             means.append((peer(ids, attention_mask=mask)[0] * mask[..., None]).sum(1))
         return np.asarray(torch.nn.functional.normalize(torch.cat(means).double()))
 
-    models = [pretrained.load(Encoder), pretrained.load(Encoder, reference)]
+    models = [pretrained.load(Encoder), pretrained.load(Encoder, 1)]
     times, results = _take_turns(*(partial(model.embed, rows) for model in models), embed)
     figures, peers = _compare("encode", times, sum(map(len, rows)))
     cosines = np.vecdot(results[0], results[2])
@@ -126,7 +123,7 @@ def _measure_encoder(pretrained: Pretrained, texts: list[str]) -> Measured:
 def _measure_decoder(pretrained: Pretrained, texts: list[str]) -> Measured:
     torch = import_extra()
     peer = load_peer("AutoModelForCausalLM", pretrained)
-    models = [pretrained.load(Decoder), pretrained.load(Decoder, reference)]
+    models = [pretrained.load(Decoder), pretrained.load(Decoder, 1)]
     joined = [" ".join(texts[first::PASSAGES]) for first in range(PASSAGES)]
     passages = pretrained.coder.encode_texts(
         joined, min(PASSAGE_TOKENS, pretrained.architecture.context)
