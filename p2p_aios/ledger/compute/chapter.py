@@ -55,6 +55,13 @@ from p2p_aios.ledger.compute.reports import (
     seal_output,
 )
 from p2p_aios.ledger.compute.standing import give_standing_work
+from p2p_aios.ledger.compute.trainings.queries import TRAINING_QUERIES
+from p2p_aios.ledger.compute.trainings.rules import (
+    TRAINING_EVENTS,
+    TRAINING_RULES,
+    TRAINING_TABLES,
+    advance_trainings,
+)
 from p2p_aios.ledger.compute.workers import check_offer, register_worker, retire_worker
 from p2p_aios.ledger.environment import Environment
 from p2p_aios.ledger.membership.guards import only_members
@@ -108,6 +115,11 @@ def _begin_block(env: Environment) -> None:
     advance_audits(env)
     give_standing_work(env)
     advance_jobs(env)
+
+
+def _begin_block_4(env: Environment) -> None:
+    _begin_block(env)
+    advance_trainings(env)
 
 
 def _stored_bytes(params: Params, job: SubmitJob) -> int:
@@ -250,10 +262,14 @@ COMPUTE_4: Final = replace(
             weight=weights.always(2 * weights.INDEX),
             senders=("site",),
         ),
+        *TRAINING_RULES,
     ),
-    tables=(*COMPUTE_3.tables, ABSENCES, WORKER_CLAIMS),
+    events=(*COMPUTE_3.events, *TRAINING_EVENTS),
+    tables=(*COMPUTE_3.tables, ABSENCES, WORKER_CLAIMS, *TRAINING_TABLES),
+    queries=(*COMPUTE_3.queries, *TRAINING_QUERIES),
+    begin_block=_begin_block_4,
     first_records=_first_records_4,
     upgrade=begin_absences,
     end_epoch=forget_misses,
 )
-"""Cancelling, absent workers, the names of their models, and lower fees for parts."""
+"""Trainings, cancelling, absent workers, the names of their models, and lower fees for parts."""

@@ -14,6 +14,7 @@ from p2p_aios.ledger.compute.parts import part_of
 from p2p_aios.ledger.compute.records import ComputeJob, Worker
 from p2p_aios.types.compute import JobKind
 from p2p_aios.types.pretrained import NO_BASES, PretrainedBase
+from p2p_aios.types.trainings import SubmitTraining
 from p2p_aios.units import Address
 
 
@@ -53,6 +54,14 @@ class FittingWorkers:
         free = [worker.address for worker in self._members(preferred & self._free)]
         fewest = min((self._held[address] for address in free), default=0)
         return [address for address in free if self._held[address] == fewest]
+
+    def trainers(
+        self, order: SubmitTraining, without: Iterable[Address], needed: int
+    ) -> list[Worker]:
+        """The workers that fit a training, also busy ones. None if they are too few."""
+        fitting = self._accepting(order.work.base) & self._covering(order.payment)
+        fitting &= ~self._mask(without)
+        return self._members(fitting) if fitting.bit_count() >= needed else []
 
     def note(self, worker: Worker) -> None:
         """This worker has got a job of any kind."""

@@ -23,6 +23,7 @@ from p2p_aios.ledger.compute.records import (
     ComputeJob,
     JobStatus,
 )
+from p2p_aios.ledger.compute.trainings.records import TRAININGS, TrainingJob
 from p2p_aios.ledger.compute.workers import change_duties, note_presence
 from p2p_aios.ledger.environment import Environment
 from p2p_aios.ledger.money.accounts import credit, debit
@@ -125,12 +126,12 @@ def _make_room(env: Environment, payment: Amount) -> None:
     refund_job(env, job, "job_displaced")
 
 
-def check_cancel(state: State, sender: Address, action: CancelJob) -> ComputeJob:
+def check_cancel(state: State, sender: Address, action: CancelJob) -> ComputeJob | TrainingJob:
     """Raises Invalid: `unknown_job`, `not_submitter`, `job_closed`."""
-    job = state.get(JOBS, action.job)
+    job = state.get(JOBS, action.job) or state.get(TRAININGS, action.job)
     if job is None:
         raise Invalid("unknown_job", "the job does not exist at this height")
-    if job.submitter != sender or job.is_standing:
+    if job.submitter != sender or (isinstance(job, ComputeJob) and job.is_standing):
         raise Invalid("not_submitter", "only the account that has ordered a job can cancel it")
     if not job.status.is_open or job.code == JOB_CANCELLED:
         raise Invalid("job_closed", "the job is already settled, refunded or cancelled")
@@ -144,7 +145,9 @@ def cancel_job(env: Environment, sender: Address, action: CancelJob) -> None:
     so the submitter could otherwise fetch the result, and then cancel.
     """
     job = check_cancel(env.state, sender, action)
-    if job.status is JobStatus.QUEUED:
+    if isinstance(job, TrainingJob):  # `trainings.seats` ends it
+        env.state.put(TRAININGS, job.id, replace(job, code=JOB_CANCELLED))
+    elif job.status is JobStatus.QUEUED:
         refund_job(env, job, JOB_CANCELLED)
     else:
         env.state.put(JOBS, job.id, replace(job, code=JOB_CANCELLED))
