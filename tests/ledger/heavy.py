@@ -20,6 +20,7 @@ from p2p_aios.ledger.compute.records import (
     Place,
     WorkerIndex,
 )
+from p2p_aios.ledger.compute.trainings import records as trained
 from p2p_aios.ledger.datasets import checks
 from p2p_aios.ledger.fairness import records as fairness
 from p2p_aios.ledger.jury import Juror, Jury
@@ -55,6 +56,7 @@ from p2p_aios.types import (
     standards,
     storage,
     studies,
+    trainings,
 )
 from p2p_aios.types.action import Action
 from p2p_aios.types.datasets import SOURCES_MAX
@@ -114,6 +116,7 @@ class HeavyChain:
         state = State(world.state)
         self._fill_indexes(state)
         self._studies: list[list[Action]] = []
+        self._trainings = [self._fill_trainings(state, number) for number in range(count)]
         for number in range(count):
             self._fill_work(state, number)
             self._fill_file(state, number)
@@ -173,6 +176,7 @@ class HeavyChain:
             storage.OfferStorage(USERS[0], 1, Amount(1), MUCH),
             *self._agent_actions(number),
             *self._studies[number],
+            *self._trainings[number],
             storage.WithdrawStorage(),
             self._cloud.order_for("another", columns=1, needed=1),
             storage.ExtendStorage(deal, 1 + number),
@@ -314,6 +318,35 @@ class HeavyChain:
         declined = (replace(seat, refusal=REFUSAL) for seat in found.seats[2:])
         seats = (*declined, found.seats[1], replace(found.seats[0], worker=sender))
         state.put(ROUNDS, place, replace(found, seats=seats))
+
+    def _fill_trainings(self, state: State, number: int) -> list[Action]:
+        """Nearly all places are taken. The sender has one training to seal, and one to reveal."""
+        sender, outcome = self.senders[number].address, trainings.PartOutcome(cid("state"), False)
+        inputs = tuple(cid(str(n)) for n in range(trainings.TRAINING_INPUTS_MAX))
+        order = trainings.SubmitTraining(trainings.TrainingWork(cid("recipe"), inputs, 9), 1, 1)
+        ids = tuple(sha256(b"training %d" % n) for n in range(trained.TRAININGS_OPEN_MAX - 2))
+        state.put(trained.TRAINING_INDEX, b"", trained.TrainingIndex(ids))
+        begun, sealed = ids[2 * number : 2 * number + 2]
+        seal = trainings.part_seal(self.world.chain_id, sealed, 0, sender, outcome)
+        for id, status, own in (
+            (begun, trained.TrainingStatus.CALCULATING, None),
+            (sealed, trained.TrainingStatus.SEALED, seal),
+        ):
+            seats = (
+                trained.TrainingSeat(USERS[0], FAR, seal),
+                trained.TrainingSeat(sender, FAR, own),
+            )
+            record = trained.TrainingJob(id, sender, 0, order, status, 0, 0, 0, seats=seats)
+            state.put(trained.TRAININGS, id, record)
+        reports = tuple(trained.PartReport(each, outcome, True) for each in USERS)
+        audited = trained.TrainingAudit(0, 0, FAR, True, 1, reports)
+        state.put(trained.TRAINING_AUDITS, sealed, audited)
+        return [
+            order,
+            trainings.SealPart(begun, 0, seal),
+            trainings.RevealPart(sealed, 0, outcome),
+            trainings.ReportPart(sealed, 0, outcome, True),
+        ]
 
     def _fill_held(self, state: State, number: int, task: LearningTask) -> None:
         """A waiting task that all workers have approved."""
