@@ -125,11 +125,12 @@ class AbsentWorkers:
 
 @dataclass(frozen=True, slots=True)
 class WorkerClaims:
-    """From `RegisterWorker`, only to be shown."""
+    """From `RegisterWorker`. Nobody checks them."""
 
     models: NamedBases = ()
     machines: ClaimedCount = 0
     cores: ClaimedCount = 0
+    arithmetic: Count = 1
 
 
 @members_since(3, DELIVERED="ASSIGNED")
