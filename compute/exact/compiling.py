@@ -1,8 +1,9 @@
 """Compiles loops with Numba, and spreads them over the cores."""
 
 import os
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Iterator, Sequence
 from concurrent.futures import ThreadPoolExecutor
+from contextlib import contextmanager
 from typing import Any, Final, TypeVar, cast
 
 import numba
@@ -13,6 +14,8 @@ THREAD_WORK_MIN: Final = 1 << 22
 _F = TypeVar("_F", bound=Callable[..., Any])
 _Part = TypeVar("_Part")
 _T = TypeVar("_T")
+
+_threads_max: int = getattr(numba.config, "NUMBA_NUM_THREADS", os.cpu_count() or 1)
 
 
 def compiled(function: _F, fastmath: bool = False) -> _F:
@@ -28,10 +31,20 @@ def compiled(function: _F, fastmath: bool = False) -> _F:
         return cast(_F, numba.njit(**options)(function))
 
 
+@contextmanager
+def using_threads(count: int) -> Iterator[None]:
+    """Give the whole process so many threads for a while, in place of $NUMBA_NUM_THREADS."""
+    global _threads_max
+    before, _threads_max = _threads_max, count
+    try:
+        yield
+    finally:
+        _threads_max = before
+
+
 def count_threads(work: int) -> int:
     """For about so many simple operations. $NUMBA_NUM_THREADS limits it."""
-    cores = getattr(numba.config, "NUMBA_NUM_THREADS", os.cpu_count())
-    return max(1, min(cores or 1, work // THREAD_WORK_MIN))
+    return max(1, min(_threads_max, work // THREAD_WORK_MIN))
 
 
 def on_cores(function: Callable[[_Part], _T], parts: Sequence[_Part], work: int) -> list[_T]:
