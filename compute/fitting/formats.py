@@ -11,8 +11,6 @@ from dataclasses import dataclass, field
 from enum import IntEnum
 from typing import Annotated, Final
 
-from p2p_aios.types.trainings import STATE_BYTES_MAX
-
 from compute.exact.quantize import ONE
 from p2p_aios.codec import cbor, schema
 from p2p_aios.codec.limits import Range, Size
@@ -20,6 +18,7 @@ from p2p_aios.crypto.hashing import sha256
 from p2p_aios.errors import Invalid, Unavailable
 from p2p_aios.types.learning import ModelMetrics, Score
 from p2p_aios.types.model import DOCUMENT_BYTES_MAX, ModelSpec
+from p2p_aios.types.trainings import STATE_BYTES_MAX
 from p2p_aios.units import Cid, Hash
 
 VERSION: Final = 1

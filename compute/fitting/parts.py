@@ -5,8 +5,6 @@ from collections.abc import Callable
 from dataclasses import dataclass, field, replace
 from typing import Any, Final
 
-from p2p_aios.types.trainings import STATE_BYTES_MAX, PartOutcome, TrainingWork
-
 from compute.exact.quantize import ONE
 from compute.fitting.formats import (
     CHECKPOINT_BYTES_MAX,
@@ -30,6 +28,7 @@ from p2p_aios.codec import schema
 from p2p_aios.codec.cid import cid_of, format_cid, matches
 from p2p_aios.errors import Unavailable
 from p2p_aios.types.pretrained import AllowedBases
+from p2p_aios.types.trainings import STATE_BYTES_MAX, PartOutcome, TrainingWork
 from p2p_aios.units import Cid
 
 PART_MS: Final = 60_000

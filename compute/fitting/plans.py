@@ -4,7 +4,6 @@ from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field
 
 import numpy as np
-from p2p_aios.types.trainings import TrainingWork
 
 from compute.exact.quantize import ONE
 from compute.export.api import AllowedFamily, TrainedModel
@@ -17,6 +16,7 @@ from compute.fitting.parts import LoadBlob
 from p2p_aios.codec.cid import cid_of
 from p2p_aios.errors import Invalid
 from p2p_aios.types.model import check_model, count_parameters
+from p2p_aios.types.trainings import TrainingWork
 from p2p_aios.units import Cid, Hash
 
 
