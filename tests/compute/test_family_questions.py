@@ -61,9 +61,6 @@ ALLOWED = {
         "compute.planning.public_start": 2,
         "compute.planning.trials": 1,
     },
-    "a warning about tensors whose scale the user's own module sets": {
-        "compute.studies.kinds.fedavg.algorithm": 1,
-    },
     "they check options, or keep the rows of a user together": {
         "compute.planning.checks": 1,
         "compute.planning.persons": 1,
