@@ -33,12 +33,14 @@ from p2p_aios.types.grants import WRAPPED_BYTES, Grant, GrantFile
 from p2p_aios.types.model_records import ImportModel
 from p2p_aios.types.sites import DescribeSite, OfferedTable
 from p2p_aios.types.storage import OfferStorage, OrderStorage
+from p2p_aios.types.trainings import training_id
 from p2p_aios.types.views import BlockSummary, EventNotice, NodeStatus, PeerView, ReceiptNotice
 from p2p_aios.units import AIOS, ZERO_HASH, Amount, Hash, Height, Millis
 from tests.compute.export import training
 from tests.compute.export.masking import train_masked
 from tests.ledger.agents.entries import disputing, entry
 from tests.ledger.compute.test_batch_parts import part_order
+from tests.ledger.compute.trainings import ORDER
 from tests.ledger.contracts.deploying import COUNTER, deployment
 from tests.ledger.datasets.test_datasets import record
 from tests.ledger.fairness.test_standards import MODEL, STANDARD, UNFAIR
@@ -222,6 +224,12 @@ async def test_answers_about_objects_satisfy_their_schemas() -> None:
             check(name, asked, answer)
 
 
+async def ask_for_a_training(backend):
+    await backend.act((ALICE, ORDER))
+    asked = {"id": training_id(ALICE.address, ORDER.work).hex()}
+    return {"training.get": asked, "training.parts": asked, "training.list": {}}
+
+
 async def test_answers_satisfy_their_schemas(tmp_path: Path) -> None:
     async with serving() as served, keeping_histories(served.backend, tmp_path):
         backend = served.backend
@@ -264,6 +272,7 @@ async def test_answers_satisfy_their_schemas(tmp_path: Path) -> None:
             "job.get": {"id": job_raw.id.hex()},
             "batch.get": {"id": (await backend.act((ALICE, part_order())))[0].hex()},
             "job.list": {"closed": False},
+            **await ask_for_a_training(backend),
             "learn.get": {"id": task},
             "learn.round": {"task": task, "round": 0},
             "learn.rounds": {"task": task},
