@@ -12,11 +12,10 @@ import trio
 from compute.answers import caches, writing
 from compute.answers.engine import Engine, schemas_of, skills_of
 from compute.answers.skills import canonical
-from compute.exact.transformer import reference
+from compute.exact.float32 import reference
 from compute.exact.transformer.decoder import Decoder
 from compute.exact.transformer.sampling import likeliest
 from compute.hub.batching import Batcher, BatchLimits
-from compute.pretrained import files
 from compute.pretrained.bases import open_base
 from p2p_aios.crypto.hashing import sha256
 from p2p_aios.errors import Invalid
@@ -102,7 +101,7 @@ def test_logprobs_keep_their_bits_in_any_batch_and_kernel(base, monkeypatch):
     assert (alone[1]["text"][:5], alone[1]["logprobs"][3]["token"]) == ("Grüße", "bytes:\\xc3")
     assert [entry["logprob"] for entry in alone[2]["logprobs"]] == [None]
     monkeypatch.setattr(writing, "PROMPT_STEP", 5)
-    monkeypatch.setattr(files, "checked_kernels", lambda: reference)
+    monkeypatch.setattr("compute.exact.transformer.opening.checked_kernels", lambda: reference)
     engine = Engine(base)
     assert [run(engine, *questions, caller=b"a") for _ in range(2)] == [alone] * 2
     assert likeliest(np.array([1.0, 2, 1, 2, 1]), 3) == [1, 3, 0]

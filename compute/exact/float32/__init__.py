@@ -6,4 +6,6 @@ vectors and threads only run across sums that are independent of each other.
 
 Read in this order: `kernels` (what can be calculated), `formulas` and `reference` (the definition
 of every bit, in numpy), `modes`.
+
+`tape` has the operations with gradients, in which models are written.
 """

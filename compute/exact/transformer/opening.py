@@ -4,15 +4,19 @@ from typing import Any, Final, TypeVar
 
 from compute.exact.transformer import v1
 from compute.exact.transformer.architecture import Architecture
+from compute.exact.transformer.bert import Bert
 from compute.exact.transformer.decoder import Decoder
 from compute.exact.transformer.encoder import Encoder
 from compute.exact.transformer.image_architecture import ImageArchitecture
 from compute.exact.transformer.image_encoder import ImageEncoder
-from compute.exact.transformer.known import check_arithmetic
+from compute.exact.transformer.known import check_arithmetic, checked_kernels
 from compute.exact.transformer.layers import Tensors
+from compute.exact.transformer.llama import Llama
+from compute.exact.transformer.vit import Vit
 
 _M = TypeVar("_M", Encoder, Decoder, ImageEncoder)
 _VERSION_1: Final[dict[type, Any]] = {Encoder: v1.Bert, Decoder: v1.Llama, ImageEncoder: v1.Vit}
+_VERSION_2: Final[dict[type, Any]] = {Encoder: Bert, Decoder: Llama, ImageEncoder: Vit}
 
 
 def open_model(
@@ -23,4 +27,6 @@ def open_model(
     Raises Invalid(`pretrained_unsupported`) and Unavailable(`arithmetic_differs`).
     """
     check_arithmetic(arithmetic)
-    return kind(_VERSION_1[kind](sizes, tensors))
+    if arithmetic == 1:
+        return kind(_VERSION_1[kind](sizes, tensors))
+    return kind(_VERSION_2[kind](sizes, tensors, checked_kernels()))

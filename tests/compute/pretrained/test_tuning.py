@@ -11,11 +11,11 @@ import pytest
 import trio
 
 from compute.contributor.data.task_rows import apply_features
+from compute.exact.float32 import reference
 from compute.exact.parameters import read_model, write_parameters
 from compute.exact.quantize import ONE, quantize
 from compute.exact.shard import Shard, make_shard, read_shard
 from compute.exact.token_rows import CUT, have_flag, read_token_row
-from compute.exact.transformer import reference
 from compute.exact.transformer.decoder import Decoder, KeyValueCache
 from compute.export.scoring import score_table
 from compute.features.encoding import format_features, parse_features
@@ -102,7 +102,7 @@ def test_a_score_depends_on_no_batch_no_cache_and_no_kernels(case, monkeypatch):
     assert score_table(model, table).score == whole
     assert score_table(replace(model, parameters=model.parameters // 2), table).score != whole
     family._scorer.cache_clear()
-    monkeypatch.setattr("compute.pretrained.files.checked_kernels", lambda: reference)
+    monkeypatch.setattr("compute.exact.transformer.opening.checked_kernels", lambda: reference)
     monkeypatch.setattr(scoring, "STATE_BYTES_MAX", 0)
     alone = [score_table(model, table.slice(row, 1)).score for row in reversed(range(rows))]
     family._scorer.cache_clear()
