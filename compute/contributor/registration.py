@@ -9,6 +9,7 @@ import numpy as np
 import trio
 
 from compute.contributor.agent import Agent
+from compute.contributor.offering import CAPACITY_MAX, COVERED_MIN
 from compute.exact import transformer
 from compute.exact.shard import Shard
 from compute.models.evaluate import evaluate
@@ -16,6 +17,7 @@ from compute.models.initial import initial_parameters
 from p2p_aios.crypto.keys import format_address
 from p2p_aios.errors import AiosError, Invalid, Trait
 from p2p_aios.ledger.chapter import Chapter
+from p2p_aios.ledger.compute.audits import COVER
 from p2p_aios.ledger.compute.chapter import COMPUTE_2, COMPUTE_4
 from p2p_aios.ledger.compute.presence import MISS_AVOIDED_BLOCKS
 from p2p_aios.ledger.compute.queries import WorkerView, view_worker
@@ -82,6 +84,14 @@ class WorkerOffer:
     batches: AcceptedBases | None = None
     machines: int = 0
     cores: int = 0
+    may_grow: bool = False
+    """Whether the capacity grows with the cores, because the owner has named none."""
+
+    def choose_capacity(self, bond: Amount) -> int:
+        """A place for each core lets a search use them all, but lowers what the bond covers."""
+        if not self.may_grow:
+            return self.capacity
+        return max(self.capacity, min(self.cores, bond // (COVER * COVERED_MIN), CAPACITY_MAX))
 
 
 async def register(agent: Agent, client: Client, offer: WorkerOffer) -> Amount:
@@ -115,7 +125,7 @@ async def try_register(
         bond = listed.bond
     else:
         bond = (await client.params()).worker_bond_min
-    action = agent.offer(home, offer.capacity, bond, offer.speed)
+    action = agent.offer(home, offer.choose_capacity(bond), bond, offer.speed)
     if await _takes_protection(client):
         action = replace(action, protection=agent.protection, bases=offer.bases)
     if JobKind.BATCH in agent.kinds:

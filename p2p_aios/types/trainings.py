@@ -143,6 +143,8 @@ class PartSealed(Event, tag=55, since=4):
     training: JobId
     part: PartNumber
     worker: Address
+    seats: SeatHolders
+    """All workers of the training, so that the other one hears of this seal."""
 
 
 @dataclass(frozen=True, slots=True)

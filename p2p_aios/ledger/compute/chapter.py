@@ -16,7 +16,7 @@ from p2p_aios.ledger.chapter import (
 )
 from p2p_aios.ledger.compute.assignment import advance_jobs
 from p2p_aios.ledger.compute.audits import AUDIT_INDEX, AUDITS, AuditIndex, advance_audits
-from p2p_aios.ledger.compute.blobs import PART_KEEPER, list_part_uploaders
+from p2p_aios.ledger.compute.blobs import PART_KEEPER, TRAINING_KEEPER, list_part_uploaders
 from p2p_aios.ledger.compute.jobs import (
     cancel_job,
     check_cancel,
@@ -267,6 +267,7 @@ COMPUTE_4: Final = replace(
     events=(*COMPUTE_3.events, *TRAINING_EVENTS),
     tables=(*COMPUTE_3.tables, ABSENCES, WORKER_CLAIMS, *TRAINING_TABLES),
     queries=(*COMPUTE_3.queries, *TRAINING_QUERIES),
+    keepers=(*COMPUTE_3.keepers, TRAINING_KEEPER),
     begin_block=_begin_block_4,
     first_records=_first_records_4,
     upgrade=begin_absences,

@@ -46,7 +46,8 @@ def seal_part(env: Environment, sender: Address, action: SealPart) -> None:
         change_status(env, training, TrainingStatus.SEALED)
     else:
         env.state.put(TRAININGS, training.id, training)
-    env.events.append(PartSealed(training.id, training.part, sender))
+    workers = tuple(seat.worker for seat in seats)
+    env.events.append(PartSealed(training.id, training.part, sender, workers))
 
 
 def check_reveal(state: State, chain_id: Hash, sender: Address, action: RevealPart) -> TrainingJob:
