@@ -13,6 +13,7 @@ from compute.fitting.formats import (
     read_recipe,
     read_state,
 )
+from compute.fitting.local import StateStore, run_locally
 from compute.fitting.options import FitOptions
 from compute.fitting.parts import PART_MS, LoadBlob, PartState, run_part
 from compute.fitting.plans import (

@@ -60,8 +60,8 @@ class LearnerRun(Protocol):
     def is_done(self) -> bool:
         """Whether it stops before the recipe's last step."""
 
-    def step(self, number: int) -> float | None:
-        """Take this step, from 0. Returns its loss, with the same bits everywhere, if it has one."""
+    def step(self, number: int, /) -> float | None:
+        """Take this step, from 0. Returns its loss, with the same bits everywhere, or None."""
 
     def save(self) -> bytes:
         """Make the checkpoint."""
@@ -73,10 +73,10 @@ class Learner(Protocol):
     def write_rows(self, rows: PreparedRows) -> Sequence[bytes]:
         """Make the input blobs, which all trials share."""
 
-    def choose(self, rows: PreparedRows, options: FitOptions, draw: int) -> TrialSettings:
+    def choose(self, rows: PreparedRows, options: FitOptions, draw: int, /) -> TrialSettings:
         """Choose the default for draw 0, and else settings by `draw_setting`. Raises Invalid."""
 
-    def describe(self, settings: bytes) -> dict[str, str]:
+    def describe(self, settings: bytes, /) -> dict[str, str]:
         """Name the settings for people. Raises Invalid."""
 
     def read_rows(self, blobs: Sequence[bytes]) -> Any:
@@ -89,6 +89,7 @@ class Learner(Protocol):
         base: "Pretrained | None",
         steps: int,
         checkpoint: bytes,
+        /,
     ) -> LearnerRun:
         """Go on after so many steps. All may be a stranger's. Raises TrainingFault."""
 

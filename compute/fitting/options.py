@@ -14,8 +14,8 @@ OptionCount = Annotated[int, Range(0, SEED_MAX)]
 _OWN_OPTIONS: Final = {
     "trees": (),
     "linear": (),
-    "mlp": ("epochs", "batch", "rate", "hidden"),
-    "lora": ("epochs", "batch", "rate", "base", "max_tokens", "lora_layers", "lora_rank"),
+    "mlp": ("epochs", "batch", "rate", "text", "hidden"),
+    "lora": ("epochs", "batch", "rate", "text", "base", "max_tokens", "lora_layers", "lora_rank"),
 }
 _RATE: Final = re.compile(r"([0-9]+\.?[0-9]*|\.[0-9]+)([eE][-+]?[0-9]+)?")
 
@@ -65,6 +65,8 @@ class FitOptions:
             raise _wrong("model", "lora adapts a pretrained model, so it needs --base")
         if not (self.label or self.base):
             raise _wrong("label", "must name the column that the model predicts")
+        if self.model == "linear" and self.search > 1:
+            raise _wrong("search", "is needless for a linear model, which tries all its penalties")
         model = self.implied_model
         for name in (*_OWN_OPTIONS["mlp"], *_OWN_OPTIONS["lora"]):
             if getattr(self, name) is None or (model and name in _OWN_OPTIONS[model]):

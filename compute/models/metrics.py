@@ -95,6 +95,19 @@ def score_model(
     return score, _rounded(figures)
 
 
+def measure_outputs(
+    outputs: Int32s, predicted: Int32s, labels: Int64s, scale: Fraction
+) -> tuple[Metric, ...]:
+    """Find the metrics of `score_model` from outputs, and the classes or numbers that they mean."""
+    if (classes := outputs.shape[1]) == 1:
+        return _rounded(_regression_figures(predicted, labels.astype(np.int32), scale))
+    accuracy = _FINE_ONE * int((predicted == labels).sum()) // len(labels)
+    figures = {"accuracy": accuracy, "f1": _f1(predicted, labels, classes)}
+    if classes <= AUC_CLASSES_MAX:
+        figures["auc"] = _auc(np.stack([log_odds(outputs, k) for k in range(classes)], 1), labels)
+    return _rounded(figures)
+
+
 def score_recommender(
     spec: ModelSpec,
     parameters: Int32s,

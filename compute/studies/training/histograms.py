@@ -118,6 +118,10 @@ class SumHistograms:
         rows.memo[SumHistograms] = self.run, states
         return np.concatenate(sums)
 
+    def by_fit(self, total: Int64s) -> list[Int64s]:
+        ends = np.cumsum([2 + 2 * size for size, _ in self.layout[1::3]])
+        return np.split(total, ends[:-1])
+
 
 def count_bins(table: PooledTable) -> Int64s:
     """Of each column. Bin 0 of a number is for gaps."""

@@ -16,6 +16,7 @@ import numpy as np
 from compute.exact.quantize import Float64s, Int32s, Int64s
 from compute.exact.tabular import InputColumn, TableGoal
 from compute.features.api import name_columns
+from compute.features.document import FeaturesDocument
 from compute.studies.algorithm import Asking, StudyFacts
 from compute.studies.result import Figure, StudyResult, in_quotes
 from compute.studies.ring import SumLayout
@@ -81,6 +82,22 @@ def judge_shortcuts(
     if has_columns:
         facts[LEAK_FACT] = len(leaks)
     return StudyResult({}, facts, warnings)
+
+
+def find_leaks(
+    features: FeaturesDocument, table: PooledTable, codes: Int32s, labels: Float64s
+) -> list[str]:
+    """Warn of the leaking columns of shuffled rows that are all here."""
+    targets = _Targets.of(table, labels[:_JUDGED_ROWS])
+    allowed = _CLASS_REST if count_classes(table) else _NUMBER_REST
+    row_variance = 0.5 if count_classes(table) else targets.squared_deviations().mean()
+    names = [feature.name for feature in features.features for _ in name_columns(feature)]
+    leaks = set()
+    for name, column, own in zip(names, table.columns, codes, strict=True):
+        rest, by_chance = _unexplained(column, own[:_JUDGED_ROWS], targets)
+        if allowed * by_chance - rest > allowed * row_variance * _EVIDENCE_ROWS:
+            leaks.add(name)
+    return [_say_leak(in_quotes(name), in_quotes(features.label.name)) for name in sorted(leaks)]
 
 
 def has_shortcut(result: StudyResult) -> bool:
