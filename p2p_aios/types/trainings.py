@@ -11,6 +11,7 @@ from p2p_aios.lazy_dataclass import dataclass
 from p2p_aios.types.action import Action
 from p2p_aios.types.audit import output_seal
 from p2p_aios.types.compute import JobId
+from p2p_aios.types.datasets import DatasetId, DataUse
 from p2p_aios.types.event import Code, Event, Payment
 from p2p_aios.types.pretrained import PretrainedBase
 from p2p_aios.units import ZERO_HASH, Address, Amount, Cid, Hash, Height
@@ -63,6 +64,12 @@ class SubmitTraining(Action, tag=24, since=4):
     """Blocks in which a worker must calculate and seal a part."""
     attempt: Annotated[int, Range(0, 2**32)] = 0
     """Another number orders the same work anew, for example when nodes have dropped its states."""
+    data: DataUse | None = None
+    """The registered datasets from which its rows come, as the sender states."""
+
+    @property
+    def datasets(self) -> tuple[DatasetId, ...]:
+        return () if self.data is None else self.data.datasets
 
 
 @dataclass(frozen=True, slots=True)

@@ -2,4 +2,5 @@
 
 Read in this order: `records`, `orders` (begin and end), `seats` (who calculates, and until when),
 `seals`, `verdicts`. `rules` hands them to the chapter `compute`. Clients use `queries`.
+`lineage` links a training to its datasets and its model.
 """

@@ -4,6 +4,7 @@ from dataclasses import replace
 
 from p2p_aios.codec.cid import is_cid
 from p2p_aios.errors import Invalid, Trait
+from p2p_aios.ledger.compute.trainings.lineage import check_datasets, link_datasets
 from p2p_aios.ledger.compute.trainings.records import (
     TRAINING_INDEX,
     TRAININGS,
@@ -56,9 +57,10 @@ def training_escrow(state: State, sender: Address, order: SubmitTraining) -> Amo
 
 
 def submit_training(env: Environment, sender: Address, order: SubmitTraining) -> None:
-    """The next block draws the workers. Raises as `check_training`, and `funds_insufficient`."""
+    """The next block draws the workers. Raises as `check_training`, `check_datasets`, `debit`."""
     state, height = env.state, env.context.height
     check_training(state, env.context.params, sender, order)
+    check_datasets(state, sender, env.context.epoch, order)
     escrow = training_escrow(state, sender, order)
     debit(state, sender, escrow)
     id = training_id(sender, order.work, order.attempt)
@@ -74,6 +76,8 @@ def submit_training(env: Environment, sender: Address, order: SubmitTraining) ->
             trail=earlier.trail,
             is_disputed=earlier.is_disputed,
         )
+    else:
+        link_datasets(state, training)
     queue_part(env, training)
     env.events.append(TrainingSubmitted(id, sender, escrow))
 

@@ -5,6 +5,7 @@ from typing import Annotated, Final
 from p2p_aios.codec.limits import Range, Size
 from p2p_aios.lazy_dataclass import dataclass
 from p2p_aios.ledger.compute.queries import GetJob, ListJobs, no_job
+from p2p_aios.ledger.compute.trainings.lineage import get_training_model, list_dataset_trainings
 from p2p_aios.ledger.compute.trainings.records import (
     PASSED_PARTS,
     TRAININGS,
@@ -51,4 +52,10 @@ def list_passed_parts(state: State, _: Params, asked: ListPassedParts) -> tuple[
     return tuple(state.require(PASSED_PARTS, part_key(asked.id, part)) for part in parts)
 
 
-TRAINING_QUERIES: Final = (get_training, list_trainings, list_passed_parts)
+TRAINING_QUERIES: Final = (
+    get_training,
+    list_trainings,
+    list_passed_parts,
+    get_training_model,
+    list_dataset_trainings,
+)

@@ -3,8 +3,8 @@
 from typing import Any, Final
 
 from p2p_aios.ledger import weights
-from p2p_aios.ledger.chapter import Rule, free_if, on_chain, on_state
-from p2p_aios.ledger.compute.trainings import records, seals
+from p2p_aios.ledger.chapter import Rule, Situation, free_if, on_chain, on_state
+from p2p_aios.ledger.compute.trainings import lineage, records, seals
 from p2p_aios.ledger.compute.trainings.orders import (
     check_training,
     submit_training,
@@ -12,12 +12,17 @@ from p2p_aios.ledger.compute.trainings.orders import (
 )
 from p2p_aios.ledger.compute.trainings.seats import TrainingSeating
 from p2p_aios.ledger.compute.trainings.verdicts import advance_audit, check_part_report, report_part
-from p2p_aios.ledger.environment import Environment
+from p2p_aios.ledger.environment import Environment, epoch_of
+from p2p_aios.ledger.learning.models import published_bytes
+from p2p_aios.ledger.registry.records import CHAIN
 from p2p_aios.params import Params
 from p2p_aios.types import trainings
+from p2p_aios.types.model_records import PublishTraining
+from p2p_aios.units import Address
 
 SEATS_HOLD_BYTES: Final = 20
 """Bytes in the fee for each block of the window, in which both workers may calculate in vain."""
+DATASET_LINK_BYTES: Final = 128
 PASSED_PART_BYTES: Final = 128
 
 
@@ -34,16 +39,23 @@ def advance_trainings(env: Environment) -> None:
             advance_audit(env, training)
 
 
+def _check_order(here: Situation, sender: Address, order: trainings.SubmitTraining) -> None:
+    check_training(here.state, here.params, sender, order)
+    epoch = epoch_of(here.state.require(CHAIN).height + 1, here.params)
+    lineage.check_datasets(here.state, sender, epoch, order)
+
+
 def _stored_bytes(params: Params, order: trainings.SubmitTraining) -> int:
     window = min(order.window_blocks, params.window_blocks_max)
-    return window * SEATS_HOLD_BYTES + order.work.parts * PASSED_PART_BYTES
+    links = len(order.datasets) * DATASET_LINK_BYTES
+    return links + window * SEATS_HOLD_BYTES + order.work.parts * PASSED_PART_BYTES
 
 
 TRAINING_RULES: Final[tuple[Rule[Any], ...]] = (
     Rule(
         trainings.SubmitTraining,
         submit_training,
-        check=lambda here, sender, order: check_training(here.state, here.params, sender, order),
+        check=_check_order,
         spends=lambda here, sender, order: training_escrow(here.state, sender, order),
         stores=_stored_bytes,
         weight=weights.always(3 * weights.INDEX),
@@ -73,6 +85,14 @@ TRAINING_RULES: Final[tuple[Rule[Any], ...]] = (
         weight=weights.always(weights.LARGE_RECORD),
         senders=("seat",),
     ),
+    Rule(
+        PublishTraining,
+        lineage.publish_training,
+        check=on_state(lineage.check_publishing),
+        stores=lambda _, action: published_bytes(action.model),
+        weight=weights.always(weights.RECORD + weights.LARGE_RECORD),
+        senders=("researcher",),
+    ),
 )
 TRAINING_EVENTS: Final = (
     trainings.TrainingSubmitted,
@@ -87,4 +107,6 @@ TRAINING_TABLES: Final = (
     records.TRAINING_INDEX,
     records.TRAINING_AUDITS,
     records.PASSED_PARTS,
+    lineage.DATASET_TRAININGS,
+    lineage.PUBLISHED_TRAININGS,
 )
