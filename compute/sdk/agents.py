@@ -172,7 +172,7 @@ async def find_owned(client: Client, owner: Address, name: str) -> AgentView | N
 
 
 def is_of_study(receipt: AnswerReceipt) -> bool:
-    """Whether it names only weights, as when a hub serves the folder of a study."""
+    """Whether it names only weights, as when a hub serves the folder of a study or a training."""
     claim = receipt.claim
     return (claim.agent, claim.model, claim.task, claim.base) == (None, None, None, None)
 
@@ -184,8 +184,8 @@ def find_folder(receipt: AnswerReceipt, file: Path) -> Path | None:
         if name_after(folder.name) == claim.name and is_model_folder(str(folder)):
             manifest = read_manifest(folder)
             is_same = (manifest.chain, manifest.best.cid) == (receipt.signed.chain, claim.weights)
-            # The folder of a study proves no record, so only the user may choose it for one.
-            if is_same and (is_of_study(receipt) or not manifest.is_study_folder):
+            # A folder without a source proves no record, so only the user may choose it for one.
+            if is_same and (is_of_study(receipt) or manifest.source):
                 return folder
     return None
 

@@ -165,7 +165,7 @@ def verify_answer_offline(
     if (
         folder is not None
         and is_model_folder(str(folder))
-        and read_manifest(Path(folder)).is_study_folder
+        and not read_manifest(Path(folder)).source
     ):
         return _compare_folder(receipt, Path(folder))
     source = source_of(receipt)
@@ -308,7 +308,8 @@ def _compare_folder(receipt: AnswerReceipt, folder: Path) -> AnswerVerification:
     if named != (own.chain, None, own.best.cid, own.features):
         return AnswerVerification(("the receipt is not of the model in this folder",))
     note = "the receipt was only compared with the folder, which `aios verify model` checks"
-    verification = AnswerVerification((), (note,), "folder", is_proven=False)
+    notes = (note, _RULE_UNCHECKED) if claim.embedding else (note,)
+    verification = AnswerVerification((), notes, "folder", is_proven=False)
     return _check_remarks(verification, receipt, read_features(folder / FEATURES_FILE))
 
 

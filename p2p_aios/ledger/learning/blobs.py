@@ -63,6 +63,8 @@ def _imported_blobs(state: State, model: ModelRecord, _: int) -> KeptBlobs | Non
         # With these two, anybody can check that the training has given this model.
         origin = () if training is None else (training.order.work.recipe, training.state)
         most = max(update_bytes_max(model.model), DOCUMENT_BYTES_MAX)
+        if training is not None:
+            most += 2 * DOCUMENT_BYTES_MAX  # The state also has a recipe, scores and losses.
         return KeptBlobs(set(cids_in((model, origin))), is_fetched=True, fetched_bytes_max=most)
     return KeptBlobs(set(cids_in(model))) if model.task is None else None
 
