@@ -2,6 +2,7 @@
 
 from collections.abc import Sequence
 from dataclasses import dataclass, replace
+from math import prod
 from typing import Any, Final, NamedTuple, Protocol, Self
 
 import numpy as np
@@ -39,11 +40,12 @@ class Packed:
         rows, columns = matrix.shape
         whole, rest = divmod(columns, panel_width)
         shape = (-(-columns // panel_width), rows, panel_width)
-        panels = _aligned_zeros(shape, np.dtype(bfloat16 if is_short else np.float32))
+        panels = aligned(shape, bfloat16 if is_short else np.float32)
         panels[:whole] = (
             matrix[:, : columns - rest].reshape(rows, whole, panel_width).swapaxes(0, 1)
         )
         panels[whole:, :, :rest] = matrix[:, columns - rest :]
+        panels[whole:, :, rest:] = 0
         return cls(panels, (rows, columns))
 
     @property
@@ -170,8 +172,7 @@ class Kernels(Protocol):
         """Update weights and both moments in place. All are contiguous, and of any one shape."""
 
 
-def _aligned_zeros(shape: tuple[int, int, int], dtype: np.dtype[Any]) -> npt.NDArray[Any]:
-    size = shape[0] * shape[1] * shape[2] * dtype.itemsize
-    room = np.zeros(size + CACHE_LINE_BYTES, np.uint8)
-    start = -room.ctypes.data % CACHE_LINE_BYTES
-    return room[start : start + size].view(dtype).reshape(shape)
+def aligned(shape: tuple[int, ...], dtype: npt.DTypeLike = np.float32) -> npt.NDArray[Any]:
+    """An empty array that begins with a cache line, so that few vectors straddle two."""
+    room = np.empty(prod(shape) + CACHE_LINE_BYTES, dtype)
+    return np.ndarray(shape, dtype, room, -room.ctypes.data % CACHE_LINE_BYTES)

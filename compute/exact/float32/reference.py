@@ -111,7 +111,11 @@ def softmax(x: Float32s) -> tuple[Float32s, Float32s]:
 
 
 @_kernel
-def cross_entropy(logits: Float32s, labels: Int64s) -> tuple[Float32s, Float32s]:
+def cross_entropy(
+    logits: Float32s,
+    labels: Int64s,
+    softmax: Callable[[Float32s], tuple[Float32s, Float32s]] = softmax,
+) -> tuple[Float32s, Float32s]:
     gradient, totals = softmax(logits)
     right = np.arange(len(logits)), labels
     gradient[right] -= 1
