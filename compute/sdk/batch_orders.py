@@ -4,7 +4,6 @@ A part is signed anew only if its job was refunded, its result is useless, or it
 never be included. Until that is known, only the same bytes are sent again.
 """
 
-import math
 from collections import Counter
 from collections.abc import Callable, Sequence
 from contextlib import suppress
@@ -17,7 +16,7 @@ from compute.batch.api import ChosenModel
 from compute.batch.parts import decode_results, encode_rows
 from compute.sdk.batch_journal import PartEntry, PartJournal, cancel_request
 from compute.sdk.batch_ledger import find_job, is_void
-from compute.sdk.batch_prices import BatchTerms, JobTariff, OnOrder
+from compute.sdk.batch_prices import BatchTerms, JobTariff, OnOrder, require_audits
 from compute.sdk.batch_rows import RowSpool
 from p2p_aios.codec import schema
 from p2p_aios.codec.cid import cid_of
@@ -42,11 +41,6 @@ AVOIDING_S: Final = 600.0
 LOOKS_PER_BLOCK: Final = 4
 """At the last part of a batch. With more parts the looks become rarer, down to one in a block."""
 RESENDING_BLOCKS: Final = 4
-_START_S: Final = 60
-"""A worker may have to start a process and to compile its kernels."""
-_SLACK: Final = 9
-"""A worker may have three parts for each core, and be three times as slow as we estimate."""
-_DOWNLOADED_PARAMETERS_PER_S: Final = 2_000_000
 
 
 class PartOrders:
@@ -91,13 +85,7 @@ class PartOrders:
                 f"`aios worker join --allow-batch {'MODEL' if base else TABLES_ONLY}`, "
                 "or calculate here with --local",
             )
-        if not offers.is_audited:
-            raise Invalid(
-                "base_not_accepted",
-                f"too few validators accept {self._chosen.title}, so nobody would check the "
-                "workers; choose a model of `aios learn bases`, or ask their operators to add it "
-                "to compute.bases",
-            )
+        require_audits(offers, self._chosen.title)
         if (cover := max(offer.cover for offer in workers)) < payment:
             raise Invalid(
                 "no_worker",
@@ -133,11 +121,9 @@ class PartOrders:
         return SubmitJob(JobKind.BATCH, inputs, encoded, payment, window)
 
     def _window(self, part: PartEntry, doublings: int) -> int:
-        base, params = self._chosen.model.base, self.tariff.params
-        download_s = base.parameters / _DOWNLOADED_PARAMETERS_PER_S if base else 0
-        window_ms = (1000 * (_START_S + download_s) + _SLACK * part.work_ms) * (1 << doublings)
-        blocks = max(params.reveal_blocks_min, math.ceil(window_ms / params.block_interval_ms))
-        return self._terms.window_blocks or min(blocks, params.window_blocks_max)
+        usual = self.tariff.usual_window(self._chosen.model.base, part.work_ms)
+        longest = self.tariff.params.window_blocks_max
+        return self._terms.window_blocks or min(usual << doublings, longest)
 
     def _avoided(self, workers: Sequence[BatchOffer]) -> tuple[Address, ...]:
         """Where the chain avoids a worker, the order does not: the worker may return meanwhile."""

@@ -51,7 +51,7 @@ from compute.sdk.batch_journal import (
 )
 from compute.sdk.batch_orders import ORDERS_MAX as ORDERS_MAX
 from compute.sdk.batch_orders import PartOrders
-from compute.sdk.batch_prices import BatchTerms, OnOrder, approve_all, read_tariff
+from compute.sdk.batch_prices import BatchTerms, OnOrder, approve_all, read_tariff, require_funds
 from compute.sdk.batch_rows import RowSpool, usual_part_s
 from p2p_aios.codec import schema
 from p2p_aios.codec.cid import cid_of
@@ -67,7 +67,7 @@ from p2p_aios.system.paths import with_folders
 from p2p_aios.system.steady import changed
 from p2p_aios.tables.s3 import exists, local_copy
 from p2p_aios.types.batches import BatchTask
-from p2p_aios.units import Address, Amount, format_amount
+from p2p_aios.units import Address, Amount
 
 __all__ = [
     "BatchCost",
@@ -229,12 +229,7 @@ class FileBatch:
             self._warn("all workers for this model are off or have just missed, so parts may wait")
         if jobs and (loss := orders.tariff.describe_loss(cheapest)):
             self._warn(f"on the smallest part, {loss}; raise --price or --part-rows")
-        if (balance := (await client.account(account)).balance) < payment + fees:
-            raise Invalid(
-                "funds_insufficient",
-                f"the batch needs {format_amount(Amount(payment + fees))} AIOS with its fees, but "
-                f"the balance is {format_amount(balance)}; use another --key, or a lower --price",
-            )
+        await require_funds(client, account, payment + fees, "batch")
         is_private = (await client.read(list_members, NoParameters())).is_private
         counts = (self._rows, self._rows - self._spool.count, len(parts), len(parts) - len(left))
         return BatchQuote(*counts, len(unpaid), present, payment, fees, is_private)

@@ -18,7 +18,7 @@ KEYS = [generate_key() for _ in range(4)]
 
 
 @contextmanager
-def training_network(root, bases=(), workers=2):
+def training_network(root, bases=(), workers=2, **options):
     """Yields a `Standing`. bases: folders of pretrained models that all accept."""
     wish = Wish(
         nodes=1,
@@ -28,7 +28,7 @@ def training_network(root, bases=(), workers=2):
         params=replace(PRESETS["fast"], block_interval_ms=QUICK_BLOCKS),
         batches=tuple(map(str, bases)),
     )
-    with standing_testnet(root / ".testnet", wish) as net, working(net, *range(workers)):
+    with standing_testnet(root / ".testnet", wish, **options) as net, working(net, *range(workers)):
         yield net
 
 

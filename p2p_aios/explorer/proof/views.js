@@ -52,6 +52,16 @@ export const VIEWS = {
     }
     return jobs.map(viewJob);
   },
+  "training.get": (state, { id }) => state.get("TrainingJob", hexToBytes(id)),
+  "training.list": async (state, asked) => {
+    const ids = (await state.get("TrainingIndex"))?.open ?? [];
+    return getPage(state, "TrainingJob", ids.toSorted(), hexToBytes, asked, PAGE_MAX);
+  },
+  "training.parts": async (state, { id, first = 0, limit = PAGE_MAX }) => {
+    const passed = (await state.get("TrainingJob", hexToBytes(id)))?.part ?? 0;
+    const getPart = (_, index) => state.get("PassedPart", concatBytes(hexToBytes(id), eightBytes(first + index).slice(-2)));
+    return Promise.all(Array.from({ length: Math.min(limit, passed - first) }, getPart));
+  },
   "storage.providers": async (state, asked) => {
     const { active, leaving } = await state.get("ProviderIndex");
     const addresses = [...active.map(({ address }) => address), ...leaving].sort((one, other) => (hexOf(one) < hexOf(other) ? -1 : 1));

@@ -6,9 +6,12 @@ import { onBlock, useModule, useRead } from "../../frame/reading.js";
 import { to } from "../../frame/router.js";
 import { Value } from "../../frame/values.js";
 import { html } from "../../frame/view.js";
+import { TrainingPage } from "./training.js";
 
 export function JobPage({ path: [id = ""] }) {
   const found = useRead("job.get", { id }, onBlock);
+  // Events and actions, such as a cancellation, call a training a job.
+  if (found.fault && !found.value) return html`<${TrainingPage} path=${[id]} />`;
   return html`<${Answer} of=${found}>${({ specification, receipt, id: _, ...rest }) => html`
     <${Page} kind="Job" title=${words(specification.kind)} id=${id}>
       ${specification.kind === "batch" && html`<${BatchPart} encoded=${specification.arguments} id=${id} job=${rest} />`}
