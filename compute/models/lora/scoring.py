@@ -65,7 +65,7 @@ class LoraScorer:
     def __init__(self, recipe: LoraRecipe, pretrained: Pretrained) -> None:
         sizes = pretrained.architecture
         self._recipe, self._sizes = recipe, sizes
-        self._model = pretrained.load(Decoder) if recipe.is_chat else pretrained.load(Encoder)
+        self.model = pretrained.load(Decoder) if recipe.is_chat else pretrained.load(Encoder)
         self._adapted = range(sizes.layers - recipe.layers, sizes.layers)
         self._states = FrozenStates(self._freeze, STATE_BYTES_MAX // 8 // sizes.width)
         self._outputs: OrderedDict[bytes, dict[bytes, Int32s]] = OrderedDict()
@@ -96,7 +96,7 @@ class LoraScorer:
 
     def _run(self, parameters: Int32s, rows: list[TokenRow], is_kept: bool) -> Iterator[Int32s]:
         recipe = self._recipe
-        model, trained = self._model.adapted(recipe.factors(parameters)), recipe.split(parameters)
+        model, trained = self.model.adapted(recipe.factors(parameters)), recipe.split(parameters)
         if is_kept:
             self._states.make_room(rows)
         for part in _parts(rows, PART_CELLS_MAX // self._sizes.width):
@@ -110,7 +110,7 @@ class LoraScorer:
 
     def _freeze(self, rows: list[TokenRow]) -> list[Float64s]:
         sequences = [row.tokens.tolist() for row in rows]
-        return self._model.through(sequences, range(self._adapted.start))
+        return self.model.through(sequences, range(self._adapted.start))
 
 
 def count_work(recipe: LoraRecipe, sizes: Architecture, x: Int32s) -> tuple[Int64s, Int64s]:
