@@ -12,7 +12,14 @@ import numpy as np
 
 from compute.exact.quantize import Int64s
 from compute.exact.tabular import DEPTH_MAX, UNSPLIT
-from compute.fitting.formats import FailureCause, FitResult, TrainingRecipe, blaming, demand
+from compute.fitting.formats import (
+    CHECKPOINT_BYTES_MAX,
+    FailureCause,
+    FitResult,
+    TrainingRecipe,
+    blaming,
+    demand,
+)
 from compute.fitting.learner import Learner, PreparedRows, TrialSettings, draw_setting
 from compute.fitting.matrices import ArrayReader
 from compute.fitting.options import FitOptions
@@ -30,9 +37,10 @@ from compute.studies.training.histograms import CELLS_MAX, SumHistograms, TreeLe
 from compute.studies.training.losses import find_intercepts
 from compute.studies.training.splitting import NodeSplits
 from compute.studies.training.summing import at_home
-from compute.studies.training.table import PooledTable
+from compute.studies.training.table import CUTS_MAX, PooledTable
 from p2p_aios.codec import schema
 from p2p_aios.codec.limits import Range
+from p2p_aios.errors import Invalid
 
 ROUNDS_MAX: Final = 200
 PATIENCE: Final = 10
@@ -41,7 +49,10 @@ LEAVES_MAX: Final = 240_000
 """Of a forest. Even if each split has a set of categories, the family can store it."""
 _STEP_CELLS: Final = 1 << 20
 """Of the histograms of one forest."""
-_LOG_BYTES_MAX: Final = 60 << 20
+_MARGINS_MAX: Final = 1 << 24
+"""Rows times outputs. It bounds the memory, as does the next."""
+_BINS_MAX: Final = 1 << 28
+"""Of all columns, times the forests and their steps."""
 _NODE_BYTES: Final = 50
 _GAIN_MAX: Final = 2.0**128
 
@@ -66,12 +77,15 @@ class TreeLearner:
 
     def choose(self, rows: PreparedRows, options: FitOptions, draw: int) -> TrialSettings:
         table = outline_table(rows)
+        if table.rows > (most := _MARGINS_MAX // table.outputs):
+            why = f"with {table.outputs} classes, trees take at most {most:,} rows; use --model mlp"
+            raise Invalid("too_many_rows", why)
         depth, rate, columns, ridge = min(max(3, table.rows.bit_length() - 6), 6), 60, 25, 10
         if draw:
             among = partial(draw_setting, options.seed, draw)
-            depth = among("depth", range(max(1, depth - 3), depth + 3))
-            rate = among("rate", (20, 40, 60, 100))
-            columns = among("columns", (10, 25, 50, 100))
+            depth = among("depth", range(depth - 2, depth + 3))
+            rate = among("rate", (30, 45, 60, 100))
+            columns = among("columns", (15, 25, 40, 70))
             ridge = among("ridge", (1, 3, 10, 30, 100))
         settings = ForestSettings(depth, _count_rounds_max(table, depth), rate, columns, ridge)
         steps, step_us = settings.rounds + depth, _count_step_us(table, _plan(table, settings))
@@ -107,6 +121,9 @@ class BoostingRun:
         table, self._rows = opened.for_learning(recipe)
         demand(recipe.steps == settings.rounds + settings.depth, FailureCause.RECIPE)
         demand(settings.rounds <= _count_rounds_max(table, settings.depth), FailureCause.TOO_LARGE)
+        demand(table.rows * table.outputs <= _MARGINS_MAX, FailureCause.TOO_LARGE)
+        log_bytes = recipe.steps * _count_step_bytes(table, settings.depth)
+        demand(log_bytes <= CHECKPOINT_BYTES_MAX, FailureCause.TOO_LARGE)
         plan = _plan(table, settings)
         starts = zip(table.fits, at_home(find_intercepts(table), self._rows), strict=True)
         self._forests = [GrowingForest(table, plan, fold, bias) for fold, bias in starts]
@@ -124,6 +141,9 @@ class BoostingRun:
     def step(self, number: int) -> float | None:
         fits = tuple(forest.ask() for forest in self._forests)
         question = SumHistograms(fits, self._table, self._key)
+        if self._losses and not self._rows.memo:
+            rounds = len(self._losses)
+            question.resume(self._rows, [forest.forest(rounds) for forest in self._forests])
         totals = question.by_fit(question.add(self._rows))
         held = np.sum([total[:2] for total in totals], axis=0)
         self._log.append(held.astype("<i8").tobytes())
@@ -178,8 +198,9 @@ def _count_trees(table: PooledTable) -> int:
 
 def _count_rounds_max(table: PooledTable, depth: int) -> int:
     by_model = LEAVES_MAX // (_count_trees(table) << depth)
-    by_log = _LOG_BYTES_MAX // _count_step_bytes(table, depth) - depth
-    return max(1, min(ROUNDS_MAX, by_model, by_log))
+    by_log = CHECKPOINT_BYTES_MAX // _count_step_bytes(table, depth) - depth
+    by_bins = _BINS_MAX // (len(table.fits) * len(table.columns) * CUTS_MAX)
+    return max(1, min(ROUNDS_MAX, by_model, by_log, by_bins))
 
 
 def _count_step_bytes(table: PooledTable, depth: int) -> int:
@@ -193,7 +214,8 @@ def _count_step_us(table: PooledTable, plan: BoostingPlan) -> int:
     columns = min(plan.columns, 2 * plan.cells // (nodes * CELLS_MIN))
     row_ns = plan.trees * plan.depth * (columns + 2) + len(table.columns) + 20 * table.outputs
     cells = min(plan.cells, nodes * columns * CELLS_MAX // 2)
-    return len(table.fits) * (1000 + (table.rows * row_ns + 20 * cells) // 1000)
+    fixed_us = 1000 + 5 * len(table.columns)
+    return len(table.fits) * (fixed_us + (table.rows * row_ns + 20 * cells) // 1000)
 
 
 def _write_level(splits: NodeSplits, ranked: Int64s) -> bytes:

@@ -4,3 +4,5 @@
 """
 
 from compute.planning.training_job.trials import plan_training
+
+__all__ = ["plan_training"]

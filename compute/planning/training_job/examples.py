@@ -25,7 +25,9 @@ from compute.features.api import (
 )
 from compute.features.cells import CellUnfit, value_key
 from compute.features.document import (
+    CategoryFeature,
     ClassLabel,
+    DateFeature,
     Feature,
     FeaturesDocument,
     NumberFeature,
@@ -50,6 +52,7 @@ from p2p_aios.tables.names import column_key, default_name, listed, quoted
 from p2p_aios.tables.reader import LoadedTable
 
 CODED: Final = (LearnerKind.TREES, LearnerKind.LINEAR)
+_JUDGED_CELLS: Final = 1 << 22
 _BLOCK_ROWS: Final = 1024
 
 
@@ -69,6 +72,8 @@ def prepare_examples(source: Any, options: FitOptions, warn: OnWarning) -> Train
     if kind in CODED:
         fitted = _keep_coded(fitted, warn)
     features = fitted.document
+    if kind is LearnerKind.TREES:  # Outliers do them no harm, and they can split among them.
+        features = replace(features, clip=int(VALUE_MAX))
     documents = planner.make_model(features, (), wishes)[1] if options.base else ()
     warn_of_text(features, loaded, warn)
     _check_size(
@@ -81,6 +86,7 @@ def prepare_examples(source: Any, options: FitOptions, warn: OnWarning) -> Train
         warn(f"{inputs_of(features).unlabelled} are left out: {unlabelled:,}")
     _check_enough(len(labels))
     _check_label(features, table, labels, options)
+    _warn_of_leaks(features, table, warn)
     shuffled = shuffle_rows(x, labels, isinstance(features.label, ClassLabel), options.seed, warn)
     x, labels = x[shuffled.order], labels[shuffled.order]
     rows = PreparedRows(features, x, labels, shuffled.groups, shuffled.split, documents)
@@ -92,6 +98,8 @@ def as_wishes(options: FitOptions) -> TaskWishes:
     needed = {column_key(name) for name in (options.label, options.text) if name}
     if needed & {*map(column_key, options.ignore)}:
         raise wrong_wish("ignore", "names the column of --label or --text")
+    if options.label and options.text and len(needed) == 1 and not options.base:
+        raise wrong_wish("text", "names the label; name the column to read")
     kinds = dict.fromkeys(options.ignore, "ignore")
     if options.text:
         kinds[options.text] = "text"
@@ -127,8 +135,9 @@ def _read_table(
     warn_of_reading(loaded, warn)
     loaded.find(label)
     _check_enough(len(loaded.table))
-    names = sorted(loaded.table.column_names, key=rank_by_name)
-    return replace(loaded, table=loaded.table.select(names))
+    names = loaded.table.column_names
+    places = sorted(range(len(names)), key=lambda place: rank_by_name(names[place]))
+    return replace(loaded, table=loaded.table.select(places))
 
 
 def _choose_learner(features: FeaturesDocument, options: FitOptions) -> LearnerKind:
@@ -216,6 +225,22 @@ def _check_label(
         if identifier := identify(summarize(cells).columns[0]):
             advice = "if it is an amount, say --goal regression"
             raise Invalid("label_unfit", f"the label {name} looks like {identifier.why}; {advice}")
+
+
+def _warn_of_leaks(features: FeaturesDocument, table: pa.Table, warn: OnWarning) -> None:
+    """Judge the columns as a study does, on rows at equal distances."""
+    kinds = NumberFeature | CategoryFeature | DateFeature
+    if not (coded := tuple(own for own in features.features if isinstance(own, kinds))):
+        return
+    from compute.studies.training.shortcuts import find_leaks  # Texts need none of the studies.
+
+    judged, label = replace(features, features=coded), features.label
+    (column,) = TableColumns(table, features).require([label.name])
+    places = np.flatnonzero(read_labels(label, column, features.missing)[1])
+    stride = 1 + len(places) * len(coded) * outputs_of(features)[0] // _JUDGED_CELLS
+    x, labels = _code_rows(judged, table.take(places[::stride]))
+    for text in find_leaks(judged, x.T, labels):
+        warn(text)
 
 
 def _describe(fitted: FittedFeatures) -> Iterator[str]:

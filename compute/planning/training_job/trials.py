@@ -3,7 +3,6 @@
 from contextlib import suppress
 from typing import Any, Final
 
-from compute.exact.quantize import ONE
 from compute.features.document import NumberLabel, tokens_of
 from compute.fitting.api import (
     PART_MS,
@@ -15,10 +14,9 @@ from compute.fitting.api import (
     hash_data,
 )
 from compute.fitting.formats import CHECKPOINT_BYTES_MAX, STEPS_MAX, VERSION
-from compute.fitting.learner import PreparedRows, TrialSettings, learner_of
+from compute.fitting.learner import TrialSettings, learner_of
 from compute.fitting.parts import PART_MS_MAX
 from compute.planning.training_job.examples import (
-    CODED,
     TrainingExamples,
     as_wishes,
     prepare_examples,
@@ -54,8 +52,6 @@ def plan_training(
     chosen = _choose_trials(examples, options)
     if len(chosen) < options.search:
         warnings.append(f"the options leave only {len(chosen)} different settings for --search")
-    if examples.kind in CODED:
-        warnings += _find_leaks(examples.rows)
     pieces = learner_of(examples.kind).write_rows(examples.rows)
     if (size := sum(map(len, pieces))) > ROWS_BYTES_MAX or len(pieces) > TRAINING_INPUTS_MAX:
         sizes = f"{size / 2**20:,.1f} MiB, and a training takes {ROWS_BYTES_MAX >> 20}"
@@ -126,15 +122,6 @@ def _plan_trial(
     base = tokens.base if tokens else None
     work = TrainingWork(cid_of(schema.encode(recipe)), inputs, recipe.parts, base)
     return PlannedTrial(recipe, work, -(-recipe.part_steps * trial.step_us // 1000))
-
-
-def _find_leaks(rows: PreparedRows) -> list[str]:
-    from compute.fitting.tabular.rows import outline_table
-    from compute.studies.training.shortcuts import find_leaks
-
-    table = outline_table(rows)
-    labels = rows.labels / (ONE if isinstance(rows.features.label, NumberLabel) else 1)
-    return find_leaks(rows.features, table, rows.x[: table.rows].T, labels[: table.rows])
 
 
 def _describe(trials: tuple[PlannedTrial, ...]) -> list[str]:
