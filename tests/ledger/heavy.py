@@ -22,6 +22,7 @@ from p2p_aios.ledger.compute.records import (
 )
 from p2p_aios.ledger.compute.trainings import records as trained
 from p2p_aios.ledger.datasets import checks
+from p2p_aios.ledger.datasets.records import DATASETS
 from p2p_aios.ledger.fairness import records as fairness
 from p2p_aios.ledger.jury import Juror, Jury
 from p2p_aios.ledger.learning import mask_groups
@@ -59,13 +60,14 @@ from p2p_aios.types import (
     trainings,
 )
 from p2p_aios.types.action import Action
-from p2p_aios.types.datasets import SOURCES_MAX
+from p2p_aios.types.datasets import SOURCES_MAX, DataUse, Purpose
 from p2p_aios.types.fairness import FairnessTerms, SensitiveColumn
 from p2p_aios.types.genesis import GenesisAccount
 from p2p_aios.types.money import Transfer
 from p2p_aios.types.sites import DescribeSite, OfferedTable, ReportPresence
 from p2p_aios.units import AIOS, ZERO_HASH, Amount, Epoch, Hash, Height, PublicKey
 from tests.ledger.agents.entries import LISTING, collection, disputing, entry
+from tests.ledger.compute.test_training_lineage import publishing
 from tests.ledger.datasets.test_datasets import OPEN, record, register
 from tests.ledger.fairness.test_standards import FAIR, MODEL, STANDARD
 from tests.ledger.full_state import FAR, KINDS, crowd, fill
@@ -341,8 +343,16 @@ class HeavyChain:
         reports = tuple(trained.PartReport(each, outcome, True) for each in USERS)
         audited = trained.TrainingAudit(0, 0, FAR, True, 1, reports)
         state.put(trained.TRAINING_AUDITS, sealed, audited)
+        passed = replace(record, id=sha256(sealed), status=trained.TrainingStatus.PASSED)
+        state.put(trained.TRAININGS, passed.id, passed)
+        datasets = (sha256(b"open" + id) for id in self._sources[number])
+        use = DataUse(tuple(datasets), Purpose.RESEARCH)
+        source = state.require(DATASETS, self._sources[number][0])
+        for id in use.datasets:
+            state.put(DATASETS, id, replace(source, id=id, terms=OPEN, sources=use.datasets))
         return [
-            order,
+            replace(order, data=use),
+            publishing(passed.id),
             trainings.SealPart(begun, 0, seal),
             trainings.RevealPart(sealed, 0, outcome),
             trainings.ReportPart(sealed, 0, outcome, True),

@@ -28,6 +28,7 @@ from p2p_aios.types.agents import FundDeposit
 from p2p_aios.types.cardchecks import SEALED_SALT_BYTES, OrderCheck
 from p2p_aios.types.compute import JobKind, SubmitJob
 from p2p_aios.types.contracts import contract_address
+from p2p_aios.types.datasets import DataUse, Purpose
 from p2p_aios.types.governance import CastVote, ExecuteProposal, SubmitProposal, Support
 from p2p_aios.types.grants import WRAPPED_BYTES, Grant, GrantFile
 from p2p_aios.types.model_records import ImportModel
@@ -37,9 +38,11 @@ from p2p_aios.types.trainings import training_id
 from p2p_aios.types.views import BlockSummary, EventNotice, NodeStatus, PeerView, ReceiptNotice
 from p2p_aios.units import AIOS, ZERO_HASH, Amount, Hash, Height, Millis
 from tests.compute.export import training
+from tests.compute.export.bought import pass_training, register_trainers
 from tests.compute.export.masking import train_masked
 from tests.ledger.agents.entries import disputing, entry
 from tests.ledger.compute.test_batch_parts import part_order
+from tests.ledger.compute.test_training_lineage import publishing
 from tests.ledger.compute.trainings import ORDER
 from tests.ledger.contracts.deploying import COUNTER, deployment
 from tests.ledger.datasets.test_datasets import record
@@ -98,6 +101,7 @@ OWN_TESTS = (
     "storage.",
     "object.",
     "data.",
+    "training.model",
     "fairness.",
     "contract.",
 )
@@ -183,6 +187,12 @@ async def test_answers_about_files_and_data_satisfy_their_schemas() -> None:
         dataset = {"id": receipt["events"][0]["dataset"]}
         id = bytes.fromhex(dataset["id"])
         await served.backend.act((ALICE, OrderCheck(id, deal, bytes(SEALED_SALT_BYTES), AIOS)))
+        await register_trainers(served.backend)
+        use = DataUse((id,), Purpose.RESEARCH)
+        trained = await pass_training(served.backend, ORDER.work, [FILE.map], use)
+        await served.backend.act((ALICE, publishing(trained)))
+        asked = {"id": trained.hex()}
+        check("training.model", asked, (await served.call("training.model", asked))["result"])
         file = {"owner": format_address(ALICE.address), "file": format_cid(FILE.map)}
         questions = {
             "storage.providers": {},
@@ -198,6 +208,7 @@ async def test_answers_about_files_and_data_satisfy_their_schemas() -> None:
             "data.get": dataset,
             "data.list": {},
             "data.lineage": dataset,
+            "data.trainings": dataset,
             "data.check": dataset,
             "data.checkers": dataset,
         }

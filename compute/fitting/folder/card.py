@@ -12,7 +12,7 @@ from compute.export.descriptions import counted, figures_of, mean_loss
 from compute.export.manifest import RoundWeights
 from compute.export.markup import sentence
 from compute.fitting.folder.proof import SavedFit, TrainingProof
-from compute.fitting.formats import FailureCause
+from compute.fitting.formats import FailureCause, LearnerKind
 from compute.fitting.plans import describe_settings
 from compute.studies.reports.blocks import (
     NO_FIGURE,
@@ -91,7 +91,8 @@ def _describe_training(saved: SavedFit) -> Iterator[ReportBlock]:
     yield compare_scores(saved)
     if saved.curve:
         line = PlotLine("loss", [(point.step, point.loss) for point in saved.curve])
-        yield LinePlot("Loss", "step", "loss during the training", [line])
+        is_neural = saved.proof.best.recipe.learner in (LearnerKind.MLP, LearnerKind.LORA)
+        yield LinePlot("Loss", "step", "training loss" if is_neural else "validation loss", [line])
     if len(saved.proof.trials) > 1:
         yield _plot_trials(saved.proof)
         yield _list_trials(saved.proof)
