@@ -9,4 +9,5 @@
 docs/developers/sdk.md names what is public. `naming` is a part of `models`, and `measuring`
 and `standards` are parts of `fairness`. `hub_client`, `vouchers` and `answer_checks` are parts of
 `agents`. For the commands, `predicting` applies a model to a file, and `jobs` follows single jobs.
+`retraining` repeats a training job from its data.
 """

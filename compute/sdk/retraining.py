@@ -88,7 +88,7 @@ def _compare_plan(proof: TrainingProof, plan: FitPlan, data: Path) -> str:
         if planned.rows.total != saved.rows.total:
             why = f"it has {planned.rows.total:,} usable rows, not {saved.rows.total:,}"
         else:
-            why = "a label, a value, a column or the order of the rows differs"
+            why = "a label, a value or a column differs"
         return f"with the options in {TRAINING_FILE}, {data} is not the training's data: {why}"
     # The length of the parts changes no weight, so any is accepted.
     expected = [replace(trial.recipe, part_steps=1) for trial in plan.trials]

@@ -44,6 +44,7 @@ from tests.rpc.serving import serving
 from tests.rpc.world import ALICE, BOB
 
 ROWS = FRAME.drop(columns="visits").assign(age=FRAME.age + np.arange(300) % 7 / 8)
+ROWS.loc[::5, "ill"] = "no"  # With noise, the trees stop early.
 VERIFY = ("verify", "model", "model")
 RETRAIN = (*VERIFY, "--retrain", "rows.csv")
 OTHER = cid_of(b"other")
@@ -53,7 +54,7 @@ OTHER = cid_of(b"other")
 def trained(tmp_path_factory):
     root = tmp_path_factory.mktemp("training")
     ROWS.to_csv(root / "rows.csv", index=False)
-    plan = plan_training(root / "rows.csv", FitOptions("ill", model="trees", search=2), part_ms=100)
+    plan = plan_training(root / "rows.csv", FitOptions("ill", model="trees", search=2), part_ms=30)
     fit = run_locally(plan, store := StateStore(root / "store"))
     assert len(fit.trials[fit.best].states) > 2
     write_training(root / "model", fit, store.load)
@@ -180,7 +181,7 @@ def test_only_retraining_finds_a_consistent_forgery(run, trained):
 
 def test_the_commands_and_a_hub_take_the_folder(run):
     assert len(run("model", "predict", "model", "rows.csv").out.splitlines()) == 301
-    assert run("model", "score", "model", "rows.csv", "--json").json["metrics"]["accuracy"] > 0.9
+    assert run("model", "score", "model", "rows.csv", "--json").json["metrics"]["accuracy"] > 0.8
     assert "baseline" in run("model", "show", "model").out
     assert run("model", "fairness", "model", "rows.csv", "--group", "sex").code == 0
     assert "give a table" in error_of(run("model", "fairness", "model"))
@@ -268,7 +269,8 @@ async def test_audits_the_dao_and_bonded_agents_take_the_record(trained, tmp_pat
         assert [tally.rows for tally in counted.tallies] == [150, 150, 0]
         await audit(solo, 2, 1, counted)
         assert (await verify_audit(client, 2, 1)).differences == ()
-        await chain.enact(replace(OPEN, gate=replace(OPEN.gate, limits=GateLimits())), promote(2))
+        gate = replace(OPEN.gate, limits=draft.spec.limits)
+        await chain.enact(replace(OPEN, gate=gate), promote(2))
         assert (await chain.register("dao/loans")).served.number == 2
         receipt = await receipt_of(await chain.register("bought", bond=AIOS), client)
         checks = recompute_answer(await verify(chain, receipt), receipt, load_model("model"))

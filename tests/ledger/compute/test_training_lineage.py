@@ -18,7 +18,7 @@ ETHICS, REFUSED = Use.ETHICS_APPROVAL_REQUIRED, "use_not_allowed"
 
 
 def publishing(training):
-    return PublishTraining("model", ModelSpec(ModelKind.LOGISTIC, (3, 2)), cid("w"), None, training)
+    return PublishTraining("model", ModelSpec(ModelKind.LINEAR, (3, 2)), cid("w"), None, training)
 
 
 def listed(world, *asked):
@@ -66,11 +66,11 @@ def test_only_the_submitter_publishes_a_passed_training_and_only_once():
     id = register(world, BOB, "data")
     played = Played(world, data=DataUse((id,), Purpose.RESEARCH))
     action = publishing(played.id)
-    assert world.do((ALICE, publishing(id)), (ALICE, action)) == ("unknown_job", "model_untrained")
+    assert world.do((BOB, publishing(id)), (ALICE, action)) == ("unknown_job", "model_untrained")
     for _ in range(3):
         played.pass_part()
-    codes = world.do((BOB, action), (ALICE, action), (ALICE, action))
-    assert codes == ("not_submitter", "ok", "already_published")
+    assert world.do((BOB, action), (ALICE, action)) == ("not_submitter", "ok")
+    assert world.do((ALICE, action)) == ("already_published",)
     (entry,) = listed(world, id)
     assert entry.model.best == action.weights
     assert version_of(entry.model) <= 3, "AIOS 0.13.0 must be able to decode it"
