@@ -98,19 +98,14 @@ def _check_version_1() -> None:
 
 @cache
 def _find_kernels() -> Kernels:
-    """Stored code may be damaged, so it is compiled anew before numpy has to serve."""
-    for is_renewed in (False, True):
-        try:
-            from compute.exact import compiling
-            from compute.exact.float32 import compiled
+    try:
+        from compute.exact.float32 import compiled
 
-            if is_renewed:
-                compiling.compile_anew()
-            if version_2_hashes(compiled) == KNOWN_HASHES[2]:
-                return compiled
-            why = "calculates wrongly"
-        except Exception as error:  # noqa: BLE001  A compiler can fail in any way.
-            why = f"fails ({type(error).__name__}: {error})"
+        if version_2_hashes(compiled) == KNOWN_HASHES[2]:
+            return compiled
+        why = "calculates wrongly"
+    except Exception as error:  # noqa: BLE001  A compiler can fail in any way.
+        why = f"fails ({type(error).__name__}: {error})"
     _log.warning("compiled code %s, so models run several hundred times more slowly", why)
     if version_2_hashes(reference) != KNOWN_HASHES[2]:
         raise _differs()
