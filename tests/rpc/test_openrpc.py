@@ -102,6 +102,7 @@ OWN_TESTS = (
     "object.",
     "data.",
     "training.model",
+    "training.parts",
     "fairness.",
     "contract.",
 )
@@ -192,7 +193,9 @@ async def test_answers_about_files_and_data_satisfy_their_schemas() -> None:
         trained = await pass_training(served.backend, ORDER.work, [FILE.map], use)
         await served.backend.act((ALICE, publishing(trained)))
         asked = {"id": trained.hex()}
-        check("training.model", asked, (await served.call("training.model", asked))["result"])
+        for name in ("training.model", "training.parts"):
+            assert (answer := (await served.call(name, asked))["result"])
+            check(name, asked, answer)
         file = {"owner": format_address(ALICE.address), "file": format_cid(FILE.map)}
         questions = {
             "storage.providers": {},
@@ -238,7 +241,7 @@ async def test_answers_about_objects_satisfy_their_schemas() -> None:
 async def ask_for_a_training(backend):
     await backend.act((ALICE, ORDER))
     asked = {"id": training_id(ALICE.address, ORDER.work).hex()}
-    return {"training.get": asked, "training.parts": asked, "training.list": {}}
+    return {"training.get": asked, "training.list": {}}
 
 
 async def test_answers_satisfy_their_schemas(tmp_path: Path) -> None:
