@@ -16,6 +16,7 @@ from compute.answers.receipts import AnswerReceipt, parse_receipt, read_receipt
 from compute.answers.skills import canonical, encode_input
 from compute.export.api import TrainedModel
 from compute.export.manifest import is_model_folder, read_manifest
+from compute.models.recipe import arithmetic_in
 from compute.planning.api import OnWarning, log
 from compute.sdk.answer_checks import recompute_answer, verify_answer, verify_answer_offline
 from compute.sdk.hub_client import HubClient
@@ -92,6 +93,8 @@ async def draft_agent(
     trained = await fetch_model(client, record.number)
     if bond:
         check_disputable(trained, disputable_bytes(await client.params()))
+        if arithmetic_in(trained.family.documents) > 1:
+            await require_chapter(client, "learning", 4, "a bond for this model")
     listing = listing_of(trained, endpoint)
     number = None if channel else record.number
     return RegisterAgent(name, number, channel, price, bond, key.public_key, listing)

@@ -24,6 +24,7 @@ from p2p_aios.crypto.keys import KeyPair, format_address
 from p2p_aios.errors import Invalid, Unavailable
 from p2p_aios.ledger.compute.queries import BatchOffer, GetOffers, JobView, get_offers
 from p2p_aios.ledger.compute.records import JobStatus
+from p2p_aios.sdk.chapters import ADOPTING
 from p2p_aios.sdk.client import Client
 from p2p_aios.types.batches import AVOIDED_MAX, BatchArguments
 from p2p_aios.types.compute import JobKind, SubmitJob, WorkerCondition
@@ -85,6 +86,14 @@ class PartOrders:
                 f"`aios worker join --allow-batch {'MODEL' if base else TABLES_ONLY}`, "
                 "or calculate here with --local",
             )
+        arithmetic = self._chosen.model.arithmetic
+        workers = [offer for offer in workers if offer.arithmetic >= arithmetic]
+        if not workers:
+            raise Invalid(
+                "no_worker",
+                f"this batch needs version {arithmetic} of the exact pass, which only --local "
+                f"gives now: {self.explain_old_workers()}",
+            )
         require_audits(offers, self._chosen.title)
         if (cover := max(offer.cover for offer in workers)) < payment:
             raise Invalid(
@@ -93,6 +102,12 @@ class PartOrders:
                 f"more than {format_amount(Amount(cover))}; lower --price or --part-rows",
             )
         return [offer for offer in workers if offer.cover >= payment]
+
+    def explain_old_workers(self) -> str:
+        """Why no worker offers the newest version of the exact pass."""
+        if self.tariff.version < 4:
+            return f"this chain has not adopted version 4 of compute. {ADOPTING}"
+        return f"no running worker for {self._chosen.title} has been upgraded"
 
     def present(self, workers: Sequence[BatchOffer]) -> list[BatchOffer]:
         """Those that are not off, and have not just missed."""

@@ -171,7 +171,7 @@ COMPUTE: Final = Chapter(
         Rule(
             SubmitJob,
             submit_job,
-            check=lambda here, _, job: check_order(here.params, job),
+            check=lambda here, _, job: check_order(here.state, here.params, job),
             spends=lambda _, __, job: escrow_of(job),
             stores=_stored_bytes,
             weight=weights.always(3 * weights.INDEX),

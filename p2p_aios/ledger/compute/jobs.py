@@ -49,7 +49,7 @@ from p2p_aios.types.contribution import Kind
 from p2p_aios.units import Address, Amount, Height, format_amount
 
 
-def check_order(params: Params, order: SubmitJob) -> None:
+def check_order(state: State, params: Params, order: SubmitJob) -> None:
     """Raises Invalid: `window_too_long`, `cid_malformed`, `arguments_malformed`,
     `surcharge_without_draw`, `kind_not_for_order`, and as `check_part`."""
     if order.kind is JobKind.STANDING:
@@ -64,7 +64,7 @@ def check_order(params: Params, order: SubmitJob) -> None:
     if not all(is_cid(cid) for cid in order.inputs):
         raise Invalid("cid_malformed", "an input is not a raw or dag-cbor sha2-256 CIDv1")
     if order.kind is JobKind.BATCH:
-        check_part(order)
+        check_part(state, order)
     elif order.arguments:
         try:
             cbor.decode(order.arguments)
@@ -84,7 +84,7 @@ def submit_job(env: Environment, sender: Address, order: SubmitJob) -> None:
     Raises Invalid: those of `check_order`, `too_many_jobs`, `funds_insufficient`.
     """
     state, height, id = env.state, env.context.height, env.transaction
-    check_order(env.context.params, order)
+    check_order(state, env.context.params, order)
     escrow = escrow_of(order)
     _make_room(env, escrow)
     debit(state, sender, escrow)
