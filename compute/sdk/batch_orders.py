@@ -42,6 +42,8 @@ AVOIDING_S: Final = 600.0
 LOOKS_PER_BLOCK: Final = 4
 """At the last part of a batch. With more parts the looks become rarer, down to one in a block."""
 RESENDING_BLOCKS: Final = 4
+_V1_SLOWNESS: Final = 2
+"""An upgraded worker calculates version 1 of the exact pass with numpy alone."""
 
 
 class PartOrders:
@@ -136,7 +138,9 @@ class PartOrders:
         return SubmitJob(JobKind.BATCH, inputs, encoded, payment, window)
 
     def _window(self, part: PartEntry, doublings: int) -> int:
-        usual = self.tariff.usual_window(self._chosen.model.base, part.work_ms)
+        model = self._chosen.model
+        slowness = _V1_SLOWNESS if model.base and model.arithmetic == 1 else 1
+        usual = self.tariff.usual_window(model.base, slowness * part.work_ms)
         longest = self.tariff.params.window_blocks_max
         return self._terms.window_blocks or min(usual << doublings, longest)
 

@@ -56,6 +56,10 @@ ALLOWED = {
         "testnet.trials.training_network": 1,
         "testnet.trials.training": 1,
     },
+    "they provide for version 1 of the exact pass": {
+        "compute.planning.defaults": 1,
+        "compute.sdk.adopted": 1,
+    },
     "the start and the steps of dense models under a guarantee": {
         "compute.planning.defaults": 1,
         "compute.planning.public_start": 2,
