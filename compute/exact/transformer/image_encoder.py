@@ -10,13 +10,10 @@ from compute.exact.transformer.image_architecture import (
     CHANNELS,
     ImageArchitecture,
 )
-from compute.exact.transformer.layers import (
+from compute.exact.transformer.layers import BATCH_TOKENS, (
     States,
     finite,
 )
-
-BATCH_TOKENS: Final = 256
-"""So few stay in the cache. No result depends on it."""
 
 
 class ImageNetwork(Protocol):

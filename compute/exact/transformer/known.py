@@ -162,7 +162,7 @@ def _train(sizes: Architecture, kernels: Kernels) -> Iterator[Float32s]:
     yield losses
     for node in trained:
         g = require(node.gradient, "the loss depends on each parameter")
-        m, v = node.value / 8, node.value * node.value
+        m, v = np.ldexp(node.value, -3), np.square(node.value)
         kernels.adamw(node.value, m, v, g, AdamStep(0.7, 0.999, 0.01, 3.0))
         yield from (g, node.value, m, v)
 
