@@ -9,14 +9,7 @@ import numpy.typing as npt
 
 from compute.exact.quantize import Float32s, Float64s, Int64s
 from compute.exact.transformer.architecture import Architecture
-from compute.exact.transformer.layers import (
-    BATCH_TOKENS,
-    States,
-    Tokens,
-    batches,
-    finite,
-    widened,
-)
+from compute.exact.transformer.layers import BATCH_TOKENS, States, Tokens, batches, finite, widened
 from compute.exact.transformer.lora import LoraFactors
 
 LOGITS_MAX: Final = 1 << 24

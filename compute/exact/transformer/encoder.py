@@ -7,13 +7,7 @@ import numpy as np
 
 from compute.exact.quantize import Float64s
 from compute.exact.transformer.architecture import Architecture
-from compute.exact.transformer.layers import (
-    States,
-    Tokens,
-    batches,
-    finite,
-    widened,
-)
+from compute.exact.transformer.layers import States, Tokens, batches, finite, widened
 from compute.exact.transformer.lora import LoraFactors
 from p2p_aios.types.pretrained import Pooling
 

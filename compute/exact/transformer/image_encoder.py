@@ -1,19 +1,13 @@
 """Cuts images into patches and embeds them, with a network of either version."""
 
-from typing import Final, Protocol
+from typing import Protocol
 
 import numpy as np
 
 from compute.exact.pixels import Pixels
 from compute.exact.quantize import Float64s
-from compute.exact.transformer.image_architecture import (
-    CHANNELS,
-    ImageArchitecture,
-)
-from compute.exact.transformer.layers import BATCH_TOKENS, (
-    States,
-    finite,
-)
+from compute.exact.transformer.image_architecture import CHANNELS, ImageArchitecture
+from compute.exact.transformer.layers import BATCH_TOKENS, States, finite
 
 
 class ImageNetwork(Protocol):

@@ -8,12 +8,7 @@ import numpy as np
 from compute.exact.float32.kernels import Kernels
 from compute.exact.float32.tape import Node, Tape, constant
 from compute.exact.quantize import Float32s, Float64s
-from compute.exact.transformer.frozen import (
-    Adapters,
-    FrozenLinear,
-    FrozenNorm,
-    FrozenReader,
-)
+from compute.exact.transformer.frozen import Adapters, FrozenLinear, FrozenNorm, FrozenReader
 from compute.exact.transformer.image_architecture import (
     CLASS_TOKEN,
     LAST_NORM,

@@ -10,10 +10,7 @@ import numpy as np
 from compute.exact.quantize import Float64s
 from compute.exact.transformer.architecture import BOUND_MIN, Architecture
 from compute.exact.transformer.encoder import POOLING_EPSILON
-from compute.exact.transformer.layers import (
-    Tensors,
-    Tokens,
-)
+from compute.exact.transformer.layers import Tensors, Tokens
 from compute.exact.transformer.lora import LoraFactors
 from compute.exact.transformer.v1 import steps
 from compute.exact.transformer.v1.layers import (

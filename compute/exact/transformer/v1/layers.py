@@ -11,11 +11,7 @@ import numpy.typing as npt
 
 from compute.exact.quantize import Float64s
 from compute.exact.transformer.architecture import BOUND_MIN
-from compute.exact.transformer.layers import (
-    Tensors,
-    read_tensor,
-    read_weights,
-)
+from compute.exact.transformer.layers import Tensors, read_tensor, read_weights
 from compute.exact.transformer.lora import LoraFactors
 from compute.exact.transformer.v1 import steps
 

@@ -11,10 +11,7 @@ from compute.exact.quantize import Float64s
 from compute.exact.transformer.architecture import Architecture
 from compute.exact.transformer.decoder import Caches, token_places
 from compute.exact.transformer.functions import cos_sin, log, rope_speeds
-from compute.exact.transformer.layers import (
-    Tensors,
-    Tokens,
-)
+from compute.exact.transformer.layers import Tensors, Tokens
 from compute.exact.transformer.lora import LoraFactors
 from compute.exact.transformer.v1 import steps
 from compute.exact.transformer.v1.layers import (

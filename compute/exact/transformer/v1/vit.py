@@ -16,16 +16,9 @@ from compute.exact.transformer.image_architecture import (
     BlockNames,
     ImageArchitecture,
 )
-from compute.exact.transformer.layers import (
-    Tensors,
-)
+from compute.exact.transformer.layers import Tensors
 from compute.exact.transformer.v1 import steps
-from compute.exact.transformer.v1.layers import (
-    Norm,
-    ShortLinear,
-    WeightReader,
-    attend_within,
-)
+from compute.exact.transformer.v1.layers import Norm, ShortLinear, WeightReader, attend_within
 
 
 @dataclass(frozen=True, slots=True)
