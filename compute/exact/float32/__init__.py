@@ -5,7 +5,7 @@ because they order their sums to suit the processor. Here the order is part of t
 vectors and threads only run across sums that are independent of each other.
 
 Read in this order: `kernels` (what can be calculated), `formulas` and `reference` (the definition
-of every bit, in numpy), `modes`.
+of every bit, in numpy), `modes`, `compiled` (the same bits in machine code).
 
 `tape` has the operations with gradients, in which models are written.
 """

@@ -1,6 +1,7 @@
 """The calculations that models are built from, and the numbers that fix the order of their sums."""
 
 from collections.abc import Sequence
+from ctypes import addressof, c_char
 from dataclasses import dataclass, replace
 from math import prod
 from typing import Any, Final, NamedTuple, Protocol, Self
@@ -174,5 +175,6 @@ class Kernels(Protocol):
 
 def aligned(shape: tuple[int, ...], dtype: npt.DTypeLike = np.float32) -> npt.NDArray[Any]:
     """An empty array that begins with a cache line, so that few vectors straddle two."""
-    room = np.empty(prod(shape) + CACHE_LINE_BYTES, dtype)
-    return np.ndarray(shape, dtype, room, -room.ctypes.data % CACHE_LINE_BYTES)
+    room = np.empty(prod(shape) * np.dtype(dtype).itemsize + CACHE_LINE_BYTES, np.uint8)
+    address = addressof(c_char.from_buffer(room.data))  # `room.ctypes` is several times slower.
+    return np.ndarray(shape, dtype, room, -address % CACHE_LINE_BYTES)

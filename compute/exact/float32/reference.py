@@ -209,9 +209,9 @@ def _scale(head_width: int) -> float:
 
 def _softmax(x: Float32s, scale: float, is_visible: Values) -> tuple[Float32s, Float32s]:
     top = np.where(is_visible, x, -np.inf).max(axis=1, keepdims=True)
-    powers = np.where(is_visible, formulas.exp((x - top) * scale), 0)
+    powers: Float32s = np.where(is_visible, formulas.exp((x - top) * scale), 0)
     totals = _row_sums(powers)
-    return powers * (1 / totals), totals
+    return powers * (np.float32(1) / totals), totals
 
 
 def _query_blocks(

@@ -66,8 +66,8 @@ class Draw:
 def products(kernels: Kernels, draw: Draw) -> list:
     sizes = [draw.one_of(SIZES), draw.one_of(SIZES[:13]), draw.one_of(LONG_SIZES)]
     height, depth, width = draw.random.permutation(sizes)
-    if draw.one_of(range(8)) == 0:
-        height, depth, width = draw.one_of((1, 7)), 387, 389
+    if draw.one_of(range(12)) == 0:
+        height, depth, width = draw.one_of((1, 7, 65)), 387, 389
     a, b = draw.view(height, depth), draw.view(depth, width)
     if draw.one_of((True, False)):
         b.view(np.uint32)[:] &= 0xFFFF0000
@@ -118,7 +118,21 @@ def attention(kernels: Kernels, draw: Draw) -> list:
     return [kernels.attention(q, k, v, *layout), *gradients]
 
 
-CASES = {products: 150, loops: 60, attention: 30}
+def halfway_sums(draw: Draw) -> list[np.ndarray]:
+    """a, b and c for which a × b + c is so near the middle of two float32 that float64 hits it."""
+    powers, nudges = np.r_[[-149] * 20, -149:100:4], draw.random.integers(1, 9, 83) * 2.0**-23
+    a = np.ldexp(1 + nudges, powers // 2) * draw.random.choice((-1, 1), 83)
+    b = np.ldexp(1 - nudges, powers - powers // 2 - 1)
+    c = np.ldexp(draw.random.integers(1, 1 << 23, 83) + (powers > -149) * 2.0**23, powers)
+    return [x.astype(np.float32) for x in (a, b, c)]
+
+
+def roundings(kernels: Kernels, draw: Draw) -> list:
+    a, b, c = halfway_sums(draw)
+    return [kernels.matmul(np.stack([c, a], axis=1), np.stack([np.ones_like(b), b]))]
+
+
+CASES = {roundings: 3, products: 150, loops: 60, attention: 30}
 """With the number of seeds for each."""
 
 

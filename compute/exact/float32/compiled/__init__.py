@@ -11,6 +11,7 @@ from typing import Any, Final
 import numpy as np
 import numpy.typing as npt
 
+from compute.exact.compiling import count_threads
 from compute.exact.float32 import reference
 from compute.exact.float32.compiled import heads, products, rows
 from compute.exact.float32.compiled.instructions import PROCESSOR
@@ -181,6 +182,8 @@ def _multiply(c: Float32s, start: Float32s, a: Float32s, b: Float32s | Packed) -
     work = (height + _READING_WORK) * (width + _READING_WORK) * (depth + _READING_WORK)
     if depth == 0:
         c[:] = start
+    elif count_threads(work) == 1:
+        _multiply_columns(c, start, a, b, slice(0, width))
     elif height > width:
         spread(some_rows, height, work, TILE_ROWS)
     else:
@@ -196,7 +199,7 @@ def _multiply_columns(
         products.by_matrix(c, start, a, b[:, columns], room)
         return
     is_short = b.panels.itemsize == 2
-    panels = b.panels.view(np.uint16) if is_short else b.panels
+    panels: npt.NDArray[Any] = b.panels.view(np.uint16) if is_short else b.panels
     if b.is_transposed:
         loop = products.by_transposed_short_panels if is_short else products.by_transposed_panels
         loop(c, start, a, panels[:, columns], room)
@@ -217,7 +220,10 @@ def _map_rows(loop: Callable[..., None], inputs: Sequence[Float32s], *shared: An
 
 def _spread_rows(loop: Callable[..., None], divided: list[Float32s], *shared: Any) -> None:
     count, work = len(divided[0]), divided[0].size * _VALUE_WORK
-    spread(lambda part: loop(*[x[part] for x in divided], *shared), count, work)
+    if count == 1:  # Decoding a token makes hundreds of such calls.
+        loop(*divided, *shared)
+    else:
+        spread(lambda part: loop(*[x[part] for x in divided], *shared), count, work)
 
 
 def _empty(height: int, width: int) -> Float32s:

@@ -32,7 +32,10 @@ _F = TypeVar("_F", bound=Callable[..., Any])
 
 
 def kernel(function: _F, **annotations: Any) -> _F:
-    """For a function that Python calls. The first call compiles it for its annotated types."""
+    """For a function that Python calls. The first call compiles it for its annotated types.
+
+    annotations: replace some of the function's own.
+    """
     dispatcher: Any = compiled(function, _hash_sources(), **_OPTIONS)
     signature = tuple(
         _NUMBERS.get(kind) or kind.__metadata__[0]
@@ -88,5 +91,6 @@ def written(result: Any = types.void) -> Callable[[Callable[..., Any]], Any]:
 
 @cache
 def _hash_sources() -> bytes:
-    paths = [*sorted(Path(__file__).parent.glob("*.py")), formulas.__file__, kernels.__file__]
-    return sha256(b"".join(Path(path).read_bytes() for path in paths)).digest()
+    paths = sorted(Path(__file__).parent.glob("*.py"))
+    paths += [Path(formulas.__file__), Path(kernels.__file__)]
+    return sha256(b"".join(path.read_bytes() for path in paths)).digest()

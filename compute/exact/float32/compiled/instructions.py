@@ -1,6 +1,7 @@
 """Writes vector instructions in LLVM's language, for the processor that Numba compiles for."""
 
-from collections.abc import Iterable
+from collections.abc import Iterable, Iterator
+from contextlib import contextmanager
 from typing import Any, Final, NamedTuple, TypeAlias
 
 from llvmlite import ir
@@ -71,6 +72,17 @@ def call(code: Code, name: str, result: Any, *arguments: Value) -> Value:
     """Call one of LLVM's intrinsic functions."""
     kind = ir.FunctionType(result, [argument.type for argument in arguments])
     return code.call(cgutils.get_or_insert_function(code.module, kind, f"llvm.{name}"), arguments)
+
+
+@contextmanager
+def counted_loop(code: Code, count: Value) -> Iterator[Value]:
+    """Gives the index. LLVM must not unroll the loop: it would run out of registers."""
+    with cgutils.for_range(code, count) as loop:
+        yield loop.index
+        last_block = code.block
+    hints = ir.MDValue(code.module, [], name=str(len(code.module.metadata)))
+    hints.operands = hints, code.module.add_metadata(["llvm.loop.unroll.disable"])
+    last_block.terminator.set_metadata("llvm.loop", hints)
 
 
 def advance(code: Code, pointer: Value, distance_bytes: Value) -> Value:

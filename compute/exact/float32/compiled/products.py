@@ -28,6 +28,9 @@ from compute.exact.float32.compiled.tiles import (
 from compute.exact.float32.kernels import SUM_BLOCK, aligned
 
 BLOCK_COLUMNS: Final = PROCESSOR.block_columns
+_BLOCK_PANELS: Final = BLOCK_COLUMNS // PANEL_WIDTH
+"""A multiple of ROW_TILE_PANELS. `room` has one more, for a strip of a."""
+_STRIP_ROWS: Final = PANEL_WIDTH // TILE_ROWS * TILE_ROWS
 _WIDENED_ROWS_MIN: Final = 64
 """With fewer rows, tiles that widen bfloat16 as they read it are faster than a copy."""
 
@@ -39,7 +42,7 @@ def empty_panels(rows: int, columns: int) -> Panels:
 
 class _Scratch(threading.local):
     def __init__(self) -> None:
-        self.room = empty_panels(SUM_BLOCK, BLOCK_COLUMNS)
+        self.room = empty_panels(SUM_BLOCK, BLOCK_COLUMNS + PANEL_WIDTH)
 
 
 scratch: Final = _Scratch()
@@ -63,8 +66,9 @@ def pack_transpose(panels: Panels, b: Matrix) -> None:
 def multiply_panels(c: Matrix, start: Matrix, a: Matrix, panels: Panels) -> None:
     """The panels may have more rows and columns than are needed."""
     count = -(-c.shape[1] // PANEL_WIDTH)
-    for first in range(0, count, BLOCK_COLUMNS // PANEL_WIDTH):
-        end = min(count, first + BLOCK_COLUMNS // PANEL_WIDTH)
+    step = ROW_TILE_PANELS if len(c) <= TILE_ROWS else _BLOCK_PANELS
+    for first in range(0, count, step):
+        end = min(count, first + step)
         for k in range(0, a.shape[1], SUM_BLOCK):
             before, left, right = c if k else start, a[:, k : k + SUM_BLOCK], panels[:, k:]
             for row in range(0, len(c), TILE_ROWS):
@@ -89,7 +93,15 @@ def multiply(c: Matrix, start: Matrix, a: Matrix, b: Matrix, room: Panels) -> No
                 pack(room, b[terms, columns])
             else:
                 pack_transpose(room, b[terms, columns].T)
-            multiply_panels(c[:, columns], (c if k else start)[:, columns], a[:, terms], room)
+            part, before, left = c[:, columns], (c if k else start)[:, columns], a[:, terms]
+            if a.strides[0] != a.itemsize or part.shape[1] <= PANEL_WIDTH:
+                multiply_panels(part, before, left, room)
+                continue
+            # The terms of a transposed a lie far apart, and would evict each other from the cache.
+            for row in range(0, len(c), _STRIP_ROWS):
+                rows, strip = slice(row, row + _STRIP_ROWS), room[-1, : left.shape[1]].T
+                pack(room[-1:], left[row : row + PANEL_WIDTH].T)
+                multiply_panels(part[rows], before[min(row, len(before) - 1) :], strip, room)
 
 
 by_matrix = kernel(multiply)
@@ -105,7 +117,7 @@ def by_short_panels(c: Matrix, start: Matrix, a: Matrix, b: ShortPanels, room: P
         columns, first = slice(j, j + BLOCK_COLUMNS), j // PANEL_WIDTH
         for k in range(0, a.shape[1], SUM_BLOCK):
             terms = slice(k, k + SUM_BLOCK)
-            for panel in range(min(len(room), len(b) - first)):
+            for panel in range(min(_BLOCK_PANELS, len(b) - first)):
                 pack(room[panel:], b[first + panel, terms])
             multiply_panels(c[:, columns], (c if k else start)[:, columns], a[:, terms], room)
 

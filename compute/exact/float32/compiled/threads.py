@@ -8,10 +8,15 @@ that no helper has begun: a busy machine, or another caller, never leaves it wai
 import os
 import threading
 from collections.abc import Callable
+from itertools import pairwise
 from queue import SimpleQueue
+from typing import Final
 
 from compute.exact.compiling import count_threads
 from compute.exact.float32.modes import check_modes
+
+_WAKING_WORK: Final = 1 << 21
+"""The caller's share is larger by what it gets done while a helper wakes up."""
 
 
 class _Share:
@@ -72,8 +77,11 @@ def spread(function: Callable[[slice], None], count: int, work: int, unit: int =
     if threads == 1 or count <= unit:
         function(slice(0, count))
         return
-    size = -(-count // (threads * unit)) * unit
-    shares = [_Share(function, slice(at, min(at + size, count))) for at in range(0, count, size)]
+    units = -(-count // unit)
+    lead = units * min(_WAKING_WORK / work, 1 / threads)
+    ends = {round(lead + (units - lead) * number / threads) * unit for number in range(1, threads)}
+    bounds = sorted({0, count, *(end for end in ends if end < count)})
+    shares = [_Share(function, slice(*pair)) for pair in pairwise(bounds)]
     _helpers.offer(shares[1:])
     for share in shares:
         share.run()

@@ -19,6 +19,7 @@ from compute.exact.float32.compiled.instructions import (
     Value,
     advance,
     broadcast,
+    counted_loop,
     fma,
     load,
     prefetch,
@@ -124,16 +125,16 @@ def _write_chains(code: Code, tile: _Tile, rows: list[Value], width: int) -> lis
     a, offsets, zero = tile.a, range(0, width, LANES), ir.VectorType(FLOAT32, LANES)(None)
     sums = [[cgutils.alloca_once_value(code, zero) for _ in offsets] for _ in rows]
     lefts = [a.at(a.clamp(row), INT64(0)) for row in rows]
-    with cgutils.for_range(code, a.shape[1]) as loop:
+    with counted_loop(code, a.shape[1]) as term:
         rights = []
         for offset in offsets:
             panel, column = divmod(offset, PANEL_WIDTH)
             top = tile.panels.at(code.add(tile.panel, INT64(panel)), INT64(0), INT64(column))
-            place = code.gep(top, [code.mul(loop.index, INT64(PANEL_WIDTH))])
+            place = code.gep(top, [code.mul(term, INT64(PANEL_WIDTH))])
             rights.append(load(code, place, LANES))
             if column % _LINE_VALUES == 0:
                 prefetch(code, code.gep(place, [INT64(_PREFETCH_STEPS * PANEL_WIDTH)]))
-        distance = code.mul(loop.index, a.strides[1])
+        distance = code.mul(term, a.strides[1])
         for left, chains in zip(lefts, sums, strict=True):
             factor = broadcast(code, code.load(advance(code, left, distance), align=1), LANES)
             for right, chain in zip(rights, chains, strict=True):

@@ -21,7 +21,7 @@ from compute.exact.float32.compiled.instructions import FLOAT32, INT32, Array, C
 from compute.exact.float32.kernels import CHAINS
 
 
-class _VectorType(types.Type):
+class _VectorType(types.Type):  # type: ignore[misc]
     pass
 
 
@@ -30,7 +30,7 @@ _MASK: Final = _VectorType("boolx16")
 
 
 @register_model(_VectorType)
-class _VectorModel(models.PrimitiveModel):
+class _VectorModel(models.PrimitiveModel):  # type: ignore[misc]
     def __init__(self, manager: Any, kind: _VectorType) -> None:
         lane = FLOAT32 if kind == _VECTOR else cgutils.bool_t
         super().__init__(manager, kind, ir.VectorType(lane, CHAINS))
@@ -101,7 +101,7 @@ def _define(function: Any, write: Callable[..., Value], result: _VectorType = _V
     """Let compiled code call the function, if one of its first two arguments is a vector."""
 
     @infer_global(function)
-    class Typing(AbstractTemplate):
+    class Typing(AbstractTemplate):  # type: ignore[misc]
         def generic(self, kinds: Any, _: Any) -> Any:
             return result(*kinds) if {_VECTOR, _MASK}.intersection(kinds[:2]) else None
 
