@@ -112,7 +112,7 @@ async def fetch_served(
     manifest, proven = chained.manifest, chained.proven
     report = proven.report_of(manifest.best.cid)
     served = ServedModel(await chained.fetch(client), manifest, report, proven.header.height)
-    if proven.task is not None and proven.task.version >= OWN_RULE_SINCE:
+    if proven.training or (proven.task and proven.task.version >= OWN_RULE_SINCE):
         served.embedding = await trio.to_thread.run_sync(inherited_rule, served.trained)
     return served
 

@@ -82,6 +82,7 @@ export const VIEWS = {
   "data.checkers": async (state, { id }) => (await state.get("CardCheck", hexToBytes(id)))?.checkers ?? [],
   "data.list": viewDatasets,
   "data.lineage": viewLineage,
+  "data.trainings": viewTrainings,
   "learn.budget": (state, { worker }) => state.get("BudgetRecord", parseAddress(worker)),
   "learn.offer": (state, { id }) => state.get("RowOffer", hexToBytes(id)),
   "learn.get": async (state, { id }) => viewTask(state, await state.get("LearningTask", hexToBytes(id))),
@@ -310,4 +311,17 @@ async function viewLineage(state, { id: first, limit = LINEAGE_MAX }) {
     near.push(...[dataset.previous, ...dataset.sources].filter((each) => each !== null));
   }
   return found.size === 0 ? null : [...found.values()];
+}
+
+/** The trainings that name a dataset form a linked list. */
+async function viewTrainings(state, { id, after = null, limit = PAGE_MAX }) {
+  const entries = [];
+  while (entries.length < limit) {
+    const pointer = await state.get("TrainingPointer", sha256(hexToBytes(id + (entries.at(-1)?.training.id ?? after ?? ""))));
+    if (pointer === null) break;
+    const key = hexToBytes(pointer.training);
+    const published = await state.get("PublishedTraining", key);
+    entries.push({ training: await state.get("TrainingJob", key), model: published && await getModel(state, published.model) });
+  }
+  return entries;
 }

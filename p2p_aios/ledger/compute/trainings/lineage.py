@@ -7,6 +7,7 @@ have their own tables, so that older programs can still decode all records of da
 from typing import Annotated, Final
 
 from p2p_aios.codec.limits import Range, Size
+from p2p_aios.crypto.hashing import sha256
 from p2p_aios.errors import Invalid
 from p2p_aios.lazy_dataclass import dataclass
 from p2p_aios.ledger.activation.records import active_version
@@ -40,8 +41,7 @@ class PublishedTraining:
 
 
 DATASET_TRAININGS: Final = table(b"\x3e", TrainingPointer)
-"""A linked list. The id of a dataset leads to its newest training, and that id followed by the id
-of a training leads to the training before it."""
+"""A linked list for each dataset, the newest first. See `_list_key`."""
 PUBLISHED_TRAININGS: Final = table(b"\x3f", PublishedTraining)
 """Each is stored twice: by the id of the training, and by the `number_key` of the model."""
 
@@ -59,9 +59,14 @@ def check_datasets(state: State, sender: Address, epoch: Epoch, order: SubmitTra
 def link_datasets(state: State, training: TrainingJob) -> None:
     """Add a new training to the lists of its datasets."""
     for dataset in training.order.datasets:
-        if (newest := state.get(DATASET_TRAININGS, dataset)) is not None:
-            state.put(DATASET_TRAININGS, dataset + training.id, newest)
-        state.put(DATASET_TRAININGS, dataset, TrainingPointer(training.id))
+        if (newest := state.get(DATASET_TRAININGS, _list_key(dataset))) is not None:
+            state.put(DATASET_TRAININGS, _list_key(dataset, training.id), newest)
+        state.put(DATASET_TRAININGS, _list_key(dataset), TrainingPointer(training.id))
+
+
+def _list_key(dataset: DatasetId, after: JobId | None = None) -> bytes:
+    """Make the key of the first entry, or of the next. Both ids would be too long for a proof."""
+    return sha256(dataset + (after or b""))
 
 
 def check_publishing(state: State, sender: Address, action: PublishTraining) -> None:
@@ -119,11 +124,11 @@ def list_dataset_trainings(
 ) -> tuple[TrainingWithModel, ...]:
     """The trainings that name a dataset, with their models, the newest first."""
     trainings: list[TrainingWithModel] = []
-    pointer = state.get(DATASET_TRAININGS, asked.id + (asked.after or b""))
+    pointer = state.get(DATASET_TRAININGS, _list_key(asked.id, asked.after))
     while pointer is not None and len(trainings) < asked.limit:
         training = state.require(TRAININGS, pointer.training)
         trainings.append(TrainingWithModel(training, _model_of(state, training.id)))
-        pointer = state.get(DATASET_TRAININGS, asked.id + training.id)
+        pointer = state.get(DATASET_TRAININGS, _list_key(asked.id, training.id))
     return tuple(trainings)
 
 
