@@ -94,13 +94,17 @@ def tell_model(
     emit_fields({name: text for name, text in fields.items() if text})
     if review and task:
         say("", *map(named, review.lines(key_names())))
+    _warn_about(manifest, features, warnings)
+
+
+def _warn_about(manifest: ModelManifest, features: FeaturesDocument, warnings: list[str]) -> None:
     for warning in warnings:
         warn(named(warning))
     if not manifest.is_finished:
         warn("this model is from a task that was not finished: later rounds may be better")
     if not manifest.has_proven_features:
         warn("the features are not proven, because the chain names none for this model")
-    elif task and isinstance(features.features[0], VectorFeature):
+    elif manifest.task and isinstance(features.features[0], VectorFeature):
         warn("it takes numbered columns; if its rows came from a features.json, give --features")
 
 
