@@ -51,7 +51,7 @@ PRICED_ROWS: Final = 256
 SCORED_CELLS_MAX: Final = 1 << 13
 """After so many tokens at most, scoring can be stopped. It changes no result."""
 _RATES: Final = {
-    Objective.CLASSIFICATION: ("0.003", "0.001", "0.002", "0.005"),
+    Objective.CLASSIFICATION: ("0.003", "0.001", "0.002", "0.004"),
     Objective.REGRESSION: ("0.001", "0.0003", "0.0005", "0.002"),
     Objective.CHAT: ("0.005", "0.001", "0.002", "0.01"),
 }
