@@ -26,6 +26,7 @@ from p2p_aios.types.node_jobs import (
     JobResults,
     JobTicket,
     NodeJobState,
+    NodeJobTask,
     RunRows,
 )
 from p2p_aios.types.pretrained import AllowedBases
@@ -87,7 +88,7 @@ class JobDesk:
         self._book.require_room(1)
         notes: list[str] = []
         model, options = "", None
-        if asked.options is None:
+        if asked.task is not NodeJobTask.TRAIN:
             model = await self._means.models.resolve(asked.model, notes.append)
         elif (options := read_options(asked.options)).base:
             options = replace(options, base=self._means.models.resolve_base(options.base))

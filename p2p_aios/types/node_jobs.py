@@ -34,6 +34,7 @@ ENDED: Final = "ended"
 
 JsonValue = NewType("JsonValue", Annotated[str, Size(1, 8 << 20)])
 """In JSON it is any value. Here it is the text of that value."""
+JSON_NULL: Final = JsonValue("null")
 JobText = Annotated[str, Size(0, 4 * SENTENCE_CHARACTERS_MAX)]
 JobNotes = Annotated[tuple[JobText, ...], Size(0, NOTES_MAX)]
 
@@ -61,7 +62,7 @@ class RunRows:
     """The column to embed. By default the only one, or `text`."""
     request_id: Annotated[str, Size(1, 256)] | None = None
     """A name of your choice. The same call with it returns the same job, and pays once."""
-    options: JsonValue | None = None
+    options: JsonValue = JSON_NULL
     """For `train`: an object with options of `aios job run train`, such as `label` and `base`."""
 
 
@@ -119,9 +120,9 @@ class JobTrial:
     """On the chain, for `training.get`."""
     step: Natural = 0
     """Steps in its passed parts."""
-    loss: JsonValue | None = None
-    """A number: the loss at the end of these."""
-    validation_loss: JsonValue | None = None
+    loss: JsonValue = JSON_NULL
+    """A number: the loss at the end of these. Null before the first."""
+    validation_loss: JsonValue = JSON_NULL
     """A number, only for the trial whose model is kept, when the job is done."""
 
 

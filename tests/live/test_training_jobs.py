@@ -217,26 +217,59 @@ def test_a_node_refuses_bad_trainings_and_cancels_all_trials(net, node, worker):
     assert (job["state"], int(job["cost"])) == ("cancelled", before.balance - node.wallet().balance)
 
 
-def test_a_late_worker_is_named_and_the_refund_explained(net, aios, worker, monkeypatch):
-    monkeypatch.setattr("compute.sdk.training_orders.QUIET_S", 0)
+def test_a_node_adapts_its_base_to_the_rows_of_a_call(node):
+    rows = [{"text": f"{word} {n}", "topic": word} for n in range(40) for word in ("card", "loan")]
+    options = {"base": "encoder", "text": "text", "label": "topic", "epochs": 1, "rate": 1e-3}
+    job = node.end(node.call("job.run", task="train", rows=rows, options=options)["id"])
+    assert job["error"] is None
+    predicted = node.end(node.start(task="predict", model=job["id"], rows=rows[:1]))
+    assert predicted["rows"][0]["prediction"] in ("card", "loan")
+
+
+def test_a_diverged_training_says_what_to_do_and_what_it_has_cost(aios):
+    line = (*TRAIN, "--rate", "1000", "-o", "diverged", "--yes")
+    told = refusal(aios, *line)
+    assert "lower --rate" in told
+    assert "Paid so far" in told
+    assert "Repeat" not in told
+    assert "training_diverged" in refusal(aios, *line, "--local")
+    assert [path.name for path in Path().glob("*diverged*")] == ["diverged.training"]
+
+
+def test_cancelling_stops_a_running_command(net, aios, node, worker):
+    def buy():
+        with open_training("houses.csv", "stopped", FitOptions(label="price", seed=5)) as training:
+            ask(net, lambda client: training.run(client, alice(net)))
+
+    with ThreadPoolExecutor() as pool, paused(worker):
+        running = pool.submit(buy)
+        wait_until(lambda: node.call("training.list"))
+        aios("job", "cancel", "stopped", "--timeout", "0")
+        assert running.exception().code == "job_cancelled"
+    assert aios("job", "cancel", "stopped")["locked"] == "0"
+
+
+def test_a_late_worker_is_named_and_the_refund_explained(net, aios, worker):
     window = ask(net, lambda client: client.params()).reveal_blocks_min
     with paused(worker):
         told = refusal(aios, *TRAIN, "--seed", "3", "--window", str(window), "-o", "late", "--yes")
-    for words in ("waits for", "was late", "job_refunded", "longer --window", "Paid so far: 0.0"):
+    for words in ("was late", "job_refunded", "longer --window", "Paid so far: 0.0"):
         assert words in told
 
 
 @pytest.mark.usefixtures("aios")
-def test_a_run_waits_for_a_lost_node(net):
-    events, options = [], FitOptions(label="price", seed=4)
+def test_a_run_waits_for_a_slow_worker_and_a_lost_node(net, worker, monkeypatch):
+    monkeypatch.setattr("compute.sdk.training_orders.QUIET_S", 0)
+    monkeypatch.setattr("compute.sdk.training_orders.PATIENCE_S", 300)
+    crashes, options = [], FitOptions(label="price", seed=4)
 
     def crash_once(event):
-        events.append(event.event)
-        if event.event == "ordered":
-            crash.enter_context(kept_down(net.layout, "node-0"))
-        elif event.event == "waiting":
-            crash.close()
+        if "until block" in event.text and not crashes:
+            crashes.append(faults.enter_context(kept_down(net.layout, "node-0")))
+        elif "trying again" in event.text and crashes:
+            faults.close()
 
-    with ExitStack() as crash, open_training("houses.csv", "patient", options) as training:
+    with ExitStack() as faults, open_training("houses.csv", "patient", options) as training:
+        faults.enter_context(paused(worker))
         summary = ask(net, lambda client: training.run(client, alice(net), on_progress=crash_once))
-    assert (events[-2:], summary.parts) == (["waiting", "part"], 1)
+    assert (len(crashes), summary.parts, len(summary.workers)) == (1, 1, 2)

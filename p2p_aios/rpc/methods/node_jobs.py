@@ -5,6 +5,7 @@ from typing import Final
 from p2p_aios.errors import Invalid
 from p2p_aios.rpc.jsonrpc.registry import Service, method
 from p2p_aios.types.node_jobs import (
+    JSON_NULL,
     GetJobResults,
     JobAnswer,
     JobResults,
@@ -20,10 +21,10 @@ async def run_job(service: Service, asked: RunRows) -> JobAnswer:
     if (asked.rows is None) == (asked.file is None):
         raise Invalid("params_invalid", "give either rows or file")
     if asked.task is NodeJobTask.TRAIN:
-        if asked.options is None or asked.model or asked.text:
+        if asked.options == JSON_NULL or asked.model or asked.text:
             why = "train takes label, text, base, model and its other settings inside options"
             raise Invalid("params_invalid", why)
-    elif asked.options is not None or not asked.model:
+    elif asked.options != JSON_NULL or not asked.model:
         raise Invalid("params_invalid", "this task needs a model, and takes no options")
     return await service.require_jobs().ask(asked)
 
