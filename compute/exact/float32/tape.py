@@ -13,7 +13,7 @@ import numpy as np
 import numpy.typing as npt
 
 from compute.exact.float32.kernels import Kernels, Packed
-from compute.exact.quantize import Float32s, Int64s
+from compute.exact.quantize import Float32s
 
 _quietly: Final = np.errstate(all="ignore")
 """An overflow shows in the result, which the caller checks."""
@@ -88,16 +88,6 @@ class Tape:
         """Multiplies by constants, such as the mask of dropout."""
         narrow = np.asarray(factors, np.float32)
         return self._record(x.value * narrow, (x, lambda g: g * narrow))
-
-    def rows(self, x: Node, places: Int64s) -> Node:
-        """Selects rows, each at most once."""
-
-        def derive(g: Float32s) -> Float32s:
-            whole = np.zeros_like(x.value)
-            whole[places] = g
-            return whole
-
-        return self._record(x.value[places], (x, derive))
 
     @_quietly
     def means(self, x: Node, lengths: Sequence[int]) -> Node:

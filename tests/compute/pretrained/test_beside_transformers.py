@@ -158,8 +158,7 @@ def test_gradients_agree_and_inference_has_the_bits_of_training(
     assert np.concatenate(adapted.through(texts, layers)).tobytes() == x.value.tobytes()
     outputs = [peer(torch.tensor([text]))[0][0] for text in texts]
     if kind is Decoder:
-        places = np.arange(0, 103, 2)
-        logits, expected = network.head(tape, tape.rows(x, places)), torch.cat(outputs)[places]
+        logits, expected = network.head(tape, x), torch.cat(outputs)
     else:
         head = torch.nn.Linear(model.architecture.width, 5)
         theirs += head.parameters()
