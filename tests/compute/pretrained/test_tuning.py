@@ -94,9 +94,11 @@ def test_a_malformed_chat_is_named_to_a_user_and_hidden_by_a_contributor(llama):
         assert "secret" not in str(applied.notes)
 
 
-def test_a_score_depends_on_no_batch_no_cache_and_no_kernels(case, monkeypatch):
-    _, table, planned = case
-    model, rows = model_of(planned), table.num_rows
+@pytest.mark.parametrize("arithmetic", [1, 2])
+def test_a_score_depends_on_no_batch_no_cache_and_no_kernels(case, arithmetic, monkeypatch):
+    base, table, _ = case
+    monkeypatch.setattr("compute.exact.transformer.VERSION", arithmetic)
+    model, rows = model_of(plan(base, table, lora_layers=1)), table.num_rows
     family._scorer.cache_clear()
     whole = score_table(model, table).score
     assert score_table(model, table).score == whole
@@ -110,7 +112,8 @@ def test_a_score_depends_on_no_batch_no_cache_and_no_kernels(case, monkeypatch):
         whole.loss,
         whole.correct,
     )
-    assert whole.loss == {90: 1694161880, 40: 4118571486}[rows]
+    losses = {1: {90: 1694161880, 40: 4118571486}, 2: {90: 1694161845, 40: 4118565256}}
+    assert whole.loss == losses[arithmetic][rows]
 
 
 def test_a_tuned_chat_is_the_same_with_a_cache_and_in_one_pass(llama):
