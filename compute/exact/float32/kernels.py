@@ -17,7 +17,7 @@ SUM_BLOCK: Final = 384
 CHAINS: Final = 16
 """A sum along a row is divided into so many chains, whatever the width of the registers."""
 QUERY_BLOCK: Final = 48
-"""Attention holds the scores of so many queries at a time, and adds up gradients in such steps."""
+"""The gradients of keys and values are added up for so many queries at a time."""
 CACHE_LINE_BYTES: Final = 64
 
 

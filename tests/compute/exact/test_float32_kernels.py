@@ -133,7 +133,7 @@ def test_attention_depends_on_no_cache_batch_or_later_token(last_value: float) -
     v[-1] = last_value
     whole = compiled.attention(q, k, v, [7, 400], 12, True)
     assert np.isfinite(whole[:-1]).all()
-    for start, end in ((7, 8), (7, 60), (100, 395), (391, 392), (405, 406), (400, 407)):
+    for start, end in ((7, 8), (8, 9), (7, 60), (100, 395), (391, 392), (405, 406), (400, 407)):
         part = compiled.attention(q[start:end], k[7:end], v[7:end], [end - start], 12, True)
         assert np.array_equal(bits(part), bits(whole[start:end]))
 

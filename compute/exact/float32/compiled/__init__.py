@@ -118,14 +118,14 @@ def attention(
 ) -> Float32s:
     inputs, y = _checked_heads(q, k, v, head_width), _empty(*q.shape)
     layout = _checked_lengths(lengths, len(q)), head_width, is_causal
+    if len(q) == len(lengths) == 1 and 1 < q.shape[1] // k.shape[1] <= len(k):
+        return _attend_by_groups(q, k, v, head_width)
     longest = max(lengths, default=0) + len(k) - len(q)
     zeros = np.zeros((1, max(longest, head_width)), np.float32)
 
     def attend(part: slice) -> None:
-        scores = _empty(min(QUERY_BLOCK, len(q)), longest)
-        keys = products.empty_panels(head_width, longest)
-        values = products.empty_panels(longest, head_width)
-        heads.attend(y, *inputs, *layout, part.start, part.stop, zeros, scores, keys, values)
+        room = _empty(min(heads.FORWARD_BLOCK, len(q)), longest), products.scratch.room
+        heads.attend(y, *inputs, *layout, part.start, part.stop, zeros, *room)
 
     work = q.size * (2 * longest + _VALUE_WORK) + k.size * _VALUE_WORK
     spread(attend, len(lengths) * q.shape[1] // head_width, work)
@@ -162,6 +162,14 @@ def adamw(w: Float32s, m: Float32s, v: Float32s, g: Float32s, step: AdamStep) ->
     for x in state:
         _check_writable(x, (g.size,))
     _spread_rows(rows.adamw, [*state, g.ravel()], *step)
+
+
+def _attend_by_groups(q: Float32s, k: Float32s, v: Float32s, width: int) -> Float32s:
+    """For one token. The heads that share keys pose as tokens, so that the cache is read once."""
+    size = q.shape[1] // k.shape[1]
+    queries = q.reshape(-1, size, width).swapaxes(0, 1).reshape(size, -1)
+    y = attention(queries, k, v, [size], width, is_causal=False)
+    return y.reshape(size, -1, width).swapaxes(0, 1).reshape(q.shape)
 
 
 def _multiply(c: Float32s, start: Float32s, a: Float32s, b: Float32s | Packed) -> None:

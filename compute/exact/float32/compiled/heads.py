@@ -5,12 +5,16 @@ The heads of all sequences are numbered, head by head. A thread takes those from
 """
 
 import math
+from typing import Final
 
 from compute.exact.float32.compiled.decorators import Lengths, Matrix, Panels, kernel
-from compute.exact.float32.compiled.products import multiply, multiply_panels, pack, pack_transpose
+from compute.exact.float32.compiled.products import multiply
 from compute.exact.float32.compiled.rows import softmax_row, sum_products
 from compute.exact.float32.compiled.vectors import load, store
 from compute.exact.float32.kernels import CHAINS, QUERY_BLOCK
+
+FORWARD_BLOCK: Final = 2 * QUERY_BLOCK
+"""Only the bits of gradients depend on the size of a block."""
 
 
 @kernel
@@ -26,38 +30,35 @@ def attend(
     end: int,
     zeros: Matrix,
     scores: Matrix,
-    keys: Panels,
-    values: Panels,
+    room: Panels,
 ) -> None:
-    """scores, keys, values: room for one head of the longest sequence."""
+    """zeros, scores: as wide as the longest sequence."""
     cached, group_size, scale = len(k) - len(q), q.shape[1] // k.shape[1], 1 / math.sqrt(width)
     stop = 0
     for sequence in range(len(lengths)):
         start, stop = stop, stop + lengths[sequence]
-        first_key, packed = cached + start if sequence else 0, -1
+        first_key = cached + start if sequence else 0
         for head in range(q.shape[1] // width):
             if not first <= head * len(lengths) + sequence < end:
                 continue
-            if packed != head // group_size:
-                packed = head // group_size
-                seen = slice(first_key, cached + stop), slice(packed * width, (packed + 1) * width)
-                pack_transpose(keys, k[seen])
-                pack(values, v[seen])
-            for top in range(start, stop, QUERY_BLOCK):
-                bottom = min(top + QUERY_BLOCK, stop)
+            group = head // group_size
+            seen = slice(first_key, cached + stop), slice(group * width, (group + 1) * width)
+            keys, values = k[seen], v[seen]
+            for top in range(start, stop, FORWARD_BLOCK):
+                bottom = min(top + FORWARD_BLOCK, stop)
                 own = slice(top, bottom), slice(head * width, (head + 1) * width)
                 count = cached + (bottom if is_causal else stop) - first_key
                 least = cached + top + 1 - first_key if is_causal else count
                 weights, result = scores[: bottom - top, :count], y[own]
-                multiply_panels(weights, zeros, q[own], keys)
+                multiply(weights, zeros, q[own], keys[:count].T, room)
                 for row in range(len(weights)):
                     softmax_row(weights[row], weights[row], min(least + row, count), scale)
-                multiply_panels(result, zeros, weights, values)
+                multiply(result, zeros, weights, values[:count], room)
                 # A hidden value has the weight 0, which only changes a sum if it is not finite.
                 if is_causal and math.isnan(sum_products(result[0], zeros[0])):
                     for row in range(len(weights)):
-                        alone = slice(row, row + 1)
-                        multiply_panels(result[alone], zeros, weights[alone, : least + row], values)
+                        one, visible = slice(row, row + 1), slice(least + row)
+                        multiply(result[one], zeros, weights[one, visible], values[visible], room)
 
 
 @kernel

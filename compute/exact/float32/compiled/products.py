@@ -35,14 +35,10 @@ _WIDENED_ROWS_MIN: Final = 64
 """With fewer rows, tiles that widen bfloat16 as they read it are faster than a copy."""
 
 
-def empty_panels(rows: int, columns: int) -> Panels:
-    """With spare rows, because a transposition writes whole squares."""
-    return aligned((-(-columns // PANEL_WIDTH), rows + LANES + 1, PANEL_WIDTH))
-
-
 class _Scratch(threading.local):
     def __init__(self) -> None:
-        self.room = empty_panels(SUM_BLOCK, BLOCK_COLUMNS + PANEL_WIDTH)
+        # The spare row keeps the panels from competing for the same sets of the cache.
+        self.room = aligned((_BLOCK_PANELS + 1, SUM_BLOCK + 1, PANEL_WIDTH))
 
 
 scratch: Final = _Scratch()

@@ -26,14 +26,16 @@ from compute.exact.float32.compiled.instructions import (
     shuffle,
     store,
 )
+from compute.exact.float32.kernels import CACHE_LINE_BYTES
 
 LANES: Final = PROCESSOR.lanes
 TILE_ROWS: Final = PROCESSOR.tile_rows
 PANEL_WIDTH: Final = LANES * PROCESSOR.tile_vectors
 ROW_TILE_PANELS: Final = 4
 """A single row takes several panels at once, or each FMA would wait for the one before."""
-_PREFETCH_STEPS: Final = 16
-_LINE_VALUES: Final = 16
+_PREFETCH_ROWS: Final = 16
+"""The right factor is fetched so far ahead."""
+_LINE_VALUES: Final = CACHE_LINE_BYTES // 4
 
 
 class _Tile(NamedTuple):
@@ -69,6 +71,8 @@ def multiply_row_tile(code: Code, *fields: Value) -> None:
 @written()
 def copy_line(code: Code, panel: Array, b: Array, row: Value, first: Value) -> None:
     """panel[row] = b[row, first:], with zeros beyond the edge of b."""
+    for offset in map(INT64, range(0, PANEL_WIDTH, _LINE_VALUES)):
+        prefetch(code, b.at(code.add(row, INT64(_PREFETCH_ROWS)), code.add(first, offset)))
     for offset in map(INT64, range(0, PANEL_WIDTH, LANES)):
         column = code.add(first, offset)
         vector = load(code, b.at(row, column), LANES, code.sub(b.shape[1], column))
@@ -81,6 +85,8 @@ def transpose_square(code: Code, panel: Array, b: Array, row: Value, column: Val
     count, lanes = code.sub(b.shape[1], column), range(LANES)
     rows = [b.clamp(code.add(row, INT64(lane))) for lane in lanes]
     lines = [load(code, b.at(own, column), LANES, count) for own in rows]
+    for own in rows:
+        prefetch(code, b.at(code.add(own, INT64(_PREFETCH_ROWS)), column))
     for size in (1 << level for level in range(LANES.bit_length() - 1)):
         # Swap the two blocks beside the diagonal in each square of twice this size.
         upper = [LANES + lane - size if lane & size else lane for lane in lanes]
@@ -133,7 +139,7 @@ def _write_chains(code: Code, tile: _Tile, rows: list[Value], width: int) -> lis
             place = code.gep(top, [code.mul(term, INT64(PANEL_WIDTH))])
             rights.append(load(code, place, LANES))
             if column % _LINE_VALUES == 0:
-                prefetch(code, code.gep(place, [INT64(_PREFETCH_STEPS * PANEL_WIDTH)]))
+                prefetch(code, code.gep(place, [INT64(_PREFETCH_ROWS * PANEL_WIDTH)]))
         distance = code.mul(term, a.strides[1])
         for left, chains in zip(lefts, sums, strict=True):
             factor = broadcast(code, code.load(advance(code, left, distance), align=1), LANES)
