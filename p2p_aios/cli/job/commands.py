@@ -100,8 +100,7 @@ def list_all(
     aios job list --closed --json
     """
     from compute.sdk.training_ledger import find_open_trainings
-    from p2p_aios.ledger.api import Jobs
-    from p2p_aios.ledger.compute.trainings.queries import TrainingJobs
+    from p2p_aios.ledger.api import Jobs, TrainingJobs
 
     if is_closed and only_trainings:
         raise typer.BadParameter("the chain lists no closed trainings; the explorer shows them")

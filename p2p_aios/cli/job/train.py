@@ -252,4 +252,4 @@ def _tell_summary(summary: "TrainingSummary") -> None:
     told.pop("trainings", None)
     emit_fields(told)
     naming = "publish" if summary.trainings else "import"
-    warn(f"`aios model predict` uses the model, and `aios model {naming}` names it on the chain.")
+    warn(f"Its README.md shows how to use the model. `aios model {naming}` puts it on the chain.")

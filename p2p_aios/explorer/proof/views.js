@@ -183,6 +183,7 @@ async function viewWorker(state, worker, absences) {
     models: claims?.models ?? [],
     machines: claims?.machines ?? 0,
     cores: claims?.cores ?? 0,
+    arithmetic: claims?.arithmetic ?? 1,
   };
 }
 
