@@ -127,7 +127,7 @@ class TrainingProcess:
         try:
             while child.pipe.poll():
                 ended = schema.decode(PartEnded, child.pipe.recv_bytes(ANSWER_BYTES_MAX))
-                if ended.failure is not None:
+                if ended.failure is not None and ended.part in self._running:
                     self._faults[ended.part] = error_of(ended.failure)
                 self._running.discard(ended.part)
         except (OSError, EOFError):

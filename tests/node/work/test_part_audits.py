@@ -50,6 +50,7 @@ class Auditor(Node):
 
     async def put(self, blob):
         self.served[cid_of(blob)] = blob
+        return cid_of(blob)
 
 
 @pytest.fixture
