@@ -102,6 +102,7 @@ def _compare_records(
 
 def _compare_model(folder: Path, saved: SavedFit, findings: FolderFindings) -> None:
     manifest = files.read_manifest(folder)
+    load_model(folder)  # It compares the weights with the manifest, and opens a base in base.txt.
     rule = manifest.embedding
     try:
         rule = inherited_rule(saved.model, rule)
@@ -113,7 +114,6 @@ def _compare_model(folder: Path, saved: SavedFit, findings: FolderFindings) -> N
             if getattr(manifest, field.name) != getattr(expected, field.name):
                 why = f"{field.name!r} does not follow from the last state"
                 findings.differences.append(f"{folder / files.MANIFEST_FILE}: {why}")
-        load_model(folder)  # It compares the weights with the manifest.
 
 
 def _compare_files(folder: Path, saved: SavedFit, findings: FolderFindings) -> None:
