@@ -249,7 +249,7 @@ def _describe(fitted: FittedFeatures) -> Iterator[str]:
     if isinstance(document.label, ClassLabel | NumberLabel):
         goal, values = inputs_of(document).describe_label()
         yield f"goal: {goal} of {quoted(document.label.name)}: {values} (--goal)"
-    yield f"columns: {listed([feature.name for feature in document.features])}"
+        yield f"columns: {listed([feature.name for feature in document.features])}"
     yield from (note.removesuffix(" (--kind)") for note in fitted.notes)
     for why in dict.fromkeys(fitted.left_out.values()):
         names = [name for name, reason in fitted.left_out.items() if reason == why]
