@@ -52,8 +52,8 @@ def trained(kind=ModelKind.LINEAR, layers=(4, 2), **rest):
     return BatchModel(BatchTask.PREDICT, trained=weights)
 
 
-def batch_offer(capacity=4, bases=MAKERS):
-    return replace(offer(capacity, JobKind.BATCH), batches=bases)
+def batch_offer(capacity=4, bases=MAKERS, arithmetic=1):
+    return replace(offer(capacity, JobKind.BATCH), batches=bases, arithmetic=arithmetic)
 
 
 def batch_world(workers=1, **terms):
@@ -270,7 +270,7 @@ def test_a_part_of_version_2_waits_for_a_worker_that_has_it():
     new = world.last_id(ALICE, part_order(replace(CHAT, arithmetic=2)))
     world.block()
     assert job_of(world, new).status is JobStatus.QUEUED
-    world.do((WORKERS[1], replace(batch_offer(), arithmetic=2)))
+    world.do((WORKERS[1], batch_offer(arithmetic=2)))
     old = world.last_id(ALICE, part_order(avoided=(FIRST,)))
     world.block()
     assert job_of(world, new).worker == job_of(world, old).worker == SECOND
