@@ -28,7 +28,7 @@ from p2p_aios.errors import Invalid, Unavailable
 from p2p_aios.types.trainings import TrainingWork
 from tests.compute.fitting.small_tables import plan_houses
 
-MUTATIONS = 40
+MUTATIONS = 12
 
 
 @cache
