@@ -17,6 +17,7 @@ OWN_CODE = (
     "compute/families/",
     "compute/models/dense.py",
     "compute/exact/forward.py",
+    "compute/fitting/neural/lora.py",
     "compute/answers/language.py",
     "compute/export/recommending.py",
     "compute/export/tabular.py",
@@ -46,6 +47,7 @@ ALLOWED = {
         "compute.planning.taskfile": 1,
     },
     "they fetch, allow or wait for a pretrained base, whatever its family": {
+        "compute.planning.training_job.trials": 1,
         "compute.sdk.learning": 3,
         "compute.studies.scoring.attachment": 1,
         "compute.verify.answers": 1,

@@ -65,7 +65,7 @@ class LocalFitBench:
         self.peers: dict[str, list[float]] = defaultdict(list)
 
     def digits(self, train: pa.Table, test: pa.Table) -> None:
-        options = FitOptions("digit", model="mlp", goal="classification", epochs=10, batch=128)
+        options = FitOptions("digit", model="mlp", goal="classification", epochs=5, batch=128)
         few = _spread(train, 1000 if self._is_small else 10_000)
         self._accuracy("mlp", "mnist", few if self._is_small else train, test, options)
         self._threads("mlp", plan_training(few, options))
