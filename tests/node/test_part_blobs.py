@@ -70,12 +70,13 @@ async def test_the_states_of_a_training_stay_also_if_it_was_ordered_again(backen
     await backend.act((ALICE, order))
     for part in range(2):
         await backend.finalize()
-        seats = (await Standings(backend, RULEBOOK).open_seats()).seats
-        assert set(seats.values()) == {WORKER.address, ALICE.address}
+        assert not (await Standings(backend, RULEBOOK).open_seats()).seats
         outcome = PartOutcome(store.put(b"state %d" % part, until=1), is_last=False)
         for key in (WORKER, ALICE):
             seal = part_seal(backend.chain.chain_id, id, part, key.address, outcome)
             await backend.act((key, SealPart(id, part, seal)))
+        seats = (await Standings(backend, RULEBOOK).open_seats()).seats
+        assert set(seats.values()) == {WORKER.address, ALICE.address}
         await backend.act((WORKER, RevealPart(id, part, outcome)))
         await backend.finalize()
         await backend.act((VALIDATOR, ReportPart(id, part, outcome, is_repeated=True)))

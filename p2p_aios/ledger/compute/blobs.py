@@ -24,8 +24,9 @@ def list_part_uploaders(state: State) -> Iterator[Uploader]:
         yield from ((worker.address, (id, worker.address)) for id in worker.parts)
     for id in open_trainings(state):
         training = state.require(TRAININGS, id)
-        step = part_key(id, training.part)
-        yield from ((seat.worker, (step, seat.worker)) for seat in training.seats)
+        if training.status is not TrainingStatus.CALCULATING:
+            step = part_key(id, training.part)
+            yield from ((seat.worker, (step, seat.worker)) for seat in training.seats)
 
 
 def _latest(state: State) -> list[JobId]:

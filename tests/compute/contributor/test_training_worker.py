@@ -1,6 +1,7 @@
 """A worker calculates the parts of trainings in a child, and shows no state before both seals."""
 
 from contextlib import asynccontextmanager, closing
+from dataclasses import replace
 from functools import partial
 
 import pytest
@@ -17,6 +18,7 @@ from p2p_aios.errors import Unavailable
 from p2p_aios.ledger.compute.trainings.records import TRAININGS, TrainingStatus
 from p2p_aios.ledger.lookup import read_worker
 from p2p_aios.ledger.state import State
+from p2p_aios.types.compute import JobKind
 from p2p_aios.types.trainings import ReportPart, SealPart, SubmitTraining, part_seal, training_id
 from p2p_aios.units import AIOS
 from tests.compute.contributor.planned_parts import (
@@ -29,6 +31,7 @@ from tests.compute.contributor.planned_parts import (
 )
 from tests.compute.contributor.test_standalone import CAROL, hurry, open_rig  # noqa: F401
 from tests.ledger.compute.trainings import trainer_offer
+from tests.rpc.serving import DEFAULT
 from tests.rpc.world import ALICE, VALIDATOR, WORKER
 
 
@@ -38,7 +41,7 @@ async def test_a_state_stays_until_both_have_sealed_and_survives_a_restart(
     @asynccontextmanager
     async def working():
         async with trio.open_nursery() as nursery:
-            work = partial(contribute, batches=BatchConsent())
+            work = partial(contribute, batches=BatchConsent(), kinds=(JobKind.EVALUATE,))
             nursery.start_soon(work, rig.urls[0], CAROL, None, tmp_path / "worker")
             await rig.until(lambda: rig.read(read_worker, CAROL.address))
             yield
@@ -50,7 +53,9 @@ async def test_a_state_stays_until_both_have_sealed_and_survives_a_restart(
     caplog.set_level("INFO", "compute.contributor")
     work, outcome = small_plan().trials[0].work, right_states()[0].outcome
     id = training_id(ALICE.address, work)
-    async with open_rig(tmp_path, has_events=False) as rig:
+    # As from another host: the worker must sign in, and only its seat lets it upload.
+    rpc = replace(DEFAULT, token="t" * 32, limits=replace(DEFAULT.limits, worker_bytes_per_hour=0))
+    async with open_rig(tmp_path, has_events=False, rpc=rpc) as rig:
         solo = rig.solo
         await solo.act((WORKER, trainer_offer(home=VALIDATOR.address)))
         async with working():

@@ -33,9 +33,9 @@ from testnet.lab.bench.usage import WATCH_S, family_usage, node_pids
 from testnet.network import LocalNetwork, NetworkSpec, open_local_network
 from testnet.standalone import make_batch_worker
 
-TEXTS: Final = 8000
+TEXTS: Final = 6000
 FEW_TEXTS: Final = 400
-SHORT_PART_MS: Final = 500
+SHORT_PART_MS: Final = 100
 SHORT_WINDOW_BLOCKS: Final = 50
 """So long a training waits for the killed worker."""
 LARGE_BOND: Final = Amount(9000 * AIOS)
