@@ -28,6 +28,8 @@ _VALUE_WORK: Final = 48
 """A value of a loop over rows takes about as long as so many multiply-adds of a product."""
 _READING_WORK: Final = 8
 """The same for fetching a value of a factor from memory."""
+_THREAD_ROWS_MIN: Final = 128
+"""For fewer rows, it does not pay that each thread reads all of a wide right factor."""
 
 
 def pack(b: npt.NDArray[Any]) -> Packed:
@@ -173,7 +175,7 @@ def _attend_by_groups(q: Float32s, k: Float32s, v: Float32s, width: int) -> Floa
 
 
 def _multiply(c: Float32s, start: Float32s, a: Float32s, b: Float32s | Packed) -> None:
-    """Threads divide the larger factor, so that only the smaller one is read by all."""
+    """Threads divide the rows, as in the other loops, so that these stay in the cache of a core."""
     (height, depth), width = a.shape, b.shape[1]
     invariant(depth == b.shape[0], "the factors fit each other")
     if isinstance(b, Packed):
@@ -190,9 +192,9 @@ def _multiply(c: Float32s, start: Float32s, a: Float32s, b: Float32s | Packed) -
     work = (height + _READING_WORK) * (width + _READING_WORK) * (depth + _READING_WORK)
     if depth == 0:
         c[:] = start
-    elif count_threads(work) == 1:
+    elif (threads := count_threads(work)) == 1:
         _multiply_columns(c, start, a, b, slice(0, width))
-    elif height > width:
+    elif height > min(width, threads * _THREAD_ROWS_MIN):
         spread(some_rows, height, work, TILE_ROWS)
     else:
         spread(some_columns, width, work, PANEL_WIDTH)
