@@ -23,6 +23,7 @@ BY_CODE = {
     "p2p_aios/ledger/contracts/queries.py": "the code of a contract",
     "p2p_aios/ledger/compute/escrow.py": "a job's record says that it is cancelled",
     "p2p_aios/ledger/compute/jobs.py": "a job's record says that it is cancelled",
+    "p2p_aios/ledger/compute/trainings/seats.py": "a job's record says that it is cancelled",
     "compute/sdk/jobs.py": "a job's record says that it is cancelled",
     "compute/sdk/batch_cancelling.py": "a job's record says that it is cancelled",
     "compute/sdk/training_ledger.py": "a job's record says that it is cancelled",

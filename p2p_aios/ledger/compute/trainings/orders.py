@@ -3,7 +3,7 @@
 from dataclasses import replace
 
 from p2p_aios.codec.cid import is_cid
-from p2p_aios.errors import Invalid, Trait
+from p2p_aios.errors import Invalid
 from p2p_aios.ledger.compute.trainings.lineage import check_datasets, link_datasets
 from p2p_aios.ledger.compute.trainings.records import (
     TRAINING_INDEX,
@@ -46,7 +46,7 @@ def check_training(state: State, params: Params, sender: Address, order: SubmitT
         raise Invalid("training_exists", f"the training {earlier.id.hex()} runs, or has passed")
     if len(open_trainings(state)) == TRAININGS_OPEN_MAX:
         why = f"all {TRAININGS_OPEN_MAX} places for trainings are taken; try again later"
-        raise Invalid("too_many_jobs", why, Trait.LATER)
+        raise Invalid("too_many_jobs", why)
 
 
 def training_escrow(state: State, sender: Address, order: SubmitTraining) -> Amount:
