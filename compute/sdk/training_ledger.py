@@ -21,6 +21,7 @@ from p2p_aios.ledger.compute.queries import GetJob, ListJobs
 from p2p_aios.ledger.compute.records import JOB_CANCELLED
 from p2p_aios.ledger.compute.trainings.queries import get_training, list_trainings
 from p2p_aios.ledger.compute.trainings.records import TrainingJob, TrainingStatus
+from p2p_aios.params import Params
 from p2p_aios.sdk.chapters import follows_chapter
 from p2p_aios.sdk.client import Client
 from p2p_aios.types.action import Action
@@ -33,8 +34,8 @@ from p2p_aios.units import Address, Amount, Hash
 TRAINING_SUFFIX: Final = ".training"
 _REMEDIES: Final = {
     "no_worker": "it found no two workers; see `aios worker list`",
-    "deadline_missed": "too many of its workers were late or wrong; use a longer --window",
-    "audit_undecided": "the validators could not decide a part; use a longer --window",
+    "deadline_missed": "too many of its workers were late or wrong; see `aios worker list`",
+    "audit_undecided": "the validators could not decide a part; their logs say why",
 }
 
 
@@ -167,18 +168,22 @@ async def wait_for_training(client: Client, training: TrainingJob, timeout_s: fl
     if training.status.is_open:
         raise Unavailable("job_pending", f"the training still runs after {timeout_s:g} s")
     if training.status is TrainingStatus.REFUNDED:
-        raise explain_refund(training, "the training")
+        raise explain_refund(training, "the training", await client.params())
     return training
 
 
-def explain_refund(training: TrainingJob, name: str) -> Invalid:
+def explain_refund(training: TrainingJob, name: str, params: Params) -> Invalid:
     """Say why it has ended early, and what helps: `job_cancelled` or `job_refunded`."""
     if training.code == JOB_CANCELLED:
         return Invalid("job_cancelled", f"{name} was cancelled")
+    remedy = _REMEDIES.get(training.code or "", f"{training.code}")
+    longest = params.window_blocks_max
+    if training.code == "deadline_missed" and training.order.window_blocks < longest:
+        remedy += f", or use a longer --window, up to {longest}"
     return Invalid(
         "job_refunded",
         f"{name} ended after {training.part} of {training.order.work.parts} parts, and the payment "
-        f"for the others came back: {_REMEDIES.get(training.code or '', training.code)}",
+        f"for the others came back: {remedy}",
     )
 
 

@@ -91,7 +91,8 @@ class TrialOrders:
 
         Raises Invalid: `job_refunded`, `job_cancelled`. Raises Unavailable after `PATIENCE_S`.
         """
-        block_s = (await self._client.params()).block_interval_ms / 1000
+        params = await self._client.params()
+        block_s = params.block_interval_ms / 1000
         request = cancel_request(self._journal.path, self._key.address)
         request.unlink(missing_ok=True)  # It may be left over. Whoever still waits asks again.
         looks, failed_s = 0, None
@@ -112,7 +113,7 @@ class TrialOrders:
         for trial in self._trials:
             if not trial.has_passed:
                 name = f"trial {trial.number + 1}" if len(self._trials) > 1 else "the training"
-                raise explain_refund(require(trial.training, "it has ended"), name)
+                raise explain_refund(require(trial.training, "it has ended"), name, params)
 
     async def _look(self, trials: list[BoughtTrial], looks: int) -> None:
         """looks: since the start or the last failure, after which another node may answer."""

@@ -85,7 +85,7 @@ def _read_open(tools: Tools, duty: TrainingAuditDuty) -> tuple[TrainingJob, Trai
 
 
 async def _fetch_agreed(tools: Tools, training: TrainingJob) -> PartOutcome | None:
-    """The outcome that both workers have sealed, if its state can be fetched.
+    """The outcome that both workers have sealed, if its state can be fetched and kept.
 
     The rows are kept too, because a later dispute must not depend on the submitter's node.
     """
@@ -94,8 +94,8 @@ async def _fetch_agreed(tools: Tools, training: TrainingJob) -> PartOutcome | No
     if training.agreed is None:
         return None
     with trio.move_on_after(FETCH_S_MAX), suppress(Invalid, Unavailable):
-        await tools.blobs.hold(training.agreed.state, STATE_BYTES_MAX, JOBS_QUARTERS)
-        return training.agreed
+        await tools.blobs.hold(training.agreed.state, STATE_BYTES_MAX)
+        return training.agreed if tools.blobs.store.has(training.agreed.state) else None
     if not tools.blobs.can_tell_absence():
         raise Unavailable("blob_absent", "too few validators are connected to find the state")
     return None
@@ -106,7 +106,8 @@ async def _try_to_repeat(
 ) -> PartOutcome | None:
     """None if this machine cannot calculate the part. Its next audit needs no new calculation."""
     key = sha256(schema.encode(current_part(training)))
-    if isinstance(known := tools.findings.find(key), PartOutcome):
+    known = tools.findings.find(key)
+    if isinstance(known, PartOutcome) and tools.blobs.store.has(known.state):
         return known
     for attempt in range(TRIES_MAX):
         await trio.sleep(RETRY_S * attempt**2)
@@ -136,6 +137,8 @@ async def _repeat(
     async with tools.slots.take(training.submitter, HEAVY_WORK, is_long=True):
         if _read_open(tools, duty) is None:
             return None
+        if not tools.blobs.has_room(STATE_BYTES_MAX):
+            raise Unavailable("storage_full", "no room for its state; raise store.blob_quota_bytes")
         left_s = trio.current_effective_deadline() - trio.current_time()
         time_s = int(max(1, min(left_s, REPEAT_S_MAX)))
         request = RepeatPart(part, tools.bases, time_s)

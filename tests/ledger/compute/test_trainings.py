@@ -6,6 +6,7 @@ from random import Random
 
 import pytest
 
+from compute.sdk.training_ledger import explain_refund
 from p2p_aios.errors import Invalid
 from p2p_aios.ledger.compute.trainings.queries import ListPassedParts, list_passed_parts
 from p2p_aios.ledger.compute.trainings.records import TrainingStatus, open_trainings
@@ -134,6 +135,14 @@ def test_replacements_are_limited_and_one_seal_never_passes():
     world.blocks(20)
     record = played.record
     assert (record.code, len(record.missed), record.paid) == ("deadline_missed", 4, 0)
+
+
+def test_a_longer_window_is_advised_only_if_the_chain_allows_one():
+    played = Played(world := training_world())
+    world.blocks(20)
+    for spare in (0, 1):
+        params = replace(PARAMS, window_blocks_max=ORDER.window_blocks + spare)
+        assert ("--window" in explain_refund(played.record, "it", params).message) == bool(spare)
 
 
 def test_a_cancelled_training_finishes_its_part_and_can_go_on_later():
