@@ -5,6 +5,7 @@ from collections.abc import Callable
 from dataclasses import dataclass, field, replace
 from typing import Any, Final
 
+from compute.exact.float32.modes import check_modes
 from compute.exact.quantize import ONE
 from compute.fitting.formats import (
     CHECKPOINT_BYTES_MAX,
@@ -65,6 +66,7 @@ def run_part(
     Raises only what depends on the machine: Unavailable (`training_too_new`, `blob_unavailable`,
     `arithmetic_differs`), MemoryError, and as `load`, `on_step`, `find_base` and `check_overtime`.
     """
+    check_modes()
     state = FitState(work.recipe, 0, ())
     try:
         recipe = _open_recipe(work, load)
@@ -82,6 +84,8 @@ def run_part(
         return _close_part(recipe, state, run)
     except TrainingFault as fault:
         return PartState(schema.encode(replace(state, checkpoint=b"", failure=fault.cause)), True)
+    finally:
+        check_modes()  # A library may have been loaded since, and only kernels check by themselves.
 
 
 def _load_whole(load: LoadBlob, cid: Cid) -> bytes:

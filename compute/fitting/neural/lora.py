@@ -25,6 +25,7 @@ from compute.fitting.neural.run import (
     count_checkpoint,
 )
 from compute.fitting.neural.schedule import (
+    SCORED_BATCHES,
     DescentSettings,
     StepSchedule,
     choose_epochs,
@@ -50,6 +51,8 @@ VALIDATIONS: Final = 5
 PRICED_ROWS: Final = 256
 SCORED_CELLS_MAX: Final = 1 << 13
 """After so many tokens at most, scoring can be stopped. It changes no result."""
+VALIDATED_OUTPUTS_MAX: Final = 1 << 26
+"""Of all rows of one step. It bounds the memory, as the size of a state does for the test."""
 _RATES: Final = {
     Objective.CLASSIFICATION: ("0.003", "0.001", "0.002", "0.004"),
     Objective.REGRESSION: ("0.001", "0.0003", "0.0005", "0.002"),
@@ -133,6 +136,8 @@ class LoraLearner:
         demand(x.shape[1] == model.length, FailureCause.ROWS)
         spec = _describe_model(model, sizes, x)
         check_training(recipe, spec, rows)
+        validated = min(SCORED_BATCHES * settings.descent.batch, recipe.rows.validation)
+        demand(validated * model.outputs <= VALIDATED_OUTPUTS_MAX, FailureCause.TOO_LARGE)
         step_us = settings.count_step_us(recipe.rows, _count_row_work(model, sizes, x))
         network, saved = AdaptedNetwork(model, spec, pretrained), checkpoint if steps else None
         return NeuralRun(recipe, settings.descent, network, rows, step_us, saved)

@@ -2,10 +2,14 @@
 
 import ctypes
 import mmap
+import platform
+import sys
 from collections.abc import Callable
+from contextlib import contextmanager
 from math import prod
 
 import numpy as np
+import pytest
 
 from compute.exact.float32.kernels import AdamStep, Kernels
 
@@ -13,7 +17,23 @@ SIZES = (1, 2, 3, 4, 5, 6, 7, 8, 9, 13, 15, 16, 17, 31, 32, 33, 47, 48, 49, 63, 
 LONG_SIZES = (191, 192, 193, 383, 384, 385, 401, 769)
 EXTREMES = (0.0, -0.0, 1e-45, -1e-39, 1.2e-38, 3.4e38, -3.4e38, 2e19, -40, np.inf, -np.inf, np.nan)
 
+on_x86 = pytest.mark.skipif(
+    (sys.platform, platform.machine()) != ("linux", "x86_64"), reason="it sets up an x86 processor"
+)
+MXCSR_BITS = {"ftz": 0x8000, "daz": 0x40, "down": 0x2000, "up": 0x4000, "toward zero": 0x6000}
 _libc = ctypes.CDLL(None)
+
+
+@contextmanager
+def switched(mode: str):
+    """Set a mode of the calling thread, as a library would."""
+    libm, before = ctypes.CDLL("libm.so.6"), (ctypes.c_uint32 * 8)()
+    libm.fegetenv(before)
+    libm.fesetenv((ctypes.c_uint32 * 8)(*before[:7], before[7] | MXCSR_BITS[mode]))
+    try:
+        yield
+    finally:
+        libm.fesetenv(before)
 
 
 def fenced(shape: tuple[int, ...], dtype=np.float32, is_at_end: bool = True) -> np.ndarray:

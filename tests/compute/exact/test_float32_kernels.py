@@ -1,14 +1,11 @@
 """The reference is right, and the compiled kernels give its bits however they are run."""
 
-import ctypes
 import os
-import platform
 import subprocess
 import sys
 import threading
 import tracemalloc
 from concurrent.futures import ThreadPoolExecutor
-from contextlib import contextmanager
 from fractions import Fraction
 from functools import cache
 
@@ -23,15 +20,21 @@ from compute.exact.float32 import compiled, formulas, kernels, reference
 from compute.exact.float32.compiled.threads import spread
 from p2p_aios.errors import InvariantBroken, Unavailable
 from tests.compute.exact import kernel_cases
-from tests.compute.exact.kernel_cases import CASES, Draw, bits, fenced, halfway_sums, run
+from tests.compute.exact.kernel_cases import (
+    CASES,
+    MXCSR_BITS,
+    Draw,
+    bits,
+    fenced,
+    halfway_sums,
+    on_x86,
+    run,
+    switched,
+)
 from tests.sources import ROOT
 
 pytestmark = pytest.mark.xdist_group("float32")
 both_forms = pytest.mark.parametrize("form", [reference, compiled], ids=["reference", "compiled"])
-on_x86 = pytest.mark.skipif(
-    (sys.platform, platform.machine()) != ("linux", "x86_64"), reason="it sets up an x86 processor"
-)
-MXCSR_BITS = {"ftz": 0x8000, "daz": 0x40, "down": 0x2000, "up": 0x4000, "toward zero": 0x6000}
 
 
 @cache
@@ -42,18 +45,6 @@ def expected(case, seed: int) -> list[bytes]:
 def run_python(script: str, **variables: str) -> str:
     command = [sys.executable, "-c", script]
     return subprocess.check_output(command, env=os.environ | variables, cwd=ROOT, text=True).strip()
-
-
-@contextmanager
-def switched(mode: str):
-    """Set a mode of the calling thread, as a library would."""
-    libm, before = ctypes.CDLL("libm.so.6"), (ctypes.c_uint32 * 8)()
-    libm.fegetenv(before)
-    libm.fesetenv((ctypes.c_uint32 * 8)(*before[:7], before[7] | MXCSR_BITS[mode]))
-    try:
-        yield
-    finally:
-        libm.fesetenv(before)
 
 
 def test_fma_rounds_once_also_to_subnormal_results() -> None:
@@ -247,3 +238,17 @@ else:
     spread(lambda _: meeting.wait(), 2, 1 << 40)
 """
     assert run_python(script, NUMBA_NUM_THREADS="2") == "0"
+
+
+@pytest.mark.parametrize(
+    ("height", "depth", "width", "offers"),
+    [(1, 576, 3072, 0), (128, 784, 256, 0), (512, 384, 384, 1)],
+    ids=["one token", "small MLP", "many tokens"],
+)
+def test_only_large_products_wake_another_thread(height, depth, width, offers, monkeypatch) -> None:
+    offered = []
+    monkeypatch.setattr(compiled.threads._helpers, "offer", offered.extend)
+    with using_threads(2):
+        c = compiled.matmul(np.ones((height, depth), "f4"), np.ones((depth, width), "f4"))
+    assert (c == depth).all()
+    assert len(offered) == offers

@@ -1,6 +1,7 @@
 """What follows from a stranger's blobs gives a last state. What depends on the machine raises."""
 
 import random
+from contextlib import ExitStack
 from dataclasses import replace
 from functools import cache
 
@@ -26,6 +27,7 @@ from p2p_aios.codec import cbor, schema
 from p2p_aios.codec.cid import cid_of
 from p2p_aios.errors import Invalid, Unavailable
 from p2p_aios.types.trainings import TrainingWork
+from tests.compute.exact.kernel_cases import on_x86, switched
 from tests.compute.fitting.small_tables import plan_houses
 
 MUTATIONS = 12
@@ -156,6 +158,16 @@ def test_faults_of_the_machine_give_no_state():
     newer = cbor.encode([2, "anything"])
     with pytest.raises(Unavailable, match="training_too_new"):
         calculate(replace(work, recipe=cid_of(newer)), lambda _: newer)
+
+
+@on_x86
+@pytest.mark.parametrize("model", ["trees", "linear"])
+def test_another_mode_of_the_processor_gives_no_state(model):
+    work, load = order(*honest(model))
+    with switched("up"), pytest.raises(Unavailable, match="arithmetic_differs"):
+        calculate(work, load)
+    with ExitStack() as later, pytest.raises(Unavailable, match="arithmetic_differs"):
+        run_part(work, 0, None, load, on_step=lambda *_: later.enter_context(switched("ftz")))
 
 
 def test_a_matrix_keeps_its_values_in_few_bytes(monkeypatch):

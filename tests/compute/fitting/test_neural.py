@@ -180,6 +180,16 @@ def test_a_strangers_model_ends_with_a_cause(case, changes, cause, bases):
     assert last_state(forged).failure is FailureCause[cause]
 
 
+def test_a_validation_that_needs_gigabytes_is_not_begun(bases):
+    settings = settings_of(plan := plan_case("head", bases))
+    descent, split = replace(settings.descent, batch=4000), RowSplit(4000, 8000, 1)
+    wide = replace(settings, model=replace(settings.model, outputs=10_000), descent=descent)
+    matrix = [own[:1].repeat(split.total, axis=0) for own in rows_of(plan)]
+    steps = StepSchedule(descent, split, tests_base=False).steps
+    forged = forge(plan, wide, matrix, rows=split, steps=steps, part_steps=1)
+    assert next(run_states(forged)).failure is FailureCause.TOO_LARGE
+
+
 def test_a_recipe_must_have_the_steps_of_its_settings_and_the_base_of_its_work(bases):
     settings = settings_of(plan := plan_case("texts", bases))
     other = replace(settings.model, base=replace(settings.model.base, id=bytes(32)))
