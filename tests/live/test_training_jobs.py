@@ -149,7 +149,9 @@ def test_nothing_leaves_before_the_user_agrees(net, aios, monkeypatch):
 def test_a_training_is_interrupted_and_cancelled_and_pays_each_part_once(net, aios, worker):
     before, line = account(net), (*TRAIN, "--epochs", "200", "--price", "0.1", "--yes", "-o", "m")
     with interrupted(lambda entry: entry.signed):
-        assert "Repeat the command" in refusal(aios, *line)
+        told = refusal(aios, *line)
+    assert "Repeat the command" in told
+    assert "paid without you, until `aios job cancel m`" in told
     assert account(net).next_nonce == before.nonce
     assert "training_differs" in refusal(aios, *line, "--seed", "2")
     assert "not_submitter" in refusal(aios, "job", "cancel", "m", "--key", net.layout.wallet("bob"))
@@ -157,7 +159,9 @@ def test_a_training_is_interrupted_and_cancelled_and_pays_each_part_once(net, ai
     with paused(worker):
         assert int(aios("job", "cancel", "m", "--timeout", "0")["locked"]) == 6 * AIOS // 10
         (listed,) = aios("job", "list", "--trainings")
-        assert listed["id"] in aios.run("job", "list")[1]
+        shown = aios.run("job", "list")[1]
+        assert listed["id"] in shown
+        assert "none" not in shown.splitlines()
     ended = aios("job", "cancel", listed["id"])
     assert (int(ended["paid"]), int(ended["returned"])) == (2 * AIOS // 10, 4 * AIOS // 10)
     assert "job_cancelled" in refusal(aios, "job", "wait", listed["id"])

@@ -105,15 +105,15 @@ def list_all(
     if is_closed and only_trainings:
         raise typer.BadParameter("the chain lists no closed trainings; the explorer shows them")
     last = None if after is None else checked(parse_id)(after)
+    lists_trainings = only_trainings or not (is_closed or current().is_json)
+    trainings = ask(lambda client: find_open_trainings(client, last)) if lists_trainings else ()
     if not only_trainings:
         jobs = ask(lambda client: client.jobs(last, is_closed=is_closed))
         columns = ("id", "specification.kind", "state", "code", "specification.payment", "worker")
-        emit_table(jobs, Jobs, columns)
-        if is_closed or current().is_json:
-            return
-    trainings = ask(lambda client: find_open_trainings(client, last))
-    if trainings and not only_trainings:
-        say("", "trainings")
+        if jobs or not trainings:
+            emit_table(jobs, Jobs, columns)
+        if trainings:
+            say("", "trainings")
     if trainings or only_trainings:
         columns = ("id", "status", "code", "part", "order.work.parts", "paid")
         emit_table(trainings, TrainingJobs, columns)

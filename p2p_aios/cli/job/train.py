@@ -1,5 +1,6 @@
 """`aios job run train`: fits a model to the rows of a file, on the workers of the network."""
 
+import shlex
 import time
 from contextlib import ExitStack
 from dataclasses import asdict, dataclass
@@ -175,13 +176,13 @@ def train(
         if signer is None:
             summary = training.run_here(_open_printer())
         else:
-            summary = _buy(training, signer, terms, yes)
+            summary = _buy(training, signer, terms, out, yes)
     tell_notes(training.notes)
     _tell_summary(summary)
 
 
 def _buy(
-    training: "FileTraining", key: KeyPair, terms: "TrainingTerms", yes: bool
+    training: "FileTraining", key: KeyPair, terms: "TrainingTerms", out: str, yes: bool
 ) -> "TrainingSummary":
     quote = ask(lambda client: training.quote(client, key, terms))
     tell_notes(training.notes)
@@ -198,8 +199,8 @@ def _buy(
         warn(f"Paid so far: {format_amount(Amount(cost.paid + cost.fees))} AIOS, with fees.")
         if not training.has_passed:
             warn(
-                "Repeat the command to go on: no part is paid twice. Workers keep training what is "
-                "ordered, unless you end it with `aios job cancel FOLDER`."
+                "Repeat the command to go on: no part is paid twice. What is still ordered is "
+                f"trained and paid without you, until `aios job cancel {shlex.quote(out)}` ends it."
             )
         raise
 
