@@ -59,7 +59,7 @@ def on_cores(function: Callable[[_Part], _T], parts: Sequence[_Part], work: int)
         return list(pool.map(function, parts))
 
 
-class _CheckedCache(FunctionCache):
+class _CheckedCache(FunctionCache):  # type: ignore[misc]
     """Stores machine code in a file for each signature and processor, under a checksum.
 
     Numba's own cache runs damaged code, fails on a full disk, and numbers its files in an index

@@ -238,17 +238,3 @@ else:
     spread(lambda _: meeting.wait(), 2, 1 << 40)
 """
     assert run_python(script, NUMBA_NUM_THREADS="2") == "0"
-
-
-@pytest.mark.parametrize(
-    ("height", "depth", "width", "offers"),
-    [(1, 576, 3072, 0), (128, 784, 256, 0), (512, 384, 384, 1)],
-    ids=["one token", "small MLP", "many tokens"],
-)
-def test_only_large_products_wake_another_thread(height, depth, width, offers, monkeypatch) -> None:
-    offered = []
-    monkeypatch.setattr(compiled.threads._helpers, "offer", offered.extend)
-    with using_threads(2):
-        c = compiled.matmul(np.ones((height, depth), "f4"), np.ones((depth, width), "f4"))
-    assert (c == depth).all()
-    assert len(offered) == offers

@@ -218,7 +218,10 @@ def test_a_damaged_checkpoint_ends_with_a_cause(case, bases):
 
 def test_a_long_step_can_be_stopped_and_leaves_no_state(bases):
     plan, asked, steps = plan_case("chats", bases), iter([False]), []
-    with dropping_when(lambda: next(asked, True)), pytest.raises(Unavailable):
+    with (
+        dropping_when(lambda: next(asked, True)),
+        pytest.raises(Unavailable, match="training_too_slow"),
+    ):
         last_state(plan, on_step=lambda *step: steps.append(step))
     assert not steps
 

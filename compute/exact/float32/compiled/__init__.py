@@ -11,10 +11,11 @@ from typing import Any, Final
 import numpy as np
 import numpy.typing as npt
 
+from compute.exact.compiling import count_threads
 from compute.exact.float32 import reference
 from compute.exact.float32.compiled import heads, products, rows
 from compute.exact.float32.compiled.instructions import PROCESSOR
-from compute.exact.float32.compiled.threads import count_shares, spread
+from compute.exact.float32.compiled.threads import spread
 from compute.exact.float32.compiled.tiles import PANEL_WIDTH, TILE_ROWS
 from compute.exact.float32.kernels import QUERY_BLOCK, AdamStep, Packed, aligned
 from compute.exact.float32.modes import check_modes
@@ -191,7 +192,7 @@ def _multiply(c: Float32s, start: Float32s, a: Float32s, b: Float32s | Packed) -
     work = (height + _READING_WORK) * (width + _READING_WORK) * (depth + _READING_WORK)
     if depth == 0:
         c[:] = start
-    elif (threads := count_shares(work)) == 1:
+    elif (threads := count_threads(work)) == 1:
         _multiply_columns(c, start, a, b, slice(0, width))
     elif height > min(width, threads * _THREAD_ROWS_MIN):
         spread(some_rows, height, work, TILE_ROWS)

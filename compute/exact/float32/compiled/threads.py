@@ -15,8 +15,6 @@ from typing import Final
 from compute.exact.compiling import count_threads
 from compute.exact.float32.modes import check_modes
 
-_PRODUCTS_PER_OPERATION: Final = 4
-"""So many multiply-adds count as one simple operation, since they run in vectors."""
 _WAKING_WORK: Final = 1 << 21
 """The caller's share is larger by what it gets done while a helper wakes up."""
 
@@ -70,17 +68,12 @@ _helpers = _Helpers()
 os.register_at_fork(after_in_child=_helpers.forget)
 
 
-def count_shares(work: int) -> int:
-    """Count the threads that pay. For the layers of one token or of a small MLP, that is one."""
-    return count_threads(work // _PRODUCTS_PER_OPERATION)
-
-
 def spread(function: Callable[[slice], None], count: int, work: int, unit: int = 1) -> None:
     """Call the function for slices that cover `count` items, and begin at multiples of `unit`.
 
     work: the time that all of it takes, in multiply-adds of a large product.
     """
-    threads = count_shares(work)
+    threads = count_threads(work)
     if threads == 1 or count <= unit:
         function(slice(0, count))
         return
