@@ -8,7 +8,7 @@ from collections.abc import Callable, Iterable
 from dataclasses import replace
 
 from compute.planning.taskfile import TaskDraft
-from p2p_aios.codec.cid import cid_of, matches
+from p2p_aios.codec.cid import matches
 from p2p_aios.ledger.learning.seating import obstacle_of
 from p2p_aios.sdk import Client
 from p2p_aios.sdk.chapters import ADOPTING, follows_chapter, require_chapter
@@ -77,10 +77,11 @@ async def adapt_arithmetic(
     else:
         return draft
     from compute.models.lora.recipe import LoraRecipe
-    from compute.models.recipe import decode_recipe, encode_recipe
+    from compute.models.recipe import decode_recipe, downgrade_model
 
     own = next((blob for blob in draft.uploads if matches(terms.document, blob)), None)
-    recipe = decode_recipe(own or await client.get_blob(terms.document, DOCUMENT_BYTES_MAX))
+    document = own or await client.get_blob(terms.document, DOCUMENT_BYTES_MAX)
+    recipe = decode_recipe(document)
     if not isinstance(recipe, LoraRecipe) or recipe.arithmetic == 1:
         return draft
     if task.parent is not None:
@@ -88,8 +89,7 @@ async def adapt_arithmetic(
         on_warning(f"{why}, and cannot train this model, which has version 2 of the exact pass")
         return draft
     on_warning(f"the model gets version 1 of the exact pass, which is slower, because {why}")
-    older = encode_recipe(replace(recipe, arithmetic=1))
-    model = replace(task.model, recipe=replace(terms, document=cid_of(older)))
+    model, older = downgrade_model(task.model, document)
     uploads = (*(blob for blob in draft.uploads if blob != own), older)
     return replace(draft, task=replace(task, model=model), uploads=uploads)
 

@@ -28,6 +28,8 @@ from compute.sdk.hub_client import HubClient
 from compute.sdk.learning import TaskDraft, check_draft
 from compute.sdk.pretrained import Assistant, ChatAnswer
 from compute.sdk.studies import fetch_study, order_study, submit_study
+from compute.studies.kinds.fedavg import algorithm, algorithm_v1
+from compute.studies.kinds.fedavg.planned import MarkNetwork, PlannedNetwork
 from compute.studies.registry import find_kind, read_asked
 from compute.verify.batch import verify_job
 from p2p_aios.codec import schema
@@ -40,7 +42,7 @@ from p2p_aios.types.activation import AdoptChapter, Edition
 from p2p_aios.types.batches import BatchModel, BatchTask, TrainedWeights
 from p2p_aios.types.compute import JobKind, RegisterWorker
 from p2p_aios.types.money import Transfer
-from p2p_aios.types.pretrained import AcceptBases, AcceptedBases
+from p2p_aios.types.pretrained import AcceptBases, AcceptedBases, AllowedBases
 from p2p_aios.units import AIOS
 from tests.compute.images.pictures import write_model, write_photos
 from tests.compute.pretrained.tiny import BERT, write_image_model, write_pretrained
@@ -52,6 +54,8 @@ from tests.ledger.world import World
 from tests.releases.old_program import share_release
 from tests.rpc.serving import serving
 from tests.rpc.world import ALICE, BOB, GENESIS, PEER, VALIDATOR, WORKER, make_blocks, open_solo
+from tests.studies.local import begin
+from tests.studies.test_fedavg import AVERAGING, needs_peft, sites_of
 from tests.studies.test_protocol import request
 
 pytestmark = pytest.mark.xdist_group("exact pass")
@@ -102,6 +106,17 @@ print(json.dumps({
     "chat": dataclasses.asdict(Assistant("decoder").answer(given["chat"], tokens_max=3)),
     "head": order_study("train-head", base="images").settings,
 }))
+"""
+RELEASED_PLAN = """
+import json, sys
+from compute.features.encoding import decode_features
+from compute.planning.study_network import plan_network
+from compute.pretrained.api import open_base
+from p2p_aios.codec import schema
+
+base, features, rows, wishes = json.loads(sys.argv[1])
+open_base(base)
+print(schema.encode(plan_network(decode_features(bytes.fromhex(features)), rows, wishes)).hex())
 """
 
 
@@ -315,3 +330,21 @@ async def test_sites_of_the_release_get_the_encoder_that_they_plan(old, folder, 
     assert spec.settings == old["head"]
     read_asked(spec).encoder.open(None)
     assert json.loads(order.settings)["images"]["recipe"]["arithmetic"] == 2
+
+
+@needs_peft
+def test_a_site_plans_the_lora_that_sites_of_the_release_plan(encoder, tmp_path_factory):
+    def plan_under(version):
+        settings = version.make("intent", model="lora", base=encoder, text="text")
+        frames = [texts(seed=seed).to_pandas() for seed in range(3)]
+        sites = sites_of(frames, settings, bases=AllowedBases((encoder,)))
+        steps = begin(version, settings, len(sites), AVERAGING).run_locally(sites)
+        marking = next(question for question, _ in steps if isinstance(question, MarkNetwork))
+        return marking, marking.plan(sites[0])
+
+    marking, first = plan_under(algorithm_v1.ALGORITHM)
+    given = encoder, encode_features(marking.features).hex(), marking.rows, marking.settings.wishes
+    release = share_release("4e71361", tmp_path_factory)
+    assert first.hex() == release.run("-c", RELEASED_PLAN, json.dumps(given)).strip()
+    _, second = plan_under(algorithm.ALGORITHM)
+    assert arithmetic_in(schema.decode(PlannedNetwork, second).recipes) == 2

@@ -197,7 +197,7 @@ def test_a_panel_needs_the_permission_and_scores_about_ten_models(case, monkeypa
     blobs = {cid_of(blob): blob for blob in (*planned.uploads, *updates)}
     asked = JudgeRound(
         task, task.base, tuple(map(cid_of, updates)), (1,) * 4, (task.test_shard,), ZERO_HASH,
-        task.base, None, version=3,
+        task.base, None, version=4,
     )  # fmt: skip
     inputs = [blobs[cid] for cid in judged_blobs(asked)]
     with pytest.raises(Invalid, match="base_not_allowed") as refused:

@@ -54,7 +54,7 @@ def conduct(settings: NetworkSettings, study: StudyFacts) -> Asking[StudyResult]
     # Consent to a model that is not fitted lifts no limit.
     study, sites = replace(study, rules=replace(study.rules, allows_trees=False)), len(study.sites)
     inputs = yield from prepare_inputs(settings, study)
-    planned = yield from agree_on_network(settings, inputs.features, inputs.table.rows, sites)
+    planned = yield from agree_on_network(settings, inputs.features, inputs.table.rows, study)
     network = JointNetwork(settings, inputs, planned)
     trained = yield from train_network(network, sites)
     scores, trivial, found = yield from together(
