@@ -133,7 +133,7 @@ def list_dataset_trainings(
 
 
 def _unpublished(asked: GetJob) -> Invalid:
-    why = f"the training {asked.id.hex()[:16]} has no model record"
+    why = f"no model record names the training {asked.id.hex()[:16]}"
     return Invalid("unknown_model", f"{why}; see `aios model publish --help`")
 
 
