@@ -111,7 +111,7 @@ RELEASED_PLAN = """
 import json, sys
 from compute.features.encoding import decode_features
 from compute.planning.study_network import plan_network
-from compute.pretrained.api import open_base
+from compute.pretrained.bases import open_base
 from p2p_aios.codec import schema
 
 base, features, rows, wishes = json.loads(sys.argv[1])

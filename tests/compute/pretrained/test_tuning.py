@@ -184,7 +184,7 @@ def test_chats_are_held_back_whatever_list_type_they_have():
 
 def count_calls(monkeypatch, name):
     calls, true = [], getattr(scoring.LoraScorer, name)
-    monkeypatch.setattr(scoring.LoraScorer, name, lambda *given: calls.append(1) or true(*given))
+    monkeypatch.setattr(scoring.LoraScorer, name, lambda *a, **k: calls.append(1) or true(*a, **k))
     return calls
 
 
