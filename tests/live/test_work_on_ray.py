@@ -20,6 +20,7 @@ import trio
 from compute.batch.parts import decode_results, encode_results, encode_rows
 from compute.cluster.environment import ensure_token
 from compute.cluster.leftovers import processes_of
+from compute.cluster.parent_watch import NICENESS
 from compute.cluster.raylet import (
     Raylet,
     RayletConfig,
@@ -149,6 +150,9 @@ def machines():
 def test_busy_actors_reserve_their_cores_outlive_a_miss_and_let_tasks_run(machines):
     machines.work_until(lambda: len(machines.pids(HEAD)) == 2)
     actors, all_reserved = machines.pids(HEAD), machines.root / "reserved"
+    assert {os.getpriority(os.PRIO_PROCESS, pid) for pid in actors} == {
+        min(19, os.nice(0) + NICENESS)
+    }
     command = [sys.executable, "-c", USERS_PROGRAM, ADDRESS, machines.token, all_reserved]
     user, deadline_s = subprocess.Popen(command), time.monotonic() + WAIT_S
     machines.stack.callback(user.kill)
