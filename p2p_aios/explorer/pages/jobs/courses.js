@@ -35,7 +35,7 @@ export function Outcome({ job: { attempts, refund, part, training, audited_ms: a
 }
 
 export const listWorkers = (addresses) => (
-  addresses.length > 0 ? html`<div>${addresses.map((id) => html`<div><${Id} page="worker" id=${id} /></div>`)}</div>` : null
+  addresses.length > 0 ? html`<div class="workers">${addresses.map((id) => html`<div><${Id} page="worker" id=${id} /></div>`)}</div>` : null
 );
 
 export const WORKER = ["Worker", ({ attempts, training }) => listWorkers(training?.workers ?? [attempts.at(-1)?.worker])];
