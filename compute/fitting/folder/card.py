@@ -46,7 +46,7 @@ def write_training_card(saved: SavedFit) -> dict[str, str]:
     title = f"A model that {model.traits.verb} {model.features.label.name}"
     settings = (f"{name} {value}" for name, value in describe_settings(best.recipe).items())
     methods = f"Settings: {', '.join([*settings, f'seed {best.recipe.seed}'])}."
-    report = report_model(title, model, _describe_training(saved), methods, tags="aios")
+    report = report_model(title, model, _describe_training(saved), methods, tags="[aios]")
     report = replace(report, blocks=[block for block in report.blocks if block != NO_IMPORTANCES])
     summary = (
         f"{sentence(model.traits.opening + model.family.title)}, from a training job of AIOS on "
