@@ -107,7 +107,7 @@ async def make_life(solo: Solo) -> dict[str, str]:
         f"file/{deal.hex()}": "Stored file",
         f"provider/{format_address(ALICE.address)}": "Provider",
         "validators": "Validators",
-        "epoch": "1",
+        "epoch": "2",
         "epoch/0": "0",
         "epoch/99": "There is no such epoch yet",
         "supply": "Supply",
