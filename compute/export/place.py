@@ -28,8 +28,6 @@ def check_place(folder: Path, *, may_replace: bool = False) -> None:
         raise _taken(folder, "is not empty, and no model folder; choose a new name") from None
     if manifest.adapted_from:
         names -= files.ADAPTED_NAMES
-    elif manifest.is_training_folder:
-        names -= files.TRAINING_NAMES
     elif manifest.is_study_folder:
         raise _taken(folder, "has the signed result of a study; choose a new name")
     if names - files.OWN_NAMES:
@@ -53,14 +51,10 @@ def open_folder(folder: Path, *, may_replace: bool = False) -> AbstractContextMa
 
 def own_paths(folder: Path) -> list[Path]:
     """What no output may replace. The files of a study depend on its result, so all count."""
-    names = files.OWN_NAMES | {"xgboost.json"}
     with suppress(Invalid):
-        manifest = read_manifest(folder)
-        if manifest.study:
+        if read_manifest(folder).study:
             return [folder, *folder.glob("*")]
-        if manifest.is_training_folder:
-            names |= files.TRAINING_NAMES
-    return [folder / name for name in names]
+    return [folder / name for name in (*files.OWN_NAMES, "xgboost.json")]
 
 
 def _taken(folder: Path, why: str) -> Invalid:

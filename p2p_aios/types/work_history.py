@@ -33,12 +33,11 @@ class WorkerTotals:
 
     address: Address
     delivered: Natural = 0
-    """Ordered jobs, also parts of batches, whose receipt came in time, and sealed parts of
-    trainings."""
+    """Ordered jobs, also parts of batches, whose receipt came in time."""
     rows: Natural = 0
     """Of the delivered parts."""
     missed: Natural = 0
-    """Ordered jobs whose deadline it has let pass, without trainings."""
+    """Ordered jobs whose deadline it has let pass."""
     standing_delivered: Natural = 0
     standing_missed: Natural = 0
     rounds: Natural = 0
@@ -101,15 +100,6 @@ class PlaceInBatch:
 
 
 @dataclass(frozen=True, slots=True)
-class TrainingCourse:
-    parts: Natural
-    """At most so many."""
-    passed: Natural = 0
-    workers: Annotated[tuple[Address, ...], Size(0, ATTEMPTS_KEPT)] = ()
-    """Those that have got a part."""
-
-
-@dataclass(frozen=True, slots=True)
 class JobCourse:
     """A job with its times."""
 
@@ -128,8 +118,6 @@ class JobCourse:
     """When it was paid or refunded."""
     refund: Code | None = None
     """Why it was refunded."""
-    training: TrainingCourse | None = None
-    """Of a job for `training.get`. It has no attempts, and its payment is what workers have got."""
 
 
 @dataclass(frozen=True, slots=True)

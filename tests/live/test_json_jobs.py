@@ -75,13 +75,12 @@ def message(method, **params):
 
 
 class JsonCaller:
-    def __init__(self, net, has_tls=True):
-        self.net, url = net, net.plan.nodes[0].url
+    def __init__(self, net):
+        self.net = net
         self.http = httpx.Client(
-            base_url=url.replace("http:", "https:") if has_tls else url,
+            base_url=net.plan.nodes[0].url.replace("http:", "https:"),
             headers={"authorization": f"Bearer {read_token(net.layout, net.plan)}"},
-            verify=not has_tls
-            or ssl.create_default_context(cafile=net.layout.root / "tls/rpc.crt"),
+            verify=ssl.create_default_context(cafile=net.layout.root / "tls/rpc.crt"),
             timeout=60,
             trust_env=False,
         )

@@ -72,8 +72,7 @@ class VisionFamily(ModelFamily):
 
     def _embed(self, x: Int32s) -> Int32s:
         pixels, side = (x >> PIXEL_SHIFT).clip(0, 255).astype(np.uint8), self.recipe.side
-        images = pixels.reshape(-1, side, side, CHANNELS)
-        return embed_pixels(self._open(), images, self.recipe.arithmetic)
+        return embed_pixels(self._open(), pixels.reshape(-1, side, side, CHANNELS))
 
     def _open(self) -> Pretrained:
         pretrained = find_base(self.recipe.base, permission.bases())
@@ -101,7 +100,7 @@ def plan_recipe(base: Pretrained, side: int | None = None) -> VisionRecipe:
     )
 
 
-def embed_pixels(base: Pretrained, pixels: Pixels, arithmetic: int = transformer.VERSION) -> Int32s:
+def embed_pixels(base: Pretrained, pixels: Pixels) -> Int32s:
     """(images, width), with 24 fractional bits, and saturated. No image affects another one.
 
     Raises Invalid(`side_unfit`), and as `Pretrained.load_image_encoder`.
@@ -109,7 +108,7 @@ def embed_pixels(base: Pretrained, pixels: Pixels, arithmetic: int = transformer
     is_square = pixels.ndim == 4 and pixels.shape[2:] == (pixels.shape[1], CHANNELS)
     invariant(is_square and pixels.dtype == np.uint8, "images are squares of 8-bit RGB")
     with _LOADING:
-        encoder = _encoder(base, arithmetic)
+        encoder = _encoder(base)
     return quantize(encoder.embed(pixels).clip(INT32_MIN / ONE, INT32_MAX / ONE))
 
 
@@ -120,5 +119,5 @@ def head_outputs(recipe: VisionRecipe, parameters: Int32s, embeddings: Int32s) -
 
 
 @lru_cache(ENCODERS_KEPT_MAX)
-def _encoder(base: Pretrained, arithmetic: int) -> ImageEncoder:
-    return base.load_image_encoder(arithmetic)
+def _encoder(base: Pretrained) -> ImageEncoder:
+    return base.load_image_encoder()

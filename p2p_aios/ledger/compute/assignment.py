@@ -113,8 +113,7 @@ def _assign(env: Environment, waiting: Sequence[Due]) -> bool:
             places = free.get(kind, {})
             candidates = [each for each in trainers.get(job.submitter, ()) if each in places]
         elif kind is JobKind.BATCH:
-            is_queued = job.status is JobStatus.QUEUED
-            candidates = fitting.candidates(env.state, job) if is_queued else []
+            candidates = fitting.candidates(job) if job.status is JobStatus.QUEUED else []
         elif value > covered.get(kind, value):
             # Do not ask all workers again for each of a thousand jobs that are too valuable.
             continue
