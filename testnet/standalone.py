@@ -42,7 +42,8 @@ def make_batch_worker(
 ) -> Guest:
     """A worker without data, for the testnet's batches. It is not started yet.
 
-    faked: the share of each part's rows about which it lies. changes: of its `SiteConfig`.
+    faked: the share of each part's rows about which it lies. Above 0, it also changes one label of
+    each training. changes: of its `SiteConfig`.
     """
     program = (*LYING_WORKER, str(faked)) if faked else WORKER
     url = plan.nodes[number % len(plan.nodes)].url

@@ -59,7 +59,7 @@ class WritingSkill(TransformerSkill, ABC):
     )
 
     def open_writer(self) -> AnswerWriter:
-        decoder = self.pretrained.load(Decoder).adapted(self.factors())
+        decoder = self.pretrained.load(Decoder, self._arithmetic).adapted(self.factors())
         return AnswerWriter(decoder, self.pretrained.coder, self._opening())
 
     @abstractmethod

@@ -54,7 +54,7 @@ class EmbedSkill(TransformerSkill):
 
     @cached_property
     def encoder(self) -> Encoder:
-        return self.pretrained.load(Encoder).adapted(self.factors())
+        return self.pretrained.load(Encoder, self._arithmetic).adapted(self.factors())
 
     def read(self, arguments: Json) -> Json:
         check_names(arguments, self.input_schema["properties"])

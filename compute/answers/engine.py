@@ -17,6 +17,7 @@ from compute.answers.skills import (
     canonical,
     parse_object,
 )
+from compute.exact import transformer
 from compute.export.api import TrainedModel
 from compute.models.registry import load_part
 from p2p_aios.crypto.hashing import sha256
@@ -57,12 +58,17 @@ class EngineStep:
         return self
 
 
-def skills_of(model: TrainedModel | PretrainedBase, version: int = 2) -> dict[Skill, ModelSkill]:
-    """The first one answers a plain message. version: as `ModelQuestion.version`."""
+def skills_of(
+    model: TrainedModel | PretrainedBase, version: int = 2, arithmetic: int = transformer.VERSION
+) -> dict[Skill, ModelSkill]:
+    """The first one answers a plain message. version: as `ModelQuestion.version`.
+
+    arithmetic: the version of the exact pass for a pretrained model. Others follow their recipes.
+    """
     if isinstance(model, PretrainedBase):
         from compute.answers.language import pretrained_skills
 
-        skills = pretrained_skills(model)
+        skills = pretrained_skills(model, arithmetic)
     else:
         skills = load_part(model.family.registered(model.features).skills)(model)
     newest = {own.skill: own for own in skills}
@@ -107,12 +113,14 @@ def require_skill(skills: Mapping[Skill, ModelSkill], skill: Skill) -> ModelSkil
 class Engine:
     """Use it from one thread at a time."""
 
-    def __init__(self, model: TrainedModel | PretrainedBase) -> None:
+    def __init__(
+        self, model: TrainedModel | PretrainedBase, arithmetic: int = transformer.VERSION
+    ) -> None:
         """Loads all that it needs. So a later Invalid is the fault of a question.
 
-        Raises as `ModelFamily.outputs` and `find_base`.
+        arithmetic: as in `skills_of`. Raises as `ModelFamily.outputs` and `find_base`.
         """
-        self._skills, self._model = skills_of(model), model
+        self._skills, self._model = skills_of(model, arithmetic=arithmetic), model
         self._writer: AnswerWriter | None = None
         if writing := [self._skills[skill] for skill in WRITING if skill in self._skills]:
             self._writer = cast("WritingSkill", writing[0]).open_writer()
@@ -176,7 +184,10 @@ def _advance(writer: "AnswerWriter") -> dict[int, EngineStep]:
     steps = {}
     for number, length in told.items():
         answer = writer.answers[number]
-        if answer.output is not None:
+        if answer.fault is not None:
+            steps[number] = _refusal(answer.fault)
+            writer.release(number)
+        elif answer.output is not None:
             steps[number] = _result(answer.output, answer.text[length:])
             writer.release(number)
         elif len(answer.text) > length:

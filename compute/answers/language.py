@@ -14,16 +14,16 @@ from p2p_aios.types.pretrained import PretrainedBase
 
 def language_skills(model: TrainedModel) -> list[ModelSkill]:
     recipe = require(model.family.recipe_of(LoraRecipe), "its recipe has chosen this family")
-    tuning = recipe, model.parameters
+    base, arithmetic, tuning = recipe.base, recipe.arithmetic, (recipe, model.parameters)
     if recipe.is_chat:
-        return [ChatSkill(recipe.base, tuning), CompleteSkill(recipe.base, tuning)]
-    return [DecideSkill(model), EmbedSkill(recipe.base, tuning)]
+        return [ChatSkill(base, arithmetic, tuning), CompleteSkill(base, arithmetic, tuning)]
+    return [DecideSkill(model), EmbedSkill(base, arithmetic, tuning)]
 
 
-def pretrained_skills(base: PretrainedBase) -> list[ModelSkill]:
+def pretrained_skills(base: PretrainedBase, arithmetic: int) -> list[ModelSkill]:
     """Raises as `find_base`."""
     if not (pretrained := find_base(base)).architecture.is_decoder:
-        return [EmbedSkill(base)]
+        return [EmbedSkill(base, arithmetic)]
     if not pretrained.coder.has_template:
-        return [CompleteSkill(base)]
-    return [ChatSkill(base), CompleteSkill(base)]
+        return [CompleteSkill(base, arithmetic)]
+    return [ChatSkill(base, arithmetic), CompleteSkill(base, arithmetic)]

@@ -9,6 +9,7 @@ from pathlib import Path
 from typing import Any, Final
 
 from compute.answers.skills import Json, canonical, encode_input
+from compute.exact import transformer
 from p2p_aios.codec import schema
 from p2p_aios.codec.versions import version_of
 from p2p_aios.crypto.hashing import sha256
@@ -33,6 +34,10 @@ from p2p_aios.units import Hash, PublicKey, Signature
 
 RECEIPT_BYTES_MAX: Final = 64 << 20
 """A file may have the proofs of the model, too."""
+RECEIPT_VERSION: Final = 3
+"""In JSON, the `version` of a claim with `arithmetic`. Its rules are those of version 2."""
+ARITHMETIC_HEADER: Final = "aios-arithmetic"
+"""With it, a caller names the newest version of the exact pass that it can check."""
 RECEIPT_KEY: Final = "aios/receipt"
 METADATA: Final = ("_meta", "meta", "metadata")
 """The fields in which MCP, its library for Python, and A2A have RECEIPT_KEY."""
@@ -89,6 +94,8 @@ class AnswerReceipt:
         """Older programs refuse unknown fields, and tell by `version` that they are too old."""
         signed = schema.to_json(self.signed, version=max(2, version_of(self.claim)))
         signed["claim"]["version"] = signed["claim"].pop("rules", 1)
+        if self.claim.arithmetic > 1:
+            signed["claim"]["version"] = RECEIPT_VERSION
         proofs = {} if self.proofs is None else {"proofs": self.proofs}
         return {"input": self.input, "output": self.output, **signed, **proofs}
 
@@ -164,23 +171,33 @@ def _parse_bare(value: Any) -> AnswerReceipt:
     if not isinstance(value, dict) or not all(isinstance(value.get(p), dict) for p in parts):
         raise _malformed("it needs the objects `claim`, `input` and `output`")
     version, fields = value["claim"].get("version"), dict(value)
-    if type(version) in (int, float) and version > ANSWER_VERSION:
+    arithmetic = value["claim"].get("arithmetic", 1)
+    if _exceeds(version, RECEIPT_VERSION) or _exceeds(arithmetic, transformer.VERSION):
         raise Invalid("receipt_too_new", "a newer AIOS has made this receipt; update this one")
     if "rules" in value["claim"]:
         raise _malformed("in JSON, a claim names its rules only by `version`")
+    if (version == RECEIPT_VERSION) != (arithmetic != 1):
+        raise _malformed(f"`arithmetic` and version {RECEIPT_VERSION} of a claim go together")
+    # No chain takes such a claim, so with it an agent could escape every dispute.
+    if arithmetic != 1 and (value["claim"].get("agent") or not value["claim"].get("base")):
+        raise _malformed("only the claim of a pretrained model names its `arithmetic`")
     if not isinstance(proofs := fields.pop("proofs", None), str | None):
         raise _malformed("`proofs` must be a text")
     try:
         # A2A turns whole numbers into floats, and this turns them back.
         fields = json.loads(canonical(fields))
         input, output = fields.pop("input"), fields.pop("output")
-        if version == ANSWER_VERSION:
+        if version in (ANSWER_VERSION, RECEIPT_VERSION):
             fields["claim"] |= {"rules": ANSWER_VERSION, "version": 1}
         encode_input(input)
         canonical(output)
         return AnswerReceipt(schema.from_json(SignedClaim, fields), input, output, proofs)
     except Invalid as fault:
         raise _malformed(fault.message) from None
+
+
+def _exceeds(version: Any, newest: int) -> bool:
+    return type(version) in (int, float) and version > newest
 
 
 def read_receipt(path: str | os.PathLike[str]) -> AnswerReceipt:

@@ -13,9 +13,9 @@ class TransformerSkill:
     """What needs the base raises as `find_base` and `Pretrained.load`."""
 
     def __init__(
-        self, base: PretrainedBase, tuning: tuple[LoraRecipe, Int32s] | None = None
+        self, base: PretrainedBase, arithmetic: int, tuning: tuple[LoraRecipe, Int32s] | None = None
     ) -> None:
-        self._base, self._tuning = base, tuning
+        self._base, self._arithmetic, self._tuning = base, arithmetic, tuning
 
     @cached_property
     def pretrained(self) -> Pretrained:

@@ -11,6 +11,7 @@ from compute.exact.transformer.decoder import Decoder, KeyValueCache
 from compute.exact.transformer.layers import Tokens
 from compute.exact.transformer.sampling import TokenSampling, likeliest, log_probabilities
 from compute.pretrained.api import TextCoder
+from p2p_aios.errors import Invalid
 
 PROMPT_STEP: Final = 128
 """Tokens of prompts in one step. Between two steps, others go on and a caller can leave."""
@@ -39,6 +40,8 @@ class GrowingAnswer:
     """What may be shown. It only grows."""
     logprobs: list[Json] = field(default_factory=list)
     output: Json | None = None
+    fault: Invalid | None = None
+    """Its pass has overflowed. That ends only this answer, and no output counts then."""
 
     @property
     def is_prompt_scored(self) -> bool:
@@ -72,7 +75,12 @@ class AnswerWriter:
         for answer, count in zip(answers, wanted, strict=True):
             following = len(answer.cache.tokens) + 1
             for place in range(following - count, following):
-                self._take(answer, place, next(logits))
+                try:
+                    row = next(logits)
+                except Invalid as fault:
+                    answer.fault = fault
+                else:
+                    self._take(answer, place, row)
 
     def _admit(self) -> list[GrowingAnswer]:
         room, admitted = RUNNING_BYTES_MAX // self._decoder.token_bytes, list[GrowingAnswer]()

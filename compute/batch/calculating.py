@@ -33,6 +33,7 @@ from compute.exact.quantize import ONE
 from compute.export.api import TrainedModel
 from compute.features.api import inputs_of, read_pixels
 from compute.models.overtime import check_overtime
+from compute.models.recipe import ARITHMETIC_LEARNING, require_arithmetic
 from p2p_aios.codec.cid import matches
 from p2p_aios.errors import Invalid
 from p2p_aios.types.answers import ModelQuestion, Skill
@@ -77,11 +78,14 @@ def answer_rows(
 def _load(model: BatchModel, blobs: tuple[bytes, ...]) -> _Answering:
     if len(blobs) != len(model.blobs) or not all(map(matches, model.blobs, blobs)):
         raise Invalid("blob_mismatch", "these are not the files of the job's model")
+    require_arithmetic(arithmetic := model.arithmetic)
     source: TrainedModel | PretrainedBase | None = model.pretrained
     if model.trained is not None:
         if not is_exact(model.trained.spec):
             raise Invalid("model_inexact", "a batch cannot run a PyTorch module")
-        source = open_blobs(model.trained.spec, blobs[0], blobs[1], blobs[2:], _LEARNING)
+        # A part of version 1 may reach older programs, so all refuse the recipes that these do.
+        learning = max(_LEARNING, ARITHMETIC_LEARNING[arithmetic])
+        source = open_blobs(model.trained.spec, blobs[0], blobs[1], blobs[2:], learning)
     if model.task is BatchTask.PREDICT and isinstance(source, TrainedModel):
         source.check_predicts()
         source.family.outputs(source.parameters, np.zeros((1, source.features.width), np.int32))
@@ -94,13 +98,16 @@ def _load(model: BatchModel, blobs: tuple[bytes, ...]) -> _Answering:
         if model.pretrained and (pretrained := find_base(model.pretrained)).takes_images:
             sizes = pretrained.image_architecture
             sizes.check_side(side := isqrt(model.embedding.tokens - 1) * sizes.patch)
-            _embed_images(pretrained, side, [canonical(pixel_arguments(bytes(3 * side * side)))])
-            return partial(_in_slices, partial(_embed_images, pretrained, side), IMAGES_TOGETHER)
-        skill = cast("EmbedSkill", require_skill(skills_of(source), Skill.EMBED))
+            embed = partial(_embed_images, pretrained, arithmetic, side)
+            embed([canonical(pixel_arguments(bytes(3 * side * side)))])
+            return partial(_in_slices, embed, IMAGES_TOGETHER)
+        skills = skills_of(source, arithmetic=arithmetic)
+        skill = cast("EmbedSkill", require_skill(skills, Skill.EMBED))
         skill.encoder.embed([[0]])
         return partial(_in_slices, partial(_embed, skill, model.embedding), TEXTS_TOGETHER)
     if model.task is BatchTask.CHAT and source:
-        return partial(_chat, require_skill(skills_of(source), Skill.CHAT), Engine(source))
+        chat = require_skill(skills_of(source), Skill.CHAT)
+        return partial(_chat, chat, Engine(source, arithmetic))
     raise Invalid("job_inputs", "the model does not fit the task of the batch")
 
 
@@ -130,14 +137,17 @@ def _embed(skill: "EmbedSkill", rule: EmbeddingRule, rows: Sequence[bytes]) -> l
     return [RowResult(vector.tobytes(), is_cut=is_cut) for vector, (_, is_cut) in pairs]
 
 
-def _embed_images(base: "Pretrained", side: int, rows: Sequence[bytes]) -> list[RowResult]:
+def _embed_images(
+    base: "Pretrained", arithmetic: int, side: int, rows: Sequence[bytes]
+) -> list[RowResult]:
     from compute.models.vision.family import embed_pixels
 
     images = [read_pixels(parse_object(row, "a row").get(PIXELS), 3 * side * side) for row in rows]
     if None in images:
         raise malformed("a row needs the pixels of an image")
     pixels = np.frombuffer(b"".join(filter(None, images)), np.uint8).reshape(-1, side, side, 3)
-    return [RowResult(row.tobytes()) for row in (embed_pixels(base, pixels) / ONE).astype("<f4")]
+    vectors = (embed_pixels(base, pixels, arithmetic) / ONE).astype("<f4")
+    return [RowResult(vector.tobytes()) for vector in vectors]
 
 
 def _predict(model: TrainedModel, rows: Sequence[bytes]) -> list[RowResult]:

@@ -1,12 +1,13 @@
 """From the model that a user names to the one of a job, and what its rows cost."""
 
 import json
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 from pathlib import Path
 from typing import Any, Final
 
 from compute.answers.api import skills_of
 from compute.answers.skills import FIRST_RULE
+from compute.exact import transformer
 from compute.exact.parameters import write_parameters
 from compute.exact.transformer.architecture import TERMS_MAX
 from compute.export.api import TrainedModel, load_model
@@ -14,6 +15,7 @@ from compute.export.manifest import is_model_folder, read_manifest
 from compute.features.api import encode_features
 from compute.features.document import ImageFeature, image_of
 from compute.images.formats import ReaderVersion
+from compute.models.recipe import arithmetic_in
 from compute.pretrained.api import OnStep, embedding_rule, find_base, open_base, quietly
 from p2p_aios.codec.cid import cid_of
 from p2p_aios.errors import Invalid, require
@@ -50,6 +52,14 @@ class ChosenModel:
     reader: ReaderVersion | None = None
     """By which rules. None: the newest that this machine has."""
 
+    @property
+    def versions(self) -> list[BatchModel]:
+        """The model in each version of the exact pass in which it can run, from the oldest."""
+        if self.model.trained is not None:
+            return [self.model]
+        numbers = range(1, transformer.VERSION + 1)
+        return [replace(self.model, arithmetic=number) for number in numbers]
+
 
 def choose_model(
     task: BatchTask,
@@ -72,21 +82,22 @@ def choose_model(
         )
     pretrained = open_base(str(name), on_progress)
     base = pretrained.base
+    model = BatchModel(task, base, arithmetic=transformer.VERSION)
     if task is BatchTask.EMBED and pretrained.takes_images:
         shape = pretrained.image_architecture
         rule = EmbeddingRule(Pooling.CLS, (shape.default_side // shape.patch) ** 2 + 1, False)
         image = ImageFeature("image", base, shape.default_side)
-        model = BatchModel(task, base, embedding=rule)
+        model = replace(model, embedding=rule)
         return ChosenModel(model, (), base, base.title, shape.embedding_width, image)
     sizes = pretrained.architecture
     if task is BatchTask.EMBED:
-        model = BatchModel(task, base, embedding=embedding_rule(pretrained, stated=stated))
+        model = replace(model, embedding=embedding_rule(pretrained, stated=stated))
         return ChosenModel(model, (), base, base.title, sizes.width)
     if not sizes.is_decoder:
         raise Invalid("pretrained_misfit", "this model is an encoder, and cannot chat")
     pretrained.check_headless()
     pretrained.coder.check_template()
-    return ChosenModel(BatchModel(task, base), (), base, base.title, 0)
+    return ChosenModel(model, (), base, base.title, 0)
 
 
 def _choose_trained(task: BatchTask, folder: Path, on_progress: OnStep) -> ChosenModel:
@@ -105,7 +116,8 @@ def _choose_trained(task: BatchTask, folder: Path, on_progress: OnStep) -> Chose
         rule = read_manifest(folder).embedding or FIRST_RULE
         width = require(pretrained, "only a transformer embeds").architecture.width
     weights, features = write_parameters(source.parameters), encode_features(source.features)
-    model = BatchModel(task, None, TrainedWeights(spec, cid_of(weights), cid_of(features)), rule)
+    trained = TrainedWeights(spec, cid_of(weights), cid_of(features))
+    model = BatchModel(task, None, trained, rule, arithmetic_in(source.family.documents))
     blobs = (weights, features, *source.family.documents)
     return ChosenModel(
         model, blobs, source, folder.resolve().name, width, image_of(source.features)

@@ -8,6 +8,7 @@ from typing import Annotated, Final
 from compute.images.formats import ReaderVersion
 from p2p_aios.codec import schema
 from p2p_aios.codec.limits import Range, Size
+from p2p_aios.codec.versions import version_of
 from p2p_aios.crypto.hashing import sha256
 from p2p_aios.documents import FileMalformed, FileMissing, FileUnreadable, read_json
 from p2p_aios.errors import Invalid
@@ -65,7 +66,9 @@ def identify_batch(chain: Hash, model: BatchModel, rows_digest: bytes) -> Hash:
 
 def write_record(out: str | Path, record: BatchRecord, reader: ReaderVersion | None = None) -> str:
     """Returns the name of the file. reader: that which has decoded the images, if any."""
-    fields = schema.to_json(record) | ({_READER: int(reader)} if reader else {})
+    # Release 0.13.0 has schema 3, and refuses unknown fields.
+    fields = schema.to_json(record, version=max(3, version_of(record)))
+    fields |= {_READER: int(reader)} if reader else {}
     name = f"{out}{RECORD_SUFFIX}"
     with uploading(name) as path, open_result(path) as file:
         file.write(json.dumps(fields, indent=1).encode() + b"\n")

@@ -14,7 +14,8 @@ from p2p_aios import __version__
 from p2p_aios.errors import AiosError, Unavailable
 from p2p_aios.types.gateway import Answered, Failure, WorkRequest, error_of, failure_of
 
-COMPUTED_AT_ONCE: Final = 2
+COMPUTED_AT_ONCE: Final = 3
+"""The two slots of `node.work.fair_queue`, and its slot for a long computation."""
 
 Compute = Callable[[Any, Sequence[bytes]], Answered[Any]]
 """Answers a request with its input blobs, by computing. Raises Invalid or Unavailable."""

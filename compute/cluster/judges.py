@@ -57,7 +57,7 @@ class JudgePool:
         self._own_used_s = 0.0
         self._others: dict[str, _JudgingMachine] = {}
         self._tasks: set[asyncio.Task[Any]] = set()
-        self._stepping_in = asyncio.Semaphore(COMPUTED_AT_ONCE - 1)
+        self._stepping_in = asyncio.Semaphore(COMPUTED_AT_ONCE - 2)
 
     @property
     def further_places(self) -> int:
@@ -118,7 +118,7 @@ class JudgePool:
     async def _step_in(
         self, machine: _JudgingMachine, order: bytes, inputs: Sequence[Any]
     ) -> Answered[Any]:
-        """One thread stays free for the calls that have this machine's places."""
+        """Two threads stay free for the calls that have this machine's places."""
         async with self._stepping_in:
             answered = await self.compute_here(order, inputs)
         log.warning("%s gave no result, and gets no work for %d s", machine.name, REST_S)

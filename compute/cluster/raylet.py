@@ -45,7 +45,7 @@ START_SETTINGS: Final = {
     # `parent_watch` has lowered the priority already. With 15 more, workers would starve.
     "RAY_worker_niceness": "0",
 }
-"""For all but the lean start. The user's environment can change them."""
+"""The user's environment can change them."""
 PAUSE_S: Final = 0.5
 PAUSE_S_MAX: Final = 8.0
 HEALTHY_S: Final = 30.0
@@ -271,7 +271,7 @@ def raylet_environment(config: RayletConfig) -> dict[str, str]:
     # Otherwise Ray waits 30 s after SIGTERM before it ends.
     environment["RAY_GRACEFUL_SHUTDOWN_DRAIN_TIMEOUT_S"] = "0"
     environment[LEAN_START] = "1" if config.is_lean else "0"
-    return environment if config.is_lean else START_SETTINGS | environment
+    return START_SETTINGS | environment
 
 
 async def _cancel_on_signal(scope: trio.CancelScope) -> None:

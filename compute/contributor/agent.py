@@ -37,6 +37,7 @@ from compute.contributor.orders import Orders
 from compute.contributor.outbox import storing
 from compute.contributor.studies.consent import StudyConsent
 from compute.contributor.training_table import TrainingTable
+from compute.contributor.trainings.process import TrainingProcess
 from compute.models.local_data import LocalData
 from compute.models.overtime import stopping_when
 from compute.privacy.accounts import ACCOUNTS, find_accounts, name_place, open_account, sum_accounts
@@ -108,6 +109,7 @@ class Agent:
         self.orders = orders
         self.folder = folder
         self.batches = BatchProcess(policy.batches or BatchConsent(), folder)
+        self.trainings = TrainingProcess(self.batches, folder)
         self.outcomes = PartOutcomes(key.address)
         self.log = SiteLog(folder, key.address)
         self.desk, consent = RequestDesk(folder), policy.consent

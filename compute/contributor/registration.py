@@ -9,12 +9,15 @@ import numpy as np
 import trio
 
 from compute.contributor.agent import Agent
+from compute.contributor.offering import CAPACITY_MAX, COVERED_MIN
+from compute.exact import transformer
 from compute.exact.shard import Shard
 from compute.models.evaluate import evaluate
 from compute.models.initial import initial_parameters
 from p2p_aios.crypto.keys import format_address
 from p2p_aios.errors import AiosError, Invalid, Trait
 from p2p_aios.ledger.chapter import Chapter
+from p2p_aios.ledger.compute.audits import COVER
 from p2p_aios.ledger.compute.chapter import COMPUTE_2, COMPUTE_4
 from p2p_aios.ledger.compute.presence import MISS_AVOIDED_BLOCKS
 from p2p_aios.ledger.compute.queries import WorkerView, view_worker
@@ -81,6 +84,14 @@ class WorkerOffer:
     batches: AcceptedBases | None = None
     machines: int = 0
     cores: int = 0
+    may_grow: bool = False
+    """Whether the capacity grows with the cores, because the owner has named none."""
+
+    def choose_capacity(self, bond: Amount) -> int:
+        """A place for each core lets a search use them all, but lowers what the bond covers."""
+        if not self.may_grow:
+            return self.capacity
+        return max(self.capacity, min(self.cores, bond // (COVER * COVERED_MIN), CAPACITY_MAX))
 
 
 async def register(agent: Agent, client: Client, offer: WorkerOffer) -> Amount:
@@ -114,7 +125,7 @@ async def try_register(
         bond = listed.bond
     else:
         bond = (await client.params()).worker_bond_min
-    action = agent.offer(home, offer.capacity, bond, offer.speed)
+    action = agent.offer(home, offer.choose_capacity(bond), bond, offer.speed)
     if await _takes_protection(client):
         action = replace(action, protection=agent.protection, bases=offer.bases)
     if JobKind.BATCH in agent.kinds:
@@ -123,6 +134,7 @@ async def try_register(
     models = _name_models(action)
     if (models or offer.machines) and await _follows(client, COMPUTE_4):
         action = replace(action, models=models, machines=offer.machines, cores=offer.cores)
+    action = await _state_arithmetic(client, action)
     if listed is None:
         await _require_ready(agent, client, bond)
     if listed is None or not _is_same(listed, action):
@@ -130,6 +142,14 @@ async def try_register(
     else:
         await _report_return(agent, client, listed, is_start=is_start)
     return bond
+
+
+async def _state_arithmetic(client: Client, offer: RegisterWorker) -> RegisterWorker:
+    """Add the version of the exact pass, if its work depends on it and the chain takes it."""
+    is_used = offer.bases is not None or JobKind.BATCH in offer.kinds
+    if is_used and offer.arithmetic != transformer.VERSION and await _follows(client, COMPUTE_4):
+        return replace(offer, arithmetic=transformer.VERSION)
+    return offer
 
 
 def _name_models(offer: RegisterWorker) -> NamedBases:
@@ -212,8 +232,8 @@ async def _is_retiring(agent: Agent, client: Client) -> bool:
 async def watch_place(agent: Agent, client: Client, bases: AcceptedBases | None = None) -> None:
     """Write a warning to the log when the agent is no longer registered.
 
-    Until then, state its least protection as soon as the chain has adopted the rules for this,
-    and report that it runs whenever the chain takes it for absent.
+    Until then, state its least protection and its arithmetic as soon as the chain has adopted the
+    rules for this, and report that it runs whenever the chain takes it for absent.
     """
     while True:
         await trio.sleep(PLACE_S)
@@ -222,13 +242,13 @@ async def watch_place(agent: Agent, client: Client, bases: AcceptedBases | None 
             if listed is None:
                 log.warning(DISPLACED)
                 return
+            offer = _offer_of(listed)
             if listed.protection is None and await _takes_protection(client):
-                await _submit(
-                    agent,
-                    client,
-                    replace(_offer_of(listed), protection=agent.protection, bases=bases),
-                )
-                log.info("registered again, to state the least protection")
+                offer = replace(offer, protection=agent.protection, bases=bases)
+            offer = await _state_arithmetic(client, offer)
+            if not _is_same(listed, offer):
+                await _submit(agent, client, offer)
+                log.info("registered again, to state what the chain's new rules take")
             else:
                 await _report_return(agent, client, listed, is_start=False)
         except AiosError as error:
@@ -300,6 +320,7 @@ def _offer_of(worker: WorkerView) -> RegisterWorker:
         worker.models,
         worker.machines,
         worker.cores,
+        worker.arithmetic,
     )
 
 

@@ -98,7 +98,10 @@ def prepare_offer(config: SiteConfig) -> WorkerOffer:
     models = _accept(config.batches.bases) if config.batches else None
     check_tunable(kinds, consent.bases, consent.device)
     capacity = config.choose_capacity()
-    return WorkerOffer(config.home, capacity, config.bond, bases=bases, batches=models)
+    may_grow = config.capacity is None and config.cluster is not None
+    return WorkerOffer(
+        config.home, capacity, config.bond, bases=bases, batches=models, may_grow=may_grow
+    )
 
 
 def _accept(allowed: AllowedBases) -> AcceptedBases | None:

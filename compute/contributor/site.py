@@ -63,6 +63,7 @@ class RunningSite:
             lines.append(f"least protection {protection_text(consent.protection)}")
         if policy.batches:
             lines.append(f"runs batches: {', '.join((TABLES_ONLY, *policy.batches.bases.names))}")
+            lines.append("runs anybody's training jobs with these models, on rows that they bring")
         if names := policy.studies.offered_names:
             lines.append(f"answers studies: {', '.join(names)}")
         if consent.epsilon_max is not None:

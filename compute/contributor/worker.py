@@ -39,6 +39,7 @@ from compute.contributor.batches.process import JoinedMachine
 from compute.contributor.config import OperatorCluster
 from compute.contributor.enrolment import address_towards, naming_cluster
 from compute.contributor.log.checking import keep_blocks
+from compute.contributor.orders import ProvenOrders
 from compute.contributor.registration import (
     register,
     report_stop,
@@ -47,7 +48,9 @@ from compute.contributor.registration import (
 )
 from compute.contributor.requests import default_answers
 from compute.contributor.site import RunningSite
+from compute.contributor.standalone.contact import NodeContact
 from compute.contributor.standalone.own_cluster import OwnCluster
+from compute.contributor.standalone.running import follow_chain
 from p2p_aios.progress import ProgressEvent
 from p2p_aios.sdk.client import Client
 from p2p_aios.system.children import python_command
@@ -75,6 +78,7 @@ async def work_over_ray(site: RunningSite, cluster: OperatorCluster) -> None:
             await _run(site, machine, cluster.address)
     finally:
         agent.batches.close()
+        agent.trainings.close()
         shutil.rmtree(machine.folder, ignore_errors=True)
         with trio.CancelScope(shield=True):
             await site.orders.aclose()
@@ -119,8 +123,21 @@ async def _run(site: RunningSite, machine: RayletConfig, address: str) -> None:
             nursery.start_soon(keep_blocks, agent.log, agent.address, site.orders.connect)
             if site.config.batches:
                 nursery.start_soon(agent.outcomes.follow, site.orders)
+        if site.config.batches:
+            nursery.start_soon(_take_trainings, site, machine, has_joined)
         async with open_agent_socket(default_answers(agent), machine.folder / SOCKET):
             await supervise_raylet(raylet, HeadContact(address, machine.token_file).wait, join)
+
+
+async def _take_trainings(site: RunningSite, machine: RayletConfig, has_joined: trio.Event) -> None:
+    """Follow its seats over the RPC. Through Ray, the node could ask for only two parts at once."""
+    await has_joined.wait()
+    source = site.source
+    if not site.config.checks_orders:  # An unproven committee is not kept for the next start.
+        source = replace(source, trusts_first=True, folder=machine.folder)
+    contact = NodeContact(source, site.key)
+    contact.is_established = True
+    await follow_chain(site.agent, ProvenOrders(source), contact, is_trainings_only=True)
 
 
 async def _join(config: RayletConfig, address: str, name: str) -> None:

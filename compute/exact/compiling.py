@@ -1,11 +1,17 @@
 """Compiles loops with Numba, and spreads them over the cores."""
 
 import os
-from collections.abc import Callable, Sequence
+import pickle
+from collections.abc import Callable, Iterator, Sequence
 from concurrent.futures import ThreadPoolExecutor
+from contextlib import contextmanager, suppress
+from hashlib import sha256
+from pathlib import Path
 from typing import Any, Final, TypeVar, cast
 
 import numba
+from numba.core.caching import FunctionCache
+from numba.core.serialize import dumps
 
 THREAD_WORK_MIN: Final = 1 << 22
 """Fewer simple operations are done sooner than threads are started."""
@@ -14,24 +20,35 @@ _F = TypeVar("_F", bound=Callable[..., Any])
 _Part = TypeVar("_Part")
 _T = TypeVar("_T")
 
+_threads_max: int = getattr(numba.config, "NUMBA_NUM_THREADS", os.cpu_count() or 1)
 
-def compiled(function: _F, fastmath: bool = False) -> _F:
-    """Without `fastmath`, operations keep their order, so IEEE 754 fixes +, -, ×, / and √.
 
-    The stored code is renewed only if the function's own file changes. So it must not call
-    compiled functions of other files.
+def compiled(function: _F, sources: bytes = b"", **options: bool) -> _F:
+    """Operations keep their order, so IEEE 754 fixes +, -, ×, / and √. options: those of Numba.
+
+    The stored code is renewed if the function's own file changes, or `sources`: a hash of the
+    other files whose functions or constants it uses.
     """
-    options = {"fastmath": fastmath, "nogil": True, "error_model": "numpy"}
+    dispatcher: Any = numba.njit(nogil=True, error_model="numpy", **options)(function)
+    with suppress(RuntimeError):  # There is no folder to keep the code in.
+        dispatcher._cache = _CheckedCache(function, sources)
+    return cast(_F, dispatcher)
+
+
+@contextmanager
+def using_threads(count: int) -> Iterator[None]:
+    """Give the whole process so many threads for a while, in place of $NUMBA_NUM_THREADS."""
+    global _threads_max
+    before, _threads_max = _threads_max, count
     try:
-        return cast(_F, numba.njit(cache=True, **options)(function))
-    except RuntimeError:  # there is no folder to keep the code in
-        return cast(_F, numba.njit(**options)(function))
+        yield
+    finally:
+        _threads_max = before
 
 
 def count_threads(work: int) -> int:
     """For about so many simple operations. $NUMBA_NUM_THREADS limits it."""
-    cores = getattr(numba.config, "NUMBA_NUM_THREADS", os.cpu_count())
-    return max(1, min(cores or 1, work // THREAD_WORK_MIN))
+    return max(1, min(_threads_max, work // THREAD_WORK_MIN))
 
 
 def on_cores(function: Callable[[_Part], _T], parts: Sequence[_Part], work: int) -> list[_T]:
@@ -40,3 +57,39 @@ def on_cores(function: Callable[[_Part], _T], parts: Sequence[_Part], work: int)
         return list(map(function, parts))
     with ThreadPoolExecutor(threads) as pool:
         return list(pool.map(function, parts))
+
+
+class _CheckedCache(FunctionCache):  # type: ignore[misc]
+    """Stores machine code in a file for each signature and processor, under a checksum.
+
+    Numba's own cache runs damaged code, fails on a full disk, and numbers its files in an index
+    that processes which compile at the same time can mix up.
+    """
+
+    def __init__(self, function: Callable[..., Any], sources: bytes) -> None:
+        super().__init__(function)
+        stamp = self._impl.locator.get_source_stamp()
+        self._origin = repr((numba.__version__, stamp, sources)).encode()
+
+    def _load_overload(self, signature: Any, context: Any) -> Any:
+        path = self._path(signature, context.codegen())
+        try:
+            checksum, _, code = path.read_bytes().partition(b"\n")
+        except OSError:
+            return None
+        if checksum != self._checksum(path, code):
+            return None
+        return self._impl.rebuild(context, pickle.loads(code))
+
+    def _save_overload(self, signature: Any, result: Any) -> None:
+        if self._impl.check_cachable(result):
+            path, code = self._path(signature, result.codegen), dumps(self._impl.reduce(result))
+            with suppress(OSError):
+                path.write_bytes(self._checksum(path, code) + b"\n" + code)
+
+    def _path(self, signature: Any, codegen: Any) -> Path:
+        key = sha256(repr(self._index_key(signature, codegen)).encode()).hexdigest()
+        return Path(self.cache_path, f"{self._impl.filename_base}.{key[:16]}.nbc")
+
+    def _checksum(self, path: Path, code: bytes) -> bytes:
+        return sha256(self._origin + path.name.encode() + code).hexdigest().encode()

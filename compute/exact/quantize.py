@@ -41,8 +41,10 @@ def quantize(values: npt.NDArray[np.floating]) -> Int32s:
 
 
 def dequantize(values: Int32s) -> Float32s:
-    """The nearest float32 for each fixed-point value. Use it only for local training."""
-    return (values.astype(np.float64) / ONE).astype(np.float32)
+    """The nearest float32 for each fixed-point value. Use it only for training."""
+    result = values.astype(np.float32)
+    result *= np.float32(1 / ONE)
+    return result
 
 
 def saturate(values: Int64s) -> Int32s:

@@ -11,7 +11,6 @@ from typing import Final
 from compute.export.card_scores import describe_decision, write_metadata, write_scores
 from compute.export.descriptions import (
     counted,
-    describe_stated,
     describe_updates,
     figures_of,
     full_name,
@@ -35,6 +34,7 @@ from compute.features.document import (
     TextFeature,
 )
 from p2p_aios.codec.cid import format_cid
+from p2p_aios.ledger.compute.trainings.records import TrainingJob
 from p2p_aios.ledger.learning.records import Ending, LearningTask
 from p2p_aios.units import Cid
 
@@ -170,7 +170,7 @@ def fill_card(review: ModelReview, model: TrainedModel, has_onnx: bool, said: Ca
     if task:
         training = _training(review, model, task, said.describe_training(review))
     else:
-        training = f"It was {describe_stated(review.proven.stated)}."
+        training = f"It was {review.proven.origin}."
     return said.metadata + _CARD.format(
         heading=f"{plain(short_name(record))} {does}" if record else f"A model that {does}",
         label=plain(label.name),
@@ -183,7 +183,7 @@ def fill_card(review: ModelReview, model: TrainedModel, has_onnx: bool, said: Ca
         classes=plain(classes),
         decision=said.decision,
         checks=said.checks,
-        origin=_origin(manifest, task),
+        origin=_origin(manifest, task, review.proven.training),
     )
 
 
@@ -275,20 +275,23 @@ def _fairness(
     return _FAIRNESS.format(mitigation=mitigation, tables="\n\n".join(parts), picture=FAIRNESS_FILE)
 
 
-def _origin(manifest: ModelManifest, task: LearningTask | None) -> str:
+def _origin(manifest: ModelManifest, task: LearningTask | None, job: TrainingJob | None) -> str:
     record, parent, recipe = manifest.record, manifest.parent, manifest.model.recipe
     datasets = task.spec.data.datasets if task and task.spec.data else ()
+    datasets += job.order.datasets if job else ()
     doubt = "" if manifest.has_proven_features else " (**not proven**: the chain names none)"
     facts = {
         "model": record and f"`{full_name(record)}`, number {record.number}",
         "started from": parent and f"`{full_name(parent)}`, number {parent.number}",
         "chain": f"`{manifest.chain.hex()}`",
         "task": task and f"`{task.id.hex()}`",
+        "training": job and f"`{job.id.hex()}`",
         "best weights": f"`{format_cid(manifest.best.cid)}`",
         "last weights": task and f"`{format_cid(manifest.last.cid)}`",
         "features": f"`{format_cid(manifest.features)}`{doubt}",
         "recipe": recipe and f"`{format_cid(recipe.document)}`",
-        "datasets": task and (", ".join(f"`{id.hex()}`" for id in datasets) or "none are named"),
+        "datasets": (task or job)
+        and (", ".join(f"`{id.hex()}`" for id in datasets) or "none are named"),
     }
     return table([["", ""], *([name, str(fact)] for name, fact in facts.items() if fact)])
 

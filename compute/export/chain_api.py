@@ -11,7 +11,7 @@ from compute.export.card import (
     write_card,
     write_results,
 )
-from compute.export.folder import write_model
+from compute.export.folder import find_base_folder, model_files, write_model
 from compute.export.outcome import describe_outcome, outcome_figures
 from compute.export.proofs import (
     ProvenModel,
@@ -19,6 +19,7 @@ from compute.export.proofs import (
     fetch_proofs,
     manifest_of,
     name_of,
+    origin_files,
     read_proofs,
 )
 from compute.export.review import ModelReview, read_counts, read_review

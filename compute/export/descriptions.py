@@ -16,7 +16,7 @@ from p2p_aios.types.learning import METRIC_ONE, ModelMetrics, Score, SeatRefusal
 from p2p_aios.types.masking import Masking
 from p2p_aios.types.model_records import ModelRecord, ModelRecorded, StatedResults
 from p2p_aios.types.privacy import DELTA_ONE, Guarantee
-from p2p_aios.units import FIXED_ONE, Address, Cid
+from p2p_aios.units import FIXED_ONE, Address, Cid, Hash
 
 if TYPE_CHECKING:
     from compute.export.manifest import ModelManifest, RecordName, RoundWeights
@@ -155,6 +155,10 @@ def describe_stated(stated: StatedResults | None, *, is_short: bool = False) -> 
         return f"stated by the sites: {figures}"
     origin = f"trained in study {stated.study.hex()[:16]}"
     return f"{origin}; stated by the sites, and not checked by validators: {figures}"
+
+
+def describe_published(training: Hash) -> str:
+    return f"published by its owner as the result of training {training.hex()[:16]}"
 
 
 def refusal_text(refusal: SeatRefusal) -> str:

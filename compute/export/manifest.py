@@ -30,6 +30,8 @@ ModelSource = TaskId | ModelNumber
 FIRST_VERSION: Final = 1
 VERSION: Final = 2
 """It has `report.json`, a longer card, and metadata in the ONNX file."""
+TRAINING_VERSION: Final = 3
+"""Only the folder of a training job has it, so that older programs still open all others."""
 MANIFEST_BYTES_MAX: Final = 4 << 20
 
 MANIFEST_FILE: Final = "model.json"
@@ -54,10 +56,16 @@ REPORT_FILE: Final = "report.json"
 PROOFS_FILE: Final = "proofs.cbor"
 ROUNDS_FOLDER: Final = "rounds"
 """The inputs of all rounds, each in a file whose name is its CID. Only on request."""
+TRAINING_FILE: Final = "training.json"
+LAST_STATE_FILE: Final = "last.state"
+STATES_FOLDER: Final = "states"
+TRAINING_RECIPE_FILE: Final = "training.cbor"
+"""The export of a published training has this and its last state."""
 OWN_NAMES: Final = frozenset(
     {MANIFEST_FILE, FEATURES_FILE, RECIPE_FILE, BEST_FILE, LAST_FILE, ONNX_FILE}
     | {CARD_FILE, CURVE_FILE, FAIRNESS_FILE, PROOFS_FILE, ROUNDS_FOLDER}
     | {ADAPTER_FILE, ADAPTER_CONFIG_FILE, BASE_FILE, CALIBRATION_FILE, REPORT_FILE}
+    | {LAST_STATE_FILE, TRAINING_RECIPE_FILE}
 )
 ADAPTATION_FILE: Final = "adaptation.json"
 IMPORTANCES_PLOT: Final = "importances.svg"
@@ -69,6 +77,8 @@ ADAPTED_NAMES: Final = {
     "report.html",
 }
 """What the folder of an adapted model has besides."""
+TRAINING_NAMES: Final = {TRAINING_FILE, STATES_FOLDER, IMPORTANCES_PLOT, "loss.svg", "search.svg"}
+"""What that of a training job has besides."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -93,7 +103,7 @@ class RecordName:
 
 @dataclass(frozen=True, slots=True)
 class ModelManifest:
-    version: Annotated[int, Range(FIRST_VERSION, VERSION)]
+    version: Annotated[int, Range(FIRST_VERSION, TRAINING_VERSION)]
     chain: Hash
     record: RecordName | None
     """None if the task was not finished, or follows version 1 of `learning`."""
@@ -130,13 +140,18 @@ class ModelManifest:
 
     @property
     def source(self) -> ModelSource:
-        """0 if only a study has it."""
+        """0 if only a study or a training job has it."""
         return self.task or (self.record.number if self.record else 0)
 
     @property
     def is_study_folder(self) -> bool:
         """Whether `compute.studies.model_folder` has written it."""
-        return not self.source
+        return not self.source and not self.is_training_folder
+
+    @property
+    def is_training_folder(self) -> bool:
+        """Whether `compute.fitting.folder` has written it. Then it names no chain."""
+        return self.version == TRAINING_VERSION
 
     @property
     def is_first_version(self) -> bool:
@@ -164,7 +179,7 @@ def read_manifest(folder: Path) -> ModelManifest:
     except (FileMissing, FileUnreadable, FileMalformed) as fault:
         raise damaged(path, str(fault)) from None
     version = value.get("version") if isinstance(value, dict) else None
-    if type(version) is int and version > VERSION:
+    if type(version) is int and version > TRAINING_VERSION:
         raise Invalid("model_folder_too_new", f"a newer AIOS has written {folder}; update this one")
     try:
         manifest = schema.from_json(ModelManifest, value)
@@ -172,7 +187,9 @@ def read_manifest(folder: Path) -> ModelManifest:
             check_name(record.name)
     except Invalid as fault:
         raise damaged(path, fault.message) from None
-    if not manifest.source and not manifest.study:
+    if manifest.is_training_folder and (manifest.source or manifest.study or manifest.adapted_from):
+        raise damaged(path, "the model of a training job has no task, record or study")
+    if manifest.is_study_folder and not manifest.study:
         raise damaged(path, "it names neither a task nor a record, nor a study")
     if manifest.adapted_from and manifest.source:
         raise damaged(path, "an adapted model has no task and no record")

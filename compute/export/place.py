@@ -28,6 +28,8 @@ def check_place(folder: Path, *, may_replace: bool = False) -> None:
         raise _taken(folder, "is not empty, and no model folder; choose a new name") from None
     if manifest.adapted_from:
         names -= files.ADAPTED_NAMES
+    elif manifest.is_training_folder:
+        names -= files.TRAINING_NAMES
     elif manifest.is_study_folder:
         raise _taken(folder, "has the signed result of a study; choose a new name")
     if names - files.OWN_NAMES:
@@ -51,10 +53,14 @@ def open_folder(folder: Path, *, may_replace: bool = False) -> AbstractContextMa
 
 def own_paths(folder: Path) -> list[Path]:
     """What no output may replace. The files of a study depend on its result, so all count."""
+    names = files.OWN_NAMES | {"xgboost.json"}
     with suppress(Invalid):
-        if read_manifest(folder).study:
+        manifest = read_manifest(folder)
+        if manifest.study:
             return [folder, *folder.glob("*")]
-    return [folder / name for name in (*files.OWN_NAMES, "xgboost.json")]
+        if manifest.is_training_folder:
+            names |= files.TRAINING_NAMES
+    return [folder / name for name in names]
 
 
 def _taken(folder: Path, why: str) -> Invalid:

@@ -10,8 +10,11 @@ from functools import partial
 from pathlib import Path
 from typing import TypeVar
 
+from compute.export.descriptions import describe_published, describe_stated
 from compute.export.manifest import (
+    LAST_STATE_FILE,
     PROOFS_FILE,
+    TRAINING_RECIPE_FILE,
     VERSION,
     ModelManifest,
     ModelSource,
@@ -26,6 +29,8 @@ from compute.export.record_proofs import PROOFS_BYTES_MAX, ModelProofs, check_re
 from compute.fairness.words import Course, report_round
 from p2p_aios.codec import schema
 from p2p_aios.errors import Invalid
+from p2p_aios.ledger.compute.trainings.lineage import PUBLISHED_TRAININGS, training_of
+from p2p_aios.ledger.compute.trainings.records import TRAININGS, TrainingJob
 from p2p_aios.ledger.fairness.report import FairnessReport, make_report
 from p2p_aios.ledger.learning.models import MODELS, GetModel, get_model
 from p2p_aios.ledger.learning.queries import RoundView, view_round
@@ -55,6 +60,8 @@ class ProvenModel:
     committees: tuple[Committee, ...]
     signers: frozenset[PublicKey] = frozenset()
     """The validators whose certificate makes `header` final."""
+    training: TrainingJob | None = None
+    """The training job that the record names."""
 
     @property
     def spec(self) -> ModelSpec:
@@ -67,6 +74,13 @@ class ProvenModel:
     @property
     def stated(self) -> StatedResults | None:
         return self.record.stated if self.record else None
+
+    @property
+    def origin(self) -> str:
+        """Where a model without a task comes from, in words."""
+        if self.training is None:
+            return describe_stated(self.stated)
+        return describe_published(self.training.id)
 
     @property
     def settled(self) -> list[RoundWeights]:
@@ -121,7 +135,9 @@ def check_proofs(proofs: ModelProofs, source: ModelSource) -> ProvenModel:
     if isinstance(source, int):
         record = _present(model(source))
         if record.task is None:
-            return ProvenModel(None, (), record, None, *finality)
+            is_published = any(path.key == _published_key(source) for path in proofs.records)
+            training = training_of(state, source) if is_published else None
+            return ProvenModel(None, (), record, None, *finality, training)
         source = record.task
     task = _present(state.get(TASKS, source))
     stored = (state.get(ROUNDS, round_key(source, number)) for number in range(task.round + 1))
@@ -159,6 +175,13 @@ def manifest_of(
 
 def name_of(record: ModelRecord) -> RecordName:
     return RecordName(record.number, record.owner, record.name, record.version)
+
+
+def origin_files(training: TrainingJob | None) -> dict[str, Cid]:
+    """Name the files that show which model a training job has given."""
+    if training is None or training.state is None:
+        return {}
+    return {LAST_STATE_FILE: training.state, TRAINING_RECIPE_FILE: training.order.work.recipe}
 
 
 def read_proofs(folder: Path) -> ModelProofs:
@@ -199,9 +222,22 @@ async def _fetch_keys(client: Client, source: ModelSource, height: Height) -> li
     if isinstance(task, int):
         record = await client.read(get_model, GetModel(task), height)
         if record.task is None:
-            return [_key_of(source)]
+            return [_key_of(source), *await _fetch_training_keys(client, task, height)]
         task = record.task
     view = await client.task(task, height)
     numbers = filter(None, (view.record, view.specification.parent))
     rounds = (ROUNDS.prefix + round_key(task, number) for number in range(view.round + 1))
     return [_key_of(task), *map(_key_of, numbers), *rounds]
+
+
+def _published_key(model: int) -> bytes:
+    return PUBLISHED_TRAININGS.prefix + number_key(model)
+
+
+async def _fetch_training_keys(client: Client, model: int, height: Height) -> list[bytes]:
+    """Ask for the plain record, which a node can prove absent even if it knows no trainings."""
+    key = _published_key(model)
+    value = (await client.prove_state(key, height)).value
+    if value is None:
+        return []
+    return [key, TRAININGS.prefix + PUBLISHED_TRAININGS.decode(value).training]

@@ -1,5 +1,6 @@
 """The front door for choosing features and applying them."""
 
+from compute.features.arrays import ARRAY_COLUMNS_MIN
 from compute.features.baskets import find_baskets
 from compute.features.chats import ChatColumns, Turn, chat_columns_of, parse_chat
 from compute.features.choices import (

@@ -23,6 +23,7 @@ from compute.answers.api import (
 from compute.answers.envelopes import fairness_remark
 from compute.answers.receipts import AnswerReceipt, sign_claim
 from compute.answers.skills import SEED, Json, ModelSkill, canonical, encode_input, read_number
+from compute.exact import transformer
 from compute.export.api import TrainedModel
 from compute.export.descriptions import full_name, metrics_of
 from compute.export.manifest import ModelManifest
@@ -71,6 +72,8 @@ class ServedModel:
     batcher: Batcher | None = None
     """None until it runs."""
     embedding: EmbeddingRule | None = None
+    batcher_v1: Batcher | None = None
+    """Of a pretrained model, for callers that can check only version 1 of the exact pass."""
 
     @property
     def base(self) -> PretrainedBase | None:
@@ -156,6 +159,8 @@ class CallPayment:
     on_answers: Callable[["CallPayment", list[HubAnswer]], None] | None = None
     upload: bytes = field(default=b"", repr=False)
     """What `lift_upload` has taken out of the body."""
+    arithmetic: int = transformer.VERSION
+    """The version of the exact pass with which a pretrained model answers."""
 
 
 @dataclass(eq=False)
@@ -210,7 +215,8 @@ class HubAgent:
         """
         self.check_ready()
         served, own = self.served, self.skill(skill)
-        batcher, height = require(served.batcher, "a served model runs"), served.height
+        running = served.batcher_v1 if served.base and payment.arithmetic == 1 else served.batcher
+        batcher, height = require(running, "a served model runs"), served.height
         read: list[Json] = []
         questions: list[ModelQuestion] = []
         if payment.upload and not served.image:
@@ -240,7 +246,7 @@ class HubAgent:
                 steps = await batcher.answer(questions, on_piece, payment.caller)
                 answers = []
                 for result in zip(questions, read, steps, strict=True):
-                    answers.append(self._sign(served, height, *result))
+                    answers.append(self._sign(served, height, payment.arithmetic, *result))
                     payment.check_answer(answers[-1])
                     if len(answers) % INPUTS_AT_ONCE == 0:
                         await trio.lowlevel.checkpoint()
@@ -300,6 +306,7 @@ class HubAgent:
         self,
         served: ServedModel,
         height: Height,
+        arithmetic: int,
         question: ModelQuestion,
         input: Json,
         step: EngineStep,
@@ -325,6 +332,7 @@ class HubAgent:
             rules=question.version,
             embedding=question.embedding,
             base=served.base,
+            arithmetic=arithmetic if served.base else 1,
         )
         receipt = AnswerReceipt(sign_claim(self.key, served.chain, claim), input, output)
         return HubAnswer(output, receipt.to_json(), served.fairness, step.odd_values)

@@ -67,6 +67,12 @@ def open_served_folder(folder: Path, modules: Iterable[str] = ()) -> ServedModel
     The proofs of a study hold its request, so callers do not get them.
     """
     manifest, model = files.read_manifest(folder), load_model(folder, allow_modules=modules)
+    if manifest.is_training_folder:
+        from compute.fitting.folder.api import describe_fit, read_fit
+
+        if manifest != describe_fit(read_fit(folder), manifest.embedding):
+            raise files.damaged(folder, "its model is not that of its last state")
+        return ServedModel(model, manifest, None, Height(0), embedding=manifest.embedding)
     if manifest.is_study_folder:
         if not manifest.adapted_from:
             from compute.studies.model_folder import read_training
@@ -106,7 +112,7 @@ async def fetch_served(
     manifest, proven = chained.manifest, chained.proven
     report = proven.report_of(manifest.best.cid)
     served = ServedModel(await chained.fetch(client), manifest, report, proven.header.height)
-    if proven.task is not None and proven.task.version >= OWN_RULE_SINCE:
+    if proven.training or (proven.task and proven.task.version >= OWN_RULE_SINCE):
         served.embedding = await trio.to_thread.run_sync(inherited_rule, served.trained)
     return served
 

@@ -99,4 +99,5 @@ class Hub:
 
 
 def _taken(agent: HubAgent) -> int:
-    return 0 if agent.served.batcher is None else agent.served.batcher.taken
+    batchers = agent.served.batcher, agent.served.batcher_v1
+    return sum(batcher.taken for batcher in batchers if batcher is not None)

@@ -7,6 +7,7 @@ from typing import Any, Final
 
 from compute.answers.api import Engine, EngineStep
 from compute.cluster.joining import join_cluster
+from compute.exact import transformer
 from compute.export.api import TrainedModel
 from compute.hub.batching import Stepper
 from p2p_aios.types.answers import ModelQuestion
@@ -26,7 +27,9 @@ def count_machines(address: str, token_file: Path | None) -> int:
     return sum(bool(node["Alive"]) for node in ray.nodes())
 
 
-def open_replica(model: TrainedModel | PretrainedBase) -> Stepper:
+def open_replica(
+    model: TrainedModel | PretrainedBase, arithmetic: int = transformer.VERSION
+) -> Stepper:
     """If the cluster cannot run it, the engine is here. Raises as `Engine`."""
     import ray
 
@@ -38,12 +41,12 @@ def open_replica(model: TrainedModel | PretrainedBase) -> Stepper:
     try:
         if ray.is_initialized():
             kind = ray.remote(_Replica).options(num_cpus=0, scheduling_strategy="SPREAD")
-            actor = kind.remote(model, folders)
+            actor = kind.remote(model, arithmetic, folders)
             ray.get(actor.step.remote({}), timeout=START_S_MAX)
             return _RemoteEngine(actor)
     except (ray.exceptions.RayError, ConnectionError) as error:
         log.warning("Ray cannot run the model (%s), so it runs here", type(error).__name__)
-    return Engine(model)
+    return Engine(model, arithmetic)
 
 
 def _base_of(model: TrainedModel | PretrainedBase) -> PretrainedBase | None:
@@ -51,13 +54,15 @@ def _base_of(model: TrainedModel | PretrainedBase) -> PretrainedBase | None:
 
 
 class _Replica(Engine):
-    def __init__(self, model: TrainedModel | PretrainedBase, folders: list[str]) -> None:
+    def __init__(
+        self, model: TrainedModel | PretrainedBase, arithmetic: int, folders: list[str]
+    ) -> None:
         """folders: where the hub has the base. Its machine, or a shared disk, needs no download."""
         if (base := _base_of(model)) is not None:
             from compute.pretrained.api import find_opened
 
             find_opened(base, folders)
-        super().__init__(model)
+        super().__init__(model, arithmetic)
 
 
 class _RemoteEngine:

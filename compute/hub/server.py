@@ -16,7 +16,7 @@ from starlette.applications import Starlette
 from compute.answers.api import Engine
 from compute.hub.access import ApiKey, HubAccess, parse_origin
 from compute.hub.agents import HubAgent, ServedModel
-from compute.hub.batching import Batcher
+from compute.hub.batching import Batcher, LazyEngine
 from compute.hub.following import AgentFollower, keeping_vouchers
 from compute.hub.hub import Hub
 from compute.hub.protocols import a2a, completions, mcp, native, responses
@@ -141,6 +141,10 @@ async def _start(
     on_batch = hub.metrics.batches.labels(agent.name).observe
     served.batcher = Batcher(open_engine, served.limits, replicas or 1, on_batch)
     await nursery.start(served.batcher.run)
+    if served.base is not None:
+        open_v1 = partial(LazyEngine, partial(open_engine, arithmetic=1))
+        served.batcher_v1 = Batcher(open_v1, served.limits, replicas or 1, on_batch)
+        await nursery.start(served.batcher_v1.run)
 
 
 async def _follow(follower: AgentFollower) -> None:

@@ -94,6 +94,10 @@ class ModelFamily(ABC):
         """Which parameters follow a gradient. The others are statistics of the rows."""
         return True
 
+    def vanishing_tensors(self, parameters: Int32s) -> list[str]:  # noqa: ARG002
+        """The names of those whose scale the user's code sets too small for fixed point."""
+        return []
+
     def add_outputs(self, graph: GraphNodes, parameters: Int32s, x: str) -> str | None:  # noqa: ARG002
         """`outputs` in float32, as nodes of an ONNX graph. None if the family has no graph."""
         return None

@@ -71,10 +71,8 @@ def score_model(
         scores.append(evaluate(spec, parameters, shard, watch))
         on_progress(len(scores) / len(shards))
     score = add_scores(scores)
-    accuracy = {"accuracy": _FINE_ONE * score.correct // score.rows}
     if spec.objective is Objective.CHAT:
-        # Free answers are hardly ever correct, so people need the loss.
-        return score, _rounded(accuracy | {"loss": _FINE_ONE * score.loss // (ONE * score.rows)})
+        return score, measure_chats(score)
     if not predictions:  # a family that is not exact need not call `watch`
         family, step = family_of(spec), max(1, CELLS_MAX // max(1, classes))
         for shard in shards:
@@ -85,7 +83,7 @@ def score_model(
     if not classes:
         return score, _rounded(_regression_figures(predicted, labels.astype(np.int32), scale))
     figures = {
-        **accuracy,
+        "accuracy": _FINE_ONE * score.correct // score.rows,
         "f1": _f1(predicted, labels, classes),
         "auc": _auc(np.concatenate(ranks), labels) if ranks else None,
     }
@@ -93,6 +91,25 @@ def score_model(
     if positive is not None:
         figures |= _decision_figures(decided, labels, positive)
     return score, _rounded(figures)
+
+
+def measure_chats(score: Score) -> tuple[Metric, ...]:
+    """Find the metrics of chats. Free answers are hardly ever correct, so people need the loss."""
+    accuracy = _FINE_ONE * score.correct // score.rows
+    return _rounded({"accuracy": accuracy, "loss": _FINE_ONE * score.loss // (ONE * score.rows)})
+
+
+def measure_outputs(
+    outputs: Int32s, predicted: Int32s, labels: Int64s, scale: Fraction
+) -> tuple[Metric, ...]:
+    """Find the metrics of `score_model` from outputs, and the classes or numbers that they mean."""
+    if (classes := outputs.shape[1]) == 1:
+        return _rounded(_regression_figures(predicted, labels.astype(np.int32), scale))
+    accuracy = _FINE_ONE * int((predicted == labels).sum()) // len(labels)
+    figures = {"accuracy": accuracy, "f1": _f1(predicted, labels, classes)}
+    if classes <= AUC_CLASSES_MAX:
+        figures["auc"] = _auc(np.stack([log_odds(outputs, k) for k in range(classes)], 1), labels)
+    return _rounded(figures)
 
 
 def score_recommender(

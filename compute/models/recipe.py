@@ -8,17 +8,19 @@ number of `compute.models.registry`. A change of a released form is a new VERSIO
 A recipe may come from anybody. Reading one runs no code that it names.
 """
 
-from collections.abc import Iterator
+from collections.abc import Iterator, Sequence
 from contextlib import contextmanager
 from contextvars import ContextVar
-from dataclasses import dataclass
-from typing import Annotated, ClassVar, Final, Protocol
+from dataclasses import dataclass, replace
+from typing import Annotated, Any, ClassVar, Final, Protocol
 
+from compute.exact import transformer
 from compute.models.registry import load_part, numbered_family
 from p2p_aios.codec import cbor, schema
+from p2p_aios.codec.cid import cid_of
 from p2p_aios.codec.limits import Size
-from p2p_aios.errors import Invalid
-from p2p_aios.types.model import DOCUMENT_BYTES_MAX, PARAMETERS_MAX
+from p2p_aios.errors import Invalid, require
+from p2p_aios.types.model import DOCUMENT_BYTES_MAX, PARAMETERS_MAX, ModelSpec
 
 VERSION: Final = 1
 NAMED_VALUES_MAX: Final = 2 * PARAMETERS_MAX
@@ -26,6 +28,8 @@ NAMED_VALUES_MAX: Final = 2 * PARAMETERS_MAX
 saved model holds as many."""
 FIRST_LEARNING: Final = {3: 3, 4: 3}
 """By family: the version of `learning` from which on all validators know it."""
+ARITHMETIC_LEARNING: Final = {1: 1, 2: 4}
+"""The same by version of the exact pass."""
 _LEARNING: Final[ContextVar[int | None]] = ContextVar("learning", default=None)
 
 
@@ -67,9 +71,7 @@ def decode_recipe(blob: bytes) -> ModelRecipe:
         case [int(version), int(), *_] if version > VERSION:
             raise newer_recipe()
         case [int(version), int(number), *_] if min(version, number) >= 1:
-            if (learning := _LEARNING.get()) and learning < FIRST_LEARNING.get(number, 0):
-                why = f"validators do not read this model under version {learning} of learning"
-                raise Invalid("recipe_too_new", why)
+            _require_learning(FIRST_LEARNING.get(number, 0))
             kind: type[ModelRecipe] = load_part(numbered_family(number).recipe)
         case _:
             raise malformed_recipe("it begins with a version and a family, which count from 1")
@@ -80,9 +82,38 @@ def decode_recipe(blob: bytes) -> ModelRecipe:
     return recipe
 
 
+def require_arithmetic(arithmetic: int) -> None:
+    """Raises Invalid(`recipe_too_new`) for a version of the exact pass that is unknown here."""
+    if arithmetic > transformer.VERSION:
+        raise newer_recipe()
+    _require_learning(ARITHMETIC_LEARNING[arithmetic])
+
+
+def arithmetic_in(documents: Sequence[bytes]) -> int:
+    """The version of the exact pass that a model's recipe names, or else 1.
+
+    Raises as `decode_recipe`.
+    """
+    return getattr(decode_recipe(documents[0]), "arithmetic", 1) if documents else 1
+
+
+def downgrade_model(spec: ModelSpec, document: bytes) -> tuple[ModelSpec, bytes]:
+    """Put an untrained transformer and its recipe into version 1 of the exact pass."""
+    recipe: Any = decode_recipe(document)
+    older = encode_recipe(replace(recipe, arithmetic=1))
+    terms = require(spec.recipe, "a transformer has a recipe")
+    return replace(spec, recipe=replace(terms, document=cid_of(older))), older
+
+
+def _require_learning(first: int) -> None:
+    if (learning := _LEARNING.get()) and learning < first:
+        why = f"validators do not read this model under version {learning} of learning"
+        raise Invalid("recipe_too_new", why)
+
+
 @contextmanager
 def under_learning(version: int) -> Iterator[None]:
-    """Inside, later families are unknown, so that validators agree with those of older programs."""
+    """Inside, later recipes are unknown, so that validators agree with those of older programs."""
     token = _LEARNING.set(version)
     try:
         yield

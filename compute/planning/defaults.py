@@ -31,6 +31,7 @@ from p2p_aios.types.model import (
     TrainingPlan,
     count_parameters,
     is_opaque,
+    pretrained_of,
 )
 from p2p_aios.types.workload import (
     EVALUATION_WORK_MAX,
@@ -190,7 +191,9 @@ def commit_blocks(model: ModelSpec, plan: TrainingPlan, rows: int, slowness: int
 
 
 def attest_blocks(task: SubmitTask) -> int:
-    return _window(120 if is_opaque(task.model) else 40, round_work(task))
+    """A transformer gets twice the time: it may run in version 1 of the exact pass, on numpy."""
+    slowness = 2 if pretrained_of(task.model) else 1
+    return _window(120 if is_opaque(task.model) else 40, slowness * round_work(task))
 
 
 def _window(least: int, work: float) -> int:

@@ -88,7 +88,7 @@ def divide_rows(request: TaskRequest, tables: list[LoadedTable], keeps_order: bo
     """keeps_order: of the first table's columns. Raises Invalid as `hold_back`."""
     wishes, label = request.wishes, request.label
     if not request.is_sample:
-        rank = _rank_as_in(tables[0]) if keeps_order else _rank_by_name
+        rank = _rank_as_in(tables[0]) if keeps_order else rank_by_name
         tables = [
             replace(t, table=t.table.select(sorted(t.table.column_names, key=rank))) for t in tables
         ]
@@ -146,7 +146,7 @@ def _join_column(name: str, pieces: Sequence[pa.ChunkedArray]) -> pa.ChunkedArra
     return pa.chunked_array(chunks, kind)
 
 
-def _rank_by_name(name: str) -> list[tuple[int, str]]:
+def rank_by_name(name: str) -> list[tuple[int, str]]:
     """So the order in a file cannot change the model. `pixel2` stays before `pixel10`."""
     pieces = re.split("([0-9]+)", column_key(name))
     return [(len(piece) if place % 2 else 0, piece) for place, piece in enumerate(pieces)]

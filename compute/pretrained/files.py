@@ -9,13 +9,14 @@ from dataclasses import dataclass, replace
 from pathlib import Path
 from typing import Any, Final, TypeVar
 
+from compute.exact.transformer import VERSION
 from compute.exact.transformer.architecture import Architecture, unsupported
 from compute.exact.transformer.decoder import Decoder
 from compute.exact.transformer.encoder import Encoder
 from compute.exact.transformer.image_architecture import ImageArchitecture
 from compute.exact.transformer.image_encoder import ImageEncoder
-from compute.exact.transformer.known import checked_kernels
-from compute.exact.transformer.layers import Kernels, Tensors
+from compute.exact.transformer.layers import Tensors
+from compute.exact.transformer.opening import open_model
 from compute.pretrained.config import (
     PREPROCESSOR,
     malformed,
@@ -113,20 +114,20 @@ class Pretrained:
         yield snapshot.fetch
         snapshot.remember({})
 
-    def load(self, kind: type[_M], kernels: Kernels | None = None) -> _M:
+    def load(self, kind: type[_M], arithmetic: int = VERSION) -> _M:
         """Raises Invalid: `pretrained_misfit`, `pretrained_malformed`, `pretrained_unsupported`;
         Unavailable: `arithmetic_differs`, `memory_exhausted`."""
         if self.architecture.is_decoder != (kind is Decoder):
             why = "is an encoder, and cannot chat" if kind is Decoder else "is no encoder"
             raise Invalid("pretrained_misfit", f"this model {why}")
         with self._open_tensors() as tensors:
-            return kind(self.architecture, tensors, kernels or checked_kernels())
+            return open_model(kind, self.architecture, tensors, arithmetic)
 
-    def load_image_encoder(self, kernels: Kernels | None = None) -> ImageEncoder:
+    def load_image_encoder(self, arithmetic: int = VERSION) -> ImageEncoder:
         """Raises as `load`."""
         sizes = self.image_architecture
         with self._open_tensors() as tensors:
-            return ImageEncoder(sizes, tensors, kernels or checked_kernels(takes_images=True))
+            return open_model(ImageEncoder, sizes, tensors, arithmetic)
 
     def _open_tensors(self) -> AbstractContextManager[Tensors]:
         size = sum(path.stat().st_size for path in self.weights)

@@ -5,7 +5,9 @@
 `pretrained` runs transformers, without a chain. `agents` asks agents, and checks their answers.
 `contributing` runs a contributor or an examiner. `studies` submits and follows studies, and
 `study_folder` saves their results. `batches` runs a model on a file, with its parts `batch_*`.
+`trainings` fits a model to a file, with its parts `training_*`.
 docs/developers/sdk.md names what is public. `naming` is a part of `models`, and `measuring`
 and `standards` are parts of `fairness`. `hub_client`, `vouchers` and `answer_checks` are parts of
 `agents`. For the commands, `predicting` applies a model to a file, and `jobs` follows single jobs.
+`retraining` repeats a training job from its data.
 """

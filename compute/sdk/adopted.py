@@ -1,7 +1,7 @@
-"""What a chain without version 3 of `learning` cannot do for a task or a model.
+"""What a chain with an older version of `learning` cannot do for a task or a model.
 
-The ledger sees only the CID of a features document. So it would take the payment for a task that
-its panel must then call unfit.
+The ledger sees only the CID of a features document or a recipe. So it would take the payment for a
+task that its panel must then call unfit.
 """
 
 from collections.abc import Callable, Iterable
@@ -9,10 +9,12 @@ from dataclasses import replace
 
 from compute.planning.taskfile import TaskDraft
 from p2p_aios.codec.cid import matches
+from p2p_aios.ledger.learning.seating import obstacle_of
 from p2p_aios.sdk import Client
 from p2p_aios.sdk.chapters import ADOPTING, follows_chapter, require_chapter
 from p2p_aios.types.aggregation import MEANS
 from p2p_aios.types.learning import SubmitTask
+from p2p_aios.types.model import DOCUMENT_BYTES_MAX
 from p2p_aios.units import Cid
 
 __all__: list[str] = []
@@ -56,6 +58,48 @@ async def adapt_features(
     )
     uploads = tuple(encode_features(older) if blob in own else blob for blob in draft.uploads)
     return replace(draft, task=replace(task, features=older.cid), uploads=uploads)
+
+
+async def adapt_arithmetic(
+    client: Client, draft: TaskDraft, on_warning: Callable[[str], object]
+) -> TaskDraft:
+    """The draft in version 1 of the exact pass, if the chain or a contributor has no other.
+
+    A parent model keeps its recipe. Raises as `require_chapter` if the validators cannot read that.
+    """
+    task, terms = draft.task, draft.task.model.recipe
+    if terms is None or terms.pretrained is None:
+        return draft
+    if not await follows_chapter(client, "learning", 4):
+        why = f"this chain has not adopted version 4 of learning. {ADOPTING}"
+    elif await _has_old_contributor(client, task):
+        why = "a contributor has not been upgraded"
+    else:
+        return draft
+    from compute.models.lora.recipe import LoraRecipe
+    from compute.models.recipe import decode_recipe, downgrade_model
+
+    own = next((blob for blob in draft.uploads if matches(terms.document, blob)), None)
+    document = own or await client.get_blob(terms.document, DOCUMENT_BYTES_MAX)
+    recipe = decode_recipe(document)
+    if not isinstance(recipe, LoraRecipe) or recipe.arithmetic == 1:
+        return draft
+    if task.parent is not None:
+        await require_chapter(client, "learning", 4, "a task that goes on with this model")
+        on_warning(f"{why}, and cannot train this model, which has version 2 of the exact pass")
+        return draft
+    on_warning(f"the model gets version 1 of the exact pass, which is slower, because {why}")
+    model, older = downgrade_model(task.model, document)
+    uploads = (*(blob for blob in draft.uploads if blob != own), older)
+    return replace(draft, task=replace(task, model=model), uploads=uploads)
+
+
+async def _has_old_contributor(client: Client, task: SubmitTask) -> bool:
+    """Whether a worker with only version 1 could get a seat, if it serves the submitter."""
+    return any(
+        worker.arithmetic == 1 and obstacle_of(worker, worker.address, task) is None
+        for worker in await client.workers()
+    )
 
 
 async def warn_of_old_rules(

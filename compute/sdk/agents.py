@@ -16,6 +16,7 @@ from compute.answers.receipts import AnswerReceipt, parse_receipt, read_receipt
 from compute.answers.skills import canonical, encode_input
 from compute.export.api import TrainedModel
 from compute.export.manifest import is_model_folder, read_manifest
+from compute.models.recipe import arithmetic_in
 from compute.planning.api import OnWarning, log
 from compute.sdk.answer_checks import recompute_answer, verify_answer, verify_answer_offline
 from compute.sdk.hub_client import HubClient
@@ -92,6 +93,8 @@ async def draft_agent(
     trained = await fetch_model(client, record.number)
     if bond:
         check_disputable(trained, disputable_bytes(await client.params()))
+        if arithmetic_in(trained.family.documents) > 1:
+            await require_chapter(client, "learning", 4, "a bond for this model")
     listing = listing_of(trained, endpoint)
     number = None if channel else record.number
     return RegisterAgent(name, number, channel, price, bond, key.public_key, listing)
@@ -172,7 +175,7 @@ async def find_owned(client: Client, owner: Address, name: str) -> AgentView | N
 
 
 def is_of_study(receipt: AnswerReceipt) -> bool:
-    """Whether it names only weights, as when a hub serves the folder of a study."""
+    """Whether it names only weights, as when a hub serves the folder of a study or a training."""
     claim = receipt.claim
     return (claim.agent, claim.model, claim.task, claim.base) == (None, None, None, None)
 
@@ -184,8 +187,8 @@ def find_folder(receipt: AnswerReceipt, file: Path) -> Path | None:
         if name_after(folder.name) == claim.name and is_model_folder(str(folder)):
             manifest = read_manifest(folder)
             is_same = (manifest.chain, manifest.best.cid) == (receipt.signed.chain, claim.weights)
-            # The folder of a study proves no record, so only the user may choose it for one.
-            if is_same and (is_of_study(receipt) or not manifest.is_study_folder):
+            # A folder without a source proves no record, so only the user may choose it for one.
+            if is_same and (is_of_study(receipt) or manifest.source):
                 return folder
     return None
 

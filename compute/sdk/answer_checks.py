@@ -165,7 +165,7 @@ def verify_answer_offline(
     if (
         folder is not None
         and is_model_folder(str(folder))
-        and read_manifest(Path(folder)).is_study_folder
+        and not read_manifest(Path(folder)).source
     ):
         return _compare_folder(receipt, Path(folder))
     source = source_of(receipt)
@@ -210,7 +210,7 @@ def recompute_answer(
         raise Invalid("answer_unrepeatable", why)
     has_rule = any(own.claim.embedding for own in receipt.batch)
     rule = inherited_rule(model, claim.embedding) if has_rule else None
-    verification = _repeat(verification, receipt, Engine(model), rule)
+    verification = _repeat(verification, receipt, model, rule)
     return _check_remarks(verification, receipt, model.features)
 
 
@@ -243,7 +243,7 @@ def recompute_pretrained(
     if base.name and folder:
         note = f"the folder has the receipt's model; nothing shows that this is {base.title}"
         verification = replace(verification, notes=(*verification.notes, note))
-    return _repeat(verification, receipt, Engine(base), rule)
+    return _repeat(verification, receipt, base, rule)
 
 
 def _check_pretrained(receipt: AnswerReceipt, base: PretrainedBase) -> AnswerVerification:
@@ -259,15 +259,17 @@ def _check_pretrained(receipt: AnswerReceipt, base: PretrainedBase) -> AnswerVer
 def _repeat(
     verification: AnswerVerification,
     receipt: AnswerReceipt,
-    engine: Engine,
+    model: TrainedModel | PretrainedBase,
     rule: EmbeddingRule | None,
 ) -> AnswerVerification:
     """rule: the model's own. A fine-tuned one may also embed without any, as old folders do."""
     differences, allowed = verification.differences, (rule,) if receipt.claim.base else (rule, None)
     if any(own.claim.embedding not in allowed for own in receipt.batch):
         differences += ("the pooling, length or normalising is not the model's own",)
+    versions = {own.claim.arithmetic for own in receipt.batch}
+    engines = {arithmetic: Engine(model, arithmetic) for arithmetic in versions}
     for own in receipt.batch:
-        step = engine.answer(own.question)
+        step = engines[own.claim.arithmetic].answer(own.question)
         if step.fault is not None:
             differences += (f"the model refuses this input: {step.fault[1]}",)
         elif step.digest != own.claim.output:
@@ -308,7 +310,8 @@ def _compare_folder(receipt: AnswerReceipt, folder: Path) -> AnswerVerification:
     if named != (own.chain, None, own.best.cid, own.features):
         return AnswerVerification(("the receipt is not of the model in this folder",))
     note = "the receipt was only compared with the folder, which `aios verify model` checks"
-    verification = AnswerVerification((), (note,), "folder", is_proven=False)
+    notes = (note, _RULE_UNCHECKED) if claim.embedding else (note,)
+    verification = AnswerVerification((), notes, "folder", is_proven=False)
     return _check_remarks(verification, receipt, read_features(folder / FEATURES_FILE))
 
 

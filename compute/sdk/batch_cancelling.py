@@ -55,7 +55,7 @@ async def cancel_job(
     Raises Invalid: `unknown_job`, `not_submitter`, `unknown_action`; and as `Client.send`.
     """
     job, tariff = await client.job(id), await read_tariff(client)
-    _require_submitter(key, job.submitter)
+    require_submitter(key, job.submitter)
     if job.state.is_open:
         await require_chapter(client, "compute", 4, "cancelling a job")
     fees: list[int] = []
@@ -77,12 +77,14 @@ async def cancel_batch(
     Unavailable(`account_busy`); and as `Client.send`.
     """
     (chain, _), tariff = await client.chain(), await read_tariff(client)
-    async with _take_journal(out, key.address) as journal:
+    if not (place := journal_place(out)).is_file():
+        raise Invalid("unknown_job", f"no batch or training is ordered for the output {out}")
+    async with take_journal(place, key.address) as journal:
         uncounted = [part for part in journal.parts if part.signed]
         for body in (part.read_signed() for part in uncounted):
             if body.chain_id != chain:
                 raise Invalid("batch_differs", "this batch runs on another chain; see --rpc")
-            _require_submitter(key, address_of(body.sender))
+            require_submitter(key, address_of(body.sender))
         jobs, pending = await _find_jobs(client, tariff, uncounted)
         if tariff.version >= 4:
             await _send_cancellations(client, key, tariff, jobs, approve, journal.add_fee)
@@ -95,18 +97,16 @@ async def cancel_batch(
     return _add_up(ended, cost.paid, sum(part.locked for part in pending), cost.fees - unspent)
 
 
-def _require_submitter(key: KeyPair, submitter: Address) -> None:
+def require_submitter(key: KeyPair, submitter: Address) -> None:
     if submitter != key.address:
         why = f"only its submitter {format_address(submitter)} can cancel it; use that --key"
         raise Invalid("not_submitter", why)
 
 
 @asynccontextmanager
-async def _take_journal(out: str | Path, account: Address) -> AsyncIterator[PartJournal]:
-    """If a run holds it, ask that run to stop."""
-    place, deadline_s = journal_place(out), trio.current_time() + STOPPING_S
-    if not place.is_file():
-        raise Invalid("unknown_job", f"no batch is ordered for the output {out}")
+async def take_journal(place: Path, account: Address) -> AsyncIterator[PartJournal]:
+    """Lock a journal. If a run holds it, ask that run to stop."""
+    deadline_s = trio.current_time() + STOPPING_S
     request = cancel_request(place, account)
     with ExitStack() as stack:
         stack.callback(request.unlink, missing_ok=True)
@@ -120,7 +120,7 @@ async def _take_journal(out: str | Path, account: Address) -> AsyncIterator[Part
             if trio.current_time() >= deadline_s:
                 raise Unavailable(
                     "account_busy",
-                    "the program that runs this batch does not stop, or has another --key; "
+                    "the program that runs this job does not stop, or has another --key; "
                     "end it, and repeat this",
                 )
             request.touch()

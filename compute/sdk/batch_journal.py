@@ -22,7 +22,7 @@ from p2p_aios.tables.s3 import is_s3, object_key
 from p2p_aios.types.compute import SubmitJob
 from p2p_aios.types.transaction import Transaction, TransactionBody
 from p2p_aios.types.views import Natural
-from p2p_aios.units import Address, Amount, Hash
+from p2p_aios.units import Address, Amount, Cid, Hash
 
 JOURNAL_SUFFIX: Final = ".parts"
 _TABLES: Final = ("part", "results", "fact")
@@ -121,6 +121,15 @@ class PartJournal:
         with self._database:
             self._put("fact", name, value)
 
+    def keep_blob(self, cid: Cid, blob: bytes) -> None:
+        """Store a result that is known by its hash, such as a state of a training."""
+        with self._database:
+            self._put("results", cid.hex(), blob)
+
+    def load_blob(self, cid: Cid) -> bytes:
+        """Read what `keep_blob` has stored. Empty if there is none."""
+        return self.read("results", cid.hex())
+
     def finish(self, fingerprint: bytes, counts: bytes) -> None:
         """Drop the results. What stays keeps a second run from paying again."""
         self.parts = [replace(part, is_fetched=False) for part in self.parts]
@@ -160,7 +169,7 @@ def open_part_journal(path: Path) -> Iterator[PartJournal]:
     with os.fdopen(os.open(path, os.O_RDWR | os.O_CREAT, 0o600), "rb") as lock:
         # Without links, another run has removed it just now.
         if not try_lock(lock.fileno(), path) or not os.fstat(lock.fileno()).st_nlink:
-            why = f"another program is running this batch; see {path}"
+            why = f"another program is running this job; see {path}"
             raise Unavailable("account_busy", why, Trait.LATER)
         # On macOS and NFS, SQLite's own locks would wait for ours.
         place = f"{path.absolute().as_uri()}?nolock=1"
@@ -189,5 +198,5 @@ def _prepare(path: Path, database: sqlite3.Connection) -> None:
 
 
 def _damaged(path: Path) -> Corrupt:
-    why = f"{path} is damaged, or no journal of a batch; without it, all parts are paid anew"
+    why = f"{path} is damaged, or no journal of a job; without it, a batch is paid anew"
     return Corrupt("batch_journal_damaged", why)

@@ -4,7 +4,6 @@ A part is signed anew only if its job was refunded, its result is useless, or it
 never be included. Until that is known, only the same bytes are sent again.
 """
 
-import math
 from collections import Counter
 from collections.abc import Callable, Sequence
 from contextlib import suppress
@@ -17,7 +16,7 @@ from compute.batch.api import ChosenModel
 from compute.batch.parts import decode_results, encode_rows
 from compute.sdk.batch_journal import PartEntry, PartJournal, cancel_request
 from compute.sdk.batch_ledger import find_job, is_void
-from compute.sdk.batch_prices import BatchTerms, JobTariff, OnOrder
+from compute.sdk.batch_prices import BatchTerms, JobTariff, OnOrder, require_audits
 from compute.sdk.batch_rows import RowSpool
 from p2p_aios.codec import schema
 from p2p_aios.codec.cid import cid_of
@@ -25,6 +24,7 @@ from p2p_aios.crypto.keys import KeyPair, format_address
 from p2p_aios.errors import Invalid, Unavailable
 from p2p_aios.ledger.compute.queries import BatchOffer, GetOffers, JobView, get_offers
 from p2p_aios.ledger.compute.records import JobStatus
+from p2p_aios.sdk.chapters import ADOPTING
 from p2p_aios.sdk.client import Client
 from p2p_aios.types.batches import AVOIDED_MAX, BatchArguments
 from p2p_aios.types.compute import JobKind, SubmitJob, WorkerCondition
@@ -42,11 +42,8 @@ AVOIDING_S: Final = 600.0
 LOOKS_PER_BLOCK: Final = 4
 """At the last part of a batch. With more parts the looks become rarer, down to one in a block."""
 RESENDING_BLOCKS: Final = 4
-_START_S: Final = 60
-"""A worker may have to start a process and to compile its kernels."""
-_SLACK: Final = 9
-"""A worker may have three parts for each core, and be three times as slow as we estimate."""
-_DOWNLOADED_PARAMETERS_PER_S: Final = 2_000_000
+_V1_SLOWNESS: Final = 2
+"""An upgraded worker calculates version 1 of the exact pass with numpy alone."""
 
 
 class PartOrders:
@@ -91,13 +88,15 @@ class PartOrders:
                 f"`aios worker join --allow-batch {'MODEL' if base else TABLES_ONLY}`, "
                 "or calculate here with --local",
             )
-        if not offers.is_audited:
+        arithmetic = self._chosen.model.arithmetic
+        workers = [offer for offer in workers if offer.arithmetic >= arithmetic]
+        if not workers:
             raise Invalid(
-                "base_not_accepted",
-                f"too few validators accept {self._chosen.title}, so nobody would check the "
-                "workers; choose a model of `aios learn bases`, or ask their operators to add it "
-                "to compute.bases",
+                "no_worker",
+                f"this batch needs version {arithmetic} of the exact pass, which only --local "
+                f"gives now: {self.explain_old_workers()}",
             )
+        require_audits(offers, self._chosen.title)
         if (cover := max(offer.cover for offer in workers)) < payment:
             raise Invalid(
                 "no_worker",
@@ -105,6 +104,12 @@ class PartOrders:
                 f"more than {format_amount(Amount(cover))}; lower --price or --part-rows",
             )
         return [offer for offer in workers if offer.cover >= payment]
+
+    def explain_old_workers(self) -> str:
+        """Why no worker offers the newest version of the exact pass."""
+        if self.tariff.version < 4:
+            return f"this chain has not adopted version 4 of compute. {ADOPTING}"
+        return f"no running worker for {self._chosen.title} has been upgraded"
 
     def present(self, workers: Sequence[BatchOffer]) -> list[BatchOffer]:
         """Those that are not off, and have not just missed."""
@@ -133,11 +138,11 @@ class PartOrders:
         return SubmitJob(JobKind.BATCH, inputs, encoded, payment, window)
 
     def _window(self, part: PartEntry, doublings: int) -> int:
-        base, params = self._chosen.model.base, self.tariff.params
-        download_s = base.parameters / _DOWNLOADED_PARAMETERS_PER_S if base else 0
-        window_ms = (1000 * (_START_S + download_s) + _SLACK * part.work_ms) * (1 << doublings)
-        blocks = max(params.reveal_blocks_min, math.ceil(window_ms / params.block_interval_ms))
-        return self._terms.window_blocks or min(blocks, params.window_blocks_max)
+        model = self._chosen.model
+        slowness = _V1_SLOWNESS if model.base and model.arithmetic == 1 else 1
+        usual = self.tariff.usual_window(model.base, slowness * part.work_ms)
+        longest = self.tariff.params.window_blocks_max
+        return self._terms.window_blocks or min(usual << doublings, longest)
 
     def _avoided(self, workers: Sequence[BatchOffer]) -> tuple[Address, ...]:
         """Where the chain avoids a worker, the order does not: the worker may return meanwhile."""

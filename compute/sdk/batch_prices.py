@@ -1,5 +1,6 @@
 """What a part of a batch pays, and which fees it causes."""
 
+import math
 from collections.abc import Callable
 from dataclasses import dataclass
 from typing import Final
@@ -9,6 +10,7 @@ from p2p_aios.codec import schema
 from p2p_aios.errors import Invalid
 from p2p_aios.ledger.activation.queries import list_chapters
 from p2p_aios.ledger.chapters import RULEBOOK
+from p2p_aios.ledger.compute.queries import BatchOffers
 from p2p_aios.ledger.query import NoParameters
 from p2p_aios.ledger.signing import UNWRITTEN_BYTES
 from p2p_aios.params import Params
@@ -17,7 +19,8 @@ from p2p_aios.types.action import Action
 from p2p_aios.types.activation import Edition
 from p2p_aios.types.batches import PART_ROWS_MAX
 from p2p_aios.types.compute import SubmitJob
-from p2p_aios.units import AIOS, Amount, format_amount
+from p2p_aios.types.pretrained import PretrainedBase
+from p2p_aios.units import AIOS, Address, Amount, format_amount
 
 PRICE_PER_S: Final = AIOS // 100
 PAYMENT_MIN: Final = AIOS // 100
@@ -25,6 +28,11 @@ PAY_PER_FEE: Final = 10
 """By default a part pays for its work, and so many times the fees of its order and its receipt."""
 _ENVELOPE_BYTES: Final = 200
 """More than a transaction has beside its action."""
+_START_S: Final = 60
+"""A worker may have to start a process and to compile its kernels."""
+_SLACK: Final = 9
+"""A worker may have three parts for each core, and be three times as slow as we estimate."""
+_DOWNLOADED_PARAMETERS_PER_S: Final = 2_000_000
 OnOrder = Callable[[Amount, Amount], None]
 """Gets the payment and the highest fee of a transaction, before that is stored or sent. It refuses
 by raising Invalid."""
@@ -82,6 +90,13 @@ class JobTariff:
         wanted = order.payment + PAY_PER_FEE * (self.fee(order) + self.receipt_fee)
         return Amount(max(order.payment, min(wanted, cover)))
 
+    def usual_window(self, base: PretrainedBase | None, work_ms: int, fetching_s: int = 0) -> int:
+        """The blocks that a slow worker needs for a part, if it must download the base first."""
+        download_s = base.parameters / _DOWNLOADED_PARAMETERS_PER_S if base else 0
+        window_ms = 1000 * (_START_S + download_s + fetching_s) + _SLACK * work_ms
+        blocks = math.ceil(window_ms / self.params.block_interval_ms)
+        return min(max(self.params.reveal_blocks_min, blocks), self.params.window_blocks_max)
+
     def describe_loss(self, payment: Amount) -> str:
         """Empty if the worker gains."""
         if payment > self.receipt_fee:
@@ -94,6 +109,26 @@ class JobTariff:
 
 def approve_all(_payment: Amount, _fee: Amount) -> None:
     pass
+
+
+def require_audits(offers: BatchOffers, title: str) -> None:
+    """Refuse a model that validators cannot repeat. Raises Invalid(`base_not_accepted`)."""
+    if not offers.is_audited:
+        raise Invalid(
+            "base_not_accepted",
+            f"too few validators accept {title}, so nobody would check the workers; choose a "
+            "model of `aios learn bases`, or ask their operators to add it to compute.bases",
+        )
+
+
+async def require_funds(client: Client, account: Address, cost: int, what: str) -> None:
+    """Refuse work that the account cannot pay. Raises Invalid(`funds_insufficient`)."""
+    if (balance := (await client.account(account)).balance) < cost:
+        raise Invalid(
+            "funds_insufficient",
+            f"the {what} needs {format_amount(Amount(cost))} AIOS with its fees, but the balance "
+            f"is {format_amount(balance)}; use another --key, or a lower --price",
+        )
 
 
 async def read_tariff(client: Client) -> JobTariff:

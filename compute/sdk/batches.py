@@ -51,7 +51,7 @@ from compute.sdk.batch_journal import (
 )
 from compute.sdk.batch_orders import ORDERS_MAX as ORDERS_MAX
 from compute.sdk.batch_orders import PartOrders
-from compute.sdk.batch_prices import BatchTerms, OnOrder, approve_all, read_tariff
+from compute.sdk.batch_prices import BatchTerms, OnOrder, approve_all, read_tariff, require_funds
 from compute.sdk.batch_rows import RowSpool, usual_part_s
 from p2p_aios.codec import schema
 from p2p_aios.codec.cid import cid_of
@@ -66,8 +66,8 @@ from p2p_aios.system.files import flush_path, sync_folder
 from p2p_aios.system.paths import with_folders
 from p2p_aios.system.steady import changed
 from p2p_aios.tables.s3 import exists, local_copy
-from p2p_aios.types.batches import BatchTask
-from p2p_aios.units import Address, Amount, format_amount
+from p2p_aios.types.batches import BatchModel, BatchTask
+from p2p_aios.units import Address, Amount
 
 __all__ = [
     "BatchCost",
@@ -229,12 +229,7 @@ class FileBatch:
             self._warn("all workers for this model are off or have just missed, so parts may wait")
         if jobs and (loss := orders.tariff.describe_loss(cheapest)):
             self._warn(f"on the smallest part, {loss}; raise --price or --part-rows")
-        if (balance := (await client.account(account)).balance) < payment + fees:
-            raise Invalid(
-                "funds_insufficient",
-                f"the batch needs {format_amount(Amount(payment + fees))} AIOS with its fees, but "
-                f"the balance is {format_amount(balance)}; use another --key, or a lower --price",
-            )
+        await require_funds(client, account, payment + fees, "batch")
         is_private = (await client.read(list_members, NoParameters())).is_private
         counts = (self._rows, self._rows - self._spool.count, len(parts), len(parts) - len(left))
         return BatchQuote(*counts, len(unpaid), present, payment, fees, is_private)
@@ -258,39 +253,49 @@ class FileBatch:
             for ending in ("written", "cancelled"):
                 if journal.read("fact", ending):
                     journal.note_fact(ending, b"")
-            await (await self._open_orders(client, terms)).run(key, on_rows, approve)
+            orders = await self._open_orders(client, terms, self.chosen)
+            await orders.run(key, on_rows, approve)
             parts = tuple(RecordedPart(require(it.job, "settled"), it.rows) for it in journal.parts)
             record = replace(self._record, chain=(await client.chain())[0], parts=parts)
             await trio.to_thread.run_sync(self._finish, record)
         rows, failed, cut = map(int, journal.read("fact", "counts").split())
         return self._summarize(WrittenOutput(rows, failed, cut), journal.parts)
 
-    async def _open_orders(self, client: Client, terms: BatchTerms) -> PartOrders:
+    async def _open_orders(
+        self, client: Client, terms: BatchTerms, chosen: ChosenModel
+    ) -> PartOrders:
         tariff = await read_tariff(client)
         terms.check(tariff.params)
         return PartOrders(
-            client, tariff, self.chosen, self._spool, self._journal, terms, self.notes.append
+            client, tariff, chosen, self._spool, self._journal, terms, self.notes.append
         )
 
     async def _plan(self, client: Client, terms: BatchTerms) -> PartOrders:
         """Divide the rows, or find out how far an earlier run has come."""
         await require_batches(client)
-        journal, orders = self._journal, await self._open_orders(client, terms)
+        journal = self._journal
         if not journal.has_orders:
-            await orders.find_workers()  # before a large file is read
+            await self._choose_version(client, terms)  # before a large file is read
         await trio.to_thread.run_sync(self._read, trio.from_thread.check_cancelled)
         chain, _ = await client.chain()
-        identity = identify_batch(chain, self.chosen.model, self._spool.hasher.digest())
-        is_same, written = (
-            journal.read("fact", "identity") == identity,
-            journal.read("fact", "written"),
-        )
+        digest = self._spool.hasher.digest()
+        versions: dict[bytes, BatchModel] = {
+            identify_batch(chain, model, digest): model for model in self.chosen.versions
+        }
+        begun = versions.get(journal.read("fact", "identity"))
+        is_same, written = begun is not None, journal.read("fact", "written")
         if journal.has_orders and not (is_same or written or journal.read("fact", "cancelled")):
             raise Invalid(
                 "batch_differs",
                 "the unfinished batch for this output has other rows, another model or another "
                 f"chain; restore them, end it with `aios job cancel`, or delete {journal.path}",
             )
+        if journal.has_orders and begun is not None:
+            self._use(begun)  # Its parts are paid for in that version.
+        elif journal.has_orders:
+            self._require_place()
+            await self._choose_version(client, terms)
+        orders = await self._open_orders(client, terms, self.chosen)
         if is_same and written and not self._is_written:
             self._is_written = written == await trio.to_thread.run_sync(self._fingerprint)
         if not self._is_written:
@@ -299,11 +304,30 @@ class FileBatch:
                 fitting = await orders.find_workers()
                 workers = orders.present(fitting) or fitting
                 parts = self._spool.divide(len(workers), terms.part_rows, usual_part_s(workers))
-                journal.begin(identity, parts)
+                journal.begin(identify_batch(chain, self.chosen.model, digest), parts)
                 if self.chosen.reader:
                     journal.note_fact("reader", b"%d" % self.chosen.reader)
             await orders.collect()
         return orders
+
+    async def _choose_version(self, client: Client, terms: BatchTerms) -> None:
+        """Take the newest version of the exact pass that a worker has. Raises as `find_workers`."""
+        versions = self.chosen.versions
+        orders = await self._open_orders(client, terms, replace(self.chosen, model=versions[0]))
+        fitting = await orders.find_workers()
+        offered = [offer.arithmetic for offer in orders.present(fitting) or fitting]
+        model = [model for model in versions if model.arithmetic <= max(offered)][-1]
+        self._use(model)
+        used = f"this batch uses version {model.arithmetic} of the exact pass"
+        if model != versions[-1]:
+            why = orders.explain_old_workers()
+            self._warn(f"{used}, whose last digits differ from those of --local: {why}")
+        elif min(offered) < model.arithmetic:
+            self._warn(f"{used}, so workers that have not been upgraded get no part of it")
+
+    def _use(self, model: BatchModel) -> None:
+        self.chosen = replace(self.chosen, model=model)
+        self._record = replace(self._record, model=model)
 
     def _warn(self, note: str) -> None:
         if note not in self._warned:

@@ -74,8 +74,8 @@ async def contribute(
     it a site. kinds: by default all, or none with `studies`; without any, it is no worker.
     needs_approval: each task and study waits at the `RequestDesk` of the folder.
     data: one table, called `main`, or several by their names. mappings: files by these names.
-    batches: only this allows batch jobs, and `data` may then be None. capacity: by default 2, or
-    3 with `batches`.
+    batches: only this allows batch and training jobs, and `data` may then be None. capacity: by
+    default 2, or 3 with `batches`, and on Ray then one for each core with 2 AIOS of the bond.
 
     Raises Invalid or Unavailable if it cannot start. After that, no node can end it.
     """

@@ -78,7 +78,7 @@ def read_fairness(
     """
     if not isinstance(model, ProvenModel):
         if not (source := read_manifest(Path(model)).source):
-            raise Invalid("unknown_report", "no task has measured the model of a study")
+            raise Invalid("unknown_report", "no task has measured it; give a table and --group")
         model = check_proofs(read_proofs(Path(model)), source)
     course = model.fairness
     if model.task is None or not course:

@@ -13,8 +13,14 @@ from urllib.parse import quote
 import httpx
 
 from compute.answers.envelopes import compare_envelope
-from compute.answers.receipts import RECEIPT_BYTES_MAX, AnswerReceipt, parse_receipt
+from compute.answers.receipts import (
+    ARITHMETIC_HEADER,
+    RECEIPT_BYTES_MAX,
+    AnswerReceipt,
+    parse_receipt,
+)
 from compute.answers.skills import PIXELS_BYTES_MAX, Json, canonical, parse_object
+from compute.exact import transformer
 from compute.sdk.vouchers import (
     ANSWER_S_MAX,
     REQUIRED_HEADER,
@@ -193,7 +199,7 @@ class HubClient:
             if on_text is not None:
                 on_text(piece)
 
-        headers = headers | _JSON
+        headers = headers | _JSON | {ARITHMETIC_HEADER: str(transformer.VERSION)}
         async with self._open("POST", _path_of(name), content=body, headers=headers) as response:
             last = await _read(response, None if on_text is None else tell)
         result = _parse(last)

@@ -38,7 +38,12 @@ from compute.planning.taskfile import (
 from compute.planning.taskfile import (
     with_request as with_request,
 )
-from compute.sdk.adopted import adapt_features, require_features, warn_of_old_rules
+from compute.sdk.adopted import (
+    adapt_arithmetic,
+    adapt_features,
+    require_features,
+    warn_of_old_rules,
+)
 from compute.sdk.following import CLOSED, closed_rounds, list_rounds
 from compute.sdk.sites import check_task_offered
 from p2p_aios.codec.versions import FIRST_SCHEMA, version_of
@@ -363,6 +368,7 @@ async def check_draft(
     Raises as `check_shard`, `require_chapter`, `check_task_offered` and `name_policies`.
     """
     draft = await adapt_features(client, draft, on_warning)
+    draft = await adapt_arithmetic(client, draft, on_warning)
     task = await count_test_rows(client.blobs, draft.task)
     if task.purpose or task.table:
         await require_chapter(client, "learning", 3, "a task with a purpose or a table")

@@ -36,6 +36,7 @@ from compute.export.chain_api import (
     check_proofs,
     fetch_proofs,
     manifest_of,
+    origin_files,
     write_model,
 )
 from compute.export.manifest import ModelManifest, ModelSource, plain_features
@@ -156,6 +157,8 @@ async def export_model(
         rounds = model.proven.rounds
         write_model(draft, await model.review(client, best), best, last)
         write_new(draft / files.PROOFS_FILE, schema.encode(model.proofs), FILE_MODE)
+        for name, cid in origin_files(model.proven.training).items():
+            write_new(draft / name, await client.get_blob(cid), FILE_MODE)
         if with_rounds and rounds:
             (draft / files.ROUNDS_FOLDER).mkdir()
             for view in (view for view in rounds if view.phase is RoundPhase.SETTLED):

@@ -16,6 +16,8 @@ from compute.export.manifest import ModelSource, is_model_folder, read_manifest
 from compute.planning.api import OnWarning, log
 from p2p_aios.crypto.keys import format_address, parse_address
 from p2p_aios.errors import Invalid, Trait
+from p2p_aios.ledger.compute.queries import GetJob
+from p2p_aios.ledger.compute.trainings.lineage import get_training_model
 from p2p_aios.ledger.learning import models
 from p2p_aios.ledger.studies.queries import GetStudy, get_study
 from p2p_aios.sdk import Client
@@ -78,6 +80,8 @@ async def _find_recorded(
         number = (await client.read(get_study, GetStudy(manifest.study))).model
         if number is None:
             raise _unknown(f"{folder} is not published; see `aios model publish --help`")
+    elif manifest.is_training_folder and (training := find_training(folder, chain)):
+        number = (await client.read(get_training_model, GetJob(training))).number
     else:
         with suppress(Invalid):
             number = await find_source(client, folder.name, owner, on_warning)
@@ -90,6 +94,14 @@ async def _find_recorded(
     if record.best != manifest.best.cid:
         raise _unknown(f"{folder} does not have the weights of model number {record.number}")
     return record
+
+
+def find_training(folder: Path, chain: Hash) -> Hash | None:
+    """Find the id of a folder's best trial, if it was bought on this chain."""
+    from compute.fitting.folder.api import read_bought, read_fit
+
+    bought = read_bought(folder, read_fit(folder).proof)
+    return bought.best.id if bought and bought.block.header.chain_id == chain else None
 
 
 async def find_source(

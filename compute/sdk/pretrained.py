@@ -68,9 +68,16 @@ class ChatAnswer:
 class Embedder:
     """An encoder, such as MiniLM."""
 
-    def __init__(self, model: Pretrained | str | Path, *, as_published: bool = False) -> None:
+    def __init__(
+        self,
+        model: Pretrained | str | Path,
+        *,
+        as_published: bool = False,
+        arithmetic: int = VERSION,
+    ) -> None:
         """as_published: follow the model's own pooling, length and normalising, as agents and jobs
         do. Otherwise a vector is the mean of all tokens that fit, with length 1.
+        arithmetic: the version of the exact pass. 1 gives the bits of release 0.13.0.
 
         Raises as `open_pretrained`, `Pretrained.load` and `embedding_rule`.
         """
@@ -79,7 +86,7 @@ class Embedder:
         if as_published:
             self.rule = embedding_rule(self.pretrained)
         _warn_of_head(self.pretrained)
-        self._encoder = self.pretrained.load(Encoder)
+        self._encoder = self.pretrained.load(Encoder, arithmetic)
 
     def embed(self, texts: Iterable[str]) -> tuple[Float64s, int]:
         """A row for each text, and how many texts were cut to fit the model.
@@ -95,25 +102,30 @@ class Embedder:
 class Assistant:
     """A decoder with a chat template, such as SmolLM2. Use it from one thread at a time."""
 
-    def __init__(self, model: "Pretrained | TrainedModel | str | Path") -> None:
+    def __init__(
+        self, model: "Pretrained | TrainedModel | str | Path", *, arithmetic: int = VERSION
+    ) -> None:
         """model: also a fine-tuning, or its model folder.
+        arithmetic: as for an `Embedder`. A fine-tuning follows its recipe instead.
 
         Raises as `open_pretrained`, `Pretrained.load`, `load_model` and `find_base`.
         """
         tuned = None if isinstance(model, Pretrained) else _tuning_in(model)
         if tuned is None:
             self.pretrained = _opened(cast(Pretrained | str | Path, model))
-            self._decoder, self._id = self.pretrained.load(Decoder), self.pretrained.id
+            self._decoder, self._id = self.pretrained.load(Decoder, arithmetic), self.pretrained.id
             _warn_of_head(self.pretrained)
         elif (recipe := tuned.family.recipe_of(LoraRecipe)) is None or not recipe.is_chat:
             raise Invalid("pretrained_misfit", "this model cannot chat; use `aios model predict`")
         else:
             self.pretrained = find_base(recipe.base)
             recipe.check_fit(self.pretrained.architecture)
-            self._decoder = self.pretrained.load(Decoder).adapted(recipe.factors(tuned.parameters))
+            arithmetic, factors = recipe.arithmetic, recipe.factors(tuned.parameters)
+            self._decoder = self.pretrained.load(Decoder, arithmetic).adapted(factors)
             blobs = (*tuned.family.documents, write_parameters(tuned.parameters))
             self._id = sha256(b"".join(map(cid_of, blobs))).hexdigest()
-        self._cache = KeyValueCache()
+        self._arithmetic, self._cache = arithmetic, KeyValueCache()
+        self._other_version: Assistant | None = None
 
     def answer(
         self,
@@ -151,8 +163,14 @@ class Assistant:
     def check(self, messages: Sequence[ChatMessage], answer: ChatAnswer) -> bool:
         """Whether all of this answer is what the model says to these messages. It takes one pass.
 
+        The first answer of the other version of the exact pass loads the model a second time.
         Raises as `answer`, for the messages.
         """
+        is_other = answer.arithmetic != self._arithmetic and answer.arithmetic in (1, VERSION)
+        if is_other and self._id == self.pretrained.id:
+            if self._other_version is None:
+                self._other_version = Assistant(self.pretrained, arithmetic=answer.arithmetic)
+            return self._other_version.check(messages, answer)
         coder, tokens = self.pretrained.coder, answer.tokens
         prompt = coder.encode_chat(messages)
         try:
@@ -170,7 +188,7 @@ class Assistant:
             text,
             chosen[-1].token in self.pretrained.coder.stops,
             self._id,
-            VERSION,
+            self._arithmetic,
             sampling,
             tuple(prompt),
             tuple(step.token for step in chosen),

@@ -275,6 +275,9 @@ async def _fit_version(
     given = json.loads(order.settings)
     kept = {name: given[name] for name in json.loads(earlier.settings) if name in given}
     settings = read_settings(earlier.algorithm.settings, json.dumps(kept))
+    if earlier.algorithm.downgrade is not None:
+        settings = earlier.algorithm.downgrade(settings)
+        tell(ProgressEvent("note", "for these sites, the model uses version 1 of the exact pass"))
     return replace(order, kind=kind, settings=write_settings(settings))
 
 

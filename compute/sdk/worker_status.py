@@ -15,7 +15,9 @@ from compute.contributor.owner.api import (
     LOCK,
     BatchActivity,
     RunningPart,
+    RunningTraining,
     SiteLog,
+    TrainingStore,
     WorkerMachine,
     WorkerStart,
     find_machines,
@@ -53,6 +55,7 @@ class WorkerStatus:
     totals: WorkerTotals | None = None
     blocks: CountedBlocks | None = None
     notes: list[str] = field(default_factory=list)
+    trainings: list[RunningTraining] = field(default_factory=list)
 
 
 def find_start(folder: Path) -> WorkerStart:
@@ -68,6 +71,7 @@ async def read_status(folder: Path, client: Client) -> WorkerStatus:
         others = filter(_is_running, sorted(folder.parent.glob("aios1*")))
         status.notes += [f"Another worker runs here: see it with --folder {it}" for it in others]
     else:
+        status.trainings = TrainingStore(folder).read_running()
         status.ray, _ = read_cluster(folder) or (None, None)
         with _asking(status, "Ray cannot be asked"), trio.fail_after(RAY_S_MAX):
             status.machines = await find_machines(folder, status.address, start.threads)

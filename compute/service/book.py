@@ -12,10 +12,19 @@ from dataclasses import dataclass, replace
 from pathlib import Path
 from typing import Any, Final
 
+from compute.fitting.api import FitOptions
 from p2p_aios.codec import schema
 from p2p_aios.errors import Invalid
-from p2p_aios.types.batches import BatchTask
-from p2p_aios.types.node_jobs import ENDED, JobFault, JobNotes, JobProgress, JobText, NodeJobState
+from p2p_aios.types.node_jobs import (
+    ENDED,
+    JobFault,
+    JobNotes,
+    JobProgress,
+    JobText,
+    JobTrials,
+    NodeJobState,
+    NodeJobTask,
+)
 from p2p_aios.types.views import Natural
 from p2p_aios.units import Amount, Hash, format_amount
 
@@ -28,7 +37,7 @@ class BookedJob:
     id: Hash
     request: Hash
     """The hash of the call."""
-    task: BatchTask
+    task: NodeJobTask
     model: JobText
     """From `ServedModels.resolve`."""
     text: JobText
@@ -42,6 +51,9 @@ class BookedJob:
     """How often the service has begun to read its rows."""
     is_inline: bool = False
     """Whether the rows came in the call, and not as a file."""
+    options: FitOptions | None = None
+    """Of a training. Their base is from `ServedModels.resolve_base`."""
+    trials: JobTrials = ()
 
 
 class JobBook:

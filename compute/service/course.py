@@ -1,33 +1,47 @@
-"""One job, from its stored input to its end. After a crash it goes on from the batch's journal."""
+"""One job, from its stored input to its end. After a crash it goes on from its journal."""
 
+import json
 import logging
 import math
+from collections.abc import Awaitable, Callable
 from contextlib import ExitStack
 from dataclasses import dataclass, replace
-from typing import Final
+from functools import partial
+from typing import TYPE_CHECKING, Any, Final
 
 import trio
 
 from compute.batch.api import ReadingOptions
+from compute.fitting.api import FitOptions
 from compute.sdk.batch_journal import journal_place
 from compute.sdk.batches import FileBatch, cancel_batch, open_batch
+from compute.sdk.training_ledger import cancel_training, training_journal_place
+from compute.sdk.training_prices import TrainingTerms
 from compute.service.book import BookedJob, JobBook
 from compute.service.models import ServedModels
-from compute.service.rows import check_input, index_output
+from compute.service.rows import check_format, check_input, index_output
+from compute.service.trainings import name_options, pack_model
 from p2p_aios.crypto.keys import KeyPair
 from p2p_aios.errors import AiosError, Corrupt, Invalid, Unavailable
+from p2p_aios.progress import ProgressEvent
 from p2p_aios.sdk import Client
 from p2p_aios.system.refusal import tell_refusal
+from p2p_aios.types.batches import BatchTask
 from p2p_aios.types.node_jobs import (
     INPUT,
+    MODEL,
     NOTES_MAX,
     OUTPUT,
     SENTENCE_CHARACTERS_MAX,
     JobFault,
     JobProgress,
+    JobTrial,
     NodeJobState,
 )
 from p2p_aios.units import Amount, Hash, format_amount
+
+if TYPE_CHECKING:
+    from compute.sdk.trainings import FileTraining
 
 PATIENCE_S: Final = 600.0
 """How long a job that has begun waits for the network, as after a restart."""
@@ -72,7 +86,8 @@ class ServedJob:
             try:
                 with self._buying:
                     async with self._means.turns:
-                        await self._complete()
+                        options = self._job.options
+                        await (self._run_training(options) if options else self._run_batch())
             except Exception as error:  # noqa: BLE001
                 # Boundary: the job fails alone, and gets back what it has locked.
                 self._book.note(self._id, state=NodeJobState.CANCELLING, error=self._fault(error))
@@ -80,38 +95,54 @@ class ServedJob:
             await self._withdraw()
         self.ended.set()
 
-    async def _complete(self) -> None:
+    async def _run_batch(self) -> None:
         job, source = self._job, self._folder / INPUT
-        options = ReadingOptions(text=job.text)
-        name, chosen = await self._means.models.open(job.task, job.model)
+        task, options = BatchTask(job.task), ReadingOptions(text=job.text)
+        name, chosen = await self._means.models.open(task, job.model)
         if job.state is NodeJobState.PREPARING:
-            if job.readings >= READINGS_MAX:
-                raise Invalid("job_too_large", "reading its rows has ended the job service")
-            self._book.note(self._id, readings=job.readings + 1)
+            self._count_reading()
             check = trio.from_thread.check_cancelled
             await trio.to_thread.run_sync(check_input, source, chosen, options, check)
         out = self._folder / OUTPUT
         with ExitStack() as stack:
-            opening = open_batch(
-                job.task, source, name, out, options, overwrite=True, chosen=chosen
-            )
+            opening = open_batch(task, source, name, out, options, overwrite=True, chosen=chosen)
             batch: FileBatch = await trio.to_thread.run_sync(stack.enter_context, opening)
-            while not await self._try_to_buy(batch):
-                await trio.sleep(RETRY_S)
+            await self._keep_trying(partial(self._buy_batch, batch))
 
-    async def _try_to_buy(self, batch: FileBatch) -> bool:
-        try:
-            await self._buy(batch)
-        except Unavailable as fault:
-            has_begun = self._is_resumed or self._job.state is NodeJobState.RUNNING
-            self._given_up_s = min(self._given_up_s, trio.current_time() + PATIENCE_S)
-            if not has_begun or trio.current_time() > self._given_up_s:
-                raise
-            self._tell(f"the job had to wait: {fault.message}")
-            return False
-        return True
+    async def _run_training(self, options: FitOptions) -> None:
+        # Imported here: the planners would delay the first answer for a batch.
+        from compute.sdk.trainings import open_training
 
-    async def _buy(self, batch: FileBatch) -> None:
+        source = self._folder / INPUT
+        if options.base:
+            await self._means.models.fetch_base(options.base)
+        if self._job.state is NodeJobState.PREPARING:
+            self._count_reading()
+            await trio.to_thread.run_sync(check_format, source)
+        with ExitStack() as stack:
+            opening = open_training(source, self._folder / MODEL, options, overwrite=True)
+            training: FileTraining = await trio.to_thread.run_sync(stack.enter_context, opening)
+            self._tell(*training.notes)
+            await self._keep_trying(partial(self._buy_training, training))
+
+    def _count_reading(self) -> None:
+        if self._job.readings >= READINGS_MAX:
+            raise Invalid("job_too_large", "reading its rows has ended the job service")
+        self._book.note(self._id, readings=self._job.readings + 1)
+
+    async def _keep_trying(self, buy: Callable[[], Awaitable[None]]) -> None:
+        while True:
+            try:
+                return await buy()
+            except Unavailable as fault:
+                has_begun = self._is_resumed or self._job.state is NodeJobState.RUNNING
+                self._given_up_s = min(self._given_up_s, trio.current_time() + PATIENCE_S)
+                if not has_begun or trio.current_time() > self._given_up_s:
+                    raise
+                self._tell(f"the job had to wait: {fault.message}")
+            await trio.sleep(RETRY_S)
+
+    async def _buy_batch(self, batch: FileBatch) -> None:
         client, key = self._means.client, self._means.key
 
         def approve(payment: Amount, fee: Amount) -> None:
@@ -138,6 +169,39 @@ class ServedJob:
         progress, cost = JobProgress(summary.rows, summary.rows), summary.paid + summary.fees
         self._book.note(self._id, state=NodeJobState.DONE, progress=progress, cost=cost)
 
+    async def _buy_training(self, training: "FileTraining") -> None:
+        client, key = self._means.client, self._means.key
+        # Two jobs with the same rows must not share a training, which either could cancel.
+        terms = TrainingTerms(attempt=int.from_bytes(self._id[:4]))
+        quote = await training.quote(client, key, terms)
+        self._book.reserve(self._id, quote.spent + quote.payment + quote.fees)
+        if self._job.state is NodeJobState.PREPARING:
+            progress, trials = JobProgress(0, quote.parts), tuple(map(JobTrial, quote.trainings))
+            self._book.note(self._id, state=NodeJobState.RUNNING, progress=progress, trials=trials)
+        summary = await training.run(client, key, terms, self._follow_training)
+        await trio.to_thread.run_sync(pack_model, self._folder)
+        self._tell(*training.notes)
+        self._note_trial(summary.best_trial, validation_loss=json.dumps(summary.validation_loss))
+        progress, cost = JobProgress(summary.parts, summary.parts), summary.paid + summary.fees
+        self._book.note(self._id, state=NodeJobState.DONE, progress=progress, cost=cost)
+
+    def _follow_training(self, event: ProgressEvent) -> None:
+        figures = event.figures
+        if event.event == "part":
+            self._note_trial(
+                figures["trial"], step=figures["step"], loss=json.dumps(figures["loss"])
+            )
+            if figures["done"] > self._job.progress.done:  # A new run tells old parts again.
+                self._given_up_s = math.inf
+                self._book.note(self._id, progress=JobProgress(figures["done"], figures["total"]))
+        elif event.event != "ordered":
+            self._tell(event.text)
+
+    def _note_trial(self, number: int, **changes: Any) -> None:
+        trials = list(self._job.trials)
+        trials[number - 1] = replace(trials[number - 1], **changes)
+        self._book.note(self._id, trials=tuple(trials))
+
     async def _withdraw(self) -> None:
         """End the job when the chain has closed all its parts, so that its cost is final."""
         try:
@@ -156,20 +220,22 @@ class ServedJob:
 
         if not (self._folder / INPUT).exists():
             raise Corrupt("batch_journal_damaged", "the files of this job have been removed")
-        if not journal_place(self._folder / OUTPUT).exists():
-            return 0
-        means = self._means
+        client, key = self._means.client, self._means.key
         try:
-            ended = await cancel_batch(
-                means.client, means.key, self._folder / OUTPUT, approve=approve
-            )
+            if training_journal_place(self._folder / MODEL).exists():
+                # Its quote has set these fees aside.
+                ended = await cancel_training(client, key, self._folder / MODEL)
+            elif journal_place(self._folder / OUTPUT).exists():
+                ended = await cancel_batch(client, key, self._folder / OUTPUT, approve=approve)
+            else:
+                return 0
         except (Invalid, Unavailable) as fault:
             # Such as no room for the fee. Each part still ends by itself.
             self._tell(f"cancelling had to wait: {fault.message}")
             return None
         if ended.paid and not ended.locked:
             paid = f"{format_amount(ended.paid)} AIOS went to workers for parts that they delivered"
-            self._tell(f"{paid}; `progress` may lack these, and only a job that is done has rows")
+            self._tell(f"{paid}; `progress` may lack these, and only a finished job has a result")
         return None if ended.locked else ended.paid + ended.fees
 
     def _tell(self, *sentences: str) -> None:
@@ -181,7 +247,7 @@ class ServedJob:
         return replace(fault, message=self._for_caller(fault.message))
 
     def _for_caller(self, sentence: str) -> str:
-        return _fit(sentence.replace(f"{self._folder}/", "").replace("--text", "`text`"))
+        return _fit(name_options(sentence.replace(f"{self._folder}/", "")))
 
 
 def describe_fault(error: Exception) -> JobFault:

@@ -11,6 +11,7 @@ from compute.service.book import BookedJob, JobBook
 from compute.service.course import JobMeans, ServedJob, describe_fault
 from compute.service.models import ServedModels
 from compute.service.rows import INPUT_BYTES_MAX, read_page, reword_inline, spell_rows
+from compute.service.trainings import read_options
 from p2p_aios.codec import schema
 from p2p_aios.crypto.hashing import sha256
 from p2p_aios.crypto.keys import KeyPair
@@ -25,6 +26,7 @@ from p2p_aios.types.node_jobs import (
     JobResults,
     JobTicket,
     NodeJobState,
+    NodeJobTask,
     RunRows,
 )
 from p2p_aios.types.pretrained import AllowedBases
@@ -85,10 +87,14 @@ class JobDesk:
             raise Unavailable("overloaded", f"{OPEN_JOBS_MAX} jobs are open; try again later")
         self._book.require_room(1)
         notes: list[str] = []
-        model = await self._means.models.resolve(asked.model, notes.append)
+        model, options = "", None
+        if asked.task is not NodeJobTask.TRAIN:
+            model = await self._means.models.resolve(asked.model, notes.append)
+        elif (options := read_options(asked.options)).base:
+            options = replace(options, base=self._means.models.resolve_base(options.base))
         await trio.to_thread.run_sync(self._store_input, id, await self._read_input(asked))
         job = BookedJob(id, request, asked.task, model, asked.text, tuple(notes))
-        self._book.add(replace(job, is_inline=asked.file is None))
+        self._book.add(replace(job, is_inline=asked.file is None, options=options))
         self._begin(id, is_resumed=False)
         return id
 
@@ -123,6 +129,8 @@ class JobDesk:
                 await self._open[asked.id].ended.wait()
         job = self._book.get(asked.id)
         results = JobResults(job.id, job.state, job.progress, job.cost, job.error, job.notes)
+        if job.options is not None:
+            return replace(results, trials=job.trials)
         has_rows = job.state is NodeJobState.DONE and asked.offset < job.progress.total
         if has_rows and asked.limit:
             folder = self._book.folder(job.id)

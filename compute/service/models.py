@@ -16,10 +16,11 @@ from compute.sdk.naming import find_source
 from p2p_aios.errors import Invalid
 from p2p_aios.sdk import Client
 from p2p_aios.types.batches import BatchTask
-from p2p_aios.types.node_jobs import ENDED
+from p2p_aios.types.node_jobs import ENDED, MODEL, MODEL_ARCHIVE
 from p2p_aios.types.pretrained import HUB_PART, AllowedBases
 
 WARM_MODELS_MAX: Final = 8
+_JOB_ID: Final = re.compile("[0-9a-f]{64}")
 _OWNED: Final = re.compile(rf"({HUB_PART})/{HUB_PART}", re.ASCII)
 
 
@@ -29,16 +30,20 @@ class ServedModels:
         self._exporting = trio.Lock()
 
     async def resolve(self, name: str, on_warning: Callable[[str], None]) -> str:
-        """An entry of the operator's list, a model of a listed owner, or a number on the chain.
+        """Find a model that the operator lists, that of a job, or a number on the chain.
 
         Raises Invalid(`unknown_model`).
         """
-        for listed in self._allowed.models:
-            if name in (listed, _short_name(listed)):
-                return listed
-        if (owned := _OWNED.fullmatch(name)) and owned[1] in self._allowed.owners:
+        if listed := self._find_listed(name):
+            return listed
+        if _JOB_ID.fullmatch(name) and (self._root / name / MODEL_ARCHIVE).exists():
             return name
-        offered = ", ".join([*map(_short_name, self._allowed.names), "the models of its chain"])
+        offered = ", ".join(
+            [
+                *map(_short_name, self._allowed.names),
+                "the models of its chain and its finished trainings",
+            ]
+        )
         try:
             source = await find_source(self._client, name, None, on_warning)
         except Invalid as fault:
@@ -51,13 +56,38 @@ class ServedModels:
     async def open(self, task: BatchTask, resolved: str) -> tuple[str, ChosenModel]:
         """The model, after its name. Raises as `choose_model`, `find_base` and `export_model`."""
         name, size_max = resolved, None
-        if resolved.isdecimal():
+        if _JOB_ID.fullmatch(resolved):
+            name = str(self._root / resolved / MODEL)
+        elif resolved.isdecimal():
             async with self._exporting:
                 name = await self._export(int(resolved))
         elif resolved not in self._allowed.models:
             size_max = self._allowed.parameters_max
         choose = partial(_choose, task, name, size_max)
         return name, await trio.to_thread.run_sync(choose, abandon_on_cancel=True)  # type: ignore[call-arg]
+
+    def resolve_base(self, name: str) -> str:
+        """Find the base of a training in the operator's list. Raises Invalid(`unknown_model`)."""
+        if listed := self._find_listed(name):
+            return listed
+        offered = ", ".join(map(_short_name, self._allowed.names)) or "none"
+        raise Invalid("unknown_model", f"the bases that this node allows are: {offered}")
+
+    async def fetch_base(self, resolved: str) -> None:
+        """Download it. Raises Invalid(`pretrained_misfit`), and as `open_base`."""
+        size_max = None if resolved in self._allowed.models else self._allowed.parameters_max
+        fetch = partial(open_base, resolved, size_max=size_max)
+        base = await trio.to_thread.run_sync(fetch, abandon_on_cancel=True)  # type: ignore[call-arg]
+        if base.takes_images:  # Its rows would be paths on the node's disk.
+            raise Invalid("pretrained_misfit", "job.run takes no images")
+
+    def _find_listed(self, name: str) -> str | None:
+        for listed in self._allowed.models:
+            if name in (listed, _short_name(listed)):
+                return listed
+        if (owned := _OWNED.fullmatch(name)) and owned[1] in self._allowed.owners:
+            return name
+        return None
 
     async def _export(self, number: int) -> str:
         """The folder is kept as long as that of a job which ends now."""

@@ -15,8 +15,8 @@ from p2p_aios.errors import Invalid
 from p2p_aios.system.files import replace_file
 from p2p_aios.tables.faults import malformed
 from p2p_aios.tables.opening import open_file
-from p2p_aios.types.batches import BatchTask
-from p2p_aios.types.node_jobs import KEPT_DAYS, OUTPUT, JobResults, JsonValue, RunRows
+from p2p_aios.tables.options import DEFAULT_OPTIONS
+from p2p_aios.types.node_jobs import KEPT_DAYS, OUTPUT, JobResults, JsonValue, NodeJobTask, RunRows
 
 ROWS_MAX: Final = 100_000
 INPUT_BYTES_MAX: Final = 64 << 20
@@ -36,15 +36,17 @@ def spell_rows(asked: RunRows) -> bytes:
     lines = [_spell_row(asked, row) for row in asked.rows or ()]
     if set(lines) == {_NO_OBJECT}:
         raise Invalid("params_invalid", _ROW_FORM)
+    if asked.task is NodeJobTask.TRAIN and _NO_OBJECT in lines:
+        raise Invalid("params_invalid", f"row {lines.index(_NO_OBJECT) + 1} is no object")
     return "".join(f"{line}\n" for line in lines).encode()
 
 
 def _spell_row(asked: RunRows, row: JsonValue) -> str:
     if row.startswith("{"):
         return "{ }" if row == "{}" else row
-    if not row.startswith('"') or asked.task is BatchTask.PREDICT:
+    if not row.startswith('"') or asked.task in (NodeJobTask.PREDICT, NodeJobTask.TRAIN):
         return _NO_OBJECT
-    if asked.task is BatchTask.EMBED:
+    if asked.task is NodeJobTask.EMBED:
         return json.dumps({asked.text or "text": json.loads(row)})
     return json.dumps({"messages": [{"role": "user", "content": json.loads(row)}]})
 
@@ -67,10 +69,7 @@ def check_input(
     """
     if chosen.image is not None:  # Its rows would be paths on the node's disk.
         raise Invalid("pretrained_misfit", "job.run takes no images; use `aios job run`")
-    file, form = open_file(path, options.table, [], INPUT_BYTES_MAX, INPUT_BYTES_MAX)
-    with closing(file):
-        if form not in ("csv", "jsonl", "parquet") or _JSON_ARRAY.match(file.read(0, 1024)):
-            raise malformed(path, "the file of job.run must be CSV, JSON Lines or Parquet")
+    check_format(path)
     size = 0
     for row in read_rows(path, chosen, options):
         check()
@@ -81,6 +80,14 @@ def check_input(
                 f"a job of job.run has at most {ROWS_MAX:,} rows and {INPUT_BYTES_MAX >> 20} MiB; "
                 "divide it, or use `aios job run`",
             )
+
+
+def check_format(path: Path) -> None:
+    """Refuse other formats, and what unpacks to too much. Raises Invalid."""
+    file, form = open_file(path, DEFAULT_OPTIONS, [], INPUT_BYTES_MAX, INPUT_BYTES_MAX)
+    with closing(file):
+        if form not in ("csv", "jsonl", "parquet") or _JSON_ARRAY.match(file.read(0, 1024)):
+            raise malformed(path, "the file of job.run must be CSV, JSON Lines or Parquet")
 
 
 def index_output(folder: Path) -> None:

@@ -182,6 +182,8 @@ class Algorithm(Generic[Settings]):
     """Whether each site's sums follow from the totals, however many sites there are."""
     checks: Callable[[Settings], DataChecks] | None = None
     """For an exact study of a table, from version 2 on."""
+    downgrade: Callable[[Settings], Settings] | None = None
+    """For an earlier version with an encoder: puts newer settings into its exact pass."""
 
     def checks_of(self, settings: Settings) -> DataChecks | None:
         return self.checks(settings) if self.checks and self.kind.version > 1 else None

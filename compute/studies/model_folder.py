@@ -7,9 +7,9 @@ from typing import Any, Final
 
 from compute.exact.parameters import write_parameters
 from compute.export import manifest as files
-from compute.export.api import TrainedModel, WeightsLayout, encode_onnx, load_model, open_folder
+from compute.export.api import TrainedModel, load_model, open_folder
+from compute.export.chain_api import model_files
 from compute.export.manifest import ModelManifest, RoundWeights, damaged, read_manifest
-from compute.features.api import format_features
 from compute.studies import folder as study_files
 from compute.studies.evidence import ProvenStudy
 from compute.studies.folder import PresentedStudy as PresentedStudy
@@ -100,7 +100,7 @@ def write_adapted(
     data = encode_result(result)
     with writing_report():
         shown = _present_adapted(manifest, model, decode_result(data))
-    contents = shown.files | _model_files(manifest, model) | {files.ADAPTATION_FILE: data}
+    contents = shown.files | model_files(manifest, model) | {files.ADAPTATION_FILE: data}
     with open_folder(out, may_replace=may_replace) as draft:
         for name, content in contents.items():
             write_new(draft / name, content, FILE_MODE)
@@ -121,20 +121,7 @@ def describe_model(
 
 def joint_files(proven: ProvenStudy, result: StudyResult) -> dict[str, bytes]:
     model = unpack_outcome(result)
-    return _model_files(describe_model(model, proven.chain_id, proven.record.id), model)
-
-
-def _model_files(manifest: ModelManifest, model: TrainedModel) -> dict[str, bytes]:
-    traits, onnx = model.traits, encode_onnx(model, has_metadata=True, has_patterns=True)
-    layout = WeightsLayout(manifest.tensors, traits.tensor_form)
-    return {
-        files.MANIFEST_FILE: files.format_manifest(manifest),
-        files.FEATURES_FILE: format_features(model.features),
-        files.BEST_FILE: layout.encode(model.parameters),
-        **dict(zip([files.RECIPE_FILE], model.family.documents, strict=False)),
-        **({files.ONNX_FILE: onnx} if onnx else {}),
-        **traits.files(model.parameters, ""),
-    }
+    return model_files(describe_model(model, proven.chain_id, proven.record.id), model)
 
 
 def _present_adapted(

@@ -83,12 +83,13 @@ async def verify_audit(client: Client, model: int, standard: int) -> AuditVerifi
     verdict = await client.read(get_verdict, GetVerdict(model, standard))
     if verdict.finding is None:
         raise Invalid("audit_unsettled", "the validators have not agreed on this audit")
-    asked = counting_request(
-        await client.read(get_model, GetModel(model)),
-        await client.read(get_standard, GetStandard(standard)),
-        await _find_learning(client, verdict.ordered, verdict.finding),
-    )
-    own = answer_audit(asked, [await client.get_blob(cid) for cid in asked.blobs]).answer.finding
+    record = await client.read(get_model, GetModel(model))
+    published = await client.read(get_standard, GetStandard(standard))
+    for learning in await _find_learning(client, verdict.ordered, verdict.finding):
+        asked = counting_request(record, published, learning)
+        blobs = [await client.get_blob(cid) for cid in asked.blobs]
+        if (own := answer_audit(asked, blobs).answer.finding) == verdict.finding:
+            break
     differences = differing(
         ("unfit", verdict.finding.unfit, own.unfit),
         ("tallies", verdict.finding.tallies, own.tallies),
@@ -96,12 +97,12 @@ async def verify_audit(client: Client, model: int, standard: int) -> AuditVerifi
     return AuditVerification(verdict, differences)
 
 
-async def _find_learning(client: Client, ordered: Height, finding: FairnessFinding) -> int:
-    """The version of `learning` under which an audit was counted. The state names only the active
+async def _find_learning(client: Client, ordered: Height, finding: FairnessFinding) -> list[int]:
+    """The versions of `learning` that may have counted an audit. The state names only the active
     edition, so for an earlier audit the finding tells whether newer documents were read."""
     active = (await read_chapters(client)).active
     dated = next(dated for dated in active if dated.edition.chapter == "learning")
     was_refused = finding.unfit in ("features_too_new", "recipe_too_new")
     if was_refused and epoch_of(ordered, await client.params()) < dated.epoch:
-        return 2
-    return dated.edition.version
+        return [2, *range(3, dated.edition.version)]
+    return [dated.edition.version]

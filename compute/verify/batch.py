@@ -34,6 +34,7 @@ from compute.batch.api import (
 )
 from compute.batch.calculating import answer_rows
 from compute.batch.parts import RowResult, decode_results, encode_results, encode_rows
+from compute.exact import transformer
 from p2p_aios.codec.cid import format_cid, matches
 from p2p_aios.crypto.keys import format_address
 from p2p_aios.errors import Invalid, Unavailable, require
@@ -153,10 +154,13 @@ def is_local_run(output: str | Path) -> bool:
 
 
 def _open_model(record: BatchRecord, name: str | Path) -> ChosenModel:
+    if record.model.arithmetic > transformer.VERSION:
+        raise Invalid("job_record_unfit", "a newer AIOS has calculated this batch; update this one")
     chosen = choose_model(record.model.task, name, stated=record.model.embedding)
     own, base = chosen.model, record.model.pretrained
     if base and own.pretrained and own.pretrained.id == base.id:
-        own = replace(own, pretrained=base)  # The same files may have several names.
+        # The same files may have several names, and run in each version of the exact pass.
+        own = replace(own, pretrained=base, arithmetic=record.model.arithmetic)
     if own != record.model:
         wanted = (base and base.name) or "FOLDER"
         raise Invalid("job_record_unfit", f"{name} is not the recorded model; use --model {wanted}")

@@ -6,9 +6,30 @@ from dataclasses import dataclass, field
 from typing import Annotated, Any
 
 from p2p_aios.codec.limits import Size
+from p2p_aios.types.datasets import Sources
 from p2p_aios.types.studies import StudySite
+from p2p_aios.units import Hash
 
 Sentences = Annotated[tuple[Annotated[str, Size(0, 1 << 16)], ...], Size(0, 1 << 16)]
+
+
+@dataclass(frozen=True, slots=True)
+class TrainingChecks:
+    """What the folder of a training job names, and how much of it was calculated again."""
+
+    data: Hash
+    parts: int
+    """Of all trials."""
+    chain: Hash | None = None
+    id: Hash | None = None
+    """Of the best trial. This and the chain are None unless the folder has proofs."""
+    datasets: Sources = ()
+    """As its submitter has stated."""
+    repeated: int = 0
+
+    @property
+    def is_repeated(self) -> bool:
+        return self.repeated == self.parts
 
 
 @dataclass(slots=True)

@@ -10,7 +10,7 @@ from collections.abc import Callable, Coroutine
 from dataclasses import dataclass, fields, replace
 from functools import partial
 from pathlib import Path
-from typing import Annotated, Any, TypeVar, cast
+from typing import TYPE_CHECKING, Annotated, Any, TypeVar, cast
 
 from compute.export import manifest as files
 from compute.export.api import (
@@ -40,7 +40,7 @@ from compute.export.descriptions import (
 )
 from compute.export.manifest import ModelManifest, ModelSource, RecordName, damaged, read_manifest
 from compute.export.record_proofs import ModelProofs, confirm_anchor
-from compute.verify.findings import FolderFindings
+from compute.verify.findings import FolderFindings, TrainingChecks
 from compute.verify.folder_files import compare_files, list_warnings
 from compute.verify.lineage import Texts, repeat_rounds
 from p2p_aios.codec.cid import format_cid, matches
@@ -55,6 +55,9 @@ from p2p_aios.types.model_records import StatedResults
 from p2p_aios.types.request import BLOB_BYTES_MAX
 from p2p_aios.types.studies import SITES_MAX, StudyId, StudySite
 from p2p_aios.units import Cid, Hash
+
+if TYPE_CHECKING:
+    from compute.verify.training import ProveTrainings
 
 T = TypeVar("T")
 ProveAgain = Callable[[ModelSource], ModelProofs]
@@ -71,7 +74,7 @@ class FolderVerification:
     """The best weights."""
     trusts: Annotated[str, Size(0, 16)]
     """Where the first committee comes from: `checkpoint`, `genesis`, or only from the `folder`.
-    An adapted model has no proofs: `nobody`."""
+    An adapted model and a local training have no proofs: `nobody`."""
     has_proven_features: bool
     rounds: int
     """Number of rounds that were calculated again."""
@@ -94,10 +97,16 @@ class FolderVerification:
     """For the record of a study's model."""
     checked: Texts = ()
     """What was compared with what, and agrees."""
+    training: TrainingChecks | None = None
+    """For the folder of a training job."""
+    published_from: Hash | None = None
+    """The training job that the record names."""
 
     @property
     def confirmed(self) -> str:
         """What is proven, if there are no differences."""
+        if self.training is not None:
+            return self._confirm_training(self.training)
         if self.trusts == "nobody":
             return "the files of this adapted model agree with each other; nobody has signed them"
         if self.trusts == "folder":
@@ -108,11 +117,24 @@ class FolderVerification:
             signers = f"the {len(self.sites)} sites of study {self.study.hex()[:16]}"
             return f"model, card, report and tables are the result that {signers} have signed"
         model = "" if self.record is None else f"model {full_name(self.record)}"
+        if self.published_from is not None:
+            training = f"training {self.published_from.hex()[:16]}"
+            return f"the weights are those of {model}, and of the last state of {training}"
         if self.task is None:
             return f"the weights are those of {model}, which was {describe_stated(self.stated)}"
         origin = f"{model} from task {self.task.hex()}" if model else f"task {self.task.hex()}"
         again = f"; its {self.rounds} settled rounds give the same results again"
         return f"weights and scores are those of {origin}{again if self.rounds else ''}"
+
+    def _confirm_training(self, checks: TrainingChecks) -> str:
+        if checks.is_repeated:
+            return "your data gives this model and its scores again, to the bit"
+        again = "the training was not repeated"
+        if checks.repeated:
+            again = f"your data gives {checks.repeated} of its {checks.parts} parts again"
+        if checks.id is None or self.trusts == "folder":
+            return f"the files agree with each other, but nothing ties them to a chain; {again}"
+        return f"weights and scores are those that passed as training {checks.id.hex()}; {again}"
 
 
 def verify_folder(
@@ -122,9 +144,10 @@ def verify_folder(
     *,
     prove_again: ProveAgain | None = None,
     prove_study: Callable[[StudyId], ModelProofs] | None = None,
+    prove_trainings: "ProveTrainings | None" = None,
 ) -> FolderVerification:
     """trusted: a committee that the user trusts. on_progress: gets the share of finished rounds.
-    prove_again, prove_study: one is asked only if `trusted` has other validators than the proofs.
+    Of the three `prove_…`, one is asked only if `trusted` has other validators than the proofs.
 
     Raises Invalid: `unknown_model`, `model_folder_too_new`, and `model_folder_damaged` if the
     manifest cannot be read. All else that is wrong is a difference.
@@ -136,6 +159,8 @@ def verify_folder(
     )
     findings = FolderFindings()
     try:
+        if manifest.is_training_folder:
+            return _verify_training(folder, outcome, trusted, prove_trainings, findings)
         if manifest.is_study_folder:
             outcome = replace(outcome, study=manifest.study)
             return _verify_study_model(folder, manifest, outcome, trusted, prove_study, findings)
@@ -152,6 +177,11 @@ def verify_folder(
         review = ModelReview(manifest, best.features, proven, counts)
         outcome = replace(outcome, proven=manifest, figures=_describe(review), stated=proven.stated)
         compare_files(folder, review, best, findings)
+        if proven.training is not None:
+            from compute.verify.training import compare_published
+
+            compare_published(folder, best, proven.training, findings)
+            outcome = replace(outcome, published_from=proven.training.id)
         has_proven_features = manifest.has_proven_features and not findings.differences
         rounds, review = _repeat(folder, review, best, findings, on_progress)
         _compare_rule(manifest, best, findings)
@@ -178,6 +208,32 @@ def _compare_rule(manifest: ModelManifest, best: TrainedModel, findings: FolderF
             findings.differences.append(f"{field} is not the rule of the base")
     except (Invalid, Unavailable):
         findings.unchecked.append(f"{field}: the base is not here")
+
+
+def _verify_training(
+    folder: Path,
+    outcome: FolderVerification,
+    trusted: Trusted | None,
+    prove_again: "ProveTrainings | None",
+    findings: FolderFindings,
+) -> FolderVerification:
+    from compute.fitting.folder.api import list_weaknesses, read_fit
+    from compute.verify.training import compare_training, describe_figures, list_doubts
+
+    findings.trusts = "nobody"
+    saved = read_fit(folder)
+    checks = compare_training(folder, saved, trusted, prove_again, findings)
+    findings.add_doubts(dict.fromkeys(list_doubts(checks, len(saved.proof.trials)), True))
+    if checks.id is not None and not findings.differences:
+        outcome = replace(outcome, proven=read_manifest(folder), has_proven_features=True)
+    return replace(
+        outcome,
+        chain=checks.chain or outcome.chain,
+        training=checks,
+        figures=describe_figures(saved),
+        warnings=tuple(list_weaknesses(saved)),
+        **findings.as_fields(),
+    )
 
 
 def _verify_study_model(
@@ -262,7 +318,7 @@ def _doubts(manifest: ModelManifest) -> dict[str, object]:
 
 def _compare_records(proven: ProvenModel, source: ModelSource, prove_again: ProveAgain) -> str:
     now = check_proofs(prove_again(source), source)
-    names = ("task", "rounds", "record", "parent")
+    names = ("task", "rounds", "record", "parent", "training")
     if all(getattr(now, name) == getattr(proven, name) for name in names):
         return ""
     return "the chain has other records; if the task was still running, export it again"

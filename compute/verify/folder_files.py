@@ -11,7 +11,7 @@ from typing import Final
 
 from compute.export import manifest as files
 from compute.export.api import TrainedModel, encode_onnx, read_report
-from compute.export.chain_api import ModelReview, write_card
+from compute.export.chain_api import ModelReview, origin_files, write_card
 from compute.export.scoring import is_added_score
 from compute.features.document import FIRST_VERSION
 from compute.verify.findings import FolderFindings
@@ -45,6 +45,7 @@ def compare_files(
     derived = compare_exports(folder, manifest, best, findings)
     own = {files.MANIFEST_FILE, files.FEATURES_FILE, files.PROOFS_FILE, files.CARD_FILE, *derived}
     own |= {files.BEST_FILE, manifest.weights_file(is_last=True), *review.pictures}
+    own.update(origin_files(review.proven.training))
     optional = {
         files.RECIPE_FILE: manifest.model.recipe,
         files.REPORT_FILE: not manifest.is_first_version,
@@ -95,18 +96,27 @@ def _compare_card(
     path, manifest = folder / files.CARD_FILE, review.manifest
     write = write_first_card if manifest.is_first_version else write_card
     expected = write(review, best, has_onnx)
-    # git may have changed the ends of the lines.
-    given = files.read_part(path, SHOWN_BYTES_MAX).decode(errors="replace").replace("\r\n", "\n")
-    if given == expected:
-        return
+    given = _read_text(path)
     may_add = manifest.task and best.traits.has_whole_score
     if may_add and given.startswith(expected) and is_added_score(given[len(expected) :], best):
         findings.unchecked.append("the card's section 'On all test rows': the chain lacks them")
+    else:
+        findings.differences.extend(compare_text(path, expected, "the proofs"))
+
+
+def compare_text(path: Path, expected: str, source: str) -> Iterator[str]:
+    """Name the first line of a file that differs, if any does."""
+    if (given := _read_text(path)) == expected:
         return
     pairs = enumerate(zip_longest(given.split("\n"), expected.split("\n")), 1)
     line, right = next((number, own or "") for number, (other, own) in pairs if other != own)
-    hint = f"; it should be: {right[:200]}" if right else ""
-    findings.differences.append(f"{path}, line {line}, does not follow from the proofs{hint}")
+    hint = f"; it should be: {right[:200]}" if right and path.name == files.CARD_FILE else ""
+    yield f"{path}, line {line}, does not follow from {source}{hint}"
+
+
+def _read_text(path: Path) -> str:
+    # git may have changed the ends of the lines.
+    return files.read_part(path, SHOWN_BYTES_MAX).decode(errors="replace").replace("\r\n", "\n")
 
 
 def list_warnings(review: ModelReview) -> tuple[str, ...]:

@@ -11,7 +11,7 @@ from compute.jobs import run_job
 from compute.models.evaluate import evaluate
 from compute.models.initial import initial_parameters
 from compute.models.permission import allowing
-from compute.models.recipe import under_learning
+from compute.models.recipe import ARITHMETIC_LEARNING, under_learning
 from compute.verify.judge import inspect, judge
 from p2p_aios.codec.cid import cid_of
 from p2p_aios.errors import Invalid
@@ -53,11 +53,12 @@ def judge_round(asked: JudgeRound, inputs: Sequence[bytes]) -> Answered[Judged]:
 
 
 def open_bases(asked: OpenBases, _: Sequence[bytes]) -> Answered[BasesOpened]:
-    """Raises as `accept_bases` and `checked_kernels`."""
-    from compute.exact.transformer.known import checked_kernels
+    """Raises as `accept_bases` and `check_arithmetic`."""
+    from compute.exact.transformer.known import check_arithmetic
     from compute.pretrained.api import accept_bases
 
-    checked_kernels()
+    for arithmetic in ARITHMETIC_LEARNING:
+        check_arithmetic(arithmetic)
     return Answered(BasesOpened(accept_bases(asked.allowed)))
 
 

@@ -53,7 +53,7 @@ HEADINGS: Final = {
         "storage": "Store files on the network: encrypted, and safe if nodes are lost.",
     },
     "For clients and researchers": {
-        "job": "Pay workers to run a model on a file, or for a single calculation.",
+        "job": "Pay workers to run or train a model, or for a single calculation.",
         "study": "Calculate statistics and models of several sites, without copying their tables.",
         "learn": "Train a model together with others.",
         "model": "Save and download models, predict and chat with them.",

@@ -36,6 +36,8 @@ class KeptBlobs:
     """They fetch no larger blob."""
     may_idle: bool = False
     """If so, the time of its blobs does not run until it is finished."""
+    is_paused: bool = False
+    """If so, it is unfinished, but nodes do not follow it until it is among the latest again."""
 
 
 @dataclass(frozen=True, slots=True, eq=False)

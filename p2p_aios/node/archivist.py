@@ -138,7 +138,7 @@ class Archivist:
         if kept.is_fetched:
             missing = (cid for cid in new if not self._store.has(cid))
             self.missing_models += ((cid, kept.fetched_bytes_max) for cid in missing)
-        return not kept.is_finished
+        return not (kept.is_finished or kept.is_paused)
 
     def _renew(self, id: bytes, record: object) -> None:
         if self._is_aging(id, self._store.periods.models_ms):

@@ -19,6 +19,7 @@ from p2p_aios.node.work.panel import ATTEST, INSPECT, SEAL
 from p2p_aios.node.work.part_audits import AUDIT_PART
 from p2p_aios.node.work.reads import CHECK_READS
 from p2p_aios.node.work.returning import RETURN
+from p2p_aios.node.work.training_audits import AUDIT_TRAINING
 
 WORK: Final[Kinds] = (
     TRAIN,
@@ -32,6 +33,7 @@ WORK: Final[Kinds] = (
     AUDIT,
     REPORT,
     AUDIT_PART,
+    AUDIT_TRAINING,
     COUNT,
     TESTIFY,
     REPEAT,

@@ -3,4 +3,4 @@
 from p2p_aios.provenance.card import DataCard
 from p2p_aios.provenance.croissant import format_document, parse_document
 from p2p_aios.provenance.licences import find_contradiction
-from p2p_aios.provenance.lineage import draw_lineage, write_lineage
+from p2p_aios.provenance.lineage import draw_lineage, write_lineage, write_trainings

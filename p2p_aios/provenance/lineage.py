@@ -4,11 +4,15 @@ from collections import Counter
 from collections.abc import Iterator, Mapping, Sequence
 from typing import Final
 
+from p2p_aios.crypto.keys import format_address
+from p2p_aios.ledger.compute.trainings.lineage import TrainingWithModel
+from p2p_aios.ledger.compute.trainings.records import TrainingStatus
 from p2p_aios.ledger.datasets.records import DatasetRecord
 from p2p_aios.system.pictures import encode_figure
 from p2p_aios.system.terminal import escape
 from p2p_aios.types.datasets import DatasetId
 
+MODELS_DRAWN_MAX: Final = 16
 _COLUMN: Final = 3.0
 """Width of a column of the picture in inches."""
 _ROW: Final = 0.9
@@ -39,15 +43,35 @@ def write_lineage(records: Sequence[DatasetRecord], names: Mapping[DatasetId, st
     return list(lines(records[0].id, 0, ""))
 
 
+def write_trainings(trainings: Sequence[TrainingWithModel]) -> Iterator[str]:
+    """Describe the trainings that name a dataset, each with its model below it."""
+    endings = {TrainingStatus.PASSED: "passed", TrainingStatus.REFUNDED: "ended early"}
+    for entry in trainings:
+        training, model = entry.training, entry.model
+        status, owner = endings.get(training.status, "running"), format_address(training.submitter)
+        yield f"  named by training {training.id.hex()[:16]} of {owner} ({status})"
+        if model is not None:
+            yield f"    published as model {model.name}@{model.version}, number {model.number}"
+
+
 def draw_lineage(
-    records: Sequence[DatasetRecord], names: Mapping[DatasetId, str], file_format: str
+    records: Sequence[DatasetRecord],
+    names: Mapping[DatasetId, str],
+    file_format: str,
+    trainings: Sequence[TrainingWithModel] = (),
 ) -> bytes:
     """A picture with a box for each record, the newest on the right. file_format: `png`, `svg` or
-    `pdf`."""
+    `pdf`. trainings: of the first record. Their published models get boxes, too."""
     import matplotlib as mpl
     from matplotlib.figure import Figure
 
-    places = _places(records)
+    places, links = _places(records), list(_links(records))
+    titles = {id: f"{escape(names.get(id, '?'))}\n{id.hex()[:12]}" for id in places}
+    models = [(entry.training.id, entry.model) for entry in trainings if entry.model]
+    for row, (id, model) in enumerate(models[:MODELS_DRAWN_MAX]):
+        places[id] = places[records[0].id][0] + 1, row
+        titles[id] = f"model {model.name}@{model.version}\ntraining {id.hex()[:12]}"
+        links.append((id, records[0].id, "solid"))
     columns = 1 + max(column for column, _ in places.values())
     rows = 1 + max(row for _, row in places.values())
     with mpl.rc_context({"svg.fonttype": "none", "svg.hashsalt": "aios", "text.parse_math": False}):
@@ -57,9 +81,10 @@ def draw_lineage(
         axes.axis("off")
         boxes = {}
         for id, place in places.items():
-            text = f"{escape(names.get(id, '?'))}\n{id.hex()[:12]}"
-            boxes[id] = axes.text(*place, text, ha="center", va="center", fontsize=9, bbox=_BOX)
-        for id, earlier, style in _links(records):
+            boxes[id] = axes.text(
+                *place, titles[id], ha="center", va="center", fontsize=9, bbox=_BOX
+            )
+        for id, earlier, style in links:
             if earlier in boxes:
                 ends = {
                     "patchA": boxes[earlier].get_bbox_patch(),

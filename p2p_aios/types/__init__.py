@@ -8,7 +8,7 @@ Programs import these modules, so none of them moves. By subject:
 - learning: `model`, `learning`, `learning_events`, `aggregation`, `protection`, `rows`, `workload`,
   `model_records`, `pretrained`, `blob_checks`, `privacy`, `masking`, `shared_noise`;
 - studies: `studies`;
-- compute jobs: `compute`, `audit`;
+- compute jobs: `compute`, `audit`, `batches`, `trainings`;
 - storage and data: `storage`, `possession`, `grants`, `datasets`, `cardchecks`;
 - between nodes: `request`;
 - from a node to its gateway and contributors: `gateway`, `learning_work`, `job_work`;

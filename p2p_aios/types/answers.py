@@ -21,7 +21,7 @@ from p2p_aios.types.workload import BYTE_WORK, TRANSFORMER_SPEED, evaluation_wor
 from p2p_aios.units import Address, Amount, Cid, Hash, Height, Signature
 
 ANSWER_VERSION: Final = 2
-"""Of all that leads from an input to its output: `compute.answers`, and the arithmetic."""
+"""Of all that leads from an input to its output: `compute.answers`. The exact pass has its own."""
 INPUT_BYTES_MAX: Final = 32 << 10
 LONG_INPUT_BYTES_MAX: Final = 60 << 10
 """In version 2. With its claim, an input must fit the transaction that disputes it."""
@@ -99,6 +99,8 @@ class AnswerClaim:
     embedding: Annotated[EmbeddingRule | None, Since(3)] = None
     base: Annotated[PretrainedBase | None, Since(3)] = None
     """A model that is not fine-tuned. Then `weights` and `features` are the CID of its id."""
+    arithmetic: Annotated[int, Range(1, 255), Since(4)] = 1
+    """The version of the exact pass, only for `base`: a trained model has it in its recipe."""
 
     def digest(self, chain_id: Hash) -> Hash:
         return signing_digest("answer", chain_id, schema.encode(self))

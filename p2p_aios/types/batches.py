@@ -4,6 +4,7 @@ from enum import IntEnum
 from typing import Annotated, Final
 
 from p2p_aios.codec.limits import Range, Size
+from p2p_aios.codec.versions import Since
 from p2p_aios.lazy_dataclass import dataclass
 from p2p_aios.types.model import ModelSpec, model_documents, pretrained_of
 from p2p_aios.types.pretrained import EmbeddingRule, PretrainedBase
@@ -40,6 +41,8 @@ class BatchModel:
     trained: TrainedWeights | None = None
     embedding: EmbeddingRule | None = None
     """Only for EMBED, which needs it."""
+    arithmetic: Annotated[int, Range(1, 255), Since(4)] = 1
+    """The version of the exact pass, which its worker needs. For `trained`, that of the recipe."""
 
     @property
     def base(self) -> PretrainedBase | None:

@@ -97,6 +97,8 @@ class RegisterWorker(Action, tag=16):
     """How many it has for batches, or 0. Nobody checks it, and no rule depends on it."""
     cores: Annotated[ClaimedCount, Since(4)] = 0
     """Of these machines together."""
+    arithmetic: Annotated[int, Range(1, 255), Since(4)] = 1
+    """The newest version of the exact pass that it has."""
 
 
 @dataclass(frozen=True, slots=True)

@@ -8,6 +8,7 @@ from p2p_aios.types.batches import BatchArguments
 from p2p_aios.types.compute import JobId, JobKind
 from p2p_aios.types.gateway import Terms, WorkAnswer, WorkRequest
 from p2p_aios.types.pretrained import AllowedBases
+from p2p_aios.types.trainings import PartNumber, TrainingWork
 from p2p_aios.units import Address, Cid, Hash
 
 
@@ -59,3 +60,33 @@ class CheckPart(WorkRequest, tag=18, since=3):
 @dataclass(frozen=True, slots=True)
 class PartChecked(WorkAnswer, tag=17, since=3):
     is_right: bool
+
+
+@dataclass(frozen=True, slots=True)
+class TrainingPart:
+    """All that a worker or validator needs to calculate one part of a training."""
+
+    training: JobId
+    work: TrainingWork
+    number: PartNumber
+    state: Cid | None
+    """After the part before. None for the first."""
+
+    @property
+    def blobs(self) -> tuple[Cid, ...]:
+        return self.work.blobs if self.state is None else (*self.work.blobs, self.state)
+
+
+@dataclass(frozen=True, slots=True)
+class RepeatPart(WorkRequest, tag=19, since=4):
+    """Calculate a part of a training. Inputs: `part.blobs`. Answer: `PartRepeated`, and the state
+    as a blob."""
+
+    part: TrainingPart
+    bases: AllowedBases
+    time_s: Annotated[int, Range(0, 2**32)]
+
+
+@dataclass(frozen=True, slots=True)
+class PartRepeated(WorkAnswer, tag=18, since=4):
+    is_last: bool

@@ -106,6 +106,22 @@ class PublishModel(Action, tag=179, since=3):
 
 
 @dataclass(frozen=True, slots=True)
+class PublishTraining(Action, tag=28, since=4):
+    """The submitter of a passed training records its model. Validators do not compare it with the
+    training's last state; `aios verify model` does."""
+
+    name: ModelName
+    model: ModelSpec
+    weights: Cid
+    features: Cid | None
+    training: Hash
+
+    @property
+    def as_import(self) -> ImportModel:
+        return ImportModel(self.name, self.model, self.weights, self.features)
+
+
+@dataclass(frozen=True, slots=True)
 class ModelRecorded(Event, tag=51, since=2):
     number: ModelNumber
     owner: Address

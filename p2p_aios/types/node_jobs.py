@@ -12,7 +12,6 @@ from enum import IntEnum
 from typing import Annotated, Final, NewType
 
 from p2p_aios.codec.limits import Range, Size, Variants
-from p2p_aios.types.batches import BatchTask
 from p2p_aios.types.pretrained import AllowedBases
 from p2p_aios.types.views import Natural
 from p2p_aios.units import Amount, Cid, Hash
@@ -28,27 +27,43 @@ INPUT: Final = "input"
 OUTPUT: Final = "output.jsonl"
 JOB_FILES: Final = (INPUT, OUTPUT, f"{OUTPUT}.job.json")
 """What `aios verify job` needs, and `GET /job/{id}/{file}` serves."""
+MODEL: Final = "model"
+MODEL_ARCHIVE: Final = f"{MODEL}.zip"
+"""The folder `MODEL` of a training. It is served, too."""
 ENDED: Final = "ended"
 
 JsonValue = NewType("JsonValue", Annotated[str, Size(1, 8 << 20)])
 """In JSON it is any value. Here it is the text of that value."""
+JSON_NULL: Final = JsonValue("null")
 JobText = Annotated[str, Size(0, 4 * SENTENCE_CHARACTERS_MAX)]
 JobNotes = Annotated[tuple[JobText, ...], Size(0, NOTES_MAX)]
 
 
+class NodeJobTask(IntEnum):
+    """The tasks of batches, and training."""
+
+    EMBED = 1
+    PREDICT = 2
+    CHAT = 3
+    TRAIN = 4
+
+
 @dataclass(frozen=True, slots=True)
 class RunRows:
-    task: BatchTask
-    model: Annotated[str, Size(1, 1024)]
-    """One of the node's `jobs.models`, or the name or number of a model on the chain."""
+    task: NodeJobTask
+    model: Annotated[str, Size(0, 1024)] = ""
+    """One of the node's `jobs.models`, the name or number of a model on the chain, or the id of a
+    job that has trained one. Only `train` takes none."""
     rows: Annotated[tuple[JsonValue, ...], Size(1, INLINE_ROWS_MAX)] | None = None
-    """Texts to embed, prompts or bodies of chats, or objects with the columns to predict from."""
+    """Texts to embed, prompts or bodies of chats, or objects with the columns of a table."""
     file: Cid | None = None
     """In place of `rows`: CSV, JSON Lines or Parquet, uploaded with `PUT /blob`."""
     text: Annotated[str, Size(0, 256)] = ""
     """The column to embed. By default the only one, or `text`."""
     request_id: Annotated[str, Size(1, 256)] | None = None
     """A name of your choice. The same call with it returns the same job, and pays once."""
+    options: JsonValue = JSON_NULL
+    """For `train`: an object with options of `aios job run train`, such as `label` and `base`."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -92,9 +107,26 @@ class JobFault:
 @dataclass(frozen=True, slots=True)
 class JobProgress:
     done: Natural
-    """Rows that have a result or an error."""
+    """Rows that have a result or an error. Of a training: parts that have passed."""
     total: Natural
     """0 until the rows are read."""
+
+
+@dataclass(frozen=True, slots=True)
+class JobTrial:
+    """One trial of a training."""
+
+    id: Hash
+    """On the chain, for `training.get`."""
+    step: Natural = 0
+    """Steps in its passed parts."""
+    loss: JsonValue = JSON_NULL
+    """A number: the loss at the end of these. Null before the first."""
+    validation_loss: JsonValue = JSON_NULL
+    """A number, only for the trial whose model is kept, when the job is done."""
+
+
+JobTrials = Annotated[tuple[JobTrial, ...], Size(0, 256)]
 
 
 @dataclass(frozen=True, slots=True)
@@ -112,6 +144,8 @@ class JobResults:
     """One for each row of the input, in order. Empty unless the state is `done`."""
     next: Natural | None = None
     """The `offset` of the next page, if there is one."""
+    trials: JobTrials = ()
+    """A training has these in place of rows."""
 
 
 JobQuestion = Annotated[

@@ -33,11 +33,12 @@ class WorkerTotals:
 
     address: Address
     delivered: Natural = 0
-    """Ordered jobs, also parts of batches, whose receipt came in time."""
+    """Ordered jobs, also parts of batches, whose receipt came in time, and sealed parts of
+    trainings."""
     rows: Natural = 0
     """Of the delivered parts."""
     missed: Natural = 0
-    """Ordered jobs whose deadline it has let pass."""
+    """Ordered jobs whose deadline it has let pass, without trainings."""
     standing_delivered: Natural = 0
     standing_missed: Natural = 0
     rounds: Natural = 0
@@ -100,6 +101,15 @@ class PlaceInBatch:
 
 
 @dataclass(frozen=True, slots=True)
+class TrainingCourse:
+    parts: Natural
+    """At most so many."""
+    passed: Natural = 0
+    workers: Annotated[tuple[Address, ...], Size(0, ATTEMPTS_KEPT)] = ()
+    """Those that have got a part."""
+
+
+@dataclass(frozen=True, slots=True)
 class JobCourse:
     """A job with its times."""
 
@@ -118,6 +128,8 @@ class JobCourse:
     """When it was paid or refunded."""
     refund: Code | None = None
     """Why it was refunded."""
+    training: TrainingCourse | None = None
+    """Of a job for `training.get`. It has no attempts, and its payment is what workers have got."""
 
 
 @dataclass(frozen=True, slots=True)

@@ -4,6 +4,8 @@ They run beside the testnet's own processes. If their program is killed, `aios t
 next start of the testnet end them too.
 """
 
+import os
+import signal
 from collections.abc import AsyncIterator, Sequence
 from contextlib import asynccontextmanager, suppress
 from dataclasses import dataclass, replace
@@ -13,7 +15,7 @@ import trio
 
 from p2p_aios.crypto.keys import KeyPair
 from p2p_aios.crypto.keystore import load_keystore
-from p2p_aios.errors import Invalid, Unavailable
+from p2p_aios.errors import Invalid, Unavailable, require
 from p2p_aios.sdk.client import Client
 from p2p_aios.types.compute import RetireWorker
 from testnet.ensemble.readiness import REGISTERED, require_hope
@@ -33,6 +35,15 @@ class Guest:
 
     key: KeyPair
     service: ServiceProcess
+
+    @property
+    def pid(self) -> int:
+        return require(self.service.process, "it has joined").pid
+
+    def kill(self) -> None:
+        """End it as a crash would, and keep it down."""
+        require(self.service.spec.hold, "a guest can be kept down").touch()
+        os.kill(self.pid, signal.SIGKILL)
 
 
 def make_guest(

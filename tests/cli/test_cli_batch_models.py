@@ -27,7 +27,7 @@ from p2p_aios.types.model_records import ImportModel
 from tests.compute.batch.test_calculating import CELLS, results_of
 from tests.compute.pretrained.tiny import BERT, write_pretrained
 from tests.compute.pretrained.tuning import model_of, plan, texts
-from tests.ledger.compute.test_batch_parts import part_order
+from tests.ledger.compute.test_batch_parts import batch_world, part_order
 from tests.rpc.private_world import invite, serving_members
 from tests.rpc.serving import serving
 from tests.rpc.world import ALICE, VALIDATOR
@@ -78,7 +78,7 @@ def test_predictions_are_those_of_model_predict_whatever_the_neighbours(run, nam
     lines = [line.rpartition(",")[0] for line in Path(out).read_text().splitlines()]
     assert lines == run("model", "predict", name, f"{name}.csv").out.splitlines()
     chosen = choose_model(BatchTask.PREDICT, name)
-    check_part(part_order(chosen.model))
+    check_part(State(batch_world(0).state), part_order(chosen.model))
     empty = dict.fromkeys(feature.name for feature in chosen.source.features.features)
     results_of(chosen, [empty | {column: cell} for column in empty for cell in CELLS])
 

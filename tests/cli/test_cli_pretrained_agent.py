@@ -64,7 +64,11 @@ def test_its_receipts_say_only_what_holds(agents, run):
     vector, chat = read_receipt("vector"), read_receipt("chat")
     for lie, why in (
         (signed_again(vector, embedding=EmbeddingRule(Pooling.MEAN, 200, False)), "model's own"),
-        (signed_again(vector, agent=1), "another one"),
+        (signed_again(vector, agent=1, arithmetic=1), "another one"),
+        (signed_again(vector, agent=1), "only the claim of a pretrained model"),
+        (signed_again(vector, base=None), "only the claim of a pretrained model"),
+        (signed_again(vector, arithmetic=1), "another answer"),
+        (signed_again(vector, arithmetic=3), "a newer AIOS"),
         (signed_again(chat, base=replace(chat.claim.base, name=f"{NAME}@{COMMIT}")), "other files"),
         (signed_again(chat, base=replace(chat.claim.base, name="My Chat")), "OWNER/NAME@COMMIT"),
     ):

@@ -76,7 +76,9 @@ def make_batch(out, node=None, task=BatchTask.EMBED, *, is_faked=False):
 
 async def settle(solo, record, questions, results):
     model, parts, params = record.model, [], solo.chain.params
-    offer = RegisterWorker(solo.key.address, 2, (JobKind.BATCH,), params.worker_bond_min)
+    offer = RegisterWorker(
+        solo.key.address, 2, (JobKind.BATCH,), params.worker_bond_min, arithmetic=2
+    )
     await solo.act(
         (WORKER, replace(offer, batches=model.base and AcceptedBases(ids=(model.base.id,))))
     )

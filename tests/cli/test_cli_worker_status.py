@@ -7,6 +7,7 @@ import pytest
 from compute.contributor.batches.activity import ActivityWriter, RunningPart
 from compute.contributor.enrolment import PIN, holding_folder, naming_cluster
 from compute.contributor.last_start import note_start
+from compute.contributor.trainings.store import RunningTraining, TrainingStore
 from p2p_aios.ledger.chapters import RULEBOOK
 from p2p_aios.rpc.accounts.histories import AccountHistories
 from p2p_aios.types.compute import ReportWorker
@@ -71,6 +72,15 @@ def test_it_tells_what_it_knows_without_ray_and_node(run, folder, closed_port):
     assert "\x1b" not in shown.out
     for text in ("part 4: 50 rows", "unknown - 0 70", "[head_unreachable]", "[node_unreachable]"):
         assert text in words(shown.out)
+
+
+def test_it_shows_trainings_only_while_the_worker_runs(run, folder, closed_port):
+    command = ("--rpc", closed_port, "worker", "status", "--folder", str(folder))
+    (folder / "trainings").mkdir()
+    TrainingStore(folder).show_running([RunningTraining(ZERO_HASH, 1, 5, "box", 4, 0)])
+    with holding_folder(folder):
+        assert "0000000000000000 2 of 5 box 4" in words(run(*command).out)
+    assert run(*command, "--json").json["trainings"] == []
 
 
 def test_no_sums_come_from_a_node_without_histories_or_of_another_chain(run, node, folder):

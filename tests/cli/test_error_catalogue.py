@@ -30,6 +30,7 @@ CARRIERS = {
         "_report",
         "record_wrong",
         "refuse_rows",
+        "end_training",
     ),
 }
 """Calls that carry a code to an event, a peer or an error, at any place."""

@@ -17,6 +17,7 @@ OWN_CODE = (
     "compute/families/",
     "compute/models/dense.py",
     "compute/exact/forward.py",
+    "compute/fitting/neural/lora.py",
     "compute/answers/language.py",
     "compute/export/recommending.py",
     "compute/export/tabular.py",
@@ -46,6 +47,7 @@ ALLOWED = {
         "compute.planning.taskfile": 1,
     },
     "they fetch, allow or wait for a pretrained base, whatever its family": {
+        "compute.planning.training_job.trials": 1,
         "compute.sdk.learning": 3,
         "compute.studies.scoring.attachment": 1,
         "compute.verify.answers": 1,
@@ -56,13 +58,14 @@ ALLOWED = {
         "testnet.trials.training_network": 1,
         "testnet.trials.training": 1,
     },
+    "they provide for version 1 of the exact pass": {
+        "compute.planning.defaults": 1,
+        "compute.sdk.adopted": 1,
+    },
     "the start and the steps of dense models under a guarantee": {
         "compute.planning.defaults": 1,
         "compute.planning.public_start": 2,
         "compute.planning.trials": 1,
-    },
-    "a warning about tensors whose scale the user's own module sets": {
-        "compute.studies.kinds.fedavg.algorithm": 1,
     },
     "they check options, or keep the rows of a user together": {
         "compute.planning.checks": 1,

@@ -60,3 +60,9 @@ async def verdicts(browser: Browser, check: str, cases: list[Any]) -> list[Any]:
         return found;
     }})()"""
     return list(await browser.run(script))
+
+
+def training_reads(id):
+    named = {"id": id.hex()}
+    pages = (("training.parts", named | {"first": first}) for first in (0, 1, 9))
+    return (("training.get", named), ("training.list", {}), ("data.trainings", named), *pages)

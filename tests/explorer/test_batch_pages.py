@@ -3,17 +3,23 @@
 import pytest
 
 from p2p_aios.crypto.keys import format_address
+from p2p_aios.sdk.datasets.client import registered_id
 from p2p_aios.solo.chain import open_solo
 from p2p_aios.types.audit import PartFinding
 from p2p_aios.types.compute import ReportWorker
+from p2p_aios.types.datasets import DataUse, Purpose
 from p2p_aios.units import format_amount
-from tests.explorer.proving import proving, verdicts
+from tests.compute.export.bought import pass_training, register_trainers
+from tests.explorer.proving import proving, training_reads, verdicts
 from tests.explorer.test_dao_pages import see
 from tests.explorer.test_fairness_pages import READ
 from tests.explorer.visiting import needs_chromium, visit
+from tests.ledger.compute.test_training_lineage import publishing
+from tests.ledger.compute.trainings import WORK
+from tests.ledger.datasets.test_datasets import record
 from tests.node.test_part_blobs import assign_part, deliver_part
-from tests.rpc.test_work_history import NAMED_OFFER, run_batch, totals_of
-from tests.rpc.world import GENESIS, VALIDATOR, WORKER, await_histories, keeping_histories
+from tests.rpc.test_work_history import NAMED_OFFER, run_batch, run_training, totals_of
+from tests.rpc.world import ALICE, GENESIS, VALIDATOR, WORKER, await_histories, keeping_histories
 
 pytestmark = [pytest.mark.slow, needs_chromium]
 
@@ -56,3 +62,31 @@ async def test_a_batch_and_its_worker_are_shown_with_times_and_coins(backend, tm
             assert await texts("td[data-title=Audited]") == ["0:02.0", "0:06.5"]
             assert [text[:14] for text in await texts(".lanes .lost")] == ["Part 2: Missed"]
             assert browser.complaints == []
+
+
+async def test_a_training_is_listed_and_proven_with_its_parts(backend, tmp_path):
+    async with keeping_histories(backend, tmp_path / "index"):
+        id = await run_training(backend)
+        await await_histories(backend)
+        async with proving(tmp_path / "browser", backend) as browser:
+            assert await verdicts(browser, READ, training_reads(id)) == [{"value": "proven"}] * 6
+            await visit(browser, "work")
+            await see(browser, "Training, 2 of 3 parts")
+            for page in ("search", "job"):
+                await visit(browser, f"{page}/{id.hex()}")
+                await see(browser, "Calculating", "of at most 3", "Yes")
+            assert browser.complaints == []
+
+
+async def test_a_dataset_shows_its_training_and_the_model(backend, tmp_path):
+    (sent,) = await backend.act((ALICE, record("data")))
+    dataset = registered_id(await backend.transaction(sent))
+    await register_trainers(backend)
+    id = await pass_training(backend, WORK, WORK.inputs, DataUse((dataset,), Purpose.RESEARCH))
+    await backend.act((ALICE, publishing(id)))
+    async with proving(tmp_path / "browser", backend) as browser:
+        reads = [("data.trainings", {"id": dataset.hex(), "after": at}) for at in (None, id.hex())]
+        assert await verdicts(browser, READ, reads) == [{"value": "proven"}] * 2
+        await visit(browser, f"dataset/{dataset.hex()}")
+        await see(browser, "model@1")
+        assert browser.complaints == []

@@ -32,7 +32,7 @@ from p2p_aios.types.receipt import BlockOutcome
 from p2p_aios.types.views import TransactionState, TransactionStatus
 from p2p_aios.units import ZERO_HASH, Address, Amount, Hash, Height, Millis
 from testnet.lab.browser import Browser, find_chromium, open_browser
-from tests.explorer.proving import PROVEN
+from tests.explorer.proving import PROVEN, training_reads
 from tests.explorer.test_agent_pages import agent_reads
 from tests.explorer.test_contract_pages import contract_reads
 from tests.explorer.test_dao_pages import DAO_READS
@@ -278,6 +278,7 @@ async def test_a_reader_sees_each_lie(
     # The pages show no offers. Budgets, and the reads of `elsewhere`, have their own tests.
     elsewhere = dict((*MODEL_READS, *FAIRNESS_READS, *DAO_READS, *contract_reads(ALICE.address)))
     elsewhere |= dict(agent_reads(full.task) + study_reads(full.task))
+    elsewhere |= dict(training_reads(full.task))
     assert PROVEN - {"learn.offer", "learn.budget", *elsewhere} <= {
         what for _, what, _ in lies.values()
     }

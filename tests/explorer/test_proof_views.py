@@ -20,7 +20,7 @@ from p2p_aios.types.money import Transfer
 from p2p_aios.types.proof import FinalityProof, StateProof
 from p2p_aios.units import Amount, Height
 from tests.codec.test_versions import KNOWN, OTHER, Box, Colour, Grown, Postcard, Stamp
-from tests.explorer.proving import CHROMIUM, PROVEN, proving, verdicts
+from tests.explorer.proving import CHROMIUM, PROVEN, proving, training_reads, verdicts
 from tests.explorer.test_agent_pages import agent_reads
 from tests.explorer.test_contract_pages import contract_reads
 from tests.explorer.test_dao_pages import DAO_READS
@@ -116,6 +116,7 @@ async def test_every_read_of_the_ledger_is_proven(chain: Chain, tmp_path: Path) 
     # This chain has only the founding chapters, and its version 1 of `learning` has no models.
     elsewhere = (*MODEL_READS, *FAIRNESS_READS, *DAO_READS, *contract_reads(ALICE.address))
     elsewhere += (*agent_reads(full.task), *study_reads(full.task), BUDGET_READ)
+    elsewhere += training_reads(full.task)
     assert {method for method, _ in (*reads, absent, *elsewhere)} >= PROVEN
     trusted = schema.to_json(trust_genesis(FOUNDERS.genesis))
     async with proving(tmp_path / "browser", ChainBackend(chain)) as browser:

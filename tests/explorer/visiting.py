@@ -16,12 +16,14 @@ from p2p_aios.types.money import Transfer
 from p2p_aios.types.standards import FairnessFinding
 from p2p_aios.units import AIOS, Amount, format_amount
 from testnet.lab.browser import Browser, find_chromium, open_browser
+from tests.compute.export.bought import pass_training, register_trainers
 from tests.explorer.answering import AGENT, slash
 from tests.explorer.auditing import STANDARD, audit, tallies_of, train_fairly
 from tests.explorer.deploying import deploy_token
 from tests.explorer.governing import GRANT, proposing
 from tests.explorer.memory import register_family, store_file
 from tests.ledger.compute.test_batch_parts import part_order
+from tests.ledger.compute.trainings import WORK
 from tests.ledger.studies.sites import submit
 from tests.rpc.world import ALICE, BOB, GENESIS, TASK, WORKER, make_blocks
 
@@ -63,6 +65,8 @@ async def make_life(solo: Solo) -> dict[str, str]:
     dispute = await slash(solo, 1)
     study = await submit(solo, (WORKER, ALICE))
     (part,) = await solo.act((ALICE, part_order()))
+    await register_trainers(solo)
+    training = await pass_training(solo, WORK, WORK.inputs)
     height = await solo.height()
     account = await solo.read(get_account, GetAccount(ALICE.address))
     assert account is not None
@@ -94,6 +98,7 @@ async def make_life(solo: Solo) -> dict[str, str]:
         "work": "Jobs and workers",
         f"job/{job.hex()}": "Evaluate",
         f"batch/{part.hex()}": "Chat",
+        f"training/{training.hex()}": "Training",
         f"worker/{format_address(WORKER.address)}": "Worker",
         f"account/{format_address(ALICE.address)}": f"{format_amount(account.balance)} AIOS",
         "data": "Data",
@@ -102,7 +107,7 @@ async def make_life(solo: Solo) -> dict[str, str]:
         f"file/{deal.hex()}": "Stored file",
         f"provider/{format_address(ALICE.address)}": "Provider",
         "validators": "Validators",
-        "epoch": "1",
+        "epoch": "2",
         "epoch/0": "0",
         "epoch/99": "There is no such epoch yet",
         "supply": "Supply",

@@ -104,7 +104,7 @@ async def test_a_new_folder_embeds_by_the_rule_of_its_base(models, chain, tmp_pa
 
     dispute, bases = receipt.dispute, AllowedBases((str(find_base(model.traits.base).folder),))
     question = dispute.claim.question(dispute.input)
-    asked = RepeatAnswer(question, model.family.spec, weights, features, bases, 3, dispute.rest)
+    asked = RepeatAnswer(question, model.family.spec, weights, features, bases, 4, dispute.rest)
     sent = schema.decode(RepeatAnswer, schema.encode(asked))
     assert repeat_answer(sent, blobs).answer.finding.output == receipt.claim.output
 

@@ -192,7 +192,7 @@ def test_marks_after_unicode_3_2_stay_as_they_are(later):
 
 def repeated(model, question, bases):
     blobs = [write_parameters(model.parameters), encode_features(model.features)]
-    asked = RepeatAnswer(question, model.family.spec, *map(cid_of, blobs), bases, learning=3)
+    asked = RepeatAnswer(question, model.family.spec, *map(cid_of, blobs), bases, learning=4)
     return repeat_answer(asked, [*blobs, *model.family.documents]).answer.finding.output
 
 

@@ -185,7 +185,7 @@ async def test_112_pixels_can_be_disputed_and_224_only_verified(chain, tmp_path,
         assert len(schema.encode(dispute)) + OVERHEAD_BYTES < TRANSACTION_BYTES_MAX
         question = dispute.claim.question(dispute.input)
         named = model.family.spec, receipt.claim.weights, receipt.claim.features
-        asked = RepeatAnswer(question, *named, bases, 3, dispute.rest)
+        asked = RepeatAnswer(question, *named, bases, 4, dispute.rest)
         sent = schema.decode(RepeatAnswer, schema.encode(asked))
         assert repeat_answer(sent, blobs).answer.finding.output == receipt.claim.output
 

@@ -12,11 +12,10 @@ import trio
 from compute.answers import caches, writing
 from compute.answers.engine import Engine, schemas_of, skills_of
 from compute.answers.skills import canonical
-from compute.exact.transformer import reference
+from compute.exact.float32 import reference
 from compute.exact.transformer.decoder import Decoder
 from compute.exact.transformer.sampling import likeliest
 from compute.hub.batching import Batcher, BatchLimits
-from compute.pretrained import files
 from compute.pretrained.bases import open_base
 from p2p_aios.crypto.hashing import sha256
 from p2p_aios.errors import Invalid
@@ -89,21 +88,22 @@ def test_only_what_may_become_a_stop_text_is_held_back():
     assert shown == [("x", False)] * 3 + [("xa", False), ("xa", True)]
 
 
-def test_logprobs_keep_their_bits_in_any_batch_and_kernel(base, monkeypatch):
+@pytest.mark.parametrize(("arithmetic", "bits"), [(1, "63e663e4514fb00e"), (2, "faf549bc62df804e")])
+def test_logprobs_keep_their_bits_in_any_batch_and_kernel(base, monkeypatch, arithmetic, bits):
     questions = [
         asking("é", logprobs=20, **DRAWN),
         asking(prompt="Grüße", echo=True, logprobs=5, **DRAWN),
         asking(prompt=[7], echo=True, logprobs=1, max_tokens=0),
     ]
-    alone = [Engine(base).answer(question).output for question in questions]
-    assert sha256(canonical(alone)).hex()[:16] == "63e663e4514fb00e"
+    alone = [Engine(base, arithmetic).answer(question).output for question in questions]
+    assert sha256(canonical(alone)).hex()[:16] == bits
     jsonschema.validate(alone[1], skills_of(base)[Skill.COMPLETE].output_schema)
     assert spelled(alone[1]).startswith("<|start|>Grüße<|end|>")
     assert (alone[1]["text"][:5], alone[1]["logprobs"][3]["token"]) == ("Grüße", "bytes:\\xc3")
     assert [entry["logprob"] for entry in alone[2]["logprobs"]] == [None]
     monkeypatch.setattr(writing, "PROMPT_STEP", 5)
-    monkeypatch.setattr(files, "checked_kernels", lambda: reference)
-    engine = Engine(base)
+    monkeypatch.setattr("compute.exact.transformer.opening.checked_kernels", lambda: reference)
+    engine = Engine(base, arithmetic)
     assert [run(engine, *questions, caller=b"a") for _ in range(2)] == [alone] * 2
     assert likeliest(np.array([1.0, 2, 1, 2, 1]), 3) == [1, 3, 0]
 

@@ -57,6 +57,7 @@ from p2p_aios.types.storage import (
     StorageProven,
 )
 from p2p_aios.types.studies import StudyEnded, StudySubmitted
+from p2p_aios.types.trainings import PartPassed, TrainingEnded, TrainingSubmitted
 from p2p_aios.types.transaction import CheckedTransaction
 from p2p_aios.units import Address, Hash
 
@@ -191,6 +192,7 @@ class Books:
         self._enter_check(event)
         self._enter_agent(event)
         self._enter_study(event)
+        self._enter_training(event)
         match event:
             case Transferred(sender, recipient, amount):
                 self.balances[sender] -= amount
@@ -299,6 +301,17 @@ class Books:
                 self.balances[self.payers[study]] += self.escrow.pop(study) - share * len(sites)
                 for site in sites:
                     self.balances[site] += share
+
+    def _enter_training(self, event: Event) -> None:
+        match event:
+            case TrainingSubmitted(training=training, submitter=submitter, escrow=escrow):
+                self._lock(training, submitter, escrow)
+            case PartPassed(training=training, workers=workers, paid=paid):
+                for worker in workers:
+                    self.balances[worker] += paid
+                    self.escrow[training] -= paid
+            case TrainingEnded(training=training):
+                self.balances[self.payers[training]] += self.escrow.pop(training)
 
     def _enter_check(self, event: Event) -> None:
         match event:

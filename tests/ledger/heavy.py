@@ -20,7 +20,9 @@ from p2p_aios.ledger.compute.records import (
     Place,
     WorkerIndex,
 )
+from p2p_aios.ledger.compute.trainings import records as trained
 from p2p_aios.ledger.datasets import checks
+from p2p_aios.ledger.datasets.records import DATASETS
 from p2p_aios.ledger.fairness import records as fairness
 from p2p_aios.ledger.jury import Juror, Jury
 from p2p_aios.ledger.learning import mask_groups
@@ -55,15 +57,17 @@ from p2p_aios.types import (
     standards,
     storage,
     studies,
+    trainings,
 )
 from p2p_aios.types.action import Action
-from p2p_aios.types.datasets import SOURCES_MAX
+from p2p_aios.types.datasets import SOURCES_MAX, DataUse, Purpose
 from p2p_aios.types.fairness import FairnessTerms, SensitiveColumn
 from p2p_aios.types.genesis import GenesisAccount
 from p2p_aios.types.money import Transfer
 from p2p_aios.types.sites import DescribeSite, OfferedTable, ReportPresence
 from p2p_aios.units import AIOS, ZERO_HASH, Amount, Epoch, Hash, Height, PublicKey
 from tests.ledger.agents.entries import LISTING, collection, disputing, entry
+from tests.ledger.compute.test_training_lineage import publishing
 from tests.ledger.datasets.test_datasets import OPEN, record, register
 from tests.ledger.fairness.test_standards import FAIR, MODEL, STANDARD
 from tests.ledger.full_state import FAR, KINDS, crowd, fill
@@ -114,6 +118,7 @@ class HeavyChain:
         state = State(world.state)
         self._fill_indexes(state)
         self._studies: list[list[Action]] = []
+        self._trainings = [self._fill_trainings(state, number) for number in range(count)]
         for number in range(count):
             self._fill_work(state, number)
             self._fill_file(state, number)
@@ -173,6 +178,7 @@ class HeavyChain:
             storage.OfferStorage(USERS[0], 1, Amount(1), MUCH),
             *self._agent_actions(number),
             *self._studies[number],
+            *self._trainings[number],
             storage.WithdrawStorage(),
             self._cloud.order_for("another", columns=1, needed=1),
             storage.ExtendStorage(deal, 1 + number),
@@ -314,6 +320,43 @@ class HeavyChain:
         declined = (replace(seat, refusal=REFUSAL) for seat in found.seats[2:])
         seats = (*declined, found.seats[1], replace(found.seats[0], worker=sender))
         state.put(ROUNDS, place, replace(found, seats=seats))
+
+    def _fill_trainings(self, state: State, number: int) -> list[Action]:
+        """Nearly all places are taken. The sender has one training to seal, and one to reveal."""
+        sender, outcome = self.senders[number].address, trainings.PartOutcome(cid("state"), False)
+        inputs = tuple(cid(str(n)) for n in range(trainings.TRAINING_INPUTS_MAX))
+        order = trainings.SubmitTraining(trainings.TrainingWork(cid("recipe"), inputs, 9), 1, 1)
+        ids = tuple(sha256(b"training %d" % n) for n in range(trained.TRAININGS_OPEN_MAX - 2))
+        state.put(trained.TRAINING_INDEX, b"", trained.TrainingIndex(ids))
+        begun, sealed = ids[2 * number : 2 * number + 2]
+        seal = trainings.part_seal(self.world.chain_id, sealed, 0, sender, outcome)
+        for id, status, own in (
+            (begun, trained.TrainingStatus.CALCULATING, None),
+            (sealed, trained.TrainingStatus.SEALED, seal),
+        ):
+            seats = (
+                trained.TrainingSeat(USERS[0], FAR, seal),
+                trained.TrainingSeat(sender, FAR, own),
+            )
+            record = trained.TrainingJob(id, sender, 0, order, status, 0, 0, 0, seats=seats)
+            state.put(trained.TRAININGS, id, record)
+        reports = tuple(trained.PartReport(each, outcome, True) for each in USERS)
+        audited = trained.TrainingAudit(0, 0, FAR, True, 1, reports)
+        state.put(trained.TRAINING_AUDITS, sealed, audited)
+        passed = replace(record, id=sha256(sealed), status=trained.TrainingStatus.PASSED)
+        state.put(trained.TRAININGS, passed.id, passed)
+        datasets = (sha256(b"open" + id) for id in self._sources[number])
+        use = DataUse(tuple(datasets), Purpose.RESEARCH)
+        source = state.require(DATASETS, self._sources[number][0])
+        for id in use.datasets:
+            state.put(DATASETS, id, replace(source, id=id, terms=OPEN, sources=use.datasets))
+        return [
+            replace(order, data=use),
+            publishing(passed.id),
+            trainings.SealPart(begun, 0, seal),
+            trainings.RevealPart(sealed, 0, outcome),
+            trainings.ReportPart(sealed, 0, outcome, True),
+        ]
 
     def _fill_held(self, state: State, number: int, task: LearningTask) -> None:
         """A waiting task that all workers have approved."""

@@ -32,6 +32,7 @@ CONTESTED: Final = {
     "TaskDebts.debts": "the smallest debts are forgotten first",
     "TaskIndex.open": "a task that locks more gets the place",
     "TaskIndex.recent": "only for people who look around",
+    "TrainingIndex.open": "it does help: see docs/concepts/limits.md",
     "ValidatorIndex.addresses": "a higher bond gets the place of one without influence",
     "WorkerIndex.places": "a higher bond gets the place",
 }
@@ -63,6 +64,7 @@ OWN: Final = {
     "StudyStep.messages",
     "Supply.held",
     "SupplyHistory.steps",
+    "TrainingAudit.reports",
     "Validator.fault_epochs",
     "Worker.parts",
 }

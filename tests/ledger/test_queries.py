@@ -18,6 +18,8 @@ from p2p_aios.ledger.compute.queries import (
     list_workers,
 )
 from p2p_aios.ledger.compute.records import JobStatus
+from p2p_aios.ledger.compute.trainings.lineage import get_training_model
+from p2p_aios.ledger.compute.trainings.queries import get_training
 from p2p_aios.ledger.contracts import queries as contracts
 from p2p_aios.ledger.datasets.checks import get_check
 from p2p_aios.ledger.datasets.queries import GetDataset, GetLineage, get_dataset, get_lineage
@@ -261,6 +263,8 @@ def test_what_does_not_exist_is_refused_with_a_reason() -> None:
         studies.list_steps: (studies.ListStudySteps(none), "unknown_study"),
         studies.get_tables: (studies.GetStudySite(ALICE.address), "unknown_site"),
         studies.get_site: (studies.GetStudySite(ALICE.address), "unknown_site"),
+        get_training: (GetJob(none), "unknown_job"),
+        get_training_model: (GetJob(none), "unknown_model"),
         get_oracle: (NoParameters(), "oracle_absent"),
         get_rewards: (GetRewards(Epoch(99)), "unknown_rewards"),
         get_dataset: (GetDataset(none), "unknown_dataset"),

@@ -20,6 +20,7 @@ from p2p_aios.ledger.storage.records import FAILED_BEFORE
 from p2p_aios.types.activation import AdoptChapter, Edition
 from p2p_aios.types.agents import FundDeposit
 from p2p_aios.types.compute import JobKind, SubmitJob
+from p2p_aios.types.datasets import DataUse, Purpose
 from p2p_aios.types.governance import DelegateVotes, Support
 from p2p_aios.types.grants import WRAPPED_BYTES, Grant, GrantFile
 from p2p_aios.types.masking import MaskStep
@@ -31,6 +32,8 @@ from p2p_aios.units import Amount, Epoch, Hash, Height
 from tests.ledger.agents.entries import disputing, entry
 from tests.ledger.compute.test_absent_and_cancelled import BASE, OFFER, world_of_one
 from tests.ledger.compute.test_audits import finish_job
+from tests.ledger.compute.test_training_lineage import publishing
+from tests.ledger.compute.trainings import Played, right, training_world
 from tests.ledger.contracts.deploying import COUNTER, Deployed
 from tests.ledger.datasets.test_checks import order as order_check
 from tests.ledger.datasets.test_datasets import register
@@ -119,6 +122,17 @@ def check_records(world: World) -> set[bytes]:
     return {key[:1] for key in world.state}
 
 
+def check_trainings() -> set[bytes]:
+    """One training is published, and another is in its audit."""
+    world = training_world()
+    passed = Played(world, data=DataUse((register(world, BOB, "data"),), Purpose.RESEARCH))
+    for _ in range(3):
+        passed.pass_part()
+    world.last_id(ALICE, publishing(passed.id))
+    Played(world, attempt=1).deliver(right(0), right(0))
+    return check_records(world)
+
+
 def test_every_record_is_written_as_the_schema_writes_it(monkeypatch: pytest.MonkeyPatch) -> None:
     """Tables skip its checks; the bytes, which a state root commits to, must be the same."""
     world = World()
@@ -186,7 +200,7 @@ def test_every_record_is_written_as_the_schema_writes_it(monkeypatch: pytest.Mon
     studied = Consortium()
     studied.advance(4)
     found |= check_records(studied) | check_records(world_of_one(replace(OFFER, models=(BASE,))))
-    assert found | {INFLUENCE_UNITS.prefix} == RULEBOOK.tables.keys()
+    assert found | check_trainings() | {INFLUENCE_UNITS.prefix} == RULEBOOK.tables.keys()
 
 
 def test_prefixes_are_single_and_distinct() -> None:

@@ -14,6 +14,7 @@ from p2p_aios.ledger.audit import audit_supply
 from p2p_aios.ledger.chapters import RULEBOOK
 from p2p_aios.ledger.compute.records import JOBS
 from p2p_aios.ledger.compute.records import WORKERS as OFFERS
+from p2p_aios.ledger.compute.trainings.records import TRAININGS
 from p2p_aios.ledger.datasets.checks import CHECKS
 from p2p_aios.ledger.environment import BlockContext, epoch_of
 from p2p_aios.ledger.execute import BuiltBlock, Execution, build_block, execute_block
@@ -266,7 +267,9 @@ class World:
     @property
     def escrow(self) -> int:
         """What jobs, tasks, studies, checks, callers of agents and owners of files have prepaid."""
-        return self.supply.held_by(JOBS, TASKS, STORAGE_ESCROW, CHECKS, DEPOSITS, STUDIES)
+        return self.supply.held_by(
+            JOBS, TASKS, STORAGE_ESCROW, CHECKS, DEPOSITS, STUDIES, TRAININGS
+        )
 
     @property
     def bonds(self) -> int:

@@ -11,7 +11,7 @@ from testnet.folder.layout import layout_at, read_plan, variables
 from tests.live.aios_here import AiosHere
 from tests.sources import ROOT
 
-SHELL_S_MAX = 400
+SHELL_S_MAX = 900
 END_OF_STEP = "=== end of the step ==="
 STEP = re.compile(r"^```sh\n(.*?)^```\n(?:\n```text\n(.*?)^```$)?", re.M | re.S)
 

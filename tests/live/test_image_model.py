@@ -35,7 +35,7 @@ def net(tmp_path, monkeypatch):
     base = str(write_image_model(tmp_path / "base", DINOV2 | {"patch_size": 14, "image_size": 28}))
     more = {"funds": ((KEYS[0].address, 1000 * AIOS),)}
     monkeypatch.setattr(study_network, "Wish", partial(study_network.Wish, **more))
-    farms, layout = write_farms(tmp_path / "farms", 12), layout_at(tmp_path / "net")
+    farms, layout = write_farms(tmp_path / "farms", 20), layout_at(tmp_path / "net")
     options = ("--base", base, "--pixels", 112, "--publish", "--keep", "net", "-o", "leaves")
     try:
         AiosHere({"AIOS_HOME": str(tmp_path / "home")})("study", "train", *farms, *options)
@@ -45,16 +45,16 @@ def net(tmp_path, monkeypatch):
 
 
 def test_validators_repeat_parts_and_answers_from_their_pixels(net, tmp_path):
-    assert "(12 from the cache)" in net.layout.log("worker-0").read_text()
+    assert "(20 from the cache)" in net.layout.log("worker-0").read_text()
     aios, alice = net.aios(tmp_path / "home"), load_keystore(net.layout.wallet("alice"), None)
     aios("model", "publish", "leaves", "--name", "leaves")
     predict = ("job", "run", "predict", "farms/red", "--model", "leaves")
     with working(net, 0):
         summary = aios(*predict, "-o", "bought.csv", "--yes")
     aios(*predict, "-o", "own.csv", "--local")
-    assert (summary["rows"], summary["bad_rows"], summary["unaudited_parts"]) == (12, 0, 0)
+    assert (summary["rows"], summary["bad_rows"], summary["unaudited_parts"]) == (20, 0, 0)
     assert Path("bought.csv").read_bytes() == Path("own.csv").read_bytes()
-    assert "all 12 rows follow" in aios.run("verify", "job", "bought.csv")[1]
+    assert "all 20 rows follow" in aios.run("verify", "job", "bought.csv")[1]
 
     async def open_agent():
         async with net.client() as client:

@@ -75,12 +75,13 @@ def message(method, **params):
 
 
 class JsonCaller:
-    def __init__(self, net):
-        self.net = net
+    def __init__(self, net, has_tls=True):
+        self.net, url = net, net.plan.nodes[0].url
         self.http = httpx.Client(
-            base_url=net.plan.nodes[0].url.replace("http:", "https:"),
+            base_url=url.replace("http:", "https:") if has_tls else url,
             headers={"authorization": f"Bearer {read_token(net.layout, net.plan)}"},
-            verify=ssl.create_default_context(cafile=net.layout.root / "tls/rpc.crt"),
+            verify=not has_tls
+            or ssl.create_default_context(cafile=net.layout.root / "tls/rpc.crt"),
             timeout=60,
             trust_env=False,
         )

@@ -150,7 +150,7 @@ def test_only_the_pump_pytorch_and_tests_of_contracts_need_an_extra_to_be_import
     of_tests = {module.rpartition(".")[2] for module, name in missing.items() if name == "pytest"}
     assert of_tests == {"fixtures", "test_contract"}
     assert set(others.values()) <= {"torch", "peft"}
-    trainers = (".train_cnn", ".lora.network", ".lora.training")
+    trainers = (".train_cnn", ".fit.twin", ".lora.network", ".lora.training")
     assert all(".pytorch." in module or module.endswith(trainers) for module in others), others
 
 

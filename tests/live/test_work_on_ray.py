@@ -1,4 +1,4 @@
-"""Batches and audits on a real Ray cluster, whose machines come, freeze and go.
+"""Batches, trainings and audits on a real Ray cluster, whose machines come, freeze and go.
 
 The head has two cores, an attached machine one, and a contributor's machine two.
 """
@@ -20,6 +20,7 @@ import trio
 from compute.batch.parts import decode_results, encode_results, encode_rows
 from compute.cluster.environment import ensure_token
 from compute.cluster.leftovers import processes_of
+from compute.cluster.parent_watch import NICENESS
 from compute.cluster.raylet import (
     Raylet,
     RayletConfig,
@@ -30,6 +31,7 @@ from compute.cluster.raylet import (
 from compute.contributor.batches.activity import read_activity
 from compute.contributor.batches.process import BatchConsent, BatchProcess, JoinedMachine
 from compute.contributor.standalone.own_cluster import OwnCluster
+from compute.contributor.trainings.process import TrainingProcess
 from compute.exact.parameters import write_parameters
 from compute.models.initial import initial_parameters
 from compute.models.overtime import dropping_when
@@ -44,6 +46,7 @@ from p2p_aios.types.job_work import CheckPart, PartChecked
 from p2p_aios.types.learning_work import JudgeRound
 from p2p_aios.types.pretrained import NONE_ALLOWED, AllowedBases
 from p2p_aios.units import ZERO_HASH
+from tests.compute.contributor import planned_parts
 from tests.compute.contributor.test_batch_worker import PART, ROWS, make_part
 from tests.compute.contributor.test_standalone import CAROL, open_rig
 from tests.live.test_gateway_ray import BASE, SHARD, SPEC, TASK_SPEC, WAIT_S, judge_by, load_from
@@ -147,6 +150,9 @@ def machines():
 def test_busy_actors_reserve_their_cores_outlive_a_miss_and_let_tasks_run(machines):
     machines.work_until(lambda: len(machines.pids(HEAD)) == 2)
     actors, all_reserved = machines.pids(HEAD), machines.root / "reserved"
+    assert {os.getpriority(os.PRIO_PROCESS, pid) for pid in actors} == {
+        min(19, os.nice(0) + NICENESS)
+    }
     command = [sys.executable, "-c", USERS_PROGRAM, ADDRESS, machines.token, all_reserved]
     user, deadline_s = subprocess.Popen(command), time.monotonic() + WAIT_S
     machines.stack.callback(user.kill)
@@ -222,6 +228,34 @@ def test_a_contributor_uses_all_its_cores_and_no_other_machine(machines, tmp_pat
     assert (shown.ip, shown.actors) == (JOINED, 2)
     worker.close()
     assert read_activity(tmp_path).machines == (replace(shown, actors=0),)
+
+
+async def test_trainings_share_the_cores_and_a_dead_actor_gives_no_outcome(machines, tmp_path):
+    async def begin(part, *threads):
+        async with trio.open_nursery() as nursery:
+            nursery.start_soon(process.calculate, part, planned_parts.fetch)
+            await planned_parts.until_running(process, *threads)
+            nursery.cancel_scope.cancel()
+
+    await trio.to_thread.run_sync(machines.add, JOINED, 2, worker_arguments, ADDRESS, "carol")
+    worker = machines.open_worker(tmp_path)
+    worker.machine = JoinedMachine(JOINED, "carol")
+    small = planned_parts.first_part(planned_parts.small_plan())
+    first, second = (planned_parts.first_part(planned_parts.endless_plan(), n) for n in (0, 1))
+    with closing(TrainingProcess(worker, tmp_path)) as process:
+        await begin(first, 2)
+        outcome = await process.calculate(small, planned_parts.fetch)
+        assert outcome == planned_parts.right_states()[0].outcome
+        await planned_parts.until_running(process, 2)
+        await begin(second, 1, 1)
+        process.keep([second])
+        await planned_parts.until_running(process, 2)
+        for pid in machines.pids(JOINED, b"ray::TrainingActor"):
+            with suppress(ProcessLookupError):
+                os.kill(pid, signal.SIGKILL)
+        with pytest.raises(Unavailable, match="its actor on"):
+            await process.calculate(second, planned_parts.fetch)
+        assert process.store.find_outcome(first) is process.store.find_outcome(second) is None
 
 
 async def judge_a_round(gateway):

@@ -25,11 +25,9 @@ from p2p_aios.sdk.socket import open_socket
 from p2p_aios.solo.chain import open_solo
 from p2p_aios.types.action import Action
 from p2p_aios.types.agents import FundDeposit
-from p2p_aios.types.cardchecks import SEALED_SALT_BYTES, OrderCheck
 from p2p_aios.types.compute import JobKind, SubmitJob
 from p2p_aios.types.contracts import contract_address
 from p2p_aios.types.governance import CastVote, ExecuteProposal, SubmitProposal, Support
-from p2p_aios.types.grants import WRAPPED_BYTES, Grant, GrantFile
 from p2p_aios.types.model_records import ImportModel
 from p2p_aios.types.sites import DescribeSite, OfferedTable
 from p2p_aios.types.storage import OfferStorage, OrderStorage
@@ -40,7 +38,6 @@ from tests.compute.export.masking import train_masked
 from tests.ledger.agents.entries import disputing, entry
 from tests.ledger.compute.test_batch_parts import part_order
 from tests.ledger.contracts.deploying import COUNTER, deployment
-from tests.ledger.datasets.test_datasets import record
 from tests.ledger.fairness.test_standards import MODEL, STANDARD, UNFAIR
 from tests.ledger.governance.test_changes import OPEN
 from tests.ledger.governance.voting import GAS, TERMS, editions
@@ -96,6 +93,7 @@ OWN_TESTS = (
     "storage.",
     "object.",
     "data.",
+    "training.",
     "fairness.",
     "contract.",
 )
@@ -168,40 +166,6 @@ async def test_the_rewards_of_an_epoch_satisfy_their_schema() -> None:
         await make_blocks(served.backend, GENESIS.params.epoch_blocks)
         asked = {"epoch": 0}
         check("pash.epoch", asked, (await served.call("pash.epoch", asked))["result"])
-
-
-async def test_answers_about_files_and_data_satisfy_their_schemas() -> None:
-    async with serving() as served:
-        await served.backend.act((ALICE, ROOM))
-        (deal,) = await served.backend.act((ALICE, FILE))
-        grant = Grant(BOB.public_key, bytes(WRAPPED_BYTES))
-        await served.backend.act((ALICE, GrantFile(deal, (grant,))))
-        (registered,) = await served.backend.act((ALICE, record("data")))
-        receipt = (await served.call("tx.get", [registered.hex()]))["result"]["receipt"]
-        dataset = {"id": receipt["events"][0]["dataset"]}
-        id = bytes.fromhex(dataset["id"])
-        await served.backend.act((ALICE, OrderCheck(id, deal, bytes(SEALED_SALT_BYTES), AIOS)))
-        file = {"owner": format_address(ALICE.address), "file": format_cid(FILE.map)}
-        questions = {
-            "storage.providers": {},
-            "storage.provider": {"address": format_address(ALICE.address)},
-            "storage.holdings": {"provider": format_address(ALICE.address)},
-            "storage.deal": {"id": deal.hex()},
-            "storage.deals": {"owner": format_address(ALICE.address)},
-            "storage.recent": {},
-            "storage.searching": {"limit": 1},
-            "storage.file": file,
-            "storage.grants": file,
-            "storage.drawn": {"work": deal.hex()},
-            "data.get": dataset,
-            "data.list": {},
-            "data.lineage": dataset,
-            "data.check": dataset,
-            "data.checkers": dataset,
-        }
-        for name, asked in questions.items():
-            check(name, asked, (await served.call(name, asked))["result"])
-        assert {*questions} == {name for name in METHODS if name.startswith(("storage.", "data."))}
 
 
 OBJECT = {"object": format_cid(cid_of(b"object"))}

@@ -19,10 +19,12 @@ from p2p_aios.types.audit import PartFinding
 from p2p_aios.types.compute import JobKind
 from p2p_aios.types.money import Transfer
 from p2p_aios.types.pretrained import AcceptedBases
+from p2p_aios.types.trainings import ReportPart, RevealPart, SealPart, part_seal, training_id
 from p2p_aios.types.work_history import AttemptState, BatchShare, WorkerTotals
 from p2p_aios.units import AIOS
 from tests.ledger.compute.test_batch_parts import PRICE, batch_offer, part_order
 from tests.ledger.compute.test_jobs import receipt_for
+from tests.ledger.compute.trainings import ORDER, right
 from tests.rpc.serving import serving
 from tests.rpc.world import (
     ALICE,
@@ -60,6 +62,22 @@ async def finish_part(solo, id, finding=PartFinding.RIGHT, worker=WORKER):
     with solo.chain.state() as state:
         audit = State(state).require(AUDITS, id)
     await solo.act((VALIDATOR, audit.report(finding)))
+
+
+async def run_training(solo):
+    """Two of its three parts pass. Returns its id."""
+    workers, id = (WORKER, ALICE), training_id(ALICE.address, ORDER.work)
+    await solo.act(*((worker, replace(OFFER, arithmetic=2)) for worker in workers))
+    await solo.act((ALICE, replace(ORDER, window_blocks=100)))
+    for part in range(2):
+        await solo.finalize()
+        for worker in workers:
+            seal = part_seal(solo.chain.chain_id, id, part, worker.address, right(part))
+            await solo.act((worker, SealPart(id, part, seal)))
+        await solo.act((WORKER, RevealPart(id, part, right(part))))
+        await solo.finalize()
+        await solo.act((VALIDATOR, ReportPart(id, part, right(part), is_repeated=part == 1)))
+    return id
 
 
 async def run_batch(solo, offer=OFFER):
@@ -192,3 +210,14 @@ async def test_refusals(tmp_path):
             assert await code("batch.get", id="00" * 32) == "unknown_job"
             both = {"worker": format_address(WORKER.address), "batch": "00" * 32}
             assert await code("job.history", **both) == "params_invalid"
+
+
+async def test_a_training_is_listed_for_its_workers_with_their_pay(backend, tmp_path):
+    async with keeping_histories(backend, tmp_path):
+        id = await run_training(backend)
+        await await_histories(backend)
+        totals = await totals_of(history := backend.work_history())
+        assert (totals.delivered, totals.pay) == (2, 2 * PRICE)
+        for name in (ALL_JOBS, WORKER.address, ALICE.address):
+            (job,) = (await history.jobs(name, None, 9)).jobs
+            assert (job.id, job.payment, job.training.passed) == (id, 4 * PRICE, 2)

@@ -126,20 +126,8 @@ class RowActors:
         self._activity.show_actors(Counter(machines))
 
     def _find_cores(self) -> dict[tuple[int, str], _ActorCore]:
-        """The first core of each machine, then the second, and so on."""
-        try:
-            nodes = {node["NodeID"]: node for node in ray.nodes() if node["Alive"]}
-        except (ray.exceptions.RayError, RuntimeError):
-            nodes = {}
-        if ray.get_runtime_context().get_node_id() not in nodes:
-            raise ConnectionError("the cluster is lost")
-        cores = {}
-        for id, node in nodes.items():
-            if self._contributor in (None, node["Labels"].get(CONTRIBUTOR_LABEL)):
-                machine = node["NodeManagerHostname"], node["NodeManagerAddress"]
-                for number in range(int(node["Resources"].get("CPU", 0))):
-                    cores[number, id] = _ActorCore(id, machine)
-        return {key: cores[key] for key in sorted(cores)[: self._actors_max]}
+        cores = find_cores(self._actors_max, self._contributor)
+        return {(number, id): _ActorCore(id, machine) for number, id, machine in cores}
 
     def _begin(self, work: RowWork) -> None:
         self._turn += 1
@@ -215,3 +203,26 @@ class RowActors:
         if self._told.get(core.machine) != str(fault):
             log.warning("machine %s (%s) cannot calculate this batch: %s", *core.machine, fault)
         self._told[core.machine] = str(fault)
+
+
+def find_cores(
+    cores_max: int | None, contributor: str | None
+) -> list[tuple[int, str, MachineName]]:
+    """List the cores that a worker may use: the first of each machine, then the second, and so on.
+
+    Each has its number, and the id and name of its machine. contributor: use only the machine with
+    this label. Raises ConnectionError if this driver no longer belongs to a cluster.
+    """
+    try:
+        nodes = {node["NodeID"]: node for node in ray.nodes() if node["Alive"]}
+    except (ray.exceptions.RayError, RuntimeError):
+        nodes = {}
+    if ray.get_runtime_context().get_node_id() not in nodes:
+        raise ConnectionError("the cluster is lost")
+    cores = []
+    for id, node in nodes.items():
+        if contributor in (None, node["Labels"].get(CONTRIBUTOR_LABEL)):
+            machine = node["NodeManagerHostname"], node["NodeManagerAddress"]
+            count = int(node["Resources"].get("CPU", 0))
+            cores += [(number, id, machine) for number in range(count)]
+    return sorted(cores)[:cores_max]

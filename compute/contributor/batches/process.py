@@ -31,7 +31,7 @@ EXIT_S_MAX: Final = 1.0
 
 @dataclass(frozen=True, slots=True)
 class BatchConsent:
-    """How an owner lets batch jobs run."""
+    """How an owner lets the batches and trainings of others run."""
 
     bases: AllowedBases = NONE_ALLOWED
     """Models without a pretrained base need no entry."""
@@ -69,7 +69,7 @@ class BatchProcess:
             child.pipe.send((arguments, inputs))
             failure, output = self._receive(child)
         except (OSError, EOFError):
-            fault = self._explain_end(child)
+            fault = self.explain_end(child, "batches")
             self.close()
             raise fault from None
         if failure:
@@ -91,8 +91,13 @@ class BatchProcess:
         return self._child
 
     def _start(self) -> PipedChild:
+        self._child = self.start_child("compute.contributor.batches.child")
+        return self._child
+
+    def start_child(self, module: str) -> PipedChild:
+        """Start a child, and send it the owner's consent and machines, and the worker's folder."""
         threads = dict.fromkeys(THREAD_VARIABLES, str(self._consent.threads or 1))
-        self._child = child = PipedChild("compute.contributor.batches.child", **threads)
+        child = PipedChild(module, **threads)
         child.pipe.send((self._consent, self.cluster, self.machine, self._folder))
         return child
 
@@ -107,8 +112,9 @@ class BatchProcess:
         self._dropped_s = None
         return failure, child.pipe.recv_bytes(PART_BYTES_MAX)
 
-    def _explain_end(self, child: PipedChild) -> Unavailable:
-        cluster, who = self.cluster, "the process that calculates batches"
+    def explain_end(self, child: PipedChild, work: str) -> Unavailable:
+        """Say why a child has closed its pipe. work: what it calculates."""
+        cluster, who = self.cluster, f"the process that calculates {work}"
         if cluster is not None and not is_listening(cluster.address):
             why = f"the Ray head at {cluster.address} has ended, or cannot be reached"
             return Unavailable("head_unreachable", why)

@@ -8,12 +8,13 @@ from p2p_aios.crypto.hashing import sha256
 from p2p_aios.errors import Invalid
 from p2p_aios.types.action import Action
 from p2p_aios.types.compute import ReportWorker
+from p2p_aios.types.job_work import TrainingPart
 from p2p_aios.types.learning import DecideTask, DeclineSeat, RevealUpdate
 from p2p_aios.types.sites import DescribeSite
 from p2p_aios.types.studies import StopStudy
-from p2p_aios.units import ZERO_HASH
+from p2p_aios.units import ZERO_HASH, Cid
 
-UNSIGNED: Final = ("Blob", "Failure")
+UNSIGNED: Final = ("Blob", "Failure", "State")
 """These are no actions, so the chain does not know them."""
 FROM_ROWS: Final = {
     "CommitUpdate": "hash of an update",
@@ -34,6 +35,9 @@ WITHOUT_ROWS: Final = {
     "AdvertiseKeys": "public keys for masks",
     "ShareSeeds": "encrypted shares of masks",
     "UnmaskSum": "shares that unmask the sum",
+    "SealPart": "seal of a training's state",
+    "State": "state of a training on the submitter's rows",
+    "RevealPart": "hash of a training's state",
     "JoinStudy": "agreement to a study",
     "OfferStudies": "offer of studies",
     "RegisterWorker": "registration",
@@ -54,7 +58,7 @@ class SentMessage(NamedTuple):
     """Of its content. So a retry gets no second entry."""
     kind: str
     request: str = ""
-    """The id of the task, study or job."""
+    """The id of the task, study, job or training."""
     step: int | None = None
     cid: str = ""
     detail: str = ""
@@ -66,15 +70,22 @@ def read_message(action: Action) -> SentMessage:
     def first(*names: str) -> Any:
         return next((getattr(body, name) for name in names if hasattr(body, name)), None)
 
-    work, cid = first("task", "study", "job"), first("update", "rows", "message", "output")
+    work = first("task", "study", "job", "training")
+    cid = first("update", "rows", "message", "output")
     return SentMessage(
         sha256(schema.encode_as(Action, action)).hex(),
         type(action).__name__,
         work.hex() if isinstance(work, bytes) else "",
-        first("round", "step"),
+        first("round", "step", "part"),
         format_cid(cid) if cid else "",
         _detail_of(action),
     )
+
+
+def read_state(part: TrainingPart, state: Cid) -> SentMessage:
+    """The upload of a state. No action names it if the other worker reveals first."""
+    cid = format_cid(state)
+    return SentMessage(cid, "State", part.training.hex(), part.number, cid)
 
 
 def read_failure(asked: object, fault: Exception) -> SentMessage:

@@ -21,3 +21,4 @@ from compute.contributor.log.store import SiteLog
 from compute.contributor.machines import WorkerMachine, count_machines, find_machines, read_cluster
 from compute.contributor.owner.budget import find_account
 from compute.contributor.owner.rules import add_rule, list_rule_kinds
+from compute.contributor.trainings.store import RunningTraining, TrainingStore

@@ -5,7 +5,8 @@ the next node gets its turn. That is harmless: the agent keeps its work, and sig
 transaction again.
 
 An update leaves this machine only for a `RevealDuty`, a `MaskDuty` or a `ServeDuty`. They follow
-from a proof that nobody can commit to the round any more.
+from a proof that nobody can commit to the round any more. The state of a training leaves only for a
+`ShowStateDuty`, which follows from a proof that both of its workers have sealed.
 """
 
 import logging
@@ -19,6 +20,7 @@ import trio
 from compute.contributor.agent import Agent
 from compute.contributor.commitments import COMMITMENTS, CommitmentStore
 from compute.contributor.data.slices import OFFERED, SliceStore
+from compute.contributor.log.kinds import read_state
 from compute.contributor.orders import ProvenOrders
 from compute.contributor.requests import default_handlers
 from compute.contributor.standalone.contact import NodeContact
@@ -29,9 +31,11 @@ from compute.contributor.standalone.watch import (
     ServeDuty,
     WatchedRound,
 )
+from compute.contributor.trainings.seats import SealPartDuty, ShowStateDuty, TrainingDuty, name_part
 from p2p_aios.codec.cid import cid_of
 from p2p_aios.errors import Corrupt, Invalid, Trait, Unavailable, require
 from p2p_aios.ledger.compute.records import ComputeJob
+from p2p_aios.ledger.compute.trainings.records import TrainingJob, TrainingStatus
 from p2p_aios.ledger.learning.records import ROW_OFFERS, RoundPhase
 from p2p_aios.ledger.money.records import ACCOUNTS
 from p2p_aios.ledger.signing import choose_terms, lifetime
@@ -54,12 +58,15 @@ from p2p_aios.types.action import Action
 from p2p_aios.types.compute import JobKind
 from p2p_aios.types.gateway import Terms, WorkRequest
 from p2p_aios.types.learning_work import RevealRound, RevealSlice
+from p2p_aios.types.trainings import RevealPart, SealPart, part_seal
 from p2p_aios.units import Address, Amount, Cid, Height
 
 SIGNINGS_MAX: Final = 4
 """Nonces that are tried for one transaction, if other programs use the same key."""
 SHOWN_BLOCKS_MIN: Final = 4
 """A transaction gets so many blocks, or a quarter of those up to its deadline."""
+PART_SHOWN_BLOCKS: Final = 16
+"""The same for the seal or reveal of a training's part, whose deadline is far."""
 FINDING_S: Final = 3.0
 """Time for a node to get a blob from its peers."""
 REST_S: Final = 0.5
@@ -110,14 +117,13 @@ class DutyPerformer:
         under_way: dict[OwnDuty, trio.CancelScope] = {}
         self._watch.hurry()
         async with trio.open_nursery() as nursery:
-            if JobKind.BATCH in self._agent.kinds:
-                nursery.start_soon(self._agent.outcomes.follow, self._orders)
             while True:
                 await self._watch.look(params.block_interval_ms / 1000)
                 due = self._watch.due()
                 self._progress = {duty: self._progress.get(duty) or DutyProgress() for duty in due}
                 for duty in under_way.keys() - due:
                     under_way.pop(duty).cancel()
+                self._agent.trainings.keep(self._watch.trainings.parts())
                 for duty in due:
                     if duty not in under_way:
                         under_way[duty] = trio.CancelScope()
@@ -202,6 +208,10 @@ class DutyPerformer:
                     self._model = dict(zip(job.order.inputs[1:], inputs[1:], strict=True))
             case ServeDuty():
                 return await self._serve(client, duty)
+            case SealPartDuty():
+                return await self._seal_part(client, params, duty)
+            case ShowStateDuty():
+                return await self._show_state(client, params, duty)
             case _:
                 assert_never(duty)
         await self._submit(client, params, order, inputs)
@@ -210,6 +220,39 @@ class DutyPerformer:
         elif not (isinstance(duty, JobDuty) and job.is_part):
             log.info("%s: sent", _describe(duty))
         return await self._await_proof(duty)
+
+    async def _seal_part(self, client: Client, params: Params, duty: SealPartDuty) -> None:
+        part, agent = duty.part, self._agent
+        self.log.note_submitter(part.training, self._training_of(duty).submitter)
+        outcome = await agent.trainings.calculate(part, partial(self._download, client))
+        seal = part_seal(agent.chain_id, part.training, part.number, agent.address, outcome)
+        await self.send(client, params, SealPart(part.training, part.number, seal), is_free=False)
+        await self._await_blocks(PART_SHOWN_BLOCKS)
+        raise _pending(PART_SHOWN_BLOCKS)
+
+    async def _show_state(self, client: Client, params: Params, duty: ShowStateDuty) -> None:
+        """It calculates only if the outcome was lost from the folder."""
+        part, trainings = duty.part, self._agent.trainings
+        outcome = await trainings.calculate(part, partial(self._download, client))
+        state = await trio.to_thread.run_sync(trainings.store.load, outcome.state)
+        self.log.record(read_state(part, outcome.state), len(state))
+        await self._upload(client, state)
+        if await self._is_unrevealed(duty):
+            reveal = RevealPart(part.training, part.number, outcome)
+            await self.send(client, params, reveal, is_free=False)
+            await self._await_blocks(PART_SHOWN_BLOCKS)
+            if await self._is_unrevealed(duty):
+                raise _pending(PART_SHOWN_BLOCKS)
+        await trio.sleep_forever()
+
+    async def _is_unrevealed(self, duty: ShowStateDuty) -> bool:
+        await self._watch.trainings.read(duty.part.training)
+        return self._training_of(duty).status is TrainingStatus.SEALED
+
+    def _training_of(self, duty: TrainingDuty) -> TrainingJob:
+        if (training := self._watch.trainings.records.get(duty.part.training)) is None:
+            raise Unavailable("unknown_job", "the seat in the training is gone")
+        return training
 
     def _round_of(self, duty: RoundDuty) -> WatchedRound:
         if (seen := self._watch.rounds.get((duty.task, duty.round))) is None:
@@ -232,9 +275,12 @@ class DutyPerformer:
         if cid in self._model and len(self._model[cid]) <= bytes_max:
             held[cid] = self._model[cid]
         if cid not in held:
-            with self._contact.patiently(FINDING_S, bytes_max):
-                held[cid] = await client.get_blob(cid, bytes_max)
+            held[cid] = await self._download(client, cid, bytes_max)
         return held[cid]
+
+    async def _download(self, client: Client, cid: Cid, bytes_max: int) -> bytes:
+        with self._contact.patiently(FINDING_S, bytes_max):
+            return await client.get_blob(cid, bytes_max)
 
     async def _submit(
         self,
@@ -261,7 +307,7 @@ class DutyPerformer:
         await self._send_signed(client, params, sign)
 
     async def send(self, client: Client, params: Params, action: Action, *, is_free: bool) -> None:
-        """Sign and submit for an errand. Raises as `Agent.sign_offer` and `Client.submit`."""
+        """Sign and submit an action. Raises as `Agent.sign_offer` and `Client.submit`."""
 
         async def sign(terms: Terms) -> bytes:
             fee = Amount(0) if is_free else terms.fee
@@ -324,15 +370,18 @@ class DutyPerformer:
             await self.upload(client, blob)
             self._uploaded.add(cid)
 
-    async def _await_proof(self, duty: OwnDuty) -> None:
+    async def _await_proof(self, duty: RoundDuty | JobDuty) -> None:
         record = self._job_of(duty) if isinstance(duty, JobDuty) else self._round_of(duty).record
         # It has waited for the answer of the node, so only the next look tells the height.
         await self._looked.wait()
         blocks = max(SHOWN_BLOCKS_MIN, (record.deadline - self._watch.height) // 4)
+        await self._await_blocks(blocks)
+        raise _pending(blocks)
+
+    async def _await_blocks(self, blocks: int) -> None:
         last = self._watch.height + blocks
         while self._watch.height < last:
             await self._looked.wait()
-        raise Unavailable("transaction_pending", f"it is in none of {blocks} blocks")
 
     async def _serve(self, client: Client, duty: ServeDuty) -> None:
         """The panel gives up after half of its window. Before that, other nodes get the blob."""
@@ -363,7 +412,13 @@ class DutyPerformer:
         return committed.blob
 
 
+def _pending(blocks: int) -> Unavailable:
+    return Unavailable("transaction_pending", f"it is in none of {blocks} blocks")
+
+
 def _describe(duty: OwnDuty) -> str:
+    if isinstance(duty, SealPartDuty | ShowStateDuty):
+        return name_part(duty.part)
     if isinstance(duty, JobDuty):
         return f"job {duty.job.hex()[:16]}"
     if isinstance(duty, MaskDuty):

@@ -79,6 +79,7 @@ async def _run(site: RunningSite, coming: ComingCluster) -> None:
 
     async with open_tasks() as nursery, AsyncExitStack() as stack:
         stack.callback(agent.batches.close)
+        stack.callback(agent.trainings.close)
         # After a crash, a reveal may be due. It must not wait for the data.
         nursery.start_soon(follow)
         await coming.wait()
@@ -126,12 +127,14 @@ async def follow_chain(
     contact: NodeContact,
     keep_place: Callable[[Client], Awaitable[None]] | None = None,
     attend: Callable[[NodeVisit], Awaitable[None]] | None = None,
+    *,
+    is_trainings_only: bool = False,
 ) -> None:
     """Do the duties of the agent until cancelled, through one node after the other.
 
-    Raises Corrupt, and as `NodeContact.leave`.
+    is_trainings_only: as for `DutyWatch`. Raises Corrupt, and as `NodeContact.leave`.
     """
-    watch = DutyWatch(agent.address, agent.folder, orders, contact)
+    watch = DutyWatch(agent, orders, contact, is_trainings_only)
     performer = DutyPerformer(agent, orders, contact, watch)
     params: Params | None = None
     while True:
@@ -151,9 +154,12 @@ async def follow_chain(
                 if attend is not None:
                     visit = NodeVisit(client, params, contact, orders, watch, performer)
                     nursery.start_soon(attend, visit)
-                nursery.start_soon(keep_names, client)
                 nursery.start_soon(watch.listen, client)
-                nursery.start_soon(keep_blocks, agent.log, agent.address, orders.connect)
+                if not is_trainings_only:
+                    nursery.start_soon(keep_names, client)
+                    nursery.start_soon(keep_blocks, agent.log, agent.address, orders.connect)
+                    if JobKind.BATCH in agent.kinds:
+                        nursery.start_soon(agent.outcomes.follow, orders)
                 await performer.run(client, params)
         except (Invalid, Unavailable) as fault:
             await contact.leave(fault)

@@ -2,21 +2,22 @@
 
 Events of the node say where to look, but prove nothing, and a node can leave them out. The record
 of a worker counts its seats and jobs. So one proof every few seconds shows whether a duty is
-missing. Only then are the open tasks or jobs searched. Nothing counts the rounds of an examiner, so
-it reads the list of open tasks instead.
+missing. Only then are the open trainings, tasks or jobs searched. Nothing counts the rounds of an
+examiner, so it reads the list of open tasks instead.
 """
 
 from collections.abc import Iterator
 from dataclasses import dataclass
 from itertools import islice
-from pathlib import Path
 from typing import Final
 
 import trio
 
+from compute.contributor.agent import Agent
 from compute.contributor.data.slices import OFFERED
 from compute.contributor.orders import ProvenOrders, ProvenRecord
 from compute.contributor.standalone.contact import NodeContact
+from compute.contributor.trainings.seats import TrainingDuty, TrainingSeats
 from p2p_aios.crypto.keys import format_address
 from p2p_aios.errors import Invalid, Trait, Unavailable, require
 from p2p_aios.ledger.compute.records import JOB_INDEX, JOBS, WORKERS, ComputeJob
@@ -44,16 +45,19 @@ from p2p_aios.node.work.worker_duties import (
     find_training,
 )
 from p2p_aios.sdk.client import Client
-from p2p_aios.types.compute import JobAssigned, JobId
+from p2p_aios.types.compute import JobAssigned, JobId, JobKind
 from p2p_aios.types.event import Event
 from p2p_aios.types.learning import Round, SubmitTask, TaskId
 from p2p_aios.types.learning_events import RevealOpened, RoundOpened
 from p2p_aios.types.masking import MaskStepOpened
 from p2p_aios.types.proof import StateProof
+from p2p_aios.types.trainings import PartAssigned, PartPassed, PartSealed
 from p2p_aios.units import Address, Cid, Height
 
 LOOK_S: Final = 2.0
 """Time between two checks whether anything is missing. Less while a round has short windows."""
+SEATLESS_LOOK_S: Final = 10.0
+"""The same for a watch that looks only for trainings, while it has none."""
 GAP_S: Final = 0.05
 """Least time between two looks."""
 READS_MAX: Final = 16
@@ -76,7 +80,7 @@ class ServeDuty:
 
 
 RoundDuty = TrainDuty | RevealDuty | MaskDuty | ExamineDuty | ServeDuty
-OwnDuty = RoundDuty | JobDuty
+OwnDuty = RoundDuty | JobDuty | TrainingDuty
 
 
 @dataclass(frozen=True, slots=True)
@@ -92,16 +96,21 @@ class DutyWatch:
     """What is due from one account. It outlives the change to another node."""
 
     def __init__(
-        self, address: Address, folder: Path, orders: ProvenOrders, contact: NodeContact
+        self, agent: Agent, orders: ProvenOrders, contact: NodeContact, is_trainings_only: bool
     ) -> None:
-        self._address = address
-        self._offered = folder / OFFERED
+        """is_trainings_only: whether the node of an operator sees to all its other duties."""
+        self._address = agent.address
+        self._offered = agent.folder / OFFERED
+        self._takes_trainings = JobKind.BATCH in agent.kinds
+        self._is_trainings_only = is_trainings_only
         self._orders = orders
         self._contact = contact
         self.height = Height(0)
         """Of the latest state that it has read."""
         self.rounds: dict[tuple[TaskId, Round], WatchedRound] = {}
         self.jobs: dict[JobId, ComputeJob] = {}
+        self.trainings = TrainingSeats(agent.address, self.prove)
+        self._training_hints: dict[JobId, None] = {}
         self._hints: dict[tuple[TaskId, Round] | JobId, None] = {}
         self._passed: set[Due] = set()
         """Entries in which the current search has found nothing."""
@@ -114,6 +123,7 @@ class DutyWatch:
     def due(self) -> list[OwnDuty]:
         """As of the last look."""
         duties: list[OwnDuty] = [duty for job in self.jobs.values() for duty in find_job(job)]
+        duties += self.trainings.due()
         for watched in self.rounds.values():
             for find in (
                 find_training,
@@ -133,10 +143,13 @@ class DutyWatch:
     async def listen(self, client: Client) -> None:
         """Note what the node's events say, until cancelled. Without them, duties begin later."""
         # Events do not name examiners.
-        subject = None if self._offered.exists() else format_address(self._address)
+        is_examiner = self._offered.exists() and not self._is_trainings_only
+        subject = None if is_examiner else format_address(self._address)
+        # A node of 0.13.0 refuses the names of the events of trainings, so this asks for all.
+        kinds = () if subject and self._takes_trainings else HEARD
         while True:
             try:
-                async with client.subscribe_events(HEARD, subject) as notices:
+                async with client.subscribe_events(kinds, subject) as notices:
                     self.hurry()
                     async for notice in notices:
                         self._hear(notice.event)
@@ -145,9 +158,13 @@ class DutyWatch:
             await trio.sleep(LOOK_S)
 
     def _hear(self, event: Event) -> None:
-        if len(self._hints) >= HINTS_MAX:
+        if len(self._hints) + len(self._training_hints) >= HINTS_MAX:
             return
         match event:
+            case PartAssigned() | PartSealed() | PartPassed() if self._takes_trainings:
+                self._training_hints[event.training] = None
+            case _ if self._is_trainings_only:
+                return
             case JobAssigned() if event.worker == self._address:
                 self._hints[event.job] = None
             case RoundOpened() | RevealOpened() | MaskStepOpened() if self._address in event.seats:
@@ -161,7 +178,7 @@ class DutyWatch:
     async def wait(self) -> None:
         """Until there is a reason to look."""
         await trio.sleep(GAP_S)
-        if not self._hints:
+        if not self._hints and not self._training_hints:
             with trio.move_on_at(self._checks_at_s):
                 await self._woken.wait()
 
@@ -177,19 +194,31 @@ class DutyWatch:
         for hint in list(islice(self._hints, READS_MAX)):
             self._hints.pop(hint, None)
             await (self._read_round(*hint) if isinstance(hint, tuple) else self._read_job(hint))
+        for id in list(islice(self._training_hints, READS_MAX)):
+            del self._training_hints[id]
+            await self.trainings.read(id)
 
     def _interval_s(self, block_s: float) -> float:
+        if self._is_trainings_only and not self.trainings.records:
+            return SEATLESS_LOOK_S
         specs = (watched.spec for watched in self.rounds.values())
         blocks = (min(spec.reveal_blocks / 4, spec.attest_blocks / 8) for spec in specs)
         return min([LOOK_S, *(count * block_s for count in blocks)])
 
     async def _check(self) -> None:
         worker = (await self.prove(WORKERS, self._address)).record
+        seats, held = (0, 0) if worker is None else (worker.seats, worker.held)
+        if self._is_trainings_only:
+            await self._check_trainings(seats)
+            return
         for task, number in list(self.rounds):
             await self._read_round(task, number)
         for id in dict.fromkeys((*self.jobs, *(worker.parts if worker else ()))):
             await self._read_job(id)
-        seats, held = (0, 0) if worker is None else (worker.seats, worker.held)
+        if self._takes_trainings:
+            await self._check_trainings(seats - self._count_seats())
+            seats -= len(self.trainings.records)
+            held -= self.trainings.count_held()
         is_searching = False
         if self._count_seats() < seats or self._offered.exists():
             is_searching |= await self._search_tasks(seats)
@@ -199,6 +228,11 @@ class DutyWatch:
             self._checks_at_s = 0.0
         else:
             self._passed.clear()
+
+    async def _check_trainings(self, seats: int) -> None:
+        await self.trainings.refresh()
+        if await self.trainings.search(seats, READS_MAX):
+            self._checks_at_s = 0.0
 
     async def _search_tasks(self, seats: int) -> bool:
         """Returns whether the search has to go on."""

@@ -1,23 +1,15 @@
-"""BERT, Llama, ViT and DINOv2 in float64, with the same bits on every machine.
+"""BERT, Llama, ViT and DINOv2, with the same bits on every machine (docs/concepts/exact-pass.md).
 
-Two rules make a result independent of BLAS, threads, the batch and the processor:
+A *network* holds the weights and the arithmetic. Those of version 2 are `bert`, `llama` and `vit`:
+each is written once on the tape of `compute.exact.float32`, from the parts in `frozen`, and serves
+inference and training. Those of version 1 are in `v1`.
 
-1. Every sum is exact. Before a product, each row is rounded to 20 bits below the power of two that
-   bounds it. A dot product then adds at most 2^13 integers of at most 2^40, times one power of two.
-   No partial sum exceeds 2^53, so neither the order nor a fused multiply-add can matter.
-   The layers of image models shorten their factors to 16 bits, so that their sums fit into int32.
-2. All else is an operation that IEEE 754 defines to the last bit: + - * / sqrt, rounding, max,
-   frexp and ldexp. The tables of exp, GELU and SiLU are built from these, too.
-
-A token is never rounded together with a later one, or with one of another sequence. So decoding
-with a cache equals one pass over all tokens.
-
-Read in this order: `architecture` (sizes and limits), `functions`, `reference` (the definition of
-each step; `compiled` is the same, but faster), `layers`, `encoder`, `decoder`, `sampling`, `known`,
-`lora`. For images: `image_architecture`, `image_encoder`, `compiled_short`.
+All else serves both versions: `architecture` and `image_architecture` (sizes and limits), `layers`,
+`functions`, `lora`, and what callers use: `encoder`, `decoder`, `sampling` and `image_encoder`.
+`opening` gives a model of either version, after `known` has tested the machine.
 """
 
 from typing import Final
 
-VERSION: Final = 1
-"""Of this arithmetic. A change of any bit of a result is a new version: see `known`."""
+VERSION: Final = 2
+"""The newest arithmetic. A change of any bit of a result is a new version: see `known`."""

@@ -1,4 +1,4 @@
-"""The sizes of a transformer, the limits under which its sums are exact, and its tensors."""
+"""The sizes of a transformer, their limits, and its tensors."""
 
 from collections.abc import Sequence
 from dataclasses import dataclass
@@ -7,28 +7,19 @@ from typing import Final
 
 from p2p_aios.errors import Invalid
 
-BITS: Final = 20
-"""A rounded row holds integers of at most 2^BITS, times one power of two."""
-TERMS_MAX: Final = 1 << (53 - 2 * BITS)
-"""So many products of two rounded values have an exact sum."""
+TERMS_MAX: Final = 1 << 13
+"""Largest width and context. In version 1, so many products have an exact sum."""
 INNER_MAX: Final = 1 << 15
-"""Longest row of a matrix. One longer than TERMS_MAX keeps fewer bits: see `weight_bits`."""
+"""Longest row of a matrix."""
 TABLE_BITS: Final = 34
 """Entries of tables are multiples of 2^-TABLE_BITS, and at most 1."""
 VOCABULARY_MAX: Final = 1 << (53 - TABLE_BITS)
 """So many entries of a table have an exact sum."""
 LAYERS_MAX: Final = 256
 WEIGHT_MAX: Final = float(1 << 16)
-"""With weights up to this size, no value of a pass comes near the largest float64."""
+"""With weights up to this size, no value of version 1 comes near the largest float64."""
 BOUND_MIN: Final = 1 / (1 << 60)
-"""No row is rounded more finely than one with this value. So nothing depends on subnormal numbers,
-which a process can be set to treat as zero."""
-SHORT_MAX: Final = (1 << 15) - 1
-"""A short row holds integers of at most this size, times one unit."""
-SPAN: Final = 128
-SPAN_NORM_MAX: Final = 46_330
-"""Euclidean norm of each SPAN integers of a short row, before they are rounded. Rounding adds less
-than 6, so it stays below √2^31. By Cauchy and Schwarz, all sums over a span then fit into int32."""
+"""The smallest divisor, and the smallest bound of a rounded row. It is far from subnormal."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -158,11 +149,6 @@ class Architecture:
             shapes[f"{at}mlp.gate_proj"] = shapes[f"{at}mlp.up_proj"] = (self.inner, width)
             shapes[f"{at}mlp.down_proj"] = (width, self.inner)
         return {f"{name}.weight": shape for name, shape in shapes.items()}
-
-
-def weight_bits(length: int) -> int:
-    """The bits that a row of weights keeps, so that its product with a rounded row is exact."""
-    return min(BITS, 53 - BITS - (length - 1).bit_length())
 
 
 def unsupported(why: str) -> Invalid:

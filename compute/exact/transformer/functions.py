@@ -14,7 +14,7 @@ from compute.exact.transformer.architecture import TABLE_BITS, Rope
 STEPS: Final = 4096
 """Entries of a table for each unit."""
 _LN2: Final = 0.6931471805599453
-_TWO_PI: Final = 6.283185307179586
+TWO_PI: Final = 6.283185307179586
 
 
 class LookupTable(NamedTuple):
@@ -50,7 +50,7 @@ def log(x: Float64s) -> Float64s:
 
 
 def cos_sin(x: Float64s) -> tuple[Float64s, Float64s]:
-    x = x - np.rint(x / _TWO_PI) * _TWO_PI
+    x = x - np.rint(x / TWO_PI) * TWO_PI
     cos, sin, square = np.ones_like(x), np.ones_like(x), x * x
     for n in range(30, 0, -2):
         cos, sin = 1 - cos * square / (n * (n - 1)), 1 - sin * square / (n * (n + 1))
@@ -60,27 +60,16 @@ def cos_sin(x: Float64s) -> tuple[Float64s, Float64s]:
 def rope_speeds(rope: Rope, head_width: int) -> Float64s:
     """The angle by which each pair of a head turns from one token to the next."""
     speeds = exp(-log(np.array([rope.theta])) * np.arange(0, head_width, 2) / head_width)
-    turns = speeds * rope.original_context / _TWO_PI
+    turns = speeds * rope.original_context / TWO_PI
     kept = np.clip((turns - rope.low_frequency) / (rope.high_frequency - rope.low_frequency), 0, 1)
     return speeds * (kept + (1 - kept) / rope.factor)
 
 
-def _normal_cdf(x: Float64s) -> Float64s:
-    term, total, square = x, x, x * x
-    for n in range(3, 240, 2):
-        term = term * square / n
-        total = total + term
-    result: Float64s = 0.5 + total * exp(-square / 2) / np.sqrt(_TWO_PI)
-    return result
-
-
-def _tabulate(function: Callable[[Float64s], Float64s], low: int, high: int) -> LookupTable:
+def tabulate(function: Callable[[Float64s], Float64s], low: int, high: int) -> LookupTable:
     values = function(np.arange(low * STEPS, high * STEPS + 1) / STEPS)
     unit = 1 << TABLE_BITS
     return LookupTable(np.rint(values * unit) / unit, float(low), float(high))
 
 
-EXP: Final = _tabulate(exp, -25, 0)
+EXP: Final = tabulate(exp, -25, 0)
 """Its first entry is 0, so that a token that cannot be seen weighs nothing."""
-NORMAL_CDF: Final = _tabulate(_normal_cdf, -7, 7)
-SIGMOID: Final = _tabulate(lambda x: 1 / (1 + exp(-x)), -25, 25)

@@ -5,17 +5,14 @@ several B is the B of the mean change. The factors are not merged: many adapters
 """
 
 import hashlib
-from collections.abc import Mapping, Sequence
-from dataclasses import fields, replace
-from typing import Any, Final, TypeVar
+from collections.abc import Mapping
+from typing import Final
 
 import numpy as np
 
 from compute.exact.quantize import Float64s
 from compute.exact.transformer.architecture import Architecture
-from compute.exact.transformer.layers import Linear
 
-_L = TypeVar("_L")
 LoraFactors = Mapping[str, tuple[Float64s, Float64s]]
 """A, (rank, inputs), and B, (outputs, rank), by the name of their linear map."""
 _A_BITS: Final = 7
@@ -38,24 +35,3 @@ def linear_maps(architecture: Architecture, layers: range) -> dict[str, tuple[in
         for name, shape in architecture.shapes().items()
         if name.startswith(starts) and len(shape) == 2
     }
-
-
-def adapt_layers(layers: Sequence[_L], factors: LoraFactors) -> list[_L]:
-    """layers: dataclasses. The result shares their weights."""
-    return [_adapt_layer(layer, factors) for layer in layers]
-
-
-def _adapt_layer(layer: Any, factors: LoraFactors) -> Any:
-    parts = {field.name: getattr(layer, field.name) for field in fields(layer)}
-    maps = {name: part for name, part in parts.items() if isinstance(part, Linear)}
-    return replace(layer, **{name: _adapt(linear, factors) for name, linear in maps.items()})
-
-
-def _adapt(linear: Linear, factors: LoraFactors) -> Linear:
-    rounded = linear.kernels.round_rows
-    added = tuple(
-        (outputs, factors[name][0], rounded(factors[name][1].copy()))
-        for name, outputs in linear.places.items()
-        if name in factors
-    )
-    return replace(linear, added=added)

@@ -13,7 +13,7 @@ function make(tag, attributes = {}, ...children) {
 }
 
 async function call(path, body) {
-  const headers = apiKey ? { authorization: `Bearer ${apiKey}` } : {};
+  const headers = { "aios-arithmetic": "2", ...(apiKey ? { authorization: `Bearer ${apiKey}` } : {}) };
   const sent = body ? { method: "POST", body: JSON.stringify(body) } : {};
   const response = await fetch(path, { headers, ...sent });
   if (response.ok) return response;

@@ -13,6 +13,7 @@ from starlette.requests import Request
 from starlette.responses import Response
 from starlette.types import Message, Receive, Scope, Send
 
+from compute.answers.receipts import ARITHMETIC_HEADER
 from compute.answers.skills import Json, parse_object
 from compute.hub.agents import CallPayment, HubAnswer
 from compute.hub.hub import Hub
@@ -58,6 +59,8 @@ class HubCall:
         self.request, self._send = request, send
         header = request.headers.get(vouchers.SIGNATURE_HEADER)
         self.payment = CallPayment(None if header is None else vouchers.decode_header(header))
+        if request.headers.get(ARITHMETIC_HEADER) == "1":
+            self.payment.arithmetic = 1
         request.scope["aios.payment"] = self.payment
         self.id, self.caller = secrets.token_hex(16), HubCaller()
         self.body_bytes_max = BODY_BYTES_MAX

@@ -9,6 +9,7 @@ import trio
 from prometheus_client import CONTENT_TYPE_LATEST, generate_latest
 from starlette.routing import Route
 
+from compute.answers.receipts import ARITHMETIC_HEADER
 from compute.answers.skills import Json, ModelSkill, check_names, encode_input, malformed
 from compute.hub.agents import HubAgent
 from compute.hub.hub import Hub
@@ -46,6 +47,9 @@ def routes(hub: Hub) -> list[Route]:
 async def _ask(hub: Hub, call: HubCall) -> Json | None:
     agent, body = _agent_of(hub, call), await call.read()
     skill, arguments = _read_question(agent, body)
+    if ARITHMETIC_HEADER not in call.request.headers:
+        # The clients of 0.13.0 ask here, and refuse an answer whose receipt they cannot read.
+        call.payment.arithmetic = 1
 
     async def tell(piece: str) -> None:
         await call.emit({"piece": piece})

@@ -8,12 +8,11 @@ from typing import Annotated, ClassVar, Final
 
 import numpy as np
 
-from compute.exact import transformer
 from compute.exact.layout import NamedShape
 from compute.exact.quantize import ONE, Float64s, Int32s
 from compute.exact.transformer.architecture import INNER_MAX, LAYERS_MAX, TERMS_MAX, Architecture
 from compute.exact.transformer.lora import LoraFactors, frozen_factor, linear_maps
-from compute.models.recipe import malformed_recipe, newer_recipe
+from compute.models.recipe import malformed_recipe, require_arithmetic
 from p2p_aios.codec.limits import Range, Size
 from p2p_aios.errors import Invalid
 from p2p_aios.types.model import PARAMETERS_MAX, ModelKind, ModelSpec, Objective, RecipeTerms
@@ -98,8 +97,7 @@ class LoraRecipe:
         )
 
     def check(self) -> None:
-        if self.arithmetic > transformer.VERSION:
-            raise newer_recipe()
+        require_arithmetic(self.arithmetic)
         names = [adapted.name for adapted in self.maps]
         if len({*names}) < len(names) or not all(map(_MAP_NAME.fullmatch, names)):
             raise malformed_recipe("it must name each linear map once")

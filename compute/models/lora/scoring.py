@@ -22,6 +22,7 @@ from compute.exact.transformer.encoder import Encoder
 from compute.exact.transformer.lora import linear_maps
 from compute.models.lora.recipe import HEAD, LoraRecipe
 from compute.pretrained.api import Pretrained
+from p2p_aios.errors import Invalid
 
 _S = TypeVar("_S")
 STATE_BYTES_MAX: Final = 512 << 20
@@ -65,7 +66,11 @@ class LoraScorer:
     def __init__(self, recipe: LoraRecipe, pretrained: Pretrained) -> None:
         sizes = pretrained.architecture
         self._recipe, self._sizes = recipe, sizes
-        self._model = pretrained.load(Decoder) if recipe.is_chat else pretrained.load(Encoder)
+        self.model = (
+            pretrained.load(Decoder, recipe.arithmetic)
+            if recipe.is_chat
+            else pretrained.load(Encoder, recipe.arithmetic)
+        )
         self._adapted = range(sizes.layers - recipe.layers, sizes.layers)
         self._states = FrozenStates(self._freeze, STATE_BYTES_MAX // 8 // sizes.width)
         self._outputs: OrderedDict[bytes, dict[bytes, Int32s]] = OrderedDict()
@@ -74,14 +79,15 @@ class LoraScorer:
     def outputs(self, parameters: Int32s, x: Int32s, *, is_kept: bool) -> Int32s:
         """(rows, outputs). A chat has two: its loss, and 1 if it is correct.
 
-        is_kept: whether these rows will come again.
+        is_kept: whether these are test rows, which will come again.
         """
         keys = [cells.tobytes() for cells in x]
         with self._turn:
             known = self._known_of(parameters) if is_kept else {}
             if new := {key: cells for key, cells in zip(keys, x, strict=True) if key not in known}:
                 rows = [read_token_row(cells, self._sizes.vocabulary) for cells in new.values()]
-                known |= zip(new, self._run(parameters, rows, is_kept), strict=True)
+                run = self._score(parameters, rows) if is_kept else self._run(parameters, rows)
+                known |= zip(new, run, strict=True)
             outputs = np.stack([known[key] for key in keys])
             if len(known) * max(x.shape[1], outputs.shape[1]) > PART_CELLS_MAX:
                 known.clear()
@@ -94,9 +100,25 @@ class LoraScorer:
             self._outputs.popitem(last=False)
         return self._outputs[key]
 
-    def _run(self, parameters: Int32s, rows: list[TokenRow], is_kept: bool) -> Iterator[Int32s]:
+    def _score(self, parameters: Int32s, rows: list[TokenRow]) -> list[Int32s]:
+        """An update that makes float32 overflow must not end the task. So such a row gets the
+        highest loss of a chat, or the outputs of a head that knows nothing."""
+        try:
+            return list(self._run(parameters, rows, is_kept=True))
+        except Invalid:
+            if self._recipe.arithmetic == 1:
+                raise
+        if len(rows) > 1:
+            return [self._score(parameters, [row])[0] for row in rows]
+        if self._recipe.is_chat:
+            return [np.array([INT32_MAX, 0], np.int32)]
+        return [np.zeros(self._recipe.outputs, np.int32)]
+
+    def _run(
+        self, parameters: Int32s, rows: list[TokenRow], is_kept: bool = False
+    ) -> Iterator[Int32s]:
         recipe = self._recipe
-        model, trained = self._model.adapted(recipe.factors(parameters)), recipe.split(parameters)
+        model, trained = self.model.adapted(recipe.factors(parameters)), recipe.split(parameters)
         if is_kept:
             self._states.make_room(rows)
         for part in _parts(rows, PART_CELLS_MAX // self._sizes.width):
@@ -110,7 +132,7 @@ class LoraScorer:
 
     def _freeze(self, rows: list[TokenRow]) -> list[Float64s]:
         sequences = [row.tokens.tolist() for row in rows]
-        return self._model.through(sequences, range(self._adapted.start))
+        return self.model.through(sequences, range(self._adapted.start))
 
 
 def count_work(recipe: LoraRecipe, sizes: Architecture, x: Int32s) -> tuple[Int64s, Int64s]:

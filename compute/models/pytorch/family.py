@@ -21,6 +21,8 @@ from compute.privacy.dp_sgd import DpSgd
 from p2p_aios.errors import Invalid
 from p2p_aios.types.model import ModelSpec, RecipeTerms, TrainingPlan
 
+_UNITS_MIN: Final = 10
+"""With fewer units of fixed point, a value has at most one digit."""
 ROWS_AT_ONCE: Final = 256
 MODULES_KEPT_MAX: Final = 4
 
@@ -105,6 +107,15 @@ class RecipeModuleFamily(ModelFamily):
         tensors = self.recipe.tensors
         sizes = [prod(tensor.shape) for tensor in tensors]
         return np.repeat([tensor.role is TensorRole.TRAINED for tensor in tensors], sizes)
+
+    def vanishing_tensors(self, parameters: Int32s) -> list[str]:
+        # A weight that gets no gradient stays zero. A running statistic has been measured.
+        idle = split_parameters(self.recipe, self.descended() & (parameters == 0))
+        return [
+            name
+            for name, units in split_parameters(self.recipe, parameters).items()
+            if not idle[name].all() and abs(units).max() < _UNITS_MIN
+        ]
 
     def _scored_outputs(self, parameters: Int32s, x: Int32s) -> Int32s:
         """An update that leads to NaN gets a score, too."""

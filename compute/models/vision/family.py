@@ -72,7 +72,8 @@ class VisionFamily(ModelFamily):
 
     def _embed(self, x: Int32s) -> Int32s:
         pixels, side = (x >> PIXEL_SHIFT).clip(0, 255).astype(np.uint8), self.recipe.side
-        return embed_pixels(self._open(), pixels.reshape(-1, side, side, CHANNELS))
+        images = pixels.reshape(-1, side, side, CHANNELS)
+        return embed_pixels(self._open(), images, self.recipe.arithmetic)
 
     def _open(self) -> Pretrained:
         pretrained = find_base(self.recipe.base, permission.bases())
@@ -100,7 +101,7 @@ def plan_recipe(base: Pretrained, side: int | None = None) -> VisionRecipe:
     )
 
 
-def embed_pixels(base: Pretrained, pixels: Pixels) -> Int32s:
+def embed_pixels(base: Pretrained, pixels: Pixels, arithmetic: int = transformer.VERSION) -> Int32s:
     """(images, width), with 24 fractional bits, and saturated. No image affects another one.
 
     Raises Invalid(`side_unfit`), and as `Pretrained.load_image_encoder`.
@@ -108,7 +109,7 @@ def embed_pixels(base: Pretrained, pixels: Pixels) -> Int32s:
     is_square = pixels.ndim == 4 and pixels.shape[2:] == (pixels.shape[1], CHANNELS)
     invariant(is_square and pixels.dtype == np.uint8, "images are squares of 8-bit RGB")
     with _LOADING:
-        encoder = _encoder(base)
+        encoder = _encoder(base, arithmetic)
     return quantize(encoder.embed(pixels).clip(INT32_MIN / ONE, INT32_MAX / ONE))
 
 
@@ -119,5 +120,5 @@ def head_outputs(recipe: VisionRecipe, parameters: Int32s, embeddings: Int32s) -
 
 
 @lru_cache(ENCODERS_KEPT_MAX)
-def _encoder(base: Pretrained) -> ImageEncoder:
-    return base.load_image_encoder()
+def _encoder(base: Pretrained, arithmetic: int) -> ImageEncoder:
+    return base.load_image_encoder(arithmetic)

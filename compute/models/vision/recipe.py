@@ -3,13 +3,12 @@
 from dataclasses import dataclass
 from typing import Annotated, ClassVar
 
-from compute.exact import transformer
 from compute.exact.layout import NamedShape
 from compute.exact.quantize import Int32s
 from compute.exact.transformer.architecture import TERMS_MAX
 from compute.exact.transformer.image_architecture import CHANNELS, SIDE_MAX, ImageArchitecture
 from compute.models.lora.recipe import HEAD
-from compute.models.recipe import ModelRecipe, malformed_recipe, newer_recipe
+from compute.models.recipe import ModelRecipe, malformed_recipe, require_arithmetic
 from p2p_aios.codec.limits import Range, Size
 from p2p_aios.errors import Invalid
 from p2p_aios.types.model import PARAMETERS_MAX, ModelKind, ModelSpec, Objective, RecipeTerms
@@ -58,8 +57,7 @@ class VisionRecipe(ModelRecipe):
         )
 
     def check(self) -> None:
-        if self.arithmetic > transformer.VERSION:
-            raise newer_recipe()
+        require_arithmetic(self.arithmetic)
         goal = Objective.CLASSIFICATION if self.outputs > 1 else Objective.REGRESSION
         if self.objective is not goal:
             raise malformed_recipe("the number of outputs does not fit its objective")

@@ -150,9 +150,18 @@ def _embed_new(
             yield batch
 
     work = partial(encoder.embed, rows.bases)
-    for vectors in rows.runner.map(work, batches()) if rows.runner else map(work, batches()):
+    on_ray = partial(_on_one_thread, work)
+    for vectors in rows.runner.map(on_ray, batches()) if rows.runner else map(work, batches()):
         pairs = ((waiting.popleft(), vector) for vector in vectors.astype("<i4"))
         yield {key: vector.tobytes() + rest for (key, rest), vector in pairs}
+
+
+def _on_one_thread(embed: Callable[[list[Any]], Int32s], cells: list[Any]) -> Int32s:
+    """Ray runs such a task on each core."""
+    from compute.exact.compiling import using_threads
+
+    with using_threads(1):
+        return embed(cells)
 
 
 def _read_cell(encoder: FrozenEncoder, cell: str) -> tuple[Any, bytes]:

@@ -3,7 +3,7 @@
 from collections.abc import Sequence
 from dataclasses import dataclass, replace
 from functools import lru_cache
-from typing import Annotated, Final
+from typing import Annotated, Final, TypeVar
 
 import numpy as np
 import pyarrow as pa
@@ -24,7 +24,7 @@ from compute.features.document import (
 )
 from compute.models.lora.recipe import LoraRecipe
 from compute.models.lora.scoring import count_work
-from compute.models.recipe import encode_recipe
+from compute.models.recipe import encode_recipe, require_arithmetic
 from compute.models.vision.family import embed_pixels, plan_recipe
 from compute.models.vision.recipe import VisionRecipe
 from compute.pretrained.api import Pretrained, find_base, read_settings
@@ -52,13 +52,14 @@ class FrozenImages:
         return f"column {quoted(own.name)}, at {own.side} pixels{window}, by {own.base.title}"
 
     def open(self, allowed: AllowedBases | None) -> Pretrained:
-        """Raises Invalid(`recipe_misfit`), and as `find_base`."""
+        """Raises Invalid: `recipe_misfit`, `recipe_too_new`, and as `find_base`."""
         base = find_base(self.feature.base, allowed)
         _check_planned(self, plan_images(base, self.feature))
         return base
 
     def embed(self, allowed: AllowedBases | None, cells: Sequence[Pixels]) -> Int32s:
-        return embed_pixels(find_base(self.feature.base, allowed), np.stack(cells))
+        base = find_base(self.feature.base, allowed)
+        return embed_pixels(base, np.stack(cells), self.recipe.arithmetic)
 
     def describe(self, outputs: int, objective: Objective) -> tuple[ModelSpec, bytes]:
         recipe = replace(self.recipe, outputs=outputs, objective=objective)
@@ -92,7 +93,7 @@ class FrozenTexts:
             base.architecture,
         )
         tokens = [read_token_row(row, sizes.vocabulary).tokens.tolist() for row in x]
-        encoder, identity = _text_encoder(base), np.eye(sizes.width)
+        encoder, identity = _text_encoder(base, self.recipe.arithmetic), np.eye(sizes.width)
         states = encoder.through(tokens, range(sizes.layers))
         return quantize(encoder.classify(states, identity, np.zeros(sizes.width)))
 
@@ -103,6 +104,7 @@ class FrozenTexts:
 
 
 FrozenEncoder = FrozenImages | FrozenTexts
+_Frozen = TypeVar("_Frozen", FrozenImages, FrozenTexts)
 
 
 def plan_images(base: Pretrained, feature: ImageFeature) -> FrozenImages:
@@ -129,6 +131,11 @@ def plan_texts(base: Pretrained, feature: TokenFeature) -> FrozenTexts:
     return FrozenTexts(feature, recipe, int(frozen[0]), int(head[0]))
 
 
+def with_arithmetic(encoder: _Frozen, arithmetic: int) -> _Frozen:
+    """The same encoder in this version of the exact pass."""
+    return replace(encoder, recipe=replace(encoder.recipe, arithmetic=arithmetic))
+
+
 def with_head(
     encoder: FrozenEncoder, features: FeaturesDocument, head: LinearModel
 ) -> TrainedModel:
@@ -144,10 +151,11 @@ def with_head(
 
 
 @lru_cache(1)
-def _text_encoder(base: Pretrained) -> Encoder:
-    return base.load(Encoder)
+def _text_encoder(base: Pretrained, arithmetic: int) -> Encoder:
+    return base.load(Encoder, arithmetic)
 
 
-def _check_planned(asked: FrozenEncoder, planned: FrozenEncoder) -> None:
-    if asked != planned:
+def _check_planned(asked: _Frozen, planned: _Frozen) -> None:
+    require_arithmetic(asked.recipe.arithmetic)
+    if asked != with_arithmetic(planned, asked.recipe.arithmetic):
         raise Invalid("recipe_misfit", f"the request does not fit {asked.feature.base.title}")

@@ -41,12 +41,13 @@ def report_model(
     findings: Iterable[ReportBlock],
     methods: str,
     measured: ResultTable | None = None,
+    tags: str = "[aios, federated-learning]",
 ) -> StudyReport:
     """Add the model's own blocks to the findings. measured: the importances in the result."""
     pipeline = "classification" if len(model.classes) else "regression"
-    tags = {"pipeline_tag": f"tabular-{pipeline}", **model.traits.metadata}
-    tags["tags"] = "[aios, federated-learning]"
-    metadata = "\n".join(f"{name}: {value}" for name, value in tags.items())
+    header = {"pipeline_tag": f"tabular-{pipeline}", **model.traits.metadata}
+    header["tags"] = tags
+    metadata = "\n".join(f"{name}: {value}" for name, value in header.items())
     pairs = measured.rows if measured else importances(model)
     shares = {str(name): float(share or 0) for name, share in pairs}
     blocks = describe_table_model(model, shares) if as_tabular(model) else _plain_blocks(model)

@@ -50,8 +50,7 @@ def fit_trees(
     best, is_full = 0, False
     for rounds in range(1 - plan.depth, settings.rounds + 1):
         question = SumHistograms(tuple(forest.ask() for forest in forests), table, run)
-        ends = np.cumsum([2 + 2 * size for size, _ in question.layout[1::3]])
-        totals = np.split((yield question), ends[:-1])
+        totals = question.by_fit((yield question))
         if rounds >= 0:
             loss, weight = (sum(int(total[place]) for total in totals) for place in (0, 1))
             losses.append(loss / max(1, weight))
@@ -107,12 +106,22 @@ class SumPredictions:
 
 def plan_boosting(table: PooledTable, settings: TreeSettings) -> BoostingPlan:
     """At the greatest depth, one coarse column for each tree fills three quarters of a step."""
-    lanes = max(1, min(LANES, 3 * LANES // table.outputs))
+    lanes = count_lanes(table)
     trees, cells = lanes * table.outputs, 8 * STEP_BYTES // sum(cell_bits(table)) // len(table.fits)
     deepest = (3 * cells // (4 * CELLS_MIN * trees)).bit_length() - 1
     depth = settings.depth or min(max(3, table.rows.bit_length() - 6), 6, deepest - 1)
     if depth > deepest:
         raise Invalid("study_too_large", f"this table allows a --depth of at most {deepest}")
-    rate = min(0.5, ROUND_RATE / lanes * (0.7 if table.goal is TableGoal.MULTICLASS else 1))
-    rates = tuple(rate * min(1, (2 + number) / WARM_UP) for number in range(settings.rounds))
+    rates = plan_rates(table, settings.rounds, ROUND_RATE)
     return BoostingPlan(depth, trees, rates, (len(table.columns) + 3) // 4, cells)
+
+
+def count_lanes(table: PooledTable) -> int:
+    return max(1, min(LANES, 3 * LANES // table.outputs))
+
+
+def plan_rates(table: PooledTable, rounds: int, round_rate: float) -> tuple[float, ...]:
+    """Find the learning rate of each round's trees."""
+    damping = 0.7 if table.goal is TableGoal.MULTICLASS else 1
+    rate = min(0.5, round_rate / count_lanes(table) * damping)
+    return tuple(rate * min(1, (2 + number) / WARM_UP) for number in range(rounds))

@@ -37,6 +37,7 @@ class BoostingPlan:
     """So many are seen by each level of a tree, if they fit in `cells`."""
     cells: int
     """The most that one fit asks for in one step."""
+    ridge: float = RIDGE
 
 
 class GrowingForest:
@@ -50,6 +51,7 @@ class GrowingForest:
         self._gains, self._looks = np.zeros((2, len(self._bins)))
         row_max = math.ceil(self._scale.hessian_max * (table.weight_max * self._scale.one))
         self._least = max(self._scale.one, (table.cell_min - 1) * row_max + 1)
+        self._ridge = plan.ridge * self._scale.one
         self._history: tuple[LevelSplits, ...] = ()
         self._trees = self._places = np.zeros(0, np.int64)
         """For each open node: its tree, and its number there, as in `Forest`."""
@@ -79,9 +81,15 @@ class GrowingForest:
 
     def grow(self, level: TreeLevel, sums: Int64s) -> None:
         """sums: the gradients and the hessians of all cells."""
-        ridge = RIDGE * self._scale.one
-        splits = split_nodes(level, sums, self._is_category, ridge, self._least)
-        self._rank_categories(level, sums[:, level.count_cells() :])
+        self.apply_splits(level, *self.find_splits(level, sums))
+
+    def find_splits(self, level: TreeLevel, sums: Int64s) -> tuple[NodeSplits, Int64s]:
+        """Reduce the sums to what the trees need: the splits, and the sums of ranked columns."""
+        splits = split_nodes(level, sums, self._is_category, self._ridge, self._least)
+        return splits, sums[:, level.count_cells() :]
+
+    def apply_splits(self, level: TreeLevel, splits: NodeSplits, ranked: Int64s) -> None:
+        self._rank_categories(level, ranked)
         self._record(level, splits)
         is_split = splits.columns != UNSPLIT
         np.add.at(self._gains, splits.columns, splits.gains)
@@ -144,7 +152,7 @@ class GrowingForest:
     def _rank_categories(self, level: TreeLevel, sums: Int64s) -> None:
         for column in level.ranked:
             (g, h), sums = np.split(sums, [self._bins[column]], axis=1)
-            keys = g * (h >= self._least) / (np.abs(h) + RIDGE * self._scale.one)
+            keys = g * (h >= self._least) / (np.abs(h) + self._ridge)
             self._ranks[self._starts[column] + np.argsort(keys, kind="stable")] = np.arange(len(g))
 
     def _record(self, level: TreeLevel, splits: NodeSplits) -> None:
@@ -166,7 +174,7 @@ class GrowingForest:
     def _set_leaves(self, trees: Int64s, places: Int64s, g: Int64s, h: Int64s) -> Int64s:
         scale, rate = self._scale, np.array(self._plan.rates)[trees // self._plan.trees]
         most = scale.gradient_max if self._table.goal is TableGoal.REGRESSION else STEP_MAX
-        steps = np.clip(-g / (h.clip(0) + RIDGE * scale.one), -most, most) * (h >= self._least)
+        steps = np.clip(-g / (h.clip(0) + self._ridge), -most, most) * (h >= self._least)
         values: Int64s = np.rint(steps * rate * ONE).astype(np.int64)
         self._leaves[trees, places] = values
         self._covers[trees, places] = np.clip(-(-h // scale.one), 1, INT32_MAX)

@@ -4,6 +4,7 @@ A column has *bins*, which are fixed. Each step merges them into fewer *cells*, 
 histogram has the sums of gradients and hessians for each node of a tree and each cell of a column.
 """
 
+from collections.abc import Sequence
 from dataclasses import dataclass, field
 from functools import partial
 from typing import Final
@@ -12,8 +13,9 @@ import numpy as np
 import numpy.typing as npt
 
 from compute.exact.compiling import compiled, count_threads, on_cores
+from compute.exact.margins import margins_of
 from compute.exact.quantize import Float64s, Int32s, Int64s
-from compute.exact.tabular import DEPTH_MAX, GAP, TableGoal, UInt8s
+from compute.exact.tabular import DEPTH_MAX, GAP, Forest, TableGoal, UInt8s
 from compute.studies.ring import SumLayout
 from compute.studies.training.losses import row_derivatives, sum_losses
 from compute.studies.training.summing import bits_for
@@ -118,6 +120,18 @@ class SumHistograms:
         rows.memo[SumHistograms] = self.run, states
         return np.concatenate(sums)
 
+    def resume(self, rows: CodedRows, forests: Sequence[Forest]) -> None:
+        """Spare `add` most of the history. forests: all finished trees of each fit."""
+        bins = _bin_rows(self.table, rows.codes)
+        states = [_FitRows(self.table, fit, rows, bins) for fit in self.fits]
+        for state, fit, forest in zip(states, self.fits, forests, strict=True):
+            state.resume(fit, rows, forest)
+        rows.memo[SumHistograms] = self.run, states
+
+    def by_fit(self, total: Int64s) -> list[Int64s]:
+        ends = np.cumsum([2 + 2 * size for size, _ in self.layout[1::3]])
+        return np.split(total, ends[:-1])
+
 
 def count_bins(table: PooledTable) -> Int64s:
     """Of each column. Bin 0 of a number is for gaps."""
@@ -170,16 +184,31 @@ class _FitRows:
         self.steps = len(fit.history)
         return sum(others, first)
 
+    def resume(self, fit: FitStep, rows: CodedRows, forest: Forest) -> None:
+        """Unfinished trees began within the last levels. Older ones go astray there, but they
+        end in them, and the margins are then replaced."""
+        for block, span in enumerate(self._spans):
+            self._follow(
+                block, fit.history[-DEPTH_MAX:], np.empty_like(self._bins[block], np.uint8)
+            )
+            self._margins[block] = margins_of(forest, rows.codes[:, span])
+        self.steps = len(fit.history)
+
+    def _follow(self, block: int, history: Sequence[LevelSplits], cells: UInt8s) -> None:
+        """Move a block's rows down these levels. cells: room for those of the block."""
+        nodes = self._nodes[block]
+        for splits in history:
+            _merge(self._bins[block], self._sizes, (old := splits.level).cells, cells)
+            _descend(cells, nodes, old.first, old.nodes, splits.columns, splits.children)
+            _harvest(nodes, old.first, splits.leaves, self._margins[block])
+
     def _add_blocks(self, fit: FitStep, rows: CodedRows, blocks: range) -> Int64s:
         goal, scale, level = self._goal, SCALES[self._goal], fit.level
         total = np.zeros(2 + 2 * _count_values(level, self._sizes), np.int64)
         for block in blocks:
             span, margins, nodes = self._spans[block], self._margins[block], self._nodes[block]
             cells = np.empty((bins := self._bins[block]).shape, np.uint8)
-            for splits in fit.history[self.steps :]:
-                _merge(bins, self._sizes, (old := splits.level).cells, cells)
-                _descend(cells, nodes, old.first, old.nodes, splits.columns, splits.children)
-                _harvest(nodes, old.first, splits.leaves, margins)
+            self._follow(block, fit.history[self.steps :], cells)
             labels, weights, is_held = rows.labels[span], rows.weights[span], rows.folds[span]
             held = np.flatnonzero(is_held := is_held == fit.fold)
             total[:2] += sum_losses(goal, margins[:, held], labels[held], weights[held])

@@ -13,9 +13,10 @@ from typing import Final
 
 import numpy as np
 
-from compute.exact.quantize import Float64s, Int32s, Int64s
+from compute.exact.quantize import ONE, Float64s, Int32s, Int64s
 from compute.exact.tabular import InputColumn, TableGoal
 from compute.features.api import name_columns
+from compute.features.document import ClassLabel, FeaturesDocument
 from compute.studies.algorithm import Asking, StudyFacts
 from compute.studies.result import Figure, StudyResult, in_quotes
 from compute.studies.ring import SumLayout
@@ -81,6 +82,24 @@ def judge_shortcuts(
     if has_columns:
         facts[LEAK_FACT] = len(leaks)
     return StudyResult({}, facts, warnings)
+
+
+def find_leaks(features: FeaturesDocument, codes: Int32s, labels: Int64s) -> list[str]:
+    """Warn of the leaking columns of rows that are all here. labels: as in a `Shard`."""
+    if isinstance(features.label, ClassLabel):
+        targets = _Targets(len(features.label.classes), labels, np.ones(len(labels)))
+        allowed, row_variance = _CLASS_REST, 0.5
+    else:
+        values = (labels / ONE).clip(-_LABEL_REACH, _LABEL_REACH)
+        targets = _Targets(1, np.zeros_like(labels), values)
+        allowed, row_variance = _NUMBER_REST, float(values.var())
+    columns = [(own.name, column) for own in features.features for _, column in name_columns(own)]
+    leaks = set()
+    for (name, column), cells in zip(columns, codes, strict=True):
+        rest, by_chance = _unexplained(column, cells, targets)
+        if allowed * by_chance - rest > allowed * row_variance * _EVIDENCE_ROWS:
+            leaks.add(name)
+    return [_say_leak(in_quotes(name), in_quotes(features.label.name)) for name in sorted(leaks)]
 
 
 def has_shortcut(result: StudyResult) -> bool:

@@ -86,8 +86,9 @@ def _check_trained(
         elif (model := agents.find_folder(receipt, file)) is None:
             raise Unavailable(
                 "model_folder_missing",
-                f"only the folder of its study has this model, and no {quoted(receipt.claim.name)} "
-                "with these weights is here or beside the receipt; give it with --model",
+                f"only the folder of its study or training has this model, and no "
+                f"{quoted(receipt.claim.name)} with these weights is here or beside the receipt; "
+                "give it with --model",
             )
     is_online = model is None and probe_chain() == receipt.signed.chain
     folder = model or agents.find_folder(receipt, file)

@@ -7,7 +7,7 @@ from typing import Annotated, Any, Final
 
 import typer
 
-from testnet.lab.bench.api import ImagesPart, PrivatePart, StudyPart, TrainWork, TreesPart
+from testnet.lab.bench.api import FitPart, ImagesPart, PrivatePart, StudyPart, TrainWork, TreesPart
 
 
 class Bench:
@@ -232,6 +232,13 @@ BENCHES: Final = {
         _ENCODER,
         _option("texts", int, "Rows of the file.", 10_000, min=1000),
         _option("validators", int, "Nodes of the testnet.", 4, min=1, max=7),
+    ),
+    "fit": Bench(
+        "fit.parts",
+        "training jobs, beside PyTorch and on a network",
+        _data("Has the folders mnist and banking77.", "mnist", "banking77"),
+        _only("part", FitPart),
+        _option("small", bool, "Tiny sizes, to try it out.", False),
     ),
     "tuning": Bench(
         "learning.tuning",

@@ -30,6 +30,7 @@ from p2p_aios.provenance.api import (
     format_document,
     parse_document,
     write_lineage,
+    write_trainings,
 )
 from p2p_aios.pump.api import is_on_network
 from p2p_aios.system.terminal import join_lines, say, warn
@@ -202,7 +203,7 @@ def lineage(
         Path | None, typer.Option("--plot", "-o", help="Also draw it: .svg, .png or .pdf.")
     ] = None,
 ) -> None:
-    """Show from which data a dataset was made, back to the beginning.
+    """Show from which data a dataset was made, and the training jobs and models that name it.
 
     \b
     aios data lineage 3f9c…
@@ -210,14 +211,17 @@ def lineage(
     """
     file_format = picture_format(plot) if plot else ""
     ancestors = _use(lambda datasets: datasets.lineage(DatasetId(id)))
+    trainings = _use(lambda datasets: datasets.trainings(DatasetId(id)))
     records = [dataset.record for dataset in ancestors]
     names = {dataset.record.id: dataset.name for dataset in ancestors}
     if plot is not None:
-        write_file(plot, draw_lineage(records, names, file_format))
+        write_file(plot, draw_lineage(records, names, file_format, trainings))
     if current().is_json:
-        emit_json([{"name": names[record.id], **schema.to_json(record)} for record in records])
+        entries = [{"name": names[record.id], **schema.to_json(record)} for record in records]
+        entries[0]["trainings"] = [schema.to_json(training) for training in trainings]
+        emit_json(entries)
     else:
-        say(*write_lineage(records, names))
+        say(*write_lineage(records, names), *write_trainings(trainings))
 
 
 @app.command()

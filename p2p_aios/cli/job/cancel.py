@@ -1,4 +1,4 @@
-"""`aios job cancel`: ends a batch or a single job."""
+"""`aios job cancel`: ends a batch, a training or a single job."""
 
 import re
 from dataclasses import asdict, replace
@@ -28,27 +28,41 @@ def cancel(
     key: KeyOption = "default",
     passphrase_file: PassphraseOption = None,
 ) -> None:
-    """End a batch or a single job, and get back what is not yet earned.
+    """End a batch, a training or a single job, and get back what is not yet earned.
 
     A running `aios job run` stops. What a worker already holds is paid if it is delivered in time.
     An id of the RPC's job.run needs $AIOS_TOKEN instead of a key.
 
     \b
     aios job cancel vectors.parquet
+    aios job cancel model
     aios job cancel 3f9c...
     """
     from compute.sdk.batch_cancelling import cancel_batch, cancel_job
+    from compute.sdk.training_ledger import (
+        cancel_training,
+        cancel_trial,
+        find_training,
+        training_journal_place,
+    )
     from p2p_aios.sdk.node_jobs import cancel_node_job
 
     id = Hash(checked(parse_id)(job)) if re.fullmatch("(0x)?[0-9a-fA-F]{64}", job) else None
-    if id and (of_node := ask(lambda client: cancel_node_job(client, id, timeout_s))):
+    is_trial = id and ask(lambda client: find_training(client, id))
+    if (
+        id
+        and not is_trial
+        and (of_node := ask(lambda client: cancel_node_job(client, id, timeout_s)))
+    ):
         emit_fields({"state": of_node.state.name.lower(), "cost": show_amount(of_node.cost)})
         return
     signer = unlock(key, passphrase_file)
 
     async def end(client: "Client", wait_s: float) -> "Cancellation":
         if id is not None:
-            return await cancel_job(client, signer, id, wait_s)
+            return await (cancel_trial if is_trial else cancel_job)(client, signer, id, wait_s)
+        if training_journal_place(job).is_file():
+            return await cancel_training(client, signer, job, wait_s)
         return await cancel_batch(client, signer, job, wait_s)
 
     ended = ask(lambda client: end(client, 0))

@@ -14,9 +14,10 @@ from p2p_aios.cli.shell.display import emit, emit_table
 from p2p_aios.cli.shell.files import write_file
 from p2p_aios.cli.shell.plugins import new_group
 from p2p_aios.cli.shell.session import ask, current
+from p2p_aios.system.terminal import say
 from p2p_aios.units import Hash
 
-app = new_group("Pay workers to run a model on a file, or for a single calculation.")
+app = new_group("Pay workers to run or train a model, or for a single calculation.")
 app.add_typer(jobrun.app, name="run")
 app.add_typer(joborder.app, name="submit")
 app.command()(cancel)
@@ -24,11 +25,16 @@ app.command()(cancel)
 
 @app.command()
 def show(id: IdArgument) -> None:
-    """Show a job, its worker and its result.
+    """Show a job or a training, its workers and its result.
 
     \b
     aios job show 3f9c...
     """
+    from compute.sdk.training_ledger import find_training
+
+    if training := ask(lambda client: find_training(client, Hash(id))):
+        emit(training)
+        return
     job = ask(lambda client: client.job(Hash(id)))
     emit(job)
     if not current().is_json:
@@ -46,7 +52,11 @@ def wait(
     aios job wait 3f9c...
     """
     from compute.sdk.jobs import wait_for_output
+    from compute.sdk.training_ledger import find_training, wait_for_training
 
+    if training := ask(lambda client: find_training(client, Hash(id))):
+        emit(ask(lambda client: wait_for_training(client, training, timeout_s)))
+        return
     tell_result(*ask(lambda client: wait_for_output(client, Hash(id), timeout_s)))
 
 
@@ -78,16 +88,32 @@ def list_all(
     is_closed: Annotated[
         bool, typer.Option("--closed", help="List finished and refunded jobs instead.")
     ] = False,
+    only_trainings: Annotated[
+        bool,
+        typer.Option("--trainings", help="List only open trainings. --json needs it for these."),
+    ] = False,
 ) -> None:
-    """List waiting, running and delivered jobs, at most 100 at a time.
+    """List waiting, running and delivered jobs, and open trainings, at most 100 at a time.
 
     \b
     aios job list
     aios job list --closed --json
     """
-    from p2p_aios.ledger.api import Jobs
+    from compute.sdk.training_ledger import find_open_trainings
+    from p2p_aios.ledger.api import Jobs, TrainingJobs
 
+    if is_closed and only_trainings:
+        raise typer.BadParameter("the chain lists no closed trainings; the explorer shows them")
     last = None if after is None else checked(parse_id)(after)
-    jobs = ask(lambda client: client.jobs(last, is_closed=is_closed))
-    columns = ("id", "specification.kind", "state", "code", "specification.payment", "worker")
-    emit_table(jobs, Jobs, columns)
+    lists_trainings = only_trainings or not (is_closed or current().is_json)
+    trainings = ask(lambda client: find_open_trainings(client, last)) if lists_trainings else ()
+    if not only_trainings:
+        jobs = ask(lambda client: client.jobs(last, is_closed=is_closed))
+        columns = ("id", "specification.kind", "state", "code", "specification.payment", "worker")
+        if jobs or not trainings:
+            emit_table(jobs, Jobs, columns)
+        if trainings:
+            say("", "trainings")
+    if trainings or only_trainings:
+        columns = ("id", "status", "code", "part", "order.work.parts", "paid")
+        emit_table(trainings, TrainingJobs, columns)

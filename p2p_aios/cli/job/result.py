@@ -8,7 +8,7 @@ from p2p_aios.codec import schema
 from p2p_aios.codec.cid import format_cid
 from p2p_aios.crypto.keys import format_address
 from p2p_aios.errors import Invalid
-from p2p_aios.system.terminal import say
+from p2p_aios.system.terminal import say, warn
 from p2p_aios.types.compute import JOB_FORMS
 
 if TYPE_CHECKING:
@@ -37,6 +37,12 @@ def tell_result(job: "JobView", output: bytes, file: str | None = None) -> None:
         emit_json({**told, "score": None if score is None else schema.to_json(score)})
     else:
         emit_fields(told if score is None else {**told, "score": score_text(score)})
+
+
+def tell_notes(notes: list[str]) -> None:
+    """Print the warnings of a batch or a training, and empty their list."""
+    while notes:
+        warn(f"note: {notes.pop(0)}")
 
 
 def tell_arguments(job: "JobView") -> None:

@@ -9,6 +9,8 @@ from typing import TYPE_CHECKING, Annotated, Any
 
 import typer
 
+from p2p_aios.cli.job.result import tell_notes
+from p2p_aios.cli.job.train import train
 from p2p_aios.cli.model.options import ModelPositiveOption, ModelThresholdOption
 from p2p_aios.cli.shell.arguments import KeyOption, PassphraseOption, checked, is_confirmed, unlock
 from p2p_aios.cli.shell.display import emit_fields
@@ -27,7 +29,7 @@ from p2p_aios.units import Amount, format_amount, parse_amount
 if TYPE_CHECKING:
     from compute.sdk.batches import BatchQuote, BatchSummary, BatchTerms, FileBatch
 
-app = new_group("Let workers run a model on each row of a file. Repeat it after an interruption.")
+app = new_group("Let workers run or train a model on a file. Repeat it after an interruption.")
 KeptOption = Annotated[
     list[str] | None,
     typer.Option("--keep", metavar="COLUMN", help="Copy this column to the output. Repeatable."),
@@ -120,6 +122,9 @@ def chat(flags: BatchFlags) -> None:
     _run(BatchTask.CHAT, flags)
 
 
+app.command()(train)
+
+
 def _run(task: BatchTask, flags: BatchFlags, **options: Any) -> None:
     from compute.sdk.batches import BatchTerms, ReadingOptions, open_batch, require_batches
 
@@ -137,7 +142,7 @@ def _run(task: BatchTask, flags: BatchFlags, **options: Any) -> None:
                 summary = batch.run_here(on_rows)
         else:
             summary = _buy(batch, key, BatchTerms(price, flags.part_rows, flags.window), flags.yes)
-    _tell_notes(batch)
+    tell_notes(batch.notes)
     told = asdict(summary)
     for name in ("workers", "struck"):
         addresses = [*map(format_address, told[name])]
@@ -149,7 +154,7 @@ def _run(task: BatchTask, flags: BatchFlags, **options: Any) -> None:
 
 def _buy(batch: "FileBatch", key: KeyPair, terms: "BatchTerms", yes: bool) -> "BatchSummary":
     quote = ask(lambda client: batch.quote(client, key.address, terms))
-    _tell_notes(batch)
+    tell_notes(batch.notes)
     if quote.done_parts == quote.parts:
         warn("No part is left to calculate, so this run sends and pays nothing.")
     else:
@@ -185,18 +190,13 @@ def _tell_quote(quote: "BatchQuote", has_weights: bool) -> None:
     )
 
 
-def _tell_notes(batch: "FileBatch") -> None:
-    while batch.notes:
-        warn(f"note: {batch.notes.pop(0)}")
-
-
 @contextmanager
 def _show_rows(batch: "FileBatch") -> Iterator[Callable[[int, int], None]]:
     """A bar on a terminal, and a line for each tenth in a log."""
     shown = {0}
 
     def show(done: int, rows: int) -> None:
-        _tell_notes(batch)
+        tell_notes(batch.notes)
         bar(done, rows)
         if not (sys.stderr.isatty() or current().is_json or 10 * done // rows in shown):
             shown.add(10 * done // rows)

@@ -35,7 +35,7 @@ from p2p_aios.cli.shell.storage_access import Owning
 from p2p_aios.cli.shell.table_options import FormulasOption, TableReading
 from p2p_aios.crypto.keys import KeyPair
 from p2p_aios.errors import AiosError
-from p2p_aios.types.model_records import StatedResults
+from p2p_aios.types.model_records import PublishModel, PublishTraining
 from p2p_aios.units import Hash
 
 if TYPE_CHECKING:
@@ -313,33 +313,40 @@ def import_folder(
 @app.command()
 @spread
 def publish(
-    folder: Annotated[Path, typer.Argument(metavar="FOLDER", help="The folder of the study.")],
+    folder: Annotated[Path, typer.Argument(metavar="FOLDER", help="The folder of the model.")],
     name: Annotated[str, typer.Option(help="Name of the model.")],
     signing: Signing,
 ) -> None:
-    """Record the model of your study on the chain, with scores and ε as stated by the sites.
+    """Record the model of your study or of your bought training on the chain.
 
-    The training must have asked for this with --publish. Weights, features and these figures
-    become public, for good.
+    The record names the study or the training. Weights and features become public, for good. A
+    study must have asked for this with --publish, and also publishes the scores and ε that its
+    sites state.
 
     \b
     aios model publish model --name heart
     """
-    from compute.sdk.publishing import draft_publishing
+    from compute.export.api import read_manifest
+    from compute.export.descriptions import describe_published, describe_stated
+    from compute.sdk.publishing import draft_publishing, draft_training_record
 
     key = signing.unlock()
 
     async def send(client: "Client") -> None:
-        action, blobs = await draft_publishing(client, key.address, folder, name)
+        action: PublishTraining | PublishModel
+        if read_manifest(folder).is_training_folder:
+            action, blobs = await draft_training_record(client, key.address, folder, name)
+            results = describe_published(action.training)
+        else:
+            action, blobs = await draft_publishing(client, key.address, folder, name)
+            results = describe_stated(action.statement.stated)
         id = await deliver(client, key, action, signing.fee, blobs)
-        await _tell_record(client, id, signing, action.statement.stated)
+        await _tell_record(client, id, signing, results)
 
     ask(send)
 
 
-async def _tell_record(
-    client: "Client", id: Hash, signing: Signing, stated: StatedResults | None = None
-) -> None:
+async def _tell_record(client: "Client", id: Hash, signing: Signing, results: str = "") -> None:
     from compute.sdk.models import recorded_by
     from p2p_aios.cli.model.showing import tell_import
     from p2p_aios.sdk.client import require_success
@@ -349,4 +356,4 @@ async def _tell_record(
     else:
         status = await client.wait(id, signing.timeout_s)
         require_success(status)
-        tell_import(recorded_by(status), stated)
+        tell_import(recorded_by(status), results)

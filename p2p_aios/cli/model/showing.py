@@ -7,6 +7,7 @@ from pathlib import Path
 from compute.export.api import AllowedFamily, ModelManifest, RoundWeights
 from compute.export.chain_api import ModelReview, ProvenModel, read_review
 from compute.export.descriptions import (
+    UNCHECKED,
     describe_figures,
     describe_guarantee,
     describe_protection,
@@ -27,7 +28,7 @@ from p2p_aios.codec.cid import format_cid
 from p2p_aios.crypto.keys import format_address
 from p2p_aios.errors import Invalid
 from p2p_aios.system.terminal import say
-from p2p_aios.types.model_records import ModelRecord, ModelRecorded, StatedResults
+from p2p_aios.types.model_records import ModelRecord, ModelRecorded
 
 
 def tell_model(
@@ -38,6 +39,11 @@ def tell_model(
     proven: ProvenModel | None = None,
 ) -> None:
     """place: where the model is kept. proven: for a model that is in no `folder`."""
+    if manifest.is_training_folder:
+        from p2p_aios.cli.model.fitted import tell_fitted
+
+        tell_fitted(place["folder"], manifest)
+        return
     if manifest.is_study_folder:
         from p2p_aios.cli.model.studied import tell_studied
 
@@ -45,6 +51,8 @@ def tell_model(
         return
     review = ModelReview(manifest, features, proven) if proven else _read_review(place["folder"])
     stated = review.proven.stated if review else None
+    job = review.proven.training if review else None
+    datasets = [id.hex() for id in job.order.datasets] if job else []
     warnings = review.warnings() if review else []
     if current().is_json:
         parts = review.contributors() if review else {}
@@ -54,6 +62,8 @@ def tell_model(
             "warnings": warnings,
             "stated": stated and schema.to_json(stated),
         }
+        if job is not None:
+            added |= {"training": job.id.hex(), "datasets": datasets}
         emit_json({**place, **schema.to_json(manifest), **added})
         return
     record, parent, task = manifest.record, manifest.parent, manifest.task
@@ -64,8 +74,8 @@ def tell_model(
         **place,
         "model": family.title,
         "predicts" if inputs_of(features).is_by_row else "recommends": features.label.name,
-        "best": describe_stated(stated)
-        if stated
+        "best": review.proven.origin
+        if review and not task
         else describe_weights(manifest.best, features, start),
         "last": task and describe_weights(manifest.last, features, start),
         "protection": task and (review.protection if review else describe_protection(manifest)),
@@ -75,6 +85,8 @@ def tell_model(
         + ("; see `aios model fairness`" if not stated else ""),
         "started_from": parent and full_name(parent),
         "task": task and task.hex(),
+        "training": job and job.id.hex(),
+        "datasets": ", ".join(datasets),
         "best_weights": format_cid(manifest.best.cid),
         "last_weights": task and format_cid(manifest.last.cid),
         "features": format_cid(manifest.features),
@@ -82,13 +94,17 @@ def tell_model(
     emit_fields({name: text for name, text in fields.items() if text})
     if review and task:
         say("", *map(named, review.lines(key_names())))
+    _warn_about(manifest, features, warnings)
+
+
+def _warn_about(manifest: ModelManifest, features: FeaturesDocument, warnings: list[str]) -> None:
     for warning in warnings:
         warn(named(warning))
     if not manifest.is_finished:
         warn("this model is from a task that was not finished: later rounds may be better")
     if not manifest.has_proven_features:
         warn("the features are not proven, because the chain names none for this model")
-    elif task and isinstance(features.features[0], VectorFeature):
+    elif manifest.task and isinstance(features.features[0], VectorFeature):
         warn("it takes numbered columns; if its rows came from a features.json, give --features")
 
 
@@ -124,12 +140,12 @@ def tell_records(records: Sequence[ModelRecord]) -> None:
     print_table(("number", "name", "owner", "results", "guarantee of its task"), rows)
 
 
-def tell_import(event: ModelRecorded, stated: StatedResults | None = None) -> None:
+def tell_import(event: ModelRecorded, results: str) -> None:
     if current().is_json:
         emit(event)
     else:
         emit_fields(
-            {"name": full_name(event), "number": event.number, "results": describe_stated(stated)}
+            {"name": full_name(event), "number": event.number, "results": results or UNCHECKED}
         )
 
 

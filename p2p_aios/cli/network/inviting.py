@@ -29,7 +29,7 @@ def invite(
         typer.Option(
             "--role",
             help="site, researcher, auditor or validator; repeat it for more. Or worker: a machine "
-            "without data, which runs batch jobs.",
+            "without data, which runs batch and training jobs.",
         ),
     ],
     out: OutOption,

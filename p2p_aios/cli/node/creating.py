@@ -83,7 +83,7 @@ class NodeOptions:
         typer.Option(
             "--allow-base",
             metavar="MODEL",
-            help="As a validator, audit batches and score rounds of this pretrained model: a "
+            help="As a validator, audit jobs and score rounds of this pretrained model: a "
             "folder, OWNER/NAME or 'OWNER/*'. Repeat it for more.",
         ),
     ] = None

@@ -15,7 +15,7 @@ from p2p_aios.cli.fairness.options import RecordArgument, StandardOption, find_n
 from p2p_aios.cli.shell.arguments import checked, parse_short_id
 from p2p_aios.cli.shell.display import warn
 from p2p_aios.cli.shell.plugins import new_group
-from p2p_aios.cli.shell.progress import open_progress
+from p2p_aios.cli.shell.progress import open_progress, open_steps
 from p2p_aios.cli.shell.session import ask, current
 from p2p_aios.cli.shell.verdicts import tell_trust, tell_verdict, trust_node
 from p2p_aios.codec import schema
@@ -77,6 +77,14 @@ def verify_model(
         bytes | None,
         typer.Option(parser=checked(parse_short_id), metavar="ID", help="Id of the learning task."),
     ] = None,
+    data: Annotated[
+        Path | None,
+        typer.Option("--retrain", metavar="DATA", help="Repeat a training job from this data."),
+    ] = None,
+    part: Annotated[
+        int | None,
+        typer.Option(min=1, metavar="N", help="With --retrain: repeat only this part, from 1."),
+    ] = None,
 ) -> None:
     """Follow a model back to its data: calculate all rounds again, and check each record.
 
@@ -87,11 +95,21 @@ def verify_model(
     A folder is checked with its own proofs: all its files, also the card. If it was exported with
     its rounds, they are calculated again, too. The command prints the proven figures, and names
     what it has not checked. A model of `aios study train` is checked against its sites' signatures.
+    One of `aios job run train` is checked against its last state, and --retrain repeats all its
+    trials.
 
     \b
     aios verify model --task 5f0c…
     aios verify model model
+    aios verify model model --retrain houses.csv
     """
+    if part is not None and data is None:
+        raise typer.BadParameter("--part needs the data: give --retrain DATA")
+    if data is not None:
+        if folder is None or task is not None:
+            raise typer.BadParameter("--retrain needs a model folder, and no --task")
+        _retrain(folder, data, part)
+        return
     if folder is not None and task is None:
         _verify_folder(folder)
         return
@@ -116,9 +134,44 @@ def _verify_folder(folder: Path) -> None:
     trusted, prove_model = current().read_trusted(), partial(_ask_checked, prove_model_again)
     with open_progress("calculating the rounds") as report:
         outcome = verify_folder(
-            folder, trusted, report, prove_again=prove_model, prove_study=_prove_study
+            folder,
+            trusted,
+            report,
+            prove_again=prove_model,
+            prove_study=_prove_study,
+            prove_trainings=_prove_trainings,
         )
-    _tell_folder(outcome, outcome.figures, outcome.warnings)
+    _tell_model(outcome)
+
+
+def _retrain(folder: Path, data: Path, part: int | None) -> None:
+    from compute.sdk.retraining import verify_training
+
+    trusted = current().read_trusted()
+    with open_steps() as show:
+        outcome = verify_training(
+            folder, data, trusted, part=part, on_step=show, prove_trainings=_prove_trainings
+        )
+    _tell_model(outcome)
+
+
+def _tell_model(outcome: "FolderVerification") -> None:
+    standing = "claimed" if outcome.trusts in ("folder", "nobody") else "proven"
+    datasets = []
+    if (training := outcome.training) is not None:
+        datasets = [f"its submitter names the dataset {id.hex()}" for id in training.datasets]
+        if training.is_repeated:
+            standing = "repeated"
+        elif standing == "proven":  # Only the workers' agreement is, and not their calculation.
+            standing = "claimed" if outcome.differences else "recorded"
+    figures = [f"{standing} {figure}" for figure in outcome.figures]
+    _tell_folder(outcome, [*figures, *datasets], outcome.warnings)
+
+
+def _prove_trainings(ids: Sequence[Hash]) -> Any:
+    from compute.fitting.folder.api import prove_trainings
+
+    return _ask_checked(partial(prove_trainings, from_genesis=False), ids)
 
 
 def _prove_study(study: Hash) -> Any:
@@ -140,15 +193,16 @@ def _tell_folder(
         for site in outcome.sites:
             say(f"signed by {format_address(site.address)} ({site.name})")
         for figure in figures:
-            say(f"{'claimed' if outcome.trusts in ('folder', 'nobody') else 'proven'} {figure}")
+            say(figure)
         for subject in outcome.checked:
             say(f"checked: {subject}")
         for subject in outcome.unchecked:
             say(f"not checked: {subject}")
     result = {"verified": not outcome.differences, **schema.to_json(outcome)}
     tell_verdict(result, outcome.confirmed, outcome.differences)
-    if not current().is_json and outcome.trusts != "nobody":
-        tell_trust(outcome.trusts, outcome.chain)
+    if not current().is_json:
+        if outcome.trusts != "nobody":
+            tell_trust(outcome.trusts, outcome.chain)
         for warning in warnings:
             warn(warning)
 

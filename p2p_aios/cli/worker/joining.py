@@ -50,7 +50,7 @@ InviteOption = Annotated[
     Path | None,
     typer.Option(
         metavar="FILE",
-        help="An invitation. That of a worker starts Ray, and takes batches. With that of a site, "
+        help="An invitation. That of a worker starts Ray, and takes jobs. With that of a site, "
         "each study and task waits for your approval.",
     ),
 ]

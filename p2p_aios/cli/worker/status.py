@@ -91,6 +91,7 @@ def _to_json(found: "WorkerStatus") -> dict[str, Any]:
         "machines": [asdict(machine) for machine in found.machines],
         "cores": count_machines(found.machines)[1],
         "part": found.part and schema.to_json(found.part),
+        "trainings": [schema.to_json(training) for training in found.trainings],
         "is_registered": found.is_registered,
         "registration": found.registration and schema.to_json(found.registration),
         "balance": None if found.balance is None else str(found.balance),
@@ -120,6 +121,19 @@ def _print(found: "WorkerStatus") -> None:
             for machine in found.machines
         ]
         print_table(("machine", "address", "state", "cores", "actors", "rows"), rows)
+    if found.trainings:
+        say("")
+        rows = [
+            [
+                running.training.hex()[:16],
+                f"{running.part + 1} of {running.parts}",
+                running.host,
+                str(running.threads),
+                ago_text(running.begun_ms),
+            ]
+            for running in found.trainings
+        ]
+        print_table(("training", "part", "machine", "threads", "begun"), rows)
     if found.notes:
         say("", *found.notes)
 
@@ -142,7 +156,7 @@ def _describe_worker(found: "WorkerStatus") -> dict[str, str]:
         machines, cores = count_machines(found.machines)
         if machines:
             fields |= {"machines": str(machines), "cores": str(cores)}
-        fields["runs now"] = "no part of a batch"
+        fields["runs now"] = "the trainings below" if found.trainings else "no part of a batch"
     if (part := found.part) is not None:
         what = f"{part.rows:,} rows with {part.model.partition('@')[0] or 'a model without a name'}"
         fields["runs now"] = f"part {part.number}: {what}, begun {ago_text(part.begun_ms)}"

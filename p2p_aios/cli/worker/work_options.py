@@ -56,7 +56,7 @@ class ContributorOptions:
             min=1,
             max=CAPACITY_MAX,
             help=f"Jobs at the same time. Default: {CAPACITY}; {BATCH_CAPACITY} with "
-            "--allow-batch.",
+            "--allow-batch, and on Ray then one for each core that has 2 AIOS of the bond.",
         ),
     ] = None
     kinds: Annotated[
@@ -79,15 +79,15 @@ class ContributorOptions:
 
 @dataclass(frozen=True, slots=True)
 class BatchConsentOptions:
-    HEADING = "Batch jobs, which need no data of yours"
+    HEADING = "Batch and training jobs, which need no data of yours"
 
     allow_batch: Annotated[
         list[str] | None,
         Option(
             metavar="MODEL",
-            help="Run anybody's batch jobs with this pretrained model: a folder, OWNER/NAME or "
-            "'OWNER/*'. Repeat it for more. Models without a pretrained base are then allowed "
-            "too; `tables` allows only those.",
+            help="Run anybody's batch and training jobs with this pretrained model: a folder, "
+            "OWNER/NAME or 'OWNER/*'. Repeat it for more. Models without a pretrained base are "
+            "then allowed too; `tables` allows only those.",
         ),
     ] = None
     threads: Annotated[
@@ -95,8 +95,8 @@ class BatchConsentOptions:
         Option(
             min=1,
             max=1024,
-            help="Threads for batch jobs. On Ray: the most actors, of one thread "
-            "each. Default: one for each core that your machines offer; 1 without Ray.",
+            help="Threads for batches, and as many for trainings. On Ray: of all actors "
+            "together. Default: one for each core that your machines offer; 1 without Ray.",
         ),
     ] = None
 

@@ -20,6 +20,7 @@ import { DatasetPage } from "../pages/data/dataset.js";
 import { EpochPage } from "../pages/epoch.js";
 import { FilePage } from "../pages/data/file.js";
 import { JobPage } from "../pages/jobs/job.js";
+import { TrainingPage } from "../pages/jobs/training.js";
 import { LearningPage } from "../pages/learning/learning.js";
 import { ModelPage, ModelsPage } from "../pages/learning/models.js";
 import { NodePage } from "../pages/node.js";
@@ -70,6 +71,7 @@ const PAGES = {
   proposal: [ProposalPage, "dao"],
   work: [WorkPage, "work"],
   job: [JobPage, "work"],
+  training: [TrainingPage, "work"],
   batch: [BatchPage, "work"],
   worker: [WorkerPage, "work"],
   data: [DataPage, "data"],

@@ -17,7 +17,7 @@ const PAGES = {
   block: "block", parent: "block", hash: "block", transaction: "transaction",
   transaction_ids: "transaction", replaced_by: "transaction", task: "task", job: "job", deal: "file",
   dataset: "dataset", datasets: "dataset", sources: "dataset", previous: "dataset", audit: "transaction",
-  dispute: "dispute", lost: "dispute", study: "study",
+  dispute: "dispute", lost: "dispute", study: "study", training: "training",
 };
 /** Fields with the number of something that has a page of that name. */
 const NUMBERED = new Set(["model", "standard", "proposal", "agent"]);

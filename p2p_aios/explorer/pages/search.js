@@ -13,6 +13,7 @@ const BY_HASH = [
   ["learn.get", "id", "task", "Learning task"],
   ["study.get", "id", "study", "Study"],
   ["job.get", "id", "job", "Job"],
+  ["training.get", "id", "training", "Training"],
   ["batch.get", "id", "batch", "Batch"],
   ["storage.deal", "id", "file", "Stored file"],
   ["data.get", "id", "dataset", "Dataset"],
@@ -81,7 +82,7 @@ async function findMember(text) {
 /** Recent work whose id begins with these digits. */
 async function findBegun(digits) {
   if (!/^[0-9a-f]{4,}$/.test(digits)) return [];
-  const lists = [["learn.list", "task"], ["study.list", "study"], ["job.list", "job"], ["data.list", "dataset"]];
+  const lists = [["learn.list", "task"], ["study.list", "study"], ["job.list", "job"], ["training.list", "training"], ["data.list", "dataset"]];
   const hits = await Promise.all(lists.map(async ([method, page]) => (await connection.call(method).catch(() => []))
     .map((each) => each.id ?? each.record.id)
     .filter((id) => id.startsWith(digits))

@@ -48,9 +48,9 @@ export function readReceipt(shapes, text) {
     const isWrapped = isObject(value) && !("claim" in value);
     const { proofs: _, ...receipt } = Object(isWrapped ? value.receipt : value);
     if (!isObject(receipt.claim)) throw new Error("it needs the objects `claim`, `input` and `output`");
+    if (receipt.claim.base) throw new Error("no chain has its pretrained model, so check it with “aios verify answer --recompute”");
     if (whole(VERSION + 1)(receipt.claim.version)) throw new Error("a newer AIOS has made it");
     checkFields(receipt, RECEIPT);
-    if (receipt.claim.base) throw new Error("no chain has its pretrained model, so check it with “aios verify answer --recompute”");
     checkFields(receipt.claim, receipt.claim.version === 1 ? CLAIM : CLAIM_2);
     if (receipt.claim.embedding) checkFields(receipt.claim.embedding, RULE);
     if (receipt.claim.model === null && receipt.claim.task === null) throw new Error("it names neither a model nor a task");

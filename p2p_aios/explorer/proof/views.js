@@ -52,6 +52,16 @@ export const VIEWS = {
     }
     return jobs.map(viewJob);
   },
+  "training.get": (state, { id }) => state.get("TrainingJob", hexToBytes(id)),
+  "training.list": async (state, asked) => {
+    const ids = (await state.get("TrainingIndex"))?.open ?? [];
+    return getPage(state, "TrainingJob", ids.toSorted(), hexToBytes, asked, PAGE_MAX);
+  },
+  "training.parts": async (state, { id, first = 0, limit = PAGE_MAX }) => {
+    const passed = (await state.get("TrainingJob", hexToBytes(id)))?.part ?? 0;
+    const getPart = (_, index) => state.get("PassedPart", concatBytes(hexToBytes(id), eightBytes(first + index).slice(-2)));
+    return Promise.all(Array.from({ length: Math.min(limit, passed - first) }, getPart));
+  },
   "storage.providers": async (state, asked) => {
     const { active, leaving } = await state.get("ProviderIndex");
     const addresses = [...active.map(({ address }) => address), ...leaving].sort((one, other) => (hexOf(one) < hexOf(other) ? -1 : 1));
@@ -72,6 +82,7 @@ export const VIEWS = {
   "data.checkers": async (state, { id }) => (await state.get("CardCheck", hexToBytes(id)))?.checkers ?? [],
   "data.list": viewDatasets,
   "data.lineage": viewLineage,
+  "data.trainings": viewTrainings,
   "learn.budget": (state, { worker }) => state.get("BudgetRecord", parseAddress(worker)),
   "learn.offer": (state, { id }) => state.get("RowOffer", hexToBytes(id)),
   "learn.get": async (state, { id }) => viewTask(state, await state.get("LearningTask", hexToBytes(id))),
@@ -172,6 +183,7 @@ async function viewWorker(state, worker, absences) {
     models: claims?.models ?? [],
     machines: claims?.machines ?? 0,
     cores: claims?.cores ?? 0,
+    arithmetic: claims?.arithmetic ?? 1,
   };
 }
 
@@ -300,4 +312,17 @@ async function viewLineage(state, { id: first, limit = LINEAGE_MAX }) {
     near.push(...[dataset.previous, ...dataset.sources].filter((each) => each !== null));
   }
   return found.size === 0 ? null : [...found.values()];
+}
+
+/** The trainings that name a dataset form a linked list. */
+async function viewTrainings(state, { id, after = null, limit = PAGE_MAX }) {
+  const entries = [];
+  while (entries.length < limit) {
+    const pointer = await state.get("TrainingPointer", sha256(hexToBytes(id + (entries.at(-1)?.training.id ?? after ?? ""))));
+    if (pointer === null) break;
+    const key = hexToBytes(pointer.training);
+    const published = await state.get("PublishedTraining", key);
+    entries.push({ training: await state.get("TrainingJob", key), model: published && await getModel(state, published.model) });
+  }
+  return entries;
 }

@@ -19,6 +19,7 @@ from p2p_aios.ledger.agents.records import (
     require_agent,
 )
 from p2p_aios.ledger.blobs import KeptBlobs
+from p2p_aios.ledger.compute.trainings.lineage import training_of
 from p2p_aios.ledger.environment import Environment
 from p2p_aios.ledger.governance.channels import no_channel
 from p2p_aios.ledger.governance.records import CHANNELS, channel_key
@@ -60,7 +61,7 @@ def check_registration(state: State, sender: Address, spec: RegisterAgent) -> No
         if spec.bond and not is_exact(record.model):
             why = "the answers of a PyTorch module differ between machines"
             raise Invalid("bond_impossible", f"{why}; register it without a bond")
-        if spec.bond and record.task is None and record.stated is None:
+        if spec.bond and not (record.task or record.stated or training_of(state, record.number)):
             why = "validators need not have the weights of an imported model"
             raise Invalid("bond_impossible", f"{why}; register it without a bond")
     else:

@@ -113,7 +113,8 @@ def _assign(env: Environment, waiting: Sequence[Due]) -> bool:
             places = free.get(kind, {})
             candidates = [each for each in trainers.get(job.submitter, ()) if each in places]
         elif kind is JobKind.BATCH:
-            candidates = fitting.candidates(job) if job.status is JobStatus.QUEUED else []
+            is_queued = job.status is JobStatus.QUEUED
+            candidates = fitting.candidates(env.state, job) if is_queued else []
         elif value > covered.get(kind, value):
             # Do not ask all workers again for each of a thousand jobs that are too valuable.
             continue

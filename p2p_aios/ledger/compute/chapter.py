@@ -16,7 +16,7 @@ from p2p_aios.ledger.chapter import (
 )
 from p2p_aios.ledger.compute.assignment import advance_jobs
 from p2p_aios.ledger.compute.audits import AUDIT_INDEX, AUDITS, AuditIndex, advance_audits
-from p2p_aios.ledger.compute.blobs import PART_KEEPER, list_part_uploaders
+from p2p_aios.ledger.compute.blobs import PART_KEEPER, TRAINING_KEEPER, list_part_uploaders
 from p2p_aios.ledger.compute.jobs import (
     cancel_job,
     check_cancel,
@@ -55,6 +55,13 @@ from p2p_aios.ledger.compute.reports import (
     seal_output,
 )
 from p2p_aios.ledger.compute.standing import give_standing_work
+from p2p_aios.ledger.compute.trainings.queries import TRAINING_QUERIES
+from p2p_aios.ledger.compute.trainings.rules import (
+    TRAINING_EVENTS,
+    TRAINING_RULES,
+    TRAINING_TABLES,
+    advance_trainings,
+)
 from p2p_aios.ledger.compute.workers import check_offer, register_worker, retire_worker
 from p2p_aios.ledger.environment import Environment
 from p2p_aios.ledger.membership.guards import only_members
@@ -110,6 +117,11 @@ def _begin_block(env: Environment) -> None:
     advance_jobs(env)
 
 
+def _begin_block_4(env: Environment) -> None:
+    _begin_block(env)
+    advance_trainings(env)
+
+
 def _stored_bytes(params: Params, job: SubmitJob) -> int:
     """The payment of a job is returned if no worker delivers a result. So the fee pays for the time
     in which the job can occupy a worker."""
@@ -159,7 +171,7 @@ COMPUTE: Final = Chapter(
         Rule(
             SubmitJob,
             submit_job,
-            check=lambda here, _, job: check_order(here.params, job),
+            check=lambda here, _, job: check_order(here.state, here.params, job),
             spends=lambda _, __, job: escrow_of(job),
             stores=_stored_bytes,
             weight=weights.always(3 * weights.INDEX),
@@ -250,10 +262,15 @@ COMPUTE_4: Final = replace(
             weight=weights.always(2 * weights.INDEX),
             senders=("site",),
         ),
+        *TRAINING_RULES,
     ),
-    tables=(*COMPUTE_3.tables, ABSENCES, WORKER_CLAIMS),
+    events=(*COMPUTE_3.events, *TRAINING_EVENTS),
+    tables=(*COMPUTE_3.tables, ABSENCES, WORKER_CLAIMS, *TRAINING_TABLES),
+    queries=(*COMPUTE_3.queries, *TRAINING_QUERIES),
+    keepers=(*COMPUTE_3.keepers, TRAINING_KEEPER),
+    begin_block=_begin_block_4,
     first_records=_first_records_4,
     upgrade=begin_absences,
     end_epoch=forget_misses,
 )
-"""Cancelling, absent workers, the names of their models, and lower fees for parts."""
+"""Trainings, cancelling, absent workers, the names of their models, and lower fees for parts."""

@@ -12,8 +12,11 @@ from itertools import accumulate
 from p2p_aios.ledger.compute.audits import cover_of
 from p2p_aios.ledger.compute.parts import part_of
 from p2p_aios.ledger.compute.records import ComputeJob, Worker
+from p2p_aios.ledger.compute.workers import arithmetic_of
+from p2p_aios.ledger.state import State
 from p2p_aios.types.compute import JobKind
 from p2p_aios.types.pretrained import NO_BASES, PretrainedBase
+from p2p_aios.types.trainings import SubmitTraining
 from p2p_aios.units import Address
 
 
@@ -36,16 +39,18 @@ class FittingWorkers:
                 self._named[owner] |= 1 << at
         self._large_enough = _at_least([bases.parameters_max for bases in accepted])
         self._covering = _at_least([cover_of(worker) for worker in self._workers])
+        self._by_arithmetic = {1: -1}
 
     def accepting(self, base: PretrainedBase | None) -> list[Worker]:
         return self._members(self._accepting(base))
 
-    def candidates(self, job: ComputeJob) -> list[Address]:
+    def candidates(self, state: State, job: ComputeJob) -> list[Address]:
         """The free workers that fit a part, and among these hold the fewest jobs."""
         if not self._free:
             return []
         part = part_of(job.order)
         fitting = self._accepting(part.model.base) & self._covering(job.escrow)
+        fitting &= self._having(state, part.model.arithmetic)
         fitting &= ~self._mask((*part.avoided, *job.struck))
         # A worker that is off always has room. So the part rather waits for a busy one.
         fitting = fitting & ~self._absent or fitting
@@ -53,6 +58,14 @@ class FittingWorkers:
         free = [worker.address for worker in self._members(preferred & self._free)]
         fewest = min((self._held[address] for address in free), default=0)
         return [address for address in free if self._held[address] == fewest]
+
+    def trainers(
+        self, order: SubmitTraining, without: Iterable[Address], needed: int
+    ) -> list[Worker]:
+        """The workers that fit a training, also busy ones. None if they are too few."""
+        fitting = self._accepting(order.work.base) & self._covering(order.payment)
+        fitting &= ~self._mask(without)
+        return self._members(fitting) if fitting.bit_count() >= needed else []
 
     def note(self, worker: Worker) -> None:
         """This worker has got a job of any kind."""
@@ -66,6 +79,14 @@ class FittingWorkers:
             return -1
         by_owner = self._named[base.name.partition("/")[0]] & self._large_enough(base.parameters)
         return self._named[base.id] | by_owner
+
+    def _having(self, state: State, arithmetic: int) -> int:
+        """Those with this version of the exact pass. The state is read once, and only if needed."""
+        if arithmetic not in self._by_arithmetic:
+            self._by_arithmetic[arithmetic] = self._mask(
+                address for address in self._bits if arithmetic_of(state, address) >= arithmetic
+            )
+        return self._by_arithmetic[arithmetic]
 
     def _mask(self, addresses: Iterable[Address]) -> int:
         return sum(self._bits.get(address, 0) for address in dict.fromkeys(addresses))

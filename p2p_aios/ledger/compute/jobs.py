@@ -23,6 +23,7 @@ from p2p_aios.ledger.compute.records import (
     ComputeJob,
     JobStatus,
 )
+from p2p_aios.ledger.compute.trainings.records import TRAININGS, TrainingJob
 from p2p_aios.ledger.compute.workers import change_duties, note_presence
 from p2p_aios.ledger.environment import Environment
 from p2p_aios.ledger.money.accounts import credit, debit
@@ -48,7 +49,7 @@ from p2p_aios.types.contribution import Kind
 from p2p_aios.units import Address, Amount, Height, format_amount
 
 
-def check_order(params: Params, order: SubmitJob) -> None:
+def check_order(state: State, params: Params, order: SubmitJob) -> None:
     """Raises Invalid: `window_too_long`, `cid_malformed`, `arguments_malformed`,
     `surcharge_without_draw`, `kind_not_for_order`, and as `check_part`."""
     if order.kind is JobKind.STANDING:
@@ -63,7 +64,7 @@ def check_order(params: Params, order: SubmitJob) -> None:
     if not all(is_cid(cid) for cid in order.inputs):
         raise Invalid("cid_malformed", "an input is not a raw or dag-cbor sha2-256 CIDv1")
     if order.kind is JobKind.BATCH:
-        check_part(order)
+        check_part(state, order)
     elif order.arguments:
         try:
             cbor.decode(order.arguments)
@@ -83,7 +84,7 @@ def submit_job(env: Environment, sender: Address, order: SubmitJob) -> None:
     Raises Invalid: those of `check_order`, `too_many_jobs`, `funds_insufficient`.
     """
     state, height, id = env.state, env.context.height, env.transaction
-    check_order(env.context.params, order)
+    check_order(state, env.context.params, order)
     escrow = escrow_of(order)
     _make_room(env, escrow)
     debit(state, sender, escrow)
@@ -125,12 +126,12 @@ def _make_room(env: Environment, payment: Amount) -> None:
     refund_job(env, job, "job_displaced")
 
 
-def check_cancel(state: State, sender: Address, action: CancelJob) -> ComputeJob:
+def check_cancel(state: State, sender: Address, action: CancelJob) -> ComputeJob | TrainingJob:
     """Raises Invalid: `unknown_job`, `not_submitter`, `job_closed`."""
-    job = state.get(JOBS, action.job)
+    job = state.get(JOBS, action.job) or state.get(TRAININGS, action.job)
     if job is None:
         raise Invalid("unknown_job", "the job does not exist at this height")
-    if job.submitter != sender or job.is_standing:
+    if job.submitter != sender or (isinstance(job, ComputeJob) and job.is_standing):
         raise Invalid("not_submitter", "only the account that has ordered a job can cancel it")
     if not job.status.is_open or job.code == JOB_CANCELLED:
         raise Invalid("job_closed", "the job is already settled, refunded or cancelled")
@@ -144,7 +145,9 @@ def cancel_job(env: Environment, sender: Address, action: CancelJob) -> None:
     so the submitter could otherwise fetch the result, and then cancel.
     """
     job = check_cancel(env.state, sender, action)
-    if job.status is JobStatus.QUEUED:
+    if isinstance(job, TrainingJob):  # `trainings.seats` ends it
+        env.state.put(TRAININGS, job.id, replace(job, code=JOB_CANCELLED))
+    elif job.status is JobStatus.QUEUED:
         refund_job(env, job, JOB_CANCELLED)
     else:
         env.state.put(JOBS, job.id, replace(job, code=JOB_CANCELLED))

@@ -5,6 +5,7 @@ from typing import Final
 
 from p2p_aios.codec import schema
 from p2p_aios.errors import Invalid
+from p2p_aios.ledger.activation.records import active_version
 from p2p_aios.ledger.compute.escrow import close_job, queue_again, refund_job
 from p2p_aios.ledger.compute.records import (
     JOB_INDEX,
@@ -19,6 +20,7 @@ from p2p_aios.ledger.compute.workers import change_duties
 from p2p_aios.ledger.draw import draw_distinct
 from p2p_aios.ledger.environment import Environment
 from p2p_aios.ledger.money.accounts import credit
+from p2p_aios.ledger.state import State
 from p2p_aios.types.batches import BatchArguments, BatchModel, BatchTask, audited_rows
 from p2p_aios.types.compute import JobSettled, SubmitJob
 from p2p_aios.types.model import check_model, is_exact
@@ -45,11 +47,17 @@ def drawn_rows(seed: Hash, rows: int) -> tuple[int, ...]:
     return tuple(sorted(draw_distinct(seed, range(rows), audited_rows(rows))))
 
 
-def check_part(order: SubmitJob) -> None:
+def check_part(state: State, order: SubmitJob) -> None:
     """Raises Invalid: `arguments_malformed`, `model_malformed`, `model_too_large`, `job_inputs`,
     `part_too_large`."""
     part = part_of(order)
     model = part.model
+    # Arguments are bytes, so no schema keeps this field out. Older programs cannot decode it,
+    # and their receipts have this code.
+    newest = 2 if (active_version(state, "compute") or 1) >= 4 else 1
+    if model.arithmetic > newest:
+        why = f"this chain has no batches with version {model.arithmetic} of the exact pass"
+        raise Invalid("arguments_malformed", why)
     _check_model(model)
     if not order.inputs or order.inputs[1:] != model.blobs:
         raise Invalid("job_inputs", "a part needs its rows, and then the blobs of its model")

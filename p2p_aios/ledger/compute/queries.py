@@ -25,7 +25,7 @@ from p2p_aios.ledger.compute.records import (
     Worker,
     WorkerClaims,
 )
-from p2p_aios.ledger.compute.workers import registered_workers
+from p2p_aios.ledger.compute.workers import arithmetic_of, registered_workers
 from p2p_aios.ledger.learning.bases import list_bases
 from p2p_aios.ledger.query import NoParameters, page, query
 from p2p_aios.ledger.state import State
@@ -83,6 +83,8 @@ class WorkerView:
     """How many it has for batches, as the worker says. 0 if it has not said."""
     cores: Annotated[Natural, Since(4)] = 0
     """Of these machines together."""
+    arithmetic: Annotated[Natural, Since(4)] = 1
+    """The newest version of the exact pass that it has stated."""
 
 
 Workers = Annotated[tuple[WorkerView, ...], Size(0, LISTING_MAX)]
@@ -154,6 +156,8 @@ class BatchOffer:
     """Whether it is there. Parts of batches avoid a worker that is not ready."""
     cores: Annotated[Natural, Since(4)] = 0
     """Of all its machines, as the worker says. 0 if it has not said."""
+    arithmetic: Annotated[Natural, Since(4)] = 1
+    """The newest version of the exact pass that it has stated."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -208,6 +212,7 @@ def get_offers(state: State, params: Params, asked: GetOffers) -> BatchOffers:
             worker.missed,
             _find_condition(worker, absences)[0],
             (_read_claims(state, worker) or WorkerClaims()).cores,
+            arithmetic_of(state, worker.address),
         )
         for worker in FittingWorkers(registered_workers(state)).accepting(base)
     )
@@ -255,6 +260,7 @@ def view_worker(
         models=claims.models,
         machines=claims.machines,
         cores=claims.cores,
+        arithmetic=claims.arithmetic,
     )
 
 

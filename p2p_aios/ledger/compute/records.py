@@ -53,7 +53,7 @@ class Worker:
     held: Count
     """Number of assigned jobs that are not settled yet."""
     seats: Count
-    """Number of open rounds in which it has a seat."""
+    """Number of open rounds and trainings in which it has a seat."""
     bond: Amount
     """Locked until it is retired and has no job or seat any more."""
     submitters: Submitters = None
@@ -82,6 +82,11 @@ class Worker:
         dividing it among identities. It halves with each standing job that the worker misses. So
         workers that are off or too slow hold up nobody for long."""
         return max(1, self.bond >> min(self.missed, MISSED_MAX))
+
+    @property
+    def is_struck(self) -> bool:
+        """Whether it has lost its place and its bond."""
+        return not self.kinds and not self.bond
 
     @property
     def has_duties(self) -> bool:
@@ -120,11 +125,12 @@ class AbsentWorkers:
 
 @dataclass(frozen=True, slots=True)
 class WorkerClaims:
-    """From `RegisterWorker`, only to be shown."""
+    """From `RegisterWorker`. Nobody checks them."""
 
     models: NamedBases = ()
     machines: ClaimedCount = 0
     cores: ClaimedCount = 0
+    arithmetic: Count = 1
 
 
 @members_since(3, DELIVERED="ASSIGNED")

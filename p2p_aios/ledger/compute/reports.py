@@ -40,7 +40,7 @@ from p2p_aios.types.audit import (
 from p2p_aios.types.committee import is_quorum
 from p2p_aios.types.compute import JobId
 from p2p_aios.types.contribution import Kind
-from p2p_aios.units import Address, Hash, mul_div_floor
+from p2p_aios.units import Address, Epoch, Hash, mul_div_floor
 
 
 def check_output_seal(state: State, sender: Address, action: SealOutput) -> JobAudit:
@@ -117,8 +117,12 @@ def report_output(env: Environment, sender: Address, action: ReportOutput) -> No
 
 
 def panel_of(state: State, audit: JobAudit) -> dict[Address, int]:
+    return weights_of(state, audit.panel)
+
+
+def weights_of(state: State, epoch: Epoch) -> dict[Address, int]:
     """Weight by validator. Empty if the committee is no longer in the state."""
-    committee = state.get(COMMITTEES, epoch_key(audit.panel))
+    committee = state.get(COMMITTEES, epoch_key(epoch))
     return {member.address: member.weight for member in committee.members} if committee else {}
 
 
@@ -143,7 +147,7 @@ def _decide(env: Environment, audit: JobAudit) -> None:
     if audit.right == audit.output:
         env.events.append(AuditPassed(audit.job, audit.worker))
     else:
-        punish_worker(env, audit)
+        punish_worker(env, audit.job, audit.worker)
     change_duties(env, audit.worker, audits=-1)
     release_place(env.state, audit)
 

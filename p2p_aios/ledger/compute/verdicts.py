@@ -19,6 +19,7 @@ from p2p_aios.ledger.scores.scoring import forfeit_reputation
 from p2p_aios.ledger.state import State
 from p2p_aios.types.audit import AuditPassed, PartFinding, WorkerStruck
 from p2p_aios.types.committee import is_quorum
+from p2p_aios.types.compute import JobId
 from p2p_aios.types.contribution import Kind
 from p2p_aios.units import Address
 
@@ -46,21 +47,21 @@ def decide_part(env: Environment, audit: JobAudit, weights: Mapping[Address, int
         env.events.append(AuditPassed(audit.job, audit.worker))
         pay_part(env, state.require(JOBS, audit.job))
     elif is_quorum(wrong, total):
-        punish_worker(env, audit)
+        punish_worker(env, audit.job, audit.worker)
     elif not can_agree and (audit.is_doubted or is_quorum(right + unable, total)):
         _close(state, audit)
         end_without_verdict(env, audit)
 
 
-def punish_worker(env: Environment, audit: JobAudit) -> None:
+def punish_worker(env: Environment, job: JobId, worker: Address) -> None:
     """Strike the worker of a wrong output of any kind. No bond covers its open parts any more, so
     they go to others."""
     state = env.state
-    lost = strike_worker(env, audit.worker)
+    lost = strike_worker(env, worker)
     for kind in (Kind.COMPUTE, Kind.STANDING):
-        forfeit_reputation(state, audit.worker, kind)
-    env.events.append(WorkerStruck(audit.job, audit.worker, lost))
-    for id in state.require(WORKERS, audit.worker).parts:
+        forfeit_reputation(state, worker, kind)
+    env.events.append(WorkerStruck(job, worker, lost))
+    for id in state.require(WORKERS, worker).parts:
         if (begun := state.get(AUDITS, id)) is not None:
             _close(state, begun)
         index = state.require(AUDIT_INDEX)

@@ -47,6 +47,11 @@ def registered_workers(state: State) -> tuple[Worker, ...]:
     return tuple(state.require(WORKERS, place.address) for place in places)
 
 
+def arithmetic_of(state: State, address: Address) -> int:
+    """The newest version of the exact pass that an active worker has stated."""
+    return (state.get(WORKER_CLAIMS, address) or WorkerClaims()).arithmetic
+
+
 def trains_for(worker: Worker) -> tuple[Address, ...]:
     """Accounts whose TRAIN jobs the worker accepts."""
     return (worker.address, *(worker.submitters or ()))
@@ -114,7 +119,9 @@ def register_worker(env: Environment, sender: Address, action: RegisterWorker) -
         parts=() if known is None else known.parts,
     )
     state.put(WORKERS, sender, worker)
-    _keep_claims(state, sender, WorkerClaims(action.models, action.machines, action.cores))
+    _keep_claims(
+        state, sender, WorkerClaims(action.models, action.machines, action.cores, action.arithmetic)
+    )
     end_absence(state, sender)
     hire(state)
     _index(env, action, sender)

@@ -1,5 +1,6 @@
 """Registers datasets, and checks whether somebody may use them."""
 
+from collections.abc import Iterator
 from dataclasses import replace
 from typing import Final
 
@@ -22,6 +23,7 @@ from p2p_aios.types.datasets import (
 from p2p_aios.units import Address, Epoch
 
 _STRICTNESS: Final = {Use.NO_RESTRICTION: 0, Use.RESEARCH: 1, Use.HEALTH_RESEARCH: 2}
+_SENSITIVE: Final = frozenset({Use.HEALTH_RESEARCH, Use.ETHICS_APPROVAL_REQUIRED})
 
 
 def check_dataset(state: State, sender: Address, action: RegisterDataset) -> None:
@@ -93,13 +95,40 @@ def check_use(state: State, user: Address, epoch: Epoch, use: DataUse) -> None:
 
     Raises Invalid: `sources_malformed`, `unknown_dataset`, `use_not_allowed`.
     """
+    for dataset in _named_datasets(state, use):
+        _check_user(dataset, user, epoch, use)
+
+
+def check_open_use(state: State, user: Address, epoch: Epoch, use: DataUse) -> None:
+    """Check a use that makes the rows readable on the network. Raises as `check_use`."""
+    for dataset in _named_datasets(state, use):
+        check_open_terms(dataset, user, epoch, use)
+
+
+def check_open_terms(dataset: DatasetRecord, user: Address, epoch: Epoch, use: DataUse) -> None:
+    """Check one dataset of such a use. A list of users forbids it even to the owner, because the
+    readers are not on the list. Raises Invalid(`use_not_allowed`)."""
+    exposure = "and a training would make its rows readable on the network; use --local"
+    if dataset.terms.users is not None:
+        raise _not_allowed(dataset, f"is for some accounts only, {exposure}")
+    if _binds(dataset, user) and not _SENSITIVE.isdisjoint(dataset.terms.codes):
+        raise _not_allowed(dataset, f"is for health research or needs ethics approval, {exposure}")
+    _check_user(dataset, user, epoch, use)
+
+
+def _named_datasets(state: State, use: DataUse) -> Iterator[DatasetRecord]:
     if len(set(use.datasets)) != len(use.datasets):
         raise Invalid("sources_malformed", "name each dataset once")
-    for id in use.datasets:
-        dataset = _require(state, id)
-        reason = _objection(dataset, user, epoch, use) if _binds(dataset, user) else None
-        if reason is not None:
-            raise Invalid("use_not_allowed", f"dataset {id.hex()[:16]}… {reason}")
+    return (_require(state, id) for id in use.datasets)
+
+
+def _check_user(dataset: DatasetRecord, user: Address, epoch: Epoch, use: DataUse) -> None:
+    if _binds(dataset, user) and (reason := _objection(dataset, user, epoch, use)):
+        raise _not_allowed(dataset, reason)
+
+
+def _not_allowed(dataset: DatasetRecord, reason: str) -> Invalid:
+    return Invalid("use_not_allowed", f"dataset {dataset.id.hex()[:16]}… {reason}")
 
 
 def count_use(state: State, use: DataUse) -> None:

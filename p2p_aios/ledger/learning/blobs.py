@@ -4,6 +4,7 @@ from collections.abc import Iterator
 from typing import Final
 
 from p2p_aios.ledger.blobs import Keeper, KeptBlobs, Uploader, cids_in
+from p2p_aios.ledger.compute.trainings.lineage import training_of
 from p2p_aios.ledger.learning.approvals import TASK_APPROVALS
 from p2p_aios.ledger.learning.models import MODELS
 from p2p_aios.ledger.learning.records import (
@@ -56,10 +57,15 @@ def _task_blobs(state: State, task: LearningTask, recorded: int) -> KeptBlobs:
     return KeptBlobs(results, inputs, rounds, is_finished, is_fetched=True, may_idle=may_idle)
 
 
-def _imported_blobs(_: State, model: ModelRecord, __: int) -> KeptBlobs | None:
-    if model.stated is not None:
+def _imported_blobs(state: State, model: ModelRecord, _: int) -> KeptBlobs | None:
+    training = training_of(state, model.number)
+    if model.stated is not None or training is not None:
+        # With these two, anybody can check that the training has given this model.
+        origin = () if training is None else (training.order.work.recipe, training.state)
         most = max(update_bytes_max(model.model), DOCUMENT_BYTES_MAX)
-        return KeptBlobs(set(cids_in(model)), is_fetched=True, fetched_bytes_max=most)
+        if training is not None:
+            most += 2 * DOCUMENT_BYTES_MAX  # The state also has a recipe, scores and losses.
+        return KeptBlobs(set(cids_in((model, origin))), is_fetched=True, fetched_bytes_max=most)
     return KeptBlobs(set(cids_in(model))) if model.task is None else None
 
 

@@ -11,7 +11,7 @@ from typing import Final
 
 from p2p_aios.errors import Invalid, Trait, Unavailable
 from p2p_aios.ledger import weights
-from p2p_aios.ledger.chapter import Rule, on_state
+from p2p_aios.ledger.chapter import Rule, keep_state, on_state
 from p2p_aios.ledger.compute.records import WORKER_INDEX, WORKERS
 from p2p_aios.ledger.environment import Environment
 from p2p_aios.ledger.learning.approvals import (
@@ -82,3 +82,5 @@ LEARNING_3: Final = replace(
     tables=(*LEARNING_2.tables, TASK_APPROVALS, TASK_DECISIONS, TASK_TABLES),
     queries=(*LEARNING_2.queries, list_task_sites),
 )
+LEARNING_4: Final = replace(LEARNING_3, version=4, upgrade=keep_state)
+"""No rule changes. Panels and juries read recipes that name version 2 of the exact pass."""

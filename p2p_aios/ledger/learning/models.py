@@ -15,7 +15,7 @@ from p2p_aios.ledger.state import State
 from p2p_aios.ledger.table import Count, number_key, table
 from p2p_aios.params import Params
 from p2p_aios.types.learning import ModelName, ModelNumber, SubmitTask
-from p2p_aios.types.model import check_model
+from p2p_aios.types.model import ModelSpec, check_model
 from p2p_aios.types.model_records import (
     ImportModel,
     ModelRecord,
@@ -25,10 +25,14 @@ from p2p_aios.types.model_records import (
     check_name,
 )
 from p2p_aios.types.views import PAGE_MAX
+from p2p_aios.types.workload import update_bytes_max
 from p2p_aios.units import Address
 
 MODEL_BYTES: Final = 1024
 """Most bytes that an imported model adds to the state, with its name."""
+FETCHED_PIECE_BYTES: Final = 4 << 20
+PIECE_FEE_BYTES: Final = 1024
+"""Each piece of a blob that validators fetch costs as much as a message of a study."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -103,6 +107,12 @@ def record_import(
         stated=stated,
     )
     return _record(env, draft)
+
+
+def published_bytes(model: ModelSpec) -> int:
+    """Count the bytes in the fee of a published model: its record, and three fetched blobs."""
+    pieces = 1 + update_bytes_max(model) // FETCHED_PIECE_BYTES
+    return 2 * MODEL_BYTES + 3 * pieces * PIECE_FEE_BYTES
 
 
 def check_parent(state: State, task: SubmitTask) -> None:

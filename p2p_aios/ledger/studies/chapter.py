@@ -5,14 +5,13 @@ from typing import Any, Final
 from p2p_aios.codec import schema
 from p2p_aios.ledger import weights
 from p2p_aios.ledger.chapter import Chapter, Rule, free_if, on_chain, on_state
-from p2p_aios.ledger.learning.models import MODEL_BYTES
+from p2p_aios.ledger.learning.models import published_bytes
 from p2p_aios.ledger.membership.guards import only_members
 from p2p_aios.ledger.studies import blobs, ending, publishing, records, sites, steps, submission
 from p2p_aios.ledger.studies.queries import QUERIES
 from p2p_aios.types import studies
 from p2p_aios.types.model_records import PublishModel
 from p2p_aios.types.sites import DescribeSite, ReportPresence
-from p2p_aios.types.workload import update_bytes_max
 
 ANSWER_BYTES: Final = 1024
 """What the submitter pays for each site and step: the size and weight of an answer."""
@@ -37,12 +36,6 @@ def _study_bytes(spec: studies.SubmitStudy) -> int:
     """The actions of the sites. A large result costs as many messages as it could fill."""
     further = (spec.message_bytes_max - 1) // studies.MESSAGE_BYTES_MAX
     return len(spec.sites) * (SITE_BYTES + spec.steps_max * ANSWER_BYTES) + further * ANSWER_BYTES
-
-
-def _published_bytes(action: PublishModel) -> int:
-    """The record, and three blobs that validators fetch, at the price of messages."""
-    messages = 1 + update_bytes_max(action.statement.model) // studies.MESSAGE_BYTES_MAX
-    return 2 * MODEL_BYTES + 3 * messages * ANSWER_BYTES
 
 
 STUDY_CHAPTER: Final = Chapter(
@@ -81,7 +74,7 @@ STUDY_CHAPTER: Final = Chapter(
             publishing.publish_model,
             senders=("researcher",),
             check=on_state(publishing.check_publishing),
-            stores=lambda _, action: _published_bytes(action),
+            stores=lambda _, action: published_bytes(action.statement.model),
             weight=weights.always(weights.RECORD + weights.LARGE_RECORD),
         ),
         Rule(

@@ -38,8 +38,9 @@ JOBS_QUARTERS: Final = 2
 """Inputs of jobs are kept only while less than this number of quarters of the quota is used,
 because submitters of jobs do not pay for this space."""
 ROUNDS_QUARTERS: Final = 3
-"""The same limit for blobs of rounds. The rest of the quota is for blobs that this node and its
-contributors make. Without space at its home, a contributor loses the bond of a revealed update.
+"""The same limit for blobs of rounds, and states of trainings. The rest of the quota is for blobs
+that this node and its contributors make. Without space at its home, a contributor loses the bond of
+a revealed update.
 
 Archived blobs do not count for these limits, because they give way."""
 
@@ -94,7 +95,7 @@ class BlobService:
             found = await self._own(cid, bytes_max)
             if found is None:
                 found = await self._pull(cid, bytes_max, FETCH_ROUNDS)
-                if self.store.bytes_needed + len(found) <= self._room(quarters):
+                if self.has_room(len(found), quarters):
                     await self._keep(cid, found)
             return found
 
@@ -285,7 +286,7 @@ class BlobService:
         """Fetch a blob from a peer, and store it if there is room. Returns its size."""
         draft, size = await self._pull_to_disk(cid, bytes_max, FETCH_ROUNDS)
         try:
-            if self.store.bytes_needed + size <= self._room(quarters):
+            if self.has_room(size, quarters):
                 await self.adopt(draft, cid)
         except Unavailable as error:
             # It can be fetched again when it is needed.
@@ -294,6 +295,10 @@ class BlobService:
             with suppress(OSError):
                 draft.unlink(missing_ok=True)
         return size
+
+    def has_room(self, size: int, quarters: int = ROUNDS_QUARTERS) -> bool:
+        """Whether so many more bytes fit into this number of quarters of the quota."""
+        return self.store.bytes_needed + size <= self._room(quarters)
 
     def can_tell_absence(self) -> bool:
         """Whether a blob counts as absent if no peer has it.

@@ -1,6 +1,6 @@
 """The duties of a committee member in an audit: repeat the job, seal its output, and publish it."""
 
-from collections.abc import Iterator
+from collections.abc import Iterable, Iterator
 from dataclasses import dataclass
 from typing import ClassVar, Final
 
@@ -14,10 +14,10 @@ from p2p_aios.node.work.gateway import Inputs
 from p2p_aios.node.work.kinds import DutyKind, Seen, Source, Tools, seal_salt
 from p2p_aios.node.work.worker_duties import INPUT_BYTES_MAX
 from p2p_aios.types.audit import ReportOutput, SealOutput, output_seal
-from p2p_aios.types.compute import JobId, SubmitJob
+from p2p_aios.types.compute import JobId
 from p2p_aios.types.job_work import JobRepeated, RepeatJob
 from p2p_aios.types.workload import BYTE_WORK
-from p2p_aios.units import ZERO_HASH, Amount, Hash
+from p2p_aios.units import ZERO_HASH, Amount, Cid, Hash
 
 FREE: Final = Amount(0)
 
@@ -87,7 +87,7 @@ async def _repeat(tools: Tools, id: JobId) -> JobRepeated | None:
         job = read_job(state, id)
     if job is None:
         raise Unavailable("unknown_job", "the job is gone")
-    order, size = job.order, await hold_inputs(tools, job.order)
+    order, size = job.order, await hold_inputs(tools, job.order.inputs)
     request = RepeatJob(order.kind, order.inputs, order.arguments)
     try:
         async with tools.slots.take(job.submitter, BYTE_WORK * size):
@@ -98,10 +98,10 @@ async def _repeat(tools: Tools, id: JobId) -> JobRepeated | None:
     return repeated.answer
 
 
-async def hold_inputs(tools: Tools, order: SubmitJob) -> int:
+async def hold_inputs(tools: Tools, inputs: Iterable[Cid]) -> int:
     """Fetch the inputs of a job. Returns their size."""
     size = 0
-    for cid in dict.fromkeys(order.inputs):
+    for cid in dict.fromkeys(inputs):
         size += await tools.blobs.hold(cid, INPUT_BYTES_MAX - size, JOBS_QUARTERS)
     return size
 

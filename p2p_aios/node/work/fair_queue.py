@@ -9,6 +9,9 @@ Start-time fair queueing (Goyal, Vin and Cheng, 1996): each computation has a st
 of the queue's virtual time and the end of its submitter's last computation, and ends after its
 work. The least end goes first. So a submitter who orders a hundred heavy computations, from one
 account or from a hundred, waits behind those who ask for little.
+
+A long computation, the part of a training, takes minutes, for which no round can wait. So long ones
+have one slot of their own, and besides get at most half of the slots of other machines.
 """
 
 from collections.abc import AsyncIterator, Callable
@@ -31,6 +34,7 @@ class _Ticket:
     start: int
     end: int
     work: int
+    is_long: bool
     turn: trio.Event
 
 
@@ -50,10 +54,12 @@ class FairSlots:
         """End of each submitter's last computation, while it lies ahead."""
 
     @asynccontextmanager
-    async def take(self, submitter: Address, work: int) -> AsyncIterator[None]:
+    async def take(
+        self, submitter: Address, work: int, *, is_long: bool = False
+    ) -> AsyncIterator[None]:
         """Wait for the turn of a computation of `work` steps; it ends with the block."""
         start = max(self._now, self._ends.get(submitter, 0))
-        ticket = _Ticket(start, start + work, work, trio.Event())
+        ticket = _Ticket(start, start + work, work, is_long, trio.Event())
         self._ends[submitter] = ticket.end
         self._waiting.append(ticket)
         self._begin()
@@ -69,16 +75,22 @@ class FairSlots:
 
     def _begin(self) -> None:
         """Give free slots to those whose turn it is."""
-        at_once = self._at_once + self._further()
         for ticket in sorted(self._waiting, key=lambda ticket: ticket.end):
-            is_heavy = ticket.work >= HEAVY_WORK
-            heavy = sum(other.work >= HEAVY_WORK for other in self._running)
-            if len(self._running) >= at_once:
-                break
-            if is_heavy and heavy >= at_once - 1:
+            if not self._has_room(ticket):
                 continue
             self._waiting.remove(ticket)
             self._running.append(ticket)
             self._now = max(self._now, ticket.start)
             ticket.turn.set()
         self._ends = {who: end for who, end in self._ends.items() if end > self._now}
+
+    def _has_room(self, ticket: _Ticket) -> bool:
+        further, long = self._further(), [other for other in self._running if other.is_long]
+        if ticket.is_long and not long:
+            return True
+        if ticket.is_long and len(long) > further // 2:
+            return False
+        at_once = self._at_once + further
+        shared = [other for other in self._running if other not in long[:1]]
+        heavy = sum(other.work >= HEAVY_WORK for other in shared)
+        return len(shared) < at_once and (ticket.work < HEAVY_WORK or heavy < at_once - 1)

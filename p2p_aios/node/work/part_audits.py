@@ -23,7 +23,7 @@ from p2p_aios.types.batches import PART_BYTES_MAX, audited_rows
 from p2p_aios.types.compute import JobId
 from p2p_aios.types.job_work import CheckPart, PartChecked
 from p2p_aios.types.workload import BYTE_WORK
-from p2p_aios.units import Cid, Hash
+from p2p_aios.units import Cid, Hash, Height
 
 FETCH_S_MAX: Final = 60.0
 """An output that takes longer counts as withheld."""
@@ -70,10 +70,8 @@ def _read_open(tools: Tools, duty: PartDuty) -> tuple[ComputeJob, JobAudit] | No
 async def _examine(tools: Tools, duty: PartDuty, job: ComputeJob, audit: JobAudit) -> PartFinding:
     """Raises Unavailable if a later try may find more."""
     tools.calculator.prepare()
-    # A third of the time is left for the report.
-    left_ms = (job.deadline - tools.chain.tip.height) * tools.chain.params.block_interval_ms
-    time_s, output = min(max(left_ms, 1) / 1500, CHECK_S_MAX), None
-    with trio.move_on_after(time_s):
+    output = None
+    with trio.move_on_after(time_to_check_s(tools, job.deadline)):
         with trio.move_on_after(FETCH_S_MAX), suppress(Invalid, Unavailable):
             output = await tools.blobs.fetch(audit.output, PART_BYTES_MAX, JOBS_QUARTERS)
         if output is None and not tools.blobs.can_tell_absence():
@@ -87,10 +85,16 @@ async def _examine(tools: Tools, duty: PartDuty, job: ComputeJob, audit: JobAudi
     return PartFinding.WITHHELD if output is None else PartFinding.UNABLE
 
 
+def time_to_check_s(tools: Tools, deadline: Height) -> float:
+    """How long an audit may take. A third of the time is left for the report."""
+    left_ms = (deadline - tools.chain.tip.height) * tools.chain.params.block_interval_ms
+    return min(max(left_ms, 1) / 1500, CHECK_S_MAX)
+
+
 async def _check(
     tools: Tools, duty: PartDuty, job: ComputeJob, audit: JobAudit, output: bytes | None
 ) -> PartFinding:
-    part, size = part_of(job.order), await hold_inputs(tools, job.order)
+    part, size = part_of(job.order), await hold_inputs(tools, job.order.inputs)
     # From memory, because the store may be full, and the worker need not serve it again.
     shown = {} if output is None else {cid_of(output): output}
 

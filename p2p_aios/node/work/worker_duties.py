@@ -8,11 +8,12 @@ from dataclasses import dataclass
 from typing import Final
 
 from p2p_aios.ledger.compute.records import ComputeJob, JobStatus
+from p2p_aios.ledger.compute.trainings.records import TrainingJob
 from p2p_aios.ledger.learning.mask_groups import awaited_seats
 from p2p_aios.ledger.learning.records import LearningRound, RoundPhase
 from p2p_aios.types.compute import JobId, SubmitJob
 from p2p_aios.types.gateway import Terms
-from p2p_aios.types.job_work import RunJob
+from p2p_aios.types.job_work import RunJob, TrainingPart
 from p2p_aios.types.learning import Round, SubmitTask, TaskId, is_plain_training, task_documents
 from p2p_aios.types.learning_work import MaskRound, TrainRound
 from p2p_aios.types.masking import MaskStep
@@ -108,6 +109,10 @@ def find_job(job: ComputeJob) -> list[JobDuty]:
     if job.status is not JobStatus.ASSIGNED or job.worker is None:
         return []
     return [JobDuty(job.id, job.nonce, job.worker)]
+
+
+def current_part(training: TrainingJob) -> TrainingPart:
+    return TrainingPart(training.id, training.order.work, training.part, training.state)
 
 
 def training_inputs(spec: SubmitTask, base: Cid) -> list[tuple[Cid, int]]:

@@ -10,6 +10,7 @@ from typing import Any, Final, TypeVar
 from p2p_aios.errors import require
 from p2p_aios.ledger.compute.parts import part_of
 from p2p_aios.ledger.compute.records import JOBS, ComputeJob
+from p2p_aios.ledger.compute.trainings.records import TRAININGS
 from p2p_aios.ledger.state import State
 from p2p_aios.rpc.accounts.blocks import StoredBlock
 from p2p_aios.rpc.work.tables import WorkTables
@@ -29,6 +30,13 @@ from p2p_aios.types.event import Event
 from p2p_aios.types.learning_events import BondsReturned, RoundSettled, RoundVoided, UpdateCommitted
 from p2p_aios.types.rows import RowsUsed
 from p2p_aios.types.studies import StudyEnded
+from p2p_aios.types.trainings import (
+    PartAssigned,
+    PartPassed,
+    PartSealed,
+    TrainingEnded,
+    TrainingSubmitted,
+)
 from p2p_aios.types.work_history import (
     ATTEMPTS_KEPT,
     AttemptState,
@@ -37,14 +45,16 @@ from p2p_aios.types.work_history import (
     JobAttempt,
     JobCourse,
     PlaceInBatch,
+    TrainingCourse,
     WorkerTotals,
 )
 from p2p_aios.units import UINT64_MAX, Address, Amount, Millis
 
 _OF_JOBS: Final = (JobAssigned, JobDelivered, JobSettled, JobRefunded, AuditPassed)
+_OF_TRAININGS: Final = (TrainingSubmitted, PartAssigned, PartPassed, TrainingEnded)
 _OF_ROUNDS: Final = (RoundSettled, RoundVoided, UpdateCommitted, BondsReturned, RowsUsed)
-_OF_WORKERS: Final = (WorkerRegistered, WorkerStruck, RewardPaid, StudyEnded)
-_COUNTED: Final = frozenset((JobSubmitted, *_OF_JOBS, *_OF_ROUNDS, *_OF_WORKERS))
+_OF_WORKERS: Final = (WorkerRegistered, WorkerStruck, RewardPaid, StudyEnded, PartSealed)
+_COUNTED: Final = frozenset((JobSubmitted, *_OF_JOBS, *_OF_TRAININGS, *_OF_ROUNDS, *_OF_WORKERS))
 
 Sums = TypeVar("Sums", WorkerTotals, BatchTotals, BatchShare)
 
@@ -66,6 +76,8 @@ class WorkCounter:
                     order_fee = Amount(0)
                 elif isinstance(event, _OF_JOBS):
                     self._advance(event, header.height)
+                elif isinstance(event, _OF_TRAININGS):
+                    self._advance_training(event)
                 self._credit(event)
             if sender is not None:
                 self._add(sender, fees=fee)
@@ -84,7 +96,9 @@ class WorkCounter:
                 self.enrol(event.worker)
             case RewardPaid():
                 self._add(event.recipient, rewards=event.amount)
-            case JobSettled() | RoundVoided() | RowsUsed():
+            case PartSealed():
+                self._add(event.worker, "last_delivered_ms", delivered=1)
+            case JobSettled() | PartPassed() | RoundVoided() | RowsUsed():
                 for worker, units in event.payments():
                     self._add(worker, pay=units)
             case RoundSettled():
@@ -151,6 +165,28 @@ class WorkCounter:
                 job = replace(job, closed_ms=self._now_ms, refund=event.code)
                 self._add_to_batch(job, refunded=1)
         self._tables.put_job(job)
+
+    def _advance_training(
+        self, event: TrainingSubmitted | PartAssigned | PartPassed | TrainingEnded
+    ) -> None:
+        stored = self._state.require(TRAININGS, event.training)
+        job = self._tables.job(stored.id)
+        job = job or JobCourse(stored.id, JobKind.TRAIN, stored.submitter, Amount(0), None)
+        course = job.training or TrainingCourse(stored.order.work.parts)
+        match event:
+            case TrainingSubmitted():
+                job = replace(job, ordered_ms=self._now_ms, closed_ms=None, refund=None)
+            case PartAssigned():
+                self.enrol(event.worker)
+                workers = tuple(dict.fromkeys((*course.workers, event.worker)))
+                course = replace(course, workers=workers[-ATTEMPTS_KEPT:])
+            case PartPassed():
+                paid = min(job.payment + event.paid * len(event.workers), UINT64_MAX)
+                job = replace(job, payment=Amount(paid))
+                course = replace(course, passed=event.part + 1)
+            case TrainingEnded():
+                job = replace(job, closed_ms=self._now_ms, refund=event.code)
+        self._tables.put_job(replace(job, training=course))
 
     def _assign(self, job: JobCourse, event: JobAssigned) -> JobCourse:
         attempt = JobAttempt(event.worker, self._now_ms, event.deadline)

@@ -21,7 +21,7 @@ from p2p_aios.types.work_history import (
 )
 from p2p_aios.units import ZERO_HASH, Address, Hash, Height
 
-FILE: Final = "work-1.sqlite"
+FILE: Final = "work-2.sqlite"
 """Raise the number when a record or its meaning changes. Nodes then count again."""
 _SCHEMA: Final = """
 PRAGMA locking_mode = EXCLUSIVE;
@@ -113,7 +113,8 @@ class WorkTables:
             last.deadline if last and last.state is AttemptState.RUNNING else None,
             schema.encode(job),
         ).lastrowid
-        for name in (ALL_JOBS, last and last.worker, part and part.batch):
+        trainers = job.training.workers if job.training else ()
+        for name in (ALL_JOBS, last and last.worker, part and part.batch, *trainers):
             if name is not None and not is_standing:
                 self._run("INSERT OR IGNORE INTO lists VALUES (?, ?)", name, number)
 

@@ -2,7 +2,7 @@
 
 Only the names in `__all__` are public. Read `client` first. `documents` reads what owners have
 published, and `chunks` keeps rows on the storage network. `checker` is the process in which a
-validator checks a data card.
+validator checks a data card. `training` checks the terms for a training job.
 """
 
 from p2p_aios.pump.order import PumpOrder

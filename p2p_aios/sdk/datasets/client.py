@@ -23,6 +23,11 @@ import trio
 
 from p2p_aios.crypto.keys import KeyPair
 from p2p_aios.errors import Corrupt, Invalid, Trait, Unavailable
+from p2p_aios.ledger.compute.trainings.lineage import (
+    ListDatasetTrainings,
+    TrainingWithModel,
+    list_dataset_trainings,
+)
 from p2p_aios.ledger.datasets.checks import (
     CHECKERS,
     CardCheck,
@@ -57,6 +62,7 @@ from p2p_aios.pump.outlet import OutletOrder, write_out
 from p2p_aios.pump.packed import checked_chunk, open_packed
 from p2p_aios.pump.redaction import mark_of
 from p2p_aios.sdk import Client
+from p2p_aios.sdk.chapters import follows_chapter
 from p2p_aios.sdk.datasets.chunks import open_network_store
 from p2p_aios.sdk.datasets.documents import RegisteredDataset, read_document
 from p2p_aios.sdk.storage import StorageClient
@@ -76,6 +82,7 @@ if TYPE_CHECKING:
     import pyarrow as pa
 
 DEFAULT_TERMS: Final = UseTerms((Use.RESEARCH,))
+TRAININGS_LISTED_MAX: Final = 2000
 POLL_S: Final = 1.0
 CHECK_S_MAX: Final = 700.0
 """The chain gives them eleven minutes."""
@@ -276,6 +283,19 @@ class DatasetClient:
         """A dataset, then its former versions and its sources, and theirs, the nearest first."""
         records = await self._client.read(get_lineage, GetLineage(id))
         return [await self._describe(record) for record in records]
+
+    async def trainings(self, id: DatasetId) -> list[TrainingWithModel]:
+        """List the training jobs that name a dataset, with their models, the newest first."""
+        trainings: list[TrainingWithModel] = []
+        has_more = await follows_chapter(self._client, "compute", 4)
+        while has_more and len(trainings) < TRAININGS_LISTED_MAX:
+            after = trainings[-1].training.id if trainings else None
+            page = await self._client.read(list_dataset_trainings, ListDatasetTrainings(id, after))
+            trainings += page
+            has_more = len(page) == PAGE_MAX
+        if has_more:
+            self._on_warning(f"only the newest {len(trainings):,} trainings are listed")
+        return trainings
 
     async def _describe(self, record: DatasetRecord) -> RegisteredDataset:
         return RegisteredDataset(record, await read_document(self._client, record))

@@ -9,7 +9,8 @@ async.
 The folders: `network` (running nodes), `ledger` (one process), `learning`, `private`, `data`,
 `hub`, and `peers` (the other programs). They share `scratch` (a testnet), `usage` (processor time
 and memory), `machine` and `environments` (where the peers are installed). `start` times whole
-commands, `batch` times batch jobs, and `study` compares studies with the statistics of pooled rows.
+commands, `batch` times batch jobs, `fit` training jobs, and `study` compares studies with the
+statistics of pooled rows.
 """
 
 from enum import StrEnum
@@ -52,6 +53,13 @@ class ImagesPart(StrEnum):
     EUROSAT = "eurosat"
     ENCODING = "encoding"
     MEMORY = "memory"
+
+
+class FitPart(StrEnum):
+    """What `aios bench fit` can measure."""
+
+    LOCAL = "local"
+    NETWORK = "network"
 
 
 class StudyPart(StrEnum):

@@ -8,7 +8,6 @@ Then one worker runs on its own Ray, with one core and with two.
 import filecmp
 import json
 import os
-import signal
 import time
 from collections.abc import Callable, Sequence
 from contextlib import AsyncExitStack
@@ -27,7 +26,7 @@ from compute.contributor.api import OwnHead
 from compute.sdk.batches import BatchTask, ReadingOptions, open_batch
 from p2p_aios.crypto.keys import KeyPair
 from p2p_aios.crypto.keystore import generate_key, save_keystore
-from p2p_aios.errors import Unavailable, require
+from p2p_aios.errors import Unavailable
 from p2p_aios.ledger.compute.queries import GetOffers, get_offers
 from p2p_aios.sdk.client import Client
 from p2p_aios.system.children import child_environment, python_command
@@ -137,7 +136,7 @@ async def _measure(timer: _BatchTimer, plan: Plan, keys: Sequence[KeyPair]) -> M
         client, state = network.client, network.state
         await stack.enter_async_context(joined(client, [first]))
         async with joined(client, [second]):
-            roles = {"worker": [_pid_of(first), _pid_of(second)], "node": node_pids(plan, state)}
+            roles = {"worker": [first.pid, second.pid], "node": node_pids(plan, state)}
             tenth = await run("a tenth, two workers", "tenth.csv", *paying, **roles)
             two = await run("two workers", "all.csv", *paying, **roles)
         one = await run("one worker", "all.csv", *paying)
@@ -206,12 +205,7 @@ async def _kill_at_work(client: Client, guest: Guest) -> None:
         if any(own.held for own in offers.workers if own.address == guest.key.address):
             break
         await trio.sleep(WATCH_S)
-    require(guest.service.spec.hold, "a guest can be kept down").touch()
-    os.kill(_pid_of(guest), signal.SIGKILL)
-
-
-def _pid_of(guest: Guest) -> int:
-    return require(guest.service.process, "it has joined").pid
+    guest.kill()
 
 
 def _family_peak_mb(pid: int) -> float:

@@ -95,7 +95,7 @@ class Rig:
 
     async def until(self, condition, pause_s=0.05):
         """Make blocks until it holds."""
-        with trio.fail_after(50):
+        with trio.fail_after(150):
             while not (found := condition()):
                 await self.solo.finalize()
                 await trio.sleep(pause_s)

@@ -1,39 +1,33 @@
 """The exact pass of transformers gives the same bits, however it is calculated."""
 
 import math
-import os
-import platform
-import subprocess
-import sys
+import tracemalloc
 from dataclasses import replace
 from fractions import Fraction
 from itertools import islice
-from unittest.mock import Mock
 
 import ml_dtypes
 import numpy as np
 import pytest
 
-from compute.exact.transformer import compiled, functions, known, layers, reference
+from compute.exact import compiling
+from compute.exact.float32 import compiled, reference
 from compute.exact.transformer import decoder as decoder_module
+from compute.exact.transformer import functions, layers, v1
 from compute.exact.transformer.architecture import INNER_MAX, TERMS_MAX, WEIGHT_MAX, Rope
 from compute.exact.transformer.decoder import Decoder, KeyValueCache
-from compute.exact.transformer.encoder import Encoder
 from compute.exact.transformer.known import DECODER, ENCODER, seeded_tensors
-from compute.exact.transformer.layers import WeightReader
 from compute.exact.transformer.sampling import TokenSampling, canonical, generate, repeat
-from p2p_aios.errors import Invalid, Unavailable
-from tests.sources import ROOT
+from compute.exact.transformer.v1 import steps
+from compute.exact.transformer.v1.layers import WeightReader
+from p2p_aios.errors import Invalid
+from tests.compute.exact.seeded import definition, each_version, model
 
 pytestmark = pytest.mark.xdist_group("numba")
-VERSION_1 = "4317daac3240f7cdf1f5c3c03fe7916c3cb963f780d9273e12fe7ba41eab5ba6"
-both = pytest.mark.parametrize("kernels", [reference, compiled], ids=["numpy", "compiled"])
 
 
-def model(architecture, kernels=reference, change=lambda tensor: tensor):
-    tensors = seeded_tensors(architecture)
-    kind = Decoder if architecture.is_decoder else Encoder
-    return kind(architecture, lambda name: change(tensors[name]), kernels)
+def largest(tensor):
+    return np.copysign(np.float32(WEIGHT_MAX), tensor)
 
 
 def texts(seed, count=6):
@@ -48,59 +42,41 @@ def bits_of(built, sequences):
     return [canonical(result) for result in results]
 
 
-@both
-def test_version_1_keeps_its_hash(kernels):
-    assert known.known_hash(kernels) == known.KNOWN_HASH == VERSION_1
-
-
-@pytest.mark.skipif(platform.machine() != "x86_64", reason="these are kernels for x86-64")
-@pytest.mark.parametrize("core", ["Prescott", "Nehalem", "Sandybridge", "Haswell"])
-def test_the_hash_is_equal_for_each_kernel_of_blas_and_two_threads(core):
-    program = (
-        "from compute.exact.transformer import known, reference; import threadpoolctl;"
-        "print(known.known_hash(reference), threadpoolctl.threadpool_info()[0]['architecture'])"
-    )
-    setting = {"OPENBLAS_CORETYPE": core, "OPENBLAS_NUM_THREADS": "2"}
-    if core == "Prescott":
-        setting["NPY_DISABLE_CPU_FEATURES"] = "X86_V3 X86_V4"
-    printed = subprocess.check_output(
-        [sys.executable, "-c", program], env=os.environ | setting, cwd=ROOT, text=True
-    )
-    assert printed.replace("Katmai", "Prescott").split() == [VERSION_1, core]
-
-
 @pytest.mark.parametrize("architecture", [ENCODER, DECODER], ids=["encoder", "decoder"])
 @pytest.mark.parametrize("seed", range(4))
-def test_a_result_depends_on_no_batch_block_or_kernel(architecture, seed, monkeypatch):
+@each_version
+def test_a_result_depends_on_no_batch_block_or_thread(form, architecture, seed, monkeypatch):
     sequences = texts(seed)
-    built = model(architecture)
+    built = model(architecture, form)
     alone = [bits_of(built, [tokens])[0] for tokens in sequences]
     assert bits_of(built, sequences[::-1]) == alone[::-1]
     monkeypatch.setattr(layers, "BATCH_TOKENS", 7 + 30 * seed)
-    monkeypatch.setattr(layers, "BLOCK_WEIGHTS", 3000)
-    monkeypatch.setattr(layers, "BLOCK_QUERIES", 1 + 5 * seed)
+    monkeypatch.setattr(compiling, "THREAD_WORK_MIN", 1)
+    monkeypatch.setattr(v1.layers, "BLOCK_QUERIES", 1 + 5 * seed)
     monkeypatch.setattr(decoder_module, "LOGITS_MAX", 900)
-    assert bits_of(model(architecture, compiled), sequences) == alone
+    with compiling.using_threads(1 + seed):
+        assert bits_of(built, sequences) == alone
 
 
 @pytest.mark.parametrize("architecture", [ENCODER, DECODER], ids=["encoder", "decoder"])
 @pytest.mark.parametrize(
     "change",
     [
-        lambda tensor: np.copysign(np.float32(WEIGHT_MAX), tensor),
-        lambda tensor: np.full_like(tensor, WEIGHT_MAX),
+        lambda tensor: np.copysign(np.float32(30), tensor),
+        lambda tensor: np.full_like(tensor, 30),
         np.zeros_like,
         lambda tensor: tensor * np.float32(1e-40),
         lambda tensor: tensor**9,
         lambda tensor: (tensor**5).astype(np.float16),
         lambda tensor: (tensor**7).astype(ml_dtypes.bfloat16),
     ],
-    ids=["largest", "equal", "zero", "subnormal", "outliers", "float16", "bfloat16"],
+    ids=["large", "equal", "zero", "subnormal", "outliers", "float16", "bfloat16"],
 )
-def test_extreme_weights_give_finite_and_equal_results(architecture, change):
-    sequences = [[1, 2], list(range(5)), list(range(70))]
-    expected = bits_of(model(architecture, reference, change), sequences)
-    built = model(architecture, compiled, change)
+@each_version
+def test_extreme_weights_give_finite_and_equal_results(form, architecture, change):
+    sequences = [[1, 2], list(range(5)), list(range(17))]
+    expected = bits_of(model(architecture, definition(form), change), sequences)
+    built = model(architecture, form, change)
     assert [bits_of(built, [tokens])[0] for tokens in sequences] == expected
     if architecture.is_decoder:
         cache = KeyValueCache()
@@ -108,27 +84,30 @@ def test_extreme_weights_give_finite_and_equal_results(architecture, change):
         assert canonical(np.array(cached)) == canonical(next(built.logits(range(9), 7)))
 
 
-@both
+@pytest.mark.parametrize("architecture", [ENCODER, DECODER], ids=["encoder", "decoder"])
+@pytest.mark.parametrize("change", [largest, lambda tensor: np.full_like(tensor, WEIGHT_MAX)])
+def test_version_1_cannot_overflow(architecture, change):
+    built, sequences = model(architecture, v1, change), texts(0)
+    assert [bits_of(built, [tokens])[0] for tokens in sequences] == bits_of(built, sequences)
+
+
 @pytest.mark.parametrize("length", [TERMS_MAX, TERMS_MAX + 1, 11008, INNER_MAX])
-@pytest.mark.parametrize("tokens", [1, 5, compiled.FEW_TOKENS + 1])
-def test_the_longest_rows_with_the_largest_values_have_exact_sums(kernels, length, tokens):
+@pytest.mark.parametrize("tokens", [1, 5])
+def test_the_longest_rows_with_the_largest_values_have_exact_sums_in_version_1(length, tokens):
     random = np.random.default_rng(length)
     weights = (1 - random.random((3, length)) / 1000).astype(np.float32)
-    x = reference.round_rows(1 - random.random((tokens, length)) / 1000)
-    linear = WeightReader(kernels, lambda _: weights).linear("any")
-    (rounded,) = WeightReader(reference, lambda _: weights).linear("any").blocks
+    x = steps.round_rows(1 - random.random((tokens, length)) / 1000)
+    linear = WeightReader(lambda _: weights).linear("any")
+    rounded = linear.weights
     whole = [(values * 2**20).astype(np.int64) for values in (x, rounded)]
     assert np.array_equal(whole[1], rounded * 2**20)
     exact = [[Fraction(int(total), 2**40) for total in row] for row in whole[0] @ whole[1].T]
     assert [list(map(Fraction, row)) for row in linear(x)] == exact
 
 
-@both
-def test_rounding_keeps_20_bits_and_ties_go_to_even(kernels):
+def test_version_1_keeps_20_bits_and_ties_go_to_even():
     unit = 2.0**-18
-    rounded = kernels.round_rows(
-        np.array([[-3.0, 0.5 * unit, 1.5 * unit, -2.5 * unit, 0.6 * unit]])
-    )
+    rounded = steps.round_rows(np.array([[-3.0, 0.5 * unit, 1.5 * unit, -2.5 * unit, 0.6 * unit]]))
     assert rounded.tolist() == [[-3.0, 0.0, 2 * unit, -2 * unit, unit]]
 
 
@@ -138,28 +117,29 @@ def test_the_series_agree_with_the_c_library():
     assert np.allclose(functions.log(np.exp(x)), x, 0, 1e-13)
     assert np.allclose(functions.cos_sin(300 * x), [np.cos(300 * x), np.sin(300 * x)], 0, 1e-11)
     cdf = [(1 + math.erf(value / math.sqrt(2))) / 2 for value in x]
-    assert np.allclose(functions.NORMAL_CDF.at(x), cdf, 0, 5e-5)
-    assert np.allclose(functions.SIGMOID.at(x), 1 / (1 + np.exp(-x)), 0, 4e-5)
+    assert np.allclose(steps.NORMAL_CDF.at(x), cdf, 0, 5e-5)
+    assert np.allclose(steps.SIGMOID.at(x), 1 / (1 + np.exp(-x)), 0, 4e-5)
     assert functions.EXP.at(np.array([-np.inf, 0.0])).tolist() == [0, 1]
 
 
-@both
+@each_version
 @pytest.mark.parametrize("sampling", [TokenSampling(), TokenSampling(2.5, 0.9, seed=5)])
-def test_decoding_with_a_cache_equals_one_pass(kernels, sampling, monkeypatch):
+def test_decoding_with_a_cache_equals_one_pass(form, sampling, monkeypatch):
     monkeypatch.setattr(decoder_module, "BATCH_TOKENS", 4)
-    decoder, prompt = model(DECODER, kernels), list(range(11))
+    decoder, prompt = model(DECODER, form), list(range(11))
     steps = list(generate(decoder, prompt, sampling, KeyValueCache()))
     answer = [step.token for step in steps]
     assert len(prompt + answer) == DECODER.context
-    assert repeat(model(DECODER), prompt, answer, sampling) == steps
+    assert repeat(model(DECODER, definition(form)), prompt, answer, sampling) == steps
     answer[40] ^= 1
     repeated = repeat(decoder, prompt, answer, sampling)
     assert repeated[:41] == steps[:41]
     assert repeated[41].digest != steps[41].digest
 
 
-def test_a_cache_of_another_text_changes_nothing():
-    decoder, cache = model(DECODER), KeyValueCache()
+@each_version
+def test_a_cache_of_another_text_changes_nothing(form):
+    decoder, cache = model(DECODER, form), KeyValueCache()
     for tokens in ([1, 2, 3], [1, 2, 3], [1, 2], [1, 2, 4, *range(30)], [1, 5, 4], [7]):
         fresh = decoder.next_logits(tokens, KeyValueCache())
         assert canonical(decoder.next_logits(tokens, cache)) == canonical(fresh)
@@ -220,15 +200,15 @@ def test_sizes_without_exact_sums_are_refused(sizes):
 
 @pytest.mark.parametrize("architecture", [ENCODER, DECODER], ids=["encoder", "decoder"])
 @pytest.mark.parametrize("value", [math.nan, -math.inf, 2 * WEIGHT_MAX])
-def test_a_wild_weight_is_refused_in_every_tensor(architecture, value):
+@each_version
+def test_a_wild_weight_is_refused_in_every_tensor(form, architecture, value):
     architecture = replace(architecture, layers=1)
     tensors = seeded_tensors(architecture)
     for name, tensor in tensors.items():
         wild = tensor.copy()
         wild.flat[-1] = value
-        kind = Decoder if architecture.is_decoder else Encoder
         with pytest.raises(Invalid, match=f"pretrained_unsupported: .*{name.rpartition('.')[0]}"):
-            kind(architecture, (tensors | {name: wild}).get, reference)
+            model(architecture, form, replaced={name: wild})
 
 
 @pytest.mark.parametrize(
@@ -252,18 +232,44 @@ def test_wrong_tokens_are_refused(tokens, code):
             use()
 
 
-def test_a_machine_that_calculates_otherwise_is_noticed(monkeypatch, caplog):
-    def in_float32(x, weights, out):
-        out[:] = x.astype(np.float32) @ weights.T.astype(np.float32)
+def test_an_overflow_is_an_error_only_for_the_text_that_causes_it():
+    """Token 0 has an embedding of zeros, so nothing of it grows."""
+    sizes, words = replace(DECODER, layers=1), np.ones((300, 96), np.float32)
+    words[0] = 0
+    for kernels in (reference, compiled):
+        decoder = model(sizes, kernels, largest, {"model.embed_tokens.weight": words})
+        with pytest.raises(Invalid, match="pass_overflow"):
+            decoder.losses([[1, 2]])
+        with pytest.raises(Invalid, match="pass_overflow"):
+            next(decoder.logits([0, 1]))
+        with pytest.raises(Invalid, match="pass_overflow"):
+            decoder.next_logits([0, 1], cache := KeyValueCache())
+        logits = decoder.extend([[0, 1], [0]], [KeyValueCache(), KeyValueCache()], [2, 1])
+        assert not next(logits).any()
+        with pytest.raises(Invalid, match="pass_overflow"):
+            next(logits)
+        assert not next(logits).any()
+        assert not decoder.next_logits([0, 0], cache).any()
 
-    checked_kernels = known.checked_kernels.__wrapped__
-    assert checked_kernels() is compiled
-    monkeypatch.setattr(compiled, "gelu", compiled.round_rows)
-    assert checked_kernels() is reference
-    assert "compiled code calculates wrongly" in caplog.text
-    monkeypatch.setattr(compiled, "gelu", Mock(side_effect=EOFError("a cut file")))
-    assert checked_kernels() is reference
-    assert "a cut file" in caplog.text
-    monkeypatch.setattr(reference, "multiply", in_float32)
-    with pytest.raises(Unavailable, match="arithmetic_differs"):
-        checked_kernels()
+
+@pytest.mark.parametrize("kernels", [reference, compiled])
+def test_an_overflow_of_an_encoder_or_its_head_is_an_error(kernels):
+    halves = np.full((96, 200), WEIGHT_MAX, np.float32)
+    halves[::2] *= -1
+    replaced = {"encoder.layer.0.output.dense.weight": halves}
+    with pytest.raises(Invalid, match="pass_overflow"):
+        model(ENCODER, kernels, lambda tensor: largest(abs(tensor)), replaced).embed([[1, 2]])
+    encoder = model(ENCODER, kernels)
+    states = encoder.through([[1]], range(0))
+    with pytest.raises(Invalid, match="pass_overflow"):
+        encoder.classify(states, 1e38 * np.sign(states[0]), np.zeros(1))
+
+
+def test_inference_keeps_nothing_of_earlier_layers():
+    encoder, peaks = model(replace(ENCODER, layers=12)), []
+    for count in (1, 2, 12):
+        tracemalloc.start()
+        encoder.through([range(90)], range(count))
+        peaks.append(tracemalloc.get_traced_memory()[1])
+        tracemalloc.stop()
+    assert peaks[2] < 2 * peaks[1]

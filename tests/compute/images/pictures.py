@@ -9,6 +9,7 @@ import numpy as np
 from PIL import Image
 
 from compute.exact.quantize import ONE, quantize
+from compute.export.folder import model_files
 from compute.export.manifest import BASE_FILE, read_manifest
 from compute.export.model import AllowedFamily, TrainedModel, load_model
 from compute.features.document import ClassLabel, FeaturesDocument, ImageFeature
@@ -17,7 +18,7 @@ from compute.hub.agents import ServedModel
 from compute.models.recipe import encode_recipe
 from compute.models.vision.family import embed_pixels, plan_recipe
 from compute.pretrained.bases import open_base
-from compute.studies.model_folder import _model_files, describe_model
+from compute.studies.model_folder import describe_model
 from p2p_aios.codec.cid import cid_of
 from tests.compute.pretrained.tiny import DINOV2, write_image_model
 
@@ -91,7 +92,7 @@ def colour_model(base_folder, side=16, window=None):
 def write_model(folder, **options):
     model = colour_model(base := folder.with_name("base"), **options)
     folder.mkdir()
-    for name, content in _model_files(describe_model(model, bytes(32), bytes(32)), model).items():
+    for name, content in model_files(describe_model(model, bytes(32), bytes(32)), model).items():
         (folder / name).write_bytes(content)
     (folder / BASE_FILE).write_text(str(base))
     return folder

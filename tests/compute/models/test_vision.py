@@ -169,19 +169,21 @@ def test_it_needs_an_allowed_base_and_no_task_trains_it(base):
         family.outputs(model.parameters, inputs(images(8)))
 
 
-def test_released_versions_of_learning_do_not_know_the_family(base):
-    blob = encode_recipe(plan_recipe(base))
-    for version in (1, 2):
+@pytest.mark.parametrize(("arithmetic", "first"), [(1, 3), (2, 4)])
+def test_earlier_versions_of_learning_do_not_know_the_recipe(base, arithmetic, first):
+    recipe = replace(plan_recipe(base), arithmetic=arithmetic)
+    blob = encode_recipe(recipe)
+    for version in range(1, first):
         with under_learning(version), pytest.raises(Invalid, match="recipe_too_new"):
             decode_recipe(blob)
-    with under_learning(3):
-        assert decode_recipe(blob) == plan_recipe(base)
+    with under_learning(first):
+        assert decode_recipe(blob) == recipe
 
 
 @pytest.mark.parametrize(
     ("changes", "code"),
     [
-        ({"arithmetic": 2}, "recipe_too_new"),
+        ({"arithmetic": 3}, "recipe_too_new"),
         ({"objective": Objective.CHAT}, "recipe_malformed"),
         ({"outputs": 1}, "recipe_malformed"),
         ({"outputs": 1 << 20}, "recipe_malformed"),

@@ -11,10 +11,14 @@ from tokenizers.normalizers import Prepend, Replace, Sequence
 
 from compute.answers.engine import Engine
 from compute.answers.skills import canonical
+from compute.exact.float32.tape import Node, Tape
 from compute.exact.transformer.decoder import Decoder
 from compute.exact.transformer.encoder import Encoder
+from compute.exact.transformer.known import checked_kernels
+from compute.exact.transformer.lora import linear_maps
 from compute.pretrained.bases import open_base
 from compute.sdk.pretrained import Assistant, open_pretrained
+from p2p_aios.errors import Unavailable
 from p2p_aios.types.answers import ModelQuestion, Skill
 from testnet.lab.bench.learning import transformer as bench
 from tests.compute.pretrained.tiny import (
@@ -121,6 +125,66 @@ def test_decoders_agree(transformers, torch, tmp_path, config, dtype, options):
         assert np.allclose(ours, [row[token], *row.topk(5).values], 0, 4e-3)
 
 
+def random_adapters(peer, maps):
+    """The adapters for a tape, and the parameters of peft for their B."""
+    peft = pytest.importorskip("peft", reason="peft is not installed")
+    config = peft.LoraConfig(r=3, lora_alpha=3, target_modules=[*maps], init_lora_weights=False)
+    peft.inject_adapter_in_model(config, peer)
+    adapters, parameters = {}, []
+    for name in maps:
+        a, b = (peer.get_parameter(f"{name}.lora_{factor}.default.weight") for factor in "AB")
+        adapters[name] = Node(a.detach().numpy()), Node(b.detach().numpy(), is_trained=True)
+        parameters.append(b)
+    return adapters, parameters
+
+
+@pytest.mark.parametrize("kind", [Encoder, Decoder])
+def test_gradients_agree_and_inference_has_the_bits_of_training(
+    transformers, torch, tmp_path, kind
+):
+    if kind is Decoder:
+        peer = saved(
+            torch, transformers.LlamaForCausalLM, tmp_path, SIZES | {"num_key_value_heads": 2}
+        )
+    else:
+        peer = saved(torch, transformers.BertModel, tmp_path, SIZES)
+    model, tape = open_pretrained(tmp_path).load(kind, 2), Tape(checked_kernels())
+    network, layers = model.network, range(model.architecture.layers)
+    adapters, theirs = random_adapters(peer, linear_maps(model.architecture, layers))
+    ours = [b for _, b in adapters.values()]
+    adapted = model.adapted({name: (a.value, b.value) for name, (a, b) in adapters.items()})
+    texts, lengths = [TOKENS, TOKENS[:3]], [100, 3]
+    x = network.forward(tape, Node(network.embedded(texts)), lengths, layers, adapters)
+    assert np.concatenate(adapted.through(texts, layers)).tobytes() == x.value.tobytes()
+    outputs = [peer(torch.tensor([text]))[0][0] for text in texts]
+    if kind is Decoder:
+        logits, expected = network.head(tape, x), torch.cat(outputs)
+    else:
+        head = torch.nn.Linear(model.architecture.width, 5)
+        theirs += head.parameters()
+        ours += [Node(tensor.detach().numpy(), is_trained=True) for tensor in head.parameters()]
+        logits = network.head(tape, x, lengths, *ours[-2:])
+        means = torch.stack([states.mean(0) for states in outputs])
+        expected = head(torch.nn.functional.layer_norm(means, means.shape[1:], eps=1e-12))
+    gradient = torch.randn_like(expected)
+    expected.backward(gradient)
+    tape.backward(logits, gradient.numpy())
+    assert np.allclose(logits.value, expected.detach(), 0, 1e-4)
+    for node, parameter in zip(ours, theirs, strict=True):
+        assert np.linalg.norm(node.gradient - parameter.grad.numpy()) < 2e-5 * parameter.grad.norm()
+
+
+def test_a_library_that_turns_on_flush_to_zero_is_noticed(torch, tmp_path):
+    encoder = open_pretrained(write_pretrained(tmp_path, BERT)).load(Encoder, 2)
+    assert torch.set_flush_denormal(True)
+    try:
+        for use in (checked_kernels, lambda: encoder.embed([[1, 2]])):
+            with pytest.raises(Unavailable, match=r"arithmetic_differs: .*flush-to-zero"):
+                use()
+    finally:
+        torch.set_flush_denormal(False)
+
+
 @pytest.mark.parametrize(
     "template",
     [
@@ -180,7 +244,7 @@ def test_the_settings_of_bert_s_tokenizer_apply(transformers, tmp_path, settings
 @pytest.mark.usefixtures("torch")
 def test_the_benchmark_compares_with_pytorch(tmp_path, monkeypatch):
     monkeypatch.setattr(bench, "REPEATS", 1)
-    monkeypatch.setattr(bench, "SETTINGS", bench.SETTINGS[-1:])
+    monkeypatch.setattr(bench, "SETTINGS", bench.SETTINGS[:1])
     (tmp_path / "banking77").mkdir()
     (tmp_path / "banking77" / "test.csv").write_text("text,category\n" + "Where is it?,a\n" * 40)
     encoder, decoder = (
@@ -191,15 +255,23 @@ def test_the_benchmark_compares_with_pytorch(tmp_path, monkeypatch):
     assert (figures["hash_settings"], figures["distinct_hashes"]) == (3, 1)
     assert figures["top_choice_percent"] == 100
     assert max(figures["loss_gap_ppm"], figures["cosine_gap_ppm"]) < 100
+    assert figures["encode_two_threads_speedup"] > 0
+    assert sum("uses_" in name for name in figures | peers) == 2
     for work in ("encode", "prefill", "decode", "verify"):
         assert min(figures[f"{work}_ratio"], peers[f"numpy_{work}_ratio"]) > 0
 
 
 @pytest.mark.usefixtures("real")
-def test_the_real_models_keep_their_bits():
-    assert bench.fingerprint(open_pretrained(MINILM), open_pretrained(SMOLLM)) == (
-        "e0f645c91d1246252235c92f1a7022b361075f8c48fea4d1a36beea5742ecbad"
-    )
+@pytest.mark.parametrize(
+    ("arithmetic", "expected"),
+    [
+        (1, "e0f645c91d1246252235c92f1a7022b361075f8c48fea4d1a36beea5742ecbad"),
+        (2, "534f4582fe65cf428518a7094b5986d8a380657e8f2de86648fae1786f6c2e4e"),
+    ],
+)
+def test_the_real_models_keep_their_bits(arithmetic, expected):
+    pair = open_pretrained(MINILM), open_pretrained(SMOLLM)
+    assert bench.fingerprint(*pair, arithmetic=arithmetic) == expected
 
 
 @pytest.mark.usefixtures("real")

@@ -8,7 +8,6 @@ import numpy as np
 import pytest
 from safetensors.numpy import load_file, save_file
 
-from compute.exact.transformer import reference
 from compute.exact.transformer.decoder import Decoder
 from compute.exact.transformer.encoder import Encoder
 from compute.sdk.pretrained import open_pretrained
@@ -131,7 +130,7 @@ def test_tied_weights_may_have_either_name_or_both(folder):
     losses = set()
     for kept in (names[:1], names[1:], names):
         save_file(tensors | dict.fromkeys(kept, words), folder / "model.safetensors")
-        losses.add(open_pretrained(folder).load(Decoder, reference).losses([[1, 2]])[0].item())
+        losses.add(open_pretrained(folder).load(Decoder, 1).losses([[1, 2]])[0].item())
     assert len(losses) == 1
 
 

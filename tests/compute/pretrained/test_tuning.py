@@ -11,11 +11,11 @@ import pytest
 import trio
 
 from compute.contributor.data.task_rows import apply_features
+from compute.exact.float32 import reference
 from compute.exact.parameters import read_model, write_parameters
 from compute.exact.quantize import ONE, quantize
 from compute.exact.shard import Shard, make_shard, read_shard
 from compute.exact.token_rows import CUT, have_flag, read_token_row
-from compute.exact.transformer import reference
 from compute.exact.transformer.decoder import Decoder, KeyValueCache
 from compute.export.scoring import score_table
 from compute.features.encoding import format_features, parse_features
@@ -94,15 +94,17 @@ def test_a_malformed_chat_is_named_to_a_user_and_hidden_by_a_contributor(llama):
         assert "secret" not in str(applied.notes)
 
 
-def test_a_score_depends_on_no_batch_no_cache_and_no_kernels(case, monkeypatch):
-    _, table, planned = case
-    model, rows = model_of(planned), table.num_rows
+@pytest.mark.parametrize("arithmetic", [1, 2])
+def test_a_score_depends_on_no_batch_no_cache_and_no_kernels(case, arithmetic, monkeypatch):
+    base, table, _ = case
+    monkeypatch.setattr("compute.exact.transformer.VERSION", arithmetic)
+    model, rows = model_of(plan(base, table, lora_layers=1)), table.num_rows
     family._scorer.cache_clear()
     whole = score_table(model, table).score
     assert score_table(model, table).score == whole
     assert score_table(replace(model, parameters=model.parameters // 2), table).score != whole
     family._scorer.cache_clear()
-    monkeypatch.setattr("compute.pretrained.files.checked_kernels", lambda: reference)
+    monkeypatch.setattr("compute.exact.transformer.opening.checked_kernels", lambda: reference)
     monkeypatch.setattr(scoring, "STATE_BYTES_MAX", 0)
     alone = [score_table(model, table.slice(row, 1)).score for row in reversed(range(rows))]
     family._scorer.cache_clear()
@@ -110,7 +112,8 @@ def test_a_score_depends_on_no_batch_no_cache_and_no_kernels(case, monkeypatch):
         whole.loss,
         whole.correct,
     )
-    assert whole.loss == {90: 1694161880, 40: 4118571486}[rows]
+    losses = {1: {90: 1694161880, 40: 4118571486}, 2: {90: 1694161845, 40: 4118565256}}
+    assert whole.loss == losses[arithmetic][rows]
 
 
 def test_a_tuned_chat_is_the_same_with_a_cache_and_in_one_pass(llama):
@@ -181,7 +184,7 @@ def test_chats_are_held_back_whatever_list_type_they_have():
 
 def count_calls(monkeypatch, name):
     calls, true = [], getattr(scoring.LoraScorer, name)
-    monkeypatch.setattr(scoring.LoraScorer, name, lambda *given: calls.append(1) or true(*given))
+    monkeypatch.setattr(scoring.LoraScorer, name, lambda *a, **k: calls.append(1) or true(*a, **k))
     return calls
 
 
@@ -194,7 +197,7 @@ def test_a_panel_needs_the_permission_and_scores_about_ten_models(case, monkeypa
     blobs = {cid_of(blob): blob for blob in (*planned.uploads, *updates)}
     asked = JudgeRound(
         task, task.base, tuple(map(cid_of, updates)), (1,) * 4, (task.test_shard,), ZERO_HASH,
-        task.base, None, version=3,
+        task.base, None, version=4,
     )  # fmt: skip
     inputs = [blobs[cid] for cid in judged_blobs(asked)]
     with pytest.raises(Invalid, match="base_not_allowed") as refused:

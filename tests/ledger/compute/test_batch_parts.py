@@ -52,8 +52,8 @@ def trained(kind=ModelKind.LINEAR, layers=(4, 2), **rest):
     return BatchModel(BatchTask.PREDICT, trained=weights)
 
 
-def batch_offer(capacity=4, bases=MAKERS):
-    return replace(offer(capacity, JobKind.BATCH), batches=bases)
+def batch_offer(capacity=4, bases=MAKERS, arithmetic=1):
+    return replace(offer(capacity, JobKind.BATCH), batches=bases, arithmetic=arithmetic)
 
 
 def batch_world(workers=1, **terms):
@@ -210,7 +210,7 @@ def test_the_masks_find_the_workers_that_a_plain_search_finds():
         bond, address = 2 * PRICE + pick([-1, 0, 2]), bytes([number]) * 20
         workers.append(Worker(address, FIRST, 1, (JobKind.BATCH,), 0, 0, bond, batches=bases))
     wanted = [w.address for w in workers if w.batches.covers(BASE) and cover_of(w) >= PRICE]
-    assert FittingWorkers(workers).candidates(job) == wanted != []
+    assert FittingWorkers(workers).candidates(State(world.state), job) == wanted != []
 
 
 @pytest.mark.parametrize("seed", range(2))
@@ -263,3 +263,14 @@ def test_the_manual_gives_the_chances_of_the_real_draw():
     for kind, parts, told in lines:
         p, m = (chance, int(parts)) if kind == "a" else (1, int(parts) // 10)
         assert told == " | ".join(f"{1 - (1 - a * p) ** m:.1%}" for a in (1, 0.5, 0))
+
+
+def test_a_part_of_version_2_waits_for_a_worker_that_has_it():
+    world = batch_world()
+    new = world.last_id(ALICE, part_order(replace(CHAT, arithmetic=2)))
+    world.block()
+    assert job_of(world, new).status is JobStatus.QUEUED
+    world.do((WORKERS[1], batch_offer(arithmetic=2)))
+    old = world.last_id(ALICE, part_order(avoided=(FIRST,)))
+    world.block()
+    assert job_of(world, new).worker == job_of(world, old).worker == SECOND

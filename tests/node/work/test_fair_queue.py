@@ -26,7 +26,7 @@ class Bench:
         await wait_all_tasks_blocked()
 
     async def _judge(self, name: str, submitter: Address, work: int) -> None:
-        async with self.slots.take(submitter, work):
+        async with self.slots.take(submitter, work, is_long=name.startswith("long")):
             self.begun.append(name)
             await self._ends[name].wait()
 
@@ -52,6 +52,20 @@ async def test_a_light_round_never_waits_for_heavy_ones(bench: Bench) -> None:
     assert bench.begun == ["heavy 0"]
     await bench.ask("light", 99, LIGHT)
     assert bench.begun == ["heavy 0", "light"]
+
+
+@benched
+async def test_long_computations_leave_the_other_slots_free(bench: Bench) -> None:
+    further = 0
+    bench.slots = FairSlots(further=lambda: further)
+    for number in range(4):
+        await bench.ask(f"long {number}", number, HEAVY_WORK)
+    await bench.ask("heavy", 98, HEAVY_WORK)
+    await bench.ask("light", 99, LIGHT)
+    assert bench.begun == ["long 0", "heavy", "light"]
+    further = 3
+    await bench.end("light")
+    assert bench.begun[3:] == ["long 1"]
 
 
 @benched

@@ -50,6 +50,7 @@ class Auditor(Node):
 
     async def put(self, blob):
         self.served[cid_of(blob)] = blob
+        return cid_of(blob)
 
 
 @pytest.fixture
@@ -79,7 +80,7 @@ async def test_hiding_or_garbling_an_output_never_pays(part, tmp_path):
             (b"\x81" * 100_000, True, NONE_ALLOWED, "struck"),
             (ROWS, True, NONE_ALLOWED, "struck"),
         ):
-            world = batch_world(bases=part.accepted)
+            world = batch_world(bases=part.accepted, arithmetic=2)
             id = world.last_id(ALICE, part.order)
             audit = deliver(world, id, output=cid_of(output))
             served = {cid_of(blob): blob for blob in (ROWS, output)[: 1 + is_served]}

@@ -8,7 +8,6 @@ from typing import Final
 from compute.export.api import TrainedModel
 from compute.features.document import NumberLabel
 from compute.models.opening import family_of
-from compute.models.pytorch.state import ModuleRecipe, split_parameters
 from compute.studies.algorithm import (
     LARGE_VECTOR_BYTES_MAX,
     Algorithm,
@@ -40,8 +39,6 @@ from p2p_aios.types.model import count_parameters
 from p2p_aios.types.studies import STEPS_MAX, StudyKind
 from p2p_aios.units import FIXED_ONE
 
-_UNITS_MIN: Final = 10
-"""With fewer units of fixed point, a value has at most one digit."""
 _TRIVIAL: Final = (
     "No round has beaten the trivial baseline, a constant, on the held-back rows. Try another "
     "--rate, more --rounds, or a simpler model."
@@ -57,7 +54,7 @@ def conduct(settings: NetworkSettings, study: StudyFacts) -> Asking[StudyResult]
     # Consent to a model that is not fitted lifts no limit.
     study, sites = replace(study, rules=replace(study.rules, allows_trees=False)), len(study.sites)
     inputs = yield from prepare_inputs(settings, study)
-    planned = yield from agree_on_network(settings, inputs.features, inputs.table.rows, sites)
+    planned = yield from agree_on_network(settings, inputs.features, inputs.table.rows, study)
     network = JointNetwork(settings, inputs, planned)
     trained = yield from train_network(network, sites)
     scores, trivial, found = yield from together(
@@ -88,18 +85,7 @@ def conduct(settings: NetworkSettings, study: StudyFacts) -> Asking[StudyResult]
 def _explain_rounded(network: JointNetwork, trained: TrainedNetwork) -> list[str]:
     """Name the tensors of a module that are too small for fixed point. The model shows as much."""
     with network.family.allowed():
-        family = family_of(network.planned.spec)
-        if not isinstance(recipe := getattr(family, "recipe", None), ModuleRecipe):
-            return []
-        # A weight that gets no gradient stays zero. A running statistic has been measured.
-        is_idle = family.descended() & (trained.parameters == 0)
-    idle = split_parameters(recipe, is_idle)
-    tensors = split_parameters(recipe, trained.parameters)
-    small = [
-        name
-        for name, units in tensors.items()
-        if not idle[name].all() and abs(units).max() < _UNITS_MIN
-    ]
+        small = family_of(network.planned.spec).vanishing_tensors(trained.parameters)
     warning = (
         f"All values of {list_names(small)} are zero, or nearly. A model is stored in steps of "
         "about 1e-7, and smaller values are lost. If they matter, scale them up in the module."

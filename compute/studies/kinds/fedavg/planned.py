@@ -7,16 +7,17 @@ itself, all compare hashes, and the first one spells the plan in a sum.
 import logging
 from collections.abc import Iterator
 from contextlib import contextmanager
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 from traceback import format_exception
 from typing import Annotated, Final
 
 from compute.features.api import check_features_fit
 from compute.features.document import FeaturesDocument, outputs_of
 from compute.models import permission
+from compute.models.recipe import downgrade_model
 from compute.models.registry import load_part
 from compute.pretrained.api import find_base
-from compute.studies.algorithm import Asking, in_slot
+from compute.studies.algorithm import Asking, StudyFacts, in_slot
 from compute.studies.kinds.fedavg.settings import PLANNING, ROUNDS_MAX, NetworkSettings
 from compute.studies.ring import SumLayout
 from compute.studies.rows import ERROR_FILE, SiteRows
@@ -53,10 +54,11 @@ class PlannedNetwork:
 
 
 def agree_on_network(
-    settings: NetworkSettings, features: FeaturesDocument, rows: int, sites: int
+    settings: NetworkSettings, features: FeaturesDocument, rows: int, study: StudyFacts
 ) -> Asking[PlannedNetwork]:
     """In two steps. Raises Invalid: `networks_differ`, `model_too_large`, `features_misfit`."""
-    marking = MarkNetwork(settings, features, max(1, rows // sites), sites)
+    sites = len(study.sites)
+    marking = MarkNetwork(settings, features, max(1, rows // sites), sites, study.version)
     marks = yield marking
     digest, size = marks[:2]
     if marks != [digest, size] * sites or not 0 < size <= _PLAN_BYTES_MAX:
@@ -87,6 +89,8 @@ class MarkNetwork:
     features: FeaturesDocument = field(compare=False)
     rows: int
     sites: int
+    version: int = field(compare=False)
+    """Of the algorithm. The first has sites with only version 1 of the exact pass."""
 
     @property
     def layout(self) -> SumLayout:
@@ -100,6 +104,9 @@ class MarkNetwork:
             with as_allowed(rows, self.settings, self.features):
                 plan = load_part(f"{PLANNING}:plan_network")
                 network = PlannedNetwork(*plan(self.features, self.rows, self.settings.wishes))
+            if self.version == 1 and self.settings.base:
+                spec, recipe = downgrade_model(network.spec, network.recipes[0])
+                network = replace(network, spec=spec, recipes=(recipe,))
             rows.memo[MarkNetwork] = schema.encode(network)
         return bytes(rows.memo[MarkNetwork])
 

@@ -12,7 +12,7 @@ from compute.models.vision.recipe import VisionRecipe
 from compute.pretrained.api import find_base
 from compute.studies.algorithm import Asking, StudyFacts
 from compute.studies.frozen.embedding import EmbeddedCells
-from compute.studies.frozen.encoders import plan_images
+from compute.studies.frozen.encoders import plan_images, with_arithmetic
 from compute.studies.frozen.usable import count_embedded, embed_site, on_embedded
 from compute.studies.result import StudyResult
 from compute.studies.rows import SiteRows
@@ -38,7 +38,7 @@ def _add_outputs(settings: ScoreSettings, rows: SiteRows) -> tuple[pa.Table, Emb
     if feature is None or recipe is None:
         raise Invalid("study_malformed", "the attachment is no model of images")
     encoder = plan_images(find_base(feature.base, rows.bases), feature)
-    site, embedded, places = embed_site(encoder, rows)
+    site, embedded, places = embed_site(with_arithmetic(encoder, recipe.arithmetic), rows)
     vectors = embedded.vectors.T[places]
     outputs = head_outputs(recipe, model.parameters, vectors).tolist() if len(places) else []
     column = pa.array(outputs, pa.list_(pa.int32()))

@@ -3,6 +3,7 @@
 from dataclasses import replace
 from typing import Final
 
+from compute.studies.frozen.encoders import with_arithmetic
 from compute.studies.kinds.train_head import algorithm
 from compute.studies.kinds.train_head.options import HeadOptions
 from compute.studies.kinds.train_head.settings import HeadSettings, make_settings
@@ -12,7 +13,13 @@ from p2p_aios.types.studies import StudyKind
 
 def _settle(options: HeadOptions) -> HeadSettings:
     refuse_in_version_1(options.leave_site_out)
-    return make_settings(options)
+    return _in_first_arithmetic(make_settings(options))
+
+
+def _in_first_arithmetic(settings: HeadSettings) -> HeadSettings:
+    images = settings.images and with_arithmetic(settings.images, 1)
+    texts = settings.texts and with_arithmetic(settings.texts, 1)
+    return replace(settings, images=images, texts=texts)
 
 
 ALGORITHM: Final = replace(
@@ -20,6 +27,7 @@ ALGORITHM: Final = replace(
     kind=StudyKind("train-head", 1),
     settings=HeadSettings,
     settle=_settle,
+    downgrade=_in_first_arithmetic,
     discloses=algorithm.say_what_fit_discloses,
     steps_max=252,
 )

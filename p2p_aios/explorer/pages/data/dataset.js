@@ -1,6 +1,6 @@
 // One dataset: its terms, what is in it, and where it comes from.
 
-import { plural } from "../../frame/format.js";
+import { plural, words } from "../../frame/format.js";
 import { Answer, Card, Command, Fields, Height, Id, Moment, Page, Plain, Table } from "../../frame/parts.js";
 import { onBlock, onRound, useRead } from "../../frame/reading.js";
 import { to } from "../../frame/router.js";
@@ -35,6 +35,7 @@ function Dataset({ dataset }) {
       <${Checkers} id=${dataset.id} />
       <${Origin} id=${dataset.id} />
       <${Uses} dataset=${dataset} />
+      <${Trainings} id=${dataset.id} />
       <${Card} title="Check it yourself" mark=${null}>
         <p>Whoever has the data can check that it is the registered one.</p>
         <${Command} text=${`aios data verify ${dataset.id} FOLDER`} />
@@ -97,6 +98,24 @@ function Uses({ dataset: { id, uses } }) {
         <${Table} label="Learning tasks that use it" columns=${taskColumns} keyOf=${(each) => each.id}
           rows=${tasks.filter(({ specification: { data } }) => data?.datasets.includes(id))}
           empty=${uses === 0 ? "No task has named it yet." : "None of them is running or recent."} />
+      `}<//>
+    <//>
+  `;
+}
+
+const TRAINING_COLUMNS = [
+  ["Training", ({ training }) => html`<${Id} page="training" id=${training.id} />`],
+  ["State", ({ training }) => words(training.status)],
+  ["Published model", ({ model }) => (model ? html`<a href=${to("model", model.number)}>${model.name}@${model.version}</a>` : "–")],
+];
+
+function Trainings({ id }) {
+  const found = useRead("data.trainings", { id });
+  return html`
+    <${Card} title="Training jobs that name it" note="the newest ones, as their submitters state">
+      <${Answer} of=${found}>${(entries) => html`
+        <${Table} label="Training jobs that name it" columns=${TRAINING_COLUMNS} rows=${entries}
+          keyOf=${({ training }) => training.id} empty="No training has named it yet." />
       `}<//>
     <//>
   `;

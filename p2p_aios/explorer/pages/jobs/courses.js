@@ -1,6 +1,6 @@
 // Lists of jobs with their times, from the node's index of work.
 
-import { ago, moment, words } from "../../frame/format.js";
+import { ago, moment, plural, words } from "../../frame/format.js";
 import { usePages } from "../../frame/paging.js";
 import { Amount, Answer, Card, Height, Id, State, Table } from "../../frame/parts.js";
 import { useNow } from "../../frame/reading.js";
@@ -25,23 +25,31 @@ export const Counted = ({ blocks: { first, last, latest } }) => html`
 const COLOURS = { paid: "good", missed: "bad", taken_back: "bad" };
 
 /** With `worker`: how the job went for this worker. */
-export function Outcome({ job: { attempts, refund, part, audited_ms: audited }, worker }) {
+export function Outcome({ job: { attempts, refund, part, training, audited_ms: audited, closed_ms: closed }, worker }) {
   const state = attempts.findLast((each) => !worker || each.worker === worker)?.state;
-  if (refund && !worker) return html`<${State} name=${refund === "job_cancelled" ? "cancelled" : "refunded"} />`;
+  if (refund && (training || !worker)) return html`<${State} name=${refund === "job_cancelled" ? "cancelled" : "refunded"} />`;
+  if (training) return closed ? html`<${State} name="passed" kind="good" />` : html`<${State} name="open" />`;
   if (state === "paid" && part && !audited) return html`<${State} name="paid_unchecked" />`;
   if (!worker && (!state || COLOURS[state] === "bad")) return html`<${State} name="waiting" />`;
   return html`<${State} name=${state ?? "taken_back"} kind=${COLOURS[state]} />`;
 }
 
-export const WORKER = ["Worker", ({ attempts }) => html`<${Id} page="worker" id=${attempts.at(-1)?.worker} />`];
+export const listWorkers = (addresses) => (
+  addresses.length > 0 ? html`<div class="workers">${addresses.map((id) => html`<div><${Id} page="worker" id=${id} /></div>`)}</div>` : null
+);
+
+export const WORKER = ["Worker", ({ attempts, training }) => listWorkers(training?.workers ?? [attempts.at(-1)?.worker])];
 export const PAYMENT = ["Payment", ({ payment }) => html`<${Amount} units=${payment} decimals=${4} />`, "number"];
 
+function describeKind({ kind, part, training }) {
+  if (training) return `Training, ${training.passed} of ${plural(training.parts, "part")}`;
+  return part ? html`<a class="id" href=${to("batch", part.batch)}>${part.batch.slice(0, 8)} part ${part.number}</a>` : words(kind);
+}
+
 const columnsFor = (worker) => [
-  ["Job", ({ id }) => html`<${Id} page="job" id=${id} />`],
+  ["Job", ({ id, training }) => html`<${Id} page=${training ? "training" : "job"} id=${id} />`],
   ["Ordered", ({ ordered_ms: ms }) => html`<${Ago} ms=${ms} />`],
-  ["Batch or kind", ({ kind, part }) => (
-    part ? html`<a class="id" href=${to("batch", part.batch)}>${part.batch.slice(0, 8)} part ${part.number}</a>` : words(kind)
-  )],
+  ["Batch or kind", describeKind],
   ["Submitted by", ({ submitter }) => html`<${Id} page="account" id=${submitter} />`, "minor"],
   ...(worker ? [] : [WORKER]),
   PAYMENT,

@@ -1,14 +1,19 @@
 // One job: what was asked, who ran it, and its receipt.
 
+import { connection } from "../../frame/connection.js";
 import { count, words } from "../../frame/format.js";
 import { Answer, Card, Fields, Page, Plain } from "../../frame/parts.js";
 import { onBlock, useModule, useRead } from "../../frame/reading.js";
-import { to } from "../../frame/router.js";
+import { goInstead, to } from "../../frame/router.js";
 import { Value } from "../../frame/values.js";
-import { html } from "../../frame/view.js";
+import { html, useEffect } from "../../frame/view.js";
 
 export function JobPage({ path: [id = ""] }) {
   const found = useRead("job.get", { id }, onBlock);
+  // Events and actions, such as a cancellation, call a training a job.
+  useEffect(() => {
+    if (found.fault) connection.call("training.get", { id }).then(() => goInstead("training", id), () => {});
+  }, [Boolean(found.fault)]);
   return html`<${Answer} of=${found}>${({ specification, receipt, id: _, ...rest }) => html`
     <${Page} kind="Job" title=${words(specification.kind)} id=${id}>
       ${specification.kind === "batch" && html`<${BatchPart} encoded=${specification.arguments} id=${id} job=${rest} />`}

@@ -13,6 +13,7 @@ export function WorkPage() {
   const workers = useRead("worker.list", {}, onBlock);
   const counted = useRead("worker.totals", {}, onBlock);
   const open = useRead("job.list", {}, onBlock);
+  const trainings = useRead("training.list", {}, onBlock);
   const pages = useCourses({});
   const mark = useMemo(() => workers.mark && { ...workers.mark, except: ["deliveries", "misses", "earnings"] }, [workers.mark]);
   const totals = new Map(counted.value?.workers.map((each) => [each.address, each]));
@@ -21,6 +22,7 @@ export function WorkPage() {
       <${Figures}>
         <${Figure} name="Workers ready" mark=${workers.mark} value=${workers.value?.filter(({ condition }) => condition === "ready").length ?? "–"} />
         <${Figure} name="Open jobs, with standing work" mark=${open.mark} value=${open.value?.length ?? "–"} unit=${open.value?.length === PAGE_MAX && "or more"} />
+        <${Figure} name="Open trainings" mark=${trainings.mark} value=${trainings.value?.length ?? "–"} unit=${trainings.value?.length === PAGE_MAX && "or more"} />
       <//>
       ${counted.value && html`<${Counted} blocks=${counted.value.blocks} />`}
       <${Card} title="Workers" note=${workers.value && count(workers.value.length)}>

@@ -7,28 +7,34 @@ fitted to PyTorch's embeddings of half of the images, and predicts the other hal
 
 import hashlib
 import statistics
-import subprocess
 import sys
 import time
-from collections.abc import Callable, Mapping
+from collections.abc import Callable
 from pathlib import Path
 from typing import Final
 
 import numpy as np
 
+from compute.exact.compiling import using_threads
 from compute.exact.pixels import Pixels
 from compute.exact.quantize import ONE, Float64s
-from compute.exact.transformer.known import checked_kernels
+from compute.exact.transformer import VERSION
 from compute.exact.transformer.sampling import canonical
 from compute.images.decoding import read_image
 from compute.images.folders import list_images
 from compute.models.pytorch.running import import_extra
 from compute.models.vision.family import embed_pixels
 from compute.pretrained.api import Pretrained, open_pretrained
-from p2p_aios.system.children import child_environment, python_command
 from p2p_aios.system.terminal import say
 from testnet.lab.bench import Measured
-from testnet.lab.bench.learning.transformer import SETTINGS, load_peer, median_ratio
+from testnet.lab.bench.learning.transformer import (
+    SETTINGS,
+    fingerprint_with,
+    load_peer,
+    median_ratio,
+    name_instructions,
+    two_threads_speedup,
+)
 
 BASE: Final = "facebook/dinov2-small"
 SETS: Final = ("beans", "eurosat")
@@ -54,41 +60,38 @@ def measure(
     for name in SETS:
         report(f"embedding {name}")
         pixels, labels = _read_sample(data / name / "train", side)
-        ours, theirs = _take_turns(embedders, pixels, times)
+        with using_threads(1):
+            ours, theirs = _take_turns(embedders, pixels, times)
         agreed += _compare_predictions(ours, theirs, labels)
         gaps += [*np.linalg.norm(ours - theirs, axis=1) / np.linalg.norm(theirs, axis=1)]
     report("comparing hashes")
     hashes = [fingerprint(pretrained), fingerprint(pretrained, is_alone=True)]
-    hashes += [_fingerprint_with(setting, pretrained, "numpy") for setting in SETTINGS]
-    hashes += [_fingerprint_with({"NUMBA_CPU_NAME": "generic"}, pretrained, "compiled")]
+    hashes += [fingerprint_with(setting, __name__, pretrained) for setting in SETTINGS]
     speed, torch_speed = (round(1 / statistics.median(seconds), 1) for seconds in times)
-    figures = {
+    figures, peers = name_instructions()
+    figures |= {
         "encode_images_per_s": speed,
         "encode_ratio": median_ratio(*times),
+        "encode_two_threads_speedup": two_threads_speedup(
+            lambda: embedders[0](pixels[:TURN_IMAGES])
+        ),
         "compared_images": len(agreed),
         "agreement_percent": round(100 * statistics.mean(agreed), 2),
         "embedding_gap_ppm": round(1e6 * float(max(gaps))),
         "hash_settings": len(hashes),
         "distinct_hashes": len(set(hashes)),
     }
-    return figures, {"torch_encode_images_per_s": torch_speed}
+    return figures, peers | {"torch_encode_images_per_s": torch_speed}
 
 
-def fingerprint(pretrained: Pretrained, is_alone: bool = False, is_compiled: bool = True) -> str:
+def fingerprint(pretrained: Pretrained, is_alone: bool = False) -> str:
     """A hash of all bits of five embeddings. is_alone: one image at a time."""
     side = pretrained.image_architecture.default_side
     noise = hashlib.shake_128(b"pixels").digest(5 * side * side * 3)
     pixels = np.frombuffer(noise, np.uint8).reshape(5, side, side, 3)
-    encoder = pretrained.load_image_encoder(checked_kernels(is_compiled, takes_images=True))
+    encoder = pretrained.load_image_encoder(VERSION)
     groups = np.split(pixels, len(pixels) if is_alone else 1)
     return hashlib.sha256(canonical(np.vstack([*map(encoder.embed, groups)]))).hexdigest()
-
-
-def _fingerprint_with(setting: Mapping[str, str], pretrained: Pretrained, kernels: str) -> str:
-    command = python_command(__name__, pretrained.folder, kernels)
-    return (
-        subprocess.check_output(command, env=child_environment() | dict(setting)).decode().strip()
-    )
 
 
 def open_peer(pretrained: Pretrained) -> _Embed:
@@ -141,4 +144,4 @@ def _compare_predictions(ours: Float64s, theirs: Float64s, labels: list[str]) ->
 
 
 if __name__ == "__main__":
-    say(fingerprint(open_pretrained(sys.argv[1]), is_compiled=sys.argv[2] == "compiled"))
+    say(fingerprint(open_pretrained(sys.argv[1])))

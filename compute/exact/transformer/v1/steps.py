@@ -1,15 +1,45 @@
-"""Each step of a pass, in numpy. This module defines the result; faster code must equal it.
+"""Each step of a pass of version 1.
 
 Unless a step says otherwise, it takes a contiguous matrix with one row for each token, may
 overwrite it, and gives rounded rows.
 """
 
+from typing import Final
+
 import numpy as np
+import numpy.typing as npt
 
 from compute.exact.quantize import Float32s, Float64s
-from compute.exact.transformer.architecture import BITS, BOUND_MIN, SHORT_MAX, SPAN, SPAN_NORM_MAX
-from compute.exact.transformer.functions import EXP, NORMAL_CDF, SIGMOID
-from compute.exact.transformer.layers import Shorts
+from compute.exact.transformer.architecture import BOUND_MIN
+from compute.exact.transformer.functions import EXP, TWO_PI, exp, tabulate
+
+Shorts = npt.NDArray[np.int16]
+BITS: Final = 20
+"""A rounded row holds integers of at most 2^BITS, times one power of two."""
+SHORT_MAX: Final = (1 << 15) - 1
+"""A short row holds integers of at most this size, times one unit."""
+SPAN: Final = 128
+SPAN_NORM_MAX: Final = 46_330
+"""Euclidean norm of each SPAN integers of a short row, before they are rounded. Rounding adds less
+than 6, so it stays below √2^31. By Cauchy and Schwarz, all sums over a span then fit into int32."""
+
+
+def _normal_cdf(x: Float64s) -> Float64s:
+    term, total, square = x, x, x * x
+    for n in range(3, 240, 2):
+        term = term * square / n
+        total = total + term
+    result: Float64s = 0.5 + total * exp(-square / 2) / np.sqrt(TWO_PI)
+    return result
+
+
+NORMAL_CDF: Final = tabulate(_normal_cdf, -7, 7)
+SIGMOID: Final = tabulate(lambda x: 1 / (1 + exp(-x)), -25, 25)
+
+
+def weight_bits(length: int) -> int:
+    """The bits that a row of weights keeps, so that its product with a rounded row is exact."""
+    return min(BITS, 53 - BITS - (length - 1).bit_length())
 
 
 def bounds(x: Float64s) -> Float64s:
@@ -28,16 +58,6 @@ def round_rows(x: Float64s, bits: int = BITS) -> Float64s:
     return x
 
 
-def store(weights: Float64s) -> Float64s:
-    """Rounded weights, in the form that `multiply` takes."""
-    return weights
-
-
-def multiply(x: Float64s, weights: Float64s, out: Float64s) -> None:
-    """out = x · weightsᵀ, for rounded rows. It is exact, and is not rounded."""
-    np.matmul(x, weights.T, out=out)
-
-
 def shorten(x: Float64s) -> tuple[Shorts, Float64s]:
     """Rounded rows as 16-bit integers, as large as they may be, and the unit of each row.
 
@@ -48,11 +68,6 @@ def shorten(x: Float64s) -> tuple[Shorts, Float64s]:
     squares = spans.max(-1, initial=BOUND_MIN * BOUND_MIN)
     factors = np.minimum(SHORT_MAX / top, SPAN_NORM_MAX / np.sqrt(squares))
     return np.rint(x * factors[:, np.newaxis]).astype(np.int16), 1 / factors
-
-
-def store_short(weights: Shorts) -> Float64s:
-    """Short weights, in the form that `multiply_short` takes."""
-    return weights.astype(np.float64)
 
 
 def multiply_short(x: Float64s, weights: Float64s, units: Float64s, bias: Float64s) -> Float64s:

@@ -1,0 +1,160 @@
+"""The operations that models are written in, with their gradients (reverse-mode differentiation).
+
+Only what depends on a trained node is recorded. So inference runs the same code, and keeps nothing.
+The order of the tape fixes the order in which gradients are added.
+"""
+
+from collections.abc import Callable, Sequence
+from dataclasses import dataclass
+from functools import partial
+from typing import Any, Final
+
+import numpy as np
+import numpy.typing as npt
+
+from compute.exact.float32.kernels import Kernels, Packed
+from compute.exact.quantize import Float32s
+
+_quietly: Final = np.errstate(all="ignore")
+"""An overflow shows in the result, which the caller checks."""
+
+
+@dataclass(slots=True, eq=False)
+class Node:
+    """A constant, a parameter, or the result of an operation."""
+
+    value: Float32s
+    is_trained: bool = False
+    """Whether it is a parameter, or depends on one."""
+    gradient: Float32s | None = None
+    """Of a parameter: the sum over all backward passes. Nodes may share it, so do not change it."""
+
+
+_Input = tuple[Node, Callable[[Float32s], Float32s]]
+"""An input of an operation, and how its gradient follows from `g`, that of the result."""
+
+
+class Tape:
+    """Values are matrices with a row for each example or token. `Kernels` describes the steps."""
+
+    def __init__(self, kernels: Kernels) -> None:
+        self._kernels = kernels
+        self._steps: list[tuple[Node, list[_Input]]] = []
+
+    @_quietly
+    def backward(self, result: Node, gradient: Float32s) -> None:
+        """Pass the gradient of a result on to the parameters. It empties the tape."""
+        _accumulate(result, gradient)
+        while self._steps:
+            node, inputs = self._steps.pop()
+            if node.gradient is not None:
+                for source, derive in inputs:
+                    _accumulate(source, derive(node.gradient))
+
+    def linear(self, x: Node, weight: Node, bias: Node | None = None) -> Node:
+        """x · weightᵀ + bias. weight: (outputs, inputs)."""
+        kernels = self._kernels
+        inputs: list[_Input] = [
+            (x, lambda g: kernels.matmul(g, weight.value)),
+            (weight, lambda g: kernels.matmul(g.T, x.value)),
+        ]
+        if bias:
+            inputs.append((bias, lambda g: kernels.sum_rows(g, [len(g)])[0]))
+        y = kernels.matmul(x.value, weight.value.T, bias.value if bias else None)
+        return self._record(y, *inputs)
+
+    def frozen_linear(self, x: Node, matrix: Packed, bias: Float32s | None) -> Node:
+        """x · matrix + bias. matrix: (inputs, outputs)."""
+        matmul = self._kernels.matmul
+        return self._record(matmul(x.value, matrix, bias), (x, lambda g: matmul(g, matrix.T)))
+
+    def add_linear(self, total: Node, columns: slice, x: Node, weight: Node) -> Node:
+        """Adds x · weightᵀ to some columns. It overwrites `total`, which nothing else may use."""
+        kernels = self._kernels
+        kernels.add_product(total.value[:, columns], x.value, weight.value.T)
+        return self._record(
+            total.value,
+            (total, lambda g: g),
+            (x, lambda g: kernels.matmul(g[:, columns], weight.value)),
+            (weight, lambda g: kernels.matmul(x.value.T, g[:, columns]).T.copy()),
+        )
+
+    @_quietly
+    def add(self, a: Node, b: Node) -> Node:
+        return self._record(a.value + b.value, (a, lambda g: g), (b, lambda g: g))
+
+    @_quietly
+    def scale(self, x: Node, factors: Float32s | float) -> Node:
+        """Multiplies by constants, such as the mask of dropout."""
+        narrow = np.asarray(factors, np.float32)
+        return self._record(x.value * narrow, (x, lambda g: g * narrow))
+
+    @_quietly
+    def means(self, x: Node, lengths: Sequence[int]) -> Node:
+        """Of each run of so many rows."""
+        counts = np.array(lengths, np.float32)[:, np.newaxis]
+        y = self._kernels.sum_rows(x.value, lengths) / counts
+        return self._record(y, (x, lambda g: np.repeat(g / counts, lengths, axis=0)))
+
+    def norm(self, x: Node, gain: Float32s, bias: Float32s | None, epsilon: float) -> Node:
+        """A layer norm, or without a bias an RMS norm."""
+        kernels, is_centered = self._kernels, bias is not None
+        return self._record(
+            kernels.norm(x.value, gain, bias, epsilon),
+            (x, lambda g: kernels.norm_gradient(x.value, g, gain, is_centered, epsilon)),
+        )
+
+    def relu(self, x: Node) -> Node:
+        derive = partial(self._kernels.relu_gradient, x.value)
+        return self._record(self._kernels.relu(x.value), (x, derive))
+
+    def gelu(self, x: Node) -> Node:
+        derive = partial(self._kernels.gelu_gradient, x.value)
+        return self._record(self._kernels.gelu(x.value), (x, derive))
+
+    def swiglu(self, x: Node) -> Node:
+        derive = partial(self._kernels.swiglu_gradient, x.value)
+        return self._record(self._kernels.swiglu(x.value), (x, derive))
+
+    def rotate(self, x: Node, heads: int, cos: Float32s, sin: Float32s) -> Node:
+        """Rotary positions for the first heads. It overwrites x, which nothing else may use."""
+        kernels, columns = self._kernels, heads * 2 * cos.shape[1]
+
+        def derive(g: Float32s) -> Float32s:
+            turned = g.copy()
+            kernels.rotate(turned[:, :columns], cos, -sin)
+            return turned
+
+        kernels.rotate(x.value[:, :columns], cos, sin)
+        return self._record(x.value, (x, derive))
+
+    def attention(
+        self, x: Node, lengths: Sequence[int], heads: int, head_width: int, is_causal: bool = False
+    ) -> Node:
+        """x: so many heads of queries, and then the keys and the values, side by side."""
+        kernels, (q, k, v) = self._kernels, split_heads(x.value, heads * head_width)
+        return self._record(
+            kernels.attention(q, k, v, lengths, head_width, is_causal),
+            (x, lambda g: kernels.attention_gradient(q, k, v, g, lengths, head_width, is_causal)),
+        )
+
+    def _record(self, value: Float32s, *inputs: _Input) -> Node:
+        trained = [(node, derive) for node, derive in inputs if node.is_trained]
+        result = Node(value, is_trained=bool(trained))
+        if trained:
+            self._steps.append((result, trained))
+        return result
+
+
+def constant(values: npt.NDArray[Any]) -> Node:
+    return Node(values.astype(np.float32))
+
+
+def split_heads(x: Float32s, query_width: int) -> tuple[Float32s, Float32s, Float32s]:
+    """Views of the queries, keys and values that stand side by side."""
+    first_value = (query_width + x.shape[1]) // 2
+    return x[:, :query_width], x[:, query_width:first_value], x[:, first_value:]
+
+
+def _accumulate(node: Node, gradient: Float32s) -> None:
+    node.gradient = gradient if node.gradient is None else node.gradient + gradient

@@ -1,0 +1,107 @@
+"""BERT (Devlin et al. 2019), and those with its layers: MiniLM and DistilBERT."""
+
+from collections.abc import Sequence
+from copy import copy
+from dataclasses import dataclass
+from typing import Self
+
+import numpy as np
+
+from compute.exact.float32.kernels import Kernels
+from compute.exact.float32.tape import Node, Tape, constant
+from compute.exact.quantize import Float32s, Float64s
+from compute.exact.transformer.architecture import BOUND_MIN, Architecture
+from compute.exact.transformer.encoder import POOLING_EPSILON
+from compute.exact.transformer.frozen import (
+    Adapters,
+    FrozenLinear,
+    FrozenNorm,
+    FrozenReader,
+    constant_adapters,
+)
+from compute.exact.transformer.layers import Tensors, Tokens, read_tensor
+from compute.exact.transformer.lora import LoraFactors
+
+
+@dataclass(frozen=True, slots=True)
+class _BertLayer:
+    heads: FrozenLinear
+    """Queries, keys and values."""
+    mix: FrozenLinear
+    mix_norm: FrozenNorm
+    up: FrozenLinear
+    down: FrozenLinear
+    down_norm: FrozenNorm
+
+
+class Bert:
+    """An `EncoderNetwork`. A training calls `forward` and `head` with its own tape."""
+
+    def __init__(self, architecture: Architecture, tensors: Tensors, kernels: Kernels) -> None:
+        """Raises Invalid(`pretrained_unsupported`)."""
+        self.architecture, self._kernels = architecture, kernels
+        read = FrozenReader(kernels, tensors, architecture.epsilon)
+        self._words = read_tensor(tensors, "embeddings.word_embeddings.weight")
+        self._places = read.array("embeddings.position_embeddings.weight")
+        if architecture.token_types:
+            self._places += read.array("embeddings.token_type_embeddings.weight")[0]
+        self._norm = read.layer_norm("embeddings.LayerNorm")
+        self._layers = [
+            _read_layer(read, f"encoder.layer.{number}") for number in range(architecture.layers)
+        ]
+        self._adapters: Adapters = {}
+
+    def embedded(self, sequences: Sequence[Tokens]) -> Float32s:
+        x = np.concatenate([self._places[: len(tokens)] for tokens in sequences])
+        x += self._words[np.concatenate(sequences)].astype(np.float32, copy=False)
+        return self._norm(Tape(self._kernels), Node(x)).value
+
+    def forward(
+        self, tape: Tape, x: Node, lengths: Sequence[int], layers: range, adapters: Adapters
+    ) -> Node:
+        """The states after these layers. x: (tokens, width), of sequences with these lengths."""
+        sizes = self.architecture
+        for layer in self._layers[layers.start : layers.stop]:
+            heads = layer.heads(tape, x, adapters)
+            attended = tape.attention(heads, lengths, sizes.heads, sizes.head_width)
+            x = layer.mix_norm(tape, tape.add(x, layer.mix(tape, attended, adapters)))
+            inner = tape.gelu(layer.up(tape, x, adapters))
+            x = layer.down_norm(tape, tape.add(x, layer.down(tape, inner, adapters)))
+        return x
+
+    def head(self, tape: Tape, x: Node, lengths: Sequence[int], weight: Node, bias: Node) -> Node:
+        """As `Encoder.classify`: (sequences, outputs)."""
+        ones = np.ones(self.architecture.width, np.float32)
+        pooled = tape.norm(tape.means(x, lengths), ones, np.zeros_like(ones), POOLING_EPSILON)
+        return tape.linear(pooled, weight, bias)
+
+    def adapted(self, factors: LoraFactors) -> Self:
+        other = copy(self)
+        other._adapters = constant_adapters(factors)
+        return other
+
+    def run(self, x: Float32s, lengths: Sequence[int], layers: range) -> Float32s:
+        return self.forward(Tape(self._kernels), Node(x), lengths, layers, self._adapters).value
+
+    def classify(self, states: Sequence[Float32s], weight: Float64s, bias: Float64s) -> Float32s:
+        x, lengths = Node(np.concatenate(states)), [len(own) for own in states]
+        return self.head(Tape(self._kernels), x, lengths, constant(weight), constant(bias)).value
+
+    def sums(self, states: Sequence[Float32s]) -> Float32s:
+        return self._kernels.sum_rows(np.concatenate(states), [len(own) for own in states])
+
+    def normalized(self, x: Float64s) -> Float64s:
+        squares = np.cumsum(x * x, axis=1)[:, -1:]  # unlike `sum`, it has a defined order
+        result: Float64s = x / np.maximum(np.sqrt(squares), BOUND_MIN)
+        return result
+
+
+def _read_layer(read: FrozenReader, at: str) -> _BertLayer:
+    return _BertLayer(
+        read.linear(*(f"{at}.attention.self.{name}" for name in ("query", "key", "value"))),
+        read.linear(f"{at}.attention.output.dense"),
+        read.layer_norm(f"{at}.attention.output.LayerNorm"),
+        read.linear(f"{at}.intermediate.dense"),
+        read.linear(f"{at}.output.dense"),
+        read.layer_norm(f"{at}.output.LayerNorm"),
+    )

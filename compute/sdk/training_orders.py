@@ -1,0 +1,245 @@
+"""Orders the trials of a training, follows them on the chain, and keeps their states on disk.
+
+A run orders each trial at most once, so it never costs more than its quote. It does not order a
+refunded trial again by itself: each new draw is another chance for one owner to get both seats.
+"""
+
+from dataclasses import dataclass, field
+from typing import Any, Final
+
+import trio
+
+from compute.fitting.api import FitPlan, PlannedTrial, read_state
+from compute.sdk.batch_journal import PartJournal, cancel_request
+from compute.sdk.batch_orders import OPEN_MAX, PATIENCE_S, RESENDING_BLOCKS
+from compute.sdk.training_ledger import (
+    count_fees,
+    explain_refund,
+    find_training,
+    send_again,
+    send_noted,
+)
+from p2p_aios.codec.cid import format_cid, matches
+from p2p_aios.crypto.keys import KeyPair, format_address
+from p2p_aios.errors import Invalid, Unavailable, require
+from p2p_aios.ledger.compute.trainings.queries import ListPassedParts, list_passed_parts
+from p2p_aios.ledger.compute.trainings.records import PassedPart, TrainingJob, TrainingStatus
+from p2p_aios.progress import ProgressEvent, ProgressListener
+from p2p_aios.sdk.client import Client
+from p2p_aios.sdk.transactions import require_success
+from p2p_aios.types.trainings import STATE_BYTES_MAX, TRAINING_SEATS, SubmitTraining
+from p2p_aios.units import Cid, Hash
+
+QUIET_S: Final = 20.0
+"""A shorter wait is not told."""
+_READS_PER_S: Final = 8
+"""Of a large search, each trial is read less often than once a block."""
+
+
+@dataclass(slots=True)
+class BoughtTrial:
+    """What a run knows of one trial."""
+
+    number: int
+    """Its place in the plan and in the journal."""
+    planned: PlannedTrial
+    id: Hash
+    training: TrainingJob | None
+    order: SubmitTraining | None = None
+    """It is due, until a block has it."""
+    passed: list[PassedPart] = field(default_factory=list)
+    """The journal has their states."""
+    wait: str = ""
+    """For what it waits, since `wait_s`. That is None once it is told."""
+    wait_s: float | None = None
+
+    @property
+    def paid_parts(self) -> int:
+        return self.training.part if self.training else 0
+
+    @property
+    def is_open(self) -> bool:
+        return self.training is not None and self.training.status.is_open
+
+    @property
+    def has_passed(self) -> bool:
+        return self.training is not None and self.training.status is TrainingStatus.PASSED
+
+    @property
+    def is_over(self) -> bool:
+        return not (self.order or self.is_open) and len(self.passed) == self.paid_parts
+
+    @property
+    def parts(self) -> int:
+        """Fewer than planned, if it has stopped early."""
+        return self.paid_parts if self.has_passed else self.planned.work.parts
+
+
+@dataclass
+class TrialOrders:
+    """One run of a training on the network."""
+
+    _client: Client
+    _key: KeyPair
+    _plan: FitPlan
+    _journal: PartJournal
+    _trials: list[BoughtTrial]
+    _on_progress: ProgressListener
+
+    async def run(self) -> None:
+        """Go on until all trials have ended, and the journal has their states.
+
+        Raises Invalid: `job_refunded`, `job_cancelled`. Raises Unavailable after `PATIENCE_S`.
+        """
+        params = await self._client.params()
+        block_s = params.block_interval_ms / 1000
+        request = cancel_request(self._journal.path, self._key.address)
+        request.unlink(missing_ok=True)  # It may be left over. Whoever still waits asks again.
+        looks, failed_s = 0, None
+        while left := [trial for trial in self._trials if not trial.is_over]:
+            await trio.sleep(max(block_s, len(left) / _READS_PER_S) if looks else block_s)
+            if request.exists():
+                raise Invalid("job_cancelled", "the training was cancelled")
+            try:
+                await self._look(left, looks)
+                looks, failed_s = looks + 1, None
+            except Unavailable as fault:
+                if failed_s is None:
+                    failed_s = trio.current_time()
+                    self._on_progress(ProgressEvent("waiting", f"trying again: {fault.message}"))
+                elif trio.current_time() > failed_s + PATIENCE_S:
+                    raise
+                looks = 0
+        for trial in self._trials:
+            if not trial.has_passed:
+                name = f"trial {trial.number + 1}" if len(self._trials) > 1 else "the training"
+                raise explain_refund(require(trial.training, "it has ended"), name, params)
+
+    async def _look(self, trials: list[BoughtTrial], looks: int) -> None:
+        """looks: since the start or the last failure, after which another node may answer."""
+        if looks == 0 and any(trial.order or trial.is_open for trial in trials):
+            await self._client.blobs.put_missing([*self._plan.blobs.values()])
+        if looks % RESENDING_BLOCKS == 0:
+            await send_again(self._client, self._journal)
+        decided = await count_fees(self._client, self._journal)
+        for trial in trials:
+            await self._follow(trial)
+            status = decided.get(trial.number)
+            if (
+                trial.order
+                and status
+                and isinstance(status.transaction.body.action, SubmitTraining)
+            ):
+                require_success(status)
+            await self._order(trial)
+
+    async def _order(self, trial: BoughtTrial) -> None:
+        """A trial that was cancelled must end first."""
+        entries = self._journal.parts
+        is_full = sum(bool(entry.signed) for entry in entries) >= OPEN_MAX
+        if trial.order is None or trial.is_open or entries[trial.number].signed or is_full:
+            return
+        if trial.passed:
+            await self._client.blobs.put_missing([await self._fetch(trial.passed[-1].state)])
+        await send_noted(
+            self._client, self._key, self._journal, trial.number, trial.id, trial.order
+        )
+
+    async def _follow(self, trial: BoughtTrial) -> None:
+        before, training = trial.training, await find_training(self._client, trial.id)
+        if training is None or (before and training.since < before.since):
+            self._tell_wait(trial, "waits for a block with its order")  # or this node is behind
+            return
+        trial.training = training
+        if before is None or training.submitted != before.submitted:
+            trial.order, before = None, None
+            self._tell(trial, "ordered", f"ordered as {trial.id.hex()}")
+        if trial.has_passed:
+            trial.order = None
+        self._tell_of_workers(trial, before, training)
+        if len(trial.passed) < training.part:
+            await self._collect(trial)
+        self._tell_wait(trial, _describe_wait(training))
+
+    async def _collect(self, trial: BoughtTrial) -> None:
+        asked = ListPassedParts(trial.id, len(trial.passed))
+        parts = await self._client.read(list_passed_parts, asked)
+        for part in parts[: trial.paid_parts - len(trial.passed)]:
+            state = read_state(await self._fetch(part.state))
+            trial.passed.append(part)
+            text = f"part {len(trial.passed)} of {trial.parts} has passed, step {state.steps:,}"
+            if state.failure:
+                text += f", but {state.failure.as_error().message}"
+            elif state.loss is not None:
+                text += f", loss {state.loss:.4g}"
+            self._tell(
+                trial,
+                "part",
+                text,
+                part=len(trial.passed),
+                parts=trial.parts,
+                step=state.steps,
+                loss=state.loss,
+                state=format_cid(part.state),
+                done=sum(len(other.passed) for other in self._trials),
+                total=sum(other.parts for other in self._trials),
+            )
+
+    async def _fetch(self, cid: Cid) -> bytes:
+        """The state with this hash, which the journal then has."""
+        if matches(cid, kept := self._journal.load_blob(cid)):
+            return kept
+        if (state := await self._client.blobs.find(cid, STATE_BYTES_MAX)) is None:
+            raise Unavailable(
+                "blob_unavailable",
+                "the node cannot get the state of a paid part; ask another with --rpc, train here "
+                "with --local, or pay anew with another --attempt",
+            )
+        self._journal.keep_blob(cid, state)
+        return state
+
+    def _tell_of_workers(
+        self, trial: BoughtTrial, before: TrainingJob | None, training: TrainingJob
+    ) -> None:
+        for worker in map(format_address, training.missed[len(before.missed) if before else 0 :]):
+            text = f"{worker} was late or has left, and loses its seat"
+            self._tell(trial, "replaced", text, worker=worker)
+        struck = self._journal.parts[trial.number].struck
+        if caught := [worker for worker in training.struck if worker not in struck]:
+            self._journal.note(trial.number, struck=(*struck, *caught))
+        for worker in map(format_address, caught):
+            text = f"{worker} was caught with a wrong result, and loses its bond and its seat"
+            self._tell(trial, "struck", text, worker=worker)
+
+    def _tell_wait(self, trial: BoughtTrial, wait: str) -> None:
+        now_s = trio.current_time()
+        if wait != trial.wait:
+            trial.wait, trial.wait_s = wait, now_s
+        if wait and trial.wait_s is not None and now_s >= trial.wait_s + QUIET_S:
+            trial.wait_s = None
+            self._tell(trial, "waiting", wait)
+
+    def _tell(self, trial: BoughtTrial, event: str, text: str, **figures: Any) -> None:
+        if len(self._trials) > 1:
+            text = f"trial {trial.number + 1} of {len(self._trials)}: {text}"
+        named = {"trial": trial.number + 1, "trials": len(self._trials), "id": trial.id.hex()}
+        self._on_progress(ProgressEvent(event, text, named | figures))
+
+
+def _describe_wait(training: TrainingJob) -> str:
+    """Empty while both workers calculate, and after the end."""
+    start = f"part {training.part + 1} waits for"
+    unsealed = [seat for seat in training.seats if seat.seal is None]
+    if not training.status.is_open:
+        return ""
+    if training.status is TrainingStatus.SEALED:
+        return f"{start} its workers to upload the state"
+    if training.status is not TrainingStatus.CALCULATING:
+        return f"{start} the validators to {'repeat' if training.is_disputed else 'check'} it"
+    if len(training.seats) < TRAINING_SEATS:
+        return f"{start} a worker that fits; see `aios worker list`"
+    if any(seat.deadline is None for seat in unsealed):
+        return f"{start} a busy worker"
+    if len(unsealed) == 1:
+        return f"{start} {format_address(unsealed[0].worker)}, until block {unsealed[0].deadline}"
+    return ""

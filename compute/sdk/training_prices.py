@@ -1,0 +1,107 @@
+"""What the parts of a training pay, how long they may take, and which workers fit them."""
+
+from collections.abc import Sequence
+from dataclasses import dataclass
+from statistics import median_low
+from typing import Final
+
+from compute.fitting.api import PART_MS, FitPlan, PlannedTrial
+from compute.sdk.batch_prices import (
+    PAY_PER_FEE,
+    PRICE_PER_S,
+    BatchTerms,
+    JobTariff,
+    require_audits,
+)
+from p2p_aios.errors import Invalid
+from p2p_aios.ledger.compute.queries import BatchOffer, GetOffers, get_offers
+from p2p_aios.params import Params
+from p2p_aios.sdk.client import Client
+from p2p_aios.types.compute import WorkerCondition
+from p2p_aios.types.datasets import DataUse
+from p2p_aios.types.pretrained import TABLES_ONLY, PretrainedBase
+from p2p_aios.types.trainings import TRAINING_ARITHMETIC, TRAINING_SEATS, SubmitTraining
+from p2p_aios.units import Amount, format_amount
+
+_FETCHED_BYTES_PER_S: Final = 1 << 20
+_DRAWN: Final = (WorkerCondition.READY, WorkerCondition.MISSED)
+
+
+@dataclass(frozen=True, slots=True)
+class TrainingTerms:
+    """How a training is ordered. None of this changes the model."""
+
+    price: Amount | None = None
+    """For one part, to each of its two workers. By default it follows from the estimated work."""
+    window_blocks: int | None = None
+    """The time limit of a part."""
+    data: DataUse | None = None
+    """The registered dataset from which the rows come."""
+    attempt: int = 0
+    """Another number orders the same training anew, and pays it again."""
+
+    def check(self, params: Params) -> None:
+        """Raises Invalid(`arguments_malformed`)."""
+        BatchTerms(window_blocks=self.window_blocks).check(params)
+        if not 0 <= self.attempt < 2**32:
+            raise Invalid("arguments_malformed", f"--attempt must be from 0 to {2**32 - 1}")
+
+
+async def find_trainers(client: Client, base: PretrainedBase | None) -> list[BatchOffer]:
+    """List the workers that can be drawn. Raises Invalid: `no_worker`, `base_not_accepted`."""
+    offers = await client.read(get_offers, GetOffers(base))
+    title = base.title if base else "tables"
+    workers = [
+        offer
+        for offer in offers.workers
+        if offer.condition in _DRAWN and offer.arithmetic >= TRAINING_ARITHMETIC
+    ]
+    if len(workers) < TRAINING_SEATS:
+        raise Invalid(
+            "no_worker",
+            f"a training needs two running workers that can train and accept {title}, and this "
+            f"network has {len(workers)}; start one with `aios worker join --allow-batch "
+            f"{'MODEL' if base else TABLES_ONLY}`, or train here with --local",
+        )
+    require_audits(offers, title)
+    return workers
+
+
+def write_training_order(
+    plan: FitPlan,
+    trial: PlannedTrial,
+    terms: TrainingTerms,
+    tariff: JobTariff,
+    workers: Sequence[BatchOffer],
+) -> SubmitTraining:
+    """Choose the payment and the time limit. Raises Invalid: `price_too_low`, `no_worker`."""
+    payment = _choose_payment(trial, terms, tariff, sorted(offer.cover for offer in workers))
+    # Even a short part may share its core with two of the full length.
+    mean_ms = (trial.part_ms + 2 * max(trial.part_ms, PART_MS)) // 3
+    fetching_s = sum(len(plan.blobs[cid]) for cid in trial.work.blobs) // _FETCHED_BYTES_PER_S
+    window = terms.window_blocks or tariff.usual_window(trial.work.base, mean_ms, fetching_s)
+    return SubmitTraining(trial.work, payment, window, terms.attempt, terms.data)
+
+
+def _choose_payment(
+    trial: PlannedTrial, terms: TrainingTerms, tariff: JobTariff, covers: Sequence[Amount]
+) -> Amount:
+    fees = Amount(2 * tariff.receipt_fee)  # to seal, and to reveal
+    payment = terms.price
+    if payment is None:
+        wanted = PRICE_PER_S * trial.part_ms // 1000 + PAY_PER_FEE * fees
+        # A payment that only the largest bonds cover would give their owner both seats.
+        payment = Amount(min(wanted, median_low(covers)))
+    if payment <= fees:
+        raise Invalid(
+            "price_too_low",
+            f"a worker would get {format_amount(payment)} AIOS for a part, and pay up to "
+            f"{format_amount(fees)} in fees; raise --price",
+        )
+    if payment > covers[-TRAINING_SEATS]:
+        raise Invalid(
+            "no_worker",
+            f"a part pays {format_amount(payment)} AIOS, but no two workers have bonds that cover "
+            f"more than {format_amount(covers[-TRAINING_SEATS])}; lower --price",
+        )
+    return payment

@@ -1,0 +1,319 @@
+"""Training as a job: fits a model to the rows of a file, on workers or here.
+
+with open_training("houses.csv", "model", FitOptions(label="price")) as training:
+    quote = await training.quote(client, key)
+    summary = await training.run(client, key)
+"""
+
+import shutil
+from collections.abc import Iterator
+from contextlib import contextmanager
+from dataclasses import dataclass, replace
+from functools import partial
+from pathlib import Path
+from typing import Final
+
+import trio
+
+from compute.export.api import check_place
+from compute.fitting.api import (
+    PART_MS,
+    FinishedFit,
+    FitOptions,
+    FitPlan,
+    StateStore,
+    finish_training,
+    run_locally,
+)
+from compute.fitting.folder.api import (
+    SavedFit,
+    compare_scores,
+    list_weaknesses,
+    prove_trainings,
+    write_training,
+)
+from compute.planning.training_job import plan_training
+from compute.pretrained.api import OnStep, quietly
+from compute.sdk.batch_journal import BatchCost, PartEntry, PartJournal, open_part_journal
+from compute.sdk.batch_prices import JobTariff, read_tariff, require_funds
+from compute.sdk.training_ledger import (
+    cancel_training,
+    count_fees,
+    find_training,
+    find_trials,
+    goes_on,
+    training_journal_place,
+)
+from compute.sdk.training_orders import BoughtTrial, TrialOrders
+from compute.sdk.training_prices import TrainingTerms, find_trainers, write_training_order
+from p2p_aios.crypto.hashing import sha256
+from p2p_aios.crypto.keys import KeyPair
+from p2p_aios.errors import Invalid, require
+from p2p_aios.ledger.membership.queries import list_members
+from p2p_aios.ledger.query import NoParameters
+from p2p_aios.progress import ProgressListener, ignore_progress
+from p2p_aios.sdk.chapters import require_chapter
+from p2p_aios.sdk.client import Client
+from p2p_aios.sdk.datasets.training import check_training_data
+from p2p_aios.tables.s3 import is_s3, local_copy
+from p2p_aios.types.compute import CancelJob
+from p2p_aios.types.trainings import TRAINING_SEATS, SubmitTraining, training_id
+from p2p_aios.units import Address, Amount, Cid, Hash
+
+__all__ = ["FitOptions", "TrainingTerms", "cancel_training", "open_training"]
+
+_USUAL_TERMS: Final = TrainingTerms()
+_NOTHING: Final = Amount(0)
+
+
+@dataclass(frozen=True, slots=True)
+class TrainingQuote:
+    """`payment` and `fees` are the most that a run adds to `spent`."""
+
+    trainings: tuple[Hash, ...]
+    """The id that each trial has or gets on the chain."""
+    parts: int
+    """Of all trials, if none stops early."""
+    unordered_parts: int
+    workers: int
+    """Those that can be drawn for the unordered parts."""
+    payment: Amount
+    """To both workers of these parts."""
+    fees: Amount
+    """With those for cancelling."""
+    spent: Amount
+    """By earlier runs, with their fees, and what is still in escrow."""
+    is_private: bool
+    """Whether only members can read the network."""
+
+
+@dataclass(frozen=True, slots=True)
+class TrainingSummary:
+    """Of all runs that the training took."""
+
+    out: str
+    trials: int
+    failed_trials: int
+    best_trial: int
+    """From 1. The next three fields are about it."""
+    validation_loss: float
+    scores: dict[str, str]
+    """On the test rows, as the card shows them."""
+    state: Cid
+    """The hash of its last state, which is the same wherever it was calculated."""
+    parts: int
+    trainings: tuple[Hash, ...] = ()
+    """The id of each trial on the chain."""
+    audited_parts: int = 0
+    """Those that validators have repeated, too."""
+    workers: tuple[Address, ...] = ()
+    struck: tuple[Address, ...] = ()
+    paid: Amount = _NOTHING
+    fees: Amount = _NOTHING
+
+
+@contextmanager
+def open_training(
+    source: str | Path,
+    out: str | Path,
+    options: FitOptions,
+    *,
+    overwrite: bool = False,
+    on_progress: OnStep = quietly,
+    part_ms: int = PART_MS,
+) -> Iterator["FileTraining"]:
+    """Lock the output, and prepare the rows. source: a file, a dataset, or s3://BUCKET/KEY.
+
+    part_ms: the estimated work of a part. Raises as `check_place` and `plan_training`.
+    """
+    if is_s3(out):
+        raise Invalid("arguments_malformed", "--out must be a folder of this machine")
+    check_place(Path(out), may_replace=overwrite)
+    with open_part_journal(training_journal_place(out)) as journal, local_copy(source) as file:
+        plan = plan_training(file, options, on_progress, part_ms)
+        yield FileTraining(plan, file, Path(out).resolve(), overwrite, journal)
+
+
+@dataclass
+class FileTraining:
+    """Prepared rows and the place of their model, from `open_training`."""
+
+    plan: FitPlan
+    _source: Path
+    _out: Path
+    _may_overwrite: bool
+    _journal: PartJournal
+
+    def __post_init__(self) -> None:
+        self.notes = list(self.plan.warnings)
+        """What the user should know about the rows and the model."""
+        self._trials: list[BoughtTrial] = []
+        self._quoted: tuple[Hash, Address, TrainingTerms] | None = None
+
+    @property
+    def has_passed(self) -> bool:
+        """Whether the chain has passed the last part of each trial."""
+        return bool(self._trials) and all(trial.has_passed for trial in self._trials)
+
+    def cost(self) -> BatchCost:
+        """What all runs have spent, at the last look at the chain."""
+        trainings = [trial.training for trial in self._trials if trial.training]
+        paid = sum(training.paid for training in trainings)
+        locked = sum(training.escrow for training in trainings)
+        return BatchCost(Amount(paid), self._journal.cost().fees, Amount(locked))
+
+    def run_here(self, on_progress: ProgressListener = ignore_progress) -> TrainingSummary:
+        """Train on this machine, to the same bytes as `run`. It continues an earlier call."""
+        states = self._out.with_name(f".{self._out.name}.states")
+        store = StateStore(states)
+        try:
+            finished = run_locally(self.plan, store, on_progress)
+        except Invalid:
+            shutil.rmtree(states, ignore_errors=True)  # It would fail in the same way again.
+            raise
+        saved = write_training(self._out, finished, store.load, may_replace=self._may_overwrite)
+        shutil.rmtree(states)
+        return self._summarize(finished, saved)
+
+    async def quote(
+        self, client: Client, key: KeyPair, terms: TrainingTerms = _USUAL_TERMS
+    ) -> TrainingQuote:
+        """Check the network, and fix the price of the next `run`. It sends no rows or orders.
+
+        Raises Invalid: `unknown_action`, `no_worker`, `base_not_accepted`, `price_too_low`,
+        `funds_insufficient`, `training_differs`; and as `check_training_data`.
+        """
+        self._quoted = None
+        await require_trainings(client)
+        (chain, _), tariff = await client.chain(), await read_tariff(client)
+        terms.check(tariff.params)
+        await self._find_trials(client, key.address, terms)
+        workers = await self._write_orders(client, key, terms, tariff)
+        unordered = payment = fees = 0
+        for trial in self._trials:
+            if trial.order is not None:
+                parts = trial.parts - trial.paid_parts
+                unordered += parts
+                payment += parts * TRAINING_SEATS * trial.order.payment
+                fees += tariff.fee(trial.order) + tariff.fee(CancelJob(trial.id))
+        await require_funds(client, key.address, payment + fees, "training")
+        cost, self._quoted = self.cost(), (chain, key.address, terms)
+        return TrainingQuote(
+            trainings=tuple(trial.id for trial in self._trials),
+            parts=sum(trial.parts for trial in self._trials),
+            unordered_parts=unordered,
+            workers=workers,
+            payment=Amount(payment),
+            fees=Amount(fees),
+            spent=Amount(cost.paid + cost.fees + cost.locked),
+            is_private=(await client.read(list_members, NoParameters())).is_private,
+        )
+
+    async def run(
+        self,
+        client: Client,
+        key: KeyPair,
+        terms: TrainingTerms = _USUAL_TERMS,
+        on_progress: ProgressListener = ignore_progress,
+    ) -> TrainingSummary:
+        """Send the rows, pay and write the model, without asking. It continues an earlier run.
+
+        Raises Invalid: `job_refunded`, `job_cancelled`; and as `quote` and `finish_training`.
+        """
+        if self._quoted != ((await client.chain())[0], key.address, terms):
+            await self.quote(client, key, terms)
+        journal, trials, self._quoted = self._journal, self._trials, None
+        await TrialOrders(client, key, self.plan, journal, trials, on_progress).run()
+        states = [[part.state for part in trial.passed] for trial in trials]
+        load, ids = journal.load_blob, tuple(trial.id for trial in trials)
+        finished = await trio.to_thread.run_sync(finish_training, self.plan, states, load)
+        proofs = await prove_trainings(client, ids)
+        write = partial(write_training, proofs=proofs, may_replace=self._may_overwrite)
+        saved = await trio.to_thread.run_sync(write, self._out, finished, load)
+        journal.finish(b"", b"")
+        passed, cost = [part for trial in trials for part in trial.passed], self.cost()
+        return replace(
+            self._summarize(finished, saved),
+            trainings=ids,
+            audited_parts=sum(part.is_repeated for part in passed),
+            workers=tuple(sorted({worker for part in passed for worker in part.workers})),
+            struck=tuple(sorted({worker for entry in journal.parts for worker in entry.struck})),
+            paid=cost.paid,
+            fees=cost.fees,
+        )
+
+    async def _find_trials(self, client: Client, account: Address, terms: TrainingTerms) -> None:
+        """Find out how far earlier runs have come."""
+        ids = [training_id(account, trial.work, terms.attempt) for trial in self.plan.trials]
+        await self._claim_journal(client, account, ids)
+        self._trials = []
+        for number, (planned, id) in enumerate(zip(self.plan.trials, ids, strict=True)):
+            if training := await find_training(client, id):
+                if training.order.data != terms.data:
+                    raise Invalid(
+                        "training_differs",
+                        "this training was ordered with another --dataset, --purpose or --promise; "
+                        "restore them, or pay anew with another --attempt",
+                    )
+                self._journal.note(number, job=id)
+            self._trials.append(BoughtTrial(number, planned, id, training))
+
+    async def _claim_journal(self, client: Client, account: Address, ids: list[Hash]) -> None:
+        """Begin it anew if it is that of another training, which must have ended."""
+        journal, (chain, _) = self._journal, await client.chain()
+        identity = sha256(b"".join(ids))
+        if journal.read("fact", "chain") == chain:
+            await count_fees(client, journal)
+            if journal.read("fact", "identity") == identity:
+                return
+            earlier = (await find_trials(client, journal)).values()
+            if any(entry.signed for entry in journal.parts) or any(map(goes_on, earlier)):
+                raise Invalid(
+                    "training_differs",
+                    "the unfinished training for this output has other rows, other options or "
+                    f"another key; restore them, or end it with `aios job cancel {self._out}`",
+                )
+        journal.begin(identity, [PartEntry(0, 0, trial.part_ms) for trial in self.plan.trials])
+        journal.note_fact("submitter", account)
+        journal.note_fact("chain", chain)
+
+    async def _write_orders(
+        self, client: Client, key: KeyPair, terms: TrainingTerms, tariff: JobTariff
+    ) -> int:
+        """Give an order to each trial that needs one. Returns how many workers fit all of them."""
+        due = [
+            trial
+            for trial in self._trials
+            if trial.training is None or not (trial.has_passed or goes_on(trial.training))
+        ]
+        if not due:
+            return 0
+        await check_training_data(client, key, self._source, terms.data, self.notes.append)
+        workers, highest = await find_trainers(client, due[0].planned.work.base), 0
+        for trial in due:
+            entry = self._journal.parts[trial.number]
+            if entry.signed and isinstance(sent := entry.read_signed().action, SubmitTraining):
+                trial.order = sent  # It may be on its way, so its price holds.
+            else:
+                trial.order = write_training_order(self.plan, trial.planned, terms, tariff, workers)
+            highest = max(highest, trial.order.payment)
+        return sum(offer.cover >= highest for offer in workers)
+
+    def _summarize(self, finished: FinishedFit, saved: SavedFit) -> TrainingSummary:
+        self.notes += list_weaknesses(saved)
+        best = finished.trials[finished.best]
+        return TrainingSummary(
+            out=str(self._out),
+            trials=len(finished.trials),
+            failed_trials=sum(trial.failure is not None for trial in finished.trials),
+            best_trial=finished.best + 1,
+            validation_loss=require(best.validation_loss, "it has a model"),
+            scores={title: figure for title, figure, _ in compare_scores(saved).rows},
+            state=best.states[-1],
+            parts=sum(len(trial.states) for trial in finished.trials),
+        )
+
+
+async def require_trainings(client: Client) -> None:
+    """Raises Invalid(`unknown_action`)."""
+    await require_chapter(client, "compute", 4, "a training")

@@ -1,0 +1,256 @@
+"""`aios job run train`: fits a model to the rows of a file, on the workers of the network."""
+
+import shlex
+import time
+from contextlib import ExitStack
+from dataclasses import asdict, dataclass
+from itertools import takewhile
+from typing import TYPE_CHECKING, Annotated, Any, ClassVar
+
+import typer
+
+from p2p_aios.cli.job.result import tell_notes
+from p2p_aios.cli.shell.arguments import (
+    KeyOption,
+    PassphraseOption,
+    checked,
+    is_confirmed,
+    parse_id,
+    unlock,
+)
+from p2p_aios.cli.shell.display import emit_fields
+from p2p_aios.cli.shell.model_options import parse_choice
+from p2p_aios.cli.shell.optiongroup import spread
+from p2p_aios.cli.shell.progress import LINE_S, open_steps, print_progress
+from p2p_aios.cli.shell.session import ask, current
+from p2p_aios.cli.shell.signing import show_amount
+from p2p_aios.cli.shell.table_options import TableReading
+from p2p_aios.codec.cid import format_cid
+from p2p_aios.crypto.keys import KeyPair, format_address
+from p2p_aios.errors import AiosError, Invalid
+from p2p_aios.progress import ProgressEvent, ProgressListener
+from p2p_aios.system.terminal import warn
+from p2p_aios.types.datasets import PROMISES, DataUse, Purpose
+from p2p_aios.units import Amount, Hash, format_amount, parse_amount
+
+if TYPE_CHECKING:
+    from compute.sdk.trainings import (
+        FileTraining,
+        FitOptions,
+        TrainingQuote,
+        TrainingSummary,
+        TrainingTerms,
+    )
+
+
+def _option(name: str, metavar: str, text: str) -> Any:
+    return typer.Option(f"--{name}", metavar=metavar, help=text, show_default=False)
+
+
+@dataclass(frozen=True, slots=True)
+class FitFlags:
+    HEADING: ClassVar[str] = "The training (chosen for you, unless you say it)"
+
+    model: Annotated[str | None, _option("model", "KIND", "trees, linear, mlp or lora.")] = None
+    base: Annotated[
+        str | None,
+        _option("base", "MODEL", "Adapt it with LoRA: a folder, or OWNER/NAME of Hugging Face."),
+    ] = None
+    search: Annotated[int, _option("search", "N", "Try N settings, and keep the best.")] = 1
+    goal: Annotated[str | None, _option("goal", "GOAL", "classification or regression.")] = None
+    ignore: Annotated[
+        list[str] | None, _option("ignore", "COLUMN", "Neither learn nor send it. Repeatable.")
+    ] = None
+    seed: Annotated[int, _option("seed", "N", "For all random choices. Default: 0.")] = 0
+    epochs: Annotated[int | None, _option("epochs", "N", "mlp, lora: passes over the rows.")] = None
+    batch: Annotated[int | None, _option("batch", "N", "mlp, lora: rows of a step.")] = None
+    rate: Annotated[str | None, _option("rate", "NUMBER", "mlp, lora: the learning rate.")] = None
+    hidden: Annotated[str | None, _option("hidden", "N,N,…", "mlp: widths of its layers.")] = None
+    max_tokens: Annotated[int | None, _option("max-tokens", "N", "lora: cut longer texts.")] = None
+    lora_layers: Annotated[int | None, _option("lora-layers", "N", "Adapt the last N.")] = None
+    lora_rank: Annotated[int | None, _option("lora-rank", "N", "The adapter's rank.")] = None
+
+    def options(self, label: str | None, reading: TableReading) -> "FitOptions":
+        """Raises Invalid: `wish_malformed`, `table_option_wrong`."""
+        from compute.sdk.trainings import FitOptions
+        from p2p_aios.cli.learn.options import parse_widths
+
+        texts = reading.texts_besides(label or "")
+        if self.base and len(texts) > 1:
+            raise typer.BadParameter("a --base reads one column; name it with --text")
+        parsed = {
+            "text": texts[0] if len(texts) == 1 else None,
+            "ignore": tuple(self.ignore or ()),
+            "hidden": parse_widths(self.hidden),
+        }
+        return FitOptions(label, reading=reading.options(), **asdict(self) | parsed)
+
+
+@dataclass(frozen=True, slots=True)
+class TrainingOrderFlags:
+    HEADING: ClassVar[str] = "The order"
+
+    price: Annotated[
+        str | None,
+        _option("price", "AMOUNT", "AIOS for a part, to each worker. Default: by work and fees."),
+    ] = None
+    window: Annotated[
+        int | None, _option("window", "BLOCKS", "Time limit for a part. Default: by work.")
+    ] = None
+    attempt: Annotated[
+        int, _option("attempt", "N", "Another number than 0 buys the same training anew.")
+    ] = 0
+    dataset: Annotated[
+        str | None, _option("dataset", "ID", "The registered dataset that INPUT comes from.")
+    ] = None
+    purpose: Annotated[
+        str | None,
+        _option("purpose", "PURPOSE", "commercial (default), research or health-research."),
+    ] = None
+    promise: Annotated[
+        list[str] | None,
+        _option("promise", "TERM", "A condition of the dataset that you keep. Repeatable."),
+    ] = None
+
+    def terms(self) -> "TrainingTerms":
+        from compute.sdk.trainings import TrainingTerms
+
+        price = None if self.price is None else checked(parse_amount)(self.price)
+        return TrainingTerms(price, self.window, self._data_use(), self.attempt)
+
+    def _data_use(self) -> DataUse | None:
+        if self.dataset is None:
+            if self.purpose or self.promise:
+                raise typer.BadParameter("--purpose and --promise need --dataset")
+            return None
+        known = {use.name.lower().replace("_", "-"): use for use in sorted(PROMISES)}
+        promised = {word.replace("_", "-") for word in self.promise or ()}
+        if promised - known.keys():
+            raise typer.BadParameter(f"--promise must be one of {', '.join(known)}")
+        purpose = checked(parse_choice)(Purpose, (self.purpose or "commercial").replace("-", "_"))
+        promises = tuple(use for word, use in known.items() if word in promised)
+        return DataUse((Hash(checked(parse_id)(self.dataset)),), purpose, promises)
+
+
+@spread
+def train(
+    source: Annotated[
+        str, typer.Argument(metavar="INPUT", help="A file, a dataset's folder, or s3://BUCKET/KEY.")
+    ],
+    out: Annotated[str, typer.Option("--out", "-o", metavar="FOLDER", help="For the model.")],
+    fit: FitFlags,
+    order: TrainingOrderFlags,
+    reading: TableReading,
+    label: Annotated[
+        str | None, _option("label", "COLUMN", "What the model predicts. Chats need none.")
+    ] = None,
+    overwrite: Annotated[
+        bool, typer.Option("--overwrite", "--force", help="Replace the model in FOLDER.")
+    ] = False,
+    is_local: Annotated[bool, typer.Option("--local", help="Train here, for free.")] = False,
+    yes: Annotated[bool, typer.Option("--yes", help="Send and pay without asking.")] = False,
+    key: KeyOption = "default",
+    passphrase_file: PassphraseOption = None,
+) -> None:
+    """Train a model on a table, texts or chats. Two workers calculate each step.
+
+    \b
+    aios job run train houses.csv --label price --search 16 -o model
+    aios job run train tickets.csv --text text --label topic --base OWNER/NAME -o model
+    aios job run train chats.jsonl --base HuggingFaceTB/SmolLM2-135M-Instruct -o model
+    """
+    from compute.sdk.trainings import open_training, require_trainings
+
+    options, terms = fit.options(label, reading), order.terms()
+    if is_local and terms.data:
+        raise typer.BadParameter("--dataset is checked by the chain, so it does not fit --local")
+    signer = None if is_local else unlock(key, passphrase_file)
+    if signer is not None:
+        ask(require_trainings)  # before a base is downloaded
+    with ExitStack() as stack:
+        with open_steps() as show:
+            opening = open_training(source, out, options, overwrite=overwrite, on_progress=show)
+            training = stack.enter_context(opening)
+        warn(*training.plan.notes)
+        tell_notes(training.notes)
+        if signer is None:
+            summary = training.run_here(_open_printer())
+        else:
+            summary = _buy(training, signer, terms, out, yes)
+    tell_notes(training.notes)
+    _tell_summary(summary)
+
+
+def _buy(
+    training: "FileTraining", key: KeyPair, terms: "TrainingTerms", out: str, yes: bool
+) -> "TrainingSummary":
+    quote = ask(lambda client: training.quote(client, key, terms))
+    tell_notes(training.notes)
+    if quote.unordered_parts:
+        _tell_quote(quote)
+        if not yes and not is_confirmed():
+            raise Invalid("batch_unconfirmed", "nothing was sent; --yes agrees to this")
+    else:
+        warn("All parts were ordered earlier, so this run costs nothing more.")
+    try:
+        return ask(lambda client: training.run(client, key, terms, _open_printer()))
+    except (AiosError, KeyboardInterrupt):
+        cost = training.cost()
+        warn(f"Paid so far: {format_amount(Amount(cost.paid + cost.fees))} AIOS, with fees.")
+        if not training.has_passed:
+            warn(
+                "Repeat the command to go on: no part is paid twice. What is still ordered is "
+                f"trained and paid without you, until `aios job cancel {shlex.quote(out)}` ends it."
+            )
+        raise
+
+
+def _tell_quote(quote: "TrainingQuote") -> None:
+    ordered, total = quote.parts - quote.unordered_parts, Amount(quote.payment + quote.fees)
+    readers = "All members of this private network" if quote.is_private else "Everybody"
+    warn(
+        f"Parts: at most {quote.parts:,}" + (f" (ordered earlier: {ordered:,})" if ordered else ""),
+        f"Workers: {quote.workers}. Two calculate each part, and both are paid.",
+        f"Price: at most {format_amount(total)} AIOS, "
+        f"of which {format_amount(quote.fees)} are fees",
+        f"{readers} can read and keep the rows with their labels, and the model.",
+    )
+
+
+def _open_printer() -> ProgressListener:
+    """Print all events, but of the steps of a local run only one from time to time."""
+    due_s, pause_s = 0.0, 1.0 if current().is_json else LINE_S
+
+    def show(event: ProgressEvent) -> None:
+        nonlocal due_s
+        if event.event != "step" or time.monotonic() >= due_s:
+            due_s = time.monotonic() + pause_s
+            print_progress(event, is_aside=True)
+
+    return show
+
+
+def _tell_summary(summary: "TrainingSummary") -> None:
+    told = asdict(summary) | {
+        "state": format_cid(summary.state),
+        "trainings": [id.hex() for id in summary.trainings],
+        "workers": [*map(format_address, summary.workers)],
+        "struck": [*map(format_address, summary.struck)],
+        "paid": show_amount(summary.paid),
+        "fees": show_amount(summary.fees),
+    }
+    if current().is_json:
+        emit_fields({"event": "done", **told})
+        return
+    told |= {
+        "validation_loss": f"{summary.validation_loss:.4g}",
+        "scores": "; ".join(f"{title} {figure}" for title, figure in summary.scores.items()),
+        "workers": len(summary.workers),
+        "struck": len(summary.struck),
+    }
+    if not summary.trainings:
+        told = dict(takewhile(lambda pair: pair[0] != "trainings", told.items()))
+    told.pop("trainings", None)
+    emit_fields(told)
+    naming = "publish" if summary.trainings else "import"
+    warn(f"Its README.md shows how to use the model. `aios model {naming}` puts it on the chain.")
