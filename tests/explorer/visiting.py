@@ -29,6 +29,17 @@ from tests.rpc.world import ALICE, BOB, GENESIS, TASK, WORKER, make_blocks
 
 CHROMIUM = find_chromium()
 JOB = SubmitJob(JobKind.EVALUATE, (cid_of(b"model"), cid_of(b"shard")), b"", Amount(AIOS), 60)
+PAGES_OF_EVERY_CHAIN = {
+    "epoch/99": "There is no such epoch yet",
+    "supply": "Supply",
+    "rules": "Rules",
+    "node": "This node",
+    "checks": "Checks",
+    "reads": "All reads",
+    "read/committee.get": "committee.get",
+    "search/nothing": "nothing",
+    "nowhere": "There is no such page",
+}
 needs_chromium = pytest.mark.skipif(CHROMIUM is None, reason="Chromium is not installed")
 
 
@@ -109,13 +120,5 @@ async def make_life(solo: Solo) -> dict[str, str]:
         "validators": "Validators",
         "epoch": "2",
         "epoch/0": "0",
-        "epoch/99": "There is no such epoch yet",
-        "supply": "Supply",
-        "rules": "Rules",
-        "node": "This node",
-        "checks": "Checks",
-        "reads": "All reads",
-        "read/committee.get": "committee.get",
-        "search/nothing": "nothing",
-        "nowhere": "There is no such page",
+        **PAGES_OF_EVERY_CHAIN,
     }
