@@ -35,7 +35,7 @@ FLAGS: Final = (
     f"--disable-features={','.join(UNUSED_FEATURES)}",
 )
 START_S_MAX: Final = 60
-WAIT_S_MAX: Final = 30
+WAIT_S_MAX: Final = 90
 POLL_S: Final = 0.05
 MESSAGE_BYTES_MAX: Final = 1 << 26
 

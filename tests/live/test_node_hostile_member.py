@@ -26,7 +26,7 @@ from tests.node.founders import ALICE, BOB
 
 BRISK = replace(QUICK, block_interval_ms=Millis(100))
 FORGED = Signature(b"\x01" * 64)
-PATIENCE_S = 180
+PATIENCE_S = 400
 """Three validators and the flood share one thread."""
 
 

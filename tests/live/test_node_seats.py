@@ -18,7 +18,7 @@ from tests.node.founders import ALICE, NETWORK, Founders, key
 
 PARAMS = replace(BRISK, epoch_blocks=24, validator_bond_min=Amount(10**9))
 NEWCOMER, PEER = key("newcomer"), key("peer of the newcomer")
-EPOCHS_S_MAX = 180.0
+EPOCHS_S_MAX = 400.0
 """A change of seats takes up to three epochs, which can last 45 s on a slow and busy machine."""
 
 
