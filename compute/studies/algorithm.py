@@ -92,6 +92,8 @@ class StudyFacts:
     """That of the algorithm. Shared steps must keep the questions and words of each version."""
     unused: set[str] = field(default_factory=set)
     """The algorithm adds the columns that it leaves out, so that no check warns of them."""
+    level_orders: Mapping[str, tuple[str, ...]] = field(default_factory=dict)
+    """The levels of derived columns that have an order, such as bands. Some may have no rows."""
 
     def sites_with(self, column: str, *kinds: CellKind) -> list[str]:
         pairs = zip(self.sites, self.kinds[column], strict=True)
