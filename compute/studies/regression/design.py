@@ -5,7 +5,7 @@ whole row in XᵀX.
 """
 
 from collections.abc import Iterator, Mapping, Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from decimal import Decimal
 from fractions import Fraction
 from functools import cache
@@ -29,6 +29,7 @@ from compute.studies.regression.terms import (
     ModelTerm,
     check_width,
     code_terms,
+    name_term,
 )
 from compute.studies.ring import SumLayout
 from compute.studies.rows import UNLISTED, RowChunk, SiteRows
@@ -55,6 +56,8 @@ class Design:
     centres: tuple[float, ...]
     scales: tuple[float, ...]
     levels: tuple[tuple[Factor, tuple[str, ...]], ...]
+    terms: tuple[ModelTerm, ...] = field(default=(), compare=False)
+    """In the order of the formula, which is not that of `columns`."""
 
     @property
     def names(self) -> tuple[str, ...]:
@@ -71,6 +74,11 @@ class Design:
         for place, values in enumerate(_column_values(self.columns, chunk)):
             matrix[:, first + place] = (values - self.centres[place]) / self.scales[place]
         return matrix
+
+    def places(self, term: ModelTerm) -> list[int]:
+        """Find the coefficients of a term among `names`."""
+        columns = enumerate(self.columns, len(self.intercepts))
+        return [place for place, column in columns if column.term == term]
 
     def contrast(self, place: int) -> list[Decimal]:
         """Weights that make a coefficient in the data's units from those of `matrix`."""
@@ -112,7 +120,8 @@ def plan_design(
         # The mean's part keeps a column that varies only by rounding from being magnified.
         part = mean if intercepts is None else mean / 2**20
         scales.append(float((variance + part**2).sqrt()) or 1.0)
-    return Design(intercepts or (), columns, tuple(centres), tuple(scales), tuple(levels.items()))
+    coded = tuple(levels.items())
+    return Design(intercepts or (), columns, tuple(centres), tuple(scales), coded, tuple(terms))
 
 
 def check_counts(counts: Sequence[int], name: str, study: StudyFacts) -> None:
@@ -177,7 +186,7 @@ def _check_cells(
         return
     counting = CountCrossing if study.version == 1 else CountCrossingSites
     total = yield counting(crossed, tuple(f for f in term if f not in splits))
-    check_counts(total[::2], name := ":".join(factor.name for factor in term), study)
+    check_counts(total[::2], name := name_term(term), study)
     if 1 in total[1::2] and not study.rules.allows_site_figures:
         part = "" if study.version == 1 else " or a part of them (--where can exclude a level)"
         raise Invalid(

@@ -7,8 +7,10 @@ from typing import Annotated, Final, NoReturn
 
 from compute.studies.regression.terms import (
     CATEGORY,
+    EXPRESSION,
     FACTORS_MAX,
     NUMERAL,
+    SPLINE,
     TRANSFORMS,
     WITH_REFERENCE,
     Factor,
@@ -97,6 +99,15 @@ def parse_factor(text: str) -> Factor:
     except Invalid:
         return Factor(text)
     return factor
+
+
+def require_first_version(terms: Iterable[ModelTerm]) -> None:
+    """Refuse what release 0.13.0 cannot calculate. Raises Invalid(`study_malformed`)."""
+    for term in terms:
+        for factor in term:
+            if factor.form == SPLINE or EXPRESSION.fullmatch(factor.column):
+                why = f"the term {quoted(factor.name)} needs version 2 of this kind of study"
+                raise Invalid("study_malformed", why)
 
 
 class _FormulaReader:

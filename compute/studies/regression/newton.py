@@ -94,6 +94,17 @@ class SymmetricSolver:
         """vectorᵀ A⁻¹ vector."""
         return dot(reduced := self.reduce(vector), self._divide(reduced))
 
+    def inverse(self) -> list[list[Decimal]]:
+        """A⁻¹, with zeros for what was left out. It grows from its last row (Takahashi, 1973)."""
+        inverse: list[list[Decimal]] = []
+        for place, pivot in reversed(list(enumerate(self.pivots))):
+            below = [row[place] for row in self._lower[place + 1 :]]
+            edge = [-dot(below, row) for row in inverse]
+            corner = 1 / pivot - dot(below, edge) if pivot else _ZERO
+            widened = ([value, *row] for value, row in zip(edge, inverse, strict=True))
+            inverse = [[corner, *edge], *widened]
+        return inverse
+
     def whitening(self) -> Float64s:
         """Make a matrix T, (rank, width), with |Tv|² = `square(v)`. Its floats are for one site."""
         inverse, pivots = np.eye(len(self.pivots)), np.array(self.pivots, float)

@@ -2,7 +2,7 @@
 
 import re
 from collections.abc import Callable, Iterator, Mapping, Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from itertools import combinations, product
 from typing import Annotated, Final
 
@@ -22,6 +22,7 @@ FACTORS_MAX: Final = 5
 PLAIN: Final = "{}"
 CATEGORY: Final = "C({})"
 WITH_REFERENCE: Final = ("C({}, Treatment({}))", "C({}, Treatment(reference={}))")
+SPLINE: Final = "ns({}, {})"
 TRANSFORMS: Final[Mapping[str, Callable[[Float64s], Float64s]]] = {
     PLAIN: np.asarray,
     "I({} ** 2)": np.square,
@@ -33,6 +34,8 @@ TRANSFORMS: Final[Mapping[str, Callable[[Float64s], Float64s]]] = {
     },
 }
 NUMERAL: Final = re.compile(r"-?[0-9]+(\.[0-9]*)?")
+EXPRESSION: Final = re.compile(r"I\((?!\w+\)$)(.+)\)", re.DOTALL)
+"""The name of a column that the sites derive from its text. `I(mA)` is an ordinary name."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -69,6 +72,12 @@ class DesignColumn:
     name: str
     parts: tuple[tuple[Factor, str | None], ...]
     """The column is their product. Each is a factor's numbers, or the indicator of its level."""
+    term: ModelTerm = field(default=(), compare=False)
+    """The term of the formula that it belongs to."""
+
+
+def name_term(term: ModelTerm) -> str:
+    return ":".join(factor.name for factor in term)
 
 
 def columns_of(terms: Sequence[ModelTerm]) -> tuple[str, ...]:
@@ -106,7 +115,8 @@ def code_terms(
                 ]
                 for choice in product(*choices):
                     names, chosen = zip(*reversed(choice), strict=True)
-                    yield DesignColumn(":".join(names), tuple(zip(factors, chosen, strict=True)))
+                    parts = tuple(zip(factors, chosen, strict=True))
+                    yield DesignColumn(":".join(names), parts, term)
 
 
 def _pick_codings(
