@@ -8,7 +8,7 @@ ties are put together afterwards.
 `sums` has the log-likelihood and the gradient in its first row, and below it the information of z.
 """
 
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
 from dataclasses import dataclass
 from functools import partial, reduce
 from itertools import accumulate, chain, groupby, pairwise
@@ -18,8 +18,9 @@ from typing import Any, Final
 import numpy as np
 
 from compute.exact.quantize import Float64s
-from compute.studies.algorithm import Asking, StudyFacts
+from compute.studies.algorithm import Asking, StudyFacts, SumQuestion
 from compute.studies.kinds.survival.follow_up import FollowUp
+from compute.studies.regression import newton
 from compute.studies.regression.design import Design
 from compute.studies.regression.leverage import check_leverage, largest_leverage, limits_leverage
 from compute.studies.regression.newton import (
@@ -28,14 +29,57 @@ from compute.studies.regression.newton import (
     read_derivatives,
     take_first_step,
 )
+from compute.studies.result import ResultTable, StudyResult
 from compute.studies.ring import SumLayout
 from compute.studies.rows import CHUNK_ROWS, RowChunk, SiteRows
+from p2p_aios.errors import Invalid
 
 LEVERAGE_STEPS: Final = 2
 
 Piece = tuple[Any, ...]
 """Of a run of rows: its first time, its `sums`, and the hazard that they put on all earlier runs;
 Σ wzzᵀ of its rows; that of its events that are not yet in `sums`, and their number."""
+
+
+def fit_first_version(follow_up: FollowUp, design: Design, events: int) -> Asking[StudyResult]:
+    """Fit the model as version 1 of `survival` does."""
+    if not design.names:
+        return StudyResult({})
+    fit = yield from maximise_cox(partial(SumCox, follow_up, design), design, events)
+    if isinstance(fit, StudyResult):
+        return fit
+    table, warnings = newton.tabulate(design, fit)
+    return StudyResult({"coefficients": table}, {}, [*warnings, *explain_gaps(table)])
+
+
+def maximise_cox(
+    question_at: Callable[[tuple[float, ...]], SumQuestion], design: Design, events: int
+) -> Asking[newton.NewtonFit | StudyResult]:
+    """Find the maximum, or else give a result without estimates, so that the curves remain."""
+    sizes: dict[str, float] = {}
+
+    def watch(coefficients: tuple[float, ...]) -> SumQuestion:
+        sizes.update(zip(design.names, map(abs, coefficients), strict=True))
+        return question_at(coefficients)
+
+    try:
+        return (yield from newton.maximise(watch, len(design.names), events))
+    except Invalid:
+        # If a number puts all events in order, the weights overflow long before the limit.
+        names = [f"'{name}'" for name, size in sizes.items() if 10 * size >= max(sizes.values())]
+        why = "The Cox model has not converged. Look for a monotone likelihood or extreme values in"
+        table = ResultTable(newton.COEFFICIENT_COLUMNS, [[name, *[None] * 5] for name in sizes])
+        return StudyResult({"coefficients": table}, {}, [f"{why}: {', '.join(names)}."])
+
+
+def explain_gaps(coefficients: ResultTable) -> list[str]:
+    """Say why a term of a Cox model can lack an estimate, if one does."""
+    if all(estimate is not None for _, estimate, *_ in coefficients.rows):
+        return []
+    return [
+        "The Cox model compares rows within sites, so a term that is constant in each site is "
+        "collinear. A separated term has a monotone likelihood, as a group without events does."
+    ]
 
 
 @dataclass(frozen=True, slots=True)
