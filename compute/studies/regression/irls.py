@@ -77,12 +77,15 @@ class SumIrls:
     def at(self, coefficients: tuple[float, ...]) -> "SumIrls":
         return replace(self, coefficients=coefficients)
 
+    def outcome(self, chunk: RowChunk) -> tuple[Float64s, Float64s]:
+        return read_outcome(self.settings, chunk)
+
     def measure(self, rows: SiteRows) -> list[int]:
         return rows.add(partial(self._sum, self.places[rows.site]))
 
     @np.errstate(all="ignore")
     def _sum(self, intercept: int, chunk: RowChunk) -> list[int]:
-        x, (y, offset) = self.design.matrix(chunk, intercept), read_outcome(self.settings, chunk)
+        x, (y, offset) = self.design.matrix(chunk, intercept), self.outcome(chunk)
         prior = self.prior_weights(chunk)
         if self.settings.family == "linear":
             columns = np.column_stack([x, self._standardise(y)])
@@ -109,7 +112,7 @@ class SumIrls:
     def _leverage(self, intercept: int, whitening: Float64s, chunk: RowChunk) -> float:
         x, weight = self.design.matrix(chunk, intercept), self.prior_weights(chunk)
         if self.settings.family != "linear":
-            *_, weight = self._evaluate(x, *read_outcome(self.settings, chunk), weight)
+            *_, weight = self._evaluate(x, *self.outcome(chunk), weight)
         x *= np.sqrt(weight)[:, None]
         return leverage.largest_leverage(x, whitening)
 
@@ -117,7 +120,7 @@ class SumIrls:
     def scores(self, site: int, chunk: RowChunk) -> Float64s:
         """Find each row's part of the gradient, (rows, width); if linear, in units of `scale`."""
         x, prior = self.design.matrix(chunk, self.places[site]), self.prior_weights(chunk)
-        y, offset = read_outcome(self.settings, chunk)
+        y, offset = self.outcome(chunk)
         if self.settings.family == "linear":
             residual = prior * (self._standardise(y) - x @ np.array(self.coefficients))
         else:

@@ -61,7 +61,8 @@ def needs(settings: RegressSettings) -> RowNeeds:
 
 
 def conduct(settings: RegressSettings, study: StudyFacts) -> Asking[StudyResult]:
-    question, variance, outcome = yield from prepare(settings, study)
+    prepared = yield from prepare(settings, study)
+    question, variance, outcome = prepared.question, prepared.variance, prepared.positive
     design, fit = question.design, (yield from fit_glm(question, study))
     residual, df = None, study.rows - fit.rank
     if settings.family == "linear":
