@@ -22,7 +22,7 @@ import trio
 
 from compute.sdk.sites import check_offered, find_older_sites
 from compute.studies.algorithm import Algorithm
-from compute.studies.cohort import parse_where, read_cohort
+from compute.studies.cohort import parse_where, read_cohort, write_cohort
 from compute.studies.options import check_given
 from compute.studies.protocol import message_bytes_needed, steps_needed
 from compute.studies.registry import find_algorithm, find_kind, read_asked
@@ -129,7 +129,7 @@ def order_study(
     """
     algorithm = find_algorithm(find_kind(name).versions[-1])
     check_given(name, algorithm.options, options)
-    cohort = write_settings(parse_where(where)) if where else ""
+    cohort = write_cohort(parse_where(where)) if where else ""
     return _make_order(algorithm, cohort, purpose, table, options)
 
 
