@@ -25,6 +25,7 @@ from compute.studies.registry import find_kind, read_asked
 from compute.studies.reports.blocks import StudyReport, TextTable
 from compute.studies.reports.card import write_card_files
 from compute.studies.reports.page import write_page
+from compute.studies.reports.pictures import write_pictures
 from compute.studies.result import ResultTable, StudyResult, decode_result, in_quotes
 from compute.studies.rules import strictest
 from p2p_aios.codec import schema
@@ -78,6 +79,8 @@ class StudyPages:
     summary: str
     warnings: Sequence[str]
     origin: TextTable
+    has_pictures: bool = False
+    """Whether each plot is also a file. Version 1 of the algorithms has only those of a card."""
 
     def write(self) -> dict[str, bytes]:
         parts = self.report, self.summary, self.warnings, [self.origin]
@@ -85,6 +88,8 @@ class StudyPages:
             texts = {REPORT_FILE: write_page(*parts)}
             if self.report.card_metadata:
                 texts |= write_card_files(*parts)
+            if self.has_pictures:
+                texts |= write_pictures(self.report.blocks)
         return {name: text.encode() for name, text in texts.items()}
 
 
@@ -118,13 +123,18 @@ def present_study(proven: ProvenStudy, data: bytes) -> PresentedStudy:
     with writing_report():
         report: StudyReport = present(settings, result)
         report = replace(report, methods=f"{report.methods} {_methods(proven, result)}")
-        return present_report(result, report, _summary(proven, result), _signers(proven))
+        summary, signers = _summary(proven, result), _signers(proven)
+        return present_report(result, report, summary, signers, has_pictures=kind.version > 1)
 
 
 def present_report(
-    result: StudyResult, report: StudyReport, summary: str, origin: TextTable
+    result: StudyResult,
+    report: StudyReport,
+    summary: str,
+    origin: TextTable,
+    has_pictures: bool = False,
 ) -> PresentedStudy:
-    pages = StudyPages(report, summary, result.warnings, origin)
+    pages = StudyPages(report, summary, result.warnings, origin, has_pictures)
     tables = {_file_name(name): _csv(table) for name, table in result.tables.items()}
     return PresentedStudy(result, report, summary, pages, pages.write(), {**report.files, **tables})
 
