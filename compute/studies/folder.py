@@ -24,6 +24,7 @@ from compute.studies.protocol import agreed_rules
 from compute.studies.registry import find_kind, read_asked
 from compute.studies.reports.blocks import StudyReport, TextTable
 from compute.studies.reports.card import write_card_files
+from compute.studies.reports.derived import add_derived
 from compute.studies.reports.page import write_page
 from compute.studies.reports.pictures import write_pictures
 from compute.studies.result import ResultTable, StudyResult, decode_result, in_quotes
@@ -122,6 +123,7 @@ def present_study(proven: ProvenStudy, data: bytes) -> PresentedStudy:
         result = decode_result(data)
     with writing_report():
         report: StudyReport = present(settings, result)
+        report = add_derived(report, read_cohort(proven.agreement.spec.cohort).derived)
         report = replace(report, methods=f"{report.methods} {_methods(proven, result)}")
         summary, signers = _summary(proven, result), _signers(proven)
         return present_report(result, report, summary, signers, has_pictures=kind.version > 1)
@@ -218,7 +220,8 @@ def study_damaged(path: Path, why: str) -> Invalid:
 
 def _summary(proven: ProvenStudy, result: StudyResult) -> str:
     spec, left = proven.agreement.spec, result.facts.get("rows_incomplete")
-    where = spec.cohort and f", where {describe_cohort(read_cohort(spec.cohort))}"
+    cohort = read_cohort(spec.cohort)
+    where = f", where {describe_cohort(cohort)}" if cohort.terms else ""
     gaps = f" Left out for missing values: {left:,} more." if left else ""
     if bound := result.facts.get("rows_incomplete_below"):
         gaps = f" Left out for missing values: fewer than {bound:,}."
