@@ -131,6 +131,8 @@ class DataChecks:
     """Whether it scores a model on held-back rows, and so has --person."""
     person: str | None = None
     """With it, identifiers may repeat."""
+    can_cluster: bool = False
+    """Whether --person would make its standard errors allow for a person's several rows."""
 
 
 class Repeatability(Enum):

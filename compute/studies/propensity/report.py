@@ -5,8 +5,8 @@ from collections.abc import Mapping
 from compute.studies.propensity.balance import BALANCED_MAX
 from compute.studies.regression.formula import ModelFormula
 from compute.studies.reports.blocks import NO_FIGURE, BarPlot, ReportBlock, TextTable, show_figure
-from compute.studies.reports.coefficients import label_term
 from compute.studies.reports.labels import label_of
+from compute.studies.reports.terms import describe_terms, label_term
 from compute.studies.result import Figure, StudyResult
 
 
@@ -20,6 +20,9 @@ def present_balance(model: ModelFormula, result: StudyResult) -> tuple[list[Repo
         f"{result.facts['weight_cap']}, and were taken as known in the robust errors. Balance was "
         "judged by standardised differences, with the pooled standard deviation before weighting."
     )
+    if knots := result.tables.get("propensity_knots"):
+        splines = describe_terms(StudyResult({"spline_knots": knots}))
+        methods += f" In the propensity model: {splines}"
     return [*_present_differences(model, result), _present_weights(treatment, result)], methods
 
 

@@ -16,6 +16,7 @@ from compute.studies.algorithm import COUNT_BITS, Asking, StudyFacts, together
 from compute.studies.outcomes import known_positive
 from compute.studies.propensity.balance import BALANCE_STEPS, TreatmentGroups, find_balance
 from compute.studies.regression.design import DESIGN_STEPS_MAX, Design, plan_design
+from compute.studies.regression.estimates import tabulate_coding
 from compute.studies.regression.formula import ModelFormula, parse_formula
 from compute.studies.regression.glm import fit_glm
 from compute.studies.regression.irls import RegressSettings, SumIrls
@@ -100,6 +101,8 @@ def fit_propensity(
         raise Invalid(fault.code, f"--propensity: {fault.message}") from None
     balancing = find_balance(weights.design, weights.groups, weights, study)
     summary, balance = yield from together(_summarise(weights, study), balancing)
+    if knots := tabulate_coding(weights.design).tables.get("spline_knots"):
+        summary = summary.joined(StudyResult({"propensity_knots": knots}))
     return weights, summary.joined(balance)
 
 

@@ -28,7 +28,11 @@ def fit_glm(question: SumIrls, study: StudyFacts) -> Asking[newton.NewtonFit]:
     start = newton.take_first_step(first, study.rows, COLLINEAR_DIGITS)
     if start.rank >= study.rows:
         raise Invalid("model_disclosive", "the model has as many parameters as rows; use fewer")
-    return (yield from _finish_fit(question, start, study))
+    fit = yield from _finish_fit(question, start, study)
+    _, rows_beyond = fit.last.extras
+    if rows_beyond:
+        raise Invalid("model_not_converged", "fitted counts are far too large; add an intercept")
+    return fit
 
 
 def _finish_fit(

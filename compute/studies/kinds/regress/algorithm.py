@@ -1,4 +1,4 @@
-"""Linear, logistic and Poisson regression, by iteratively reweighted least squares (IRLS)."""
+"""Linear, logistic and Poisson regression: pooled, with a random intercept, or site by site."""
 
 from dataclasses import replace
 from typing import Final
@@ -9,81 +9,122 @@ from compute.studies.algorithm import (
     DataChecks,
     Repeatability,
     StudyFacts,
+    together,
 )
-from compute.studies.kinds.regress.measures import judge_glm, judge_linear
+from compute.studies.kinds.regress.fitting import FIT_STEPS_MAX, RegressionModel
+from compute.studies.kinds.regress.measures import judge_fit
 from compute.studies.kinds.regress.options import RegressOptions
-from compute.studies.kinds.regress.preparing import prepare
-from compute.studies.regression import newton
-from compute.studies.regression.design import (
-    DESIGN_STEPS_MAX,
-)
-from compute.studies.regression.formula import parse_factor, parse_formula
-from compute.studies.regression.glm import fit_glm, restore_units
-from compute.studies.regression.irls import RegressSettings
-from compute.studies.regression.terms import PLAIN, TRANSFORMS, check_width, columns_of
-from compute.studies.result import StudyResult
-from compute.studies.rows import RowNeeds
+from compute.studies.kinds.regress.preparing import PreparedModel, prepare
+from compute.studies.kinds.regress.settings import RegressSettingsV2, make_settings, needs
+from compute.studies.meta import api as meta
+from compute.studies.mixed import api as mixed
+from compute.studies.propensity import weights as propensity
+from compute.studies.regression import robust
+from compute.studies.regression.design import DESIGN_STEPS_MAX
+from compute.studies.regression.estimates import tabulate_estimates
+from compute.studies.regression.irls import SumIrls, weigh_rows
+from compute.studies.regression.knots import spline_discloses
+from compute.studies.result import StudyResult, in_quotes
 from compute.studies.rules import DisclosureRules
-from p2p_aios.errors import Invalid
-from p2p_aios.tables.names import listed
 from p2p_aios.types.studies import StudyKind
 
-FAMILIES: Final = ("linear", "logistic", "poisson")
+_OF_LIKELIHOOD: Final = ("log_likelihood", "aic", "aic_with_variance")
+_OF_RESIDUALS: Final = (
+    "r_squared",
+    "r_squared_adjusted",
+    "residual_deviation",
+    "deviance",
+    "dispersion",
+)
 
 
-def make_settings(options: RegressOptions) -> RegressSettings:
-    """Raises Invalid: `formula_malformed`, `study_malformed`, `study_too_large`."""
-    model = parse_formula(options.formula)
-    if options.offset and (factor := parse_factor(options.offset)) not in model.offsets:
-        model = replace(model, offsets=(*model.offsets, factor))
-    level = None if options.positive is None else str(options.positive)
-    needs(settings := RegressSettings(options.family, model, level, options.site_intercepts))
-    return settings
-
-
-def needs(settings: RegressSettings) -> RowNeeds:
-    model, is_logistic = settings.formula, settings.family == "logistic"
-    if settings.family not in FAMILIES:
-        raise Invalid("study_malformed", f"the family must be one of {listed(FAMILIES)}")
-    if settings.positive is not None and not is_logistic:
-        raise Invalid("study_malformed", "--positive needs --family logistic")
-    if any(factor.form not in TRANSFORMS for factor in (model.outcome, *model.offsets)):
-        raise Invalid("formula_malformed", "write the outcome and an offset without C()")
-    if settings.family != "linear" and model.outcome.form != PLAIN:
-        raise Invalid("formula_malformed", "only a linear model can transform its outcome")
-    if model.outcome.column in columns_of(model.terms):
-        raise Invalid("formula_malformed", "the outcome cannot be a term, too")
-    check_width(width := len(model.terms) + (model.has_intercept or settings.site_intercepts))
-    if not width:
-        raise Invalid("formula_malformed", "the formula has neither a term nor an intercept")
-    columns = columns_of([(model.outcome,), *model.terms, model.offsets])
-    return RowNeeds(columns, columns)
-
-
-def conduct(settings: RegressSettings, study: StudyFacts) -> Asking[StudyResult]:
-    prepared = yield from prepare(settings, study)
-    question, variance, outcome = prepared.question, prepared.variance, prepared.positive
-    design, fit = question.design, (yield from fit_glm(question, study))
-    residual, df = None, study.rows - fit.rank
-    if settings.family == "linear":
-        fit, squares = restore_units(fit, question, study.rows)
-        facts, notes = judge_linear(question, squares, variance, study.rows, df)
-        residual = squares / df, df
-        if study.version > 1 and isinstance(aic := facts.get("aic"), float):
-            facts["aic_with_variance"] = aic + 2
+def conduct(settings: RegressSettingsV2, study: StudyFacts) -> Asking[StudyResult]:
+    if settings.meta:
+        meta.require_consent(settings.meta_method, study.rules)
+    preparing = prepare(settings.plain, study)
+    if settings.random_intercept:
+        _, prepared = yield from together(mixed.check_sites(study), preparing)
+        result = yield from mixed.fit_mixed(prepared.question, settings.family == "logistic", study)
     else:
-        facts, notes = judge_glm(question, fit, df)
-    is_hidden = settings.site_intercepts and not study.rules.allows_site_figures
-    table, warnings = newton.tabulate(design, fit, residual, is_hidden * len(design.intercepts))
-    if is_hidden:
-        notes.append("The sites' intercepts are not shown: not all sites allow their own figures.")
-    facts |= {"parameters": fit.rank, "df_residual": df, "references": design.references}
-    if outcome and outcome.alternative is not None:
-        facts["positive_alternative"] = outcome.alternative
-    return StudyResult({"coefficients": table}, facts, warnings + notes)
+        prepared = yield from preparing
+        result = yield from _fit_fixed(settings, prepared, study)
+    return result.joined(StudyResult({}, prepared.facts, _advise_on_risks(settings, prepared)))
 
 
-def _discloses(settings: RegressSettings, rules: DisclosureRules) -> str:
+def _fit_fixed(
+    settings: RegressSettingsV2, prepared: PreparedModel, study: StudyFacts
+) -> Asking[StudyResult]:
+    question, balance = prepared.question, StudyResult({})
+    if settings.propensity:
+        weights, balance = yield from propensity.fit_propensity(settings.propensity, study)
+        question = weigh_rows(question, weights)
+    model = RegressionModel(question, settings.robust, settings.person)
+    if settings.meta:
+        return (yield from _fit_each_site(model, settings, study)).joined(balance)
+    fit, estimates = yield from model.fit(study)
+    hidden, notes = hide_intercepts(question, study.rules)
+    measures = _choose_measures(judge_fit(prepared, fit, study.rows), settings, prepared)
+    result = tabulate_estimates(model.design, estimates, hidden).joined(measures).joined(balance)
+    return replace(result, warnings=[*result.warnings, *notes])
+
+
+def _fit_each_site(
+    model: RegressionModel, settings: RegressSettingsV2, study: StudyFacts
+) -> Asking[StudyResult]:
+    count, units = study.rows, "rows"
+    if settings.person:
+        count = yield from robust.count_persons(settings.person, len(model.design.names), study)
+        study.facts["persons"], units = count, "persons"
+    if settings.robust:
+        sites = len(study.sites) - study.empty_sites
+        robust.warn_of_few(count // sites, f"{units} at an average site", study)
+    return (yield from meta.pool_fits(model, settings.meta_method, study, settings.formula.outcome))
+
+
+def hide_intercepts(question: SumIrls, rules: DisclosureRules) -> tuple[int, list[str]]:
+    """Count the first coefficients that a result must not have, and say why."""
+    if not question.settings.site_intercepts or rules.allows_site_figures:
+        return 0, []
+    note = "The sites' intercepts are not shown: not all sites allow their own figures."
+    return len(question.design.intercepts), [note]
+
+
+def _choose_measures(
+    judged: StudyResult, settings: RegressSettingsV2, prepared: PreparedModel
+) -> StudyResult:
+    """Leave out the measures of fit that rest on an assumption which the study does not make."""
+    facts, warnings = dict(judged.facts), list(judged.warnings)
+    if settings.family == "linear" and isinstance(aic := facts.get("aic"), float):
+        facts["aic_with_variance"] = aic + 2
+    if settings.family == "poisson":
+        advised = [f"{overdispersion} --robust allows for that." for overdispersion in warnings]
+        warnings = [] if settings.robust else advised
+    invalid: tuple[str, ...] = _OF_LIKELIHOOD if settings.person else ()
+    if settings.propensity or (settings.robust and prepared.positive and settings.can_give_risks):
+        invalid = _OF_LIKELIHOOD + _OF_RESIDUALS
+    return StudyResult({}, {name: facts[name] for name in facts if name not in invalid}, warnings)
+
+
+def _advise_on_risks(settings: RegressSettingsV2, prepared: PreparedModel) -> list[str]:
+    if not settings.can_give_risks:
+        return []
+    outcome = f"The outcome {in_quotes(settings.formula.outcome.column)}"
+    measures = "risk ratios" if settings.family == "poisson" else "risk differences"
+    if prepared.codes and settings.robust:
+        low, high = prepared.codes
+        return [
+            f"{outcome} has only the values {low} and {high}, which were taken as numbers. For "
+            f"{measures}, name the event with --positive."
+        ]
+    if not prepared.positive or settings.robust:
+        return []
+    advice = f"For {measures} with valid ones, give --robust."
+    if settings.random_intercept:
+        advice = "Consider --family logistic."
+    return [f"{outcome} has two values, so the intervals of this family can be wrong. {advice}"]
+
+
+def _discloses(settings: RegressSettingsV2, rules: DisclosureRules) -> str:
     said = ["The other sites see the sums of products of all terms and the outcome."]
     if rules.cell_min > 1:
         said.append(
@@ -96,20 +137,42 @@ def _discloses(settings: RegressSettings, rules: DisclosureRules) -> str:
     )
     if settings.formula.offsets:
         said.append("An offset can show the largest value of its column.")
-    return " ".join(said)
+    said.append(spline_discloses(settings.all_terms, rules))
+    if settings.propensity:
+        said.append(propensity.DISCLOSES)
+    if settings.meta:
+        said.append(meta.discloses(settings.meta_method, rules))
+    elif settings.robust:
+        said.append(robust.DISCLOSES)
+    if settings.person:
+        said.append(robust.DISCLOSES_PERSONS)
+    if settings.random_intercept:
+        said.append(mixed.discloses(rules))
+    return " ".join(filter(None, said))
+
+
+def _own_consent(settings: RegressSettingsV2) -> str:
+    if settings.random_intercept:
+        return mixed.OWN_CONSENT
+    return meta.OWN_CONSENT if settings.meta else ""
 
 
 ALGORITHM: Final = Algorithm(
     StudyKind("regress", 2),
-    RegressSettings,
+    RegressSettingsV2,
     make_settings,
     needs,
     conduct,
-    steps_max=2 + DESIGN_STEPS_MAX + newton.NEWTON_STEPS_MAX,
+    steps_max=1 + DESIGN_STEPS_MAX + propensity.PROPENSITY_STEPS_MAX + FIT_STEPS_MAX,
     discloses=_discloses,
     options=RegressOptions,
-    checks=lambda _: DataChecks(),
+    checks=lambda settings: DataChecks(
+        person=settings.person, can_cluster=not settings.random_intercept
+    ),
     title="a regression",
     repeats=Repeatability.ALWAYS,
-    terms=lambda settings: settings.formula.terms,
+    terms=lambda settings: settings.all_terms,
+    own_consent=_own_consent,
+    shows_own_sums=lambda settings: settings.random_intercept,
+    usual_steps=lambda settings: 35 if settings.propensity else 20,
 )

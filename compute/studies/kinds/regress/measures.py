@@ -3,13 +3,26 @@
 from decimal import Decimal
 
 from compute.studies.distributions import LN_2_PI, chi2_p
+from compute.studies.kinds.regress.preparing import PreparedModel
 from compute.studies.regression import newton
+from compute.studies.regression.glm import restore_units
 from compute.studies.regression.irls import SumIrls
-from compute.studies.result import Figure
-from p2p_aios.errors import Invalid
+from compute.studies.result import Figure, StudyResult
 
 
-def judge_linear(
+def judge_fit(prepared: PreparedModel, fit: newton.NewtonFit, rows: int) -> StudyResult:
+    """Find the measures that hold if the rows are independent and follow the model's family."""
+    question, df = prepared.question, rows - fit.rank
+    if question.settings.family == "linear":
+        _, squares = restore_units(fit, question, rows)
+        facts, notes = _judge_linear(question, squares, prepared.variance, rows, df)
+    else:
+        facts, notes = _judge_glm(question, fit, df)
+    facts |= {"parameters": fit.rank, "df_residual": df, "references": question.design.references}
+    return StudyResult({}, facts, notes)
+
+
+def _judge_linear(
     question: SumIrls, squares: Decimal, variance: Decimal, rows: int, df: int
 ) -> tuple[dict[str, Figure], list[str]]:
     if not squares:
@@ -28,16 +41,14 @@ def judge_linear(
     }, []
 
 
-def judge_glm(
+def _judge_glm(
     question: SumIrls, fit: newton.NewtonFit, df: int
 ) -> tuple[dict[str, Figure], list[str]]:
     facts = _likelihood_facts(fit.last.likelihood + fit.first.extras[0], fit.rank)
     facts["deviance"] = float(-2 * fit.last.likelihood)
     if question.settings.family == "logistic":
         return {**facts, "positive": question.settings.positive}, []
-    pearson, beyond = fit.last.extras
-    if beyond:
-        raise Invalid("model_not_converged", "fitted counts are far too large; add an intercept")
+    pearson, _ = fit.last.extras
     facts["dispersion"] = float(pearson / df)
     if pearson / df < Decimal("1.2") or chi2_p(pearson, df) > Decimal("0.01"):
         return facts, []

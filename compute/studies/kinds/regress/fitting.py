@@ -1,0 +1,95 @@
+"""From a prepared model to its estimates, with the model's own standard errors or robust ones."""
+
+from dataclasses import dataclass, replace
+from decimal import Decimal
+from functools import partial
+from typing import Final
+
+from compute.studies.algorithm import Asking, StudyFacts
+from compute.studies.regression import robust
+from compute.studies.regression.design import Design
+from compute.studies.regression.estimates import Estimates, estimates_of
+from compute.studies.regression.glm import GLM_STEPS_MAX, fit_glm, restore_units
+from compute.studies.regression.irls import SumIrls
+from compute.studies.regression.newton import NewtonFit, SymmetricSolver
+from compute.studies.ring import SumLayout
+from compute.studies.rows import RowChunk, SiteRows
+
+FIT_STEPS_MAX: Final = GLM_STEPS_MAX + 2
+_VANISHED: Final = Decimal("1e-14")
+"""A robust variance below this share of the model's own is only rounding."""
+
+
+@dataclass(frozen=True, slots=True)
+class RegressionModel:
+    """All sites fit it together, or each one at home for a meta-analysis."""
+
+    TAG = "RegressionModel"
+
+    question: SumIrls
+    is_robust: bool = False
+    person: str | None = None
+
+    @property
+    def design(self) -> Design:
+        return self.question.design
+
+    def fit(self, study: StudyFacts) -> Asking[tuple[NewtonFit, Estimates]]:
+        """Return the fit as `fit_glm` does, and the estimates. Raises as it and `count_persons`."""
+        width, persons = len(self.design.names), 0
+        if self.person:
+            persons = yield from robust.count_persons(self.person, width, study)
+            study.facts["persons"] = persons
+        elif self.is_robust:
+            robust.warn_of_few(study.rows, "rows", study)
+        fit = yield from fit_glm(self.question, study)
+        restored, dispersion, df, factor = fit, Decimal(1), 0, Decimal(1)
+        if self.question.settings.family == "linear":
+            restored, squares = restore_units(fit, self.question, study.rows)
+            dispersion = squares / (study.rows - fit.rank)
+            df = persons - 1 if persons else study.rows - fit.rank
+            factor = Decimal(self.question.scale) ** 2
+        ordinary = estimates_of(self.design, restored, (dispersion, df))
+        if not self.is_robust or not dispersion:
+            return fit, ordinary
+        if persons:
+            factor *= Decimal(persons) / (persons - 1)
+        fitted = self.question.at(tuple(map(float, fit.coefficients)))
+        meat = robust.read_meat((yield SumGlmMeat(fitted, self.person)), width, factor)
+        floors = [pivot * dispersion * _VANISHED or Decimal("Inf") for pivot in fit.solver.pivots]
+        if SymmetricSolver(meat, floors).rank < fit.solver.rank:
+            study.warnings.append(
+                "Some robust errors are too small or missing, because all rows of a level have the "
+                "same outcome, or belong to one person. Merge that level with another."
+            )
+        sandwich = estimates_of(self.design, restored, (dispersion, df), meat)
+        return fit, _without_rounding(sandwich, ordinary)
+
+
+def _without_rounding(sandwich: Estimates, ordinary: Estimates) -> Estimates:
+    """Keep a group without events from getting a p-value that is a ratio of rounding errors."""
+    covariance = [list(row) for row in sandwich.covariance]
+    for place, row in enumerate(covariance):
+        if row[place] < ordinary.covariance[place][place] * _VANISHED:
+            row[place] = Decimal(0)
+    return replace(sandwich, covariance=covariance)
+
+
+@dataclass(frozen=True, slots=True)
+class SumGlmMeat:
+    TAG = "SumGlmMeat"
+
+    fitted: SumIrls
+    person: str | None
+
+    @property
+    def layout(self) -> SumLayout:
+        return robust.meat_layout(len(self.fitted.design.names))
+
+    def measure(self, rows: SiteRows) -> list[int]:
+        read = partial(rows.chunks.map, partial(self._score, rows.site))
+        return robust.sum_meat(read, len(self.fitted.design.names), by_person=bool(self.person))
+
+    def _score(self, site: int, chunk: RowChunk) -> robust.ChunkScores:
+        persons = robust.person_keys(self.person, chunk) if self.person else None
+        return robust.ChunkScores(self.fitted.scores(site, chunk), persons)
