@@ -6,13 +6,19 @@ from decimal import Decimal
 from itertools import islice
 from typing import Final
 
+import numpy as np
+
 from compute.studies.distributions import Z_95, chi2_p, f_p, normal_p, t_95, t_p
 from compute.studies.regression.design import Design
 from compute.studies.regression.newton import COEFFICIENT_COLUMNS, NewtonFit, SymmetricSolver, dot
-from compute.studies.regression.terms import name_term
+from compute.studies.regression.splines import SplinePiece
+from compute.studies.regression.terms import Factor, find_reference, name_term
 from compute.studies.result import Figure, ResultTable, StudyResult, in_quotes
 
 _TEST_COLUMNS: Final = ("term", "test", "statistic", "df", "df_residual", "p_value")
+_CODING_COLUMNS: Final = ("term", "coefficient", "column", "form", "level", "reference")
+_CURVE_COLUMNS: Final = ("term", "value", "reference", "estimate", "conf_low", "conf_high")
+_CURVE_STEPS: Final = 60
 _SINGULAR: Final = Decimal("1e-12")
 """A coefficient with a smaller share of variance of its own follows from the others of its term."""
 
@@ -103,11 +109,33 @@ def tabulate_estimates(
     hidden: so many first coefficients. tests_terms: false if only the variances are known.
     """
     coefficients, warnings = tabulate_coefficients(design, estimates, hidden)
-    tables = {"coefficients": coefficients}
+    tables = {"coefficients": coefficients, **tabulate_coding(design).tables}
     if tests_terms:
         tests = [[name_term(t), *_test_term(design.places(t), estimates)] for t in design.terms]
         tables["term_tests"] = ResultTable(_TEST_COLUMNS, tests)
+        if curves := [row for f in design.splines for row in _trace_spline(f, design, estimates)]:
+            tables["spline_curves"] = ResultTable(_CURVE_COLUMNS, curves)
     return StudyResult(tables, {}, warnings)
+
+
+def tabulate_coding(design: Design) -> StudyResult:
+    """Say what the coefficients stand for: a row for each of their factors, and for each knot."""
+    references = {factor: find_reference(factor, levels) for factor, levels in design.levels}
+    rows: list[list[Figure]] = []
+    for column in sorted(design.columns, key=lambda column: design.terms.index(column.term)):
+        for factor, part in column.parts:
+            level = part.place + 1 if isinstance(part, SplinePiece) else part
+            names = name_term(column.term), column.name, factor.column
+            rows.append([*names, factor.form, level, references.get(factor)])
+    tables = {"term_coding": ResultTable(_CODING_COLUMNS, rows)}
+    knots: list[list[Figure]] = [
+        [factor.name, factor.column, "inner" if 0 < place < len(spline) else "boundary", knot]
+        for factor, spline in design.splines.items()
+        for place, knot in enumerate(spline.knots)
+    ]
+    if knots:
+        tables["spline_knots"] = ResultTable(("term", "column", "knot", "value"), knots)
+    return StudyResult(tables)
 
 
 def tabulate_coefficients(
@@ -156,3 +184,27 @@ def _test_term(places: Sequence[int], estimates: Estimates) -> list[Figure]:
     statistic = solver.square(coefficients) / (count if df else 1)
     p = f_p(statistic, count, df) if df else chi2_p(statistic, count)
     return [test, float(statistic), count, df or None, float(p)]
+
+
+def _trace_spline(factor: Factor, design: Design, estimates: Estimates) -> list[list[Figure]]:
+    """Compare values between the boundary knots with the middle knot, with pointwise intervals.
+
+    There is no curve if it would be only a part of the column's effect.
+    """
+    places, spline = design.places((factor,)), design.splines[factor]
+    is_shared = any(f != factor and f.column == factor.column for t in design.terms for f in t)
+    if not places or is_shared or (estimates.collinear | estimates.separated).intersection(places):
+        return []
+    low, middle, high = spline.knots[0], spline.knots[len(spline) // 2], spline.knots[-1]
+    grid = (low + (high - low) * step / _CURVE_STEPS for step in range(_CURVE_STEPS))
+    values = sorted({*grid, middle, high})
+    differences = spline.basis(np.array(values)) - spline.basis(np.array([middle]))
+    (coefficients, covariance), reach = estimates.part(places), estimates.reach
+    rows: list[list[Figure]] = []
+    for value, difference in zip(values, differences.T.tolist(), strict=True):
+        contrast = list(map(Decimal, difference))
+        variance = dot(contrast, (dot(contrast, row) for row in covariance))
+        estimate, margin = dot(contrast, coefficients), reach * abs(variance).sqrt()
+        figures = map(float, (estimate, estimate - margin, estimate + margin))
+        rows.append([factor.name, value, middle, *figures])
+    return rows
