@@ -75,7 +75,22 @@ class BarPlot:
     """A name, and a height for each label."""
 
 
-ReportPlot = ForestPlot | LinePlot | BarPlot
+@dataclass(frozen=True, slots=True)
+class StepPlot:
+    """Shares over time, with the numbers at risk under the axis."""
+
+    title: str
+    x_axis: str
+    y_axis: str
+    lines: Sequence[PlotLine]
+    """Each point and its band hold until the next point."""
+    ticks: Sequence[float]
+    """The axis begins at the first of them."""
+    at_risk: Sequence[Sequence[str]]
+    """For each line, a number for each tick."""
+
+
+ReportPlot = ForestPlot | LinePlot | BarPlot | StepPlot
 ReportBlock = TextTable | ReportText | ReportPlot
 
 
