@@ -28,10 +28,23 @@ from compute.studies.spelling import level_key
 
 _DAY_S: Final = 86_400
 _OF_NUMBERS: Final[dict[str, Callable[..., Any]]] = {
-    **{"+": np.add, "*": np.multiply, "/": np.divide, "^": np.power, "negate": np.negative},
-    **{"%%": np.mod, "%/%": np.floor_divide, "floor": np.floor, "ceiling": np.ceil},
-    **{"log": np.log, "log2": np.log2, "log10": np.log10, "log1p": np.log1p, "exp": np.exp},
-    **{"sqrt": np.sqrt, "abs": np.abs, "as.numeric": np.positive},
+    "+": np.add,
+    "*": np.multiply,
+    "/": np.divide,
+    "^": np.power,
+    "negate": np.negative,
+    "%%": np.mod,
+    "%/%": np.floor_divide,
+    "floor": np.floor,
+    "ceiling": np.ceil,
+    "log": np.log,
+    "log2": np.log2,
+    "log10": np.log10,
+    "log1p": np.log1p,
+    "exp": np.exp,
+    "sqrt": np.sqrt,
+    "abs": np.abs,
+    "as.numeric": np.positive,
 }
 _ORDERINGS: Final = {"<": pc.less, "<=": pc.less_equal, ">": pc.greater, ">=": pc.greater_equal}
 _JOINTS: Final = {"and": pc.and_kleene, "or": pc.or_kleene, "not": pc.invert}
@@ -71,7 +84,7 @@ def find_undefined(expression: RowExpression, rows: pa.Table) -> npt.NDArray[np.
 
 
 def as_texts(cells: pa.Array) -> pa.Array:
-    return cells if cells.type == pa.string() else _map(cells, spell_level, pa.string())
+    return cells if cells.type == pa.string() else map_values(cells, spell_level, pa.string())
 
 
 def _apply(part: RowExpression, operands: list[pa.Array], rows: pa.Table) -> pa.Array:
@@ -94,7 +107,7 @@ def _apply(part: RowExpression, operands: list[pa.Array], rows: pa.Table) -> pa.
         case "-":
             return _subtract(*operands)
         case "year":
-            return _map(as_texts(operands[0]), _read_year, pa.float64())
+            return map_values(as_texts(operands[0]), _read_year, pa.float64())
         case "cut":
             return _cut(_numbers(operands[0]), CutBands.read(part.values))
         case "factor" | "fct_collapse":
@@ -129,7 +142,9 @@ def _subtract(left: pa.Array, right: pa.Array) -> pa.Array:
     with np.errstate(all="ignore"):
         difference = _numbers(left) - _numbers(right)
     if left.type == right.type == pa.string():
-        end, start = (np.asarray(_map(side, _read_seconds, pa.float64())) for side in (left, right))
+        end, start = (
+            np.asarray(map_values(side, _read_seconds, pa.float64())) for side in (left, right)
+        )
         difference = np.where(np.isnan(difference), (end - start) / _DAY_S, difference)
     return _as_cells(difference)
 
@@ -152,7 +167,9 @@ def _judge(part: RowExpression, operands: list[pa.Array]) -> pa.Array:
     if part.operator in _ORDERINGS:
         return _ORDERINGS[part.operator](_subtract(left, right), 0)
     if left.type == right.type == pa.string():
-        is_equal = pc.equal(_map(left, _key, pa.string()), _map(right, _key, pa.string()))
+        is_equal = pc.equal(
+            map_values(left, _key, pa.string()), map_values(right, _key, pa.string())
+        )
     else:
         is_equal = pa.array(_numbers(left) == _numbers(right), mask=~_are_filled(operands))
     return is_equal if part.operator == "==" else pc.invert(is_equal)
@@ -183,7 +200,7 @@ def _rename_levels(part: RowExpression, cells: pa.Array) -> pa.Array:
 def _place(cells: pa.Array, values: Sequence[str]) -> pa.Array:
     """The place of each cell among these constants, or null."""
     if cells.type == pa.string():
-        return pc.index_in(_map(cells, _key, pa.string()), pa.array(map(_key, values)))
+        return pc.index_in(map_values(cells, _key, pa.string()), pa.array(map(_key, values)))
     return pc.index_in(cells, _as_cells(_numbers(pa.array(values))), skip_nulls=True)
 
 
@@ -212,7 +229,9 @@ def _read_year(text: str) -> float | None:
 
 def _numbers(cells: pa.Array) -> Float64s:
     """NaN for what is no number."""
-    return np.asarray(cells if cells.type == pa.float64() else _map(cells, as_number, pa.float64()))
+    return np.asarray(
+        cells if cells.type == pa.float64() else map_values(cells, as_number, pa.float64())
+    )
 
 
 def _truths(cells: pa.Array) -> pa.Array:
@@ -227,6 +246,6 @@ def _are_filled(columns: Sequence[pa.Array]) -> npt.NDArray[np.bool_]:
     return np.asarray(np.all([np.asarray(cells.is_valid()) for cells in columns], axis=0))
 
 
-def _map(cells: pa.Array, convert: Callable[[Any], object], kind: pa.DataType) -> pa.Array:
+def map_values(cells: pa.Array, convert: Callable[[Any], object], kind: pa.DataType) -> pa.Array:
     coded = pc.dictionary_encode(cells)
     return pa.array([*map(convert, coded.dictionary.to_pylist())], kind).take(coded.indices)

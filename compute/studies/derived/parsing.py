@@ -20,8 +20,16 @@ from p2p_aios.tables.names import quoted
 _SIGNS: Final = r"[<>=!]=|<>|%in%|%/%|%%|\*\*|&&|\|\|"
 _TOKEN: Final = re.compile(rf"{QUOTED}|({DATE}|{NUMBER})(?![\w.])|[\w.]+|{_SIGNS}|\S")
 _SYNONYMS: Final = {
-    **{"&": "and", "&&": "and", "|": "or", "||": "or", "!": "not"},
-    **{"%in%": "in", "<>": "!=", "**": "^", "true": "1", "false": "0"},
+    "&": "and",
+    "&&": "and",
+    "|": "or",
+    "||": "or",
+    "!": "not",
+    "%in%": "in",
+    "<>": "!=",
+    "**": "^",
+    "true": "1",
+    "false": "0",
 }
 
 

@@ -1,7 +1,7 @@
 """A definition in the grammar of `--derive`, and in plain words. A terminal obeys neither."""
 
 import re
-from collections.abc import Callable, Iterable
+from collections.abc import Callable, Iterable, Mapping
 from typing import Final
 
 from compute.studies.cohort import enclose, printable, spell_column
@@ -15,8 +15,9 @@ from compute.studies.derived.expression import (
     RowExpression,
 )
 from compute.studies.derived.lineage import may_be_undefined
+from p2p_aios.tables.names import quoted
 
-RESERVED: Final = ("na", "true", "false", "inf")
+_RESERVED: Final = ("na", "true", "false", "inf")
 _INFIX: Final = (*ARITHMETIC, *COMPARISONS, "and", "or")
 _WORDS: Final = {
     "+": "{} plus {}",
@@ -73,6 +74,17 @@ def describe_derived(column: DerivedColumn) -> str:
     if column.is_implied:
         words += ", unless the table has a column of this name"
     return printable(f"{_spell_name(column.name)} is {words}")
+
+
+def word_undefined(counts: Mapping[str, int]) -> list[str]:
+    """Tell the owner of a table in how many rows each derived column fails."""
+    return [
+        f"the derived column {quoted(name)} cannot be calculated in {count:,} of the table's rows, "
+        "and is missing there: look for a division by zero, the logarithm of 0, an overflow, or a "
+        "value outside the bands or levels"
+        for name, count in counts.items()
+        if count
+    ]
 
 
 def spell_expression(expression: RowExpression) -> str:
@@ -183,7 +195,7 @@ def _has_sign(part: RowExpression) -> bool:
 
 
 def _spell_name(name: str) -> str:
-    return enclose(name, "`") if name.lower() in RESERVED else spell_column(name)
+    return enclose(name, "`") if name.lower() in _RESERVED else spell_column(name)
 
 
 def _list(values: Iterable[str]) -> str:
