@@ -90,7 +90,19 @@ class StepPlot:
     """For each line, a number for each tick."""
 
 
-ReportPlot = ForestPlot | LinePlot | BarPlot | StepPlot
+@dataclass(frozen=True, slots=True)
+class EffectPlot:
+    """A smooth curve with its band."""
+
+    title: str
+    x_axis: str
+    y_axis: str
+    points: Sequence[tuple[float, float, float, float]]
+    """A value, its effect, and the ends of the effect's interval, on the scale of the link."""
+    is_ratio: bool
+
+
+ReportPlot = ForestPlot | LinePlot | BarPlot | StepPlot | EffectPlot
 ReportBlock = TextTable | ReportText | ReportPlot
 
 

@@ -7,6 +7,7 @@ from typing import Any
 from compute.studies.course import DECIMALS
 from compute.studies.regression.terms import PLAIN
 from compute.studies.reports.blocks import (
+    EffectPlot,
     ForestPlot,
     ReportBlock,
     TextTable,
@@ -14,7 +15,6 @@ from compute.studies.reports.blocks import (
     show_interval,
     show_p,
 )
-from compute.studies.reports.effect_plot import EffectPlot
 from compute.studies.reports.terms import (
     TIMES,
     LabelledTerm,

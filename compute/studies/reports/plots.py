@@ -10,7 +10,7 @@ from math import ceil, floor
 from typing import Final
 
 from compute.studies.distributions import round_step
-from compute.studies.reports.blocks import BarPlot, ForestPlot, LinePlot, StepPlot
+from compute.studies.reports.blocks import BarPlot, EffectPlot, ForestPlot, LinePlot, StepPlot
 
 COLOURS: Final = (
     *("#0072b2", "#d55e00", "#009e73", "#cc79a7", "#e69f00"),
@@ -140,6 +140,28 @@ def draw_steps(plot: StepPlot) -> str:
     return _svg(plot.title, WIDTH, 386 + 18 * len(names), parts)
 
 
+def draw_effect(plot: EffectPlot) -> str:
+    values, estimates, lows, highs = zip(*plot.points, strict=True)
+    bottom, top = min(lows), max(highs)
+    if plot.is_ratio:
+        bottom, top = max(bottom, -LOG_MAX), min(top, LOG_MAX)
+    margin = (top - bottom) / 20
+    x = PlotAxis(values[0], values[-1], 70, WIDTH - 24)
+    y = PlotAxis(bottom - margin, top + margin, 300, 8)
+
+    def corners(heights: Sequence[float]) -> list[str]:
+        return [f"{x(value)},{y(height)}" for value, height in zip(values, heights, strict=True)]
+
+    parts = (
+        *_x_axis(x, x.ticks(), y.start, plot.x_axis),
+        *_y_axis(y, x, plot.y_axis, is_ratio=plot.is_ratio),
+        f'<path class="null" d="M{x.start} {y(0)}H{x.end}"/>',
+        f'<polygon points="{" ".join(corners(lows) + corners(highs)[::-1])}" fill="{COLOURS[0]}"/>',
+        f'<polyline points="{" ".join(corners(estimates))}" stroke="{COLOURS[0]}"/>',
+    )
+    return _svg(plot.title, WIDTH, 344, parts)
+
+
 def draw_bars(plot: BarPlot) -> str:
     """The bars are horizontal, so that labels can be long."""
     band = max(18, 7 * len(plot.series) + 5)
@@ -164,8 +186,10 @@ def _x_axis(x: PlotAxis, ticks: list[tuple[float, str]], bottom: float, name: st
     yield _text((x.start + x.end) / 2, bottom + 36, name, most=80)
 
 
-def _y_axis(y: PlotAxis, x: PlotAxis, name: str, left: int = 12) -> Iterator[str]:
-    for at, label in y.ticks():
+def _y_axis(
+    y: PlotAxis, x: PlotAxis, name: str, left: int = 12, is_ratio: bool = False
+) -> Iterator[str]:
+    for at, label in y.ratio_ticks() if is_ratio else y.ticks():
         yield f'<path class="grid" d="M{x.start} {at}H{x.end}"/>'
         yield _text(x.start - 6, at + 4, label, "end")
     yield f'<g transform="rotate(-90)">{_text(-(y.start + y.end) / 2, left, name)}</g>'

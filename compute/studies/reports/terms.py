@@ -1,5 +1,6 @@
 """The terms of a fitted model in a reader's words, from the result's table `term_coding`."""
 
+import re
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
 from typing import Final
@@ -11,6 +12,10 @@ from compute.studies.result import Figure, StudyResult
 
 TIMES: Final = " \N{MULTIPLICATION SIGN} "
 _POWERS: Final = {"I({} ** 2)": "²", "I({} ** 3)": "³"}
+_GROUPED: Final = re.compile(
+    r"I\((?:cut|factor|ordered|fct_collapse)\(\s*([\w.]+|`[^`]+`)\s*,(?:[^()]|\([^()]*\))*\)\)"
+)
+"""Bands or merged levels of one column. Their names say the rest."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -65,6 +70,8 @@ def rows_of(table: str, result: StudyResult) -> Sequence[Sequence[Figure]]:
 
 
 def label_factor(column: str, form: str, result: StudyResult) -> str:
+    if grouped := _GROUPED.fullmatch(column):
+        column = grouped[1].strip("`")
     label = bare_expression(label_of(column, result))
     if form in _POWERS:
         return (f"({label})" if " " in label else label) + _POWERS[form]
