@@ -1,4 +1,4 @@
-"""A site's stratum of a Cox model, with Efron's ties. Its risk sets never leave it.
+"""The plain Cox model by running sums, for version 1 and for a site with very many event times.
 
 Rows come by descending time, so the sum over a risk set is a running sum. With z = (1, x) and
 w = exp(xβ), R is Σ wz over the rows at risk and D over the d tied events. Event number l of them
@@ -13,28 +13,20 @@ from dataclasses import dataclass
 from functools import partial, reduce
 from itertools import accumulate, chain, groupby, pairwise
 from operator import add, itemgetter
-from typing import Any, Final
+from typing import Any
 
 import numpy as np
 
 from compute.exact.quantize import Float64s
-from compute.studies.algorithm import Asking, StudyFacts, SumQuestion
+from compute.studies.algorithm import Asking, SumQuestion
 from compute.studies.kinds.survival.follow_up import FollowUp
 from compute.studies.regression import newton
 from compute.studies.regression.design import Design
-from compute.studies.regression.leverage import check_leverage, largest_leverage, limits_leverage
-from compute.studies.regression.newton import (
-    derivatives_layout,
-    pack_derivatives,
-    read_derivatives,
-    take_first_step,
-)
+from compute.studies.regression.estimates import estimates_of, tabulate_coefficients
 from compute.studies.result import ResultTable, StudyResult
 from compute.studies.ring import SumLayout
 from compute.studies.rows import CHUNK_ROWS, RowChunk, SiteRows
 from p2p_aios.errors import Invalid
-
-LEVERAGE_STEPS: Final = 2
 
 Piece = tuple[Any, ...]
 """Of a run of rows: its first time, its `sums`, and the hazard that they put on all earlier runs;
@@ -48,7 +40,7 @@ def fit_first_version(follow_up: FollowUp, design: Design, events: int) -> Askin
     fit = yield from maximise_cox(partial(SumCox, follow_up, design), design, events)
     if isinstance(fit, StudyResult):
         return fit
-    table, warnings = newton.tabulate(design, fit)
+    table, warnings = tabulate_coefficients(design, estimates_of(design, fit))
     return StudyResult({"coefficients": table}, {}, [*warnings, *explain_gaps(table)])
 
 
@@ -92,7 +84,7 @@ class SumCox:
 
     @property
     def layout(self) -> SumLayout:
-        return derivatives_layout(len(self.coefficients))
+        return newton.derivatives_layout(len(self.coefficients))
 
     @np.errstate(all="ignore")
     def measure(self, rows: SiteRows) -> list[int]:
@@ -108,7 +100,7 @@ class SumCox:
                 known, hazard, relief = _efron(risk[:1], tied[:1], [len(shares)], shares)
                 sums += known
                 sums[1:] += hazard * risk - relief * tied
-        return pack_derivatives(sums[0, 0], sums[0, 1:], sums[2:, 1:])
+        return newton.pack_derivatives(sums[0, 0], sums[0, 1:], sums[2:, 1:])
 
     def _pieces(self, rows: SiteRows) -> Iterator[Piece]:
         # A shift changes nothing in a stratum. This one makes a constant column exactly zero.
@@ -175,47 +167,3 @@ def _efron(
     slope[0] = np.log(q / scale[tie]).sum()
     outer = (r * qq - d * qs) @ r.T + (d * ss - r * qs) @ d.T
     return np.vstack([slope, -outer]), q1 / scale, s1 / scale
-
-
-def check_cox_leverage(design: Design, study: StudyFacts) -> Asking[None]:
-    """Refuse terms that set one row apart within its stratum. Times and events play no part.
-
-    Raises Invalid(`model_disclosive`).
-    """
-    if limits_leverage(study):
-        question = SumWithinSite(design)
-        products = read_derivatives((yield question), len(design.names))
-        yield from check_leverage(question, take_first_step(products, study.rows, digits=13).solver)
-
-
-@dataclass(frozen=True, slots=True)
-class SumWithinSite:
-    """XᵀX about the site's own means, laid out as an information matrix."""
-
-    TAG = "SumWithinSite"
-
-    design: Design
-
-    @property
-    def layout(self) -> SumLayout:
-        return derivatives_layout(len(self.design.names))
-
-    def measure(self, rows: SiteRows) -> list[int]:
-        means = self._means(rows)
-
-        def multiply(chunk: RowChunk) -> list[int]:
-            x = self.design.matrix(chunk) - means
-            return pack_derivatives(0.0, np.zeros_like(means), x.T @ x)
-
-        return rows.add(multiply)
-
-    def leverages(self, rows: SiteRows, whitening: Float64s) -> Iterator[float]:
-        # About the mean of n rows, an isolated one reaches only (n - 1) / n.
-        means, factor = self._means(rows), rows.count / max(1, rows.count - 1)
-        return rows.chunks.map(
-            lambda chunk: factor * largest_leverage(self.design.matrix(chunk) - means, whitening)
-        )
-
-    def _means(self, rows: SiteRows) -> Float64s:
-        sums = rows.chunks.map(lambda chunk: self.design.matrix(chunk).sum(axis=0))
-        return np.asarray(sum(sums) / max(1, rows.count))

@@ -30,6 +30,10 @@ class CoxStrata:
     levels: tuple[tuple[str, tuple[str, ...]], ...] = ()
     """Each column with its levels. Each of their combinations is a stratum."""
 
+    @property
+    def count(self) -> int:
+        return prod(len(names) for _, names in self.levels)
+
     def of(self, chunk: RowChunk) -> Int64s:
         """Number the stratum of each row."""
         strata = np.zeros(len(chunk), np.int64)
