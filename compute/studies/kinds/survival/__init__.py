@@ -1,1 +1,5 @@
-"""Survival analysis. Read in order: `follow_up`, `life_table`, `ties`, `kaplan_meier`, `cox`."""
+"""Survival analysis.
+
+Read the curves in this order: `follow_up`, `life_table`, `ties`, `moves`, `estimators`, `showing`,
+`curves`. The Cox model begins in `cox_model`.
+"""
