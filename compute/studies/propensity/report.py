@@ -40,20 +40,12 @@ def _present_differences(model: ModelFormula, result: StudyResult) -> list[Repor
             before.append(abs(float(line["smd_before"])))
             after.append(abs(float(line["smd_after"])))
     note = (
-        f"Means or shares by {label_of(model.outcome.column, result)}. SMD is the standardised "
-        f"difference, {second} minus {first}; up to {BALANCED_MAX} either way counts as balanced."
+        f"Means or shares by {label_of(model.outcome.column, result)}: {second} vs {first}. SMD is "
+        f"their standardised difference; up to {BALANCED_MAX} either way counts as balanced."
     )
     if len(names) < len(rows):
         note += f" {NO_FIGURE} hides a column in which very few rows stand out from their group."
-    head = (
-        "Term",
-        first,
-        second,
-        "SMD",
-        f"{first}, weighted",
-        f"{second}, weighted",
-        "SMD, weighted",
-    )
+    head = ("Term", "Before weighting", "SMD", "After weighting", "SMD")
     table = TextTable("Balance", head, rows, note)
     series = [("Before weighting", before), ("After weighting", after)]
     plot = BarPlot("Balance plot", "Absolute standardised difference", names, series)
@@ -62,10 +54,10 @@ def _present_differences(model: ModelFormula, result: StudyResult) -> list[Repor
 
 def _show_line(line: Mapping[str, Figure], stage: str) -> list[str]:
     if (difference := line[f"smd_{stage}"]) is None:
-        return [NO_FIGURE] * 3
-    means = [float(line[f"mean_{group}_{stage}"] or 0) for group in (0, 1)]
+        return [NO_FIGURE] * 2
+    means = [float(line[f"mean_{group}_{stage}"] or 0) for group in (1, 0)]
     shown = [show_figure(mean) if line["level"] is None else f"{mean:z.1%}" for mean in means]
-    return [*shown, f"{difference:z.3f}"]
+    return [" vs ".join(shown), f"{difference:z.3f}"]
 
 
 def _present_weights(treatment: str, result: StudyResult) -> TextTable:
@@ -75,5 +67,5 @@ def _present_weights(treatment: str, result: StudyResult) -> TextTable:
         capped = f"fewer than {bound:,}"
     head = (treatment, "Rows", "Sum of weights", "Effective sample size")
     rows = [[show_figure(cell) for cell in row] for row in result.tables["weights"].rows]
-    note = f"Weights capped at {facts['weight_cap']}: {capped}."
+    note = f"Rows whose weight was capped at {facts['weight_cap']}: {capped}."
     return TextTable("Propensity weights", head, rows, note)

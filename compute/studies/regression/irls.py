@@ -106,15 +106,20 @@ class SumIrls:
         return [*sums[:-2], *cross_products(x), *sums[-2:]]
 
     def leverages(self, rows: SiteRows, whitening: Float64s) -> Iterator[float]:
-        return rows.chunks.map(partial(self._leverage, self.places[rows.site], whitening))
+        return rows.chunks.map(partial(self._leverage, rows.site, whitening))
 
-    @np.errstate(all="ignore")
-    def _leverage(self, intercept: int, whitening: Float64s, chunk: RowChunk) -> float:
-        x, weight = self.design.matrix(chunk, intercept), self.prior_weights(chunk)
-        if self.settings.family != "linear":
-            *_, weight = self._evaluate(x, *self.outcome(chunk), weight)
+    def _leverage(self, site: int, whitening: Float64s, chunk: RowChunk) -> float:
+        x, weight = self.weighted_rows(site, chunk)
         x *= np.sqrt(weight)[:, None]
         return leverage.largest_leverage(x, whitening)
+
+    @np.errstate(all="ignore")
+    def weighted_rows(self, site: int, chunk: RowChunk) -> tuple[Float64s, Float64s]:
+        """Find X, and the diagonal of W, of this step's XᵀWX."""
+        x, weight = self.design.matrix(chunk, self.places[site]), self.prior_weights(chunk)
+        if self.settings.family != "linear":
+            *_, weight = self._evaluate(x, *self.outcome(chunk), weight)
+        return x, weight
 
     @np.errstate(all="ignore")
     def scores(self, site: int, chunk: RowChunk) -> Float64s:

@@ -32,7 +32,7 @@ DISCLOSES: Final = (
 )
 DISCLOSES_PERSONS: Final = (
     "No identifier of a person leaves, but the numbers of persons, and of those with several rows, "
-    "are summed. The least cell and the leverage still count rows."
+    "are summed. A cell that has enough rows can still have fewer persons."
 )
 
 
@@ -44,7 +44,10 @@ class ChunkScores(NamedTuple):
 
 
 def person_keys(column: str, chunk: RowChunk) -> Int64s:
-    """Give each row a hash of its identifier, which is the same in all chunks."""
+    """Give each row a key for its identifier, which is the same in all chunks."""
+    numbers = chunk.numbers(column) + 0.0
+    if not np.isnan(numbers).any():
+        return numbers.view(np.int64)
     places, labels = chunk.labels(column)
     digests = b"".join(blake2b(label.encode(), digest_size=8).digest() for label in labels)
     return np.frombuffer(digests, np.int64)[places]
@@ -106,7 +109,7 @@ def meat_layout(width: int) -> SumLayout:
 def sum_meat(read: Callable[[], Iterable[ChunkScores]], width: int, by_person: bool) -> list[int]:
     """Make a site's vector. read: gives the scores in parts; by person, it is called twice."""
     total = [0] * meat_layout(width)[0][0]
-    for scores in _sum_by_person(read, width) if by_person else (p.scores for p in read()):
+    for scores in sum_by_person(read, width) if by_person else (p.scores for p in read()):
         total = [a + b for a, b in zip(total, cross_products(scores), strict=True)]
     return total
 
@@ -119,8 +122,8 @@ def read_meat(
     return [list(islice(values, place + 1)) for place in range(width)]
 
 
-def _sum_by_person(read: Callable[[], Iterable[ChunkScores]], width: int) -> Iterator[Float64s]:
-    """Only the sums of persons whose rows lie in several parts are held until the end."""
+def sum_by_person(read: Callable[[], Iterable[ChunkScores]], width: int) -> Iterator[Float64s]:
+    """Add up each person's rows. Only those who lie in several parts are held until the end."""
     _, scattered = _find_repeated(np.unique(np.asarray(part.persons)) for part in read())
     held = np.zeros((len(scattered), width))
     for part in read():

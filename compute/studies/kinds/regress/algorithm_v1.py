@@ -2,7 +2,7 @@
 
 from typing import Final
 
-from compute.studies.algorithm import Algorithm, Asking, StudyFacts
+from compute.studies.algorithm import Algorithm, Asking, Repeatability, StudyFacts
 from compute.studies.kinds.regress import algorithm
 from compute.studies.kinds.regress import settings as newest
 from compute.studies.kinds.regress.fitting import RegressionModel
@@ -67,6 +67,6 @@ ALGORITHM: Final = Algorithm(
     discloses=_discloses,
     options=RegressOptions,
     title=algorithm.ALGORITHM.title,
-    repeats=algorithm.ALGORITHM.repeats,
+    repeats=Repeatability.ALWAYS,
     terms=lambda settings: settings.formula.terms,
 )

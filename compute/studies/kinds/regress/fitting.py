@@ -1,21 +1,26 @@
 """From a prepared model to its estimates, with the model's own standard errors or robust ones."""
 
+from collections.abc import Iterator
 from dataclasses import dataclass, replace
 from decimal import Decimal
 from functools import partial
 from typing import Final
 
+import numpy as np
+
+from compute.exact.quantize import Float64s
 from compute.studies.algorithm import Asking, StudyFacts
-from compute.studies.regression import robust
+from compute.studies.regression import leverage, robust
 from compute.studies.regression.design import Design
 from compute.studies.regression.estimates import Estimates, estimates_of
-from compute.studies.regression.glm import GLM_STEPS_MAX, fit_glm, restore_units
+from compute.studies.regression.glm import COLLINEAR_DIGITS, GLM_STEPS_MAX, fit_glm, restore_units
 from compute.studies.regression.irls import SumIrls
-from compute.studies.regression.newton import NewtonFit, SymmetricSolver
+from compute.studies.regression.newton import NewtonFit, SymmetricSolver, take_first_step
 from compute.studies.ring import SumLayout
 from compute.studies.rows import RowChunk, SiteRows
+from p2p_aios.errors import Invalid
 
-FIT_STEPS_MAX: Final = GLM_STEPS_MAX + 2
+FIT_STEPS_MAX: Final = GLM_STEPS_MAX + 3
 _VANISHED: Final = Decimal("1e-14")
 """A robust variance below this share of the model's own is only rounding."""
 
@@ -43,6 +48,8 @@ class RegressionModel:
         elif self.is_robust:
             robust.warn_of_few(study.rows, "rows", study)
         fit = yield from fit_glm(self.question, study)
+        if self.person and leverage.limits_leverage(study):
+            yield from _check_persons(PersonMeans(self.question, self.person), fit, study)
         restored, dispersion, df, factor = fit, Decimal(1), 0, Decimal(1)
         if self.question.settings.family == "linear":
             restored, squares = restore_units(fit, self.question, study.rows)
@@ -64,6 +71,40 @@ class RegressionModel:
             )
         sandwich = estimates_of(self.design, restored, (dispersion, df), meat)
         return fit, _without_rounding(sandwich, ordinary)
+
+
+@dataclass(frozen=True, slots=True)
+class PersonMeans:
+    """Each person as one row: the mean of their rows, with the sum of their weights."""
+
+    TAG = "PersonMeans"
+
+    question: SumIrls
+    person: str
+
+    def leverages(self, rows: SiteRows, whitening: Float64s) -> Iterator[float]:
+        read = partial(rows.chunks.map, partial(self._weigh, rows.site))
+        for sums in robust.sum_by_person(read, 1 + len(self.question.design.names)):
+            yield leverage.largest_leverage(sums[:, 1:] / np.sqrt(sums[:, :1]), whitening)
+
+    def _weigh(self, site: int, chunk: RowChunk) -> robust.ChunkScores:
+        x, weight = self.question.weighted_rows(site, chunk)
+        weighted = np.column_stack([weight, weight[:, None] * x])
+        return robust.ChunkScores(weighted, robust.person_keys(self.person, chunk))
+
+
+def _check_persons(persons: PersonMeans, fit: NewtonFit, study: StudyFacts) -> Asking[None]:
+    """Judge at the first step, as `fit_glm` does for rows, so that separation hides nobody."""
+    solver = take_first_step(fit.first, study.rows, COLLINEAR_DIGITS).solver
+    is_poisson = persons.question.settings.family == "poisson"
+    most = leverage.ISOLATED if is_poisson else leverage.LEVERAGE_MAX
+    (sites,) = yield leverage.FlagLeverage(persons, most, solver)
+    if sites:
+        raise Invalid(
+            "model_disclosive",
+            "one person's rows have nearly all the leverage, so the fit would show that person; "
+            "merge rare levels, use fewer terms, or leave out extreme values with --where",
+        )
 
 
 def _without_rounding(sandwich: Estimates, ordinary: Estimates) -> Estimates:
