@@ -57,6 +57,6 @@ def discloses(method: str | None, rules: DisclosureRules) -> str:
     return (
         f"{said} They leave in weighted sums. Where only three or four sites contribute, another "
         "site can work out the estimates and standard errors of all, and guess from their "
-        "precision which are yours. With more sites that can still hold for a model of categories alone. "
-        "The result counts the sites left out for each reason."
+        "precision which are yours. With more sites that can still hold for a model of "
+        "categories alone. The result counts the sites left out for each reason."
     )

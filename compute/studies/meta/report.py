@@ -3,8 +3,9 @@
 from typing import Final
 
 from compute.studies.meta.pooling import DERSIMONIAN_LAIRD, REML
-from compute.studies.reports import coefficients
 from compute.studies.reports.blocks import ForestPlot, ReportBlock, TextTable, show_figure, show_p
+from compute.studies.reports.coefficients import show_estimate
+from compute.studies.reports.terms import label_coefficients
 from compute.studies.result import Figure, StudyResult
 
 _FORESTS_MAX: Final = 12
@@ -19,7 +20,7 @@ def present_meta(result: StudyResult, measure: str) -> tuple[list[ReportBlock], 
 
     measure: such as "Odds ratio".
     """
-    labels = coefficients.label_coefficients(result)
+    labels = label_coefficients(result)
     rows = [
         (labels[str(term)], str(sites), show_figure(tau2), _percent(i2), show_figure(q), show_p(p))
         for term, sites, tau2, i2, q, p in result.tables["heterogeneity"].rows
@@ -60,7 +61,7 @@ def _present_sites(term: str, label: str, measure: str, result: StudyResult) -> 
         if value is None or low is None or high is None:
             shown = f"left out: {line['left_out']}"
         else:
-            shown = coefficients.show_estimate(value, low, high, is_ratio)
+            shown = show_estimate(value, low, high, is_ratio)
             plotted.append((str(site), float(value), float(low), float(high)))
         rows.append((str(site), shown, _percent(line["weight_percent"])))
     head = ("Site", f"{measure} (95 % CI)", "Weight")

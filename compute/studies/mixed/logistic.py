@@ -43,21 +43,20 @@ def fit_logistic(
     model: FixedEffects, moments: MixedMoments, ordinary: NewtonFit
 ) -> Asking[tuple[Estimates, dict[str, Figure]]]:
     """ordinary: the fit by least squares. Raises Invalid(`model_not_converged`)."""
-    base, sampling = _guess(moments, ordinary)
-    step, base = [*base[:-1], Decimal(0)], [*(Decimal(0) for _ in base[:-1]), base[-1]]
+    (*coefficients, spread), sampling = _guess(moments, ordinary)
+    # The guess counts as a step from zero, so that it is shortened if it goes too far.
+    base, step = [*(Decimal(0) for _ in coefficients), spread], [*coefficients, Decimal(0)]
     best, length, stride_below = Decimal("-1e60"), Decimal(1), Decimal(1)
     for _ in range(ITERATIONS_MAX):
         point = [b + length * s for b, s in zip(base, step, strict=True)]
-        point[-1] = base[-1] + min(length, 1) * step[-1]
+        point[-1] = base[-1] + min(length, Decimal(1)) * step[-1]
         here = yield from _evaluate(model, point, sampling)
         fit, spread = _step_from(point, here, ordinary.floors)
         if here.likelihood < best - _QUADRATURE_ERROR or fit.unseen(here.gradient) > 1:
             length = Decimal(1) if length > 1 else length / 3
             continue
-        previous, step = (
-            step,
-            [a - p for a, p in zip([*fit.coefficients, spread], point, strict=True)],
-        )
+        previous = step
+        step = [a - p for a, p in zip([*fit.coefficients, spread], point, strict=True)]
         decrement = dot(step, here.gradient)
         base, best, length = point, here.likelihood, Decimal(1)
         if decrement < stride_below and _repeats(step[:-1], previous[:-1]):
@@ -72,13 +71,14 @@ def fit_logistic(
 
 
 def _guess(moments: MixedMoments, ordinary: NewtonFit) -> tuple[list[Decimal], Decimal]:
-    """Make a first point from the sites' log odds and the linear slopes within them. Also find v."""
+    """Make a first point from the sites' log odds and the slopes within them. Also find v."""
     sites, informations = [], []
     for site in moments.sites:
         share = (site.rows * site.outcome + _HALF) / (site.rows + 1)
         sites.append(replace(site, outcome=(share / (1 - share)).ln() - site.offset))
         informations.append(site.rows * share * (1 - share))
-    sampling, weight = len(sites) / sum(informations), sum(informations) / moments.rows
+    of_all = sum(informations, Decimal(0))
+    sampling, weight = len(sites) / of_all, of_all / moments.rows
     within = replace(moments.within, gradient=[g / weight for g in moments.within.gradient])
     variance = sampling
     for _ in range(3):
