@@ -38,7 +38,7 @@ def chi2_p(statistic: ExactNumber, df: int) -> Decimal:
     a, x = df * _HALF, to_decimal(statistic) / 2
     if x <= 0:
         return Decimal(1)
-    front = (a * x.ln() - x - _ln_gamma(a)).exp()
+    front = (a * x.ln() - x - ln_gamma(a)).exp()
     if x < a + 10:
         return 1 - front / a * _series(lambda n: x / (a + n))
     return front / _continued(x + 1 - a, lambda n: (n * (a - n), x + 2 * n + 1 - a))
@@ -61,7 +61,7 @@ def f_p(statistic: ExactNumber, df1: ExactNumber, df2: ExactNumber) -> Decimal:
     if odds <= 0:
         return Decimal(1)
     x, rest = 1 / (1 + odds), odds / (1 + odds)
-    front = (a * x.ln() + b * rest.ln() + _ln_gamma(a + b) - _ln_gamma(a) - _ln_gamma(b)).exp()
+    front = (a * x.ln() + b * rest.ln() + ln_gamma(a + b) - ln_gamma(a) - ln_gamma(b)).exp()
     if x < (a + 1) / (a + b + 2):
         return front / a / _beta_fraction(a, b, x)
     return 1 - front / b / _beta_fraction(b, a, rest)
@@ -77,7 +77,7 @@ def t_95(df: int) -> Decimal:
 
 def _t_density(t: Decimal, df: Decimal | int) -> Decimal:
     a = df * _HALF
-    ln_peak = _ln_gamma(a + _HALF) - _ln_gamma(a) - (LN_2_PI + a.ln()) / 2
+    ln_peak = ln_gamma(a + _HALF) - ln_gamma(a) - (LN_2_PI + a.ln()) / 2
     return (ln_peak - (a + _HALF) * (1 + t * t / df).ln()).exp()
 
 
@@ -92,7 +92,7 @@ def _beta_fraction(a: Decimal, b: Decimal, x: Decimal) -> Decimal:
     return _continued(Decimal(1), part)
 
 
-def _ln_gamma(x: Decimal) -> Decimal:
+def ln_gamma(x: Decimal) -> Decimal:
     """Stirling's series, far enough to the right for 28 digits."""
     z = x + 200
     rest = sum(1 / (c * z ** (2 * k + 1)) for k, c in enumerate((12, -360, 1260, -1680, 1188)))
