@@ -49,7 +49,7 @@ def t_p(t: ExactNumber, df: ExactNumber) -> Decimal:
     df = to_decimal(df)
     a, t = df * _HALF, abs(to_decimal(t))
     x, front = df / (df + t * t), 2 * t * _t_density(t, df)
-    if t * t < min(df, 16):
+    if t * t < df.min(16):
         return 1 - front * _series(lambda n: (a + n - _HALF) / (n + _HALF) * (1 - x))
     return front / df / _beta_fraction(a, _HALF, x)
 

@@ -103,7 +103,7 @@ def test_all_figures_agree_with_r(arms):
     assert (first.sex, first.blood) == ("chi_squared", "fisher")
     lines = {name: cells[-2:] for name, *cells in report.blocks[0].rows}
     p, smd = expected["blood"]["fisher"]
-    assert lines["blood, n (%)"] == [f"† {p:.3f}", f"{smd:.3f}"]
+    assert lines["blood, n (%)"] == [f"{p:.3f}†", f"{smd:.3f}"]
     for text in report.methods, report.blocks[0].note:
         assert ("Welch" in text, "ANOVA" in text) == (arms == "ab", arms == "abc")
         assert "Yates" in text
@@ -131,7 +131,7 @@ def test_a_table_too_large_for_fisher_is_marked(monkeypatch):
     monkeypatch.setattr(comparisons, "FISHER_STUDY_WORK_MAX", 10)
     tests, report = compare(trial()[["arm", "blood"]])
     assert tests.note.tolist() == [comparisons.SPARSE, comparisons.TOO_LARGE]
-    assert report.blocks[0].rows[1][-2].startswith("‡")
+    assert report.blocks[0].rows[1][-2].endswith("‡")
     assert "too large" in report.methods
 
 
@@ -193,7 +193,7 @@ def test_groups_without_values_are_left_out():
     tests, report = compare(frame)
     assert tests.groups.tolist() == [2, 2, 1, 1]
     assert tests.p_value.count() == 2
-    assert report.blocks[0].rows[1][-2].startswith("§")
+    assert report.blocks[0].rows[1][-2].endswith("§")
 
 
 def test_labels_and_the_order_of_levels():

@@ -23,7 +23,7 @@ _NAMES: Final = {
 _FOOTNOTES: Final = {
     "†": "Fisher's exact test.",
     "‡": "Unreliable: expected counts are small, but the table is too large for Fisher's test.",
-    "≈": "Approximate, because very close values count as ties.",
+    "¶": "Approximate, because very close values count as ties.",
     "§": "Without the groups that have no values.",
 }
 
@@ -47,7 +47,8 @@ class ComparisonCells:
         p = NO_FIGURE
         if row["p_value"] is not None:
             self._shown.append(row)
-            p = f"{self._marks(row)} {show_p(row['p_value'])}".strip()
+            # A blank would let the page break the narrow cell.
+            p = show_p(row["p_value"]).replace(" ", "") + self._marks(row)
         if tests == OF_RANKS:
             return [p, ""]
         return [p, NO_FIGURE if row["smd"] is None else f"{row['smd']:.3f}"]
@@ -57,7 +58,7 @@ class ComparisonCells:
         if self._has_ranks():
             sentences.append("Rank tests stand beside the medians.")
         marks = "".join(map(self._marks, self._shown))
-        sentences += [f"{mark} {text}" for mark, text in _FOOTNOTES.items() if mark in marks]
+        sentences += [f"{mark}{text}" for mark, text in _FOOTNOTES.items() if mark in marks]
         sentences.append(f"SMD is the absolute standardised mean difference{self._averaged()}.")
         if self._has_other:
             sentences.append(f"The group {OTHER} is not compared.")
@@ -93,7 +94,7 @@ class ComparisonCells:
             "§": row["groups"] < self._groups,
             "†": row["test"] == "fisher",
             "‡": row["note"] == SPARSE,
-            "≈": row["note"] == BINNED,
+            "¶": row["note"] == BINNED,
         }
         return "".join(mark for mark in applies if applies[mark])
 
