@@ -10,6 +10,7 @@ follow from a few whole numbers can be searched for.
 from typing import Final
 
 from compute.studies.meta.pooling import METHODS, REML
+from compute.studies.result import StudyResult
 from compute.studies.rules import DisclosureRules
 from p2p_aios.errors import Invalid
 from p2p_aios.tables.names import listed
@@ -60,3 +61,15 @@ def discloses(method: str | None, rules: DisclosureRules) -> str:
         "precision which are yours. With more sites that can still hold for a model of "
         "categories alone. The result counts the sites left out for each reason."
     )
+
+
+def hide_events(result: StudyResult) -> StudyResult:
+    """Drop a regression's count of events if some sites' estimates are shown and others' are not.
+
+    Estimates and errors can give a site's events, and the total would then give those of the rest.
+    """
+    sites = result.tables["site_estimates"].records() if "site_estimates" in result.tables else []
+    if "events" not in result.facts or not any(row["left_out"] for row in sites):
+        return result
+    why = "The number of events is not shown, since it could give that of a site that was left out."
+    return result.joined(StudyResult({}, {"events": None}, [why]))

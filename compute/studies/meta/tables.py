@@ -67,8 +67,8 @@ def _warn_of_omissions(
             )
     if warnings:
         warnings.append(
-            "Counts of rows and events include the sites that were left out. Leaving out sites "
-            "with few events can bias an estimate, so compare with the fit without --meta."
+            "The rows of these sites are still counted. Leaving sites out can bias an estimate, "
+            "so compare with the fit without --meta."
         )
     return warnings
 

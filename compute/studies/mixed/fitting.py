@@ -20,6 +20,8 @@ from p2p_aios.errors import Invalid
 
 STEPS_MAX: Final = 1 + ITERATIONS_MAX
 _SITES_ENOUGH: Final = 10
+_DEVIATION_LARGE: Final = 2.5
+"""Beyond it, the posterior of a site without events is too skewed for four exact digits."""
 
 
 def fit_mixed(model: FixedEffects, is_logistic: bool, study: StudyFacts) -> Asking[StudyResult]:
@@ -39,7 +41,13 @@ def fit_mixed(model: FixedEffects, is_logistic: bool, study: StudyFacts) -> Aski
         yield from checking
         estimates, facts = fit_linear(model, moments, ordinary)
     sites, warnings = len(moments.sites), []
-    if not facts["site_deviation"]:
+    deviation = float(facts["site_deviation"] or 0)
+    if is_logistic and deviation > _DEVIATION_LARGE:
+        warnings.append(
+            "The sites' odds differ extremely. Check that all code the outcome alike. If it has "
+            "only one value at some, the quadrature is less exact, above all for the intercept."
+        )
+    if not deviation:
         warnings.append(
             "The variance between the sites is estimated as zero (a singular fit), so the "
             "coefficients are those of the model without (1 | site). That does not show that the "

@@ -25,7 +25,7 @@ from compute.studies.regression.newton import (
 from compute.studies.result import Figure
 from p2p_aios.errors import Invalid
 
-ITERATIONS_MAX: Final = 40
+ITERATIONS_MAX: Final = 25
 _LATENT_VARIANCE: Final = Decimal("3.289868133696452872944830")
 """π²/3, that of the logistic distribution."""
 _SPREAD_MIN: Final = Decimal("1e-6")

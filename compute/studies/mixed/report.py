@@ -30,6 +30,6 @@ def present_mixed(result: StudyResult) -> tuple[list[ReportBlock], str]:
         f"Each of the {facts['sites_fitted']} sites had a normally distributed random intercept. "
         f"This mixed model was estimated by {method}. The 95 % confidence intervals and two-sided "
         "p-values are those of Wald z tests, without correction for the number of sites or for "
-        "multiple comparisons."
+        "multiple comparisons. The sites saw each other's sizes and means."
     )
     return [TextTable("Random intercept for the site", ("Measure", "Value"), rows, note)], methods
