@@ -233,7 +233,7 @@ class _FormulaReader:
 
 def _split_arguments(text: str) -> tuple[str, str, str]:
     """Divide the text after a '(' into the first argument, the others, and what follows its ')'."""
-    depth, commas = 0, []
+    depth, commas = 0, list[int]()
     for token in re.finditer(r"""`[^`]*`|'[^']*'|"[^"]*"|[(),]""", text):
         depth += {"(": 1, ")": -1}.get(token[0], 0)
         if depth < 0:
