@@ -4,9 +4,11 @@ Each function writes one line of the request. What only one kind of study disclo
 `discloses` of its algorithm, in `compute.studies.kinds`.
 """
 
+from compute.contributor.approval.definitions import list_requested
 from compute.contributor.approval.parties import RequestCircle
 from compute.contributor.approval.request import SiteRequest, UsedData, name_study_request
 from compute.contributor.studies.holdings import SiteHoldings
+from compute.studies.cohort import read_cohort
 from compute.studies.protocol import privacy_of
 from compute.studies.registry import find_algorithm, find_kind, is_superseded, read_asked
 from compute.studies.rules import DisclosureRules
@@ -40,13 +42,14 @@ def word_study(
         concerns=concerns,
         cohort=words["cohort"],
         is_superseded=is_superseded(spec.kind),
+        derived=list_requested(read_cohort(spec.cohort), data),
     )
 
 
 def _say_question(title: str, words: dict[str, str]) -> str:
     parts = [title]
     for name, text in words.items():
-        if name not in ("cohort", "columns_read"):  # They have lines of their own.
+        if name not in ("cohort", "columns_read", "derived"):  # They have lines of their own.
             parts.append(f"{name.replace('_', ' ')}: {text}")
     return "; ".join(parts)
 
@@ -108,7 +111,10 @@ def _say_what_the_submitter_sees(
     if rules.allows_site_figures:
         said.append("It may have figures of your site alone.")
     said.append("It can name your site where a column is missing or unlike the others'.")
-    if spec.cohort:
+    cohort = read_cohort(spec.cohort)
+    if cohort.derived:
+        said.append("The submitter has defined columns, which can let it read single values.")
+    if cohort.terms:
         said.append("The submitter has chosen the cohort, which can let it read single values.")
     said.append(
         "A question that separates the sites, as with an intercept for each, shows the other "

@@ -7,7 +7,7 @@ import logging
 from collections import Counter
 from collections.abc import Callable, Iterator, Sequence
 from contextlib import ExitStack, contextmanager, nullcontext, suppress
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from pathlib import Path
 from shutil import rmtree
 from typing import Annotated, Final, cast
@@ -29,6 +29,7 @@ from compute.contributor.studies.chunks import (
     sort_descending,
 )
 from compute.contributor.studies.conditions import RowFlags
+from compute.contributor.studies.derived_sketches import DerivedSketcher
 from compute.contributor.studies.identifiers import RepeatCounter, word_repeated, word_untold
 from compute.contributor.studies.images import ImageSummary, fix_files, open_folder
 from compute.contributor.studies.singling import CohortCounter, CohortCounts, find_singling
@@ -42,6 +43,7 @@ from compute.studies.derived.evaluation import find_undefined
 from compute.studies.derived.fitting import fit_header
 from compute.studies.derived.lineage import find_lineage, find_sources
 from compute.studies.derived.wording import word_undefined
+from compute.studies.regression.terms import ModelTerms
 from compute.studies.rows import (
     LABEL_COLUMN,
     CellKind,
@@ -101,7 +103,7 @@ class RowSnapshot:
         counts = self.manifest.cohort
         if counts is None and self.use.selection == sha256(schema.encode(Cohort())):
             counts = CohortCounts()  # An earlier version has copied all rows.
-        return find_singling(self.use.count, counts, rules)
+        return find_singling(self.use.count, counts, rules, self.use.sketches[0].derived)
 
     @property
     def paths(self) -> tuple[Path, ...]:
@@ -128,6 +130,7 @@ def take_snapshot(
     cohort: Cohort,
     memory: UsedRows,
     on_note: Callable[[str], None] = log.warning,
+    terms: ModelTerms = (),
 ) -> RowSnapshot:
     """The snapshot in this folder, which holds nothing else. It is made if it is not there.
 
@@ -143,7 +146,7 @@ def take_snapshot(
         if manifest.repeated:
             on_note(word_untold(manifest.repeated))
     else:
-        manifest = _copy_typed(folder, origin, reader, needs, cohort, memory, on_note)
+        manifest = _copy_typed(folder, origin, reader, needs, cohort, memory, on_note, terms)
     snapshot = RowSnapshot(folder, manifest)
     write_new(folder / MANIFEST, snapshot.digest + schema.encode(manifest))
     sync_folder(folder.parent)
@@ -183,6 +186,7 @@ def _copy_typed(
     cohort: Cohort,
     memory: UsedRows,
     on_note: Callable[[str], None],
+    terms: ModelTerms,
 ) -> SnapshotManifest:
     stamp = stamp_place(origin.place)
     with ExitStack() as stack:
@@ -199,7 +203,7 @@ def _copy_typed(
                 stack.close()
             raise
         with _hiding_cause(origin, stamp), stack.pop_all():
-            manifest = selection.write(folder, memory)
+            manifest = selection.write(folder, memory, terms)
     for note in word_undefined(selection.undefined):
         on_note(note)
     if manifest.repeated:
@@ -278,7 +282,7 @@ class _RowSelection:
         self.cells = StudyCells(table, offered, cohort.derived)
         self.cells.check(cohort)
         self._names = _match_columns(needs, [*self.cells.kinds])
-        if self._names.get(needs.images or "") in (column.name for column in self.cells.derived):
+        if self._names.get(needs.images or "") in [column.name for column in self.cells.derived]:
             raise Invalid("study_column_unfit", "the paths of images cannot be a derived column")
         analysed = [own for own in self._names.values() if own in self.cells.kinds]
         for name in find_checked(self.cells.derived, needs):
@@ -295,9 +299,10 @@ class _RowSelection:
         self.hidden = [name for name in self.repeats.columns if name not in self._offered]
         """Identifiers that the owner does not offer. Nothing about them enters the snapshot."""
 
-    def write(self, folder: Path, memory: UsedRows) -> SnapshotManifest:
+    def write(self, folder: Path, memory: UsedRows, terms: ModelTerms) -> SnapshotManifest:
         of_used, of_cohort = memory.sketchers(self._offered), memory.sketchers(self._offered)
-        parts, needs = self._parts(of_used, of_cohort), self._needs
+        of_derived = [DerivedSketcher(self.cells.derived, terms) for _ in of_used]
+        parts, needs = self._parts(of_used, of_cohort, of_derived), self._needs
         if needs.descending and self.kinds.get(needs.descending) == "number":
             parts = sort_descending(parts, needs.descending, folder)
         present = [name for name, kind in self.kinds.items() if kind != "absent"]
@@ -308,7 +313,10 @@ class _RowSelection:
         condition = Cohort(self._cohort.terms, tuple(choosing))
         selection = sha256(schema.encode(condition) + emptying.encode())
         view = sha256(schema.encode(self._origin.use.mapping) + self._origin.name.encode())
-        sketches = tuple(sketcher.finish() for sketcher in of_used)
+        sketches = tuple(
+            replace(used.finish(), derived=derived.finish())
+            for used, derived in zip(of_used, of_derived, strict=True)
+        )
         with_incomplete = tuple(sketcher.finish() for sketcher in of_cohort)
         use = RowUse(self._count, selection, sketches, view, with_incomplete)
         columns, kinds = tuple(self.kinds), tuple(self.kinds.values())
@@ -355,7 +363,10 @@ class _RowSelection:
             self.undefined[column.name] += int(find_undefined(column.expression, rows).sum())
 
     def _parts(
-        self, of_used: list[RowSketcher], of_cohort: list[RowSketcher]
+        self,
+        of_used: list[RowSketcher],
+        of_cohort: list[RowSketcher],
+        of_derived: list[DerivedSketcher],
     ) -> Iterator[pa.Table]:
         label = self._find_label()
         for typed in self._table.parts([*self._offered, *self.hidden]):
@@ -372,10 +383,11 @@ class _RowSelection:
             self._count += int(is_used.sum())
             self._incomplete += int(is_selected.sum() - is_used.sum())
             self.repeats.add(typed, is_used)
-            for used, cohort in zip(of_used, of_cohort, strict=True):
+            for used, cohort, derived in zip(of_used, of_cohort, of_derived, strict=True):
                 hashes = used.hash_rows(rows.select(self._offered))
                 used.add(hashes, is_used)
                 cohort.add(hashes, is_selected)
+                derived.add(rows, hashes, is_used)
             if label is not None:
                 self._images.add_labels(source[label].filter(is_used))
             part, images = pa.table(columns).filter(is_used), self._needs.images
