@@ -168,17 +168,29 @@ def train(tables: Any = None, *, label: str | None = None, **options: Any) -> Jo
 
 
 def describe(tables: Any = None, **options: Any) -> StudyFrames:
-    """A paper's first table. options: `by`, `columns`, `categorical`, `numeric`, `reference`."""
+    """A paper's first table.
+
+    options: `by`, `columns`, `categorical`, `numeric`, `reference`, and `tests`, which compares
+    the groups in the table `tests`.
+    """
     return _run("describe", tables, options)
 
 
 def regress(tables: Any = None, formula: str = "", **options: Any) -> StudyFrames:
-    """options: `family` (linear, logistic or poisson), `offset`, `positive`, `site_intercepts`."""
+    """A regression. The term `(1 | site)` adds a random intercept for the site.
+
+    options: `family` (such as linear, logistic or poisson), `offset`, `positive`,
+    `site_intercepts`, `robust`, `person`, `propensity`, `meta`, `meta_method`.
+    """
     return _run("regress", tables, {"formula": formula, **options})
 
 
 def survival(tables: Any = None, *, time: str, event: str, **options: Any) -> StudyFrames:
-    """Kaplan-Meier, log-rank and Cox. options: `by`, `adjust`, `times`, `event_value`."""
+    """Kaplan-Meier, log-rank and Cox. `time` can be a difference, such as "end - start".
+
+    options: `by`, `adjust` (also with `strata(COLUMN)`), `times`, `event_value`, `start`,
+    `competing`, `robust`, `person`, `propensity`, `meta`, `meta_method`.
+    """
     return _run("survival", tables, {"time": time, "event": event, **options})
 
 

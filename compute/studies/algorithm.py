@@ -94,6 +94,8 @@ class StudyFacts:
     """The algorithm adds the columns that it leaves out, so that no check warns of them."""
     level_orders: Mapping[str, tuple[str, ...]] = field(default_factory=dict)
     """The levels of derived columns that have an order, such as bands. Some may have no rows."""
+    derived: frozenset[str] = frozenset()
+    """The `column_key` of each derived column."""
 
     def sites_with(self, column: str, *kinds: CellKind) -> list[str]:
         pairs = zip(self.sites, self.kinds[column], strict=True)

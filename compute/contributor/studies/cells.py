@@ -30,6 +30,7 @@ _GAPS: Final = TableOptions(missing=tuple(sorted({*MISSING_WORDS} - {*LEVEL_WORD
 _SPELLINGS: Final = {rf"^(-?{WHOLE})[.,]00?$": r"\1", "(?i)^true$": "1", "(?i)^false$": "0"}
 _JOINTS: Final = {"and": "and_kleene", "or": "or_kleene", "not": "invert"}
 _MIDNIGHT: Final = " 00:00:00"
+_COMPACT_DATE: Final = r"^(19|20)\d\d(0[1-9]|1[0-2])[0-3]\d$"
 _ADVICE: Final = {
     "number": "numbers: compare it with a number",
     "date": "dates: compare it with a date such as 2024-12-31",
@@ -48,8 +49,9 @@ class StudyCells:
         self.kinds = {name: self._find_kind(name) for name in offered}
         """They follow from all rows, so that they tell nothing about a small cohort."""
         self.derived = fit_header(derived, offered)
+        checker = KindChecker(self.kinds, self._may_have_codes, self._has_compact_dates)
         for column in self.derived:
-            self.kinds[column.name] = KindChecker(self.kinds, self._may_have_codes).check(column)
+            self.kinds[column.name] = checker.check(column)
 
     def normalise(self, part: pa.Table) -> pa.Table:
         """All these columns, with numbers as float64, all else as text, and gaps as null."""
@@ -123,6 +125,11 @@ class StudyCells:
             return []
         texts = self._levels(name, pa.chunked_array([term.values], pa.string()))
         return list(texts.drop_null().to_pylist())
+
+    def _has_compact_dates(self, name: str) -> bool:
+        if name not in self._offered or (sample := self._sample(name)) is None:
+            return False
+        return 2 * len(sample.filter(matches(sample, _COMPACT_DATE))) > len(sample)
 
     def _may_have_codes(self, name: str) -> bool:
         return self._has_codes(name) or (name in self._offered and self._sample(name) is None)

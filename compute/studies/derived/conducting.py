@@ -30,7 +30,8 @@ def narrow_study(
     kinds = {name: own for name, own in study.kinds.items() if name not in hidden}
     orders = {match_column(own.name, kinds): own.expression.levels for own in derived}
     ordered = {name: levels for name, levels in orders.items() if levels}
-    return replace(study, kinds=kinds, level_orders=ordered)
+    keys = frozenset(column_key(column.name) for column in derived)
+    return replace(study, kinds=kinds, level_orders=ordered, derived=keys)
 
 
 def guard_label(

@@ -47,6 +47,8 @@ class KindChecker:
     kinds: Mapping[str, CellKind]
     may_have_codes: Callable[[str], bool]
     """Whether a column of text may have numbers among its words."""
+    has_compact_dates: Callable[[str], bool]
+    """Whether the numbers of a column are dates such as 20241231."""
 
     def check(self, column: DerivedColumn) -> CellKind:
         """Raises Invalid(`study_column_unfit`)."""
@@ -90,7 +92,10 @@ class KindChecker:
             self._check_listed(tested, constants[0].values)
         elif part.operator in ("==", "!="):
             self._shared(part.operands, "number", "date", "text")
-        elif part.operator in ("-", *COMPARISONS):
+        elif part.operator == "-":
+            if self._shared(part.operands, "number", "date") == "number":
+                self._refuse_compact_dates(part)
+        elif part.operator in COMPARISONS:
             self._shared(part.operands, "number", "date")
         elif part.operator == "year":
             self._shared(part.operands, "date")
@@ -98,6 +103,13 @@ class KindChecker:
             self._shared(part.operands, "number", "text")
         else:
             self._shared(part.operands, "number")
+
+    def _refuse_compact_dates(self, difference: RowExpression) -> None:
+        """20210101 - 20201231 is not one day."""
+        for name in (side.values[0] for side in difference.operands if side.operator == "column"):
+            if self.has_compact_dates(match_column(name, self.kinds)):
+                why = f"{quoted(name)} has dates as numbers such as 20241231; write 2024-12-31"
+                raise Invalid("study_column_unfit", why)
 
     def _shared(self, parts: Sequence[RowExpression], *allowed: CellKind) -> CellKind:
         """The one kind that all these parts must have."""
