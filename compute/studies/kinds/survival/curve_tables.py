@@ -55,7 +55,7 @@ def tabulate_curves(
     for name, group in shown.items():
         lines += ([name, *figures] for figures in _list_lines(group))
         for line in group.steps:
-            figures = line.figures() if cell_min == 1 else _round(line, group.digits)
+            figures = line.figures() if grid.has_exact_steps else _round(line, group.digits)
             steps.append([name, line.time, *figures])
         numbers += ([name, time, group.at_risk[time]] for time in (0.0, *grid.ticks))
         warnings += _warn_of_gaps(name, group, grid)
@@ -65,7 +65,8 @@ def tabulate_curves(
     estimate = "incidence" if has_competing else "survival"
     tables["steps"] = ResultTable(("group", "time", estimate, "conf_low", "conf_high"), steps)
     tables["at_risk"] = ResultTable(("group", "time", "n_risk"), numbers)
-    return StudyResult(tables, {"step_events_min": cell_min}, warnings)
+    facts = {"step_events_min": None if grid.has_exact_steps else cell_min}
+    return StudyResult(tables, facts, warnings)
 
 
 def _list_lines(group: ShownCurve) -> Iterator[list[Figure]]:

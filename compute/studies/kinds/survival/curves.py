@@ -23,6 +23,8 @@ from compute.studies.kinds.survival.showing import CurveGrid, ShownCurve
 from compute.studies.result import StudyResult, in_quotes
 
 CURVE_STEPS_MAX: Final = max(life_table.SEARCH_STEPS_MAX, STRATA_STEPS_MAX) + 2
+_EXACT_STEPS_MAX: Final = 20_000
+"""Many more would not fit into a result."""
 _TICKS_MAX: Final = 7
 _FEW_AT_RISK: Final = 10
 
@@ -62,7 +64,9 @@ def estimate_curves(
     curves = {group: list(trace_survival(times, table)) for group, table in tables.items()}
     if settings.competing:
         curves = {group: list(trace_incidence(curve)) for group, curve in curves.items()}
-    grid = CurveGrid(asked if has_curves else (), rounds, (), tolerance)
+    steps = sum(bool(line.events or line.competing) for own in tables.values() for line in own)
+    has_exact_steps = cell_min == 1 and steps <= _EXACT_STEPS_MAX
+    grid = CurveGrid(asked if has_curves else (), rounds, (), tolerance, has_exact_steps)
     grid = replace(grid, ticks=_choose_ticks(curves, grid, cell_min))
     shown = {group: ShownCurve(curve, grid, cell_min) for group, curve in curves.items()}
     result = tabulate_groups(shown, bool(settings.competing), has_curves)

@@ -73,6 +73,8 @@ def _groups(settings: SurvivalSettingsV2, result: StudyResult) -> TextTable:
         notes.append("NR: not reached.")
     if NO_FIGURE in figures:
         notes.append("A dash hides a figure that would tell of too few rows.")
+    if has_median and result.facts["step_events_min"]:
+        notes.append("The plot joins events into steps, so it can reach 0.5 after the median.")
     return TextTable(_title("Groups", settings), head, rows, " ".join(notes))
 
 
@@ -101,10 +103,7 @@ def _plot(settings: SurvivalSettingsV2, result: StudyResult) -> StepPlot:
         steps = _records_of(group, "steps", result)
         points = [(0.0, origin), *((step["time"], _estimate(step)) for step in steps)]
         band = [(origin, origin), *((step["conf_low"], step["conf_high"]) for step in steps)]
-        name = _name(settings, group)
-        if settings.by and len(named := f"{label_of(settings.by.column, result)}: {name}") <= 30:
-            name = named
-        lines.append(PlotLine(name, points, band))
+        lines.append(PlotLine(_heading(settings, group, result), points, band))
         counted = _records_of(group, "at_risk", result)[skipped:]
         at_risk.append([show_figure(number["n_risk"]) for number in counted])
     title = "Cumulative incidence" if settings.competing else "Kaplan–Meier estimates"
@@ -121,7 +120,8 @@ def _estimates(settings: SurvivalSettingsV2, result: StudyResult) -> TextTable:
     )
     for group in result.tables["groups"].records():
         at_first = _records_of(group, "at_risk", result)[0]["n_risk"]
-        rows.append([_name(settings, group), show_figure(at_first), *[""] * len(counts), ""])
+        heading = _heading(settings, group, result)
+        rows.append([heading, show_figure(at_first), *[""] * len(counts), ""])
         for line in _records_of(group, table, result):
             at_risk = show_figure(line["n_risk"])
             if line["n_risk"] is None and line["at_risk"] and not settings.start:
@@ -171,7 +171,9 @@ def _describe_curves(settings: SurvivalSettingsV2, result: StudyResult) -> list[
     if settings.start:
         start = label_of(settings.start, result)
         said.append(f"In the curves, a row was at risk only after {start} (delayed entry).")
-    if (least := result.facts["step_events_min"]) != 1:
+    if (least := result.facts["step_events_min"]) == 1:
+        said.append("The plotted steps have rounded times and heights, since there are so many.")
+    elif least:
         said.append(
             f"To protect single persons, each plotted step joins at least {least} events and is "
             "drawn after the last of them, with rounded time and height. So the plot lags behind "
@@ -202,6 +204,13 @@ def _estimate(line: _Record) -> Any:
 
 def _name(settings: SurvivalSettingsV2, group: _Record) -> str:
     return str(group["group"]) if settings.by else "All rows"
+
+
+def _heading(settings: SurvivalSettingsV2, group: _Record, result: StudyResult) -> str:
+    """A level such as 0 needs its column's label, unless that would crowd out the levels."""
+    label = f"{label_of(settings.by.column, result)}: " if settings.by else ""
+    longest = max(len(str(row[0])) for row in result.tables["groups"].rows)
+    return (label if longest < 4 or len(label) + longest <= 30 else "") + _name(settings, group)
 
 
 def _measure(settings: SurvivalSettingsV2) -> str:

@@ -36,6 +36,8 @@ class CurveGrid:
     """Those of `rounds` that stand on the axis."""
     tolerance: float
     """The largest gap within a tie."""
+    has_exact_steps: bool
+    """Whether the plot has every event, without rounding."""
 
     def line_at(self, curve: Sequence[CurveLine], time: float) -> CurveLine:
         return replace(curve[bisect_right(curve, time + self.tolerance, key=_TIME) - 1], time=time)
@@ -104,7 +106,7 @@ class ShownCurve:
         """The lines at which the plotted curve changes, and then the one at which it ends."""
         times = {line.time for line in [*self.lines, *rounds]}
         steps = [self.curve[0]]
-        if self._cell_min == 1:
+        if self._grid.has_exact_steps:
             for line in self.curve:
                 if (line.estimate, line.variance) != (steps[-1].estimate, steps[-1].variance):
                     steps.append(line)
@@ -123,8 +125,8 @@ class ShownCurve:
         return steps[1:]
 
     def _blur(self, line: CurveLine) -> float:
-        """Round the time of an event up, unless enough events share it."""
-        if line.events >= self._cell_min:
+        """Round the time of an event up, unless enough share it and make a visible step."""
+        if line.events >= max(self._cell_min, line.after.entered // 100):
             return line.time
         unit = Decimal(repr(self._grid.rounds[0])) / _STEPS_IN_INTERVAL
         return float(unit * max(1, ceil(Decimal(line.time - self._grid.tolerance) / unit)))
