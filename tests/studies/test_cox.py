@@ -6,6 +6,8 @@ import numpy as np
 import pandas as pd
 import pytest
 
+from compute.studies.cohort import Cohort
+from compute.studies.derived.parsing import parse_definition
 from compute.studies.kinds.survival import cox_concordance, cox_likelihood
 from compute.studies.kinds.survival.algorithm import ALGORITHM
 from compute.studies.kinds.survival.cox_ranges import SegmentTree, add_at
@@ -195,6 +197,16 @@ def test_windows_cannot_isolate_a_person(odd, person):
     why = refusal(frame, adjust="age + copy", start="start", person=person)
     assert "one person has nearly all" in why
     fit(frame, adjust="age + copy", start="start", rules=replace(OPEN, cell_min=1))
+
+
+def test_a_derived_time_cannot_empty_the_risk_sets():
+    frame = episodes().eval("days = time").eval("status = 1 * (index < 6)")
+    frame["time"] = frame.days * frame.status
+    cohort = Cohort(derived=(parse_definition("time = days * status"),))
+    settings = ALGORITHM.make("time", "status", adjust="age")
+    with pytest.raises(Invalid, match="share a risk set"):
+        run(ALGORITHM, settings, sites_of(frame), cohort=cohort)
+    assert "share a risk set" in refusal(frame, adjust="age", robust=True)
 
 
 def test_the_rows_of_one_person_do_not_fill_a_cell():

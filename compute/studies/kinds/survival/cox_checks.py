@@ -1,7 +1,7 @@
 """Refuses a Cox model that rests on one person, or on too few.
 
-The model compares only rows that share a risk set. Strata and (start, stop] windows can leave few
-such rows of a large cohort, so the rules on cells and leverage are applied to them again.
+The model compares only rows that share a risk set. Strata, (start, stop] windows and derived times
+can leave few such rows of a large cohort, so the rules on cells and leverage judge them again.
 """
 
 from collections.abc import Iterator
@@ -20,17 +20,18 @@ from compute.studies.regression.robust import ChunkScores, sum_by_person
 from compute.studies.ring import SumLayout
 from compute.studies.rows import RowChunk, SiteRows
 from p2p_aios.errors import Invalid
-from p2p_aios.tables.names import quoted
+from p2p_aios.tables.names import column_key, quoted
 
 CHECK_STEPS_MAX: Final = 4
 _ADVICE: Final = "use fewer strata or terms, a wider cohort, or longer times at risk"
 
 
-def check_cox(model: CoxModel, events: int, study: StudyFacts) -> Asking[None]:
+def check_cox(model: CoxModel, is_robust: bool, events: int, study: StudyFacts) -> Asking[None]:
     """Raises Invalid(`model_disclosive`)."""
     timeless = replace(model, start=None, weights=None, person=None, ignores_time=True)
     within_strata = _check_leverage(timeless, study.rows, study)
-    if model.is_plain:
+    outcome = map(column_key, (model.follow_up.time, model.follow_up.event))
+    if model.is_plain and not is_robust and study.derived.isdisjoint(outcome):
         yield from within_strata
         return
     yield from together(within_strata, _check_compared(model, study))

@@ -58,7 +58,7 @@ class SumConcordance:
         predictors, weights, events, first, stop, *persons = map(
             np.concatenate, zip(*parts, strict=True)
         )
-        ranks = np.unique(predictors, return_inverse=True)[1].astype(np.int32)
+        ranks = np.unique(predictors, return_inverse=True)[1]
         times, own = stop[events], ranks[events]
         # A row should rank below the events that it outlives, and an event above those at risk.
         pairs = _RankedRows(times, own, weights[events]).compare(ranks, first, stop)

@@ -61,7 +61,8 @@ def fit_cox(
     if settings.meta:
         own = SiteCoxModel(model, settings.robust)
         return CoxFit((yield from meta.pool_fits(own, settings.meta_method, study)))
-    facts, _ = yield from together(_count_persons(model, study), check_cox(model, events, study))
+    checking = check_cox(model, settings.robust, events, study)
+    facts, _ = yield from together(_count_persons(model, study), checking)
     if settings.robust and not settings.person:
         robust.warn_of_few(study.rows, "rows", study)
     fit = yield from maximise_cox(partial(SumPartialLikelihood, model), design, events)
@@ -127,7 +128,9 @@ class SiteCoxModel:
         events, *_ = yield CheckFollowUp(model.follow_up, len(study.sites))
         if events < study.rules.cell_min:
             raise Invalid("model_disclosive", "the site has too few events")
-        yield from together(_count_persons(model, study), check_cox(model, events, study))
+        yield from together(
+            _count_persons(model, study), check_cox(model, self.is_robust, events, study)
+        )
         fit = yield from maximise(partial(SumPartialLikelihood, model), model.width, events)
         return fit, (yield from _estimate(model, fit, self.is_robust))
 
@@ -144,13 +147,10 @@ def _sums_seen(settings: SurvivalSettingsV2) -> list[str]:
     said = [
         "They also see the sums of the Cox model, where a rare value can show a person. They may "
         "learn how many sites have such a row. They see sums of concordant pairs, and the model's "
-        "sums weighted by time, which can tell when a person with a rare value had the event."
+        "sums weighted by time, which can tell when a person with a rare value had the event. "
+        "For each level, they may see how many sites have rows that share a risk set, and the "
+        "number of these rows if it is small."
     ]
-    if settings.start or settings.strata or settings.propensity or settings.person:
-        said.append(
-            "For each level, they see how many sites have rows that share a risk set, and the "
-            "number of these rows if it is small."
-        )
     if settings.robust:
         said.append(robust.DISCLOSES)
     if settings.person:
