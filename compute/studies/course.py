@@ -15,6 +15,7 @@ from compute.studies.cohort import Cohort
 from compute.studies.derived.conducting import (
     annotate_result,
     find_checked,
+    guard_follow_up,
     guard_label,
     narrow_study,
 )
@@ -127,6 +128,8 @@ def _conduct(
     checks = algorithm.checks_of(settings)
     label = checks.label if checks else getattr(settings, "label", None)
     left_out = guard_label(study, cohort.derived, needs, label) if label else []
+    if checks and checks.event and (time := needs.descending):
+        guard_follow_up(study, cohort.derived, algorithm.terms(settings), time, checks.event)
     seen = narrow_study(study, cohort.derived, [*checked, *left_out])
     conducting = algorithm.conduct(settings, seen)
     if checks:

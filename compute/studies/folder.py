@@ -266,13 +266,16 @@ def _methods(proven: ProvenStudy, result: StudyResult) -> str:
     is_lifted = rules.allows_trees or rules.allows_wide_models or rules.allows_averaging
     is_waived = bool(result.documents) and is_lifted
     but = ", except in the kinds of model that all sites had consented to" if is_waived else ""
-    return (
+    methods = (
         f"{sums} Their disclosure rules "
         f"set the least cell at {rules.cell_min} and the least cohort at {rules.cohort_min} rows, "
         f"and allowed {rules.parameters_percent} parameters for 100 rows{but}. Counts of missing "
         "values are exact. No noise was added, so the result has no guarantee of differential "
         "privacy."
     )
+    if "missing" in result.tables or "rows_incomplete_below" in result.facts:
+        return methods.replace("values are exact.", "values are exact, unless a bound is given.")
+    return methods
 
 
 def _signers(proven: ProvenStudy) -> TextTable:

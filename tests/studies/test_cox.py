@@ -149,6 +149,7 @@ def test_the_own_fits_of_the_sites_are_pooled_as_by_metafor():
     expected = from_r("cox-meta", code, sites_of(episodes()))
     assert result.tables["coefficients"].rows[0][1:3] == pytest.approx(expected, rel=1e-7)
     assert "each site alone" in report
+    assert result.facts["persons"] == sum(site.id.nunique() for site in sites_of(episodes()))
 
 
 def refusal(frame, **options):

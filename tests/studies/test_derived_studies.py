@@ -165,3 +165,10 @@ def test_imputation_and_linkage_are_refused_by_name(frames):
         study.regress(frames, "y ~ age", impute="mice")
     with pytest.raises(Invalid, match="record linkage is not supported"):
         study.train(frames, label="y", link="mrn")
+
+
+@pytest.mark.parametrize(("term", "is_warned"), [("y * age", True), ("y * 2", False)])
+def test_a_term_that_is_made_of_the_time_draws_a_warning(tmp_path, frames, term, is_warned):
+    options = {"time": "age", "event": "sex", "event_value": "f", "adjust": "z"}
+    result = conduct(tmp_path, frames, "survival", [f"z = {term}"], **options)
+    assert any("follow-up begins" in warning for warning in result.warnings) == is_warned

@@ -7,6 +7,7 @@ from compute.studies.algorithm import StudyFacts
 from compute.studies.cohort import Cohort
 from compute.studies.derived.expression import DerivedColumn
 from compute.studies.derived.lineage import find_lineage, find_sources, may_be_undefined
+from compute.studies.regression.terms import ModelTerms, columns_of
 from compute.studies.result import ResultTable, StudyResult, in_quotes, list_names
 from compute.studies.rows import RowNeeds, match_column
 from p2p_aios.tables.names import column_key
@@ -61,6 +62,25 @@ def guard_label(
             "unless it is known before the outcome."
         )
     return left_out
+
+
+def guard_follow_up(
+    study: StudyFacts, derived: Sequence[DerivedColumn], terms: ModelTerms, *outcome: str
+) -> None:
+    """Warn of a Cox model's terms that are calculated from its time or its event."""
+    keys, doubtful = {*map(column_key, outcome)}, []
+    for name in columns_of(terms):
+        read = (
+            own for column in find_lineage(derived, [name]) for own in column.expression.columns
+        )
+        if not keys.isdisjoint(map(column_key, read)):
+            doubtful.append(name)
+    if doubtful:
+        study.warnings.append(
+            f"The time or the event is used to calculate {list_names(doubtful)}. Unless that value "
+            "is known when a row's follow-up begins, curves and hazard ratios are wrong. A term "
+            "that changes with time needs a row for each period, and --start."
+        )
 
 
 def annotate_result(result: StudyResult, cohort: Cohort, needs: RowNeeds) -> StudyResult:

@@ -30,7 +30,7 @@ def check_method(is_meta: bool, method: str | None) -> None:
     """Raises Invalid(`study_malformed`)."""
     if method is not None and method not in METHODS:
         raise Invalid("study_malformed", f"--meta-method must be one of {listed(METHODS)}")
-    if method == REML and not is_meta:
+    if method is not None and not is_meta:
         raise Invalid("study_malformed", "--meta-method needs --meta")
 
 

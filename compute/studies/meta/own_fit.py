@@ -34,7 +34,7 @@ class Omission(Enum):
 
     ROWS = "too few rows"
     OUTCOME = "an outcome that is constant or too rare"
-    REFUSED = "too few events or persons, or one row with nearly all the leverage"
+    REFUSED = "too few events or persons, one row with nearly all the leverage, or no convergence"
     CELL = "a level or cell with too few rows"
     ALIASED = "a missing level or reference level, or collinear terms"
     SEPARATED = "separation"
@@ -42,7 +42,7 @@ class Omission(Enum):
 
 
 class SiteModel(Protocol):
-    """A model on the design of all sites. It is hashed with the questions."""
+    """A model with the columns of all sites. It is hashed with the questions."""
 
     @property
     def design(self) -> Design: ...
@@ -83,8 +83,8 @@ class OwnFit:
             return Omission.OUTCOME
         try:
             fit, estimates = _answer_at_home(self.model.fit(alone), rows)
-        except Invalid as fault:
-            return Omission.REFUSED if fault.code == "model_disclosive" else Omission.FAILED
+        except Invalid:
+            return Omission.REFUSED
         judged = _judge(design, fit, estimates)
         for place in _find_small_cells(design, alone, rows):
             judged[place] = Omission.CELL

@@ -11,6 +11,7 @@ from compute.studies.kinds.survival.curves_v1 import estimate_curves
 from compute.studies.kinds.survival.follow_up import read_follow_up
 from compute.studies.kinds.survival.options import SurvivalOptions
 from compute.studies.kinds.survival.settings import SurvivalSettings
+from compute.studies.options import as_tuple
 from compute.studies.regression.design import plan_design
 from compute.studies.regression.formula import require_first_version
 from compute.studies.result import StudyResult
@@ -35,14 +36,14 @@ def make_settings(options: SurvivalOptions) -> SurvivalSettings:
     for option, is_given in later.items():
         if is_given:
             raise Invalid("study_malformed", f"{option} needs a release after 0.13.0 at every site")
-    require_first_version(asked.terms)
+    require_first_version(asked.terms, " ".join(as_tuple(options.adjust)))
     return SurvivalSettings(
         asked.time, asked.event, asked.event_value, asked.by, asked.terms, asked.times
     )
 
 
 def needs(settings: SurvivalSettings) -> RowNeeds:
-    require_first_version(settings.terms)
+    require_first_version(settings.terms, None)
     return algorithm.common_needs(settings)
 
 

@@ -60,7 +60,15 @@ def fit_cox(
     model = CoxModel(follow_up, design, tolerance, settings.start, strata, weights, settings.person)
     if settings.meta:
         own = SiteCoxModel(model, settings.robust)
-        return CoxFit((yield from meta.pool_fits(own, settings.meta_method, study)))
+        counted = yield from _count_persons(model, study)
+        if settings.robust:
+            units = "persons" if settings.person else "rows"
+            mean = int(counted.get("persons") or study.rows) // (
+                len(study.sites) - study.empty_sites
+            )
+            robust.warn_of_few(mean, f"{units} at an average site", study)
+        pooled = yield from meta.pool_fits(own, settings.meta_method, study)
+        return CoxFit(pooled.joined(StudyResult({}, counted)))
     checking = check_cox(model, settings.robust, events, study)
     facts, _ = yield from together(_count_persons(model, study), checking)
     if settings.robust and not settings.person:
@@ -138,6 +146,10 @@ class SiteCoxModel:
 def cox_discloses(settings: SurvivalSettingsV2, rules: DisclosureRules) -> str:
     """Tell a site's owner what the model shows to the other sites."""
     said = [meta.discloses(settings.meta_method, rules)] if settings.meta else _sums_seen(settings)
+    if settings.person:
+        said.append(
+            "No identifier leaves, but the sites add up their persons, and those with several rows."
+        )
     if settings.strata:
         said.append("The other sites see the levels of the strata, with their numbers of rows.")
     return " ".join(said)
@@ -153,8 +165,4 @@ def _sums_seen(settings: SurvivalSettingsV2) -> list[str]:
     ]
     if settings.robust:
         said.append(robust.DISCLOSES)
-    if settings.person:
-        said.append(
-            "No identifier leaves, but the sites add up their persons, and those with several rows."
-        )
     return said
