@@ -42,7 +42,7 @@ def test_errors_by_row_and_by_person_are_those_of_r(family):
     sites, formula = clinics(people(family)), "y ~ g + x + offset(log(t))"
     expected = from_r(f"robust-{family}", R_FIT % (formula, R_FAMILIES[family]), sites)
     check_r(fit(sites, formula, family, chunk_rows=50, robust=True)[0], expected, "rows")
-    table, result = fit(sites, formula, family, steps_max=19, chunk_rows=50, person="id")
+    table, result = fit(sites, formula, family, steps_max=20, chunk_rows=50, person="id")
     check_r(table, expected, "persons")
     assert result.facts["persons"] == sum(site.id.nunique() for site in sites)
     assert "aic" not in result.facts
@@ -95,11 +95,24 @@ def test_few_persons_are_refused_or_warned_of():
 
 
 @pytest.mark.parametrize("family", FAMILIES)
-def test_a_level_of_one_person_is_refused(family):
-    frame = people(family).assign(id=np.arange(300) % 25)
-    frame.loc[[0, 25, 50, 75], "g"] = "d"
+def test_a_person_whom_two_terms_isolate_is_refused(family):
+    frame = people(family).assign(id=np.arange(300) % 25, other=lambda f: f.x)
+    frame.loc[[0, 25, 50, 75], "other"] += 1
     with pytest.raises(Invalid, match="one person's rows"):
-        fit(frame, "y ~ g + x", family, chunk_rows=30, person="id")
+        fit(frame, "y ~ x + other", family, chunk_rows=30, person="id")
+
+
+@pytest.mark.parametrize("formula", ["y ~ g", "y ~ rare", "rare ~ x"])
+def test_a_level_needs_enough_persons(formula):
+    def fit_with(persons):
+        frame = people("logistic").assign(id=np.arange(300) // 10)
+        is_rare = frame.id < persons
+        frame = frame.assign(rare=1 * is_rare, g=frame.g.mask(is_rare, "0 first"))
+        fit([frame[:100], frame[100:200], frame[200:]], formula, chunk_rows=15, person="id")
+
+    fit_with(3)
+    with pytest.raises(Invalid, match="with fewer than 3 persons"):
+        fit_with(2)
 
 
 @pytest.mark.parametrize("person", [None, "id"])

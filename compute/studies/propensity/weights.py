@@ -13,6 +13,7 @@ import numpy as np
 
 from compute.exact.quantize import Float64s
 from compute.studies.algorithm import COUNT_BITS, Asking, StudyFacts, together
+from compute.studies.descriptive.levels import given_order
 from compute.studies.outcomes import known_positive
 from compute.studies.propensity.balance import BALANCE_STEPS, TreatmentGroups, find_balance
 from compute.studies.regression.design import DESIGN_STEPS_MAX, Design, plan_design
@@ -123,7 +124,7 @@ def _fit_weights(model: ModelFormula, study: StudyFacts) -> Asking[PropensityWei
 
 def _find_groups(column: str, study: StudyFacts) -> Asking[TreatmentGroups]:
     found = yield from find_two_values(column, f"the treatment {quoted(column)}", study)
-    if known_positive(found.names) == found.names[0]:
+    if known_positive(found.names) == found.names[0] and not given_order(column, study):
         return TreatmentGroups(column, found.names[::-1], found.counts[::-1])
     return TreatmentGroups(column, found.names, found.counts)
 

@@ -38,9 +38,9 @@ _REFERENCES: Final = {
     "C": rf"Treatment\(\s*(?:reference\s*=\s*)?({_TEXT}|{NUMERAL.pattern})\s*\)",
 }
 """Their second arguments. R would take a bare number in `relevel` for the place of a level."""
+_R_CATEGORIES: Final = ("factor({})", "as.factor({})")
 _R_SPELLINGS: Final = {
-    "factor({})": CATEGORY,
-    "as.factor({})": CATEGORY,
+    **dict.fromkeys(_R_CATEGORIES, CATEGORY),
     "I({}^2)": "I({} ** 2)",
     "I({}^3)": "I({} ** 3)",
 }
@@ -124,11 +124,16 @@ def parse_factor(text: str) -> Factor:
     return factor
 
 
-def require_first_version(terms: Iterable[ModelTerm]) -> None:
-    """Refuse what release 0.13.0 cannot calculate. Raises Invalid(`study_malformed`)."""
+def require_first_version(terms: Iterable[ModelTerm], typed: str | None = "") -> None:
+    """Refuse what release 0.13.0 cannot calculate. Raises Invalid(`study_malformed`).
+
+    typed: the formula, where quotes make `I(a/b)` a name. None for settings, which have only names.
+    """
     for term in terms:
         for factor in term:
-            if factor.form == SPLINE or EXPRESSION.fullmatch(factor.column):
+            is_quoted = typed is None or re.search(f"[`'\"]{re.escape(factor.column)}", typed)
+            is_name = is_quoted and factor.form == PLAIN
+            if factor.form == SPLINE or (EXPRESSION.fullmatch(factor.column) and not is_name):
                 why = f"the term {quoted(factor.name)} needs version 2 of this kind of study"
                 raise Invalid("study_malformed", why)
 
@@ -161,7 +166,9 @@ class _FormulaReader:
         for form, pattern in _PATTERNS.items():
             if match := self._take(pattern):
                 level = _read_level(match[2]) if form in WITH_REFERENCE else ""
-                return Factor(_unquote(match[1]), _R_SPELLINGS.get(form, form), level)
+                # In the released forms, such as C(a>1), these signs are part of a name.
+                column = _column_of(match[1]) if form in _R_CATEGORIES else _unquote(match[1])
+                return Factor(column, _R_SPELLINGS.get(form, form), level)
         return None
 
     def expect(self, pattern: str, wanted: str) -> None:

@@ -4,7 +4,7 @@ from collections.abc import Sequence
 from dataclasses import dataclass
 
 from compute.studies.algorithm import Asking, StudyFacts
-from compute.studies.descriptive.levels import Levels, find_levels
+from compute.studies.descriptive.levels import Levels, find_levels, order_levels
 from compute.studies.outcomes import is_yes, known_positive, names_censoring
 from compute.studies.regression.design import check_counts
 from compute.studies.regression.terms import NUMERAL
@@ -29,7 +29,7 @@ def find_two_values(column: str, role: str, study: StudyFacts) -> Asking[Levels]
     check_counts([found.rare], column, study)
     if len(found.names) != 2 or found.rare:
         raise Invalid("study_column_unfit", f"{role} needs the same two values at all sites")
-    return found
+    return order_levels(found, column, study)
 
 
 def find_positive(

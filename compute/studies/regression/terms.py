@@ -35,7 +35,7 @@ TRANSFORMS: Final[Mapping[str, Callable[[Float64s], Float64s]]] = {
     },
 }
 NUMERAL: Final = re.compile(r"-?[0-9]+(\.[0-9]*)?")
-EXPRESSION: Final = re.compile(r"I\((?!\w+\)$)(.+)\)", re.DOTALL)
+EXPRESSION: Final = re.compile(r"I\((?![\w\x80-\U0010ffff]+\)$)(.+)\)", re.DOTALL)
 """The name of a column that the sites derive from its text. `I(mA)` is an ordinary name."""
 
 

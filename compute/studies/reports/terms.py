@@ -13,7 +13,8 @@ from compute.studies.result import Figure, StudyResult
 TIMES: Final = " \N{MULTIPLICATION SIGN} "
 _POWERS: Final = {"I({} ** 2)": "²", "I({} ** 3)": "³"}
 _GROUPED: Final = re.compile(
-    r"I\((?:cut|factor|ordered|fct_collapse)\(\s*([\w.]+|`[^`]+`)\s*,(?:[^()]|\([^()]*\))*\)\)"
+    r"I\((?:cut|factor|ordered|fct_collapse)"
+    r"\(\s*([\w.\x80-\U0010ffff]+|`[^`]+`)\s*,(?:[^()]|\([^()]*\))*\)\)"
 )
 """Bands or merged levels of one column. Their names say the rest."""
 

@@ -48,7 +48,8 @@ def conduct(settings: RegressSettingsV2, study: StudyFacts) -> Asking[StudyResul
     else:
         prepared = yield from preparing
         result = yield from _fit_fixed(settings, prepared, study)
-    return result.joined(StudyResult({}, prepared.facts, _advise_on_risks(settings, prepared)))
+    of_outcome = StudyResult({}, prepared.facts, _advise_on_risks(settings, prepared))
+    return meta.hide_events(result.joined(of_outcome))
 
 
 def _fit_fixed(

@@ -25,6 +25,9 @@ def make_settings(options: RegressOptions) -> RegressSettings:
     if asked.additions:
         why = f"{asked.additions[0]} needs a release after 0.13.0 at every site"
         raise Invalid("study_malformed", why)
+    model = asked.formula
+    typed = f"{options.formula} {options.offset or ''}"
+    require_first_version([(model.outcome,), *model.terms, model.offsets], typed)
     needs(asked.plain)
     return asked.plain
 
@@ -33,7 +36,7 @@ def needs(settings: RegressSettings) -> RowNeeds:
     model, columns = settings.formula, newest.model_columns(settings)
     if settings.positive is not None and settings.family != "logistic":
         raise Invalid("study_malformed", "--positive needs --family logistic")
-    require_first_version([(model.outcome,), *model.terms, model.offsets])
+    require_first_version([(model.outcome,), *model.terms, model.offsets], None)
     return RowNeeds(columns, columns)
 
 

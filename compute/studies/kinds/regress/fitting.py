@@ -9,7 +9,7 @@ from typing import Final
 import numpy as np
 
 from compute.exact.quantize import Float64s
-from compute.studies.algorithm import Asking, StudyFacts
+from compute.studies.algorithm import COUNT_BITS, Asking, StudyFacts
 from compute.studies.regression import leverage, robust
 from compute.studies.regression.design import Design
 from compute.studies.regression.estimates import Estimates, estimates_of
@@ -20,7 +20,7 @@ from compute.studies.ring import SumLayout
 from compute.studies.rows import RowChunk, SiteRows
 from p2p_aios.errors import Invalid
 
-FIT_STEPS_MAX: Final = GLM_STEPS_MAX + 3
+FIT_STEPS_MAX: Final = GLM_STEPS_MAX + 4
 _VANISHED: Final = Decimal("1e-14")
 """A robust variance below this share of the model's own is only rounding."""
 
@@ -45,6 +45,7 @@ class RegressionModel:
         if self.person:
             persons = yield from robust.count_persons(self.person, width, study)
             study.facts["persons"] = persons
+            yield from _check_cells(CountCellPersons(self.question, self.person), study)
         elif self.is_robust:
             robust.warn_of_few(study.rows, "rows", study)
         fit = yield from fit_glm(self.question, study)
@@ -71,6 +72,56 @@ class RegressionModel:
             )
         sandwich = estimates_of(self.design, restored, (dispersion, df), meat)
         return fit, _without_rounding(sandwich, ordinary)
+
+
+@dataclass(frozen=True, slots=True)
+class CountCellPersons:
+    """The persons in each cell, and then the rows in each.
+
+    A cell is a level, or a side of the mean of the outcome or of a column of the design.
+    """
+
+    TAG = "CountCellPersons"
+
+    question: SumIrls
+    person: str
+
+    @property
+    def cells(self) -> int:
+        design = self.question.design
+        return 2 * (1 + len(design.columns)) + sum(len(names) for _, names in design.levels)
+
+    @property
+    def layout(self) -> SumLayout:
+        return ((2 * self.cells, COUNT_BITS),)
+
+    def measure(self, rows: SiteRows) -> list[int]:
+        counts = np.zeros(2 * self.cells)
+        for sums in robust.sum_by_person(partial(rows.chunks.map, self._mark), self.cells):
+            counts += np.concatenate([(sums > 0).sum(axis=0), sums.sum(axis=0)])
+        return [int(count) for count in counts]
+
+    def _mark(self, chunk: RowChunk) -> robust.ChunkScores:
+        design, (outcome, _) = self.question.design, self.question.outcome(chunk)
+        centred = design.matrix(chunk)[:, len(design.intercepts) :]
+        is_above = np.column_stack([outcome > self.question.mean, centred > 0])
+        marks = [is_above, ~is_above]
+        for factor, names in design.levels:
+            marks.append(chunk.codes(factor.column, names)[:, None] == np.arange(len(names)))
+        persons = robust.person_keys(self.person, chunk)
+        return robust.ChunkScores(np.hstack(marks).astype(float), persons)
+
+
+def _check_cells(question: CountCellPersons, study: StudyFacts) -> Asking[None]:
+    """For a level of two persons, the estimate and its robust error would give the mean of each."""
+    total = yield question
+    cells = zip(total[: question.cells], total[question.cells :], strict=True)
+    if any(persons < study.rules.cell_min <= rows for persons, rows in cells):
+        raise Invalid(
+            "model_disclosive",
+            "the outcome or a term has a level, or a side of its mean, with fewer than "
+            f"{study.rules.cell_min} persons; merge rare levels, or choose a wider cohort",
+        )
 
 
 @dataclass(frozen=True, slots=True)

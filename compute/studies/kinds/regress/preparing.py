@@ -1,4 +1,4 @@
-"""The steps before a fit: the intercepts, the design, and what kind of outcome there is."""
+"""The steps before a fit: the intercepts, the terms, and what kind of outcome there is."""
 
 from dataclasses import dataclass, replace
 from decimal import Decimal

@@ -7,6 +7,7 @@ from compute.studies.meta.report import present_meta
 from compute.studies.mixed.report import present_mixed
 from compute.studies.propensity.report import present_balance
 from compute.studies.regression.irls import RegressSettings
+from compute.studies.regression.terms import Factor
 from compute.studies.reports.blocks import (
     StudyReport,
     TextTable,
@@ -46,9 +47,7 @@ def present(settings: RegressSettings, result: StudyResult) -> StudyReport:
     name, measure = f"{settings.family.capitalize()} regression", _MEASURES[settings.family]
     if settings.robust and settings.can_give_risks and "positive" in facts:
         name, measure = _OF_RISKS[settings.family]
-    title = f"{name} of {label_term((settings.formula.outcome,), result)}"
-    if "positive" in facts:
-        title += f" = {facts['positive']}"
+    title = f"{name} of {_word_outcome(settings.formula.outcome, result)}"
     blocks = present_coefficients(result, measure)
     methods = [f"{title} {_word_fit(settings, result)}"]
     if measure != "Coefficient":
@@ -66,6 +65,8 @@ def present(settings: RegressSettings, result: StudyResult) -> StudyReport:
         parts.append(present_balance(settings.propensity, result))
         if len(settings.formula.terms) > 1 or settings.site_intercepts:
             parts.append(([], "The treatment's effect is conditional on the rest of the model."))
+        if not (settings.site_intercepts or settings.meta):
+            parts.append(([], "Beyond these terms, there was no adjustment for the site."))
     for more_blocks, sentences in parts:
         blocks += more_blocks
         methods.append(sentences)
@@ -73,6 +74,16 @@ def present(settings: RegressSettings, result: StudyResult) -> StudyReport:
     if (other := facts.get("positive_alternative")) is not None:
         title += f" (to model the other value, give --positive '{other}')"
     return StudyReport(title, blocks, " ".join(filter(None, methods)))
+
+
+def _word_outcome(outcome: Factor, result: StudyResult) -> str:
+    """A condition such as `w < 2500` names the event by itself."""
+    label, positive = label_term((outcome,), result), result.facts.get("positive")
+    if positive is None:
+        return label
+    if outcome.column != f"I({label})":
+        return f"{label} = {positive}"
+    return label if positive == "1" else f"({label}) = {positive}"
 
 
 def _word_fit(settings: RegressSettingsV2, result: StudyResult) -> str:
