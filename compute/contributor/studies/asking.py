@@ -4,6 +4,8 @@ Each function writes one line of the request. What only one kind of study disclo
 `discloses` of its algorithm, in `compute.studies.kinds`.
 """
 
+from typing import Final
+
 from compute.contributor.approval.definitions import list_requested
 from compute.contributor.approval.parties import RequestCircle
 from compute.contributor.approval.request import SiteRequest, UsedData, name_study_request
@@ -14,6 +16,17 @@ from compute.studies.registry import find_algorithm, find_kind, is_superseded, r
 from compute.studies.rules import DisclosureRules
 from compute.studies.wording import describe_disclosure, describe_request
 from p2p_aios.types.studies import StudyId, SubmitStudy
+
+_SETTINGS_IN_WORDS: Final = {
+    "tests": "tests between the groups",
+    "robust": "robust standard errors",
+    "propensity": "weights from the propensity model",
+    "meta": "meta-analysis of each site's own fit",
+    "meta_method": "method of the meta-analysis",
+    "random_intercept": "a random intercept for each site",
+    "competing": "values for competing events",
+}
+"""Other settings go by their names. New words for a released one would void open approvals."""
 
 
 def word_study(
@@ -50,7 +63,8 @@ def _say_question(title: str, words: dict[str, str]) -> str:
     parts = [title]
     for name, text in words.items():
         if name not in ("cohort", "columns_read", "derived"):  # They have lines of their own.
-            parts.append(f"{name.replace('_', ' ')}: {text}")
+            label = _SETTINGS_IN_WORDS.get(name, name.replace("_", " "))
+            parts.append(f"{label}: {text}")
     return "; ".join(parts)
 
 

@@ -137,6 +137,7 @@ def test_the_owner_lists_a_column_and_the_study_runs(tmp_path):
     assert ask(sites, "regress", derive=OLD, formula="cd4 ~ old").result.facts["rows"] == 1800
 
 
+@pytest.mark.slow
 async def test_on_a_chain_the_request_and_the_log_show_the_column(clinics):  # noqa: F811
     def run(*words):
         return " ".join(AiosHere({}).run("worker", *words, "--folder", clinics.folder)[1].split())
@@ -147,3 +148,44 @@ async def test_on_a_chain_the_request_and_the_log_show_the_column(clinics):  # n
     run("approve", filed.id)
     assert await clinics.ending(id) is StudyStatus.DONE
     assert "half is x divided by 2. It is made from x" in run("log", id.hex())
+
+
+COX = {"time": "cd4", "event": "hiv", "by": "sex"}
+LINEAR = {"formula": "cd4 ~ sex"}
+
+
+@pytest.mark.parametrize(
+    ("kind", "options", "said", "is_approved"),
+    [
+        ("describe", {"columns": ["cd4"], "by": "sex", "tests": True}, "between the groups", True),
+        ("regress", {**LINEAR, "meta": True}, "each site's own fit: yes", True),
+        ("regress", {"formula": "cd4 ~ sex + (1 | site)"}, "intercept for each site", True),
+        ("regress", {**LINEAR, "propensity": "sex ~ age"}, "model: sex ~ age", False),
+        ("regress", {**LINEAR, "propensity": "sex ~ I(hiv / 2)"}, "sex ~ I(hiv", False),
+        ("regress", {**LINEAR, "person": "zip"}, "errors: yes; person: zip", False),
+        ("survival", {**COX, "propensity": "sex ~ age"}, "model: sex ~ age", False),
+        ("survival", {**COX, "adjust": "strata(parity)"}, "strata: parity", False),
+        ("survival", {**COX, "start": "age"}, "start: age", False),
+    ],
+)
+def test_a_request_and_a_rule_see_each_part_of_a_model(site, kind, options, said, is_approved):
+    add_rule(site.folder, replace(UNLIMITED, columns=("cd4", "hiv", "sex")))
+    agrees, filed = submit(site, kind, **options)
+    assert said in filed.request.question
+    assert agrees == is_approved
+
+
+@pytest.mark.parametrize(("kind", "options"), [("regress", LINEAR), ("survival", COX)])
+def test_the_knots_of_a_propensity_model_are_checked(tmp_path, kind, options):
+    frame = patients(0)
+    frame.loc[0, "age"] = 83
+    site, model = open_site(tmp_path, NAMES[0], frame), "sex ~ ns(age, knots = c(50, 82))"
+    assert "knots for 'age'" in submit(site, kind, propensity=model, **options)[1].request.concerns
+
+
+def test_an_identifier_serves_as_the_person_and_stays_at_home(tmp_path):
+    ids = [f"patient-{row // 2}" for row in range(600)]
+    sites = open_sites(tmp_path, (patients(seed).assign(patient_id=ids) for seed in range(3)))
+    result = ask(sites, "regress", person="patient_id", **LINEAR).result
+    assert result.facts["rows"] == 1800
+    assert "patient-" not in repr(result)
