@@ -1,5 +1,6 @@
-"""Where expressions and ordered levels meet a regression."""
+"""Expressions and ordered levels in a regression, and what version 1 must keep."""
 
+import numpy as np
 import pytest
 
 from compute.studies.kinds.regress import algorithm_v1
@@ -39,6 +40,14 @@ def test_version_1_keeps_a_quoted_name_that_looks_like_an_expression():
     assert first.needs(first.make("y ~ `I(a/b)`")).columns == ("y", "I(a/b)")
     with pytest.raises(Invalid, match="version 2"):
         first.make("y ~ I(a/b)")
+
+
+def test_version_1_counts_degrees_of_freedom_before_a_collinear_term_returns():
+    frame, first = people("logistic"), algorithm_v1.ALGORITHM
+    noise = np.random.default_rng(1).normal(size=len(frame)) + frame.y
+    frame["near"] = frame.x + 2e-9 * frame.x.std() * noise
+    facts = run(first, first.make("y ~ x + near", "logistic"), sites_of(frame)).facts
+    assert (facts["parameters"], facts["df_residual"]) == (3, len(frame) - 2)
 
 
 def test_the_given_order_chooses_the_event_and_the_treated_group(tmp_path):

@@ -22,7 +22,10 @@ _NAMES: Final = {
 }
 _FOOTNOTES: Final = {
     "†": "Fisher's exact test.",
-    "‡": "Unreliable: expected counts are small, but the table is too large for Fisher's test.",
+    "‡": (
+        "Unreliable: expected counts are small, but the table is too large for Fisher's test. "
+        "Merge levels, or name a score in --numeric for its mean."
+    ),
     "¶": "Approximate, because very close values count as ties.",
     "§": "Without the groups that have no values.",
 }

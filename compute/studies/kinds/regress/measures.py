@@ -5,14 +5,16 @@ from decimal import Decimal
 from compute.studies.distributions import LN_2_PI, chi2_p
 from compute.studies.kinds.regress.preparing import PreparedModel
 from compute.studies.regression import newton
-from compute.studies.regression.glm import restore_units
+from compute.studies.regression.glm import COLLINEAR_DIGITS, restore_units
 from compute.studies.regression.irls import SumIrls
 from compute.studies.result import Figure, StudyResult
 
 
 def judge_fit(prepared: PreparedModel, fit: newton.NewtonFit, rows: int) -> StudyResult:
     """Find the measures that hold if the rows are independent and follow the model's family."""
-    question, df = prepared.question, rows - fit.rank
+    # A nearly collinear column can return later. Release 0.13.0 counts at the first step.
+    rank = newton.take_first_step(fit.first, rows, COLLINEAR_DIGITS).rank
+    question, df = prepared.question, rows - rank
     if question.settings.family == "linear":
         _, squares = restore_units(fit, question, rows)
         facts, notes = _judge_linear(question, squares, prepared.variance, rows, df)

@@ -140,7 +140,8 @@ def _present_fit(result: StudyResult, note: str = "") -> TextTable:
     facts = result.facts
     if bound := facts.get("rows_incomplete_below"):
         facts = {**facts, "rows_incomplete": f"fewer than {bound:,}"}
-    fit = [(label, show_figure(facts[name], 4)) for name, label in _FACTS.items() if name in facts]
+    labels = _FACTS | ({"rows": "Complete rows of all sites"} if "meta_method" in facts else {})
+    fit = [(label, show_figure(facts[name], 4)) for name, label in labels.items() if name in facts]
     return TextTable("Fit", ("Measure", "Value"), fit, note)
 
 
