@@ -60,3 +60,12 @@ def test_the_given_order_chooses_the_event_and_the_treated_group(tmp_path):
     assert result.facts["positive"] == "bad"
     assert [row[0] for row in result.tables["weights"].rows] == ["yes", "no"]
     assert "no adjustment for the site" in present(ALGORITHM.make(**options), result).methods
+
+
+def test_a_meta_analysis_of_subgroups_says_what_it_is():
+    settings = ALGORITHM.make("y ~ g + g:sex", meta=True)
+    result = run(ALGORITHM, settings, sites_of(people()))
+    assert sum(":sex" in row[0] for row in result.tables["coefficients"].rows) == 3
+    report = present(settings, result)
+    assert report.title == "Linear regression of y: a meta-analysis of the sites"
+    assert report.blocks[-1].rows[0][0] == "Complete rows of all sites"

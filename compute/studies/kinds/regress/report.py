@@ -71,6 +71,8 @@ def present(settings: RegressSettings, result: StudyResult) -> StudyReport:
         blocks += more_blocks
         methods.append(sentences)
     blocks.append(_present_fit(result, _word_omissions(settings, result)))
+    if settings.meta:
+        title += ": a meta-analysis of the sites"
     if (other := facts.get("positive_alternative")) is not None:
         title += f" (to model the other value, give --positive '{other}')"
     return StudyReport(title, blocks, " ".join(filter(None, methods)))
