@@ -38,6 +38,7 @@ def test_a_name_does_not_depend_on_the_version_of_unicode():
 def test_version_1_keeps_a_quoted_name_that_looks_like_an_expression():
     first = algorithm_v1.ALGORITHM
     assert first.needs(first.make("y ~ `I(a/b)`")).columns == ("y", "I(a/b)")
+    assert str(first.make("y ~ log(`I(a/b)`)").formula) == "y ~ log(I(a/b))"
     with pytest.raises(Invalid, match="version 2"):
         first.make("y ~ I(a/b)")
 

@@ -4,7 +4,7 @@ from typing import Final
 
 from compute.studies.meta.pooling import DERSIMONIAN_LAIRD, REML
 from compute.studies.reports.blocks import ForestPlot, ReportBlock, TextTable, show_figure, show_p
-from compute.studies.reports.coefficients import show_estimate
+from compute.studies.reports.coefficients import name_baseline, show_estimate
 from compute.studies.reports.terms import label_coefficients
 from compute.studies.result import Figure, StudyResult
 
@@ -51,6 +51,7 @@ def present_meta(result: StudyResult, measure: str) -> tuple[list[ReportBlock], 
 def _present_sites(term: str, label: str, measure: str, result: StudyResult) -> list[ReportBlock]:
     lines = [row for row in result.tables["site_estimates"].records() if row["term"] == term]
     pooled = next(row for row in result.tables["coefficients"].records() if row["term"] == term)
+    weights = [float(row["weight_percent"] or 0) / 100 for row in lines if not row["left_out"]]
     if pooled["estimate"] is not None:
         lines.append({**pooled, "site": "Pooled (random effects)", "weight_percent": 100.0})
     is_ratio, rows, plotted = measure.endswith("ratio"), [], []
@@ -64,9 +65,11 @@ def _present_sites(term: str, label: str, measure: str, result: StudyResult) -> 
             shown = show_estimate(value, low, high, is_ratio)
             plotted.append((str(site), float(value), float(low), float(high)))
         rows.append((str(site), shown, _percent(line["weight_percent"])))
+    if term == "Intercept":
+        measure = name_baseline(measure)
     head = ("Site", f"{measure} (95 % CI)", "Weight")
     table = TextTable(f"By site: {label}", head, rows, is_printed=False)
-    forest = ForestPlot(f"Forest plot of the sites: {label}", measure, plotted, is_ratio)
+    forest = ForestPlot(f"Forest plot of the sites: {label}", measure, plotted, is_ratio, weights)
     return [table, forest] if plotted else [table]
 
 

@@ -132,8 +132,7 @@ def require_first_version(terms: Iterable[ModelTerm], typed: str | None = "") ->
     for term in terms:
         for factor in term:
             is_quoted = typed is None or re.search(f"[`'\"]{re.escape(factor.column)}", typed)
-            is_name = is_quoted and factor.form == PLAIN
-            if factor.form == SPLINE or (EXPRESSION.fullmatch(factor.column) and not is_name):
+            if factor.form == SPLINE or (EXPRESSION.fullmatch(factor.column) and not is_quoted):
                 why = f"the term {quoted(factor.name)} needs version 2 of this kind of study"
                 raise Invalid("study_malformed", why)
 

@@ -53,7 +53,8 @@ class Factor:
     @property
     def name(self) -> str:
         is_bare = self.form == SPLINE or NUMERAL.fullmatch(self.reference)
-        column = self.column if self.form == PLAIN else bare_expression(self.column)
+        # The released forms keep `I()`, because a table's own column can have such a name.
+        column = bare_expression(self.column) if self.form == SPLINE else self.column
         return self.form.format(column, self.reference if is_bare else f"'{self.reference}'")
 
     def __str__(self) -> str:

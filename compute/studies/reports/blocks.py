@@ -43,6 +43,8 @@ class ForestPlot:
     """Name, estimate and the ends of its interval, on the scale of the link."""
     is_ratio: bool
     """Whether the axis is labelled with their exponentials."""
+    weights: Sequence[float] = ()
+    """Of a meta-analysis: the share of each row but the last, which is the pooled one."""
 
 
 @dataclass(frozen=True, slots=True)

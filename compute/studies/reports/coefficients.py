@@ -37,6 +37,11 @@ def present_coefficients(result: StudyResult, measure: str) -> list[ReportBlock]
     return [*blocks, *_plot_splines(terms, result, measure)]
 
 
+def name_baseline(measure: str) -> str:
+    """An intercept is no ratio or difference, but the odds, the rate or the risk itself."""
+    return measure.removesuffix(" ratio").removesuffix(" difference")
+
+
 def show_estimate(estimate: Figure, low: Figure, high: Figure, is_ratio: bool) -> str:
     """Write a coefficient with its interval, or the ratio that it is the logarithm of."""
     value, *ends = (_ratio(figure) if is_ratio else figure for figure in (estimate, low, high))
@@ -63,6 +68,8 @@ def _tabulate(terms: Sequence[LabelledTerm], result: StudyResult, measure: str) 
     curves = {row[0] for row in rows_of("spline_curves", result)}
     coded = {name for term in terms for name in term.coefficients}
     rows = [[name, *own, ""] for name, own in cells.items() if name not in coded]
+    if not terms and (baseline := name_baseline(measure)) != measure:
+        return TextTable(baseline, ["Term", f"{baseline} (95 % CI)"], [row[:2] for row in rows])
     notes = ["An intercept is the baseline, where all other terms are 0."] if rows else []
     for term in terms:
         first, whole = next(iter(term.coefficients)), show_p(tests.get(term.name))

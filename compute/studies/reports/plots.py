@@ -6,7 +6,7 @@ from dataclasses import dataclass
 from decimal import Decimal
 from html import escape
 from itertools import pairwise
-from math import ceil, floor
+from math import ceil, floor, sqrt
 from typing import Final
 
 from compute.studies.distributions import round_step
@@ -65,10 +65,15 @@ def draw_forest(plot: ForestPlot) -> str:
     parts.append(f'<path class="null" d="M{x(0)} 8V{bottom}"/>')
     for place, (name, estimate, low, high) in enumerate(plot.rows):
         y = 24 * place + 20
+        parts.append(_text(left - 10, y + 4, name, "end"))
+        if plot.weights and place == len(plot.weights):
+            diamond = f"M{x(low)} {y}L{x(estimate)} {y - 7}L{x(high)} {y}L{x(estimate)} {y + 7}Z"
+            parts.append(f'<path d="{diamond}" fill="{COLOURS[0]}"/>')
+            continue
+        radius = round(max(2, 10 * sqrt(plot.weights[place])), 1) if plot.weights else 4
         parts += (
-            _text(left - 10, y + 4, name, "end"),
             f'<path d="M{x(low)} {y}H{x(high)}" stroke="{COLOURS[0]}" stroke-width="2"/>',
-            f'<circle cx="{x(estimate)}" cy="{y}" r="4" fill="{COLOURS[0]}"/>',
+            f'<circle cx="{x(estimate)}" cy="{y}" r="{radius}" fill="{COLOURS[0]}"/>',
         )
     return _svg(plot.title, WIDTH, bottom + 44, parts)
 
@@ -109,14 +114,18 @@ def draw_steps(plot: StepPlot) -> str:
     end = max(plot.ticks[-1], *(line.points[-1][0] for line in plot.lines))
     top = max(high for line in plot.lines for _, high in line.band)
     x = PlotAxis(plot.ticks[0], end, left, WIDTH - 30)
-    y = PlotAxis(0, min(1, 1.1 * top) or 1, 320, 8)
+    lowest = min(low for line in plot.lines for low, _ in line.band)
+    # With few events, curves on a whole axis could not be told apart.
+    bottom = min(0.9, floor(10 * lowest) / 10) if lowest >= 0.7 else 0
+    y = PlotAxis(bottom, min(1, 1.1 * top) or 1, 320, 8)
+    y_axis = f"{plot.y_axis} (axis from {bottom})" if bottom else plot.y_axis
     ticks = [(x(time), f"{time:,.8g}") for time in plot.ticks]
     texts = [label for _, label in ticks] + [number for row in plot.at_risk for number in row]
     room = ticks[1][0] - left if ticks[1:] else WIDTH
     stride = ceil(LETTER * (1 + max(map(len, texts))) / max(1, room))
     parts = [
         *_x_axis(x, ticks[::stride], y.start, plot.x_axis),
-        *_y_axis(y, x, plot.y_axis, left - 48),
+        *_y_axis(y, x, y_axis, left - 48),
         f'<path d="M{left} {y.end}V{y.start}H{x.end}" fill="none" stroke="#555"/>',
         f'<g font-weight="bold">{_text(2, 374, "Number at risk", "start")}</g>',
     ]

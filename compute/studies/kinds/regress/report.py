@@ -50,7 +50,7 @@ def present(settings: RegressSettings, result: StudyResult) -> StudyReport:
     title = f"{name} of {_word_outcome(settings.formula.outcome, result)}"
     blocks = present_coefficients(result, measure)
     methods = [f"{title} {_word_fit(settings, result)}"]
-    if measure != "Coefficient":
+    if measure != "Coefficient" and settings.formula.terms:
         methods.append(f"Effects are given as {measure.lower()}s.")
     if settings.robust:
         methods.append(_word_errors(settings, result))
@@ -73,6 +73,8 @@ def present(settings: RegressSettings, result: StudyResult) -> StudyReport:
     blocks.append(_present_fit(result, _word_omissions(settings, result)))
     if settings.meta:
         title += ": a meta-analysis of the sites"
+    if settings.propensity:
+        title += ", with propensity weights"
     if (other := facts.get("positive_alternative")) is not None:
         title += f" (to model the other value, give --positive '{other}')"
     return StudyReport(title, blocks, " ".join(filter(None, methods)))

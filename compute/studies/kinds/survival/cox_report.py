@@ -1,5 +1,7 @@
 """The part of a survival report that shows the Cox model."""
 
+from dataclasses import replace
+
 from compute.studies.kinds.survival.settings import SurvivalSettingsV2
 from compute.studies.meta.report import present_meta
 from compute.studies.reports.blocks import ReportBlock, TextTable, show_figure, show_p
@@ -14,7 +16,11 @@ def present_cox(settings: SurvivalSettingsV2, result: StudyResult) -> tuple[list
     if "coefficients" not in result.tables:
         return [], ""
     measure = "Cause-specific hazard ratio" if settings.competing else "Hazard ratio"
-    blocks = present_coefficients(result, measure)
+    table, *plots = present_coefficients(result, measure)
+    assert isinstance(table, TextTable), "the table comes first"
+    how = "Pooled from the sites' own fits" if settings.meta else "Stratified by site"
+    how += ", with propensity weights." if settings.propensity else "."
+    blocks = [replace(table, note=f"{how} {table.note}".strip()), *plots]
     methods = [*_describe_model(settings, result, measure), describe_terms(result)]
     if settings.meta:
         pooled, pooling = present_meta(result, measure)
