@@ -78,7 +78,7 @@ class RegressionModel:
 class CountCellPersons:
     """The persons in each cell, and then the rows in each.
 
-    A cell is a level, or a side of the mean of the outcome or of a column of the design.
+    A cell is a level, or a side of the mean of the outcome or of a column of the model.
     """
 
     TAG = "CountCellPersons"
