@@ -37,7 +37,7 @@ def test_the_area_of_a_site_is_its_weight_and_the_pooled_estimate_is_a_diamond()
     rows = [(name, 0.5, 0.0, 1.0) for name in ("north", "south", "pooled")]
     (text,) = write_pictures([ForestPlot("Sites", "x", rows, True, [0.64, 0.36])]).values()
     root = ElementTree.fromstring(text)
-    assert [circle.get("r") for circle in root.findall("{*}circle")] == ["8.0", "6.0"]
+    assert [square.get("width") for square in root.findall("{*}rect")] == ["16", "12"]
     assert root[-1].get("d").count("L") == 3
 
 

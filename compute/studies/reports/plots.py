@@ -70,10 +70,14 @@ def draw_forest(plot: ForestPlot) -> str:
             diamond = f"M{x(low)} {y}L{x(estimate)} {y - 7}L{x(high)} {y}L{x(estimate)} {y + 7}Z"
             parts.append(f'<path d="{diamond}" fill="{COLOURS[0]}"/>')
             continue
-        radius = round(max(2, 10 * sqrt(plot.weights[place])), 1) if plot.weights else 4
+        mark = f'<circle cx="{x(estimate)}" cy="{y}" r="4" fill="{COLOURS[0]}"/>'
+        if plot.weights:
+            half = round(max(2, 10 * sqrt(plot.weights[place])))
+            corner = f'x="{x(estimate) - half:.1f}" y="{y - half}"'
+            mark = f'<rect {corner} width="{2 * half}" height="{2 * half}" fill="{COLOURS[0]}"/>'
         parts += (
             f'<path d="M{x(low)} {y}H{x(high)}" stroke="{COLOURS[0]}" stroke-width="2"/>',
-            f'<circle cx="{x(estimate)}" cy="{y}" r="{radius}" fill="{COLOURS[0]}"/>',
+            mark,
         )
     return _svg(plot.title, WIDTH, bottom + 44, parts)
 
