@@ -52,13 +52,11 @@ def kind_of(frame, name):
     return "number" if pd.api.types.is_numeric_dtype(frame[name]) else "text"
 
 
-def begin(algorithm, settings, sites, rules=OPEN, salt=bytes(32), cohort=None):
+def begin(algorithm, settings, sites, rules=OPEN, salt=bytes(32)):
     """rules: for all sites, or a list with those of each."""
     settings = read_settings(algorithm.settings, write_settings(settings))
     rules = tuple(rules) if isinstance(rules, list) else (rules,) * sites
-    return StudyCourse(
-        algorithm, settings, tuple(f"site-{n}" for n in range(sites)), rules, salt, cohort
-    )
+    return StudyCourse(algorithm, settings, tuple(f"site-{n}" for n in range(sites)), rules, salt)
 
 
 def trace(algorithm, settings, frames, attachment=b"", chunk_rows=CHUNK_ROWS, **terms):

@@ -167,7 +167,7 @@ def _estimate_auc(
 
 @dataclass(frozen=True, slots=True)
 class InOnePass:
-    """Several questions, for which a site scores its rows once."""
+    """The questions of all classes, for which a site scores its rows once."""
 
     TAG = "InOnePass"
 

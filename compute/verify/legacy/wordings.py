@@ -13,7 +13,6 @@ from dataclasses import dataclass, fields, is_dataclass, replace
 from typing import Any, Final
 
 from compute.studies.folder import StudyPages
-from compute.studies.reports.predictors import COEFFICIENTS
 from compute.verify.legacy import weight_sizes
 
 
@@ -25,8 +24,6 @@ class EarlierWording:
     """From the words of the next release to its own."""
     withdrawn: tuple[str, ...] = ()
     """What its words claim, and no check can confirm."""
-    lacking: tuple[str, ...] = ()
-    """The titles of blocks that the next release has added to the report of the same result."""
 
     def restore(self, part: Any) -> Any:
         """A text, or any part of a report, in these words."""
@@ -52,7 +49,6 @@ WORDINGS: Final = (
             ),
         },
         withdrawn=("that the sites “kept their rows”: exact sums can show single rows",),
-        lacking=(COEFFICIENTS,),
     ),
 )
 """The newest comes first."""
@@ -64,6 +60,5 @@ def word_as_before(pages: StudyPages) -> Iterator[tuple[EarlierWording, StudyPag
         withdrawn = wording.withdrawn
         if wording.release == "0.13.0" and (earlier := weight_sizes.restore_importances(pages)):
             pages, withdrawn = earlier, (*withdrawn, weight_sizes.WITHDRAWN)
-        blocks = [block for block in pages.report.blocks if block.title not in wording.lacking]
-        pages = wording.restore(replace(pages, report=replace(pages.report, blocks=blocks)))
+        pages = wording.restore(pages)
         yield replace(wording, withdrawn=withdrawn), pages

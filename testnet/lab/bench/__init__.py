@@ -71,7 +71,6 @@ class StudyPart(StrEnum):
     PACE = "pace"
     COMMANDS = "commands"
     ROWS = "rows"
-    METHODS = "methods"
 
 
 class PrivatePart(StrEnum):

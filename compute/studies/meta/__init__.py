@@ -1,1 +1,0 @@
-"""Random-effects meta-analysis: each site fits a model alone, and each coefficient is pooled."""

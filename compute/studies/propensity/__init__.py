@@ -1,1 +1,0 @@
-"""Inverse probability of treatment weights, and the balance that they achieve."""
