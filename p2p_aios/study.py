@@ -67,7 +67,7 @@ _FOR_SITES: Final = {
     "deadline",
     "table",
 }
-_FOR_BOTH: Final = {"where", "out", "quiet", "purpose"}
+_FOR_BOTH: Final = {"where", "derive", "out", "quiet", "purpose"}
 
 
 @dataclass(frozen=True, slots=True)
@@ -99,6 +99,12 @@ class StudyWishes:
     table: str = ""
     profile: str | None = None
     """In place of `node`, `key`, `token` and `checkpoint`. Default: as for the commands."""
+    derive: str | Sequence[str] | Mapping[str, str] | None = None
+    """Such as "old = age >= 65", or {"old": "age >= 65", "label(old)": "65 or older"}."""
+    rename: str | Sequence[str] | Mapping[str, str] | None = None
+    """Such as {"Alter": "age"}. For one table, write "north:Alter"."""
+    recode: str | Sequence[str] | Mapping[str, Mapping[Any, Any]] | None = None
+    """Such as {"sex": {"w": "female"}, "north:age": {999: None}}."""
 
     def tell(self, news: ProgressEvent) -> None:
         if not self.quiet and news.event != "step":
@@ -162,17 +168,29 @@ def train(tables: Any = None, *, label: str | None = None, **options: Any) -> Jo
 
 
 def describe(tables: Any = None, **options: Any) -> StudyFrames:
-    """A paper's first table. options: `by`, `columns`, `categorical`, `numeric`, `reference`."""
+    """A paper's first table.
+
+    options: `by`, `columns`, `categorical`, `numeric`, `reference`, and `tests`, which compares
+    the groups in the table `tests`.
+    """
     return _run("describe", tables, options)
 
 
 def regress(tables: Any = None, formula: str = "", **options: Any) -> StudyFrames:
-    """options: `family` (linear, logistic or poisson), `offset`, `positive`, `site_intercepts`."""
+    """A regression. The term `(1 | site)` adds a random intercept for the site.
+
+    options: `family` (such as linear, logistic or poisson), `offset`, `positive`,
+    `site_intercepts`, `robust`, `person`, `propensity`, `meta`, `meta_method`.
+    """
     return _run("regress", tables, {"formula": formula, **options})
 
 
 def survival(tables: Any = None, *, time: str, event: str, **options: Any) -> StudyFrames:
-    """Kaplan-Meier, log-rank and Cox. options: `by`, `adjust`, `times`, `event_value`."""
+    """Kaplan-Meier, log-rank and Cox. `time` can be a difference, such as "end - start".
+
+    options: `by`, `adjust` (also with `strata(COLUMN)`), `times`, `event_value`, `start`,
+    `competing`, `robust`, `person`, `propensity`, `meta`, `meta_method`.
+    """
     return _run("survival", tables, {"time": time, "event": event, **options})
 
 
@@ -214,6 +232,7 @@ def _run(kind: str, tables: Any, options: dict[str, Any]) -> StudyFrames:
     order = studies.order_study(
         kind,
         wishes.where,
+        derive=wishes.derive,
         purpose=str(wishes.purpose or ""),
         table=str(wishes.table or ""),
         **options,
@@ -262,7 +281,14 @@ def _ask_tables(
 
     limits = wishes.min_cell, wishes.min_cohort, wishes.max_parameters, wishes.max_levels
     keep, key_file = (Path(path) if path else None for path in (wishes.keep, wishes.save_key))
-    sites = LocalSites(tables, wishes.reading, DisclosureRules(*limits), keep)
+    sites = LocalSites(
+        tables,
+        wishes.reading,
+        DisclosureRules(*limits),
+        keep,
+        rename=wishes.rename,
+        recode=wishes.recode,
+    )
     return study_tables(sites, order, out, key_file, wishes.tell)
 
 

@@ -10,6 +10,7 @@ from compute.contributor.config import (
     SiteData,
 )
 from compute.contributor.config_file import read_site_config
+from compute.contributor.data.mapping import parse_recode, parse_rename
 from compute.contributor.data.named_tables import find_origins
 from compute.contributor.enrolment import default_folder, parse_chain_id, settle_source
 from compute.contributor.orders import ChainSource

@@ -41,6 +41,7 @@ from compute.features.identifiers import (
     identify,
     is_code,
     may_number_persons,
+    names_persons,
     numbers_persons,
     why_named,
 )

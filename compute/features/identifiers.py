@@ -138,6 +138,12 @@ def may_number_persons(name: str) -> bool:
     return any(pattern.search(words) for pattern in patterns) and not _SHARED.search(words)
 
 
+def names_persons(name: str) -> bool:
+    """Whether its name alone makes a column an identifier, as `id`, `mrn` and `surname` do."""
+    words = name_words(name)
+    return numbers_persons(name) or bool(_PERSONAL.search(words) or _STUDY_ID.search(words))
+
+
 def why_named(column: ColumnSummary, values: int) -> str | None:
     if column.is_named(_PERSONAL):
         return _BY_NAME

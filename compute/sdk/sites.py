@@ -5,6 +5,7 @@ from contextlib import suppress
 from dataclasses import replace
 from typing import Any
 
+from compute.studies.registry import KINDS
 from p2p_aios.codec.cid import matches
 from p2p_aios.crypto.keys import format_address
 from p2p_aios.errors import Invalid, Trait
@@ -81,6 +82,27 @@ async def check_offered(
             headers.append(columns)
     if sites and len(headers) == len(sites):
         _require(wanted, sorted({name for names in headers for name in names}), "any of the sites")
+
+
+async def find_unupgraded(client: Client, sites: Sequence[StudySite]) -> list[str]:
+    """Name the sites of release 0.13.0, as far as their offers show it: they lack a version 2."""
+    names, revised = [], {kind.name for kind in KINDS if kind.newest > 1}
+    for site in sites:
+        with suppress(Invalid):
+            offer = (await client.read(get_site, GetStudySite(site.address))).offer
+            if {kind.version for kind in offer.kinds if kind.name in revised} == {1}:
+                names.append(site.name)
+    return names
+
+
+async def read_headers(client: Client, sites: Sequence[StudySite], table: str) -> list[set[str]]:
+    """The `column_key`s of this table, for each site that has published them."""
+    headers = []
+    for site in (await read_sites(client, [site.address for site in sites])).values():
+        tables = {offered.name: offered.columns for offered in site.description.tables}
+        if columns := tables.get(table or next(iter(tables), "")):
+            headers.append({*map(column_key, columns)})
+    return headers
 
 
 async def find_older_sites(

@@ -20,15 +20,17 @@ from typing import Any, Final
 
 import trio
 
-from compute.sdk.sites import check_offered, find_older_sites
+from compute.sdk.sites import find_older_sites
+from compute.sdk.study_columns import check_columns, fit_cohort
 from compute.studies.algorithm import Algorithm
-from compute.studies.cohort import parse_where, read_cohort
+from compute.studies.derived.ordering import Definitions, order_cohort
 from compute.studies.options import check_given
 from compute.studies.protocol import message_bytes_needed, steps_needed
 from compute.studies.registry import find_algorithm, find_kind, read_asked
 from compute.studies.rows import RowNeeds
 from compute.studies.sealing import SHARED_REASON, box_key, open_reason, result_secret, seal_box
 from compute.studies.settings import read_settings, write_settings
+from compute.studies.unsupported import refuse_unsupported
 from p2p_aios.codec import schema
 from p2p_aios.codec.durations import parse_duration
 from p2p_aios.crypto.keys import KeyPair, address_of, format_address, is_signed, parse_address
@@ -121,16 +123,24 @@ StudyListener = ProgressListener
 
 
 def order_study(
-    name: str, where: str | None = None, *, purpose: str = "", table: str = "", **options: Any
+    name: str,
+    where: str | None = None,
+    *,
+    derive: Definitions = None,
+    purpose: str = "",
+    table: str = "",
+    **options: Any,
 ) -> StudyOrder:
     """An order for the newest version of an algorithm. options: those of its kind.
 
     Raises Invalid for all that can be refused without rows or a node.
     """
     algorithm = find_algorithm(find_kind(name).versions[-1])
+    for option in options:
+        refuse_unsupported(option, f"`{option}`")
     check_given(name, algorithm.options, options)
-    cohort = write_settings(parse_where(where)) if where else ""
-    return _make_order(algorithm, cohort, purpose, table, options)
+    order = _make_order(algorithm, "", purpose, table, options)
+    return replace(order, cohort=order_cohort(where, derive, order.needs, options))
 
 
 def _make_order(
@@ -158,6 +168,8 @@ def choose_kind(
     for name, option in usual.command_options.items():
         if option.type is bool and not given.get(name):
             given.pop(name, None)
+    for name in given:
+        refuse_unsupported(name, f"`{name}`")
     kind = usual.choose_variant(given)
     for name, option in kind.options.items():
         if option.flag and option.flag.is_table and isinstance(given.get(name), str | os.PathLike):
@@ -235,11 +247,10 @@ async def submit_study(
     if budget is None:
         is_private = (await client.read(list_members, NoParameters())).is_private
         budget = Amount(0 if is_private else AIOS * len(sites))
+    order = replace(order, cohort=await fit_cohort(client, order.cohort, sites, order.table, tell))
     order = await _fit_version(client, order, sites, tell)
     spec = _draft(order, sites, blocks, budget)
-    needed = (*order.needs.complete, *read_cohort(order.cohort).columns)
-    wanted = order.needs.columns or order.needs.named
-    await check_offered(client, [site.address for site in sites], spec.table, needed, wanted)
+    await check_columns(client, spec, order.needs)
     if order.attachment:
         keys = [await _offer_key(client, site) for site in sites]
         box = seal_box(key.address + order.attachment, keys, secrets.token_bytes(32))

@@ -92,6 +92,10 @@ class StudyFacts:
     """That of the algorithm. Shared steps must keep the questions and words of each version."""
     unused: set[str] = field(default_factory=set)
     """The algorithm adds the columns that it leaves out, so that no check warns of them."""
+    level_orders: Mapping[str, tuple[str, ...]] = field(default_factory=dict)
+    """The levels of derived columns that have an order, such as bands. Some may have no rows."""
+    derived: frozenset[str] = frozenset()
+    """The `column_key` of each derived column."""
 
     def sites_with(self, column: str, *kinds: CellKind) -> list[str]:
         pairs = zip(self.sites, self.kinds[column], strict=True)
@@ -129,6 +133,8 @@ class DataChecks:
     """Whether it scores a model on held-back rows, and so has --person."""
     person: str | None = None
     """With it, identifiers may repeat."""
+    can_cluster: bool = False
+    """Whether --person would make its standard errors allow for a person's several rows."""
 
 
 class Repeatability(Enum):

@@ -8,4 +8,5 @@ from compute.studies.registry import KINDS, Kind
 from compute.studies.reports.blocks import TextTable
 from compute.studies.result import ResultTable
 from compute.studies.rules import LEVELS_MAX, PERMISSIONS, DisclosureRules
+from compute.studies.unsupported import refuse_unsupported
 from compute.studies.wording import describe_request

@@ -23,16 +23,21 @@ def take_census(
     site_rules: tuple[DisclosureRules, ...],
     salt: bytes,
     version: int,
+    checked: tuple[str, ...] = (),
 ) -> Asking[StudyFacts]:
-    """Raises Invalid: `unknown_column`, `cohort_too_small`. It counts only exact tables."""
+    """Raises Invalid: `unknown_column`, `cohort_too_small`. It counts only exact tables.
+
+    checked: further columns, which any site may lack.
+    """
     count, rules = len(sites), strictest(site_rules)
     if needs.privacy or needs.app:
         return StudyFacts(sites, site_rules, rules, salt, 0, 0, {}, version=version)
     columns = (yield from _find_columns(count)) if needs.columns is None else needs.columns
-    rows, incomplete, filled, *codes = yield CountRows(columns, count)
+    counted = (*columns, *checked)
+    rows, incomplete, filled, *codes = yield CountRows(counted, count)
     kinds = {
-        name: tuple(_KINDS[code] for code in codes[place :: len(columns)])
-        for place, name in enumerate(columns)
+        name: tuple(_KINDS[code] for code in codes[place :: len(counted)])
+        for place, name in enumerate(counted)
     }
     study = StudyFacts(
         sites, site_rules, rules, salt, rows, incomplete, kinds, count - filled, version=version

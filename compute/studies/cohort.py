@@ -1,9 +1,10 @@
-"""`--where`: the conditions that select the rows of a study.
+"""`--where`: the conditions that select the rows of a study. Derived columns travel with them.
 
 The submitter parses the text. Sites get only its structure, and apply it with the three-valued
 logic of SQL: a comparison with a missing value is unknown, and so is its negation.
 """
 
+import json
 import math
 import re
 from collections.abc import Callable, Iterator
@@ -12,8 +13,17 @@ from dataclasses import dataclass
 from datetime import datetime
 from typing import Annotated, Final, TypeVar
 
+from compute.studies.derived.expression import (
+    DERIVED_MAX,
+    NUMBER,
+    ColumnLabel,
+    DerivedColumn,
+    check_names,
+)
+from compute.studies.derived.lineage import find_sources
 from compute.studies.settings import read_settings, write_settings
 from p2p_aios.codec.limits import Size
+from p2p_aios.codec.versions import Since
 from p2p_aios.errors import Invalid
 from p2p_aios.tables.names import quoted
 
@@ -23,11 +33,11 @@ NESTING_MAX: Final = 32
 ORDERINGS: Final = {"<": "less", "<=": "less_equal", ">": "greater", ">=": "greater_equal"}
 """The name of Arrow's function for each comparison."""
 _OPERANDS: Final = {"and": 2, "or": 2, "not": 1, "in": 0, "missing": 0}
-_NUMBER: Final = r"[-+]?([0-9]+\.?[0-9]*|\.[0-9]+)([eE][-+]?[0-9]+)?"
-_DATE: Final = r"\d{4}-\d\d-\d\d([T ]\d\d:\d\d(:\d\d)?)?"
-_NAME: Final = r"(?!(?i:and|or|not|in|is)$)[^\W\d][\w.]*"
-_QUOTED: Final = "|".join(f"{mark}([^{mark}]|{mark}{mark})*{mark}" for mark in "'\"`")
-_TOKEN: Final = re.compile(rf"{_QUOTED}|({_DATE}|{_NUMBER})(?![\w.])|[\w.]+|[<>=!]=|<>|\S")
+_NUMBER: Final = f"[-+]?{NUMBER}"
+DATE: Final = r"\d{4}-\d\d-\d\d([T ]\d\d:\d\d(:\d\d)?)?"
+NAME: Final = r"(?!(?i:and|or|not|in|is)$)[^\W\d][\w.]*"
+QUOTED: Final = "|".join(f"{mark}([^{mark}]|{mark}{mark})*{mark}" for mark in "'\"`")
+_TOKEN: Final = re.compile(rf"{QUOTED}|({DATE}|{_NUMBER})(?![\w.])|[\w.]+|[<>=!]=|<>|\S")
 
 T = TypeVar("T")
 _Text = Annotated[str, Size(0, COHORT_BYTES_MAX)]
@@ -49,8 +59,12 @@ class Cohort:
 
     terms: Annotated[tuple[CohortTerm, ...], Size(0, COHORT_BYTES_MAX)] = ()
     """In postfix order. Empty: all rows."""
+    derived: Annotated[tuple[DerivedColumn, ...], Size(0, DERIVED_MAX), Since(4)] = ()
+    """Each can use the earlier ones, and the terms can use all."""
+    labels: Annotated[tuple[ColumnLabel, ...], Size(0, COHORT_BYTES_MAX), Since(4)] = ()
 
     def __post_init__(self) -> None:
+        check_names(self.derived, self.labels)
         depth = 0
         for place, term in enumerate(self.terms, 1):
             depth += 1 - _OPERANDS.get(term.operator, 0)
@@ -66,6 +80,11 @@ class Cohort:
     @property
     def columns(self) -> tuple[str, ...]:
         return tuple(dict.fromkeys(term.column for term in self.tests))
+
+    @property
+    def sources(self) -> tuple[str, ...]:
+        """The table's own columns that its terms and its definitions read."""
+        return find_sources(self.derived, [*self.columns, *(own.name for own in self.derived)])
 
     def fold(self, test: Callable[[CohortTerm], T], join: Callable[[str, list[T]], T]) -> T:
         """The value of the whole condition, which must not be empty."""
@@ -85,9 +104,16 @@ def parse_where(text: str) -> Cohort:
         cohort = Cohort(tuple(parser.condition(0)) if parser.ahead else ())
         parser.expect("`and`, `or` or the end", "")
         with suppress(Invalid):
-            if len(write_settings(cohort).encode()) <= COHORT_BYTES_MAX:
+            if len(write_cohort(cohort).encode()) <= COHORT_BYTES_MAX:
                 return cohort
     raise Invalid("where_malformed", "--where is too long; `x in (1, 2)` is shorter than `or`")
+
+
+def write_cohort(cohort: Cohort) -> str:
+    """Without the fields that it does not use, which sites of release 0.13.0 would refuse."""
+    fields = json.loads(write_settings(cohort))
+    used = {name: value for name, value in fields.items() if value or name == "terms"}
+    return json.dumps(used, ensure_ascii=False, separators=(",", ":"))
 
 
 def read_cohort(text: str) -> Cohort:
@@ -108,6 +134,14 @@ def describe_cohort(cohort: Cohort) -> str:
     if not cohort.terms:
         return ALL_ROWS
     text, _ = cohort.fold(lambda term: (_describe_test(term), term.operator), join)
+    return printable(text)
+
+
+def spell_column(name: str) -> str:
+    return name if re.fullmatch(NAME, name) else enclose(name, "`")
+
+
+def printable(text: str) -> str:
     return "".join(letter if letter.isprintable() else "\ufffd" for letter in text)
 
 
@@ -119,15 +153,15 @@ def as_number(value: str) -> float | None:
 def as_date(value: str) -> str | None:
     """As 2024-03-31, or as 2024-03-31 14:30:00 if it has a time."""
     with suppress(ValueError):
-        if match := re.fullmatch(_DATE, value):
+        if match := re.fullmatch(DATE, value):
             return str(datetime.fromisoformat(value))[: None if match[1] else len(value)]
     return None
 
 
 def _describe_test(term: CohortTerm) -> str:
-    name = term.column if re.fullmatch(_NAME, term.column) else _enclose(term.column, "`")
+    name = spell_column(term.column)
     is_bare = term.is_numeric and None not in map(as_number, term.values)
-    values = ", ".join(value if is_bare else _enclose(value, "'") for value in term.values)
+    values = ", ".join(value if is_bare else enclose(value, "'") for value in term.values)
     if term.operator == "in":
         return f"{name} == {values}" if len(term.values) == 1 else f"{name} in ({values})"
     return (
@@ -135,7 +169,7 @@ def _describe_test(term: CohortTerm) -> str:
     )
 
 
-def _enclose(text: str, mark: str) -> str:
+def enclose(text: str, mark: str) -> str:
     return mark + text.replace(mark, 2 * mark) + mark
 
 
@@ -169,7 +203,7 @@ class _WhereParser:
         elif self._accept("("):
             yield from self.condition(depth + 1)
             self.expect("`and`, `or` or `)`", ")")
-        elif re.fullmatch(f"{_NAME}|`.+`", self.ahead):
+        elif re.fullmatch(f"{NAME}|`.+`", self.ahead):
             yield from self._test(self._take())
         else:
             raise self._fault("a column, such as age or `blood pressure` in backticks")

@@ -11,6 +11,15 @@ import numpy as np
 
 from compute.studies.algorithm import Algorithm, Asking, SumQuestion
 from compute.studies.census import CENSUS_STEPS_MAX, take_census
+from compute.studies.cohort import Cohort
+from compute.studies.derived.conducting import (
+    annotate_result,
+    find_checked,
+    guard_follow_up,
+    guard_label,
+    narrow_study,
+)
+from compute.studies.derived.lineage import may_choose_gaps
 from compute.studies.quality.checking import with_checks
 from compute.studies.result import Figure, StudyResult
 from compute.studies.ring import add_vectors, layout_bytes, pack_vector, unpack_vector
@@ -41,9 +50,9 @@ class StudyCourse:
         sites: tuple[str, ...],
         rules: tuple[DisclosureRules, ...],
         salt: bytes,
-        has_cohort: bool = False,
+        cohort: Cohort | None = None,
     ) -> None:
-        self._asking = _conduct(algorithm, settings, sites, rules, salt, has_cohort)
+        self._asking = _conduct(algorithm, settings, sites, rules, salt, cohort or Cohort())
         self._steps_left = algorithm.steps_max + CENSUS_STEPS_MAX
         self._bytes_max = algorithm.vector_bytes_max
         self.question: SumQuestion | None = None
@@ -109,12 +118,23 @@ def _conduct(
     sites: tuple[str, ...],
     rules: tuple[DisclosureRules, ...],
     salt: bytes,
-    has_cohort: bool,
+    cohort: Cohort,
 ) -> Asking[StudyResult]:
     needs = algorithm.needs(settings)
-    study = yield from take_census(needs, sites, rules, salt, algorithm.kind.version)
-    conducting = algorithm.conduct(settings, study)
-    if checks := algorithm.checks_of(settings):
+    if (cohort.derived or cohort.labels) and algorithm.kind.version == 1 and not needs.privacy:
+        raise Invalid("study_malformed", "--derive needs version 2 of this kind of study")
+    checked = find_checked(cohort.derived, needs)
+    study = yield from take_census(needs, sites, rules, salt, algorithm.kind.version, checked)
+    checks = algorithm.checks_of(settings)
+    label = checks.label if checks else getattr(settings, "label", None)
+    left_out = guard_label(study, cohort.derived, needs, label) if label else []
+    if checks and checks.event and (time := needs.descending):
+        guard_follow_up(study, cohort.derived, algorithm.terms(settings), time, checks.event)
+    seen = narrow_study(study, cohort.derived, [*checked, *left_out])
+    conducting = algorithm.conduct(settings, seen)
+    if checks:
+        if checks.columns is not None:
+            checks = replace(checks, columns=(*checks.columns, *checked))
         conducting = with_checks(conducting, checks, study, algorithm.vector_bytes_max)
     result = yield from conducting
     counts = {"rows": study.rows, "rows_incomplete": study.incomplete}
@@ -122,9 +142,9 @@ def _conduct(
     warnings = [*sorted(set(study.warnings)), *result.warnings]  # Their order depends on the salt.
     facts = {**counts, **study.facts, **result.facts}
     if study.version > 1:
-        is_chosen = has_cohort and bool(needs.complete)
+        is_chosen = bool(needs.complete and (cohort.terms or may_choose_gaps(cohort.derived)))
         facts |= _hide_incomplete(facts["rows_incomplete"], study.rules.cell_min, is_chosen)
-    return replace(result, facts=facts, warnings=warnings)
+    return annotate_result(replace(result, facts=facts, warnings=warnings), cohort, needs)
 
 
 def _hide_incomplete(count: Figure, cell_min: int, is_chosen: bool) -> dict[str, Figure]:

@@ -38,25 +38,33 @@ def chi2_p(statistic: ExactNumber, df: int) -> Decimal:
     a, x = df * _HALF, to_decimal(statistic) / 2
     if x <= 0:
         return Decimal(1)
-    front = (a * x.ln() - x - _ln_gamma(a)).exp()
+    front = (a * x.ln() - x - ln_gamma(a)).exp()
     if x < a + 10:
         return 1 - front / a * _series(lambda n: x / (a + n))
     return front / _continued(x + 1 - a, lambda n: (n * (a - n), x + 2 * n + 1 - a))
 
 
-def t_p(t: ExactNumber, df: int) -> Decimal:
+def t_p(t: ExactNumber, df: ExactNumber) -> Decimal:
     """The two-sided p-value of Student's t: an incomplete beta function."""
+    df = to_decimal(df)
     a, t = df * _HALF, abs(to_decimal(t))
     x, front = df / (df + t * t), 2 * t * _t_density(t, df)
-    if t * t < min(df, 16):
+    if t * t < df.min(16):
         return 1 - front * _series(lambda n: (a + n - _HALF) / (n + _HALF) * (1 - x))
+    return front / df / _beta_fraction(a, _HALF, x)
 
-    def part(n: int) -> tuple[Decimal, Decimal]:
-        m = n // 2
-        above = -(a + m) * (a + m + _HALF) if n % 2 else m * (_HALF - m)
-        return above * x / (a + n - 1) / (a + n), Decimal(1)
 
-    return front / df / _continued(Decimal(1), part)
+def f_p(statistic: ExactNumber, df1: ExactNumber, df2: ExactNumber) -> Decimal:
+    """The upper tail of F, whose numerator has `df1` degrees of freedom."""
+    a, b = to_decimal(df2) / 2, to_decimal(df1) / 2
+    odds = to_decimal(statistic) * b / a
+    if odds <= 0:
+        return Decimal(1)
+    x, rest = 1 / (1 + odds), odds / (1 + odds)
+    front = (a * x.ln() + b * rest.ln() + ln_gamma(a + b) - ln_gamma(a) - ln_gamma(b)).exp()
+    if x < (a + 1) / (a + b + 2):
+        return front / a / _beta_fraction(a, b, x)
+    return 1 - front / b / _beta_fraction(b, a, rest)
 
 
 def t_95(df: int) -> Decimal:
@@ -67,13 +75,24 @@ def t_95(df: int) -> Decimal:
     return t
 
 
-def _t_density(t: Decimal, df: int) -> Decimal:
+def _t_density(t: Decimal, df: Decimal | int) -> Decimal:
     a = df * _HALF
-    ln_peak = _ln_gamma(a + _HALF) - _ln_gamma(a) - (LN_2_PI + a.ln()) / 2
+    ln_peak = ln_gamma(a + _HALF) - ln_gamma(a) - (LN_2_PI + a.ln()) / 2
     return (ln_peak - (a + _HALF) * (1 + t * t / df).ln()).exp()
 
 
-def _ln_gamma(x: Decimal) -> Decimal:
+def _beta_fraction(a: Decimal, b: Decimal, x: Decimal) -> Decimal:
+    """The continued fraction of the incomplete beta function (DLMF 8.17.22)."""
+
+    def part(n: int) -> tuple[Decimal, Decimal]:
+        m = n // 2
+        above = -(a + m) * (a + m + b) if n % 2 else m * (b - m)
+        return above * x / (a + n - 1) / (a + n), Decimal(1)
+
+    return _continued(Decimal(1), part)
+
+
+def ln_gamma(x: Decimal) -> Decimal:
     """Stirling's series, far enough to the right for 28 digits."""
     z = x + 200
     rest = sum(1 / (c * z ** (2 * k + 1)) for k, c in enumerate((12, -360, 1260, -1680, 1188)))

@@ -24,7 +24,9 @@ from compute.studies.protocol import agreed_rules
 from compute.studies.registry import find_kind, read_asked
 from compute.studies.reports.blocks import StudyReport, TextTable
 from compute.studies.reports.card import write_card_files
+from compute.studies.reports.derived import add_derived
 from compute.studies.reports.page import write_page
+from compute.studies.reports.pictures import write_pictures
 from compute.studies.result import ResultTable, StudyResult, decode_result, in_quotes
 from compute.studies.rules import strictest
 from p2p_aios.codec import schema
@@ -78,6 +80,8 @@ class StudyPages:
     summary: str
     warnings: Sequence[str]
     origin: TextTable
+    has_pictures: bool = False
+    """Whether each plot is also a file. Version 1 of the algorithms has only those of a card."""
 
     def write(self) -> dict[str, bytes]:
         parts = self.report, self.summary, self.warnings, [self.origin]
@@ -85,6 +89,8 @@ class StudyPages:
             texts = {REPORT_FILE: write_page(*parts)}
             if self.report.card_metadata:
                 texts |= write_card_files(*parts)
+            if self.has_pictures:
+                texts |= write_pictures(self.report.blocks)
         return {name: text.encode() for name, text in texts.items()}
 
 
@@ -117,14 +123,20 @@ def present_study(proven: ProvenStudy, data: bytes) -> PresentedStudy:
         result = decode_result(data)
     with writing_report():
         report: StudyReport = present(settings, result)
+        report = add_derived(report, read_cohort(proven.agreement.spec.cohort).derived)
         report = replace(report, methods=f"{report.methods} {_methods(proven, result)}")
-        return present_report(result, report, _summary(proven, result), _signers(proven))
+        summary, signers = _summary(proven, result), _signers(proven)
+        return present_report(result, report, summary, signers, has_pictures=kind.version > 1)
 
 
 def present_report(
-    result: StudyResult, report: StudyReport, summary: str, origin: TextTable
+    result: StudyResult,
+    report: StudyReport,
+    summary: str,
+    origin: TextTable,
+    has_pictures: bool = False,
 ) -> PresentedStudy:
-    pages = StudyPages(report, summary, result.warnings, origin)
+    pages = StudyPages(report, summary, result.warnings, origin, has_pictures)
     tables = {_file_name(name): _csv(table) for name, table in result.tables.items()}
     return PresentedStudy(result, report, summary, pages, pages.write(), {**report.files, **tables})
 
@@ -208,7 +220,8 @@ def study_damaged(path: Path, why: str) -> Invalid:
 
 def _summary(proven: ProvenStudy, result: StudyResult) -> str:
     spec, left = proven.agreement.spec, result.facts.get("rows_incomplete")
-    where = spec.cohort and f", where {describe_cohort(read_cohort(spec.cohort))}"
+    cohort = read_cohort(spec.cohort)
+    where = f", where {describe_cohort(cohort)}" if cohort.terms else ""
     gaps = f" Left out for missing values: {left:,} more." if left else ""
     if bound := result.facts.get("rows_incomplete_below"):
         gaps = f" Left out for missing values: fewer than {bound:,}."
@@ -253,13 +266,16 @@ def _methods(proven: ProvenStudy, result: StudyResult) -> str:
     is_lifted = rules.allows_trees or rules.allows_wide_models or rules.allows_averaging
     is_waived = bool(result.documents) and is_lifted
     but = ", except in the kinds of model that all sites had consented to" if is_waived else ""
-    return (
+    methods = (
         f"{sums} Their disclosure rules "
         f"set the least cell at {rules.cell_min} and the least cohort at {rules.cohort_min} rows, "
         f"and allowed {rules.parameters_percent} parameters for 100 rows{but}. Counts of missing "
         "values are exact. No noise was added, so the result has no guarantee of differential "
         "privacy."
     )
+    if "missing" in result.tables or "rows_incomplete_below" in result.facts:
+        return methods.replace("values are exact.", "values are exact, unless a bound is given.")
+    return methods
 
 
 def _signers(proven: ProvenStudy) -> TextTable:

@@ -23,6 +23,7 @@ from compute.privacy.masks import derive_key, mask_stream, pair_mask
 from compute.privacy.study_noise import StudyPrivacy
 from compute.studies.algorithm import TAG_BYTES, Algorithm
 from compute.studies.census import CENSUS_STEPS_MAX
+from compute.studies.cohort import read_cohort
 from compute.studies.course import StudyCourse
 from compute.studies.registry import find_algorithm, read_asked
 from compute.studies.result import encode_result
@@ -99,7 +100,7 @@ class OpenedStudy:
             tuple(site.name for site in spec.sites),
             rules,
             derive_key(key, self._origin, b"study salt"),
-            has_cohort=bool(spec.cohort),
+            read_cohort(spec.cohort),
         )
 
     @property

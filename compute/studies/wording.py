@@ -1,9 +1,13 @@
 """What a study asks, in words, so that the owner of a site can judge it."""
 
+from collections.abc import Sequence
 from dataclasses import fields, is_dataclass
 from typing import Any, Final
 
-from compute.studies.cohort import describe_cohort, read_cohort
+from compute.studies.cohort import describe_cohort, read_cohort, spell_column
+from compute.studies.derived.expression import DerivedColumn
+from compute.studies.derived.lineage import find_sources
+from compute.studies.derived.wording import describe_derived, spell_derived
 from compute.studies.registry import find_algorithm, find_kind, read_asked
 from compute.studies.rules import DisclosureRules
 from p2p_aios.errors import Invalid
@@ -27,8 +31,21 @@ def describe_request(spec: SubmitStudy) -> dict[str, str]:
         columns = algorithm.needs(asked := read_asked(spec)).columns
     except Invalid as fault:
         return {"settings": spec.settings, "cohort": spec.cohort, "unreadable": fault.message}
-    read = "all on offer" if columns is None else ", ".join(dict.fromkeys(columns + cohort.columns))
-    return _spell_fields(asked) | {"columns_read": read, "cohort": describe_cohort(cohort)}
+    words = _spell_fields(asked)
+    if cohort.labels:
+        words["labels"] = ", ".join(f"{label.column} as {label.text!r}" for label in cohort.labels)
+    if derived := cohort.derived:
+        words["derived"] = " ".join(describe_definition(column, derived) for column in derived)
+    read = "all on offer"
+    if columns is not None:
+        read = ", ".join(find_sources(derived, columns + cohort.sources))
+    return words | {"columns_read": read, "cohort": describe_cohort(cohort)}
+
+
+def describe_definition(column: DerivedColumn, derived: Sequence[DerivedColumn]) -> str:
+    """One of these derived columns in plain words, with its sources and its exact definition."""
+    sources = ", ".join(map(spell_column, find_sources(derived, [column.name])))
+    return f"{describe_derived(column)}. It is made from {sources} by [{spell_derived(column)}]."
 
 
 def describe_disclosure(spec: SubmitStudy, rules: DisclosureRules) -> str:

@@ -3,7 +3,7 @@
 import shutil
 from collections.abc import Iterator, Mapping
 from contextlib import contextmanager
-from dataclasses import dataclass, replace
+from dataclasses import dataclass, field, replace
 from importlib.util import find_spec
 from pathlib import Path
 
@@ -13,6 +13,9 @@ from compute.contributor.studies.api import (
     DataOrigin,
     TableUse,
     UsedRows,
+    derive_typed,
+    derive_written,
+    load_usually,
     read_written_file,
     take_snapshot,
 )
@@ -31,14 +34,14 @@ from p2p_aios.types.pretrained import AllowedBases
 
 def run_checks(
     order: StudyOrder,
-    files: Mapping[str, tuple[Path, TableOptions]],
+    files: Mapping[str, tuple[Path, TableOptions] | tuple[Path, TableOptions, TableUse]],
     home: Path,
     tell: ProgressListener,
 ) -> None:
     """It blocks. home: where the sites will have their caches. Raises what the checks refuse."""
     kind = find_kind(order.kind.name)
     if find_spec(kind.module("checks")):
-        tables = [_OwnFile(site, *file, order, home) for site, file in files.items()]
+        tables = [_OwnFile(site, order, home, *file) for site, file in files.items()]
         study = OwnStudy(order.asked, order.options, order.attachment, tables, tell)
         kind.load("checks").check(study)
 
@@ -46,21 +49,27 @@ def run_checks(
 @dataclass(frozen=True, slots=True)
 class _OwnFile:
     site: str
-    path: Path
-    reading: TableOptions
     order: StudyOrder
     home: Path
+    path: Path
+    reading: TableOptions
+    use: TableUse = field(default_factory=TableUse)
 
     def read(self) -> pa.Table:
-        return read_table(self.path, self.reading)
+        if self.use.mapping:
+            table = load_usually(self.path, self.use, self.reading)[0].table
+        else:
+            table = read_table(self.path, self.reading)
+        return derive_typed(read_cohort(self.order.cohort).derived, table)
 
     def read_written(self) -> pa.Table:
-        return read_written_file(self.path, TableUse(), self.reading)
+        table = read_written_file(self.path, self.use, self.reading)
+        return derive_written(read_cohort(self.order.cohort).derived, table)
 
     @contextmanager
     def open_rows(self) -> Iterator[SiteRows]:
         folder, memory = self.home / ".checking", UsedRows(self.home / ".used")
-        origin = DataOrigin(self.path, TableUse(), "", reading=self.reading)
+        origin = DataOrigin(self.path, self.use, "", reading=self.reading)
         reader = KeyPair.from_secret(sha256(b"only datasets need a key"))
         asked = folder, origin, reader, self.order.needs, read_cohort(self.order.cohort), memory
         rows = take_snapshot(*asked, on_note=lambda _: None).rows()  # They were told before.

@@ -14,23 +14,24 @@ from dataclasses import dataclass, replace
 from functools import partial
 from itertools import combinations
 from pathlib import Path
-from typing import Any, Final
+from typing import Any, Final, TypeVar
 
 import pyarrow as pa
 import pyarrow.parquet as pq
 import trio
 
-from compute.contributor.studies.api import check_table, has_images
+from compute.contributor.studies.api import check_table, has_images, read_own_names
 from compute.contributor.studies.journal import StudyJournal, read_study_key
 from compute.export.api import as_table
 from compute.flower.child import InstalledApp
 from compute.sdk import studies
 from compute.sdk.studies import StudyOrder
 from compute.sdk.study_folder import SavedStudy, check_study_place, save_study
-from compute.studies.cohort import read_cohort
+from compute.studies.cohort import Cohort, read_cohort
+from compute.studies.derived.ordering import COMPOUND_NAME, drop_implied
 from compute.studies.registry import find_kind
 from compute.studies.result import ResultTable
-from compute.studies.rows import ERROR_FILE, RowNeeds, match_column
+from compute.studies.rows import ERROR_FILE, CellKind, RowNeeds, match_column
 from compute.studies.settings import write_settings
 from p2p_aios.crypto.keys import format_address
 from p2p_aios.errors import AiosError, Invalid, first_error
@@ -46,6 +47,7 @@ from testnet.ensemble.temporary import temporary_layout
 from testnet.folder.layout import invite, page_of
 from testnet.network import LocalNetwork, NetworkSpec, addresses_of, open_local_network
 from testnet.trials.checks import run_checks
+from testnet.trials.mappings import map_files
 from testnet.trials.network import check_kept_folder, describe_kept, note, watch_processes
 from testnet.trials.study_network import LocalSites, SiteFile, create_sites, fits_one_process
 
@@ -59,14 +61,20 @@ APP_CONSENT: Final = (
     "the app is your own, so these sites approve it and allow averaging; it runs with your rights"
 )
 
+T = TypeVar("T")
+
 
 @dataclass(frozen=True, slots=True)
 class StudyNetwork(LocalNetwork):
     sites: tuple[StudySite, ...]
     tell: ProgressListener
+    columns: frozenset[str] = frozenset()
+    """`column_key`s that all the files are known to have."""
 
     async def run(self, order: StudyOrder, out: Path, key_file: Path | None = None) -> SavedStudy:
         """key_file: gets the study's key. Raises as `follow_study` and `save_study`."""
+        cohort = drop_implied(order.cohort, lambda name: column_key(name) in self.columns)
+        order = replace(order, cohort=cohort)
         id = await studies.submit_study(self.client, self.key, order, self.sites)
         try:
             await studies.follow_study(self.client, id, self.key, partial(_tell_own, self.tell))
@@ -141,8 +149,10 @@ async def open_sites(
             for number, (name, table) in enumerate(tables.items())
             if not isinstance(table, InstalledApp)
         }
+        files = await _in_thread(partial(map_files, files, sites))
         for order in orders if files else ():
             await _in_thread(partial(_check_order, order, files, scratch.root, tell))
+        columns = await _in_thread(partial(_check_names, files, orders))
         tell(note(CONSENT_TEXT if files else APP_CONSENT))
         for text in filter(None, (order.algorithm.own_consent(order.asked) for order in orders)):
             tell(note(text))
@@ -162,7 +172,7 @@ async def open_sites(
             where = " in this process" if spec.is_one_process else ""
             text = f"{len(named)} sites are ready{where}; {invite(plan)}"
             tell(ProgressEvent("ready", text, {"explorer": page_of(plan)}))
-            yield StudyNetwork(layout, plan, network.client, named, tell)
+            yield StudyNetwork(layout, plan, network.client, named, tell, columns)
     if keep is not None:
         kept = describe_kept(layout)
         words = [f"{site.name}={format_address(site.address)}" for site in named]
@@ -194,8 +204,8 @@ async def _open_watched(
         raise first_error(group, AiosError, Exception) from None
 
 
-async def _in_thread(work: Callable[[], object]) -> None:
-    await trio.to_thread.run_sync(work, abandon_on_cancel=True)  # type: ignore[call-arg]
+async def _in_thread(work: Callable[[], T]) -> T:
+    return await trio.to_thread.run_sync(work, abandon_on_cancel=True)  # type: ignore[call-arg]
 
 
 def _add_comparisons(saved: SavedStudy, homes: Iterable[tuple[StudySite, Path]]) -> SavedStudy:
@@ -291,7 +301,32 @@ def _check_order(
     tell_loop = partial(trio.from_thread.run_sync, tell)
     for text in _check_files(files, order):
         tell_loop(note(text))
-    run_checks(order, {name: (f.path, f.reading) for name, f in files.items()}, home, tell_loop)
+    origins = {name: file.find_origin() for name, file in files.items()}
+    readings = {name: (files[name].path, own.reading, own.use) for name, own in origins.items()}
+    run_checks(order, readings, home, tell_loop)
+
+
+def _check_names(files: Mapping[str, SiteFile], orders: Sequence[StudyOrder]) -> frozenset[str]:
+    """Refuse a label without a column. Returns `StudyNetwork.columns`, if an order needs them."""
+    cohorts = [read_cohort(order.cohort) for order in orders]
+    if not any(own.labels or any(column.is_implied for column in own.derived) for own in cohorts):
+        return frozenset()
+    headers = [
+        frozenset(map(column_key, origin.use.mapping.common(*read_own_names(origin))))
+        for origin in map(SiteFile.find_origin, files.values())
+    ]
+    for cohort in cohorts:
+        known = {column_key(column.name) for column in cohort.derived}.union(*headers)
+        if unknown := [own.column for own in cohort.labels if column_key(own.column) not in known]:
+            raise Invalid("unknown_column", f"there is no column {listed(unknown)} for its label")
+    return frozenset.intersection(*headers)
+
+
+def _check_file(
+    file: SiteFile, needs: RowNeeds, cohort: Cohort
+) -> tuple[dict[str, CellKind], list[str]]:
+    origin = file.find_origin()
+    return check_table(file.path, origin.reading, needs, cohort, origin.use.mapping)
 
 
 def _check_files(files: Mapping[str, SiteFile], order: StudyOrder) -> list[str]:
@@ -305,7 +340,7 @@ def _check_files(files: Mapping[str, SiteFile], order: StudyOrder) -> list[str]:
             )
             raise Invalid("wish_malformed", why)
         try:
-            kinds, own = check_table(file.path, file.reading, order.needs, cohort)
+            kinds, own = _check_file(file, order.needs, cohort)
         except Invalid as fault:
             why = fault.message.replace(str(file.path), place)
             raise Invalid(fault.code, why if place in why else f"{place}: {why}") from None
@@ -316,9 +351,12 @@ def _check_files(files: Mapping[str, SiteFile], order: StudyOrder) -> list[str]:
         if len(lacking) == len(files) or (lacking and column in order.needs.complete):
             file, why = files[lacking[0]], f"no column {quoted(column)} in {listed(lacking)}"
             with suppress(Invalid):
-                kinds, _ = check_table(file.path, file.reading, RowNeeds(None), cohort)
+                kinds, _ = _check_file(file, RowNeeds(None), cohort)
                 why += f"; {quoted(lacking[0])} has {listed(list(kinds))}"
                 if default_name(0) in kinds:
                     why += "; if its first row has the names, say --header"
+            is_time = column in (order.options.get("time"), order.options.get("start"))
+            if is_time and COMPOUND_NAME.fullmatch(column):
+                why += '; a calculation needs blanks, as in "end - start"'
             raise Invalid("unknown_column", why)
     return notes

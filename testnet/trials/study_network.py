@@ -11,6 +11,7 @@ from typing import Any, Final
 import pyarrow.parquet as pq
 
 from compute.contributor.api import Consent, SiteData, StudyConsent
+from compute.contributor.studies.api import DataOrigin, TableUse, find_origins
 from compute.flower.child import InstalledApp
 from compute.sdk.studies import StudyOrder
 from compute.studies.frozen.cache import FOLDER as EMBEDDINGS
@@ -37,6 +38,9 @@ CELL_BYTES: Final = 5
 PACKING: Final = 5
 """A user's Parquet, Excel or compressed file counts so many times its size."""
 
+MappingWishes = str | Sequence[str] | Mapping[Any, Any] | None
+"""Texts of `--rename` or `--recode`, or a dict by column."""
+
 
 @dataclass(frozen=True, slots=True)
 class LocalSites:
@@ -51,6 +55,8 @@ class LocalSites:
     """Default: as fast as the number of validators allows."""
     has_processes: bool = False
     """Whether node and sites get processes of their own even for a light study."""
+    rename: MappingWishes = None
+    recode: MappingWishes = None
 
 
 @dataclass(frozen=True, slots=True)
@@ -58,6 +64,19 @@ class SiteFile:
     path: Path
     reading: TableOptions
     is_copy: bool
+    renamed: tuple[tuple[str, str], ...] = ()
+    recoded: tuple[tuple[str, str, str], ...] = ()
+
+    @property
+    def data(self) -> SiteData:
+        data = SiteData.of(self.path, _plain_reading(self.reading))
+        return replace(data, renamed=self.renamed, recoded=self.recoded)
+
+    def find_origin(self) -> DataOrigin:
+        """The file as its site will read it. Raises as `find_origins`."""
+        if self.renamed or self.recoded:
+            return find_origins(self.data)[0]
+        return DataOrigin(self.path, TableUse(), "", reading=self.reading)
 
     def estimate_text_bytes(self) -> int:
         if self.is_copy:
@@ -125,7 +144,7 @@ def create_sites(
             path = own.path.absolute()
             if own.is_copy:
                 path = Path(shutil.move(path, config.folder / "data.parquet"))
-            data = SiteData.of(path, _plain_reading(own.reading))
+            data = replace(own, path=path).data
             allowed = StudyConsent(frozenset({"all"}), rules, approves_all=True)
         else:
             data, averaging = SiteData(), replace(rules, allows_averaging=True)

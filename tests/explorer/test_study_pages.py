@@ -4,6 +4,7 @@ from dataclasses import replace
 
 import pytest
 
+from compute.sdk.studies import order_study
 from p2p_aios.crypto.keys import format_address
 from p2p_aios.ledger.studies.queries import GetStudy, get_study
 from p2p_aios.solo.chain import open_solo
@@ -21,6 +22,8 @@ from tests.rpc.world import ALICE, GENESIS, VALIDATOR, WORKER
 pytestmark = [pytest.mark.slow, needs_chromium]
 BOTH = ALICE, WORKER
 MARKUP = "<img src=x>"
+DERIVE = "old = age / 10 >= 6.5", "band = cut(age, c(0, 50, 99))", f"odd = sex == '{MARKUP}'"
+DERIVED = "old: (age divided by 10) is at least 6.5", "between 0, 50, 99, each", MARKUP, "All rows"
 RULES = '{"cell_min":3,"rows_min":10,"rows_per_parameter":3,"shows_own_figures":false}'
 
 
@@ -41,7 +44,7 @@ async def test_a_study_is_followed_found_and_proven(tmp_path):
         await solo.act((WORKER, DescribeSite((OfferedTable("labs", (MARKUP,)),), True)))
         expired = await submit(solo, BOTH, blocks=2, settings="12345")
         await solo.act(*((site, join(expired)) for site in BOTH))
-        stopped = await submit(solo, BOTH)
+        stopped = await submit(solo, BOTH, cohort=order_study("describe", derive=DERIVE).cohort)
         (stopping,) = await solo.act((WORKER, replace(stop(stopped), reason=b"\x12\x34")))
         named = StudySite(ALICE.address, "cleveland"), StudySite(WORKER.address, MARKUP)
         id = await submit(solo, BOTH, sites=named, settings="{" + MARKUP, cohort="x" * 300)
@@ -53,6 +56,8 @@ async def test_a_study_is_followed_found_and_proven(tmp_path):
 
             await visit(browser, f"account/{format_address(WORKER.address)}")
             await see(browser, "Table labs", MARKUP, "Last seen")
+            await visit(browser, f"study/{stopped.hex()}")
+            await see(browser, *DERIVED)
             await visit(browser, f"study/{id.hex()}")
             await see(browser, "waiting for 2 sites", "Deadline", MARKUP)
             await act(ALICE, join(id, RULES), "Agreed Awaited")

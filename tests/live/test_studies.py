@@ -332,7 +332,7 @@ def test_a_reader_gets_the_pooled_answer_under_an_event_loop(tmp_path, scratch):
     with chdir(tmp_path):
         asyncio.run(notebook())
     result, pooled = names["result"], pd.concat(names["tables"].values())
-    expected = models.logit("disease ~ age + sex + C(cp)", pooled).fit(tol=1e-12).params
+    expected = models.logit("ill ~ arm + age + sex", pooled).fit(tol=1e-12).params
     estimates = result.coefficients.set_index("term").estimate
     assert estimates.to_dict() == pytest.approx(expected.to_dict(), rel=1e-8)
     assert "std_error" in repr(result)

@@ -88,6 +88,14 @@ async def test_wait_ends_with_its_timeout() -> None:
         await submit(served, transaction)
         params = {"id": transaction.id.hex(), "timeout_ms": 50}
         assert (await served.call("tx.wait", params))["result"]["state"] == "pending"
+        look_up = served.backend.transaction
+
+        async def slower_than_the_wait(id):
+            await trio.sleep(2 * params["timeout_ms"] / 1000)
+            return await look_up(id)
+
+        served.backend.transaction = slower_than_the_wait
+        assert (await served.call("tx.wait", params))["result"]["state"] == "pending"
         unknown = {"id": "00" * 32, "timeout_ms": 50}
         assert await served.refusal("tx.wait", unknown) == (-32000, "unknown_transaction")
         unbounded = {"id": "00" * 32, "timeout_ms": 3_600_000}

@@ -52,11 +52,13 @@ def kind_of(frame, name):
     return "number" if pd.api.types.is_numeric_dtype(frame[name]) else "text"
 
 
-def begin(algorithm, settings, sites, rules=OPEN, salt=bytes(32)):
+def begin(algorithm, settings, sites, rules=OPEN, salt=bytes(32), cohort=None):
     """rules: for all sites, or a list with those of each."""
     settings = read_settings(algorithm.settings, write_settings(settings))
     rules = tuple(rules) if isinstance(rules, list) else (rules,) * sites
-    return StudyCourse(algorithm, settings, tuple(f"site-{n}" for n in range(sites)), rules, salt)
+    return StudyCourse(
+        algorithm, settings, tuple(f"site-{n}" for n in range(sites)), rules, salt, cohort
+    )
 
 
 def trace(algorithm, settings, frames, attachment=b"", chunk_rows=CHUNK_ROWS, **terms):

@@ -86,7 +86,7 @@ def test_each_kind_names_the_odd_site_and_the_repeated_identifier(kind, tmp_path
         assert difference in text
     (text,) = (text for text in warnings if text.startswith("At 'site-2', ") and "repeats" in text)
     assert ("the identifier 'PatientID'" in text) == (kind not in ("regress", "survival"))
-    assert ("--person" in text) == ("label" in OPTIONS[kind])
+    assert ("--person" in text) == (kind != "describe")
 
 
 def test_a_validation_compares_the_inputs_of_its_model():

@@ -44,7 +44,9 @@ def test_odd_names_are_columns():
 
 @pytest.mark.parametrize(
     "right",
-    ["", "a +", "a b", "(a", "a)", "a ~ b", "`a", "2", ".", "a**2", "a/b", "exp(a)", "I(a**22)",
+    ["", "a +", "a b", "(a", "a)", "a ~ b", "`a", "2", ".", "a**2", "a/b", "sin(a)", "I(a +)",
+     "I()", "I(a, b)", "log(a", "(a)^2", "(a + b)^0", "ns(a)", "ns(a, 2.5)", "ns(a, 11)",
+     "ns(a, 3, df=3)", "ns(a, knots=c(1, 1))", "ns(a, knots=1e999)", "ns(a, 3, intercept=TRUE)",
      "wt-loss", "a:offset(t)", "(1|site)", "__import__('os')", "(" * 5000],
     ids=lambda text: text[:20],
 )  # fmt: skip
@@ -68,12 +70,35 @@ def test_the_spellings_of_r_give_the_same_terms():
 
 @pytest.mark.parametrize(
     ("right", "advice"),
-    [("age^2", "I(x^2)"), ("(a + b)**2", "a + b + a:b"), (".", "name each term"),
-     ("a/b", "a + a:b"), ("relevel(g, ref='b')", "reference level"), ("poly(x, 2)", "x + I(x^2)"),
-     ("log(x + 1)", "as log1p(x)"), ("a + (1 | site)", "--site-intercepts"),
-     ("strata(g)", "only by site"), ("I(age/10)", "the sites' tables")],
+    [("age^2", "I(x^2)"), (".", "name each term"), ("a/b", "a + a:b"),
+     ("relevel(g, ref=2)", "level in quotes"), ("poly(x, 2)", "x + I(x^2)"),
+     ("a + (1 | site)", "only the formula of regress"), ("(1 + a | site)", "random slopes"),
+     ("(a || site)", "random slopes"), ("(1 | site/ward)", "further levels"),
+     ("strata(g)", "only a Cox model"), ("mi(a)", "imputation"), ("mice::mice(a)", "imputation"),
+     ("splines::bs(a, 4)", "ns(x, df = 3)"), ("cluster(id)", "--person")],
 )  # fmt: skip
 def test_other_forms_of_r_get_their_own_advice(right, advice):
     with pytest.raises(Invalid) as refusal:
         parse_terms(right)
     assert advice in refusal.value.message
+
+
+@pytest.mark.parametrize(
+    ("written", "meant"),
+    [
+        ('relevel(g, ref="b")', "C(g, Treatment('b'))"),
+        ("relevel(factor(`a, b`), '2')", "C(`a, b`, Treatment(2))"),
+        ("(a + b + c)^2 - a:c", "a + b + c + a:b + b:c"),
+        ("splines::ns(x, 3)", "ns(x, df=3)"),
+        ("I(a) + I(a>1):I((a - b) / 2)", "a + `I(a>1)`:`I((a - b) / 2)`"),
+        ("log(x + 1) + factor(g == ')')", "log(`I(x + 1)`) + C(`I(g == ')')`)"),
+        ("cut(x, c(0, 5, Inf)) + ns(log(x), 2)", "`I(cut(x, c(0, 5, Inf)))` + ns(`I(log(x))`, 2)"),
+    ],
+)
+def test_calls_of_r_become_plain_factors(written, meant):
+    assert parse_terms(written) == parse_terms(meant)
+
+
+def test_an_outcome_can_be_an_expression_but_a_name_with_brackets_stays_one():
+    assert parse_formula("I(weight < 2500) ~ a").outcome == Factor("I(weight < 2500)")
+    assert parse_factor("time(years)") == Factor("time(years)")

@@ -3,6 +3,7 @@
 import numpy as np
 import pytest
 
+from compute.studies.kinds.regress.algorithm import ALGORITHM as REGRESS
 from compute.studies.kinds.regress.algorithm_v1 import ALGORITHM as REGRESS_1
 from compute.studies.kinds.regress.report import present
 from compute.studies.outcomes import known_positive, names_censoring, names_surviving
@@ -54,7 +55,7 @@ def test_a_known_pair_decides_outcome_and_reference(pair):
 
 def test_the_title_and_a_warning_say_what_the_order_has_decided():
     _, result = fit(frame := spelled("good", "bad"), "z ~ x", "logistic")
-    title = present(REGRESS_1.make("z ~ x", "logistic"), result).title
+    title = present(REGRESS.make("z ~ x", "logistic"), result).title
     assert title.endswith("z = good (to model the other value, give --positive 'bad')")
     assert "--positive 'bad'" in result.warnings[0]
     table, result = fit(frame, "z ~ x", "logistic", positive="BAD")

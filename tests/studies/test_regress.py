@@ -8,8 +8,10 @@ import pytest
 import statsmodels.formula.api as smf
 from statsmodels.genmod.families import Binomial, Poisson
 
-from compute.studies.kinds.regress.algorithm import ALGORITHM, FAMILIES
+from compute.studies.kinds.regress import algorithm_v1
+from compute.studies.kinds.regress.algorithm import ALGORITHM
 from compute.studies.kinds.regress.report import present
+from compute.studies.kinds.regress.settings import FAMILIES
 from compute.studies.regression.terms import Factor
 from compute.studies.rules import DisclosureRules
 from p2p_aios.errors import Invalid
@@ -241,7 +243,8 @@ def test_a_cell_needs_three_rows(formula, family, named):
 
 def test_the_report_names_the_reference_levels():
     _, result = fit(people(), formula := "y ~ g + C(sex, Treatment(2))")
-    assert "reference: g = a, sex = 2." in present(ALGORITHM.make(formula), result).blocks[0].note
+    rows = present(ALGORITHM.make(formula), result).blocks[0].rows
+    assert [row[0].strip() for row in rows if "reference" in row[1]] == ["a", "2"]
 
 
 def test_a_refusal_names_the_levels_to_select():
@@ -301,8 +304,9 @@ def test_128_terms():
 def test_golden_vectors(family):
     frame = people(family).assign(y=lambda f: f.y * (f.g != "c"), twice=lambda f: 2 * f.x)
     formula = "y ~ g * sex + x + twice + offset(log(t))"
-    settings = ALGORITHM.make(formula, family, site_intercepts=family == "poisson")
-    check_golden(f"regress-1-{family}", ALGORITHM, settings, thirds(frame))
+    for algorithm in (algorithm_v1.ALGORITHM, ALGORITHM):
+        settings = algorithm.make(formula, family, site_intercepts=family == "poisson")
+        check_golden(f"regress-1-{family}", algorithm, settings, thirds(frame))
 
 
 def test_a_cell_that_is_no_number_is_named_as_the_cause():

@@ -11,6 +11,7 @@ from compute.studies.folder import _summary
 from compute.studies.kinds.describe import algorithm as describe
 from compute.studies.kinds.regress import algorithm as regress
 from compute.studies.kinds.survival import algorithm as survival
+from compute.studies.kinds.survival import algorithm_v1
 from compute.studies.kinds.survival.report import present
 from p2p_aios.errors import Invalid
 from p2p_aios.study import _ignored_categories
@@ -53,9 +54,9 @@ def test_levels_that_differ_only_in_case_get_one_warning(module, options):
     assert sum("'g', values that differ only in case" in text for text in result.warnings) == 1
 
 
-def test_the_median_does_not_read_as_a_confidence_interval():
-    settings = survival.ALGORITHM.make("t", "e")
-    groups = present(settings, local.run(survival.ALGORITHM, settings, [SITE] * 3)).blocks[1]
+def test_the_median_of_version_1_does_not_read_as_a_confidence_interval():
+    settings = algorithm_v1.ALGORITHM.make("t", "e")
+    groups = present(settings, local.run(algorithm_v1.ALGORITHM, settings, [SITE] * 3)).blocks[0]
     assert groups.rows[0][-1].startswith("between")
     assert "no confidence interval" in groups.note
 

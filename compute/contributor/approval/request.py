@@ -50,6 +50,20 @@ class UsedData:
 
 
 @dataclass(frozen=True, slots=True)
+class RequestedColumn:
+    """A column that a study derives from those of the table."""
+
+    name: Sentences
+    definition: Sentences
+    """As `--derive` takes it."""
+    digest: Hash
+    """Of its calculation from the table's own columns, whatever the derived ones are called."""
+    words: Sentences
+    is_tested: bool
+    """Whether the condition of the cohort names it."""
+
+
+@dataclass(frozen=True, slots=True)
 class SiteRequest:
     chain_id: Hash
     site: Address
@@ -76,6 +90,7 @@ class SiteRequest:
     cohort: Sentences = "all rows"
     is_superseded: Annotated[bool, Since(4)] = False
     """Whether it asks for an earlier version of its algorithm, which may disclose more."""
+    derived: Annotated[tuple[RequestedColumn, ...], Size(0, 1024), Since(4)] = ()
 
     @property
     def digest(self) -> Hash:

@@ -4,7 +4,13 @@ from dataclasses import dataclass
 from typing import Annotated, Final
 
 from compute.contributor.approval.parties import Parties
-from compute.contributor.approval.request import TASK_REQUEST, RequestParty, SiteRequest
+from compute.contributor.approval.request import (
+    TASK_REQUEST,
+    RequestedColumn,
+    RequestParty,
+    Sentences,
+    SiteRequest,
+)
 from compute.studies.registry import KINDS
 from p2p_aios.codec import schema
 from p2p_aios.codec.limits import Range, Size
@@ -23,8 +29,20 @@ _WITHOUT_EXACT_SUMS: Final = {TASK_REQUEST, *(kind.name for kind in KINDS if kin
 
 
 @dataclass(frozen=True, slots=True)
+class AllowedDerivation:
+    """As in `RequestedColumn`."""
+
+    name: Sentences
+    definition: Sentences
+    digest: Hash
+
+    def __str__(self) -> str:
+        return f"[{self.definition}]"
+
+
+@dataclass(frozen=True, slots=True)
 class StandingRule:
-    """A request must meet all of its conditions. An empty one allows everything."""
+    """A request must meet all of its conditions. An empty one allows all, except in `derived`."""
 
     submitters: Parties = ()
     kinds: DataTexts = ()
@@ -37,6 +55,8 @@ class StandingRule:
     """As `SiteRequest.cohort` spells them."""
     uses_max: Annotated[Annotated[int, Range(1, USES_MAX)] | None, Since(4)] = None
     """The tasks and studies that it may approve."""
+    derived: Annotated[tuple[AllowedDerivation, ...], Size(0, 1024), Since(4)] = ()
+    """The only derived columns that it approves."""
 
     @property
     def id(self) -> str:
@@ -76,7 +96,14 @@ class StandingRule:
             and (request.is_masked or not self.needs_masks)
             and self.policy in (None, *request.policies)
             and (not self.cohorts or request.cohort in self.cohorts)
+            and all(map(self._lists, request.derived))
         )
+
+    def _lists(self, column: RequestedColumn) -> bool:
+        names = {column_key(it.name) for it in self.derived if it.digest == column.digest}
+        if self.cohorts and column.is_tested:  # Under another's name, it would change the cohort.
+            return column_key(column.name) in names
+        return bool(names)
 
     def __str__(self) -> str:
         conditions = (
@@ -85,6 +112,7 @@ class StandingRule:
             f"tables: {', '.join(self.tables) or 'all'}",
             f"columns: {', '.join(self.columns) or 'all'}",
             f"cohorts: {', '.join(f'[{cohort}]' for cohort in self.cohorts) or 'any'}",
+            f"derived columns: {', '.join(map(str, self.derived))}" if self.derived else "",
             f"uses: at most {self.uses_max:,}" if self.uses_max else "uses: any number",
             "masked" if self.needs_masks else "also without masks",
             f"ε at most {self.weakest.epsilon / FIXED_ONE:g}" if self.weakest else "also without ε",

@@ -76,6 +76,23 @@ class TableMapping:
 NO_MAPPING: Final = TableMapping()
 
 
+def parse_rename(text: str) -> tuple[str, str]:
+    own, sign, common = text.rpartition("=")
+    if not sign:
+        raise Invalid("mapping_malformed", "write --rename OWN=COMMON, such as Alter=age")
+    return own, common
+
+
+def parse_recode(text: str) -> tuple[str, str, str]:
+    column, _, codes = text.partition(":")
+    if codes.count("=") != 1:
+        raise Invalid(
+            "mapping_malformed", "write --recode sex:w=female, or at a site use --mapping FILE"
+        )
+    own, common = codes.split("=")
+    return column, own, common
+
+
 def code_key(text: str) -> str:
     """As `column_key`. And `1.0` is `1`, since programs write that in a column with gaps."""
     return re.sub(r"^(-?\d+)[.,]00?$", r"\1", column_key(text))

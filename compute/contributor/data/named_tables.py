@@ -75,7 +75,7 @@ def _leave_out(origins: Sequence[DataOrigin], wanted: Sequence[str]) -> tuple[Da
         for name, keys in aliases.items():
             keys.update(map(column_key, (*mapping.common(name), *mapping.own(name))))
     hidden = {key for keys in aliases.values() for key in keys}
-    headers = [_read_names(origin) for origin in origins]
+    headers = [read_own_names(origin) for origin in origins]
     seen = {column_key(name) for names in headers for name in names}
     unseen = [name for name, keys in aliases.items() if not keys & seen]
     if unseen and all(headers):
@@ -91,7 +91,7 @@ def _leave_out(origins: Sequence[DataOrigin], wanted: Sequence[str]) -> tuple[Da
     return tuple(settled)
 
 
-def _read_names(origin: DataOrigin) -> list[str]:
+def read_own_names(origin: DataOrigin) -> list[str]:
     """The table's own. There are none yet for a dataset on the storage network."""
     from compute.studies.rows import FILE_COLUMN, LABEL_COLUMN
     from p2p_aios.tables.scanning import open_untyped

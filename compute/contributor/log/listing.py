@@ -44,6 +44,7 @@ class SiteEntry:
     block: int | None = None
     transaction: str = ""
     discloses: str = ""
+    derived: str = ""
     is_paid_once: bool = field(default=False, repr=False)
     """Whether `cost` is that of the whole request."""
     cost: int = field(default=UNBOUNDED, repr=False)
@@ -137,6 +138,7 @@ def describe_entries(entries: Sequence[SiteEntry]) -> dict[str, str]:
     values = {name: [getattr(entry, name) for entry in entries] for name in names}
     values["submitter"] = [entry.submitter_name or entry.submitter for entry in entries]
     values["columns"] = [column for entry in entries for column in entry.columns]
+    values["derived"] = [entry.derived for entry in entries]
     values["discloses"] = [entry.discloses for entry in entries]
     texts = {name: ", ".join(filter(None, dict.fromkeys(values[name]))) for name in values}
     return {name: text for name, text in texts.items() if text}

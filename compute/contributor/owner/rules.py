@@ -24,19 +24,28 @@ def list_rule_kinds() -> set[str]:
     return {TASK_REQUEST, *(name_study_request(kind.name) for kind in KINDS)}
 
 
-def add_rule(folder: Path, rule: StandingRule) -> list[str]:
+def add_rule(folder: Path, rule: StandingRule, definitions: Sequence[str] = ()) -> list[str]:
     """Store a rule whose cohorts are as the owner has typed them. Returns lines of warnings.
 
-    Raises Invalid(`where_malformed`), and as `RequestDesk.add_rule`.
+    definitions: the texts of `--derive`.
+    Raises Invalid: `where_malformed`, `study_malformed`, and as `RequestDesk.add_rule`.
     """
+    from compute.contributor.approval.definitions import list_allowed
     from compute.studies.cohort import describe_cohort
+    from compute.studies.derived.expression import DerivedColumn
+    from compute.studies.derived.lineage import find_sources
+    from compute.studies.derived.parsing import parse_definition
 
     desk, conditions = RequestDesk(folder), [_parse_cohort(text) for text in rule.cohorts]
-    desk.add_rule(replace(rule, cohorts=tuple(dict.fromkeys(map(describe_cohort, conditions)))))
+    cohorts = tuple(dict.fromkeys(map(describe_cohort, conditions)))
+    parsed = map(parse_definition, dict.fromkeys(definitions))
+    derived = [entry for entry in parsed if isinstance(entry, DerivedColumn)]  # Labels are free.
+    desk.add_rule(replace(rule, cohorts=cohorts, derived=list_allowed(derived)))
     tested = [name for condition in conditions for name in condition.columns]
+    read = find_sources(derived, [*tested, *(column.name for column in derived)])
     return [
         *_warn_of_unconfirmed(desk, rule.submitters),
-        *_warn_of_unlisted(folder, [*rule.tables, *rule.columns, *tested]),
+        *_warn_of_unlisted(folder, [*rule.tables, *rule.columns, *read]),
     ]
 
 

@@ -11,8 +11,9 @@ from typing import Any, Final, Self
 from compute.contributor.approval.request import APP_TABLE, UsedData
 from compute.contributor.studies.holdings import SiteHoldings
 from compute.contributor.studies.inputs import AdmitCharge, FixedInput
+from compute.contributor.studies.isolation import BUCKETS
 from compute.contributor.studies.journal import StudyJournal, state_lost
-from compute.contributor.studies.used_rows import BUCKETS, RowSketch, RowUse
+from compute.contributor.studies.used_rows import RowSketch, RowUse
 from compute.flower.child import HostReply, InstalledApp
 from compute.privacy.accounts import name_place
 from compute.privacy.budget import PrivacyCharge

@@ -4,14 +4,29 @@ Each function writes one line of the request. What only one kind of study disclo
 `discloses` of its algorithm, in `compute.studies.kinds`.
 """
 
+from typing import Final
+
+from compute.contributor.approval.definitions import list_requested
 from compute.contributor.approval.parties import RequestCircle
 from compute.contributor.approval.request import SiteRequest, UsedData, name_study_request
 from compute.contributor.studies.holdings import SiteHoldings
+from compute.studies.cohort import read_cohort
 from compute.studies.protocol import privacy_of
 from compute.studies.registry import find_algorithm, find_kind, is_superseded, read_asked
 from compute.studies.rules import DisclosureRules
 from compute.studies.wording import describe_disclosure, describe_request
 from p2p_aios.types.studies import StudyId, SubmitStudy
+
+_SETTINGS_IN_WORDS: Final = {
+    "tests": "tests between the groups",
+    "robust": "robust standard errors",
+    "propensity": "weights from the propensity model",
+    "meta": "meta-analysis of each site's own fit",
+    "meta_method": "method of the meta-analysis",
+    "random_intercept": "a random intercept for each site",
+    "competing": "values for competing events",
+}
+"""Other settings go by their names. New words for a released one would void open approvals."""
 
 
 def word_study(
@@ -40,14 +55,16 @@ def word_study(
         concerns=concerns,
         cohort=words["cohort"],
         is_superseded=is_superseded(spec.kind),
+        derived=list_requested(read_cohort(spec.cohort), data),
     )
 
 
 def _say_question(title: str, words: dict[str, str]) -> str:
     parts = [title]
     for name, text in words.items():
-        if name not in ("cohort", "columns_read"):  # They have lines of their own.
-            parts.append(f"{name.replace('_', ' ')}: {text}")
+        if name not in ("cohort", "columns_read", "derived"):  # They have lines of their own.
+            label = _SETTINGS_IN_WORDS.get(name, name.replace("_", " "))
+            parts.append(f"{label}: {text}")
     return "; ".join(parts)
 
 
@@ -108,7 +125,10 @@ def _say_what_the_submitter_sees(
     if rules.allows_site_figures:
         said.append("It may have figures of your site alone.")
     said.append("It can name your site where a column is missing or unlike the others'.")
-    if spec.cohort:
+    cohort = read_cohort(spec.cohort)
+    if cohort.derived:
+        said.append("The submitter has defined columns, which can let it read single values.")
+    if cohort.terms:
         said.append("The submitter has chosen the cohort, which can let it read single values.")
     said.append(
         "A question that separates the sites, as with an intercept for each, shows the other "

@@ -17,7 +17,7 @@ from compute.contributor.studies.part import SitePart, StudyStopped
 from compute.contributor.studies.restoring import RestoreGuard, find_repeatability
 from compute.studies.protocol import privacy_of
 from compute.studies.sealing import ATTACHMENT_BYTES_MAX
-from compute.studies.wording import describe_disclosure
+from compute.studies.wording import describe_disclosure, describe_request
 from p2p_aios.codec.cid import cid_of
 from p2p_aios.errors import Invalid, Trait, Unavailable
 from p2p_aios.ledger.studies.records import (
@@ -163,6 +163,8 @@ class AttendedStudy:
         spec = part.spec
         rules = self._holdings.studies.rules
         facts: dict[str, Any] = {"discloses": describe_disclosure(spec, rules)}
+        if derived := describe_request(spec).get("derived"):
+            facts["derived"] = derived
         if privacy := privacy_of(spec):  # Step 0 reads no rows.
             facts |= {"cost": privacy.cost if part.step else 0, "is_paid_once": True}
         visit.performer.log.note_data(self._id, None, part.data, **facts)

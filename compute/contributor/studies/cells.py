@@ -1,13 +1,17 @@
 """Gives a value one spelling at all sites, whatever their files are, and applies a cohort."""
 
-from collections.abc import Callable
+from collections.abc import Callable, Sequence
 from functools import partial
+from pathlib import Path
 from typing import Final
 
 import pyarrow as pa
 import pyarrow.compute as pc
 
 from compute.studies.cohort import ORDERINGS, Cohort, CohortTerm, as_date, as_number
+from compute.studies.derived.evaluation import add_derived
+from compute.studies.derived.expression import DerivedColumn
+from compute.studies.derived.fitting import KindChecker, fit_header
 from compute.studies.rows import CellKind, match_column
 from p2p_aios.errors import Invalid
 from p2p_aios.tables.columns import MISSING_WORDS, clean_texts
@@ -17,7 +21,7 @@ from p2p_aios.tables.names import column_key, quoted
 from p2p_aios.tables.notations import matches
 from p2p_aios.tables.options import DEFAULT_OPTIONS, TableOptions
 from p2p_aios.tables.reader import is_number
-from p2p_aios.tables.scanning import ScannedTable, map_distinct
+from p2p_aios.tables.scanning import ScannedTable, UntypedTable, map_distinct
 from p2p_aios.tables.texts import cell_texts
 
 LEVEL_WORDS: Final = ("None", "none", "na", "-", "--", "\u2013", "\u2014")
@@ -26,6 +30,7 @@ _GAPS: Final = TableOptions(missing=tuple(sorted({*MISSING_WORDS} - {*LEVEL_WORD
 _SPELLINGS: Final = {rf"^(-?{WHOLE})[.,]00?$": r"\1", "(?i)^true$": "1", "(?i)^false$": "0"}
 _JOINTS: Final = {"and": "and_kleene", "or": "or_kleene", "not": "invert"}
 _MIDNIGHT: Final = " 00:00:00"
+_COMPACT_DATE: Final = r"^(19|20)\d\d(0[1-9]|1[0-2])[0-3]\d$"
 _ADVICE: Final = {
     "number": "numbers: compare it with a number",
     "date": "dates: compare it with a date such as 2024-12-31",
@@ -34,16 +39,24 @@ _ADVICE: Final = {
 
 
 class StudyCells:
-    """The offered columns of a table."""
+    """The offered columns of a table, and those that a study derives from them."""
 
-    def __init__(self, table: ScannedTable, offered: list[str]) -> None:
-        self._table = table
+    def __init__(
+        self, table: ScannedTable, offered: list[str], derived: Sequence[DerivedColumn] = ()
+    ) -> None:
+        """Raises Invalid as `fit_header` and `KindChecker.check`."""
+        self._table, self._offered = table, offered
         self.kinds = {name: self._find_kind(name) for name in offered}
         """They follow from all rows, so that they tell nothing about a small cohort."""
+        self.derived = fit_header(derived, offered)
+        checker = KindChecker(self.kinds, self._may_have_codes, self._has_compact_dates)
+        for column in self.derived:
+            self.kinds[column.name] = checker.check(column)
 
     def normalise(self, part: pa.Table) -> pa.Table:
-        """The offered columns, with numbers as float64, all else as text, and gaps as null."""
-        return pa.table({name: self._normalise(name, part[name]) for name in self.kinds})
+        """All these columns, with numbers as float64, all else as text, and gaps as null."""
+        rows = pa.table({name: self._normalise(name, part[name]) for name in self._offered})
+        return add_derived(self.derived, rows)
 
     def check(self, cohort: Cohort) -> None:
         """Raises Invalid: `unknown_column`, `study_column_unfit`."""
@@ -90,6 +103,8 @@ class StudyCells:
 
     def _levels(self, name: str, texts: pa.ChunkedArray) -> pa.ChunkedArray:
         """Codes among words are spelled as at a site that has only numbers in this column."""
+        if name not in self._offered:  # A derived column may have the name of a withheld one.
+            return texts
         if name in self._table.options.text:
             return clean_texts(texts, DEFAULT_OPTIONS)
         texts = clean_texts(texts, _GAPS)
@@ -111,7 +126,19 @@ class StudyCells:
         texts = self._levels(name, pa.chunked_array([term.values], pa.string()))
         return list(texts.drop_null().to_pylist())
 
+    def _has_compact_dates(self, name: str) -> bool:
+        if name not in self._offered or (sample := self._sample(name)) is None:
+            return False
+        return 2 * len(sample.filter(matches(sample, _COMPACT_DATE))) > len(sample)
+
+    def _may_have_codes(self, name: str) -> bool:
+        return self._has_codes(name) or (name in self._offered and self._sample(name) is None)
+
     def _has_codes(self, name: str) -> bool:
+        for column in self.derived:
+            if column.name == name:
+                levels = column.expression.levels
+                return not levels or any(as_number(level) is not None for level in levels)
         sample = self._sample(name)
         return sample is not None and bool(pc.any(matches(sample, r"^-?\d")).as_py())
 
@@ -124,7 +151,7 @@ class StudyCells:
         if kind == "empty":
             return column.cast(pa.bool_())
         values, days = self._values(name, term), column
-        if kind == "text" and name not in self._table.options.text:
+        if kind == "text" and not (name in self._offered and name in self._table.options.text):
             column = days = map_distinct(column, _fold_texts)
             values = [column_key(str(value)) for value in values]
         if kind == "date":
@@ -136,6 +163,22 @@ class StudyCells:
             return pc.call_function(ORDERINGS[term.operator], [cells, pa.scalar(values[0])])
         is_listed = pc.or_(*(pc.is_in(cells, pa.array(values)) for cells in (column, days)))
         return pc.if_else(column.is_valid(), is_listed, None)
+
+
+def derive_typed(derived: Sequence[DerivedColumn], table: pa.Table) -> pa.Table:
+    """Add derived columns to a table in memory. Raises as `StudyCells`."""
+    if not derived:
+        return table
+    source, names = (
+        UntypedTable(Path("the table"), [table].__iter__, DEFAULT_OPTIONS),
+        table.column_names,
+    )
+    scanned = ScannedTable(source, lambda _: False)
+    cells = StudyCells(scanned, names, derived)
+    rows = pa.concat_tables(map(cells.normalise, scanned.parts(names)))
+    for column in cells.derived:
+        table = table.append_column(column.name, rows[column.name])
+    return table
 
 
 def select_rows(

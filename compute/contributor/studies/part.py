@@ -13,6 +13,7 @@ from dataclasses import dataclass, field, replace
 from functools import cached_property
 from typing import Annotated, Final, NoReturn, TypeVar, cast
 
+from compute.contributor.approval.definitions import list_requested
 from compute.contributor.approval.desk import RequestState
 from compute.contributor.approval.parties import RequestCircle
 from compute.contributor.approval.request import SiteRequest, UsedData
@@ -327,7 +328,9 @@ class SitePart:
         if self._request and site.desk.consider(self._request) is not RequestState.APPROVED:
             return False
         concerns = self._find_concerns()
-        self.needs_circle |= bool(site.desk.latest(self._id) or (concerns and not self._refusal))
+        # Consent to a kind of study lists no derived column, so a rule or the owner must.
+        is_unusual = concerns or list_requested(read_cohort(spec.cohort), self.data)
+        self.needs_circle |= bool(site.desk.latest(self._id) or (is_unusual and not self._refusal))
         if self.circle is None:
             return not self.needs_circle
         self._request = word_study(
@@ -343,6 +346,8 @@ class SitePart:
         rules, memory = self._site.studies.rules, self._site.memory
         least = strictest([rules]).cohort_min
         of_earlier = memory.concerns(self._used.use, self._partners, least, self._id.hex())
+        if not of_earlier:
+            of_earlier = memory.concerns_of_derived(self._used.use, rules.cell_min, self._id.hex())
         own = self._used.concerns(rules)
         # Few rows come close to many earlier studies. The latest one says enough.
         return [*own, *of_earlier[:1]] if own else of_earlier

@@ -17,7 +17,13 @@ import pyarrow.compute as pc
 
 from compute.contributor.studies.cells import StudyCells
 from compute.contributor.studies.conditions import JudgedCondition, RowFlags, judge_condition
+from compute.contributor.studies.derived_sketches import have_values
+from compute.contributor.studies.isolation import DerivedSketch, find_isolating
 from compute.studies.cohort import Cohort
+from compute.studies.derived.evaluation import evaluate_parts
+from compute.studies.derived.expression import CONDITIONS, DerivedColumn
+from compute.studies.derived.lineage import find_lineage, find_sources
+from compute.studies.derived.wording import spell_expression
 from compute.studies.rows import match_column
 from compute.studies.rules import DisclosureRules, strictest
 from p2p_aios.codec.limits import Size
@@ -55,7 +61,12 @@ class CohortCounts:
     """The analysed columns of which the cohort leaves few values."""
 
 
-def find_singling(rows: int, counts: CohortCounts | None, rules: DisclosureRules) -> list[str]:
+def find_singling(
+    rows: int,
+    counts: CohortCounts | None,
+    rules: DisclosureRules,
+    derived: DerivedSketch | None = None,
+) -> list[str]:
     """Why the owner must decide on a study that uses so many rows of this site.
 
     counts: None if an earlier version of the program has copied the rows.
@@ -76,6 +87,11 @@ def find_singling(rows: int, counts: CohortCounts | None, rules: DisclosureRules
     for counted in counts.rows:
         if counted.are_few(rules):
             findings.append(f"{counted.what} {_spell_rows(counted.count)}")
+    if derived and not derived.is_whole:
+        findings.append("the derived columns are too large or have too many levels to be checked")
+    elif derived and not findings:
+        for title in find_isolating(derived, rules.cell_min):
+            findings.append(f"{title} sets apart fewer than {rules.cell_min} rows")
     named = list(dict.fromkeys(findings))[:FINDINGS_NAMED_MAX]
     return [f"at this site, {finding}, so the study may show single people" for finding in named]
 
@@ -96,15 +112,24 @@ class CohortCounter:
         """analysed: as the table spells them. counts_gaps: each has its own rows with a value."""
         self._cohort, self._cells = cohort, cells
         self._filled = dict.fromkeys(analysed if counts_gaps else (), 0)
-        tested = [name for name in map(self._own_name, cohort.columns) if name in analysed]
-        self._in_table = {name: Counter[object]() for name in tested}
-        self._in_cohort = {name: Counter[object]() for name in tested}
+        # A derived column can narrow itself and its sources, through the cohort or through gaps.
+        narrowing = (*cohort.columns, *cohort.sources, *(own.name for own in cells.derived))
+        tested = [name for name in map(self._own_name, narrowing) if name in analysed]
+        self._in_cohort = {
+            (self._own_name(shown), name): Counter[object]()
+            for name in tested
+            for shown in (name, *find_sources(cells.derived, [name]))
+        }
+        """The values of a column in the used rows that have a value in an analysed column."""
+        self._in_table = {name: Counter[object]() for name, _ in self._in_cohort}
         self._in_unions: set[str] = set()
         """The columns that a part of `or` tests."""
         self._effects = Counter[tuple[int, str, bool]]()
         """Rows by the place of a part, the words for its effect, and whether it adds them."""
         self._alone = Counter[tuple[int, str]]()
         """The rows that a part would remove without the rest of the condition."""
+        self._derived = Counter[tuple[int, str]]()
+        """The rows that a step of a derived column sets apart."""
         self._listed: dict[tuple[int, str], Counter[object]] = {}
         """For each test with `in`, by its place and text: the rows of each of its values."""
 
@@ -115,23 +140,28 @@ class CohortCounter:
             whole = judge_condition(self._cohort, partial(self._cells.test, rows))
             is_selected = whole.holds()
             self._count_parts(whole, rows, is_complete)
+        choosing = find_lineage(self._cells.derived, self._cohort.columns)
+        for column in self._cells.derived:
+            self._count_derived(column, rows, is_complete if column in choosing else is_selected)
         is_used = is_selected & is_complete
         for name in self._filled:
             self._filled[name] += int((rows[name].is_valid().to_numpy() & is_used).sum())
         for name in self._in_table:
             _count_first_values(self._in_table[name], rows[name])
-            _count_first_values(self._in_cohort[name], rows[name].filter(is_used))
+        for (name, analysed), values in self._in_cohort.items():
+            _count_first_values(values, rows[name].filter(is_used & have_values(rows, [analysed])))
         return is_selected
 
     def finish(self) -> CohortCounts:
         counted = [CountedRows(what, rows, adds) for (_, what, adds), rows in self._effects.items()]
         counted += [CountedRows(what, rows) for (_, what), rows in self._alone.items()]
+        counted += [CountedRows(what, rows) for (_, what), rows in self._derived.items()]
         for (_, text), values in self._listed.items():
             counted.append(CountedRows(f"a value of [{text}] has", min(values.values(), default=0)))
         for name, rows in self._filled.items():
             counted.append(CountedRows(f"column {quoted(name)} has a value in", rows))
         narrowed = []
-        for name, values in self._in_cohort.items():
+        for (name, _), values in self._in_cohort.items():
             if not 0 < len(values) <= FEW_VALUES:
                 continue
             is_number = self._cells.kinds[name] == "number"
@@ -159,6 +189,19 @@ class CohortCounter:
                 matches = part.condition.holds() & is_complete
                 values = self._listed.setdefault((place, part.text), Counter())
                 _count_values(values, rows[self._own_name(test.column)].filter(matches))
+
+    def _count_derived(self, column: DerivedColumn, rows: pa.Table, is_counted: RowFlags) -> None:
+        """Also among the rows that it keeps out of the study, which its sketch does not have."""
+        title = f"the derived column {quoted(column.name)}"
+        for place, (part, cells, _) in enumerate(evaluate_parts(column.expression, rows)):
+            if part.operator in CONDITIONS:
+                truths = np.asarray(cells)[is_counted]
+                subject = f"[{spell_expression(part)}] in {title}"
+                self._derived[place, f"{subject} holds for"] += int((truths == 1).sum())
+                self._derived[place, f"{subject} fails for"] += int((truths == 0).sum())
+        has_sources = have_values(rows, find_sources(self._cells.derived, [column.name]))
+        is_emptied = has_sources & ~have_values(rows, [column.name]) & is_counted
+        self._derived[0, f"{title} makes a gap in"] += int(is_emptied.sum())
 
     def _own_name(self, column: str) -> str:
         return match_column(column, self._cells.kinds)

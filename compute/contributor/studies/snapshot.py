@@ -4,9 +4,10 @@ The manifest is written last, so a snapshot is either whole or absent. Call all 
 """
 
 import logging
+from collections import Counter
 from collections.abc import Callable, Iterator, Sequence
 from contextlib import ExitStack, contextmanager, nullcontext, suppress
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from pathlib import Path
 from shutil import rmtree
 from typing import Annotated, Final, cast
@@ -16,6 +17,7 @@ import pyarrow as pa
 
 from compute.contributor.approval.request import UsedData
 from compute.contributor.data.changes import hash_version, stamp_place
+from compute.contributor.data.mapping import NO_MAPPING, TableMapping
 from compute.contributor.data.origin import DataOrigin, has_images
 from compute.contributor.data.tables import TableUse
 from compute.contributor.studies.cells import StudyCells, select_rows
@@ -27,14 +29,21 @@ from compute.contributor.studies.chunks import (
     sort_descending,
 )
 from compute.contributor.studies.conditions import RowFlags
+from compute.contributor.studies.derived_sketches import DerivedSketcher
 from compute.contributor.studies.identifiers import RepeatCounter, word_repeated, word_untold
 from compute.contributor.studies.images import ImageSummary, fix_files, open_folder
 from compute.contributor.studies.singling import CohortCounter, CohortCounts, find_singling
-from compute.contributor.studies.source import list_offered, open_source
+from compute.contributor.studies.source import list_offered, map_table, open_source
 from compute.contributor.studies.used_rows import RowSketcher, RowUse, UsedRows
-from compute.contributor.studies.written import judge_cells, read_written_cells
+from compute.contributor.studies.written import derive_written, judge_cells, read_written_cells
 from compute.features.api import TableColumns
 from compute.studies.cohort import Cohort
+from compute.studies.derived.conducting import find_checked
+from compute.studies.derived.evaluation import find_undefined
+from compute.studies.derived.fitting import fit_header
+from compute.studies.derived.lineage import find_lineage, find_sources
+from compute.studies.derived.wording import word_undefined
+from compute.studies.regression.terms import ModelTerms
 from compute.studies.rows import (
     LABEL_COLUMN,
     CellKind,
@@ -94,7 +103,7 @@ class RowSnapshot:
         counts = self.manifest.cohort
         if counts is None and self.use.selection == sha256(schema.encode(Cohort())):
             counts = CohortCounts()  # An earlier version has copied all rows.
-        return find_singling(self.use.count, counts, rules)
+        return find_singling(self.use.count, counts, rules, self.use.sketches[0].derived)
 
     @property
     def paths(self) -> tuple[Path, ...]:
@@ -121,6 +130,7 @@ def take_snapshot(
     cohort: Cohort,
     memory: UsedRows,
     on_note: Callable[[str], None] = log.warning,
+    terms: ModelTerms = (),
 ) -> RowSnapshot:
     """The snapshot in this folder, which holds nothing else. It is made if it is not there.
 
@@ -136,7 +146,7 @@ def take_snapshot(
         if manifest.repeated:
             on_note(word_untold(manifest.repeated))
     else:
-        manifest = _copy_typed(folder, origin, reader, needs, cohort, memory, on_note)
+        manifest = _copy_typed(folder, origin, reader, needs, cohort, memory, on_note, terms)
     snapshot = RowSnapshot(folder, manifest)
     write_new(folder / MANIFEST, snapshot.digest + schema.encode(manifest))
     sync_folder(folder.parent)
@@ -150,14 +160,19 @@ def _copy_written(
     with _hiding_cause(origin, stamp_place(origin.place)):
         table, version = read_written_cells(origin, reader, folder), hash_version(origin)
     wanted, offered = needs.columns or (), table.column_names
-    names = _match_columns(RowNeeds((*wanted, *cohort.columns), verbatim=True), offered)
-    if absent := [name for name, own in names.items() if own not in offered]:
+    derived = fit_header(cohort.derived, offered)
+    table = derive_written(derived, table)
+    known = table.column_names
+    names = _match_columns(RowNeeds((*wanted, *cohort.columns), verbatim=True), known)
+    if absent := [name for name, own in names.items() if own not in known]:
         raise Invalid("unknown_column", f"column {listed(absent)} is not offered")
     chosen = select_rows(cohort, len(table), lambda t: judge_cells(table[names[t.column]], t))
     rows = pa.table({name: table[names[name]] for name in wanted}).filter(chosen)
     digests = _write_chunks(folder, iter([rows]), wanted)
     use = RowUse(len(rows), ZERO_HASH, (RowSketcher(()).finish(),))
-    told = UsedData(origin.name, version, tuple(dict.fromkeys(names.values())), len(table))
+    sources = find_sources(derived, [*names.values(), *(column.name for column in derived)])
+    read = tuple(match_column(name, offered) for name in sources)
+    told = UsedData(origin.name, version, read, len(table))
     repeats, kinds = RepeatCounter(offered), ("text",) * len(wanted)
     repeats.add(table, chosen.to_numpy())
     return SnapshotManifest(digests, wanted, kinds, 0, use, told, None, repeats.find_most(offered))
@@ -171,22 +186,26 @@ def _copy_typed(
     cohort: Cohort,
     memory: UsedRows,
     on_note: Callable[[str], None],
+    terms: ModelTerms,
 ) -> SnapshotManifest:
     stamp = stamp_place(origin.place)
     with ExitStack() as stack:
         with _hiding_cause(origin, stamp):
             source = stack.enter_context(open_source(origin, reader, folder))
-            selection = _RowSelection(source, origin, needs, cohort)
-        for note in selection.notes:
+            table = _scan(source, origin, needs, cohort)
+            offered = list_offered(origin, table)
+        for note in table.notes:
             on_note(note)
         try:
-            selection.cells.check(cohort)
+            selection = _RowSelection(table, offered, origin, needs, cohort)
         except Invalid:
             with _hiding_cause(origin, stamp):
                 stack.close()
             raise
         with _hiding_cause(origin, stamp), stack.pop_all():
-            manifest = selection.write(folder, memory)
+            manifest = selection.write(folder, memory, terms)
+    for note in word_undefined(selection.undefined):
+        on_note(note)
     if manifest.repeated:
         on_note(word_repeated(manifest.repeated))
     elif hidden := selection.repeats.find_most(selection.hidden):
@@ -206,70 +225,102 @@ def open_snapshot(folder: Path) -> RowSnapshot:
 
 
 def check_table(
-    path: Path, options: TableOptions, needs: RowNeeds, cohort: Cohort
+    path: Path,
+    options: TableOptions,
+    needs: RowNeeds,
+    cohort: Cohort,
+    mapping: TableMapping = NO_MAPPING,
 ) -> tuple[dict[str, CellKind], list[str]]:
     """The kinds and notes of the user's own file. Raises as `load_table`, `StudyCells.check`."""
     opened = nullcontext(open_folder(path, options)) if has_images(path) else None
     with opened or open_untyped(path, options) as source:
-        selection = _RowSelection(source, DataOrigin(path, TableUse(), ""), needs, cohort)
-        notes = list(selection.notes)
+        origin = DataOrigin(path, TableUse(mapping=mapping), "")
+        table = _scan(map_table(source, mapping), origin, needs, cohort)
+        notes = list(table.notes)
         try:
-            selection.cells.check(cohort)
+            selection = _RowSelection(table, list_offered(origin, table), origin, needs, cohort)
         except Invalid as fault:
             raise Invalid(fault.code, "; ".join([f"{path}: {fault.message}", *notes])) from None
-        if not needs.privacy and (repeated := selection.find_unused_repeats()):
+        if (repeated := selection.rehearse()) and not needs.privacy:
             notes.append(f"{path}: {word_repeated(repeated)}")
+        notes += (f"{path}: {text}" for text in word_undefined(selection.undefined))
     return selection.kinds, notes
+
+
+def _scan(
+    source: UntypedTable, origin: DataOrigin, needs: RowNeeds, cohort: Cohort
+) -> ScannedTable:
+    used = set(map(column_key, (*(needs.columns or ()), *cohort.columns)))
+    settled, withheld = (
+        set(map(column_key, needs.settled)),
+        set(map(column_key, origin.use.left_out)),
+    )
+    sources = {column_key(name) for column in cohort.derived for name in column.expression.columns}
+
+    def must_be_clear(name: str) -> bool:
+        key = column_key(name)
+        is_read = key not in settled and (needs.columns is None or key in used)
+        return key not in withheld and (is_read or key in sources)
+
+    return ScannedTable(source, must_be_clear)
 
 
 class _RowSelection:
     """The rows and columns that a study takes from a table."""
 
     def __init__(
-        self, source: UntypedTable, origin: DataOrigin, needs: RowNeeds, cohort: Cohort
+        self,
+        table: ScannedTable,
+        offered: list[str],
+        origin: DataOrigin,
+        needs: RowNeeds,
+        cohort: Cohort,
     ) -> None:
-        used = set(map(column_key, (*(needs.columns or ()), *cohort.columns)))
-        settled = set(map(column_key, (*needs.settled, *origin.use.left_out)))
-
-        def must_be_clear(name: str) -> bool:
-            key = column_key(name)
-            return key not in settled and (needs.columns is None or key in used)
-
+        """Raises as `StudyCells` and its `check`."""
         self._origin, self._needs, self._cohort = origin, needs, cohort
-        self._table = ScannedTable(source, must_be_clear)
-        self.notes = self._table.notes
-        self._offered = list_offered(origin, self._table)
-        self.cells = StudyCells(self._table, self._offered)
-        self._names = _match_columns(needs, self._offered)
+        self._table, self._offered = table, offered
+        self.cells = StudyCells(table, offered, cohort.derived)
+        self.cells.check(cohort)
+        self._names = _match_columns(needs, [*self.cells.kinds])
+        if self._names.get(needs.images or "") in [column.name for column in self.cells.derived]:
+            raise Invalid("study_column_unfit", "the paths of images cannot be a derived column")
+        analysed = [own for own in self._names.values() if own in self.cells.kinds]
+        for name in find_checked(self.cells.derived, needs):
+            self._names[name] = match_column(name, offered)
         self.kinds = {
             name: self.cells.kinds.get(own, "absent") for name, own in self._names.items()
         }
         self._count = self._incomplete = 0
-        analysed = [own for name, own in self._names.items() if self.kinds[name] != "absent"]
+        self.undefined = Counter[str]()
+        """For each derived column, the table's rows in which it fails. Only the owner is told."""
         self._counter = CohortCounter(cohort, self.cells, analysed, counts_gaps=not needs.complete)
         self._images = ImageSummary(origin.place)
         self.repeats = RepeatCounter(self._table.types)
         self.hidden = [name for name in self.repeats.columns if name not in self._offered]
         """Identifiers that the owner does not offer. Nothing about them enters the snapshot."""
 
-    def write(self, folder: Path, memory: UsedRows) -> SnapshotManifest:
+    def write(self, folder: Path, memory: UsedRows, terms: ModelTerms) -> SnapshotManifest:
         of_used, of_cohort = memory.sketchers(self._offered), memory.sketchers(self._offered)
-        parts, needs = self._parts(of_used, of_cohort), self._needs
+        of_derived = [DerivedSketcher(self.cells.derived, terms) for _ in of_used]
+        parts, needs = self._parts(of_used, of_cohort, of_derived), self._needs
         if needs.descending and self.kinds.get(needs.descending) == "number":
             parts = sort_descending(parts, needs.descending, folder)
         present = [name for name, kind in self.kinds.items() if kind != "absent"]
         digests = _write_chunks(folder, parts, present)
         # A site may also have no rows because it never fills a column.
         emptying = "" if self._count else "\0".join(needs.complete)
-        selection = sha256(schema.encode(self._cohort) + emptying.encode())
+        choosing = find_lineage(self.cells.derived, self._cohort.columns)
+        condition = Cohort(self._cohort.terms, tuple(choosing))
+        selection = sha256(schema.encode(condition) + emptying.encode())
         view = sha256(schema.encode(self._origin.use.mapping) + self._origin.name.encode())
-        sketches = tuple(sketcher.finish() for sketcher in of_used)
+        sketches = tuple(
+            replace(used.finish(), derived=derived.finish())
+            for used, derived in zip(of_used, of_derived, strict=True)
+        )
         with_incomplete = tuple(sketcher.finish() for sketcher in of_cohort)
         use = RowUse(self._count, selection, sketches, view, with_incomplete)
         columns, kinds = tuple(self.kinds), tuple(self.kinds.values())
-        choosing = (*needs.complete, *self._cohort.columns)
-        read = {*self._names.values(), *(match_column(name, self._offered) for name in choosing)}
-        used = tuple(name for name in self._offered if name in read)
+        used = tuple(self._list_read())
         name, version, images = self._origin.name, hash_version(self._origin), self._images
         told = UsedData(name, version, used, self._count, images.folder, images.classes)
         counts, repeated = self._counter.finish(), self.repeats.find_most(self._offered)
@@ -277,28 +328,51 @@ class _RowSelection:
             digests, columns, kinds, self._incomplete, use, told, counts, repeated
         )
 
-    def find_unused_repeats(self) -> RepeatedIdentifier | None:
-        """Count the identifiers that no result would name, without copying the rows."""
+    def rehearse(self) -> RepeatedIdentifier | None:
+        """Count `undefined`, and the identifiers that no result would name, without copying."""
         repeats = RepeatCounter(name for name in self._offered if name not in self._names.values())
-        if not repeats.columns:
+        if not (repeats.columns or self.cells.derived):
             return None
-        choosing = (*self._needs.complete, *self._cohort.columns, *repeats.columns)
-        read = {*self._names.values(), *(match_column(name, self._offered) for name in choosing)}
-        names = [name for name in self._offered if name in read]
-        cells = StudyCells(self._table, names)
+        names = self._list_read(*repeats.columns)
+        cells = StudyCells(self._table, names, self.cells.derived)
         for typed in self._table.parts(names):
             rows = cells.normalise(typed)
-            is_complete = self._find_complete(typed if self._needs.verbatim else rows)
+            self._count_undefined(rows)
+            is_complete = self._find_complete(self._choose_cells(typed, rows))
             repeats.add(typed, cells.select(self._cohort, rows).to_numpy() & is_complete)
         return repeats.find_most(names)
 
+    def _list_read(self, *more: str) -> list[str]:
+        """The offered columns that the study reads, for any purpose."""
+        sources = (name for column in self.cells.derived for name in column.expression.columns)
+        others = (*self._needs.complete, *self._cohort.columns, *sources, *more)
+        read = {*self._names.values(), *(match_column(name, self._offered) for name in others)}
+        return [name for name in self._offered if name in read]
+
+    def _choose_cells(self, typed: pa.Table, rows: pa.Table) -> pa.Table:
+        """The normalised rows, or for a model the table's own cells beside the derived ones."""
+        if not self._needs.verbatim:
+            return rows
+        made = {column.name for column in self.cells.derived}
+        return pa.table(
+            {name: (rows if name in made else typed)[name] for name in rows.column_names}
+        )
+
+    def _count_undefined(self, rows: pa.Table) -> None:
+        for column in self.cells.derived:
+            self.undefined[column.name] += int(find_undefined(column.expression, rows).sum())
+
     def _parts(
-        self, of_used: list[RowSketcher], of_cohort: list[RowSketcher]
+        self,
+        of_used: list[RowSketcher],
+        of_cohort: list[RowSketcher],
+        of_derived: list[DerivedSketcher],
     ) -> Iterator[pa.Table]:
         label = self._find_label()
         for typed in self._table.parts([*self._offered, *self.hidden]):
             rows = self.cells.normalise(typed)
-            source = typed if self._needs.verbatim else rows
+            source = self._choose_cells(typed, rows)
+            self._count_undefined(rows)
             columns = {
                 name: pa.nulls(len(rows)) if self.kinds[name] == "absent" else source[own]
                 for name, own in self._names.items()
@@ -309,10 +383,11 @@ class _RowSelection:
             self._count += int(is_used.sum())
             self._incomplete += int(is_selected.sum() - is_used.sum())
             self.repeats.add(typed, is_used)
-            for used, cohort in zip(of_used, of_cohort, strict=True):
-                hashes = used.hash_rows(rows)
+            for used, cohort, derived in zip(of_used, of_cohort, of_derived, strict=True):
+                hashes = used.hash_rows(rows.select(self._offered))
                 used.add(hashes, is_used)
                 cohort.add(hashes, is_selected)
+                derived.add(rows, hashes, is_used)
             if label is not None:
                 self._images.add_labels(source[label].filter(is_used))
             part, images = pa.table(columns).filter(is_used), self._needs.images
@@ -325,8 +400,8 @@ class _RowSelection:
     def _find_complete(self, source: pa.Table) -> RowFlags:
         is_complete = np.ones(len(source), bool)
         for name in self._needs.complete:
-            own = self._names.get(name) or match_column(name, self._offered)
-            if own in self._offered:
+            own = self._names.get(name) or match_column(name, self.cells.kinds)
+            if own in self.cells.kinds:
                 is_complete &= source[own].is_valid().to_numpy()
         return is_complete
 
@@ -335,7 +410,7 @@ class _RowSelection:
         label = self._names.get(self._needs.label or "")
         if label is None and has_images(self._origin.place):
             (label,) = self._origin.use.mapping.common(LABEL_COLUMN)
-        return label if label in self._offered and label in self._names.values() else None
+        return label if label in self.cells.kinds and label in self._names.values() else None
 
 
 def _match_columns(needs: RowNeeds, offered: list[str]) -> dict[str, str]:

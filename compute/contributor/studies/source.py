@@ -41,10 +41,10 @@ def open_source(origin: DataOrigin, reader: KeyPair, scratch: Path) -> Iterator[
     """scratch: a folder for a file without a name. Raises as `open_untyped` and `run_reader`."""
     options = origin.reading
     if has_images(origin.place):
-        yield _mapped(open_folder(origin.place, options), origin.use.mapping)
+        yield map_table(open_folder(origin.place, options), origin.use.mapping)
     elif path := _file_of(origin):
         with open_untyped(path, replace(options, sheet=origin.use.table or options.sheet)) as table:
-            yield _mapped(table, origin.use.mapping)
+            yield map_table(table, origin.use.mapping)
     else:
         with TemporaryFile(dir=scratch) as spool:
             trio.run(_spool_dataset, origin, reader, spool)
@@ -89,11 +89,11 @@ def name_file(path: Path, origin: DataOrigin) -> DataNames:
 
 def _name_reading(path: Path, options: TableOptions, mapping: TableMapping) -> DataNames:
     with open_untyped(path, options) as untyped:
-        table = ScannedTable(_mapped(untyped, mapping), lambda _: True)
+        table = ScannedTable(map_table(untyped, mapping), lambda _: True)
         return name_parts(table.parts(list(table.types)))
 
 
-def _mapped(table: UntypedTable, mapping: TableMapping) -> UntypedTable:
+def map_table(table: UntypedTable, mapping: TableMapping) -> UntypedTable:
     def read() -> Iterator[pa.Table]:
         names: dict[str, None] = {}
         for part in table.read():

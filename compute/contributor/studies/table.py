@@ -48,11 +48,14 @@ class TableInput:
         if self._folder.exists():
             shutil.rmtree(self._folder)
         algorithm, cohort = find_algorithm(spec.kind), read_cohort(spec.cohort)
-        needs = algorithm.needs(read_asked(spec))
+        asked = read_asked(spec)
+        needs, terms = algorithm.needs(asked), algorithm.terms(asked)
         try:
             # Before the snapshot, because its refusals tell something about the rows.
             charge = admit(site.charge_for_submitter(spec.table))
-            rows = take_snapshot(self._folder, origin, site.key, needs, cohort, site.memory)
+            rows = take_snapshot(
+                self._folder, origin, site.key, needs, cohort, site.memory, terms=terms
+            )
         except Invalid as fault:
             return InputRefusal(UsedData(origin.name, self._version, (), 0), fault)
         self._snapshot, self._version = rows, rows.manifest.data.version

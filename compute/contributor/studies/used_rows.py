@@ -18,6 +18,7 @@ import numpy.typing as npt
 import pyarrow as pa
 
 from compute.contributor.data.row_names import mix_words
+from compute.contributor.studies.isolation import BUCKETS, DerivedSketch, isolate_together
 from compute.features.cells import read_texts
 from p2p_aios.codec import schema
 from p2p_aios.codec.limits import Size
@@ -29,7 +30,6 @@ from p2p_aios.tables.dataset import DataText, DataTexts
 from p2p_aios.tables.names import column_key
 from p2p_aios.units import ZERO_HASH, Hash
 
-BUCKETS: Final = 1024
 LISTED_MAX: Final = 4096
 """Up to so many rows are listed by their hashes, which can prove that two studies share none."""
 LAYOUTS_MAX: Final = 4
@@ -49,10 +49,17 @@ class RowSketch:
     """The same for the rows of the study."""
     counts: Annotated[bytes, Size.exactly(8 * BUCKETS)]
     listed: Annotated[bytes, Size(0, 4 * LISTED_MAX)] | None
+    derived: Annotated[DerivedSketch | None, Since(4)] = None
 
     @property
     def buckets(self) -> npt.NDArray[np.int64]:
         return np.frombuffer(self.counts, "<i8")
+
+    @property
+    def weights(self) -> DerivedSketch:
+        """Also for a study without derived columns, which weights all its rows alike."""
+        ones = np.ones(BUCKETS, "<f8").tobytes()
+        return self.derived or DerivedSketch(self.buckets.astype("<f8").tobytes(), ones)
 
 
 @dataclass(frozen=True, slots=True)
@@ -159,6 +166,24 @@ class UsedRows:
             cohorts = [replace(it, use=it.use.with_incomplete) for it in earlier if it.use.cohort]
             for concern in _compare(use.with_incomplete, partners, cohorts, cohort_min):
                 concerns.append(f"with the rows that are left out as incomplete, {concern}")
+        return concerns[:CONCERNS_MAX]
+
+    def concerns_of_derived(self, use: RowUse, cell_min: int, study: str = "") -> list[str]:
+        """As `concerns`, for the derived columns of this study and of earlier ones."""
+        earlier = [past for past in self._load()[0] if past.study != study]
+        concerns = []
+        for past in earlier:
+            then = past.use.sketches[0]
+            if (now := use.like(then)) is None:
+                continue
+            if now.used == then.used and {*now.weights.all_sums} <= {*then.weights.all_sums}:
+                return []  # The same was accepted beside all others.
+            has_derived = now.derived or then.derived
+            if has_derived and isolate_together(now.weights, then.weights, cell_min):
+                concerns.append(
+                    f"together with study {past.study}, derived columns or knots set apart fewer "
+                    f"than {cell_min} rows, so the difference of the results may show single people"
+                )
         return concerns[:CONCERNS_MAX]
 
     def _path(self, study: str) -> Path:

@@ -10,7 +10,7 @@ import hmac
 import re
 from collections import Counter
 from collections.abc import Mapping, Sequence
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 from typing import Final, Protocol
 
 import numpy as np
@@ -19,8 +19,8 @@ import pyarrow.compute as pc
 from compute.studies.algorithm import COUNT_BITS, Asking, StudyFacts
 from compute.studies.result import in_quotes
 from compute.studies.ring import SumLayout
-from compute.studies.rows import RowChunk, SiteRows
-from compute.studies.spelling import FoldedLevel, level_key, natural_order
+from compute.studies.rows import RowChunk, SiteRows, match_column
+from compute.studies.spelling import FoldedLevel, level_key, natural_order, place_labels
 from p2p_aios.tables.names import column_key
 
 LABEL_BYTES_MAX: Final = 200
@@ -73,6 +73,19 @@ def find_levels(column: str, study: StudyFacts, most: int | None = None) -> Aski
             "are counted apart. If they mean the same, all sites must spell them alike."
         )
     return levels
+
+
+def order_levels(levels: Levels, column: str, study: StudyFacts) -> Levels:
+    """Put the levels in the order that the submitter gave the column. Others follow them."""
+    order = given_order(column, study)
+    places = place_labels(levels.names, [FoldedLevel(name) for name in order], len(order))
+    moved = sorted(range(len(places)), key=lambda n: places[n])
+    names, counts = [levels.names[n] for n in moved], [levels.counts[n] for n in moved]
+    return replace(levels, names=tuple(names), counts=tuple(counts))
+
+
+def given_order(column: str, study: StudyFacts) -> tuple[str, ...]:
+    return study.level_orders.get(match_column(column, study.level_orders), ())
 
 
 def _search(

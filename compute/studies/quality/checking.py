@@ -151,7 +151,10 @@ def _word_repeats(repeats: Repeats, checks: DataChecks) -> str:
             f"{said} A person's rows can be both learned and held back, which makes the scores too "
             "good. Name the column with --person."
         )
+    advice = "Choose one row for each person, as with --where."
+    if checks.can_cluster:
+        advice += " Or name the identifier with --person, for errors that allow for several rows."
     return (
         f"{said} Each row counts as a person of its own, so counts are too high, and intervals and "
-        "p-values can be wrong. Choose one row for each person, as with --where."
+        f"p-values can be wrong. {advice}"
     )

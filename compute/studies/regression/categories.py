@@ -7,7 +7,12 @@ from typing import Final
 import numpy as np
 
 from compute.studies.algorithm import Asking, StudyFacts
-from compute.studies.descriptive.levels import find_levels, levels_allowed
+from compute.studies.descriptive.levels import (
+    find_levels,
+    given_order,
+    levels_allowed,
+    order_levels,
+)
 from compute.studies.outcomes import known_positive
 from compute.studies.regression.terms import PLAIN, WITH_REFERENCE, Factor
 from compute.studies.result import in_quotes
@@ -46,6 +51,8 @@ def find_categories(factor: Factor, study: StudyFacts) -> Asking[tuple[str, ...]
             f"{study.rules.cell_min} rows, or with too long a name; leave it out of the model, "
             f"merge its levels, or select the common ones with --where{common}",
         )
+    if given_order(column, study):
+        return order_levels(levels, column, study).names
     if may_be_number and sum(map(_is_amount, levels.names)) > _CODES_MAX:
         study.warnings.append(
             f"Column {in_quotes(column)} has cells that are no numbers, so each of its numbers is "

@@ -5,7 +5,7 @@ whole row in XᵀX.
 """
 
 from collections.abc import Iterator, Mapping, Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from decimal import Decimal
 from fractions import Fraction
 from functools import cache
@@ -20,8 +20,11 @@ from compute.exact.quantize import Float64s
 from compute.studies.algorithm import COUNT_BITS, Asking, StudyFacts, ask, together
 from compute.studies.descriptive.levels import LEVEL_STEPS_MAX
 from compute.studies.regression.categories import find_categories
+from compute.studies.regression.knots import KNOT_STEPS_MAX, place_knots
+from compute.studies.regression.splines import NaturalSpline, SplinePiece
 from compute.studies.regression.terms import (
     PLAIN,
+    SPLINE,
     TERMS_MAX,
     TRANSFORMS,
     DesignColumn,
@@ -29,6 +32,7 @@ from compute.studies.regression.terms import (
     ModelTerm,
     check_width,
     code_terms,
+    name_term,
 )
 from compute.studies.ring import SumLayout
 from compute.studies.rows import UNLISTED, RowChunk, SiteRows
@@ -36,13 +40,14 @@ from compute.studies.spelling import place_labels
 from p2p_aios.errors import Invalid
 from p2p_aios.tables.names import quoted
 
-DESIGN_STEPS_MAX: Final = LEVEL_STEPS_MAX + 1
+DESIGN_STEPS_MAX: Final = max(LEVEL_STEPS_MAX, 1 + KNOT_STEPS_MAX) + 1
 _SCALE_BITS: Final = 400
 """The bits on each side of the point, in the fixed-point sums of `sum_scale`."""
 SCALE_LAYOUT: Final = ((2, 4 * _SCALE_BITS),)
 
-Split = tuple[Factor, tuple[str, ...] | int]
-"""What divides rows into cells: levels, or the bit of the hash that tells two numbers apart."""
+Divider = tuple[str, ...] | NaturalSpline | int
+"""What divides rows into cells: levels, knots, or a bit of a hash that tells two numbers apart."""
+Split = tuple[Factor, Divider]
 
 
 @dataclass(frozen=True, slots=True)
@@ -55,6 +60,8 @@ class Design:
     centres: tuple[float, ...]
     scales: tuple[float, ...]
     levels: tuple[tuple[Factor, tuple[str, ...]], ...]
+    terms: tuple[ModelTerm, ...] = field(default=(), compare=False)
+    """In the order of the formula, which is not that of `columns`."""
 
     @property
     def names(self) -> tuple[str, ...]:
@@ -64,6 +71,11 @@ class Design:
     def references(self) -> str:
         return ", ".join(f"{f.column} = {f.reference or names[0]}" for f, names in self.levels)
 
+    @property
+    def splines(self) -> dict[Factor, NaturalSpline]:
+        parts = (part for column in self.columns for part in column.parts)
+        return {factor: piece.spline for factor, piece in parts if isinstance(piece, SplinePiece)}
+
     def matrix(self, chunk: RowChunk, intercept: int = 0) -> Float64s:
         """(rows, names), centred and scaled. intercept: which of them these rows have."""
         matrix, first = np.zeros((len(chunk), len(self.names)), order="F"), len(self.intercepts)
@@ -71,6 +83,11 @@ class Design:
         for place, values in enumerate(_column_values(self.columns, chunk)):
             matrix[:, first + place] = (values - self.centres[place]) / self.scales[place]
         return matrix
+
+    def places(self, term: ModelTerm) -> list[int]:
+        """Find the coefficients of a term among `names`."""
+        columns = enumerate(self.columns, len(self.intercepts))
+        return [place for place, column in columns if column.term == term]
 
     def contrast(self, place: int) -> list[Decimal]:
         """Weights that make a coefficient in the data's units from those of `matrix`."""
@@ -95,7 +112,9 @@ def plan_design(
     found = yield from together(*(_find_split(factor, study) for factor in factors))
     splits = dict(filter(None, found))
     levels = {factor: by for factor, by in splits.items() if isinstance(by, tuple)}
-    columns = tuple(islice(code_terms(terms, levels, intercepts is not None), TERMS_MAX + 1))
+    splines = {factor: by for factor, by in splits.items() if isinstance(by, NaturalSpline)}
+    coding = code_terms(terms, levels, intercepts is not None, splines)
+    columns = tuple(islice(coding, TERMS_MAX + 1))
     check_width(width := len(intercepts or ()) + len(columns))
     if 100 * width > study.rules.parameters_percent * study.rows:
         raise Invalid(
@@ -112,7 +131,8 @@ def plan_design(
         # The mean's part keeps a column that varies only by rounding from being magnified.
         part = mean if intercepts is None else mean / 2**20
         scales.append(float((variance + part**2).sqrt()) or 1.0)
-    return Design(intercepts or (), columns, tuple(centres), tuple(scales), tuple(levels.items()))
+    coded = tuple(levels.items())
+    return Design(intercepts or (), columns, tuple(centres), tuple(scales), coded, tuple(terms))
 
 
 def check_counts(counts: Sequence[int], name: str, study: StudyFacts) -> None:
@@ -125,6 +145,10 @@ def check_counts(counts: Sequence[int], name: str, study: StudyFacts) -> None:
 
 
 def _find_split(factor: Factor, study: StudyFacts) -> Asking[Split | None]:
+    if factor.form == SPLINE:
+        study.require_numbers(factor.column)
+        yield from _find_split(Factor(factor.column), study)
+        return factor, (yield from place_knots(factor, study))
     is_text = factor.form == PLAIN and not study.sites_with(factor.column, "number", "date")
     if is_text or factor.form not in TRANSFORMS:
         return factor, (yield from find_categories(factor, study))
@@ -170,14 +194,14 @@ def _hash_bits(factor: Factor, chunk: RowChunk) -> NDArray[np.uint8]:
 
 
 def _check_cells(
-    term: ModelTerm, splits: Mapping[Factor, tuple[str, ...] | int], study: StudyFacts
+    term: ModelTerm, splits: Mapping[Factor, Divider], study: StudyFacts
 ) -> Asking[None]:
     crossed = tuple((factor, splits[factor]) for factor in term if factor in splits)
     if len(term) == 1 and (not crossed or study.rules.allows_site_figures):
         return
     counting = CountCrossing if study.version == 1 else CountCrossingSites
     total = yield counting(crossed, tuple(f for f in term if f not in splits))
-    check_counts(total[::2], name := ":".join(factor.name for factor in term), study)
+    check_counts(total[::2], name := name_term(term), study)
     if 1 in total[1::2] and not study.rules.allows_site_figures:
         part = "" if study.version == 1 else " or a part of them (--where can exclude a level)"
         raise Invalid(
@@ -213,6 +237,9 @@ class CountCrossing:
         for factor, by in self.splits:
             if isinstance(by, int):
                 cells = cells * 2 + _hash_bits(factor, chunk)[:, by]
+            elif isinstance(by, NaturalSpline):
+                interval = np.searchsorted(by.knots[1:-1], chunk.numbers(factor.column))
+                cells = cells * len(by) + interval
             else:
                 cells = cells * len(by) + chunk.codes(factor.column, by).clip(0)
         counted = np.ones(len(chunk), bool)
@@ -264,11 +291,14 @@ def read_scale(total: int, squares: int, rows: int) -> tuple[Decimal, Decimal]:
 
 def _column_values(columns: Sequence[DesignColumn], chunk: RowChunk) -> Iterator[Float64s]:
     labels = cache(chunk.labels)
+    basis = cache(lambda column, spline: spline.basis(chunk.numbers(column)))
     for column in columns:
         values = np.ones(len(chunk))
         for factor, level in column.parts:
             if level is None:
                 values *= factor.numbers(chunk)
+            elif isinstance(level, SplinePiece):
+                values *= basis(factor.column, level.spline)[level.place]
             else:
                 places, names = labels(factor.column)
                 values *= np.equal(place_labels(names, [level], UNLISTED), 0)[places]

@@ -1,4 +1,4 @@
-"""Newton's method on summed derivatives, in `decimal`, and the table of coefficients.
+"""Newton's method on summed derivatives, in `decimal`.
 
 A column without information of its own at the start is *collinear*. Where terms *separate* the
 outcome, the likelihood rises for ever along some direction, and each step gains only 1/e of the
@@ -17,9 +17,6 @@ import numpy as np
 
 from compute.exact.quantize import Float64s
 from compute.studies.algorithm import Asking, SumQuestion
-from compute.studies.distributions import Z_95, normal_p, t_95, t_p
-from compute.studies.regression.design import Design
-from compute.studies.result import Figure, ResultTable, in_quotes
 from compute.studies.ring import SumLayout
 from p2p_aios.errors import Invalid
 
@@ -93,6 +90,17 @@ class SymmetricSolver:
     def square(self, vector: Sequence[Decimal]) -> Decimal:
         """vectorᵀ A⁻¹ vector."""
         return dot(reduced := self.reduce(vector), self._divide(reduced))
+
+    def inverse(self) -> list[list[Decimal]]:
+        """A⁻¹, with zeros for what was left out. It grows from its last row (Takahashi, 1973)."""
+        inverse: list[list[Decimal]] = []
+        for place, pivot in reversed(list(enumerate(self.pivots))):
+            below = [row[place] for row in self._lower[place + 1 :]]
+            edge = [-dot(below, row) for row in inverse]
+            corner = 1 / pivot - dot(below, edge) if pivot else _ZERO
+            widened = ([value, *row] for value, row in zip(edge, inverse, strict=True))
+            inverse = [[corner, *edge], *widened]
+        return inverse
 
     def whitening(self) -> Float64s:
         """Make a matrix T, (rank, width), with |Tv|² = `square(v)`. Its floats are for one site."""
@@ -213,43 +221,3 @@ def _step_from(
         solver = SymmetricSolver(here.information, lowered)
     ahead = [Decimal(p) + s for p, s in zip(point, solver.solve(here.gradient), strict=True)]
     return NewtonFit(ahead, first, here, solver, lowered, tuple(point))
-
-
-def tabulate(
-    design: Design,
-    fit: NewtonFit,
-    residual: tuple[Decimal, int] | None = None,
-    hidden: int = 0,
-) -> tuple[ResultTable, list[str]]:
-    """The table `coefficients` in the data's units, and its warnings.
-
-    residual: variance and degrees of freedom, for t in place of z. hidden: so many first terms.
-    """
-    dispersion, df = residual or (Decimal(1), 0)
-    reach = t_95(df) if df else Z_95
-    rows, collinear, separated = [], [], []
-    for place, name in islice(enumerate(design.names), hidden, None):
-        contrast, figures = design.contrast(place), list[Figure]([None] * 5)
-        estimate, variance = dot(contrast, fit.coefficients), fit.solver.square(contrast)
-        if fit.floors[place].is_infinite():
-            collinear.append(name)
-        elif fit.unseen(contrast) > variance:
-            separated.append(name)
-        elif error := (variance * dispersion).sqrt():
-            p = t_p(estimate / error, df) if df else normal_p(estimate / error)
-            interval = estimate - reach * error, estimate + reach * error
-            figures = [float(value) for value in (estimate, error, *interval, p)]
-        else:
-            figures[0] = float(estimate)
-        rows.append([name, *figures])
-    notes = (
-        ("Collinear terms are constant, or follow from earlier ones, and were left out", collinear),
-        ("Separated terms predict some rows perfectly, and have no finite estimate", separated),
-    )
-    warnings = [f"{note}: {', '.join(map(in_quotes, names))}." for note, names in notes if names]
-    warnings += [
-        f"The column {in_quotes(factor.column)} has only one level in the rows used."
-        for factor, levels in design.levels
-        if len(levels) == 1
-    ]
-    return ResultTable(COEFFICIENT_COLUMNS, rows), warnings

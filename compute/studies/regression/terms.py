@@ -2,13 +2,14 @@
 
 import re
 from collections.abc import Callable, Iterator, Mapping, Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from itertools import combinations, product
 from typing import Annotated, Final
 
 import numpy as np
 
 from compute.exact.quantize import Float64s
+from compute.studies.regression.splines import NaturalSpline, SplinePiece, read_spline
 from compute.studies.rows import RowChunk
 from compute.studies.spelling import match_level
 from p2p_aios.codec.limits import Size
@@ -22,6 +23,7 @@ FACTORS_MAX: Final = 5
 PLAIN: Final = "{}"
 CATEGORY: Final = "C({})"
 WITH_REFERENCE: Final = ("C({}, Treatment({}))", "C({}, Treatment(reference={}))")
+SPLINE: Final = "ns({}, {})"
 TRANSFORMS: Final[Mapping[str, Callable[[Float64s], Float64s]]] = {
     PLAIN: np.asarray,
     "I({} ** 2)": np.square,
@@ -33,6 +35,8 @@ TRANSFORMS: Final[Mapping[str, Callable[[Float64s], Float64s]]] = {
     },
 }
 NUMERAL: Final = re.compile(r"-?[0-9]+(\.[0-9]*)?")
+EXPRESSION: Final = re.compile(r"I\((?![\w\x80-\U0010ffff]+\)$)(.+)\)", re.DOTALL)
+"""The name of a column that the sites derive from its text. `I(mA)` is an ordinary name."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -42,13 +46,16 @@ class Factor:
 
     column: Annotated[str, Size(1, 256)]
     form: Annotated[str, Size(1, 32)] = PLAIN
-    """`CATEGORY`, or one of `WITH_REFERENCE` or `TRANSFORMS`. Plain text is a category, too."""
+    """`CATEGORY`, `SPLINE`, or one of `WITH_REFERENCE` or `TRANSFORMS`. Text is a category, too."""
     reference: Annotated[str, Size(0, 256)] = ""
+    """The reference level. A spline has its degrees of freedom or knots here: see `read_spline`."""
 
     @property
     def name(self) -> str:
-        level = self.reference if NUMERAL.fullmatch(self.reference) else f"'{self.reference}'"
-        return self.form.format(self.column, level)
+        is_bare = self.form == SPLINE or NUMERAL.fullmatch(self.reference)
+        # The released forms keep `I()`, because a table's own column can have such a name.
+        column = bare_expression(self.column) if self.form == SPLINE else self.column
+        return self.form.format(column, self.reference if is_bare else f"'{self.reference}'")
 
     def __str__(self) -> str:
         return self.name
@@ -60,6 +67,7 @@ class Factor:
 
 ModelTerm = Annotated[tuple[Factor, ...], Size(1, FACTORS_MAX)]
 ModelTerms = Annotated[tuple[ModelTerm, ...], Size(0, TERMS_MAX)]
+_NamedParts = list[tuple[str, str | SplinePiece | None]]
 
 
 @dataclass(frozen=True, slots=True)
@@ -67,15 +75,29 @@ class DesignColumn:
     TAG = "DesignColumn"
 
     name: str
-    parts: tuple[tuple[Factor, str | None], ...]
-    """The column is their product. Each is a factor's numbers, or the indicator of its level."""
+    parts: tuple[tuple[Factor, str | SplinePiece | None], ...]
+    """The column is their product: of indicators of levels, pieces of splines, and numbers."""
+    term: ModelTerm = field(default=(), compare=False)
+    """The term of the formula that it belongs to."""
+
+
+def bare_expression(column: str) -> str:
+    """Take `I()` off the name of a column that is an expression."""
+    return match[1] if (match := EXPRESSION.fullmatch(column)) else column
+
+
+def name_term(term: ModelTerm) -> str:
+    return ":".join(factor.name for factor in term)
 
 
 def columns_of(terms: Sequence[ModelTerm]) -> tuple[str, ...]:
     """The columns of the data that are read. Raises Invalid(`formula_malformed`)."""
     factors = [factor for term in terms for factor in term]
-    if {factor.form for factor in factors} - {CATEGORY, *WITH_REFERENCE, *TRANSFORMS}:
+    if {factor.form for factor in factors} - {CATEGORY, SPLINE, *WITH_REFERENCE, *TRANSFORMS}:
         raise Invalid("formula_malformed", "a term has an unknown transform")
+    splines = {(f.column, read_spline(f.reference)) for f in factors if f.form == SPLINE}
+    if len(dict(splines)) < len(splines):  # Knots of one could lie close to those of the other.
+        raise Invalid("formula_malformed", "all splines of one column must have the same knots")
     return tuple(dict.fromkeys(factor.column for factor in factors))
 
 
@@ -89,7 +111,10 @@ def check_width(count: int) -> None:
 
 
 def code_terms(
-    terms: Sequence[ModelTerm], levels: Mapping[Factor, Sequence[str]], has_intercept: bool
+    terms: Sequence[ModelTerm],
+    levels: Mapping[Factor, Sequence[str]],
+    has_intercept: bool,
+    splines: Mapping[Factor, NaturalSpline] | None = None,
 ) -> Iterator[DesignColumn]:
     """levels: of the categorical factors. Raises Invalid(`study_column_unfit`)."""
     by_numbers: dict[frozenset[Factor], list[ModelTerm]] = {frozenset(): []}
@@ -101,12 +126,15 @@ def code_terms(
             for coding in _pick_codings([f for f in term if f in levels], spanned):
                 factors = [f for f in term if f in numbers or f in coding]
                 choices = [
-                    _code_levels(f, levels[f], coding[f]) if f in coding else [(f.name, None)]
+                    _code_levels(f, levels[f], coding[f])
+                    if f in coding
+                    else _code_numbers(f, splines or {})
                     for f in reversed(factors)
                 ]
                 for choice in product(*choices):
                     names, chosen = zip(*reversed(choice), strict=True)
-                    yield DesignColumn(":".join(names), tuple(zip(factors, chosen, strict=True)))
+                    parts = tuple(zip(factors, chosen, strict=True))
+                    yield DesignColumn(":".join(names), parts, term)
 
 
 def _pick_codings(
@@ -127,15 +155,25 @@ def _pick_codings(
             return codings
 
 
-def _code_levels(
-    factor: Factor, levels: Sequence[str], keeps_all: bool
-) -> list[tuple[str, str | None]]:
+def find_reference(factor: Factor, levels: Sequence[str]) -> str:
+    """Raises Invalid(`study_column_unfit`)."""
     wanted = factor.reference if factor.form in WITH_REFERENCE else levels[0]
     if (reference := match_level(wanted, levels)) is None:
         raise Invalid(
             "study_column_unfit",
             f"column {quoted(factor.column)} has no level {quoted(wanted)} for a reference",
         )
+    return reference
+
+
+def _code_numbers(factor: Factor, splines: Mapping[Factor, NaturalSpline]) -> _NamedParts:
+    if (spline := splines.get(factor)) is None:
+        return [(factor.name, None)]
+    return [(f"{factor.name}{n + 1}", SplinePiece(spline, n)) for n in range(len(spline))]
+
+
+def _code_levels(factor: Factor, levels: Sequence[str], keeps_all: bool) -> _NamedParts:
+    reference = find_reference(factor, levels)
     if keeps_all:
         return [(f"{factor.name}[{level}]", level) for level in levels]
     return [(f"{factor.name}[T.{level}]", level) for level in levels if level != reference]

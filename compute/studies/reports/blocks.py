@@ -43,6 +43,8 @@ class ForestPlot:
     """Name, estimate and the ends of its interval, on the scale of the link."""
     is_ratio: bool
     """Whether the axis is labelled with their exponentials."""
+    weights: Sequence[float] = ()
+    """Of a meta-analysis: the share of each row but the last, which is the pooled one."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -75,7 +77,34 @@ class BarPlot:
     """A name, and a height for each label."""
 
 
-ReportPlot = ForestPlot | LinePlot | BarPlot
+@dataclass(frozen=True, slots=True)
+class StepPlot:
+    """Shares over time, with the numbers at risk under the axis."""
+
+    title: str
+    x_axis: str
+    y_axis: str
+    lines: Sequence[PlotLine]
+    """Each point and its band hold until the next point."""
+    ticks: Sequence[float]
+    """The axis begins at the first of them."""
+    at_risk: Sequence[Sequence[str]]
+    """For each line, a number for each tick."""
+
+
+@dataclass(frozen=True, slots=True)
+class EffectPlot:
+    """A smooth curve with its band."""
+
+    title: str
+    x_axis: str
+    y_axis: str
+    points: Sequence[tuple[float, float, float, float]]
+    """A value, its effect, and the ends of the effect's interval, on the scale of the link."""
+    is_ratio: bool
+
+
+ReportPlot = ForestPlot | LinePlot | BarPlot | StepPlot | EffectPlot
 ReportBlock = TextTable | ReportText | ReportPlot
 
 

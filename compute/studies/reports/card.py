@@ -1,12 +1,12 @@
 """A report as a model card: `README.md`, with a file for each plot. `page` has the same blocks."""
 
-import re
 from collections.abc import Iterator, Sequence
 
 from compute.export.manifest import CARD_FILE
 from compute.export.markup import plain, table
 from compute.studies.reports.blocks import ReportBlock, ReportText, StudyReport, TextTable
 from compute.studies.reports.page import write_picture
+from compute.studies.reports.pictures import name_picture
 
 
 def write_card_files(
@@ -35,6 +35,6 @@ def _paragraphs(block: ReportBlock, pictures: dict[str, str]) -> Iterator[str]:
         case ReportText():
             yield from [block.markdown] if block.markdown else map(plain, block.paragraphs)
         case _:
-            name = re.sub("[^a-z]+", "-", block.title.lower()) + ".svg"
+            name = f"{name_picture(block)}.svg"
             pictures[name] = write_picture(block)
             yield f"![{plain(block.title)}]({name})"

@@ -7,15 +7,23 @@ from typing import Final
 
 from compute.studies.reports.blocks import (
     BarPlot,
+    EffectPlot,
     ForestPlot,
     LinePlot,
     ReportBlock,
     ReportPlot,
     ReportText,
+    StepPlot,
     StudyReport,
     TextTable,
 )
-from compute.studies.reports.plots import draw_bars, draw_forest, draw_lines
+from compute.studies.reports.plots import (
+    draw_bars,
+    draw_effect,
+    draw_forest,
+    draw_lines,
+    draw_steps,
+)
 from p2p_aios.system import terminal
 
 _HEAD: Final = """<!doctype html>
@@ -94,6 +102,10 @@ def _draw(plot: ReportPlot) -> str:
             return draw_lines(plot)
         case BarPlot():
             return draw_bars(plot)
+        case StepPlot():
+            return draw_steps(plot)
+        case EffectPlot():
+            return draw_effect(plot)
 
 
 def _table(table: TextTable) -> str:

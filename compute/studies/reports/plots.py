@@ -5,17 +5,20 @@ from collections.abc import Iterator, Sequence
 from dataclasses import dataclass
 from decimal import Decimal
 from html import escape
-from math import ceil, floor
+from itertools import pairwise
+from math import ceil, floor, sqrt
 from typing import Final
 
 from compute.studies.distributions import round_step
-from compute.studies.reports.blocks import BarPlot, ForestPlot, LinePlot
+from compute.studies.reports.blocks import BarPlot, EffectPlot, ForestPlot, LinePlot, StepPlot
 
 COLOURS: Final = (
     *("#0072b2", "#d55e00", "#009e73", "#cc79a7", "#e69f00"),
     *("#56b4e9", "#333333", "#882255", "#999933", "#332288"),
 )
 """The first seven are those of Okabe and Ito, which colour-blind readers can tell apart."""
+_DASHES: Final = ("none", "7 3", "2 2")
+"""They tell curves apart in grey print, too."""
 WIDTH: Final = 760
 LETTER: Final = 7
 """The mean width of a character."""
@@ -62,10 +65,19 @@ def draw_forest(plot: ForestPlot) -> str:
     parts.append(f'<path class="null" d="M{x(0)} 8V{bottom}"/>')
     for place, (name, estimate, low, high) in enumerate(plot.rows):
         y = 24 * place + 20
+        parts.append(_text(left - 10, y + 4, name, "end"))
+        if plot.weights and place == len(plot.weights):
+            diamond = f"M{x(low)} {y}L{x(estimate)} {y - 7}L{x(high)} {y}L{x(estimate)} {y + 7}Z"
+            parts.append(f'<path d="{diamond}" fill="{COLOURS[0]}"/>')
+            continue
+        mark = f'<circle cx="{x(estimate)}" cy="{y}" r="4" fill="{COLOURS[0]}"/>'
+        if plot.weights:
+            half = round(max(2, 10 * sqrt(plot.weights[place])))
+            corner = f'x="{x(estimate) - half:.1f}" y="{y - half}"'
+            mark = f'<rect {corner} width="{2 * half}" height="{2 * half}" fill="{COLOURS[0]}"/>'
         parts += (
-            _text(left - 10, y + 4, name, "end"),
             f'<path d="M{x(low)} {y}H{x(high)}" stroke="{COLOURS[0]}" stroke-width="2"/>',
-            f'<circle cx="{x(estimate)}" cy="{y}" r="4" fill="{COLOURS[0]}"/>',
+            mark,
         )
     return _svg(plot.title, WIDTH, bottom + 44, parts)
 
@@ -99,6 +111,70 @@ def draw_lines(plot: LinePlot) -> str:
     return _svg(plot.title, width, 344, parts) + _legend([line.name for line in plot.lines])
 
 
+def draw_steps(plot: StepPlot) -> str:
+    """The names before the numbers at risk are the legend, too."""
+    names = [line.name for line in plot.lines]
+    left = max(130, 64 + LETTER * min(30, max(map(len, names))))
+    end = max(plot.ticks[-1], *(line.points[-1][0] for line in plot.lines))
+    top = max(high for line in plot.lines for _, high in line.band)
+    x = PlotAxis(plot.ticks[0], end, left, WIDTH - 30)
+    lowest = min(low for line in plot.lines for low, _ in line.band)
+    # With few events, curves on a whole axis could not be told apart.
+    bottom = min(0.9, floor(10 * lowest) / 10) if lowest >= 0.7 else 0
+    y = PlotAxis(bottom, min(1, 1.1 * top) or 1, 320, 8)
+    y_axis = f"{plot.y_axis} (axis from {bottom})" if bottom else plot.y_axis
+    ticks = [(x(time), f"{time:,.8g}") for time in plot.ticks]
+    texts = [label for _, label in ticks] + [number for row in plot.at_risk for number in row]
+    room = ticks[1][0] - left if ticks[1:] else WIDTH
+    stride = ceil(LETTER * (1 + max(map(len, texts))) / max(1, room))
+    parts = [
+        *_x_axis(x, ticks[::stride], y.start, plot.x_axis),
+        *_y_axis(y, x, y_axis, left - 48),
+        f'<path d="M{left} {y.end}V{y.start}H{x.end}" fill="none" stroke="#555"/>',
+        f'<g font-weight="bold">{_text(2, 374, "Number at risk", "start")}</g>',
+    ]
+
+    def corners(times: Sequence[float], shares: Sequence[float]) -> list[str]:
+        spans = zip(pairwise([*times, times[-1]]), shares, strict=True)
+        return list(dict.fromkeys(f"{x(at)},{y(share)}" for span, share in spans for at in span))
+
+    for place, (line, numbers) in enumerate(zip(plot.lines, plot.at_risk, strict=True)):
+        times, shares = zip(*line.points, strict=True)
+        low, high = (corners(times, ends) for ends in zip(*line.band, strict=True))
+        stroke = f'stroke="{_colour(place)}" stroke-dasharray="{_DASHES[place % len(_DASHES)]}"'
+        row = 394 + 18 * place
+        parts += (
+            f'<polygon points="{" ".join(low + high[::-1])}" fill="{_colour(place)}"/>',
+            f'<polyline points="{" ".join(corners(times, shares))}" {stroke}/>',
+            f'<polyline points="2,{row - 4} 26,{row - 4}" {stroke}/>',
+            _text(32, row, line.name, "start", 30),
+            *(_text(ticks[n][0], row, numbers[n]) for n in range(0, len(ticks), stride)),
+        )
+    return _svg(plot.title, WIDTH, 386 + 18 * len(names), parts)
+
+
+def draw_effect(plot: EffectPlot) -> str:
+    values, estimates, lows, highs = zip(*plot.points, strict=True)
+    bottom, top = min(lows), max(highs)
+    if plot.is_ratio:
+        bottom, top = max(bottom, -LOG_MAX), min(top, LOG_MAX)
+    margin = (top - bottom) / 20
+    x = PlotAxis(values[0], values[-1], 70, WIDTH - 24)
+    y = PlotAxis(bottom - margin, top + margin, 300, 8)
+
+    def corners(heights: Sequence[float]) -> list[str]:
+        return [f"{x(value)},{y(height)}" for value, height in zip(values, heights, strict=True)]
+
+    parts = (
+        *_x_axis(x, x.ticks(), y.start, plot.x_axis),
+        *_y_axis(y, x, plot.y_axis, is_ratio=plot.is_ratio),
+        f'<path class="null" d="M{x.start} {y(0)}H{x.end}"/>',
+        f'<polygon points="{" ".join(corners(lows) + corners(highs)[::-1])}" fill="{COLOURS[0]}"/>',
+        f'<polyline points="{" ".join(corners(estimates))}" stroke="{COLOURS[0]}"/>',
+    )
+    return _svg(plot.title, WIDTH, 344, parts)
+
+
 def draw_bars(plot: BarPlot) -> str:
     """The bars are horizontal, so that labels can be long."""
     band = max(18, 7 * len(plot.series) + 5)
@@ -123,11 +199,13 @@ def _x_axis(x: PlotAxis, ticks: list[tuple[float, str]], bottom: float, name: st
     yield _text((x.start + x.end) / 2, bottom + 36, name, most=80)
 
 
-def _y_axis(y: PlotAxis, x: PlotAxis, name: str) -> Iterator[str]:
-    for at, label in y.ticks():
+def _y_axis(
+    y: PlotAxis, x: PlotAxis, name: str, left: int = 12, is_ratio: bool = False
+) -> Iterator[str]:
+    for at, label in y.ratio_ticks() if is_ratio else y.ticks():
         yield f'<path class="grid" d="M{x.start} {at}H{x.end}"/>'
         yield _text(x.start - 6, at + 4, label, "end")
-    yield f'<g transform="rotate(-90)">{_text(-(y.start + y.end) / 2, 12, name)}</g>'
+    yield f'<g transform="rotate(-90)">{_text(-(y.start + y.end) / 2, left, name)}</g>'
 
 
 def _text(x: float, y: float, text: str, anchor: str = "middle", most: int = 40) -> str:

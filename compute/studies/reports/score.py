@@ -12,6 +12,7 @@ from compute.studies.reports.blocks import (
     show_interval,
 )
 from compute.studies.result import ResultTable, StudyResult
+from compute.studies.scoring import calibration
 from compute.studies.scoring.questions import ScoreSettings
 from p2p_aios.ledger.fairness.report import GROUP_ROWS_MIN
 from p2p_aios.ledger.fairness.words import LIMITS
@@ -46,12 +47,26 @@ _FAIRNESS: Final = (
     " F is the sum of the deviations of the decisions from the labels. A gap is the largest "
     f"difference between two groups of at least {GROUP_ROWS_MIN} rows, with Newcombe's interval."
 )
+_IDEALS: Final = {"slope": "1", "intercept": "0"}
+_SLOPE: Final = (
+    "A slope below 1 means that the predictions are too extreme, and an intercept below 0 that "
+    "they are too high. There is no slope if they are constant, or part the classes almost fully."
+)
+_CALIBRATIONS: Final = (
+    " The calibration slope is from a linear regression of the label on the prediction, and the "
+    "calibration intercept is their mean difference; both have t intervals.",
+    " The calibration slope is from a logistic regression of the positive class on its predicted "
+    "log odds, and the calibration intercept from one with these as an offset; both have Wald "
+    "intervals.",
+)
 
 
 def describe_scoring(settings: ScoreSettings, result: StudyResult) -> str:
     methods = _CLASSIFIER if settings.model.classes else _REGRESSION
     if "auc_method" in result.facts:
         methods = methods.replace(_BOUND, _RANK_SUMS)
+    if calibration.TABLE in result.tables:
+        methods += _CALIBRATIONS[bool(settings.model.classes)]
     return (
         "Intervals have 95 % confidence, and take the rows as independent. "
         + methods
@@ -86,6 +101,10 @@ def score_blocks(
         cells = [[*map(show_figure, (b[2], *b[:2])), show_interval(*b[3:])] for b in bins]
         head = ("predicted", "rows", "events", "observed (95 % CI)")
         yield TextTable("Calibration table", head, cells, is_printed=False)
+    if fitted := rows.get(calibration.TABLE):
+        cells = [[name, show_interval(*figures), _IDEALS[name]] for name, *figures in fitted]
+        head = ("", "estimate (95 % CI)", "ideal")
+        yield TextTable("Calibration slope and intercept", head, cells, _SLOPE, is_printed=False)
     selection = (
         f"A row is selected if {positive}{'' if model.classes else ' or more'} is predicted."
     )

@@ -16,6 +16,7 @@ from compute.studies.reports.blocks import (
     StudyReport,
     TextTable,
 )
+from compute.studies.reports.predictors import describe_coefficients
 from compute.studies.result import ResultTable
 
 BARS_MAX: Final = 15
@@ -51,7 +52,8 @@ def report_model(
     pairs = measured.rows if measured else importances(model)
     shares = {str(name): float(share or 0) for name, share in pairs}
     blocks = describe_table_model(model, shares) if as_tabular(model) else _plain_blocks(model)
-    return StudyReport(title, [*findings, *blocks], methods, metadata, model=model)
+    coefficients = describe_coefficients(model)
+    return StudyReport(title, [*findings, *coefficients, *blocks], methods, metadata, model=model)
 
 
 def _plain_blocks(model: TrainedModel) -> Iterator[ReportBlock]:

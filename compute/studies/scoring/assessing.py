@@ -7,11 +7,12 @@ from itertools import islice
 from typing import Final
 
 from compute.models.metrics import AUC_CLASSES_MAX
-from compute.studies.algorithm import Asking, StudyFacts
+from compute.studies.algorithm import Asking, StudyFacts, ask, relay, together
 from compute.studies.outcomes import known_positive, names_censoring
 from compute.studies.result import ResultTable, in_quotes
 from compute.studies.scoring import cells as c
 from compute.studies.scoring import figures, rank_sums, ranking
+from compute.studies.scoring.calibration import calibrate
 from compute.studies.scoring.questions import (
     PART_SIZE,
     ScoreSettings,
@@ -37,11 +38,22 @@ def assess_pooled(
 ) -> Asking[tuple[dict[str, ResultTable], c.DecisionCells, list[list[int]]]]:
     """As `assess`, for so many rows of all sites."""
     cell_min = study.rules.cell_min
-    if study.version == 1 or not settings.model.classes:
-        return (yield from assess(settings, mean, cell_min, columns, source))
+    scorer = source or partial(add_attached, settings)
+    if study.version == 1:
+        return (yield from assess(settings, mean, cell_min, columns, scorer))
+    both = together(
+        assess(settings, mean, cell_min, columns, scorer, rows),
+        calibrate(settings, rows, mean, cell_min),
+    )
+    (tables, pooled, parts), fitted = yield from relay(
+        both, lambda joint: ask(rank_sums.InOnePass(joint, scorer))
+    )
+    if not settings.model.classes:
+        return tables | fitted, pooled, parts
+    if "calibration" in tables:  # Otherwise the number of events is hidden.
+        tables |= fitted
     study.facts["auc_method"] = "rank sums"
     study.facts.update(_name_positive(settings))
-    tables, pooled, parts = yield from assess(settings, mean, cell_min, columns, source, rows)
     has_error = any(row[0] == "auc" and row[2] is not None for row in tables["metrics"].rows)
     if has_error and rank_sums.is_rough(rows, cell_min):
         study.warnings.append(

@@ -167,7 +167,7 @@ def _estimate_auc(
 
 @dataclass(frozen=True, slots=True)
 class InOnePass:
-    """The questions of all classes, for which a site scores its rows once."""
+    """Several questions, for which a site scores its rows once."""
 
     TAG = "InOnePass"
 

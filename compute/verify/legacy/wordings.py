@@ -13,6 +13,7 @@ from dataclasses import dataclass, fields, is_dataclass, replace
 from typing import Any, Final
 
 from compute.studies.folder import StudyPages
+from compute.studies.reports.predictors import COEFFICIENTS
 from compute.verify.legacy import weight_sizes
 
 
@@ -24,6 +25,8 @@ class EarlierWording:
     """From the words of the next release to its own."""
     withdrawn: tuple[str, ...] = ()
     """What its words claim, and no check can confirm."""
+    lacking: tuple[str, ...] = ()
+    """The titles of blocks that the next release has added to the report of the same result."""
 
     def restore(self, part: Any) -> Any:
         """A text, or any part of a report, in these words."""
@@ -49,6 +52,7 @@ WORDINGS: Final = (
             ),
         },
         withdrawn=("that the sites “kept their rows”: exact sums can show single rows",),
+        lacking=(COEFFICIENTS,),
     ),
 )
 """The newest comes first."""
@@ -60,5 +64,6 @@ def word_as_before(pages: StudyPages) -> Iterator[tuple[EarlierWording, StudyPag
         withdrawn = wording.withdrawn
         if wording.release == "0.13.0" and (earlier := weight_sizes.restore_importances(pages)):
             pages, withdrawn = earlier, (*withdrawn, weight_sizes.WITHDRAWN)
-        pages = wording.restore(pages)
+        blocks = [block for block in pages.report.blocks if block.title not in wording.lacking]
+        pages = wording.restore(replace(pages, report=replace(pages.report, blocks=blocks)))
         yield replace(wording, withdrawn=withdrawn), pages

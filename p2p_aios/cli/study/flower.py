@@ -21,6 +21,9 @@ class AppStudyOptions(StudyOptions):
     tables: ClassVar[None] = None  # type: ignore[misc]
     table: ClassVar[str] = ""  # type: ignore[misc]
     where: ClassVar[None] = None  # type: ignore[misc]
+    derive: ClassVar[None] = None  # type: ignore[misc]
+    rename: ClassVar[None] = None  # type: ignore[misc]
+    recode: ClassVar[None] = None  # type: ignore[misc]
 
 
 @dataclass(frozen=True)

@@ -9,7 +9,7 @@ import typer
 from typer.core import TyperGroup
 
 from compute.planning.api import FLAGS
-from compute.studies.api import KINDS, DeclaredOption, Flag, Kind, spell_flag
+from compute.studies.api import KINDS, DeclaredOption, Flag, Kind, refuse_unsupported, spell_flag
 from p2p_aios.cli.learn.options import parse_widths
 from p2p_aios.cli.shell.optiongroup import spread
 from p2p_aios.cli.shell.plugins import make_command
@@ -37,6 +37,13 @@ class KindGroup(TyperGroup):
                 app.command()(_declare_command(kinds[name]))
                 self.commands[name] = make_command(app, name)
         return self.commands.get(cmd_name)
+
+    def resolve_command(self, ctx: Any, args: list[str]) -> Any:
+        """Say that a method is not supported, where Typer would suggest a similar option."""
+        for word in args if args[0] in _by_command() else ():
+            if (flag := word.partition("=")[0]).startswith("--"):
+                refuse_unsupported(flag[2:].replace("-", "_"), flag)
+        return super().resolve_command(ctx, args)
 
 
 def _by_command() -> dict[str, Kind]:

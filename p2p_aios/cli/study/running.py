@@ -34,6 +34,7 @@ def option(metavar: str, text: str, *flags: str, **more: Any) -> Any:
 
 
 _where = partial(option, rich_help_panel="Where it runs")
+_columns = partial(option, rich_help_panel="Derived columns and mappings")
 
 
 @dataclass(frozen=True, slots=True)
@@ -50,6 +51,22 @@ class StudyOptions:
     table: Annotated[str, _where("NAME", "With --site: which table. Default: their first.")] = ""
     where: Annotated[
         str | None, option("CONDITION", "Only such rows, e.g. \"age >= 50 and sex == 'f'\".")
+    ] = None
+    derive: Annotated[
+        list[str] | None,
+        _columns(
+            "NAME=EXPRESSION",
+            'A new column, as in R: "old = age >= 65", "days = end - start", '
+            '"band = cut(age, c(0, 50, Inf))". Or a label: "label(age) = \'Age\'". Repeat it.',
+        ),
+    ] = None
+    rename: Annotated[
+        list[str] | None,
+        _columns("OWN=COMMON", "With files: rename a column. For one file, begin with SITE:."),
+    ] = None
+    recode: Annotated[
+        list[str] | None,
+        _columns("COLUMN:OWN=COMMON", "With files: change a code. For one file, begin with SITE:."),
     ] = None
     out: Annotated[
         Path | None, option("FOLDER", "New folder. Default: study, or model.", "--out", "-o")
@@ -78,6 +95,11 @@ class StudyOptions:
             raise typer.BadParameter("give either a file for each site, or --site for each")
         if self.tables and (self.table or self.budget or self.deadline or self.detach):
             raise typer.BadParameter("--table, --budget, --deadline and --detach need --site")
+        if self.site and (self.rename or self.recode):
+            raise typer.BadParameter(
+                "--rename and --recode are only for files; a real site's owner gives them to "
+                "`aios worker`"
+            )
         is_usual = (rules, reading) == (DisclosureOptions(), TableReading())
         if self.site and (self.save_key or self.keep or not is_usual):
             raise typer.BadParameter(
@@ -91,13 +113,22 @@ class StudyOptions:
 
             with open_steps() as show:  # It may be a download.
                 open_base(base, show)
-        order = order_study(kind, self.where, purpose=self.purpose, table=self.table, **asked)
+        order = order_study(
+            kind, self.where, derive=self.derive, purpose=self.purpose, table=self.table, **asked
+        )
         out = self.out or Path("model" if order.algorithm.has_model else "study")
         if not self.tables:
             return self.submit(order, out)
         from testnet.trials.api import LocalSites, study_tables
 
-        sites = LocalSites(self.tables, reading.options(), rules.rules(), self.keep)
+        sites = LocalSites(
+            self.tables,
+            reading.options(),
+            rules.rules(),
+            self.keep,
+            rename=self.rename,
+            recode=self.recode,
+        )
         with ending_as_interrupt(), showing_whole_error():
             return print_saved(
                 study_tables(sites, order, out, self.save_key, tell), order.modules[:1]

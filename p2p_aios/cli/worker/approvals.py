@@ -146,6 +146,15 @@ def allow(
             help='Only "all rows", or this condition of --where. Repeat it for more.',
         ),
     ] = None,
+    definitions: Annotated[
+        list[str] | None,
+        typer.Option(
+            "--derive",
+            metavar="DEFINITION",
+            help='Allow this derived column, such as "old = age >= 65", under any name. Repeat it '
+            "for more. Without it, the rule allows none.",
+        ),
+    ] = None,
     uses: Annotated[
         int | None, typer.Option(min=1, max=USES_MAX, help="Most tasks and studies to approve.")
     ] = None,
@@ -171,7 +180,7 @@ def allow(
     weakest = None if epsilon is None else Guarantee(round(epsilon * FIXED_ONE))
     contract = None if policy is None else checked(parse_address)(policy)
     rule = StandingRule(who, *what, needs_masks, weakest, contract, tuple(cohorts or ()), uses)
-    for line in add_rule(site.find(), rule):
+    for line in add_rule(site.find(), rule, definitions or ()):
         warn(line)
     _print_rules(desk)
 

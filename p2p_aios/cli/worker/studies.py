@@ -110,7 +110,7 @@ class StudyConsentOptions:
         Option(
             "--approve-all",
             help="Never wait for `aios worker approve`, also if a study has concerns. A chosen "
-            "cohort, or the difference of two results, can then show single rows.",
+            "cohort, a derived column or the difference of two results can then show single rows.",
         ),
     ] = False
     needs_approval: Annotated[

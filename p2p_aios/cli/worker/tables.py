@@ -45,6 +45,8 @@ class SiteTableOptions:
 
     def add_to(self, data: "SiteData") -> "SiteData":
         """Raises typer.BadParameter."""
+        from compute.contributor.api import parse_recode, parse_rename
+
         if not self.data:
             return data
         named = [_split_name(text, DEFAULT_TABLE) for text in self.data]
@@ -56,24 +58,9 @@ class SiteTableOptions:
             data,
             tables=places,
             mappings=tuple((name, Path(file)) for name, file in files),
-            renamed=tuple(map(_parse_rename, self.rename or ())),
-            recoded=tuple(map(_parse_recode, self.recode or ())),
+            renamed=tuple(map(checked(parse_rename), self.rename or ())),
+            recoded=tuple(map(checked(parse_recode), self.recode or ())),
         )
-
-
-def _parse_rename(text: str) -> tuple[str, str]:
-    own, sign, common = text.rpartition("=")
-    if not sign:
-        raise typer.BadParameter("write --rename OWN=COMMON, such as Alter=age")
-    return own, common
-
-
-def _parse_recode(text: str) -> tuple[str, str, str]:
-    column, _, codes = text.partition(":")
-    if codes.count("=") != 1:
-        raise typer.BadParameter("write --recode sex:w=female, or use --mapping FILE")
-    own, common = codes.split("=")
-    return column, own, common
 
 
 def _split_name(text: str, default: str) -> tuple[str, str]:

@@ -6,6 +6,7 @@ import { Amount, Answer, Card, Command, Fields, Figure, Figures, Height, Id, Pag
 import { onBlock, useRead } from "../frame/reading.js";
 import { to } from "../frame/router.js";
 import { html } from "../frame/view.js";
+import { readCohort } from "./derived.js";
 import { ModelLineage } from "./learning/models.js";
 
 const PAGES = { cursor: "before", placeOf: ({ number }) => number, rows: 25 };
@@ -83,6 +84,7 @@ export function StudyPage({ path: [id = ""] }) {
 
 function Study({ record, record: { id, status, ended }, agreement: { spec, joins }, awaited, model }) {
   const fate = ended === null ? "locked" : status === "done" ? "paid to the sites in equal shares" : "returned";
+  const { condition, lines } = readCohort(spec.cohort);
   return html`
     <${Page} kind="Study" title=${Name(spec.kind)} id=${id}>
       <${Figures}>
@@ -104,7 +106,8 @@ function Study({ record, record: { id, status, ended }, agreement: { spec, joins
           ["Table", spec.table || null],
           ["Version of the algorithm", spec.kind.version],
           ["Settings", html`<${Quote} text=${readable(spec.settings)} />`],
-          ["Cohort", spec.cohort ? html`<${Quote} text=${spec.cohort} />` : "All rows"],
+          ["Derived columns", lines.length ? lines.map((line) => html`<div><${Quote} text=${line} /></div>`) : null],
+          ["Cohort", condition ? html`<${Quote} text=${condition} />` : "All rows"],
           ["Encrypted attachment", spec.attachment && html`<${Plain} id=${spec.attachment} />`],
           ["Budget", Number(spec.budget) === 0 ? null : html`<${Amount} units=${spec.budget} />, ${fate}`],
         ]} />

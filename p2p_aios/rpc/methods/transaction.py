@@ -69,14 +69,15 @@ async def get(service: Service, asked: GetTransaction) -> TransactionStatus:
 @method("tx.wait", WaitTransaction, TransactionStatus)
 async def wait(service: Service, asked: WaitTransaction) -> TransactionStatus:
     """Wait until a transaction is final or void, or until the time-out. Returns its state."""
-    status: TransactionStatus | None = None
-    with trio.move_on_after(asked.timeout_ms / 1000):
-        while True:
+    deadline = trio.current_time() + asked.timeout_ms / 1000
+    published = service.feed.next_published()
+    # If the time-out could end the first look, a final transaction would be called unknown.
+    status = await service.backend.transaction(asked.id)
+    with trio.move_on_at(deadline):
+        while status is None or status.state is TransactionState.PENDING:
+            await published.wait()
             published = service.feed.next_published()
             status = await service.backend.transaction(asked.id)
-            if status is not None and status.state is not TransactionState.PENDING:
-                break
-            await published.wait()
     if status is None:
         raise await _unknown(service, asked.id)
     return status

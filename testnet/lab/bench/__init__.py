@@ -71,6 +71,7 @@ class StudyPart(StrEnum):
     PACE = "pace"
     COMMANDS = "commands"
     ROWS = "rows"
+    METHODS = "methods"
 
 
 class PrivatePart(StrEnum):

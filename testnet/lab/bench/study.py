@@ -9,8 +9,9 @@ import math
 import re
 import time
 import warnings
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass, field
+from functools import partial
 from importlib.util import find_spec
 from pathlib import Path
 from tempfile import TemporaryDirectory, mkdtemp
@@ -172,12 +173,31 @@ class StudyBench:
             "survival": order_study("survival", time="days", event="y", by="stage", adjust="age"),
             "describe": order_study("describe", by="y"),
         }
-        for millions in MILLIONS:
+        self._grow(orders, {f"{millions}m": millions * 10**6 for millions in MILLIONS})
+
+    def methods(self) -> None:
+        """As `rows`, for the further methods of a paper."""
+        logistic = partial(order_study, "regress", family="logistic", derive="old = age >= 65")
+        survival = partial(order_study, "survival", time="days", event="y", by="stage")
+        orders = {
+            "tests": order_study("describe", by="y", tests=True),
+            "mixed_linear": order_study("regress", formula="x ~ age + y + (1 | site)"),
+            "mixed_logistic": logistic(formula="y ~ old + x + (1 | site)"),
+            "meta": logistic(formula="y ~ old + x", meta=True),
+            "propensity": logistic(formula="y ~ old", propensity="old ~ x + stage"),
+            "robust_cox": survival(adjust="age", robust=True),
+        }
+        self._grow(orders, {"200k": 200_000, "2m": 2_000_000})
+
+    def _grow(self, orders: Mapping[str, StudyOrder], sizes: Mapping[str, int]) -> None:
+        for size, rows in sizes.items():
             sites = [self.scratch / f"site-{site}.csv" for site in range(3)]
-            for seed, count in enumerate((millions * 10**6, 1000, 1000)):
+            for seed, count in enumerate((rows, 1000, 1000)):
                 csv.write_csv(_invent_rows(count, seed), sites[seed])
             for kind, order in orders.items():
-                self._run(f"{kind}_{millions}m_rows", LocalSites(sites), order, has_memory=True)
+                name = f"{kind}_{size}_rows"
+                saved = self._run(name, LocalSites(sites), order, has_memory=True)
+                self._note(f"{name}_steps", saved.steps)
 
     def _tables(self, name: str) -> tuple[list[Any], Any]:
         """Those of the sites, and the pooled one. Without natural sites, a table is cut

@@ -90,12 +90,14 @@ class Attempt:
     concerns: dict = field(default_factory=dict)
     """Of each site that waits for its owner, by name."""
     result: StudyResult | None = None
+    parts: list = field(default_factory=list)
 
 
 def ask(sites, kind, where=None, **options):
     """Submit a study, and run it unless a site waits. Raises StudyStopped."""
     spec, attempt = draft_study(kind, where, **options), Attempt(sha256(b"%d" % next(_NUMBERS)))
     parts = [SitePart(site, SignedOrder(attempt.id, ASKER.address, spec)) for site in sites]
+    attempt.parts = parts
     for name, site, part in zip(NAMES, sites, parts, strict=False):
         part.circle = CIRCLE
         part.begin()

@@ -66,9 +66,9 @@ def addresses(sites):
     return tuple(site.address for site in sites)
 
 
-def draft(sites, where=None, submitter=ALICE):
+def draft(sites, where=None, submitter=ALICE, derive=None):
     named = [StudySite(site.address, f"site-{place}") for place, site in enumerate(sites)]
-    spec = _draft(order_study("regress", where, formula="y ~ 1"), named, 9999, 0)
+    spec = _draft(order_study("regress", where, derive=derive, formula="y ~ 1"), named, 9999, 0)
     return replace(spec, result_key=box_key(result_secret(submitter, spec)))
 
 
@@ -121,9 +121,9 @@ class Clinics:
         if self.desk.latest(id).status == "waiting":
             self.desk.approve(request.digest.hex(), "test", fingerprint_of(chain, parties))
 
-    async def submit(self, sites, where=None, submitter=ALICE):
+    async def submit(self, sites, where=None, submitter=ALICE, derive=None):
         """Its id, before any block has it."""
-        self.spec, self.submitter = draft(sites, where, submitter), submitter
+        self.spec, self.submitter = draft(sites, where, submitter, derive), submitter
         return await self.rig.solo.transactions.submit_own(submitter, self.spec)
 
     async def ending(self, id):

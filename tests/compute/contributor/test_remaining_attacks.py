@@ -6,6 +6,7 @@ import numpy as np
 import pandas as pd
 import pytest
 
+from compute.contributor.owner.rules import add_rule
 from compute.contributor.studies.part import StudyStopped
 from compute.studies.kinds.train.algorithm import ALGORITHM as TRAIN
 from compute.studies.registry import find_algorithm
@@ -113,3 +114,29 @@ def test_partners_see_most_labels_alone_in_the_bins_of_version_1(monkeypatch):
     assert bins[bins.min(axis=1) == 0].sum() > bins.sum() / 2
     assert "read the label" in TRAIN.discloses(settings, rules)
     assert "read the label" in find_algorithm(StudyKind("score", 1)).discloses(None, rules)
+
+
+def test_a_listed_column_that_is_zero_for_most_rows_shows_a_person_within_a_group(tmp_path):
+    """Many are above 70, but only one of them has no child."""
+    frames = [patients(seed) for seed in range(3)]
+    for frame in frames:
+        frame.loc[frame.age > 70, "parity"] = 1
+    frames[0].loc[0, ["age", "parity", "cd4"]] = 75, 0, 187
+    sites, derive = open_sites(tmp_path, frames), ["x = cd4 * (age > 70)"]
+    assert ask(sites, "regress", derive=derive, formula="x ~ parity").result is None
+    for site in sites:
+        add_rule(site.folder, UNLIMITED, derive)
+    attempt = ask(sites, "regress", derive=derive, formula="x ~ parity")
+    assert estimates_of(attempt)[0] * sum(pd.concat(frames).parity == 0) == pytest.approx(187)
+    assert "has defined columns" in sites[0].desk.latest(attempt.id).request.readers
+
+
+def test_an_approved_column_still_meets_the_rule_on_leverage(tmp_path, caplog):
+    frames = [patients(seed) for seed in range(3)]
+    frames[0].loc[0, "age"] = 83
+    sites = open_sites(
+        tmp_path, frames, studies=replace(ALL, approves_all=True), needs_approval=False
+    )
+    with pytest.raises(StudyStopped):
+        ask(sites, "regress", formula="cd4 ~ I(1 / (age - 83.001))")
+    assert "one row has nearly all the leverage or weight" in caplog.text

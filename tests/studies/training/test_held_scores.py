@@ -61,7 +61,8 @@ def rates(result, metric):
 def test_two_classes_with_weights_a_threshold_and_groups():
     options = {"positive": "a", "threshold": 0.6, "class_weight": {"a": 2}, "group": "g"}
     result, metrics, held, p = scored(people(2), **options)
-    assert [*result.tables] == ["metrics", "confusion", "calibration", "roc", "groups", "gaps"]
+    curves = ["calibration", "roc", "calibration_fit"]
+    assert [*result.tables] == ["metrics", "confusion", *curves, "groups", "gaps"]
     assert metrics["auc"] == pytest.approx(reference.roc_auc_score(held.y, p), abs=6e-4)
     assert metrics["log_loss"] == pytest.approx(reference.log_loss(held.y, p), 1e-5)
     expected = [(p[held.g == group] <= 0.4).mean() for group in "uv"]

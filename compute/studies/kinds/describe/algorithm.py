@@ -17,10 +17,19 @@ from compute.studies.algorithm import (
     together,
 )
 from compute.studies.descriptive.differences import compare_values
-from compute.studies.descriptive.levels import LEVEL_STEPS_MAX, Levels, find_levels, levels_allowed
+from compute.studies.descriptive.levels import (
+    LEVEL_STEPS_MAX,
+    Levels,
+    find_levels,
+    given_order,
+    levels_allowed,
+    order_levels,
+)
 from compute.studies.descriptive.moments import EVERYBODY, Grouping, find_moments
 from compute.studies.descriptive.quantiles import QUANTILE_STEPS_MAX, GroupSet
+from compute.studies.descriptive.ranks import RANK_STEPS_MAX
 from compute.studies.descriptive.suppression import is_small, pool_small
+from compute.studies.kinds.describe.comparisons import ShownColumn, compare_groups
 from compute.studies.kinds.describe.numerals import warn_of_numerals
 from compute.studies.kinds.describe.options import DescribeOptions
 from compute.studies.kinds.describe.population import (
@@ -87,14 +96,23 @@ class DescribeSettings:
         """The columns that get a mean in place of categories."""
         return ()
 
+    @property
+    def has_tests(self) -> bool:
+        return False
+
 
 @dataclass(frozen=True, slots=True)
 class DescribeSettingsV2(DescribeSettings):
     numeric: Annotated[tuple[ColumnName, ...], Size(0, COLUMNS_MAX)] = ()
+    tests: bool = False
 
     @property
     def measured(self) -> tuple[str, ...]:
         return self.numeric
+
+    @property
+    def has_tests(self) -> bool:
+        return self.tests
 
 
 @dataclass(frozen=True, slots=True)
@@ -109,10 +127,13 @@ def make_settings(options: DescribeOptions) -> DescribeSettings:
     """Raises as `read_population`."""
     chosen, coded = as_tuple(options.columns), as_tuple(options.categorical)
     shares = () if options.reference is None else read_population(options.reference)
-    return DescribeSettingsV2(chosen, options.by, coded, shares, as_tuple(options.numeric))
+    numeric = as_tuple(options.numeric)
+    return DescribeSettingsV2(chosen, options.by, coded, shares, numeric, options.tests)
 
 
 def needs(settings: DescribeSettings) -> RowNeeds:
+    if settings.has_tests and not settings.by:
+        raise Invalid("study_malformed", "--tests compares groups; name their column with --by")
     names = distinct_columns([*settings.columns, *settings.counted, *settings.measured])
     counted = set(map(column_key, settings.counted))
     if both := [name for name in settings.measured if column_key(name) in counted]:
@@ -159,7 +180,27 @@ def conduct(settings: DescribeSettings, study: StudyFacts) -> Asking[StudyResult
     warnings = [*_warn_of_sites(rows["differences"], study), *_warn(rows, groups, left_out)]
     for name in names:
         warnings += _name_cover(name, sorts[name][1], _shown_counts(name, by, rows), study)
+    if settings.has_tests:
+        shown = [
+            _to_compare(name, sorts[name][1], part, settings, study)
+            for name, part in zip(columns, parts, strict=False)
+            if part["summary"][0]["kind"] in _COMPARED
+        ]
+        tables["tests"] = yield from compare_groups(shown, groups.grouping, study.rules.cell_min)
+        if len(groups.grouping.levels) < 2:
+            warnings.append(f"There are no tests, since {in_quotes(by)} has only one named group.")
     return StudyResult(tables, {"rows_without_group": left_out}, warnings)
+
+
+def _to_compare(
+    column: str, levels: Levels, rows: TableRows, settings: DescribeSettings, study: StudyFacts
+) -> ShownColumn:
+    is_coded = column_key(column) in map(column_key, settings.categorical)
+    has_mean = rows["summary"][0].get("mean") is not None
+    is_score = has_mean and len(levels.names) > 2 and not is_coded
+    is_ordered = bool(given_order(column, study))
+    categories = rows.get("categories", [])
+    return ShownColumn(column, levels, rows["summary"], categories, is_score, is_ordered)
 
 
 def _check_size(columns: int, groups: int) -> None:
@@ -229,7 +270,7 @@ def _sort_column(
         if is_long and not (is_numeric or is_counted) and study.version > 1:
             yield from warn_of_numerals(column, study)
         if is_coded or (is_counted and not levels.has_too_many):
-            return "category", levels
+            return "category", order_levels(levels, column, study)
         kind = "number" if is_numeric else "text"
     if is_counted:
         raise Invalid(
@@ -420,6 +461,11 @@ def _discloses(settings: DescribeSettings, _rules: DisclosureRules) -> str:
     )
     if settings.measured:
         said += " The mean of a score can show a small count that another study hides."
+    if settings.has_tests:
+        said += (
+            " For rank tests, they also see each group's sum of ranks, and counts in narrow bins, "
+            "which show roughly where single values lie, without their group or site."
+        )
     return said
 
 
@@ -429,10 +475,11 @@ ALGORITHM: Final[Algorithm[DescribeSettings]] = Algorithm(
     make_settings,
     needs,
     conduct,
-    LEVEL_STEPS_MAX + QUANTILE_STEPS_MAX + 4,
+    LEVEL_STEPS_MAX + QUANTILE_STEPS_MAX + RANK_STEPS_MAX + 4,
     discloses=_discloses,
     options=DescribeOptions,
     checks=lambda _: DataChecks(columns=()),
     title="descriptive statistics",
     repeats=Repeatability.ALWAYS,
+    usual_steps=lambda settings: 20 + RANK_STEPS_MAX if settings.has_tests else 20,
 )

@@ -1,6 +1,6 @@
 """Version 1 of `describe`, for the studies and sites of release 0.13.0.
 
-It has no `--numeric`, and no bounds for a level that covers rare values.
+It has no `--numeric`, no `--tests`, and no bounds for a level that covers rare values.
 """
 
 from dataclasses import replace
@@ -16,10 +16,12 @@ from p2p_aios.types.studies import StudyKind
 
 
 def make_settings(options: DescribeOptions) -> DescribeSettings:
-    """Read the options. Raises Invalid(`study_malformed`) for `--numeric`."""
+    """Read the options. Raises Invalid(`study_malformed`) for `--numeric` and `--tests`."""
     asked = algorithm.make_settings(options)
     if asked.measured:
         raise Invalid("study_malformed", "--numeric needs a release after 0.13.0 at every site")
+    if asked.has_tests:
+        raise Invalid("study_malformed", "--tests needs a release after 0.13.0 at every site")
     return DescribeSettings(asked.columns, asked.by, asked.categorical, asked.reference)
 
 

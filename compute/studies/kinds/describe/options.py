@@ -19,7 +19,7 @@ class DescribeOptions:
     """Describe a cohort: counts, missing values, means, quartiles, categories and histograms.
 
     \b
-    aios study describe site-*.csv --by disease -o cohort
+    aios study describe site-*.csv --by disease --tests -o cohort
     """
 
     by: ByOption = None
@@ -34,6 +34,9 @@ class DescribeOptions:
             "A,B,…", "Scores and counts: a mean in place of categories.", COLUMNS, has_commas=True
         ),
     ] = ()
+    tests: Annotated[
+        bool, Flag("", "Add p-values and standardised differences between the groups of --by.")
+    ] = False
 
 
 OPTIONS: Final = DescribeOptions

@@ -6,6 +6,12 @@ from itertools import pairwise
 from typing import Any, Final
 
 from compute.studies.kinds.describe.algorithm import DescribeSettings
+from compute.studies.kinds.describe.comparisons_report import (
+    OF_COUNTS,
+    OF_MEANS,
+    OF_RANKS,
+    ComparisonCells,
+)
 from compute.studies.kinds.describe.summaries import ALL, OTHER
 from compute.studies.quality.differences import DIFFERENCES
 from compute.studies.regression.terms import NUMERAL
@@ -18,6 +24,7 @@ from compute.studies.reports.blocks import (
     show_figure,
     show_interval,
 )
+from compute.studies.reports.labels import label_of
 from compute.studies.result import StudyResult
 from compute.studies.rows import spell_level
 from p2p_aios.tables.names import column_key
@@ -38,29 +45,51 @@ Records = list[dict[str, Any]]
 
 def present(settings: DescribeSettings, result: StudyResult) -> StudyReport:
     tables: dict[str, Records] = {name: table.records() for name, table in result.tables.items()}
-    categories = _split(tables["categories"], "column")
-    lines = [["Rows", *(show_figure(group["rows"]) for group in tables["groups"])]]
-    has_bounds = "count_min" in result.tables["categories"].columns
-    scores = _find_scores(categories, settings) if has_bounds else []
-    for column, summary in _split(tables["summary"], "column").items():
-        lines += _lines(column, summary, categories.get(column, []), column in scores)
-    note = _explain(tables, scores) if has_bounds else _NOTE
-    title = f"The cohort by {settings.by}" if settings.by else "The cohort"
-    head = ["", *(_titled(group["group"], settings) for group in tables["groups"])]
-    blocks: list[ReportBlock] = [TextTable("Characteristics", head, lines, note)]
+    by = label_of(settings.by, result) if settings.by else ""
+    title = f"The cohort by {by}" if by else "The cohort"
+    comparisons = ComparisonCells(result) if settings.has_tests else None
+    blocks: list[ReportBlock] = [_characteristics(settings, result, tables, comparisons)]
     if odd := tables["differences"]:
         lines = [[row["site"], row["column"], DIFFERENCES[row["difference"]]] for row in odd]
         head = ["Site", "Column", "Difference"]
         blocks.append(TextTable("Sites that differ", head, lines, is_printed=False))
     if shares := tables.get("reference"):
         head = ["Column", "Level", "Cohort", "Population", "Ratio"]
-        blocks.append(TextTable("Cohort and population", head, [*map(_compared, shares)]))
+        lines = [[label_of(row["column"], result), *_compared(row)] for row in shares]
+        blocks.append(TextTable("Cohort and population", head, lines))
     for column, bins in _split(tables["histograms"], "column").items():
-        groups = _split(bins, "group")
-        blocks.append(_histogram(column, {ALL: groups.pop(ALL)}))
-        if groups := {_titled(name, settings): own for name, own in groups.items()}:
-            blocks.append(_histogram(f"{column} by {settings.by}", groups))
-    return StudyReport(title, blocks, METHODS)
+        label, groups = label_of(column, result), _split(bins, "group")
+        blocks.append(_histogram(label, {ALL: groups.pop(ALL)}))
+        if groups := {_titled(name, by): own for name, own in groups.items()}:
+            blocks.append(_histogram(f"{label} by {by}", groups))
+    methods = f"{METHODS} {comparisons.methods()}" if comparisons else METHODS
+    return StudyReport(title, blocks, methods)
+
+
+def _characteristics(
+    settings: DescribeSettings,
+    result: StudyResult,
+    tables: dict[str, Records],
+    comparisons: ComparisonCells | None,
+) -> TextTable:
+    categories = _split(tables["categories"], "column")
+    has_bounds = "count_min" in result.tables["categories"].columns
+    scores = _find_scores(categories, settings) if has_bounds else []
+    lines = []
+    for column, summary in _split(tables["summary"], "column").items():
+        label = label_of(column, result)
+        for cells, tests in _lines(label, summary, categories.get(column, []), column in scores):
+            lines.append(cells + comparisons.take(column, tests) if comparisons else cells)
+    note = _explain(tables, scores) if has_bounds else _NOTE
+    by = label_of(settings.by or "", result)
+    groups = [group["group"] for group in tables["groups"]]
+    sizes = ["Rows", *(show_figure(group["rows"]) for group in tables["groups"])]
+    if comparisons is None:
+        head = ["", *(_titled(group, by) for group in groups)]
+        return TextTable("Characteristics", head, [sizes, *lines], note)
+    # The title names the column of the groups, which leaves room for p and SMD.
+    head, note = ["", *groups, "p", "SMD"], f"{note} {comparisons.note()}"
+    return TextTable(f"Characteristics by {by}", head, [[*sizes, "", ""], *lines], note)
 
 
 def _find_scores(categories: dict[str, Records], settings: DescribeSettings) -> list[str]:
@@ -89,29 +118,31 @@ def _explain(tables: dict[str, Records], scores: list[str]) -> str:
     return note
 
 
-def _titled(group: str, settings: DescribeSettings) -> str:
-    return group if group in (ALL, OTHER) else f"{settings.by} = {group}"
+def _titled(group: str, by: str) -> str:
+    return group if group in (ALL, OTHER) else f"{by} = {group}"
 
 
 def _lines(
-    column: str, summary: Records, categories: Records, is_score: bool
-) -> Iterator[list[str]]:
+    label: str, summary: Records, categories: Records, is_score: bool
+) -> Iterator[tuple[list[str], tuple[str, ...]]]:
+    """The cells of each line, and the tests that can stand in it."""
     if categories:
-        yield [f"{column}, n (%)", *[""] * len(summary)]
+        yield [f"{label}, n (%)", *[""] * len(summary)], OF_COUNTS
         for level, cells in _split(categories, "level").items():
-            yield [f"  {level}", *map(_count_or_bounds, cells, summary)]
+            yield [f"  {level}", *map(_count_or_bounds, cells, summary)], ()
         if is_score and summary[0]["mean"] is not None:
-            yield ["  mean (SD)", *map(_mean, summary)]
+            yield ["  mean (SD)", *map(_mean, summary)], OF_MEANS
     elif summary[0]["mean"] is not None or summary[0]["kind"] == "number":
-        yield [f"{column}, mean (SD)", *map(_mean, summary)]
+        yield [f"{label}, mean (SD)", *map(_mean, summary)], OF_MEANS
         medians = (
             show_interval(row["median"], row["q1"], row["q3"], _digits(row)) for row in summary
         )
-        yield ["  median (quartiles)", *medians]
+        yield ["  median (quartiles)", *medians], OF_RANKS
     else:
-        yield [f"{column} ({summary[0]['kind']}), n", *(show_figure(r["count"]) for r in summary)]
+        counts = (show_figure(row["count"]) for row in summary)
+        yield [f"{label} ({summary[0]['kind']}), n", *counts], ()
     if summary[0]["missing"]:
-        yield ["  missing", *(show_figure(row["missing"]) for row in summary)]
+        yield ["  missing", *(show_figure(row["missing"]) for row in summary)], ()
 
 
 def _mean(row: dict[str, Any]) -> str:
@@ -141,7 +172,7 @@ def _counted(row: dict[str, Any]) -> str:
 
 def _compared(row: dict[str, Any]) -> list[str]:
     population = f"{row['reference_share']:.1%}"
-    return [row["column"], row["level"], _counted(row), population, show_figure(row["ratio"])]
+    return [row["level"], _counted(row), population, show_figure(row["ratio"])]
 
 
 def _histogram(title: str, groups: dict[str, Records]) -> BarPlot:

@@ -1,11 +1,7 @@
-"""Kaplan–Meier curves and the log-rank test of the pooled rows, and Cox stratified by site."""
+"""Curves of survival or cumulative incidence, their tests, and a Cox model stratified by site."""
 
-from collections.abc import Mapping, Sequence
-from dataclasses import dataclass
-from decimal import Decimal
-from itertools import accumulate, pairwise
-from math import inf
-from typing import Annotated, Final
+from collections.abc import Iterable
+from typing import Final
 
 from compute.studies.algorithm import (
     Algorithm,
@@ -16,287 +12,233 @@ from compute.studies.algorithm import (
     together,
 )
 from compute.studies.descriptive.levels import LEVEL_STEPS_MAX
-from compute.studies.distributions import round_step
-from compute.studies.kinds.survival import life_table, ties
-from compute.studies.kinds.survival.cox import LEVERAGE_STEPS, SumCox, check_cox_leverage
+from compute.studies.kinds.survival import cox_model, ties
+from compute.studies.kinds.survival.cox_strata import split_strata
+from compute.studies.kinds.survival.curves import CURVE_STEPS_MAX, estimate_curves
+from compute.studies.kinds.survival.episodes import check_episodes
 from compute.studies.kinds.survival.follow_up import (
-    FollowUp,
+    CompetingFollowUp,
     find_outcomes,
+    is_among,
     name_outcomes,
     read_follow_up,
     require_clear_event,
 )
-from compute.studies.kinds.survival.kaplan_meier import (
-    CurvePoint,
-    Exits,
-    count_at_risk,
-    fill_gap,
-    log_rank,
-    merge_intervals,
-    trace_curve,
-)
 from compute.studies.kinds.survival.options import SurvivalOptions
+from compute.studies.kinds.survival.settings import SurvivalSettings, SurvivalSettingsV2, read_times
+from compute.studies.meta import api as meta
 from compute.studies.options import as_tuple
-from compute.studies.regression import newton
-from compute.studies.regression.design import DESIGN_STEPS_MAX, Design, plan_design
+from compute.studies.propensity import weights as propensity
+from compute.studies.regression.design import DESIGN_STEPS_MAX, plan_design
 from compute.studies.regression.formula import parse_terms
+from compute.studies.regression.knots import spline_discloses
 from compute.studies.regression.terms import (
     CATEGORY,
-    TRANSFORMS,
+    WITH_REFERENCE,
     Factor,
     ModelTerms,
     check_width,
     columns_of,
 )
-from compute.studies.result import Figure, ResultTable, StudyResult
-from compute.studies.rows import RowNeeds
+from compute.studies.result import StudyResult
+from compute.studies.rows import RowNeeds, distinct_columns
 from compute.studies.rules import DisclosureRules
-from p2p_aios.codec.limits import Size
 from p2p_aios.errors import Invalid
+from p2p_aios.tables.names import column_key, quoted
 from p2p_aios.types.studies import StudyKind
 
-GRID_MAX: Final = 100
-EVENT_TIMES_MAX: Final = 10_000
-CELLS_MAX: Final = 50_000
-"""Event times × groups. Beyond either limit, times are rounded."""
-_CURVES: Final = "group time at_risk events censored survival conf_low conf_high n_risk"
-_GROUPS: Final = "group rows events median_after median"
-_Text = Annotated[str, Size(1, 256)]
+LIFE_TABLE_DISCLOSES: Final = (
+    "The other sites see the time of every event, with its group, and how many rows are "
+    "censored between these times. Whoever knows when a person left the study can tell "
+    "whether it was by the event."
+)
+_CATEGORIES: Final = (CATEGORY, *WITH_REFERENCE)
 
 
-@dataclass(frozen=True, slots=True)
-class SurvivalSettings:
-    time: _Text
-    event: _Text
-    event_value: _Text | None
-    by: Factor | None
-    terms: ModelTerms
-    """The terms of the Cox model, including `by`."""
-    times: Annotated[tuple[_Text, ...], Size(0, GRID_MAX)]
-
-
-def make_settings(options: SurvivalOptions) -> SurvivalSettings:
+def make_settings(options: SurvivalOptions) -> SurvivalSettingsV2:
     """Read the options.
 
     Raises Invalid: `formula_malformed`, `study_events_unclear`, `study_malformed`,
     `study_too_large`.
     """
-    by, times, text = options.by, options.times, " + ".join(as_tuple(options.adjust))
+    text, strata = split_strata(" + ".join(as_tuple(options.adjust)))
     terms, group = parse_terms(text) if text else (), None
-    if by:
-        coded = (f for term in terms for f in term if f.column == by and f.form not in TRANSFORMS)
+    if by := options.by:
+        coded = (f for term in terms for f in term if f.column == by and f.form in _CATEGORIES)
         group = next(coded, Factor(by, CATEGORY))
         recoded = (tuple(group if f == Factor(by) else f for f in term) for term in terms)
         terms = tuple(dict.fromkeys([(group,), *recoded]))
-    listed = times.replace(",", " ").split() if isinstance(times, str) else times
-    grid = () if listed is None else tuple(map(str, listed))
+    times, competing = options.times, _as_texts(options.competing)
     value = None if options.event_value is None else str(options.event_value)
     require_clear_event(options.event, value)
-    needs(settings := SurvivalSettings(options.time, options.event, value, group, terms, grid))
+    settings = SurvivalSettingsV2(
+        time=options.time,
+        event=options.event,
+        event_value="1" if competing and value is None else value,
+        by=group,
+        terms=terms,
+        times=_as_texts(times.replace(",", " ").split() if isinstance(times, str) else times),
+        start=options.start,
+        strata=strata,
+        competing=competing,
+        robust=bool(options.robust or options.person or options.propensity),
+        person=options.person,
+        propensity=propensity.parse_propensity(options.propensity) if options.propensity else None,
+        meta=options.meta,
+        meta_method=options.meta_method,
+    )
+    needs(settings)
     return settings
 
 
-def needs(settings: SurvivalSettings) -> RowNeeds:
-    _read_times(settings)
+def _as_texts(values: Iterable[object] | float | None) -> tuple[str, ...]:
+    if isinstance(values, Iterable) and not isinstance(values, str):
+        return tuple(map(str, values))
+    return () if values is None else (str(values),)
+
+
+def common_needs(settings: SurvivalSettings) -> RowNeeds:
+    """Check the settings that all versions have."""
+    read_times(settings)
     check_width(len(settings.terms))
     columns = (settings.time, settings.event, *columns_of(settings.terms))
     if len(set(columns)) < len(columns):
         raise Invalid("study_malformed", "time and event need two columns that no term uses")
-    if (by := settings.by) and (by.form in TRANSFORMS or (by,) not in settings.terms):
+    if (by := settings.by) and (by.form not in _CATEGORIES or (by,) not in settings.terms):
         raise Invalid("study_malformed", "the groups must be a category among the terms")
     return RowNeeds(columns, columns, settings.time if settings.terms else None)
 
 
-def _read_times(settings: SurvivalSettings) -> list[float]:
-    try:
-        times = [float(time.encode()) for time in settings.times]
-    except ValueError:
-        times = [inf]
-    if len(times) > GRID_MAX or not all(0 <= time < inf for time in times):
-        why = f"--times takes up to {GRID_MAX} numbers, none negative, such as 12,24,60"
+def needs(settings: SurvivalSettingsV2) -> RowNeeds:
+    common = common_needs(settings)
+    _check_options(settings)
+    outcome, columns = (settings.time, settings.event), list(common.complete)
+    weighing = propensity.propensity_columns(settings.propensity) if settings.propensity else ()
+    if weighing and column_key(weighing[0]) not in map(column_key, columns_of(settings.terms)):
+        why = f"the treatment {quoted(weighing[0])} of --propensity must be in --by or --adjust"
         raise Invalid("study_malformed", why)
-    return sorted(set(times) - {0})
+    for option, names, taken in (
+        ("--start", as_tuple(settings.start), outcome),
+        ("--propensity", weighing, outcome),
+        ("strata()", settings.strata, (*outcome, *([settings.by.column] if settings.by else []))),
+        ("--person", as_tuple(settings.person), columns),
+    ):
+        for name in names:
+            if column_key(name) in map(column_key, taken):
+                why = f"{option} cannot use column {quoted(name)}, which has another part"
+                raise Invalid("study_malformed", why)
+        columns += names
+    return RowNeeds(distinct_columns(columns), distinct_columns(columns), common.descending)
 
 
-def conduct(settings: SurvivalSettings, study: StudyFacts) -> Asking[StudyResult]:
-    reading = read_follow_up(settings.time, settings.event, settings.event_value, study)
-    (follow_up, events, notes), design, outcomes, tolerance = yield from together(
-        reading,
+def _check_options(settings: SurvivalSettingsV2) -> None:
+    meta.check_method(settings.meta, settings.meta_method)
+    value = settings.event_value
+    if settings.competing and (value is None or is_among(value, settings.competing)):
+        raise Invalid("study_malformed", "--competing needs an --event-value that differs from it")
+    if (settings.person or settings.propensity) and not settings.robust:
+        raise Invalid("study_malformed", "--person and --propensity need robust errors")
+    of_model = {
+        "--propensity": settings.propensity,
+        "--robust": settings.robust and not settings.person,
+        "--meta": settings.meta,
+        "strata()": settings.strata,
+    }
+    for option, is_given in of_model.items():
+        if is_given and not settings.terms:
+            why = f"{option} is for the Cox model, which needs --by or a term in --adjust"
+            raise Invalid("study_malformed", why)
+
+
+def conduct(settings: SurvivalSettingsV2, study: StudyFacts) -> Asking[StudyResult]:
+    if settings.meta:
+        meta.require_consent(settings.meta_method, study.rules)
+    (follow_up, events, notes), design, outcomes, tolerance, weighted = yield from together(
+        read_follow_up(settings.time, settings.event, settings.event_value, study),
         plan_design(settings.terms, study),
         find_outcomes(settings.event, study),
         ties.find_tolerance(settings.time),
+        _weigh(settings, study),
     )
-    named, doubts = name_outcomes(follow_up, outcomes, study.rows - events, study.rules.cell_min)
-    result = yield from analyse(settings, follow_up, design, events, study, tolerance)
-    return StudyResult(
-        result.tables, {**result.facts, **named}, [*notes, *doubts, *result.warnings]
-    )
-
-
-def analyse(
-    settings: SurvivalSettings,
-    follow_up: FollowUp,
-    design: Design,
-    events: int,
-    study: StudyFacts,
-    tolerance: float,
-) -> Asking[StudyResult]:
-    """Estimate the curves, and fit the Cox model. tolerance: the largest gap within a tie."""
-    fitting = _fit_cox(follow_up, design, events, study)
-    curves, model = yield from together(
-        _estimate_curves(settings, follow_up, design, study.rules.cell_min, tolerance),
-        ties.with_ties(fitting, settings.time, tolerance) if tolerance else fitting,
-    )
-    facts = {**curves.facts, "event_value": follow_up.event_value, "references": design.references}
-    warnings = [*curves.warnings, *model.warnings]
-    return StudyResult({**curves.tables, **model.tables}, facts, warnings)
-
-
-def _fit_cox(
-    follow_up: FollowUp, design: Design, events: int, study: StudyFacts
-) -> Asking[StudyResult]:
-    if not design.names:
-        return StudyResult({})
-    yield from check_cox_leverage(design, study)
-    sizes: dict[str, float] = {}
-
-    def question_at(coefficients: tuple[float, ...]) -> SumCox:
-        sizes.update(zip(design.names, map(abs, coefficients), strict=True))
-        return SumCox(follow_up, design, coefficients)
-
-    try:
-        fit = yield from newton.maximise(question_at, len(design.names), events)
-    except Invalid:
-        # If a number puts all events in order, the weights overflow long before the limit.
-        names = [f"'{name}'" for name, size in sizes.items() if 10 * size >= max(sizes.values())]
-        why = "The Cox model has not converged. Look for a monotone likelihood or extreme values in"
-        table = ResultTable(newton.COEFFICIENT_COLUMNS, [[name, *[None] * 5] for name in sizes])
-        return StudyResult({"coefficients": table}, {}, [f"{why}: {', '.join(names)}."])
-    table, warnings = newton.tabulate(design, fit)
-    if any(estimate is None for _, estimate, *_ in table.rows):
-        warnings.append(
-            "The Cox model compares rows within sites, so a term that is constant in each site is "
-            "collinear. A separated term has a monotone likelihood, as a group without events does."
-        )
-    return StudyResult({"coefficients": table}, {}, warnings)
-
-
-def _estimate_curves(
-    settings: SurvivalSettings, follow_up: FollowUp, design: Design, cell_min: int, tolerance: float
-) -> Asking[StudyResult]:
+    weights, balance = weighted
+    value = follow_up.event_value
+    ends = CompetingFollowUp(settings.time, settings.event, value, settings.competing)
+    has_curves, cautions = yield from check_episodes(settings, ends, study, tolerance)
     groups = dict(design.levels)[settings.by] if settings.by else ("all",)
-    times_max = min(EVENT_TIMES_MAX, CELLS_MAX // len(groups))
-    ranges = yield from life_table.find_event_times(follow_up, times_max)
-    grid = _read_times(settings) or _round_times(ranges, cell_min, tolerance)
-    # Each time of the grid gets a range to itself, so counts up to it are exact in any case.
-    keys, exact = ties.cut_at_ties(ranges, grid, tolerance)
-    unrounded = {start for start, stop, _ in ranges if stop == start + 1}
-    exact = exact if tolerance else unrounded
-    by = settings.by.column if settings.by else None
-    counts = iter((yield life_table.CountExits(follow_up, tuple(keys), by, groups)))
-    exits = {
-        group: {key: (next(counts), next(counts)) for key in keys.values()} for group in groups
-    }
-    curves = {group: list(trace_curve(exits[group], exact, grid, cell_min)) for group in groups}
-    tables, warnings = _tabulate(exits, curves, cell_min, _read_times(settings))
-    if len(groups) > 1:
-        tables["log_rank"] = log_rank(list(exits.values()))
-    bound = 0.0
-    if len(unrounded) < len(ranges):
-        error = max([Decimal("1e-16"), *(p.error for points in curves.values() for p in points)])
-        bound = float(f"1e{error.adjusted() + 1}")
-        warnings.append(
-            "Events have too many distinct times, so the curves and the log-rank test use times "
-            f"rounded down to a fine grid. No estimate of survival is off by more than {bound:g}."
-        )
-    return StudyResult(tables, {"survival_error_max": bound}, warnings)
-
-
-def _round_times(ranges: life_table.KeyRanges, cell_min: int, tolerance: float) -> list[float]:
-    """A grid whose first 20 times cover 95 % of the events. The last events do not affect it."""
-    later = list(accumulate(count for _, _, count in reversed(ranges)))
-    skipped = sum(count < max(cell_min, later[-1] // 20) for count in later)
-    reach = max(0.0, life_table.time_of(ranges[-1 - skipped][0]) - tolerance)
-    step = round_step(Decimal(repr(reach or 20)) / 20)
-    return [float(step * n) for n in range(1, GRID_MAX + 1)]
-
-
-def _tabulate(
-    exits: Mapping[str, Exits],
-    curves: Mapping[str, list[CurvePoint]],
-    cell_min: int,
-    wanted: Sequence[float],
-) -> tuple[dict[str, ResultTable], list[str]]:
-    lines, groups, warnings = list[list[Figure]](), list[list[Figure]](), []
-    for group, points in curves.items():
-        censored, events = map(sum, zip(*exits[group].values(), strict=True))
-        rows, end = events + censored, CurvePoint(inf, events, censored, Decimal(0))
-        shown, has_total = merge_intervals(points, end, cell_min, prefers_total=not wanted)
-        digits, counts = max(2, len(str(rows)) - 1), {}
-        for last, point in pairwise([*shown, end]):
-            counts[point] = rows - point.events - point.censored, *point.since(last)
-            if wanted or point.events - last.events > max(events // 4, 6 * cell_min):
-                shown += fill_gap(points, last, point, cell_min, digits)
-        shown.sort(key=lambda point: point.time)
-        median: list[Figure] = [shown[-1].time, None]
-        start = shown[0]
-        for last, point in pairwise(shown):
-            start = last if last in counts else start
-            n_risk = count_at_risk(exits[group], start, point, point in counts, cell_min)
-            figures = [float(point.survival), *point.interval()]
-            figures = figures if point in counts else [round(x, digits) for x in figures]
-            lines.append([group, point.time, *counts.get(point, [None] * 3), *figures, n_risk])
-            if float(point.survival) <= 0.5 < float(last.survival):
-                median = [last.time, point.time]
-        groups.append([group, rows, events if has_total else None, *median])
-        if len(shown) <= (len(wanted) or 2):
-            warnings.append(
-                f"The curve of '{group}' is shown at only {len(shown) - 1} of the times: the "
-                "others have too few events, censored rows or rows at risk."
-            )
-    return {
-        "curves": ResultTable(_CURVES.split(), lines),
-        "groups": ResultTable(_GROUPS.split(), groups),
-    }, warnings
-
-
-def _discloses(settings: SurvivalSettings, rules: DisclosureRules) -> str:
-    said = analysis_discloses(settings, rules)
+    estimating = estimate_curves(settings, ends, groups, study, tolerance, has_curves)
     if settings.terms:
-        said += " They may learn how many sites have such a row."
-    return (
-        f"{said} They see the mean and variance of all times, and the count of each value of the "
-        "event's column. The result names its common values."
+        fitting = cox_model.fit_cox(settings, follow_up, design, events, study, tolerance, weights)
+        curves, fit = yield from together(estimating, fitting)
+        survival = [(line.time, float(line.estimate)) for line in curves.pooled if line.events]
+        model = yield from cox_model.assess_cox(fit, survival)
+    else:
+        curves, model = (yield from estimating), StudyResult({})
+    censored = curves.pooled[-1].after.censored
+    named, doubts = name_outcomes(ends, outcomes, censored, study.rules.cell_min)
+    facts = {"event_value": value, "references": design.references, **named}
+    result = StudyResult({}, facts, [*notes, *doubts, *cautions])
+    return result.joined(curves.result).joined(model).joined(balance)
+
+
+def _weigh(
+    settings: SurvivalSettingsV2, study: StudyFacts
+) -> Asking[tuple[propensity.PropensityWeights | None, StudyResult]]:
+    if not settings.propensity:
+        return None, StudyResult({})
+    return (yield from propensity.fit_propensity(settings.propensity, study))
+
+
+def _all_terms(settings: SurvivalSettingsV2) -> ModelTerms:
+    return (*settings.terms, *(settings.propensity.terms if settings.propensity else ()))
+
+
+def _discloses(settings: SurvivalSettingsV2, rules: DisclosureRules) -> str:
+    said = [LIFE_TABLE_DISCLOSES]
+    if settings.competing:
+        said.append("The same holds for competing events.")
+    if settings.start:
+        said.append("They see how many rows enter between these times.")
+    if settings.start or settings.person:
+        said.append("They learn at how many sites a person's rows or events repeat.")
+    if settings.by:
+        said.append("They see the sums of the log-rank test within sites.")
+    if settings.terms:
+        said.append(cox_model.cox_discloses(settings, rules))
+    if settings.propensity:
+        said.append(propensity.DISCLOSES)
+    said.append(spline_discloses(_all_terms(settings), rules))
+    said.append(
+        "They see the mean and variance of all times, and the count of each value of the event's "
+        "column. The result names its common values."
     )
-
-
-def analysis_discloses(settings: SurvivalSettings, _rules: DisclosureRules) -> str:
-    """Tell a site's owner what `analyse` shows."""
-    said = [
-        "The other sites see the time of every event, with its group, and how many rows are "
-        "censored between these times. Whoever knows when a person left the study can tell "
-        "whether it was by the event."
-    ]
-    if settings.terms:
+    if rules.cell_min == 1:
+        said.append("Its curves show the exact time and the group of every event.")
+    else:
         said.append(
-            "They also see the sums of the Cox model, where a rare value can show a person."
+            f"Its curves step after {rules.cell_min} or more events, which shows the time of the "
+            "last of them, nearly or exactly. A median and the ends of its interval are the "
+            "exact times of single persons."
         )
-    return " ".join(said)
+    return " ".join(filter(None, said))
 
 
 ALGORITHM: Final = Algorithm(
     StudyKind("survival", 2),
-    SurvivalSettings,
+    SurvivalSettingsV2,
     make_settings,
     needs,
     conduct,
-    steps_max=LEVEL_STEPS_MAX
-    + DESIGN_STEPS_MAX
-    + max(LEVERAGE_STEPS + newton.NEWTON_STEPS_MAX, life_table.SEARCH_STEPS_MAX + 1),
+    steps_max=max(2 * LEVEL_STEPS_MAX + 3, DESIGN_STEPS_MAX, propensity.PROPENSITY_STEPS_MAX)
+    + 1  # check_episodes
+    + max(cox_model.COX_STEPS_MAX, CURVE_STEPS_MAX)
+    + 1,  # assess_cox
     discloses=_discloses,
     options=SurvivalOptions,
-    checks=lambda settings: DataChecks(event=settings.event),
+    checks=lambda settings: DataChecks(
+        event=settings.event, person=settings.person, can_cluster=True
+    ),
     title="a survival analysis",
     repeats=Repeatability.ALWAYS,
-    terms=lambda settings: settings.terms,
+    terms=_all_terms,
+    own_consent=lambda settings: meta.OWN_CONSENT if settings.meta else "",
 )

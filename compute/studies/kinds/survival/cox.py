@@ -1,4 +1,4 @@
-"""A site's stratum of a Cox model, with Efron's ties. Its risk sets never leave it.
+"""The plain Cox model by running sums, for version 1 and for a site with very many event times.
 
 Rows come by descending time, so the sum over a risk set is a running sum. With z = (1, x) and
 w = exp(xβ), R is Σ wz over the rows at risk and D over the d tied events. Event number l of them
@@ -8,34 +8,70 @@ ties are put together afterwards.
 `sums` has the log-likelihood and the gradient in its first row, and below it the information of z.
 """
 
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
 from dataclasses import dataclass
 from functools import partial, reduce
 from itertools import accumulate, chain, groupby, pairwise
 from operator import add, itemgetter
-from typing import Any, Final
+from typing import Any
 
 import numpy as np
 
 from compute.exact.quantize import Float64s
-from compute.studies.algorithm import Asking, StudyFacts
+from compute.studies.algorithm import Asking, SumQuestion
 from compute.studies.kinds.survival.follow_up import FollowUp
+from compute.studies.regression import newton
 from compute.studies.regression.design import Design
-from compute.studies.regression.leverage import check_leverage, largest_leverage, limits_leverage
-from compute.studies.regression.newton import (
-    derivatives_layout,
-    pack_derivatives,
-    read_derivatives,
-    take_first_step,
-)
+from compute.studies.regression.estimates import estimates_of, tabulate_coefficients
+from compute.studies.result import ResultTable, StudyResult
 from compute.studies.ring import SumLayout
 from compute.studies.rows import CHUNK_ROWS, RowChunk, SiteRows
-
-LEVERAGE_STEPS: Final = 2
+from p2p_aios.errors import Invalid
 
 Piece = tuple[Any, ...]
 """Of a run of rows: its first time, its `sums`, and the hazard that they put on all earlier runs;
 Σ wzzᵀ of its rows; that of its events that are not yet in `sums`, and their number."""
+
+
+def fit_first_version(follow_up: FollowUp, design: Design, events: int) -> Asking[StudyResult]:
+    """Fit the model as version 1 of `survival` does."""
+    if not design.names:
+        return StudyResult({})
+    fit = yield from maximise_cox(partial(SumCox, follow_up, design), design, events)
+    if isinstance(fit, StudyResult):
+        return fit
+    table, warnings = tabulate_coefficients(design, estimates_of(design, fit))
+    return StudyResult({"coefficients": table}, {}, [*warnings, *explain_gaps(table)])
+
+
+def maximise_cox(
+    question_at: Callable[[tuple[float, ...]], SumQuestion], design: Design, events: int
+) -> Asking[newton.NewtonFit | StudyResult]:
+    """Find the maximum, or else give a result without estimates, so that the curves remain."""
+    sizes: dict[str, float] = {}
+
+    def watch(coefficients: tuple[float, ...]) -> SumQuestion:
+        sizes.update(zip(design.names, map(abs, coefficients), strict=True))
+        return question_at(coefficients)
+
+    try:
+        return (yield from newton.maximise(watch, len(design.names), events))
+    except Invalid:
+        # If a number puts all events in order, the weights overflow long before the limit.
+        names = [f"'{name}'" for name, size in sizes.items() if 10 * size >= max(sizes.values())]
+        why = "The Cox model has not converged. Look for a monotone likelihood or extreme values in"
+        table = ResultTable(newton.COEFFICIENT_COLUMNS, [[name, *[None] * 5] for name in sizes])
+        return StudyResult({"coefficients": table}, {}, [f"{why}: {', '.join(names)}."])
+
+
+def explain_gaps(coefficients: ResultTable) -> list[str]:
+    """Say why a term of a Cox model can lack an estimate, if one does."""
+    if all(estimate is not None for _, estimate, *_ in coefficients.rows):
+        return []
+    return [
+        "The Cox model compares rows within sites, so a term that is constant in each site is "
+        "collinear. A separated term has a monotone likelihood, as a group without events does."
+    ]
 
 
 @dataclass(frozen=True, slots=True)
@@ -48,7 +84,7 @@ class SumCox:
 
     @property
     def layout(self) -> SumLayout:
-        return derivatives_layout(len(self.coefficients))
+        return newton.derivatives_layout(len(self.coefficients))
 
     @np.errstate(all="ignore")
     def measure(self, rows: SiteRows) -> list[int]:
@@ -64,7 +100,7 @@ class SumCox:
                 known, hazard, relief = _efron(risk[:1], tied[:1], [len(shares)], shares)
                 sums += known
                 sums[1:] += hazard * risk - relief * tied
-        return pack_derivatives(sums[0, 0], sums[0, 1:], sums[2:, 1:])
+        return newton.pack_derivatives(sums[0, 0], sums[0, 1:], sums[2:, 1:])
 
     def _pieces(self, rows: SiteRows) -> Iterator[Piece]:
         # A shift changes nothing in a stratum. This one makes a constant column exactly zero.
@@ -131,47 +167,3 @@ def _efron(
     slope[0] = np.log(q / scale[tie]).sum()
     outer = (r * qq - d * qs) @ r.T + (d * ss - r * qs) @ d.T
     return np.vstack([slope, -outer]), q1 / scale, s1 / scale
-
-
-def check_cox_leverage(design: Design, study: StudyFacts) -> Asking[None]:
-    """Refuse terms that set one row apart within its stratum. Times and events play no part.
-
-    Raises Invalid(`model_disclosive`).
-    """
-    if limits_leverage(study):
-        question = SumWithinSite(design)
-        products = read_derivatives((yield question), len(design.names))
-        yield from check_leverage(question, take_first_step(products, study.rows, digits=13).solver)
-
-
-@dataclass(frozen=True, slots=True)
-class SumWithinSite:
-    """XᵀX about the site's own means, laid out as an information matrix."""
-
-    TAG = "SumWithinSite"
-
-    design: Design
-
-    @property
-    def layout(self) -> SumLayout:
-        return derivatives_layout(len(self.design.names))
-
-    def measure(self, rows: SiteRows) -> list[int]:
-        means = self._means(rows)
-
-        def multiply(chunk: RowChunk) -> list[int]:
-            x = self.design.matrix(chunk) - means
-            return pack_derivatives(0.0, np.zeros_like(means), x.T @ x)
-
-        return rows.add(multiply)
-
-    def leverages(self, rows: SiteRows, whitening: Float64s) -> Iterator[float]:
-        # About the mean of n rows, an isolated one reaches only (n - 1) / n.
-        means, factor = self._means(rows), rows.count / max(1, rows.count - 1)
-        return rows.chunks.map(
-            lambda chunk: factor * largest_leverage(self.design.matrix(chunk) - means, whitening)
-        )
-
-    def _means(self, rows: SiteRows) -> Float64s:
-        sums = rows.chunks.map(lambda chunk: self.design.matrix(chunk).sum(axis=0))
-        return np.asarray(sum(sums) / max(1, rows.count))

@@ -1,5 +1,6 @@
 """The outcome of a survival study: a time, and whether an event or censoring came at that time."""
 
+from collections.abc import Sequence
 from dataclasses import dataclass, replace
 from typing import Final
 
@@ -29,8 +30,32 @@ class FollowUp:
     event_value: str
 
     def events(self, chunk: RowChunk) -> NDArray[np.bool_]:
-        places, labels = chunk.labels(self.event)
-        return np.array([_code(label) == _code(self.event_value) for label in labels], bool)[places]
+        return _has_value(chunk, self.event, [self.event_value])
+
+
+@dataclass(frozen=True, slots=True)
+class CompetingFollowUp(FollowUp):
+    """Follow-up until the first event of any kind."""
+
+    TAG = "CompetingFollowUp"
+
+    competing: tuple[str, ...]
+
+    def events(self, chunk: RowChunk) -> NDArray[np.bool_]:
+        return _has_value(chunk, self.event, [self.event_value, *self.competing])
+
+    def competes(self, chunk: RowChunk) -> NDArray[np.bool_]:
+        return _has_value(chunk, self.event, self.competing)
+
+
+def _has_value(chunk: RowChunk, column: str, values: Sequence[str]) -> NDArray[np.bool_]:
+    places, labels = chunk.labels(column)
+    return np.array([is_among(label, values) for label in labels], bool)[places]
+
+
+def is_among(label: str, values: Sequence[str]) -> bool:
+    """Case does not count, and neither does the spelling of 0 and 1."""
+    return _code(label) in map(_code, values)
 
 
 def _code(label: str) -> str:
@@ -105,12 +130,13 @@ def find_outcomes(event: str, study: StudyFacts) -> Asking[Levels]:
 
 
 def name_outcomes(
-    follow_up: FollowUp, levels: Levels, censored_rows: int, cell_min: int
+    follow_up: CompetingFollowUp, levels: Levels, censored_rows: int, cell_min: int
 ) -> tuple[dict[str, Figure], list[str]]:
     """List the values of events and of censored rows. Warn if the latter have several."""
     censored = dict(zip(levels.names, levels.counts, strict=True))
     events = [name for name in censored if _code(name) == _code(follow_up.event_value)]
-    for name in events:
+    competing = [name for name in censored if is_among(name, follow_up.competing)]
+    for name in [*events, *competing]:
         del censored[name]
     rare = censored_rows - sum(censored.values())
     named = ", ".join(map(in_quotes, censored)) or "all other values"
@@ -118,12 +144,19 @@ def name_outcomes(
         named += " and one or more rare values"
     event = ", ".join(map(in_quotes, events or [follow_up.event_value]))
     facts: dict[str, Figure] = {"event_values": event, "censored_values": named}
+    warnings = [
+        f"Few or no rows have the value {in_quotes(value)} of --competing. Check its spelling."
+        for value in follow_up.competing
+        if not is_among(value, competing)
+    ]
     if len(set(map(_code, censored))) + bool(rare) < 2 and rare < cell_min:
-        return facts, []
+        return facts, warnings
     return facts, [
+        *warnings,
         f"Several values of column {in_quotes(follow_up.event)} count as censored: {named}. If one "
         f"also means {event}, correct the files, or use a site's --recode. If one means unknown, "
-        "leave it out with --where. If one is a competing event, the curves overstate the risk."
+        "leave it out with --where. If one is a competing event, the curves overstate the risk: "
+        "name it with --competing.",
     ]
 
 

@@ -7,18 +7,24 @@ ranges are divided, until all times are known or there are too many.
 
 import struct
 from dataclasses import dataclass
-from itertools import pairwise
+from decimal import Decimal
+from itertools import accumulate, pairwise
 from typing import Final
 
 import numpy as np
 
 from compute.exact.quantize import Int64s
 from compute.studies.algorithm import COUNT_BITS, Asking
+from compute.studies.distributions import round_step
 from compute.studies.kinds.survival.follow_up import FollowUp
+from compute.studies.kinds.survival.settings import GRID_MAX
 from compute.studies.ring import SumLayout
 from compute.studies.rows import RowChunk, SiteRows
 
 SEARCH_STEPS_MAX: Final = 16
+EVENT_TIMES_MAX: Final = 10_000
+CELLS_MAX: Final = 50_000
+"""Event times × groups. Beyond either limit, times are rounded."""
 _SHIFTS: Final = (0, 16, 32, 48)
 """Keys are added in four parts, so that a chunk's sums of squares are exact in floating point."""
 
@@ -58,6 +64,19 @@ def find_event_times(follow_up: FollowUp, times_max: int) -> Asking[KeyRanges]:
     return sorted([*exact, *mixed])
 
 
+def limit_times(groups: int) -> int:
+    return min(EVENT_TIMES_MAX, CELLS_MAX // groups)
+
+
+def round_times(ranges: KeyRanges, cell_min: int, tolerance: float) -> list[float]:
+    """A grid whose first 20 times cover 95 % of the events. The last events do not affect it."""
+    later = list(accumulate(count for _, _, count in reversed(ranges)))
+    skipped = sum(count < max(cell_min, later[-1] // 20) for count in later)
+    reach = max(0.0, time_of(ranges[-1 - skipped][0]) - tolerance)
+    step = round_step(Decimal(repr(reach or 20)) / 20)
+    return [float(step * n) for n in range(1, GRID_MAX + 1)]
+
+
 @dataclass(frozen=True, slots=True)
 class SumEventKeys:
     TAG = "SumEventKeys"
@@ -73,7 +92,7 @@ class SumEventKeys:
         follow_up, (starts, stops) = self.follow_up, np.array(self.ranges).T
 
         def add(chunk: RowChunk) -> Int64s:
-            keys = _keys(chunk, follow_up)[follow_up.events(chunk)]
+            keys = keys_of(chunk, follow_up.time)[follow_up.events(chunk)]
             places = starts.searchsorted(keys, "right") - 1
             inside = (places >= 0) & (keys < stops[places])
             parts = np.array([keys[inside] >> shift & 0xFFFF for shift in _SHIFTS])
@@ -102,13 +121,13 @@ class CountExits:
         return list(np.ravel(sum(rows.chunks.map(self._count))))
 
     def _count(self, chunk: RowChunk) -> Int64s:
-        places = np.searchsorted(self.keys, _keys(chunk, self.follow_up), "right") - 1
+        places = np.searchsorted(self.keys, keys_of(chunk, self.follow_up.time), "right") - 1
         if self.by is not None:
             places += chunk.codes(self.by, self.groups) * len(self.keys)
         cells = 2 * places + self.follow_up.events(chunk)
         return np.bincount(cells[cells >= 0], minlength=self.layout[0][0])
 
 
-def _keys(chunk: RowChunk, follow_up: FollowUp) -> Int64s:
+def keys_of(chunk: RowChunk, column: str) -> Int64s:
     # Adding zero turns -0.0 into 0.0.
-    return (chunk.numbers(follow_up.time) + 0.0).view(np.int64)
+    return (chunk.numbers(column) + 0.0).view(np.int64)

@@ -14,7 +14,7 @@ from typing import Any, Final, TypeVar
 import numpy as np
 
 from compute.exact.quantize import Float64s
-from compute.studies.algorithm import Asking, SumQuestion, ask, relay
+from compute.studies.algorithm import Asking, SumQuestion
 from compute.studies.descriptive.moments import find_moments
 from compute.studies.kinds.survival.life_table import KeyRanges, key_of, time_of
 from compute.studies.ring import SumLayout
@@ -61,11 +61,6 @@ def cut_at_ties(
             cuts.add(max(start, stops[earlier - 1]) if earlier else start)
     lines = {cut: cut for cut in cuts} | dict(zip(starts, keys, strict=True))
     return dict(sorted(lines.items())), set(keys)
-
-
-def with_ties(inner: Asking[T], time: str, tolerance: float) -> Asking[T]:
-    """Let the questions of a Cox model see one time for each of a site's ties."""
-    return relay(inner, lambda question: ask(OnTiedTimes(question, time, tolerance)))
 
 
 @dataclass(frozen=True, slots=True)

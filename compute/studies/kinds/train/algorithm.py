@@ -10,9 +10,11 @@ from compute.studies.result import Figure, ResultTable, StudyResult
 from compute.studies.rules import DisclosureRules
 from compute.studies.training import left_out, shortcuts
 from compute.studies.training.boosting import fit_trees
+from compute.studies.training.coefficients import list_coefficients
 from compute.studies.training.comparison import compare_at_sites
 from compute.studies.training.importances import find_importances
 from compute.studies.training.linear import explain_excess, fit_linear, is_wide
+from compute.studies.training.missing import count_missing
 from compute.studies.training.outcome import pack_outcome
 from compute.studies.training.preparing import prepare_table
 from compute.studies.training.scores import score_held, table_outputs
@@ -60,10 +62,10 @@ def conduct(settings: TrainSettings, study: StudyFacts) -> Asking[StudyResult]:
     fits: dict[str, FittedModels] = dict(zip(learners, results, strict=True))
     name = min(fits, key=lambda name: fits[name].loss)
     best = fits[name]
-    scores, comparison, importances, found = yield from together(
+    scores, comparison, predictors, found = yield from together(
         score_held(prepared, table_outputs(prepared, best), study),
         compare_at_sites(prepared, best, settings, study),
-        _weigh_columns(prepared, best, study),
+        _describe_predictors(prepared, best, study),
         shortcuts.find_shortcuts(prepared, study),
     )
     # A loss is a score, and each curve begins at the baseline, so they are hidden with these.
@@ -77,7 +79,7 @@ def conduct(settings: TrainSettings, study: StudyFacts) -> Asking[StudyResult]:
         "candidates": ResultTable(("model", "held_back_loss", "is_kept"), candidates),
         "tuning": ResultTable(("model", "trees_or_penalty", "held_back_loss"), curves),
         **comparison,
-        **importances,
+        **predictors,
     }
     facts: dict[str, Figure] = {"model": name, "reason": _explain(name, losses)}
     facts |= {**prepared.facts, **best.facts} | ({} if metrics else {"held_rows": None})
@@ -88,13 +90,19 @@ def conduct(settings: TrainSettings, study: StudyFacts) -> Asking[StudyResult]:
     return result
 
 
-def _weigh_columns(
+def _describe_predictors(
     prepared: CodedTable, fitted: FittedModels, study: StudyFacts
 ) -> Asking[dict[str, ResultTable]]:
     if study.version == 1:
         return {}
-    table = yield from across_sites(find_importances(prepared.features, fitted.final), prepared)
-    return {"importances": table}
+    importances, missing = yield from together(
+        across_sites(find_importances(prepared.features, fitted.final), prepared),
+        across_sites(count_missing(prepared.features, study.rules.cell_min), prepared),
+    )
+    tables = {"importances": importances, "missing": missing}
+    if coefficients := list_coefficients(prepared.features, fitted.final):
+        tables["coefficients"] = coefficients
+    return tables
 
 
 def _choose_learners(

@@ -6,6 +6,7 @@ from typing import Final
 from compute.studies.reports.blocks import (
     StudyReport,
 )
+from compute.studies.reports.predictors import describe_missing
 from compute.studies.reports.table_model import report_model
 from compute.studies.reports.train import (
     compare_sites,
@@ -51,6 +52,7 @@ def present(settings: TrainSettings, result: StudyResult) -> StudyReport:
         blocks.insert(place, compare_sites(result.tables["sites"], _AGREED))
     seen = [_SUMS, _HISTOGRAMS] if "trees" in fitted else [_SUMS]
     blocks += [describe_seen(seen, leaves_site_out), *plot_tuning(tables["tuning"].rows)]
+    blocks += describe_missing(result)
     holding = describe_holding(settings, model, result)
     methods = f"Features, bins and categories came from sums. {holding}"
     title = f"A joint model that predicts {settings.label}"

@@ -1,10 +1,10 @@
-"""Which of the two values of a logistic outcome is modelled."""
+"""Which of the two values of an outcome is modelled."""
 
 from collections.abc import Sequence
 from dataclasses import dataclass
 
 from compute.studies.algorithm import Asking, StudyFacts
-from compute.studies.descriptive.levels import find_levels
+from compute.studies.descriptive.levels import Levels, find_levels, order_levels
 from compute.studies.outcomes import is_yes, known_positive, names_censoring
 from compute.studies.regression.design import check_counts
 from compute.studies.regression.terms import NUMERAL
@@ -18,37 +18,50 @@ from p2p_aios.tables.names import listed, quoted
 @dataclass(frozen=True, slots=True)
 class ModelledValue:
     level: str
+    rows: int
     alternative: str | None = None
     """The other level, if only their order has decided."""
 
 
-def find_positive(column: str, wanted: str | None, study: StudyFacts) -> Asking[ModelledValue]:
+def find_two_values(column: str, role: str, study: StudyFacts) -> Asking[Levels]:
+    """role: the column in a message. Raises Invalid: `study_column_unfit`, `model_disclosive`."""
+    found = yield from find_levels(column, study, most=2)
+    check_counts([found.rare], column, study)
+    if len(found.names) != 2 or found.rare:
+        raise Invalid("study_column_unfit", f"{role} needs the same two values at all sites")
+    return order_levels(found, column, study)
+
+
+def find_positive(
+    column: str, wanted: str | None, study: StudyFacts, is_logistic: bool
+) -> Asking[ModelledValue]:
     """Take the wanted value, the event of a known pair, or else the later value, with a warning.
 
     Raises Invalid: `study_column_unfit`, `study_events_unclear`, `model_disclosive`.
     """
-    found = yield from find_levels(column, study, most=2)
-    levels, outcome = found.names, f"the logistic outcome {quoted(column)}"
-    check_counts([found.rare], column, study)
-    if len(levels) != 2 or found.rare:
-        raise Invalid("study_column_unfit", f"{outcome} needs the same two values at all sites")
+    outcome = f"the logistic outcome {quoted(column)}" if is_logistic else quoted(column)
+    role = outcome if is_logistic or wanted else f"the outcome {outcome} needs numbers, or else it"
+    found = yield from find_two_values(column, role, study)
+    levels, rows = found.names, dict(zip(found.names, found.counts, strict=True))
     if wanted or study.version == 1:
-        return ModelledValue(_read_wanted(wanted or levels[1], levels, outcome))
+        level = _read_wanted(wanted or levels[1], levels, outcome)
+        return ModelledValue(level, rows[level])
     event = known_positive(levels)
     if event is None:
         other, later = levels
+        chances, turned = ("odds", "inverse ratios") if is_logistic else ("risks", "other value")
         study.warnings.append(
-            f"The odds of {in_quotes(later)} in column {in_quotes(column)} are modelled, only "
-            f"because it sorts last. For the inverse ratios, give --positive {in_quotes(other)}."
+            f"The {chances} of {in_quotes(later)} in column {in_quotes(column)} are modelled, only "
+            f"because it sorts last. For the {turned}, give --positive {in_quotes(other)}."
         )
-        return ModelledValue(later, other)
+        return ModelledValue(later, rows[later], other)
     if is_yes(event) and names_censoring(column):
         raise Invalid(
             "study_events_unclear",
             f"the name of {outcome} suggests that {quoted(event)} means no event; "
             f"say with --positive which value is modelled: {listed(levels)}",
         )
-    return ModelledValue(event)
+    return ModelledValue(event, rows[event])
 
 
 def _read_wanted(wanted: str, levels: Sequence[str], outcome: str) -> str:

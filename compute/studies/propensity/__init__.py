@@ -1,0 +1,1 @@
+"""Inverse probability of treatment weights, and the balance that they achieve."""
