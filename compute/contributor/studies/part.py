@@ -125,6 +125,8 @@ class SitePart:
         """Its proofs are fetched only if the owner is asked."""
         self._is_charged = False
         self._request: SiteRequest | None = None
+        self._concerns: list[str] = []
+        """Those of `_request`."""
         self._refusal: InputRefusal | None = None
         self._unwritten: KeptAnswer | None = None
         """An answer that could not be stored yet, because the disk is full."""
@@ -328,6 +330,9 @@ class SitePart:
         if self._request and site.desk.consider(self._request) is not RequestState.APPROVED:
             return False
         concerns = self._find_concerns()
+        if self._request and set(concerns) <= set(self._concerns):
+            concerns = self._concerns  # One that has ended is no reason to ask again.
+        self._concerns = concerns
         # Consent to a kind of study lists no derived column, so a rule or the owner must.
         is_unusual = concerns or list_requested(read_cohort(spec.cohort), self.data)
         self.needs_circle |= bool(site.desk.latest(self._id) or (is_unusual and not self._refusal))

@@ -184,6 +184,17 @@ def test_incomplete_rows_count_in_the_memory(sites):
     assert mean_of(sites, "sex == 'm'", "bmi").result, "the same study again"
 
 
+def test_an_approval_outlasts_a_concern_that_ends_but_not_one_that_is_added(sites):
+    assert mean_of(sites, None).result
+    waiting = [mean_of(sites, where) for where in ("age != 81", "age != 81", "age != 82")]
+    desk = sites[0].desk
+    for attempt in waiting:
+        assert "its rows differ" in attempt.concerns[EAST]
+        desk.approve(attempt.id.hex(), "the test")
+    assert [attempt.parts[0].agree(0) for attempt in waiting] == [True, True, False]
+    assert [len(desk.filed_for(attempt.id)) for attempt in waiting] == [1, 1, 2]
+
+
 def test_a_memory_without_incomplete_rows_still_knows_the_same_study(tmp_path, frames):
     """As 0.13.0 has written it."""
     frames[0].to_csv(file := tmp_path / "patients.csv", index=False)
