@@ -1,33 +1,38 @@
 """An agent of a hub: from the arguments of a call to its signed answers, in every protocol."""
 
 import secrets
-from collections.abc import Callable, Sequence
-from contextlib import nullcontext
+from collections.abc import AsyncIterator, Callable, Sequence
+from contextlib import asynccontextmanager
 from dataclasses import dataclass, field, replace
 from functools import cached_property
-from typing import Final
+from typing import TYPE_CHECKING, Final, cast
 
 import trio
 
 from compute.answers.api import (
+    OFFERING,
     WRITING,
     EngineStep,
     PictureSkill,
-    find_addition,
     kind_of,
+    limit_question,
     oldest_question,
     require_skill,
     schemas_of,
     skills_of,
+    tools,
+    unsupported,
 )
 from compute.answers.envelopes import fairness_remark
-from compute.answers.receipts import AnswerReceipt, sign_claim
+from compute.answers.receipts import ARITHMETIC_HEADER, AnswerReceipt, hash_steps, sign_claim
 from compute.answers.skills import SEED, Json, ModelSkill, canonical, encode_input, read_number
 from compute.exact import transformer
 from compute.export.api import TrainedModel
 from compute.export.descriptions import full_name, metrics_of
 from compute.export.manifest import ModelManifest
 from compute.features.document import ImageFeature
+from compute.hub.acting.loop import ToolLoop, refuse_callers_tools
+from compute.hub.acting.toolbox import Toolbox
 from compute.hub.batching import Batcher, BatchLimits, OnPiece, naming_input
 from compute.hub.cashier import Cashier
 from compute.hub.uploads import too_large, with_pixels
@@ -50,11 +55,18 @@ from p2p_aios.types.learning import METRIC_ONE
 from p2p_aios.types.pretrained import EmbeddingRule, PretrainedBase
 from p2p_aios.units import Amount, Cid, Hash, Height
 
+if TYPE_CHECKING:
+    from compute.answers.chat import ChatSkill
+
 THRESHOLD: Final = 0.6
 """With a lower probability of the likeliest class, an agent abstains. A model with a decision
 threshold never does: it would abstain from the very cases that it is meant to find."""
 INPUTS_AT_ONCE: Final = 16
 """After reading or signing so many, a call lets the others run."""
+READERS_MAX: Final = 2
+"""Threads in which an agent reads schemas and tools. Its engines never wait for them."""
+TOOLS_VERSION: Final = 3
+"""The first version of answers that has tools and schemas."""
 
 
 @dataclass(eq=False)
@@ -112,9 +124,13 @@ class ServedModel:
         return self.manifest.record.number if self.manifest and self.manifest.record else None
 
     @property
+    def may_abstain(self) -> bool:
+        return self.base is not None or self.trained.threshold is None
+
+    @property
     def limits(self) -> BatchLimits:
         if self.base is not None:
-            return BatchLimits(16, 96) if Skill.EMBED in self.skills else BatchLimits(8, 16)
+            return BatchLimits(8, 16) if self.first_skill.skill in WRITING else BatchLimits(16, 96)
         return BatchLimits(*self.trained.traits.hub_limits)
 
     @cached_property
@@ -128,10 +144,15 @@ class HubAnswer:
     receipt: Json
     fairness: Json | None
     odd_values: tuple[Json, ...] = ()
+    has_unused_tools: bool = False
 
     @property
     def remarks(self) -> Json:
-        remarks = {"fairness": self.fairness, "odd_values": list(self.odd_values)}
+        remarks = {
+            "fairness": self.fairness,
+            "odd_values": list(self.odd_values),
+            "tools_unused": tools.UNUSED if self.has_unused_tools else None,
+        }
         return {name: remark for name, remark in remarks.items() if remark}
 
     @property
@@ -161,6 +182,10 @@ class CallPayment:
     """What `lift_upload` has taken out of the body."""
     arithmetic: int = transformer.VERSION
     """The version of the exact pass with which a pretrained model answers."""
+    depth: int = 0
+    """Through how many agents the call has come, each using the next as a tool."""
+    is_covered: bool = False
+    """Whether another agent of this hub makes it, whose caller has paid."""
 
 
 @dataclass(eq=False)
@@ -181,6 +206,11 @@ class HubAgent:
     """The newest version of answers that its chain can judge. With a bond, it signs no newer."""
     input_bytes_max: int | None = None
     """With a bond, no more than fits a dispute on its chain."""
+    toolbox: Toolbox | None = None
+    """The tools that it uses itself in a chat."""
+    _readers: trio.CapacityLimiter = field(
+        default_factory=lambda: trio.CapacityLimiter(READERS_MAX), init=False, repr=False
+    )
 
     def check_healthy(self) -> None:
         """Raises as `check_ready`, and Unavailable(`node_unreachable`) if it cannot be paid."""
@@ -201,6 +231,12 @@ class HubAgent:
         served = self.served
         return served.first_skill if skill is None else require_skill(served.skills, skill)
 
+    async def read(self, skill: ModelSkill, given: Json) -> Json:
+        """`ModelSkill.read`, in a thread if it compiles a grammar."""
+        if skill.skill is Skill.CHAT and given.keys() & {"schema", "tools"}:
+            return await trio.to_thread.run_sync(skill.read, given, limiter=self._readers)
+        return skill.read(given)
+
     async def ask(
         self,
         skill: Skill,
@@ -215,12 +251,18 @@ class HubAgent:
         """
         self.check_ready()
         served, own = self.served, self.skill(skill)
-        running = served.batcher_v1 if served.base and payment.arithmetic == 1 else served.batcher
+        if served.batcher_v1 is None:
+            payment.arithmetic = transformer.VERSION
+        running = served.batcher_v1 if payment.arithmetic == 1 else served.batcher
         batcher, height = require(running, "a served model runs"), served.height
         read: list[Json] = []
         questions: list[ModelQuestion] = []
         if payment.upload and not served.image:
             raise too_large()
+        if skill is Skill.CHAT and self.toolbox is not None:
+            (chat,) = inputs
+            with batcher.holding(1):
+                return [await self._act(self.toolbox, batcher, chat, payment, on_piece)]
 
         async def read_all() -> None:
             for index, given in enumerate(inputs):
@@ -229,6 +271,8 @@ class HubAgent:
                         read.append(
                             own.read(await with_pixels(served.image, given, payment.upload))
                         )
+                    elif skill is Skill.CHAT:
+                        read.append(await self._read_chat(own, given, payment))
                     else:
                         read.append(own.read(given))
                     questions.append(self._question(served, skill, given, read[-1]))
@@ -238,15 +282,16 @@ class HubAgent:
         with batcher.holding(len(inputs)):
             if not served.image:
                 await read_all()
-            charge = self.cashier and self.cashier.charging(payment.payload, len(inputs))
-            async with charge or nullcontext() as response:
-                payment.response = response
+            async with self._charging(payment, len(inputs)):
                 if served.image:  # To decode is work, too, which only a payer may cause.
                     await read_all()
                 steps = await batcher.answer(questions, on_piece, payment.caller)
                 answers = []
-                for result in zip(questions, read, steps, strict=True):
-                    answers.append(self._sign(served, height, payment.arithmetic, *result))
+                for given, input, asked, step in zip(inputs, read, questions, steps, strict=True):
+                    receipt = self._sign(served, height, payment.arithmetic, asked, input, step)
+                    is_unused = skill is Skill.CHAT and tools.are_unused(given, input)
+                    remarks = served.fairness, step.odd_values, is_unused
+                    answers.append(HubAnswer(receipt.output, receipt.to_json(), *remarks))
                     payment.check_answer(answers[-1])
                     if len(answers) % INPUTS_AT_ONCE == 0:
                         await trio.lowlevel.checkpoint()
@@ -278,8 +323,70 @@ class HubAgent:
             "metrics": metrics_of(manifest.best) if manifest else {},
             "fairness": served.fairness,
             "has_proofs": served.proofs is not None,
+            "uses_tools": self.toolbox is not None,
             "skills": skills,
         }
+
+    async def _act(
+        self,
+        toolbox: Toolbox,
+        batcher: Batcher,
+        given: Json,
+        payment: CallPayment,
+        on_piece: OnPiece | None,
+    ) -> HubAnswer:
+        """A chat with its own tools. All steps have one seed, and one price."""
+        served, height, own = self.served, self.served.height, self.skill(Skill.CHAT)
+        refuse_callers_tools(given)
+        _check_arithmetic(payment, "tools")
+        chat = await self.read(own, _without_offer(given))
+        seeded = {"seed": self._question(served, Skill.CHAT, given, chat).seed}
+
+        async def ask_model(arguments: Json, on_piece: OnPiece | None) -> AnswerReceipt:
+            read = await self.read(own, arguments)
+            question = self._question(served, Skill.CHAT, seeded, read)
+            (step,) = await batcher.answer([question], on_piece, payment.caller)
+            return self._sign(served, height, payment.arithmetic, question, read, step)
+
+        knows_tools = cast("ChatSkill", own).knows_tools
+        loop = ToolLoop(toolbox, ask_model, knows_tools, payment.depth, on_piece)
+        refusal = None
+        async with self._charging(payment, 1):
+            try:
+                last = await loop.answer(chat)
+            except Invalid as fault:
+                if not loop.steps:
+                    raise
+                refusal = fault  # It stays charged, or a long chat would run tools for free.
+        if refusal is not None:
+            raise refusal
+        steps = tuple(step.to_json() for step in loop.steps)
+        signed = sign_claim(self.key, served.chain, replace(last.claim, steps=hash_steps(steps)))
+        receipt = replace(last, signed=signed, steps=steps)
+        is_unused = not steps and "tools" not in receipt.input
+        answer = HubAnswer(receipt.output, receipt.to_json(), served.fairness, (), is_unused)
+        if payment.on_answers is not None:
+            payment.on_answers(payment, [answer])
+        return answer
+
+    @asynccontextmanager
+    async def _charging(self, payment: CallPayment, questions: int) -> AsyncIterator[None]:
+        if self.cashier is None or payment.is_covered:
+            yield
+            return
+        async with self.cashier.charging(payment.payload, questions) as payment.response:
+            yield
+
+    async def _read_chat(self, skill: ModelSkill, given: Json, payment: CallPayment) -> Json:
+        """Where version 3 cannot be used, tools that the model need not call are left out."""
+        is_optional = given.get("tool_choice") in (None, "auto", "none")
+        is_held_back = self.entry and self.entry.bond and self.disputable < TOOLS_VERSION
+        if is_optional and (is_held_back or payment.arithmetic == 1):
+            given = _without_offer(given)
+        read = await self.read(skill, given)
+        if addition := tools.find_addition(read):
+            _check_arithmetic(payment, addition)
+        return read
 
     def _question(
         self, served: ServedModel, skill: Skill, given: Json, read: Json
@@ -287,20 +394,14 @@ class HubAgent:
         seed = threshold = 0
         if skill in WRITING and (seed := read_number(given, "seed", SEED)) is None:
             seed = secrets.randbits(53) if read["temperature"] else 0
-        elif skill in (Skill.DECIDE, Skill.CLASSIFY) and served.trained.threshold is None:
+        elif skill in (Skill.DECIDE, Skill.CLASSIFY) and served.may_abstain:
             threshold = round(self.threshold * METRIC_ONE)
         rule = served.embedding if skill is Skill.EMBED else None
         input = encode_input(read, self.input_bytes_max)
         question = ModelQuestion(skill, input, seed, threshold, ANSWER_VERSION, rule)
-        if not (self.entry and self.entry.bond) or self.disputable == ANSWER_VERSION:
-            return question
-        if addition := "its model's own pooling" if rule else find_addition(question, read):
-            raise Invalid(
-                "answer_undisputable",
-                f"this agent has a bond, and an answer with {addition} cannot be disputed until "
-                "its chain adopts version 2 of `agents`",
-            )
-        return replace(question, version=1)
+        if self.entry and self.entry.bond:
+            return limit_question(question, read, self.disputable)
+        return question
 
     def _sign(
         self,
@@ -310,10 +411,9 @@ class HubAgent:
         question: ModelQuestion,
         input: Json,
         step: EngineStep,
-    ) -> HubAnswer:
+    ) -> AnswerReceipt:
         manifest, output = served.manifest, require(step.output, "a last step has an output")
-        if served.base is None:
-            question = oldest_question(question, input, output)
+        question = oldest_question(question, input, output, served.base is not None)
         claim = AnswerClaim(
             version=1,
             name=self.name,
@@ -334,5 +434,14 @@ class HubAgent:
             base=served.base,
             arithmetic=arithmetic if served.base else 1,
         )
-        receipt = AnswerReceipt(sign_claim(self.key, served.chain, claim), input, output)
-        return HubAnswer(output, receipt.to_json(), served.fairness, step.odd_values)
+        return AnswerReceipt(sign_claim(self.key, served.chain, claim), input, output)
+
+
+def _without_offer(chat: Json) -> Json:
+    return {name: value for name, value in chat.items() if name not in OFFERING}
+
+
+def _check_arithmetic(payment: CallPayment, addition: str) -> None:
+    if payment.arithmetic == 1:
+        why = f"an answer with {addition} needs version 2 of the exact pass"
+        raise unsupported(ARITHMETIC_HEADER, why)

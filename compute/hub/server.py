@@ -15,11 +15,13 @@ from starlette.applications import Starlette
 
 from compute.answers.api import Engine
 from compute.hub.access import ApiKey, HubAccess, parse_origin
+from compute.hub.acting.file import ListedTools
+from compute.hub.acting.opening import open_toolboxes
 from compute.hub.agents import HubAgent, ServedModel
 from compute.hub.batching import Batcher, LazyEngine
 from compute.hub.following import AgentFollower, keeping_vouchers
 from compute.hub.hub import Hub
-from compute.hub.protocols import a2a, completions, mcp, native, responses
+from compute.hub.protocols import a2a, completions, mcp, native, rerank, responses
 from compute.hub.protocols.http import BODY_BYTES_MAX, refuse_route
 from compute.hub.replicas import open_replica
 from compute.hub.strangers import warn_of_strangers
@@ -27,6 +29,7 @@ from p2p_aios.codec.url import format_url, is_loopback
 from p2p_aios.errors import AiosError, Invalid
 from p2p_aios.rpc.api import AccessControl, RpcConfig, RpcLimits, host_name, listen, serve_app
 from p2p_aios.sdk import Client
+from p2p_aios.types.answers import Skill
 
 CONNECTIONS_MAX: Final = 768
 """Below the usual limit of open files."""
@@ -49,6 +52,8 @@ class HubSettings:
     """Speak only MCP, on the standard streams."""
     origins: tuple[str, ...] = ()
     """Of other sites whose pages may call it (CORS); `*` stands for all."""
+    tools: Mapping[str, ListedTools] = field(default_factory=dict)
+    """By the name of the chat agent that uses them itself."""
 
     def check(self) -> None:
         """Raises Invalid: `hub_exposed`, `url_malformed`."""
@@ -83,7 +88,7 @@ async def serve_hub(
     `client` is private and callers need no key, it logs a warning.
 
     Raises Invalid(`agent_ambiguous`), Unavailable(`port_unavailable`), and as `HubSettings.check`,
-    `Engine` and `keeping_vouchers`.
+    `Engine`, `open_toolboxes` and `keeping_vouchers`.
     """
     settings.check()
     if len({agent.name for agent in agents}) < len(agents):
@@ -107,6 +112,7 @@ async def serve_hub(
             await start(agent, agent.served)
             if client is not None and (agent.entry or agent.channel):
                 nursery.start_soon(_follow, AgentFollower(client, agent, url, start))
+        await open_toolboxes(hub, settings.tools, nursery)
         if settings.is_stdio:
             task_status.started("")
             await mcp.serve_stdio(hub)
@@ -114,9 +120,8 @@ async def serve_hub(
             return
         if client is not None and not hub.access.needs_key:
             nursery.start_soon(warn_of_strangers, client, settings.is_public, settings.origins)
-        routes = [
-            route for own in (native, completions, responses, a2a) for route in own.routes(hub)
-        ]
+        protocols = native, completions, responses, rerank, a2a
+        routes = [route for own in protocols for route in own.routes(hub)]
         routes.append(await stack.enter_async_context(mcp.open_route(hub)))
         app = Starlette(routes=routes, exception_handlers={404: refuse_route, 405: refuse_route})
         task_status.started(url)
@@ -141,10 +146,17 @@ async def _start(
     on_batch = hub.metrics.batches.labels(agent.name).observe
     served.batcher = Batcher(open_engine, served.limits, replicas or 1, on_batch)
     await nursery.start(served.batcher.run)
-    if served.base is not None:
+    if served.base is not None and await trio.to_thread.run_sync(_has_first_pass, served):
         open_v1 = partial(LazyEngine, partial(open_engine, arithmetic=1))
         served.batcher_v1 = Batcher(open_v1, served.limits, replicas or 1, on_batch)
         await nursery.start(served.batcher_v1.run)
+
+
+def _has_first_pass(served: ServedModel) -> bool:
+    """Whether version 1 of the exact pass runs this pretrained model."""
+    skill: Any = served.first_skill
+    has_head = skill.skill in (Skill.CLASSIFY, Skill.RERANK)
+    return not has_head and skill.pretrained.sizes.oldest_arithmetic == 1
 
 
 async def _follow(follower: AgentFollower) -> None:

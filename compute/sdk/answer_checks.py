@@ -8,10 +8,18 @@ from base64 import b64decode
 from collections.abc import Callable
 from contextlib import suppress
 from dataclasses import dataclass, replace
+from functools import partial
 from pathlib import Path
 from typing import Final
 
-from compute.answers.api import Engine, list_odd_values
+from compute.answers.api import (
+    Engine,
+    ToolStep,
+    find_breaks,
+    has_results,
+    list_odd_values,
+    read_steps,
+)
 from compute.answers.envelopes import compare_envelope, fairness_remark
 from compute.answers.receipts import AnswerReceipt
 from compute.answers.skills import Json, canonical
@@ -43,6 +51,7 @@ from p2p_aios.ledger.learning.models import GetModel, get_model
 from p2p_aios.ledger.learning.records import TASKS
 from p2p_aios.sdk import Client, Trusted
 from p2p_aios.sdk.chapters import follows_chapter
+from p2p_aios.tables.names import quoted
 from p2p_aios.types.answers import NO_CHAIN, Skill
 from p2p_aios.types.model import DOCUMENT_BYTES_MAX, is_exact
 from p2p_aios.types.model_records import StatedResults
@@ -77,11 +86,13 @@ class AnswerVerification:
     is_proven: bool = True
     """False if the receipt was only compared with the folder of a study, or an adapted one, and
     for a pretrained model."""
+    on_trust: tuple[str, ...] = ()
+    """The results of tools that the model has read, and that were not calculated again."""
 
 
 def find_changes(receipt: AnswerReceipt) -> tuple[str, ...]:
     """The differences that show without a chain or a model."""
-    changes = [why for own in receipt.batch for why in own.find_forgeries()]
+    changes = [why for own in receipt.batch for why in own.find_forgeries() or find_breaks(own)]
     for other in receipt.others:
         claim = replace(
             other.claim, **{name: getattr(receipt.claim, name) for name in _OF_QUESTION}
@@ -89,6 +100,12 @@ def find_changes(receipt: AnswerReceipt) -> tuple[str, ...]:
         if replace(other.signed, claim=claim, signature=receipt.signed.signature) != receipt.signed:
             changes.append("the receipts of the answer differ in their agent, model or height")
     return tuple(dict.fromkeys(changes)) or compare_envelope(receipt, {})[0]
+
+
+def describe_trusted(number: int, step: ToolStep) -> str:
+    """For `AnswerVerification.on_trust`."""
+    why = "is signed, but was not calculated again" if step.answer else "has no receipt"
+    return f"the result of {quoted(step.tool)} in step {number}, which {why}"
 
 
 def source_of(receipt: AnswerReceipt) -> ModelSource:
@@ -131,10 +148,11 @@ async def verify_answer(client: Client, receipt: AnswerReceipt) -> AnswerVerific
         return verification
     agent = await client.read(get_agent, GetAgent(receipt.claim.agent))
     differences, notes = await _compare_agent(client, receipt, agent)
-    is_new = any(own.needs_new_rules for own in receipt.batch)
-    if is_new and agent.record.bond and not await follows_chapter(client, NAME, 2):
+    signed = [own for _, own in _model_answers(receipt)]
+    needed = max(own.chapter_version for own in signed)
+    if needed > 1 and agent.record.bond and not await follows_chapter(client, NAME, needed):
         differences.append("the agent has a bond, but has signed what its chain cannot judge")
-    longest = max(len(own.question.input) for own in receipt.batch)
+    longest = max(len(own.question.input) for own in signed)
     if agent.record.bond and longest > disputable_bytes(await client.params()):
         notes.append("the input may be too long for a dispute on this chain")
     return replace(
@@ -224,21 +242,28 @@ def recompute_pretrained(
 
     Raises Invalid(`answer_unrepeatable`), and as `find_base`, `embedding_rule` and `Engine`.
     """
-    from compute.pretrained.api import embedding_rule, find_base, open_base
+    from compute.pretrained.api import check_use, embedding_rule, find_base, open_base
 
     if (base := receipt.claim.base) is None:
         raise Invalid("answer_unrepeatable", "the receipt names a trained model; give it")
     check_pretrained(base)
-    if folder is None and not base.name:
+    check = partial(check_use, stated=receipt.claim.embedding)
+    if folder is not None:
+        pretrained = open_base(os.path.abspath(folder), on_progress)
+    elif not base.name:
         pretrained = find_base(base, None, on_progress)
     else:
-        pretrained = open_base(os.path.abspath(folder) if folder else base.name, on_progress)
+        pretrained = open_base(base.name, on_progress, check=check)
     if replace(pretrained.base, name=base.name) != base:
         why = f"{folder or base.name} has other files than the receipt names"
         return replace(verification, differences=(*verification.differences, why))
-    pretrained.check_headless()
+    check(pretrained)
+    has_head = pretrained.skill in (Skill.CLASSIFY, Skill.RERANK)
+    if receipt.claim.arithmetic == 1 and (has_head or pretrained.sizes.oldest_arithmetic > 1):
+        why = "the receipt names version 1 of the exact pass, which cannot run this model"
+        return replace(verification, differences=(*verification.differences, why))
     rule = None
-    if not pretrained.architecture.is_decoder:
+    if pretrained.skill is Skill.EMBED:
         rule = embedding_rule(pretrained, stated=receipt.claim.embedding)
     if base.name and folder:
         note = f"the folder has the receipt's model; nothing shows that this is {base.title}"
@@ -266,17 +291,30 @@ def _repeat(
     differences, allowed = verification.differences, (rule,) if receipt.claim.base else (rule, None)
     if any(own.claim.embedding not in allowed for own in receipt.batch):
         differences += ("the pooling, length or normalising is not the model's own",)
-    versions = {own.claim.arithmetic for own in receipt.batch}
+    answers = _model_answers(receipt)
+    versions = {own.claim.arithmetic for _, own in answers}
     engines = {arithmetic: Engine(model, arithmetic) for arithmetic in versions}
-    for own in receipt.batch:
+    for place, own in answers:
         step = engines[own.claim.arithmetic].answer(own.question)
         if step.fault is not None:
-            differences += (f"the model refuses this input: {step.fault[1]}",)
+            differences += (f"{place}the model refuses this input: {step.fault[1]}",)
         elif step.digest != own.claim.output:
             given = canonical(step.output).decode()[:SHOWN_CHARS_MAX]
-            differences += (f"the model gives another answer: {given}",)
+            differences += (f"{place}the model gives another answer: {given}",)
     notes = tuple(note for note in verification.notes if note != _RULE_UNCHECKED)
     return replace(verification, differences=differences, notes=notes, is_recomputed=True)
+
+
+def _model_answers(receipt: AnswerReceipt) -> list[tuple[str, AnswerReceipt]]:
+    """All that the receipt's own model has answered, each with its place for a message."""
+    calls = [(f"step {n}: ", step.receipt) for n, step in enumerate(read_steps(receipt), 1)]
+    return calls + [("", own) for own in receipt.batch]
+
+
+def _list_trusted(receipt: AnswerReceipt) -> tuple[str, ...]:
+    if not receipt.steps and has_results(receipt.input):
+        return ("the calls and results of tools that came with the question",)
+    return tuple(describe_trusted(*numbered) for numbered in enumerate(read_steps(receipt), 1))
 
 
 def _check_remarks(
@@ -292,7 +330,7 @@ def _check_remarks(
         with suppress(CellUnfit):
             remarks["odd_values"] = tuple(list_odd_values(features, [receipt.input])[0])
     differences, unchecked = compare_envelope(receipt, remarks)
-    if receipt.others:
+    if receipt.others and receipt.claim.skill is not Skill.RERANK:
         unchecked += (
             f"the order of the {'embeddings' if receipt.claim.skill is Skill.EMBED else 'answers'}",
         )
@@ -301,6 +339,7 @@ def _check_remarks(
         differences=tuple(dict.fromkeys((*verification.differences, *differences))),
         unchecked=unchecked,
         odd_values=remarks.get("odd_values"),
+        on_trust=_list_trusted(receipt),
     )
 
 

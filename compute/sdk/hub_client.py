@@ -1,5 +1,6 @@
 """Asks the agents of a hub, pays for it, and checks that the receipts are signed."""
 
+import json
 import os
 import ssl
 from base64 import b64encode
@@ -12,6 +13,15 @@ from urllib.parse import quote
 
 import httpx
 
+from compute.answers.api import (
+    DEPTH_HEADER,
+    OFFERING,
+    asked_input,
+    find_breaks,
+    pixel_arguments,
+    read_schema,
+    tools,
+)
 from compute.answers.envelopes import compare_envelope
 from compute.answers.receipts import (
     ARITHMETIC_HEADER,
@@ -39,7 +49,7 @@ from p2p_aios.types.answers import Skill
 CONNECT_S_MAX: Final = 10
 _JSON: Final = {"content-type": "application/json"}
 _ABSENT: Final[Json] = {
-    **dict.fromkeys(("messages", "prompt", "logprobs", "truncate")),
+    **dict.fromkeys(("messages", "prompt", "logprobs", "truncate", "schema")),
     "stop": [],
     "echo": False,
 }
@@ -56,18 +66,33 @@ class HubReply:
     receipt: AnswerReceipt
     odd_values: tuple[Json, ...] = ()
     """As the hub tells them: each has a `feature` and its `problem`."""
+    tools_unused: bool = False
+    """Whether the model was not shown the tools that it was free to call."""
 
 
 class HubClient:
     """Its methods raise the errors of the hub, and Unavailable: `hub_unreachable`, `hub_faulty`."""
 
-    def __init__(self, url: str, api_key: str | None = None) -> None:
-        """Raises Invalid: `url_malformed`, `token_malformed`; and as `httpx_options`."""
+    def __init__(
+        self,
+        url: str,
+        api_key: str | None = None,
+        *,
+        depth: int = 0,
+        bytes_max: int = RECEIPT_BYTES_MAX,
+    ) -> None:
+        """depth: for a hub whose agent asks: through how many agents the question has come.
+        bytes_max: of an answer.
+
+        Raises Invalid: `url_malformed`, `token_malformed`; and as `httpx_options`.
+        """
         self.url = parse_url(url).removesuffix("/v1")
+        self._bytes_max = bytes_max
         bearer = api_key and f"Bearer {check_token(api_key, 'the API key')}".encode()
         self._http = httpx.AsyncClient(
             headers={b"accept-encoding": b"identity"}
-            | ({b"authorization": bearer} if bearer else {}),
+            | ({b"authorization": bearer} if bearer else {})
+            | ({DEPTH_HEADER.encode(): b"%d" % depth} if depth else {}),
             timeout=httpx.Timeout(ANSWER_S_MAX, connect=CONNECT_S_MAX),
             **httpx_options(self.url),
         )
@@ -81,14 +106,13 @@ class HubClient:
     async def describe(self, name: str) -> Json:
         """Its model, price and skills, with their JSON Schemas."""
         async with self._open("GET", _path_of(name)) as response:
-            return _parse(await _read(response))
+            return _parse(await self._read(response))
 
     async def read_image(self, name: str, file: str | os.PathLike[str] | bytes) -> Json:
         """The arguments for an agent of images. Only resized pixels leave, and no metadata.
 
         Raises Invalid(`skill_missing`), and as `read_image`.
         """
-        from compute.answers.api import pixel_arguments
         from compute.images.decoding import read_image
 
         match (await self.describe(name)).get("image"):
@@ -114,12 +138,12 @@ class HubClient:
         if not agent.get("has_proofs") or agent.get("weights") != format_cid(claim.weights):
             return receipt
         async with self._open("GET", f"{_path_of(claim.name)}/proofs") as response:
-            return replace(receipt, proofs=b64encode(await _read(response)).decode())
+            return replace(receipt, proofs=b64encode(await self._read(response)).decode())
 
     async def fetch_receipt(self, id: str) -> AnswerReceipt:
         """The receipt of a recent answer to this API key, by the answer's id, with its proofs."""
         async with self._open("GET", f"v1/receipts/{quote(id, '')}") as response:
-            return _signed_in(_parse(await _read(response)))
+            return _signed_in(_parse(await self._read(response)))
 
     async def find_receipt(
         self,
@@ -132,9 +156,9 @@ class HubClient:
         """The same by the question, as `ask` takes it. This needs a secret API key."""
         asked = {"model": name, "message": message, "arguments": arguments, "skill": skill}
         async with self._open(
-            "POST", "v1/receipts", content=canonical(asked), headers=_JSON
+            "POST", "v1/receipts", content=_encode(asked), headers=_JSON
         ) as response:
-            receipt = _signed_in(_parse(await _read(response)))
+            receipt = _signed_in(_parse(await self._read(response)))
         _check_question(receipt, name, asked)
         return receipt
 
@@ -155,7 +179,7 @@ class HubClient:
         Raises Invalid: `payment_required`, `payment_unanswered`.
         """
         fields = {"message": message, "arguments": arguments, "skill": skill}
-        body = canonical(fields | {"stream": on_text is not None})
+        body = _encode(fields | {"stream": on_text is not None})
         if not isinstance(purse, VoucherPurse):
             try:
                 return await self._call(name, body, on_text, {})
@@ -201,7 +225,7 @@ class HubClient:
 
         headers = headers | _JSON | {ARITHMETIC_HEADER: str(transformer.VERSION)}
         async with self._open("POST", _path_of(name), content=body, headers=headers) as response:
-            last = await _read(response, None if on_text is None else tell)
+            last = await self._read(response, None if on_text is None else tell)
         result = _parse(last)
         if "error" in result:
             raise _fault_in(result, 503, {})
@@ -211,7 +235,8 @@ class HubClient:
         _check_question(receipt, name, parse_object(body, "the question"))
         fairness, odd = result.get("fairness"), result.get("odd_values")
         fairness = fairness if type(fairness) is dict else None
-        return HubReply(receipt.output, fairness, receipt, tuple(odd) if type(odd) is list else ())
+        odd = tuple(odd) if type(odd) is list else ()
+        return HubReply(receipt.output, fairness, receipt, odd, "tools_unused" in result)
 
     @asynccontextmanager
     async def _open(self, method: str, path: str, **more: Any) -> AsyncIterator[httpx.Response]:
@@ -219,15 +244,40 @@ class HubClient:
             async with self._http.stream(method, f"{self.url}/{path}", **more) as response:
                 if response.status_code != 200:
                     required = decode_header(response.headers.get(REQUIRED_HEADER, ""))
-                    raise _fault_in(_parse(await _read(response)), response.status_code, required)
+                    raise _fault_in(
+                        _parse(await self._read(response)), response.status_code, required
+                    )
                 yield response
         except httpx.HTTPError as error:
             why = f"no hub answers at {self.url} ({_describe(error)}){blame_proxy(self.url, error)}"
             raise Unavailable("hub_unreachable", why, Trait.AGAIN) from None
 
+    async def _read(
+        self, response: httpx.Response, on_text: Callable[[str], None] | None = None
+    ) -> bytes:
+        """The body, or with `on_text` the last of its events."""
+        rest, last, size = bytearray(), b"", 0
+        async for part in response.aiter_raw():
+            rest += part
+            if (size := size + len(part)) > self._bytes_max:
+                raise _faulty("its answer is too long")
+            if on_text is not None and b"\n" in part:
+                *lines, rest = rest.split(b"\n")
+                for line in filter(None, lines):
+                    last = bytes(line.removeprefix(b"data: "))
+                    if isinstance(piece := _parse(last).get("piece"), str):
+                        on_text(piece)
+        return last or bytes(rest)
+
 
 def _path_of(name: str) -> str:
     return f"agents/{quote(name, '')}"
+
+
+def _encode(question: Json) -> bytes:
+    """Unsorted, because a model keeps to the order of a schema. Raises as `canonical`."""
+    canonical(question)
+    return json.dumps(question, ensure_ascii=False, separators=(",", ":")).encode()
 
 
 def _signed_in(result: Json) -> AnswerReceipt:
@@ -235,7 +285,7 @@ def _signed_in(result: Json) -> AnswerReceipt:
         receipt = parse_receipt(result)
     except Invalid as fault:
         raise _faulty(fault.message) from None
-    forgeries = [why for own in receipt.batch for why in own.find_forgeries()]
+    forgeries = [why for own in receipt.batch for why in own.find_forgeries() or find_breaks(own)]
     for why in forgeries or compare_envelope(receipt, {})[0]:
         raise _faulty(why)
     return receipt
@@ -250,7 +300,8 @@ def _check_question(receipt: AnswerReceipt, name: str, asked: Json) -> None:
 
 def _is_about(receipt: AnswerReceipt, asked: Json) -> bool:
     """Whether the input keeps what was asked, as far as that can be told without the model."""
-    input, skill, given, message = receipt.input, receipt.claim.skill, Json(), asked["message"]
+    input, skill = asked_input(receipt), receipt.claim.skill
+    given, message = Json(), asked["message"]
     if message is not None and skill in (Skill.CLASSIFY, Skill.EMBED):
         given = {"text": message}
     elif message is not None and skill is Skill.CHAT:
@@ -262,26 +313,37 @@ def _is_about(receipt: AnswerReceipt, asked: Json) -> bool:
             given = parse_object(message, "the message")
     given |= asked["arguments"] or {}
     given = {name: value for name, value in given.items() if value is not None}
+    if skill is Skill.CHAT:
+        try:
+            if not _keeps_offer(receipt, given):
+                return False
+            given = _as_read(given)
+        except Invalid:
+            return False
     if skill in (Skill.CHAT, Skill.COMPLETE, Skill.EMBED):
         input, given = _ABSENT | input, _ABSENT | given
     is_skill = asked["skill"] in (None, skill.name.lower())
     return is_skill and all(input.get(name, value) == value for name, value in given.items())
 
 
-async def _read(response: httpx.Response, on_text: Callable[[str], None] | None = None) -> bytes:
-    """The body, or with `on_text` the last of its events."""
-    rest, last, size = bytearray(), b"", 0
-    async for part in response.aiter_raw():
-        rest += part
-        if (size := size + len(part)) > RECEIPT_BYTES_MAX:
-            raise _faulty("its answer is too long")
-        if on_text is not None and b"\n" in part:
-            *lines, rest = rest.split(b"\n")
-            for line in filter(None, lines):
-                last = bytes(line.removeprefix(b"data: "))
-                if isinstance(piece := _parse(last).get("piece"), str):
-                    on_text(piece)
-    return last or bytes(rest)
+def _keeps_offer(receipt: AnswerReceipt, chat: Json) -> bool:
+    """An agent may leave out tools that it need not call. If it gets none, it may use its own."""
+    offer = {name: receipt.input[name] for name in OFFERING if name in receipt.input}
+    if offer and chat.get("tools"):
+        return offer == tools.read_offer(chat)
+    return tools.read_choice(chat) in ("auto", "none") and "tool_calls" not in receipt.output
+
+
+def _as_read(chat: Json) -> Json:
+    """Without its tools, in the form that a receipt has."""
+    read = {name: value for name, value in chat.items() if name not in OFFERING}
+    if "schema" in chat:
+        read["schema"] = read_schema(chat["schema"], "schema")
+    read["messages"] = [
+        tools.read_tool_message(message) if tools.is_about_tools(message) else message
+        for message in chat.get("messages", ())
+    ]
+    return read
 
 
 def _parse(body: bytes) -> Json:

@@ -31,10 +31,11 @@ def agents_of(models, *names):
 
 
 @asynccontextmanager
-async def open_hub(agents, client=None, home=None, **settings):
+async def open_hub(agents, client=None, home=None, port=0, **settings):
     """Its URL."""
     async with trio.open_nursery() as nursery:
-        yield await nursery.start(serve_hub, agents, HubSettings(port=0, **settings), client, home)
+        own = HubSettings(port=port, **settings)
+        yield await nursery.start(serve_hub, agents, own, client, home)
         nursery.cancel_scope.cancel()
 
 

@@ -189,6 +189,8 @@ async def _send_message(hub: Hub, call: HubCall, agent: HubAgent, params: Json) 
     skill = agent.skill() if named is None else skills[named]
     (answer,) = await hub.ask(agent, skill.skill, [_arguments(skill, parts)], call.payment)
     output = answer.output | answer.remarks
+    if "tool_calls" in output and JSON_TYPE not in modes:  # No text can stand for them.
+        modes.append(JSON_TYPE)
     text = output["text"] if skill.skill is Skill.CHAT else answer.json_text
     contents: dict[str, Json] = {MODES[0]: {"text": text}, MODES[1]: {"data": output}}
     return {

@@ -19,7 +19,7 @@ from mcp.shared.exceptions import MCPError
 from starlette.routing import Route
 from starlette.types import Message
 
-from compute.answers.api import ODD_VALUES_SCHEMA
+from compute.answers.api import DEPTH_KEY, ODD_VALUES_SCHEMA, read_depth
 from compute.answers.receipts import RECEIPT_KEY
 from compute.answers.skills import Json, ModelSkill, malformed
 from compute.hub.agents import CallPayment, HubAgent
@@ -125,13 +125,14 @@ def _describe(name: str, agent: HubAgent, skill: ModelSkill) -> types.Tool:
     if skill.skill is Skill.DECIDE:
         output = output | {"properties": output["properties"] | {"odd_values": ODD_VALUES_SCHEMA}}
     # Clients call a read-only tool without asking their user.
-    is_free = agent.cashier is None
+    is_acting = agent.toolbox is not None and skill.skill is Skill.CHAT
+    is_harmless = agent.cashier is None and not is_acting
     return types.Tool(
         name=name,
         description=skill.description,
         input_schema=_input_schema(skill),
         output_schema=output,
-        annotations=types.ToolAnnotations(read_only_hint=is_free, open_world_hint=False),
+        annotations=types.ToolAnnotations(read_only_hint=is_harmless, open_world_hint=is_acting),
     )
 
 
@@ -174,11 +175,12 @@ def _restore_names(skill: ModelSkill, arguments: Json) -> Json:
 
 
 def _payment_of(context: ServerRequestContext[Any]) -> CallPayment:
-    given: Any = dict(context.meta or {}).get(PAYMENT_KEY)
+    meta: Json = dict(context.meta or {})
     payment: CallPayment = (
         context.request.scope["aios.payment"] if context.request else CallPayment()
     )
-    if given is None:
+    payment.depth = read_depth(meta.get(DEPTH_KEY))
+    if (given := meta.get(PAYMENT_KEY)) is None:
         return payment
     return replace(payment, payload=given if isinstance(given, dict) else {})
 

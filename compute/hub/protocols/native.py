@@ -9,6 +9,7 @@ import trio
 from prometheus_client import CONTENT_TYPE_LATEST, generate_latest
 from starlette.routing import Route
 
+from compute.answers.api import DEPTH_HEADER, has_results, read_depth, tools
 from compute.answers.receipts import ARITHMETIC_HEADER
 from compute.answers.skills import Json, ModelSkill, check_names, encode_input, malformed
 from compute.hub.agents import HubAgent
@@ -47,7 +48,9 @@ def routes(hub: Hub) -> list[Route]:
 async def _ask(hub: Hub, call: HubCall) -> Json | None:
     agent, body = _agent_of(hub, call), await call.read()
     skill, arguments = _read_question(agent, body)
-    if ARITHMETIC_HEADER not in call.request.headers:
+    call.payment.depth = read_depth(call.request.headers.get(DEPTH_HEADER))
+    is_new = agent.toolbox or has_results(arguments) or arguments.keys() & tools.ADDED_ARGUMENTS
+    if ARITHMETIC_HEADER not in call.request.headers and not (is_new and skill.skill is Skill.CHAT):
         # The clients of 0.13.0 ask here, and refuse an answer whose receipt they cannot read.
         call.payment.arithmetic = 1
 
@@ -97,7 +100,7 @@ async def _find_by_input(hub: Hub, call: HubCall) -> Json:
     skill, arguments = _read_question(agent, body)
     names = {safe: own for own, safe in safe_names(tuple(skill.input_schema["properties"])).items()}
     arguments = {names.get(name, name): value for name, value in arguments.items()}
-    asked = skill.skill.name.lower(), sha256(encode_input(skill.read(arguments)))
+    asked = skill.skill.name.lower(), sha256(encode_input(await agent.read(skill, arguments)))
     return _with_proofs(hub, hub.kept.receipt_for(call.caller, agent.name, *asked))
 
 

@@ -5,7 +5,7 @@ from typing import TYPE_CHECKING, Annotated, Any, Final
 
 import typer
 
-from p2p_aios.cli.agent.answers import answer_fields, brief, odd_fields
+from p2p_aios.cli.agent.answers import SHOWN_CHARS_MAX, answer_fields, brief, odd_fields
 from p2p_aios.cli.agent.options import ask_hub, hub_option, probe_chain
 from p2p_aios.cli.shell.arguments import is_confirmed
 from p2p_aios.cli.shell.bases import fetch_base_of
@@ -17,6 +17,7 @@ from p2p_aios.cli.shell.verdicts import EXIT_DIFFERENT, tell_trust, tell_verdict
 from p2p_aios.codec import schema
 from p2p_aios.crypto.keys import address_of, format_address
 from p2p_aios.errors import Invalid, Unavailable
+from p2p_aios.system.terminal import say
 from p2p_aios.tables.names import quoted
 from p2p_aios.types.answers import DisputeStatus, Skill
 from p2p_aios.units import format_amount
@@ -44,7 +45,9 @@ def verify_answer(
 ) -> None:
     """Check the receipt of an answer, and follow it back to the data.
 
-    A whole answer, in any protocol of the hub, must also say what its receipt says.
+    A whole answer, in any protocol of the hub, must also say what its receipt says. If the agent
+    has used tools, each step must follow from the one before. --recompute repeats them all, and the
+    answers of other agents. No tool is called: a line with ? names each result taken on trust.
 
     The node must prove the agent and the model. Without a node of that chain, the proofs come from
     a folder with the agent's name, from the receipt, or from --hub. A pretrained model has no
@@ -56,11 +59,27 @@ def verify_answer(
     aios verify answer answer.json --recompute
     aios verify answer answer.json --hub http://127.0.0.1:8700
     """
+    from compute.sdk.agents import read_receipt
+    from compute.sdk.step_checks import verify_tools
+
+    def check_other(other: "AnswerReceipt") -> "AnswerVerification":
+        checks = _check(other, file, recompute, None, None)
+        if checks.trusts and checks.is_proven and not current().is_json:
+            tell_trust(checks.trusts, other.signed.chain)
+        return checks
+
+    receipt = read_receipt(file)
+    checks = _check(receipt, file, recompute, model, hub)
+    _tell(receipt, verify_tools(checks, receipt, check_other) if recompute else checks, file)
+
+
+def _check(
+    receipt: "AnswerReceipt", file: Path, recompute: bool, model: Path | None, hub: str | None
+) -> "AnswerVerification":
     from compute.export.api import is_model_folder
     from compute.sdk import agents
     from compute.sdk.answer_checks import recompute_pretrained
 
-    receipt = agents.read_receipt(file)
     if receipt.claim.base is None or (model and is_model_folder(str(model))):
         proven = ask_hub(hub, lambda client: client.with_proofs(receipt)) if hub else receipt
         checks = _check_trained(proven, file, recompute, model)
@@ -69,7 +88,7 @@ def verify_answer(
         if (recompute or model) and not checks.differences:
             with open_steps() as show:
                 checks = recompute_pretrained(checks, receipt, model, show)
-    _tell(receipt, checks, file)
+    return checks
 
 
 def _check_trained(
@@ -140,13 +159,17 @@ def _tell(receipt: "AnswerReceipt", checks: "AnswerVerification", file: Path) ->
             and checks.agent
             and checks.agent.record.bond
         ):
-            warn(f"`aios agent dispute {file}` takes it to the chain")
+            step = "; give a false step with --step" if receipt.steps else ""
+            warn(f"`aios agent dispute {file}` takes it to the chain{step}")
+        for trusted in checks.on_trust:
+            say(f"? taken on trust: {trusted}")
     proven = ("agent", "record", "trace", "fairness", "stated")
     result: dict[str, Any] = {
         "verified": not checks.differences,
         "differences": list(checks.differences),
         "notes": list(checks.notes),
         "unchecked": list(checks.unchecked),
+        "on_trust": list(checks.on_trust),
         "odd_values": checks.odd_values,
         "recomputed": checks.is_recomputed,
         "trusts": checks.trusts or None,
@@ -155,10 +178,14 @@ def _tell(receipt: "AnswerReceipt", checks: "AnswerVerification", file: Path) ->
         "claim": receipt.to_json()["claim"],
         **{name: (own := getattr(checks, name)) and schema.to_json(own) for name in proven},
     }
-    again = "it gives this answer again, to the bit"
+    again = f"it gives {'each step and ' if receipt.steps else ''}this answer again, to the bit"
+    if checks.on_trust:
+        again += ", from results of tools that are not proven"
     last = again if checks.is_recomputed else "--recompute also calculates the answer again"
     agrees = "" if receipt.envelope is None else ", the answer agrees with it"
     model = "proven" if checks.is_proven else "that of the folder"
+    if receipt.steps:
+        agrees += ", its steps follow from each other"
     if receipt.claim.base is not None:
         model = "the one with that id" if checks.is_recomputed else "only named, not checked"
     verdict = f"the receipt is signed{agrees}, and its model is {model}; {last}"
@@ -196,7 +223,7 @@ def _describe(receipt: "AnswerReceipt", checks: "AnswerVerification") -> dict[st
         length = ", normalised" if rule.normalizes else ""
         origin["pooling"] = f"{rule.pooling.name.lower()} of at most {rule.tokens} tokens{length}"
     return {
-        "question": brief(receipt.input),
+        **_describe_question(receipt),
         **answer_fields(receipt.output),
         **odd_fields(checks.odd_values or ()),
         **({"further_receipts": str(len(receipt.others))} if receipt.others else {}),
@@ -207,12 +234,33 @@ def _describe(receipt: "AnswerReceipt", checks: "AnswerVerification") -> dict[st
     }
 
 
+def _describe_question(receipt: "AnswerReceipt") -> dict[str, str]:
+    from compute.answers.api import asked_input, read_steps
+
+    fields = {"question": brief(asked_input(receipt))}
+    for number, step in enumerate(read_steps(receipt), 1):
+        fields[f"call_{number}"] = _one_line(f"{step.tool} {step.arguments}")
+        fields[f"result_{number}"] = _one_line(step.result)
+        if step.answer is not None:
+            fields[f"signer_{number}"] = format_address(address_of(step.answer.signed.signer))
+    return fields
+
+
+def _one_line(text: str) -> str:
+    """So that no result can pass for a line of the verdict."""
+    line = " ".join(text.split())
+    return line if len(line) <= SHOWN_CHARS_MAX else f"{line[:SHOWN_CHARS_MAX]}…"
+
+
 def dispute(
     file: ReceiptArgument,
     signing: Signing,
     yes: Annotated[bool, typer.Option("--yes", help="Make the input public without asking.")] = (
         False
     ),
+    step: Annotated[
+        int | None, typer.Option(min=1, help="Dispute this call of a tool, and not the answer.")
+    ] = None,
 ) -> None:
     """Take a false receipt to the chain. This makes its input public, for good.
 
@@ -223,9 +271,14 @@ def dispute(
     \b
     aios agent dispute answer.json
     """
+    from compute.answers.api import read_steps
     from compute.sdk.agents import quote_dispute, read_receipt, wait_for_dispute
 
     receipt = read_receipt(file)
+    if step is not None:
+        if step > len(receipt.steps):
+            raise typer.BadParameter(f"this receipt has no step {step}")
+        receipt = read_steps(receipt)[step - 1].receipt
     price, bond = ask(lambda client: quote_dispute(client, receipt))
     warn(
         f"A dispute makes this input public, for good: {brief(receipt.input)}",

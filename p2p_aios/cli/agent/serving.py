@@ -127,6 +127,10 @@ def serve(
         list[str] | None,
         typer.Option("--allow-module", metavar="PATH", help="Let this PyTorch module run."),
     ] = None,
+    tools: Annotated[
+        Path | None,
+        typer.Option(metavar="FILE", help="TOML with the MCP servers and agents that a chat uses."),
+    ] = None,
     key: KeyOption = "default",
     passphrase_file: PassphraseOption = None,
 ) -> None:
@@ -139,22 +143,27 @@ def serve(
     aios agent serve intents --listen 127.0.0.1:8700
     aios agent serve HuggingFaceTB/SmolLM2-135M-Instruct
     aios agent serve income intents --stdio
+    aios agent serve assistant loans --tools tools.toml
     """
     import trio
 
+    from compute.hub.api import read_tools
+
     if not 0 <= abstain_below <= 1:
         raise typer.BadParameter("--abstain-below must be from 0 to 1")
-    settings = exposure.settings()
+    listed = read_tools(tools) if tools else {}
+    settings = replace(exposure.settings(), tools=listed)
     opener = _Opener(key, passphrase_file, modules or [], not exposure.stdio)
     agents = [opener.open(name) for name in names]
-    for agent in (agent for agent in agents if agent.served.base is None):
+    for agent in agents:
         agent.threshold = abstain_below
-        if abstain_below and agent.served.trained.threshold is not None:
+        if abstain_below and not agent.served.may_abstain:
             warn(f"{agent.name} decides by the threshold of its model, and never abstains")
-        fetch_base_of(agent.served.trained.features)
+        if agent.served.base is None:
+            fetch_base_of(agent.served.trained.features)
     log_to_stderr()
     # The libraries of the protocols may log what a caller has sent.
-    for library in ("mcp", "httpx2"):
+    for library in ("mcp", "client", "httpx", "httpx2"):
         logging.getLogger(library).setLevel(logging.CRITICAL)
     trio.run(_run, agents, settings)
 
@@ -274,6 +283,8 @@ def _announce(agents: list["HubAgent"], url: str) -> None:
         say(f"  receipts are signed by {format_address(agent.key.address)}")
         if served.base is not None:
             say(f"  pretrained: {served.base.name or served.base.title}")
+        if agent.toolbox is not None:
+            say("  uses tools: every caller can make it call them, and sees their results")
         if served.proofs is not None:
             say(f"  from a folder, which trusts the genesis of chain {served.chain.hex()}")
     places = {"page": "/", "OpenAI": "/v1", "MCP": "/mcp", "A2A": f"/a2a/{agents[0].name}/"}

@@ -1,0 +1,46 @@
+"""Checks the receipts of the other agents that an agent has used as its tools."""
+
+from collections.abc import Callable
+from dataclasses import replace
+
+from compute.answers.api import AnswerReceipt, read_steps
+from compute.sdk.answer_checks import AnswerVerification, describe_trusted
+from p2p_aios.errors import Invalid, Unavailable
+
+
+def verify_tools(
+    verification: AnswerVerification,
+    receipt: AnswerReceipt,
+    verify: Callable[[AnswerReceipt], AnswerVerification],
+) -> AnswerVerification:
+    """A result leaves `on_trust` only if `verify` has calculated it again.
+
+    verify: checks another agent's receipt. If it raises, as without the model, that is said.
+    """
+    if verification.differences or not receipt.steps:
+        return verification
+    differences, notes, on_trust = list[str](), list(verification.notes), list[str]()
+    for number, step in enumerate(read_steps(receipt), 1):
+        trusted, place = describe_trusted(number, step), f"step {number}, in the other agent"
+        if step.answer is None:
+            on_trust.append(trusted)
+            continue
+        try:
+            inner = verify_tools(verify(step.answer), step.answer, verify)
+        except (Invalid, Unavailable) as fault:
+            on_trust.append(
+                f"{trusted} ({fault.code}); it needs a node of that agent's chain, or its model "
+                "folder here or beside the receipt"
+            )
+            continue
+        if not inner.is_recomputed:
+            on_trust.append(trusted)
+        if inner.odd_values:
+            odd = ", ".join(own["feature"] for own in inner.odd_values)
+            notes.append(f"{place}: the question has odd values for {odd}")
+        differences += [f"{place}: {why}" for why in inner.differences]
+        notes += [f"{place}: {note}" for note in inner.notes]
+        on_trust += [f"{place}: {result}" for result in inner.on_trust]
+    return replace(
+        verification, differences=tuple(differences), notes=tuple(notes), on_trust=tuple(on_trust)
+    )
