@@ -10,6 +10,7 @@ from pathlib import Path
 
 import trio
 
+from compute.service.batch_api.calls import BatchApi
 from compute.service.book import JobBook
 from compute.service.course import describe_fault
 from compute.service.desk import JobDesk
@@ -39,7 +40,7 @@ async def serve_jobs() -> None:
             with suppress(trio.BrokenResourceError):  # The parent has ended, and so will the input.
                 await replies.send_all(encode_frame(frame))
 
-    async def reply(desk: JobDesk | JobFault, call: JobCall) -> None:
+    async def reply(desk: BatchApi | JobFault, call: JobCall) -> None:
         answer = desk if isinstance(desk, JobFault) else await desk.answer(call.question)
         await send(schema.encode(JobReply(call.number, answer)))
 
@@ -52,10 +53,11 @@ async def serve_jobs() -> None:
         os._exit(0)
 
 
-def _open_desk(settings: JobSettings, client: Client, nursery: trio.Nursery) -> JobDesk | JobFault:
+def _open_desk(settings: JobSettings, client: Client, nursery: trio.Nursery) -> BatchApi | JobFault:
     try:
-        key, book = _open_wallet(settings), JobBook(Path(settings.folder), settings.limit)
-        return JobDesk(client, key, book, settings.models, nursery)
+        key = _open_wallet(settings)
+        book = JobBook(Path(settings.folder), settings.limit, settings.api_keys)
+        return BatchApi(JobDesk(client, key, book, settings.models, nursery), nursery)
     except Exception as error:  # noqa: BLE001
         # Boundary: callers learn the cause, instead of waiting for a child that ends at each start.
         fault = describe_fault(error)

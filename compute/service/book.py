@@ -8,6 +8,7 @@ import fcntl
 import os
 import shutil
 import sqlite3
+from collections import Counter
 from dataclasses import dataclass, replace
 from pathlib import Path
 from typing import Any, Final
@@ -15,6 +16,7 @@ from typing import Any, Final
 from compute.fitting.api import FitOptions
 from p2p_aios.codec import schema
 from p2p_aios.errors import Invalid
+from p2p_aios.types.batch_api import KeyName, SpendingKeys
 from p2p_aios.types.node_jobs import (
     ENDED,
     JobFault,
@@ -54,24 +56,30 @@ class BookedJob:
     options: FitOptions | None = None
     """Of a training. Their base is from `ServedModels.resolve_base`."""
     trials: JobTrials = ()
+    owner: KeyName = ""
+    """The API key whose limit it also counts for. Empty for a job of the operator."""
 
 
 class JobBook:
-    def __init__(self, root: Path, limit: Amount) -> None:
+    def __init__(self, root: Path, limit: Amount, keys: SpendingKeys) -> None:
         """It waits until an earlier process has let go of the folder."""
         self.root, self._limit = root, limit
+        self._key_limits = {key.name: key.limit for key in keys}
         fcntl.flock(os.open(root / "jobs.lock", os.O_RDWR | os.O_CREAT, 0o600), fcntl.LOCK_EX)
-        self._database = sqlite3.connect(root / "jobs.sqlite")
-        self._database.execute("PRAGMA journal_mode = WAL")
-        self._database.execute("PRAGMA synchronous = FULL")
-        self._database.execute("CREATE TABLE IF NOT EXISTS job (id PRIMARY KEY, cost, open, entry)")
-        self._spent = self._database.execute("SELECT SUM(cost) FROM job").fetchone()[0] or 0
+        self.database = sqlite3.connect(root / "jobs.sqlite")
+        self.database.execute("PRAGMA journal_mode = WAL")
+        self.database.execute("PRAGMA synchronous = FULL")
+        self.database.execute(
+            "CREATE TABLE IF NOT EXISTS job (id PRIMARY KEY, cost, open, entry, owner)"
+        )
+        costs = self.database.execute("SELECT owner, SUM(cost) FROM job GROUP BY owner")
+        self._spent = Counter[str](dict(costs))
 
     def folder(self, id: Hash) -> Path:
         return self.root / id.hex()
 
     def find(self, id: Hash) -> BookedJob | None:
-        row = self._database.execute("SELECT entry FROM job WHERE id = ?", (id,)).fetchone()
+        row = self.database.execute("SELECT entry FROM job WHERE id = ?", (id,)).fetchone()
         return None if row is None else schema.decode(BookedJob, row[0])
 
     def get(self, id: Hash) -> BookedJob:
@@ -89,39 +97,47 @@ class JobBook:
                 shutil.rmtree(folder)
             elif not job.state.is_open:
                 (folder / ENDED).touch()
-        rows = self._database.execute("SELECT id FROM job WHERE open ORDER BY rowid")
+        rows = self.database.execute("SELECT id FROM job WHERE open ORDER BY rowid")
         return [id for (id,) in rows]
 
     def add(self, job: BookedJob) -> None:
-        with self._database:
-            entry = schema.encode(job)
-            self._database.execute("INSERT INTO job VALUES (?, 0, 1, ?)", (job.id, entry))
+        with self.database:
+            row = job.id, schema.encode(job), job.owner
+            self.database.execute("INSERT INTO job VALUES (?, 0, 1, ?, ?)", row)
 
     def note(self, id: Hash, **changes: Any) -> None:
         before = self.get(id)
         if (job := replace(before, **changes)) == before:
             return
-        with self._database:
-            self._database.execute(
+        with self.database:
+            self.database.execute(
                 "UPDATE job SET cost = ?, open = ?, entry = ? WHERE id = ?",
                 (job.cost, job.state.is_open, schema.encode(job), id),
             )
-        self._spent += job.cost - before.cost
+        self._spent[job.owner] += job.cost - before.cost
         if not job.state.is_open and self.folder(id).exists():
             (self.folder(id) / ENDED).touch()
 
     def reserve(self, id: Hash, cost: int) -> None:
         """Let a job cost so much in all. Raises Invalid(`jobs_limit_reached`)."""
-        if (more := cost - self.get(id).cost) > 0:
-            self.require_room(more)
+        job = self.get(id)
+        if (more := cost - job.cost) > 0:
+            self.require_room(more, job.owner)
             self.note(id, cost=cost)
 
-    def require_room(self, amount: int) -> None:
+    def require_room(self, amount: int, owner: str) -> None:
         """Raises Invalid(`jobs_limit_reached`)."""
-        if amount > (left := Amount(max(0, self._limit - self._spent))):
-            raise Invalid(
-                "jobs_limit_reached",
-                f"the job needs at least {format_amount(Amount(amount))} AIOS, but only "
-                f"{format_amount(left)} of the node's {format_amount(self._limit)} are left; its "
-                "operator can raise jobs.limit",
-            )
+        if owner:
+            limit = self._key_limits.get(owner, _NOTHING)
+            _check_limit(amount, self._spent[owner], limit, "this API key's", "it in jobs.api_keys")
+        _check_limit(amount, self._spent.total(), self._limit, "the node's", "jobs.limit")
+
+
+def _check_limit(amount: int, spent: int, limit: Amount, whose: str, setting: str) -> None:
+    if amount > (left := Amount(max(0, limit - spent))):
+        raise Invalid(
+            "jobs_limit_reached",
+            f"the job needs at least {format_amount(Amount(amount))} AIOS, but only "
+            f"{format_amount(left)} of {whose} limit of {format_amount(limit)} are left; the "
+            f"operator can raise {setting}",
+        )

@@ -22,7 +22,6 @@ from p2p_aios.types.node_jobs import (
     INPUT,
     GetJobResults,
     JobAnswer,
-    JobQuestion,
     JobResults,
     JobTicket,
     NodeJobState,
@@ -52,27 +51,42 @@ class JobDesk:
         """The open jobs of the book go on in `nursery`."""
         self._client, self._book, self._nursery = client, book, nursery
         models = ServedModels(client, allowed, book.root)
-        self._means = JobMeans(client, key, book, models, trio.CapacityLimiter(RUNNING_JOBS_MAX))
-        self._taking = trio.Lock()
+        self.means = JobMeans(client, key, book, models, trio.CapacityLimiter(RUNNING_JOBS_MAX))
+        self.taking = trio.Lock()
+        """Held from `require_room` to `add`."""
         self._open: dict[Hash, ServedJob] = {}
         for id in book.recover():
             self._begin(id, is_resumed=True)
 
-    async def answer(self, question: JobQuestion) -> JobAnswer:
+    async def answer(self, question: RunRows | GetJobResults | JobTicket) -> JobAnswer:
         try:
             match question:
                 case RunRows():
-                    async with self._taking:
+                    async with self.taking:
                         return JobTicket(await self._take(question))
                 case GetJobResults():
                     return await self._tell(question)
                 case JobTicket(id):
-                    if id in self._open:
-                        self._open[id].cancel()
+                    self.cancel(id)
                     return await self._tell(GetJobResults(id, CANCEL_WAIT_MS, limit=0))
         except Exception as error:  # noqa: BLE001
             # Boundary: one call must not end the jobs of others.
             return describe_fault(error)
+
+    def require_room(self, owner: str = "") -> None:
+        """For one more job. Raises Invalid(`jobs_limit_reached`), Unavailable(`overloaded`)."""
+        if len(self._open) >= OPEN_JOBS_MAX:
+            raise Unavailable("overloaded", f"{OPEN_JOBS_MAX} jobs are open; try again later")
+        self._book.require_room(1, owner)
+
+    def add(self, job: BookedJob) -> None:
+        """Book and begin a job, after `store_input`."""
+        self._book.add(job)
+        self._begin(job.id, is_resumed=False)
+
+    def cancel(self, id: Hash) -> None:
+        if id in self._open:
+            self._open[id].cancel()
 
     async def _take(self, asked: RunRows) -> Hash:
         """Raises Invalid: `request_id_reused`, `jobs_limit_reached`; Unavailable(`overloaded`)."""
@@ -83,19 +97,16 @@ class JobDesk:
                 why = f"job {id.hex()} has this request_id, and other parameters; choose a new one"
                 raise Invalid("request_id_reused", why)
             return id
-        if len(self._open) >= OPEN_JOBS_MAX:
-            raise Unavailable("overloaded", f"{OPEN_JOBS_MAX} jobs are open; try again later")
-        self._book.require_room(1)
+        self.require_room()
         notes: list[str] = []
         model, options = "", None
         if asked.task is not NodeJobTask.TRAIN:
-            model = await self._means.models.resolve(asked.model, notes.append)
+            model = await self.means.models.resolve(asked.model, notes.append)
         elif (options := read_options(asked.options)).base:
-            options = replace(options, base=self._means.models.resolve_base(options.base))
-        await trio.to_thread.run_sync(self._store_input, id, await self._read_input(asked))
+            options = replace(options, base=self.means.models.resolve_base(options.base))
+        await trio.to_thread.run_sync(self.store_input, id, await self._read_input(asked))
         job = BookedJob(id, request, asked.task, model, asked.text, tuple(notes))
-        self._book.add(replace(job, is_inline=asked.file is None, options=options))
-        self._begin(id, is_resumed=False)
+        self.add(replace(job, is_inline=asked.file is None, options=options))
         return id
 
     async def _read_input(self, asked: RunRows) -> bytes:
@@ -108,7 +119,7 @@ class JobDesk:
             raise Invalid("job_too_large", f"the file may have {INPUT_BYTES_MAX >> 20} MiB")
         return await self._client.get_blob(asked.file, INPUT_BYTES_MAX)
 
-    def _store_input(self, id: Hash, content: bytes) -> None:
+    def store_input(self, id: Hash, content: bytes) -> None:
         self._book.folder(id).mkdir(exist_ok=True)
         replace_file(self._book.folder(id) / INPUT, content)
         sync_folder(self._book.root)
@@ -120,7 +131,7 @@ class JobDesk:
             job = self._book.get(id)
             log.info("job=%s %s cost=%d", id.hex(), job.state.name.lower(), job.cost)
 
-        self._open[id] = ServedJob(self._means, id, is_resumed=is_resumed)
+        self._open[id] = ServedJob(self.means, id, is_resumed=is_resumed)
         self._nursery.start_soon(follow)
 
     async def _tell(self, asked: GetJobResults) -> JobResults:

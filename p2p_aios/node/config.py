@@ -68,6 +68,7 @@ from p2p_aios.documents import FileMalformed, FileMissing, FileUnreadable, read_
 from p2p_aios.errors import Invalid, Unavailable
 from p2p_aios.rpc.config import URLS_MAX, DefaultSchema, RpcLimits
 from p2p_aios.system.paths import expand_home, with_folders
+from p2p_aios.types.batch_api import API_KEYS_MAX, KEY_NAME_BYTES_MAX
 from p2p_aios.types.pretrained import OWNER_PARAMETERS, AllowedBases
 from p2p_aios.types.storage import PRICED_LEAVES
 from p2p_aios.units import Address, Amount, parse_amount
@@ -189,6 +190,16 @@ class ComputeSection:
 
 
 @dataclass(frozen=True, slots=True)
+class ApiKeySection:
+    """A key for OpenAI's Batch API."""
+
+    name: Annotated[str, Size(1, KEY_NAME_BYTES_MAX)]
+    key: Annotated[str, Size(16, 256)] = field(repr=False)
+    limit: str
+    """AIOS that all batches of this name may ever cost, with their fees."""
+
+
+@dataclass(frozen=True, slots=True)
 class JobsSection:
     """The wallet with which the node pays for `job.run`."""
 
@@ -198,6 +209,8 @@ class JobsSection:
     """AIOS that all jobs together may ever cost, with their fees."""
     models: tuple[str, ...] | None = None
     """What callers may name besides the models of the chain. By default `compute.bases`."""
+    api_keys: tuple[ApiKeySection, ...] = ()
+    """Without any, the Batch API is off."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -372,6 +385,20 @@ def _check_jobs(config: NodeConfig, jobs: JobsSection) -> None:
         raise Invalid("config_malformed", "jobs.key must be a key of its own: see `aios key new`")
     parse_amount(jobs.limit)
     config.job_models.check()
+    _check_api_keys(jobs.api_keys, config.rpc.token)
+
+
+def _check_api_keys(keys: tuple[ApiKeySection, ...], token: str) -> None:
+    if len(keys) > API_KEYS_MAX:
+        raise Invalid("config_out_of_range", f"jobs.api_keys has at most {API_KEYS_MAX} keys")
+    names, secrets = {entry.name for entry in keys}, {entry.key for entry in keys} - {token}
+    if min(len(names), len(secrets)) < len(keys):
+        why = "each of jobs.api_keys needs its own name, and its own key, which is not rpc.token"
+        raise Invalid("config_malformed", why)
+    for entry in keys:
+        if not re.fullmatch("[!-~]+", entry.key):
+            raise Invalid("token_malformed", "a key of jobs.api_keys must be ASCII without blanks")
+        parse_amount(entry.limit)
 
 
 def _section(kind: type[S], table: Any, folder: Path, place: str) -> S:
@@ -406,6 +433,10 @@ def _value(hint: Any, value: Any, folder: Path, place: str) -> Any:
         if not isinstance(value, list) or not all(isinstance(item, str) for item in value):
             raise Invalid("config_malformed", f"{place} must be a list of strings")
         return tuple(value)
+    if kind == tuple[ApiKeySection, ...]:
+        if not isinstance(value, list):
+            raise Invalid("config_malformed", f"{place} must be a list of tables: [[{place}]]")
+        return tuple(_section(ApiKeySection, table, folder, f"{place}.") for table in value)
     if kind is Days:
         return _days(value, place)
     if kind is Path and isinstance(value, str):

@@ -108,6 +108,7 @@ listen = {rpc_listen}
 # key = "jobs.pem"                  # the wallet
 # limit = "100"                     # AIOS that all jobs together may cost
 # models = ["sentence-transformers/*"]      # by default compute.bases
+# api_keys = []                     # for OpenAI's Batch API: tables with name, key and limit
 
 # [bitcoin]                         # for a validator that reports dormant bitcoin
 # blocks = "~/.bitcoin/blocks"      # files of Bitcoin Core

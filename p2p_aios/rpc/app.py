@@ -20,6 +20,7 @@ from starlette.websockets import WebSocket
 
 from p2p_aios.codec.url import is_loopback
 from p2p_aios.errors import Invalid, Unavailable
+from p2p_aios.rpc.batch_api import batch_api_routes
 from p2p_aios.rpc.config import RpcConfig
 from p2p_aios.rpc.guests.joining import answer_join
 from p2p_aios.rpc.guests.sign_in import SignIn
@@ -147,7 +148,8 @@ def make_app(
         Route("/blob", blobs.put, methods=["PUT"]),
         Route("/blob/{cid}", blobs.put, methods=["PUT"]),
         Route("/blob/{cid}", blobs.get, methods=["GET"]),
-        Route("/job/{id}/{file}", partial(answer_job_file, service), methods=["GET"]),
+        Route("/job/{id}/{file}", partial(answer_job_file, service, access), methods=["GET"]),
+        *batch_api_routes(service.jobs, access),
         Route("/ipfs/{cid}", gateway.get, methods=["GET", "OPTIONS"]),
         Route("/ipfs/{cid}/{path:path}", gateway.get, methods=["GET", "OPTIONS"]),
         WebSocketRoute("/ws", rpc.open_session),

@@ -63,7 +63,7 @@ async def serve_rpc(
     certificate, standings = certificate_of(config), Standings(backend, rulebook)
     readers = Readership(backend, config.is_private)
     sign_in = SignIn(config, backend.chain_id, standings, certificate, readers)
-    access = AccessControl(config, sign_in)
+    access = AccessControl(config, sign_in, jobs.api_keys if jobs else ())
     service = Service(
         backend,
         feed,

@@ -12,6 +12,8 @@ from enum import IntEnum
 from typing import Annotated, Final, NewType
 
 from p2p_aios.codec.limits import Range, Size, Variants
+from p2p_aios.codec.versions import members_since
+from p2p_aios.types.batch_api import BatchApiCall, BatchApiReply, SpendingKeys
 from p2p_aios.types.pretrained import AllowedBases
 from p2p_aios.types.views import Natural
 from p2p_aios.units import Amount, Cid, Hash
@@ -39,6 +41,7 @@ JobText = Annotated[str, Size(0, 4 * SENTENCE_CHARACTERS_MAX)]
 JobNotes = Annotated[tuple[JobText, ...], Size(0, NOTES_MAX)]
 
 
+@members_since(4, "RERANK")
 class NodeJobTask(IntEnum):
     """The tasks of batches, and training."""
 
@@ -46,6 +49,7 @@ class NodeJobTask(IntEnum):
     PREDICT = 2
     CHAT = 3
     TRAIN = 4
+    RERANK = 5
 
 
 @dataclass(frozen=True, slots=True)
@@ -59,7 +63,7 @@ class RunRows:
     file: Cid | None = None
     """In place of `rows`: CSV, JSON Lines or Parquet, uploaded with `PUT /blob`."""
     text: Annotated[str, Size(0, 256)] = ""
-    """The column to embed. By default the only one, or `text`."""
+    """The column with the texts. By default the only one, or `text`; for `rerank`, `document`."""
     request_id: Annotated[str, Size(1, 256)] | None = None
     """A name of your choice. The same call with it returns the same job, and pays once."""
     options: JsonValue = JSON_NULL
@@ -149,11 +153,13 @@ class JobResults:
 
 
 JobQuestion = Annotated[
-    RunRows | GetJobResults | JobTicket, Variants({1: RunRows, 2: GetJobResults, 3: JobTicket})
+    RunRows | GetJobResults | JobTicket | BatchApiCall,
+    Variants({1: RunRows, 2: GetJobResults, 3: JobTicket, 4: BatchApiCall}),
 ]
 """A ticket alone cancels its job."""
 JobAnswer = Annotated[
-    JobTicket | JobResults | JobFault, Variants({1: JobTicket, 2: JobResults, 3: JobFault})
+    JobTicket | JobResults | JobFault | BatchApiReply,
+    Variants({1: JobTicket, 2: JobResults, 3: JobFault, 4: BatchApiReply}),
 ]
 
 
@@ -182,3 +188,4 @@ class JobSettings:
     token: JobText = field(repr=False)
     log_level: JobText = "INFO"
     log_format: JobText = "text"
+    api_keys: SpendingKeys = ()

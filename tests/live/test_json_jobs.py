@@ -1,18 +1,23 @@
-"""`job.run`, `job.results` and `job.cancel` at a real node with TLS, with tiny models."""
+"""The jobs that a node pays, also by OpenAI's Batch API: at a node with TLS, with tiny models."""
 
+import base64
 import gzip
 import json
 import os
 import re
 import ssl
 import subprocess
+from concurrent.futures import ThreadPoolExecutor
 from contextlib import chdir, contextmanager, suppress
 from dataclasses import replace
 from pathlib import Path
 
 import httpx
+import numpy as np
 import pytest
 import tomlkit
+from openai.types import CreateEmbeddingResponse
+from openai.types.chat import ChatCompletion
 from trio_websocket import open_websocket_url
 
 from p2p_aios.codec.cid import cid_of, format_cid
@@ -27,6 +32,7 @@ from testnet.folder.creation import JOBS_LIMIT, Wish
 from testnet.folder.layout import read_token
 from tests.compute.export.training import TEST, export
 from tests.compute.pretrained.tiny import BERT, write_pretrained
+from tests.live import openai_batches as api
 from tests.live.manual import text_of
 from tests.live.standing_testnet import QUICK_BLOCKS, standing_testnet
 from tests.live.test_batch_jobs import KEYS, ask, wait_until, working, write_inputs
@@ -37,6 +43,7 @@ from tests.rpc.test_rpc_tls import secured
 pytestmark = pytest.mark.slow
 
 EMBED = {"task": "embed", "model": "encoder"}
+API_KEY = {"name": "alice", "key": "the-api-key-of-alice", "limit": "5"}
 
 
 def configure(layout, section, **values):
@@ -46,9 +53,10 @@ def configure(layout, section, **values):
     file.write_text(tomlkit.dumps(config))
 
 
-def add_tls(layout):
+def prepare(layout):
     tls = secured(layout.root / "tls")
     configure(layout, "rpc", tls_certificate=tls.tls_certificate, tls_key=tls.tls_key, niceness=0)
+    configure(layout, "jobs", api_keys=[API_KEY])
 
 
 @pytest.fixture(scope="module")
@@ -60,7 +68,7 @@ def net(tmp_path_factory):
     params, funds = replace(PRESETS["fast"], block_interval_ms=QUICK_BLOCKS), Amount(1000 * AIOS)
     wish = Wish(1, 0, has_ray=False, funds=((KEYS[0].address, funds),), params=params)
     wish = replace(wish, batches=tuple(map(str, bases)))
-    with standing_testnet(root / ".testnet", wish, prepare=add_tls) as net, working(net, 0):
+    with standing_testnet(root / ".testnet", wish, prepare=prepare) as net, working(net, 0):
         assert not services(net)
         yield net
 
@@ -265,3 +273,53 @@ def test_jobs_request_ids_and_the_limit_outlast_a_crash(node, net):
     finally:
         with node.crashed():
             configure(net.layout, "jobs", limit=JOBS_LIMIT)
+
+
+def test_the_client_of_openai_buys_batches_that_verify(node, net, aios, monkeypatch):
+    monkeypatch.setenv("OPENAI_BASE_URL", f"{net.plan.nodes[0].url}/v1")
+    monkeypatch.setenv("OPENAI_API_KEY", API_KEY["key"])
+    aios = replace(aios, variables=aios.variables | {"AIOS_TOKEN": API_KEY["key"]})
+    texts = api.request("a", input="a") + api.request("blank", input=" ")
+    Path("requests.jsonl").write_bytes(
+        texts + api.request("b", input=["a"], encoding_format="base64")
+    )
+    before, names = node.wallet(), {}
+    exec(re.search("```python\n(.*?)```", text_of("reference/batch-api.md"), re.S)[1], names)
+    with names["client"] as client, ThreadPoolExecutor() as pool:
+        embedded = api.retrieve(client, names["batch"].id)
+        assert embedded.request_counts.to_dict() == {"total": 3, "completed": 2, "failed": 1}
+        lines = api.lines_of(client, embedded.output_file_id)
+        plain = CreateEmbeddingResponse.model_validate(lines["a"]["response"]["body"])
+        packed = base64.b64decode(lines["b"]["response"]["body"]["data"][0]["embedding"])
+        assert packed == np.array(plain.data[0].embedding, "<f4").tobytes()
+        verify = "verify", "job", embedded.aios["job"], "--input", "requests.jsonl"
+        assert aios(*verify, "--downloaded", "results.jsonl")["verified"]
+        Path("results.jsonl").write_text(Path("results.jsonl").read_text().replace("0.", "1.", 1))
+        assert aios.run(*verify, "--downloaded", "results.jsonl")[0] == 1
+
+        form = {"type": "json_schema", "json_schema": {"name": "n", "schema": {"enum": [1, 2]}}}
+        chats = api.chat("a") + api.chat("bad", messages=7) + api.chat("b", response_format=form)
+        file, nonce = api.upload(client, chats), node.wallet().nonce
+        (id,) = set(pool.map(lambda _: api.order(client, file, api.CHAT), range(3)))
+        wait_until(lambda: node.wallet().next_nonce > nonce)
+        limit = sum(int(batch.aios["cost"]) for batch in client.batches.list())
+        limit += int(embedded.aios["cost"]) * 3 // 2
+        with node.crashed():
+            configure(net.layout, "jobs", api_keys=[API_KEY | {"limit": format_amount(limit)}])
+        assert api.order(client, file, api.CHAT) == id
+        wait_until(lambda: api.has_ended(client, id))
+        chatted = api.retrieve(client, id)
+        assert [*api.lines_of(client, chatted.error_file_id)] == ["bad"]
+        body = api.lines_of(client, chatted.output_file_id)["b"]["response"]["body"]
+        assert ChatCompletion.model_validate(body).choices[0].message.content in ("1", "2")
+        for name in (chatted.output_file_id, chatted.error_file_id):
+            client.files.content(name).write_to_file(name)
+            assert aios("verify", "job", chatted.aios["job"], "--downloaded", name)["verified"]
+
+        file = embedded.input_file_id
+        ids = [*pool.map(lambda run: api.order(client, file, metadata={"run": run}), "123")]
+        wait_until(lambda: all(api.has_ended(client, id) for id in ids))
+        statuses = sorted(api.retrieve(client, id).status for id in ids)
+        assert statuses == ["completed", "failed", "failed"]
+        cost = sum(int(batch.aios["cost"]) for batch in client.batches.list(limit=2))
+        assert before.balance - node.wallet().balance == cost <= limit

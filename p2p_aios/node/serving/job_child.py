@@ -42,6 +42,7 @@ log = logging.getLogger(__name__)
 class JobChild:
     def __init__(self, settings: JobSettings) -> None:
         self.folder = Path(settings.folder)
+        self.api_keys = settings.api_keys
         self._settings = settings
         self._needed = trio.Event()
         self._numbers = itertools.count()

@@ -11,6 +11,7 @@ import trio
 from p2p_aios.codec import schema
 from p2p_aios.codec.frames import encode_frame
 from p2p_aios.codec.url import format_url
+from p2p_aios.crypto.hashing import sha256
 from p2p_aios.errors import Invalid, require
 from p2p_aios.node.config import NodeConfig, RpcSection
 from p2p_aios.node.metrics import Metrics
@@ -23,6 +24,7 @@ from p2p_aios.node.supervision import Supervisor
 from p2p_aios.rpc.config import RpcConfig
 from p2p_aios.rpc.http.listening import open_listeners, url_of
 from p2p_aios.system.children import public_environment, python_command
+from p2p_aios.types.batch_api import SpendingKey
 from p2p_aios.types.node_jobs import JobSettings
 from p2p_aios.units import Height, parse_amount
 
@@ -83,6 +85,10 @@ def job_settings_of(config: NodeConfig, host: str, port: int) -> JobSettings | N
         require(config.rpc.token, "[jobs] needs a token"),
         config.log.level,
         config.log.format,
+        tuple(
+            SpendingKey(entry.name, sha256(entry.key.encode()), parse_amount(entry.limit))
+            for entry in config.jobs.api_keys
+        ),
     )
 
 

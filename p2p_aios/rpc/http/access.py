@@ -11,6 +11,7 @@ from starlette.requests import HTTPConnection
 from starlette.types import ASGIApp, Receive, Scope, Send
 
 from p2p_aios.codec.url import is_loopback
+from p2p_aios.crypto.hashing import sha256
 from p2p_aios.errors import Invalid
 from p2p_aios.rpc.client_limits import Rates
 from p2p_aios.rpc.config import RpcConfig
@@ -18,6 +19,7 @@ from p2p_aios.rpc.guests.sign_in import TOKEN_PREFIX, SignIn
 from p2p_aios.rpc.http.bodies import refuse
 from p2p_aios.rpc.http.caller import Caller
 from p2p_aios.rpc.http.throttle import ByteThrottle
+from p2p_aios.types.batch_api import SpendingKeys
 
 PAUSE_S_MAX: Final = 20.0
 """Longest pause of a transfer whose client has used too much. Transfers have time limits."""
@@ -31,7 +33,10 @@ OPEN_PATHS: Final = (*_PROBES, "/sign-in")
 class AccessControl:
     """Checks tokens, and counts the recent calls of each client."""
 
-    def __init__(self, config: RpcConfig, sign_in: SignIn | None = None) -> None:
+    def __init__(
+        self, config: RpcConfig, sign_in: SignIn | None = None, api_keys: SpendingKeys = ()
+    ) -> None:
+        self._key_names = {key.digest: key.name for key in api_keys}
         self._token = config.token
         self._trusts_loopback = config.trusts_loopback
         self._sign_in = sign_in
@@ -51,6 +56,11 @@ class AccessControl:
         # Headers are bytes. Starlette always decodes them as Latin-1.
         if self._token and hmac.compare_digest(token.encode("latin-1"), self._token.encode()):
             return Caller(host, is_operator=True, is_exempt=True, has_token=True)
+        # By its hash, so that the time of the search tells nothing about a key.
+        if name := self._key_names.get(sha256(token.encode("latin-1"))):
+            return Caller(
+                host, False, is_own, is_stranger=is_private, has_other_token=True, key_name=name
+            )
         is_other = bool(token) and not token.startswith(TOKEN_PREFIX)
         if self._trusts_loopback and not is_private and _is_local_program(host, headers):
             return Caller(host, is_operator=True, is_exempt=is_own, has_other_token=is_other)

@@ -37,6 +37,7 @@ _STATUS: Final = {
     "origin_wrong": 403,
     "blob_unavailable": 404,
     "unknown_job": 404,
+    "unknown_file": 404,
     "operator_only": 403,
     "path_unsupported": 404,
     "blob_not_cached": 412,
@@ -67,9 +68,13 @@ async def read_body(request: Request, bytes_max: int, seconds_max: float) -> byt
     raise Unavailable("body_too_slow", f"the body did not arrive within {seconds_max} s")
 
 
+def http_status(fault: Invalid | Unavailable) -> int:
+    return _STATUS.get(fault.code, 503 if isinstance(fault, Unavailable) else 400)
+
+
 def refuse(fault: Invalid | Unavailable) -> Response:
     """A JSON-RPC error for the whole message, with a suitable HTTP status."""
-    status = _STATUS.get(fault.code, 503 if isinstance(fault, Unavailable) else 400)
+    status = http_status(fault)
     # The rest of the request is not read, so the connection cannot be used for another one.
     headers = {"connection": "close"}
     if status == 401 or fault.details.get("sign_in"):

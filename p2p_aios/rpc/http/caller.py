@@ -24,6 +24,8 @@ class Caller:
     """Whether the network is private, and it may not read."""
     has_other_token: bool = False
     """Whether it has shown a token that is neither the operator's nor a guest's."""
+    key_name: str = ""
+    """Of the key for the Batch API that it has shown."""
 
     @property
     def is_bonded(self) -> bool:

@@ -11,6 +11,8 @@ from p2p_aios.types.sign_in import members_only
 
 DOORS: Final = {"/health": ("GET", "HEAD"), "/sign-in": ("GET", "POST"), "/join": ("POST",)}
 """The only requests of strangers that reach a handler."""
+KEY_PATHS: Final = ("/v1/files", "/v1/batches", "/job/")
+"""A key for the Batch API opens the paths that begin so. They show only what belongs to it."""
 UNCACHED: Final = {"cache-control": "private, no-store"}
 
 
@@ -24,7 +26,8 @@ class MembersGate:
         method, path = scope["method"], scope["path"]
         if self._readers.is_private:
             send = with_headers(send, UNCACHED)
-        if caller.has_token or (scope["type"] == "http" and method in DOORS.get(path, ())):
+        is_door = method in DOORS.get(path, ()) or (caller.key_name and path.startswith(KEY_PATHS))
+        if caller.has_token or (scope["type"] == "http" and is_door):
             await self._app(scope, receive, send)
         elif caller.is_stranger or not await self._serve(caller, scope, receive, send):
             # Members, too, greet a node in this way before they sign in.

@@ -30,6 +30,7 @@ from p2p_aios.rpc.chain.feed import Feed
 from p2p_aios.rpc.chain.fetches import Fetches
 from p2p_aios.rpc.guests.uploads import UploadQuotas
 from p2p_aios.rpc.http.caller import Caller
+from p2p_aios.types.batch_api import SpendingKeys
 from p2p_aios.types.node_jobs import JobAnswer, JobQuestion
 from p2p_aios.units import Height
 
@@ -41,6 +42,7 @@ class JobService(Protocol):
     """Runs the jobs that the node pays: see `types.node_jobs`."""
 
     folder: Path
+    api_keys: SpendingKeys
 
     async def ask(self, question: JobQuestion) -> JobAnswer: ...
 

@@ -1,0 +1,211 @@
+"""Makes a job of each batch, and lets the batch follow it until the files of results are there."""
+
+import logging
+import re
+import secrets
+import time
+from pathlib import Path
+from typing import Final
+
+import trio
+
+from compute.answers.skills import Json, canonical, malformed
+from compute.batch.api import ENDPOINTS, check_requests, split_output
+from compute.service.batch_api.shelf import KEPT_S, BatchShelf
+from compute.service.book import BookedJob
+from compute.service.course import describe_fault
+from compute.service.desk import JobDesk
+from compute.service.rows import check_format
+from p2p_aios.crypto.hashing import sha256
+from p2p_aios.errors import Invalid, Unavailable
+from p2p_aios.types.batch_api import BATCH_PREFIX
+from p2p_aios.types.node_jobs import INPUT, OUTPUT, JobFault, NodeJobState, NodeJobTask
+from p2p_aios.units import Hash
+
+KEY_OPEN_BATCHES_MAX: Final = 32
+WINDOW_S: Final = 24 * 3600
+FOLLOW_S: Final = 0.5
+RETRY_S: Final = 60.0
+_STATUS: Final = {
+    NodeJobState.PREPARING: "validating",
+    NodeJobState.RUNNING: "in_progress",
+    NodeJobState.CANCELLING: "cancelling",
+    NodeJobState.DONE: "finalizing",
+    NodeJobState.CANCELLED: "cancelled",
+    NodeJobState.FAILED: "failed",
+}
+_WITHOUT_RESULTS: Final = ("cancelling", "cancelled", "failed", "expired")
+_TIMED: Final = ("in_progress", "finalizing", "completed", *_WITHOUT_RESULTS)
+_OPERATORS_MODEL: Final = re.compile("/.*|[0-9a-f]{64}")
+"""`job.run` also takes the whole path of a listed folder, and the id of a training."""
+
+log = logging.getLogger(__name__)
+
+
+class KeyBatches:
+    def __init__(self, desk: JobDesk, shelf: BatchShelf, nursery: trio.Nursery) -> None:
+        """The open batches of the shelf go on in `nursery`."""
+        self._desk, self._shelf, self._nursery = desk, shelf, nursery
+        self._book, self._models = desk.means.book, desk.means.models
+        for owner, batch in shelf.open_batches():
+            if self._book.find(_job_of(batch["id"])) is None:
+                shelf.forget(batch["id"])  # A crash came before its job, and before its answer.
+            else:
+                nursery.start_soon(self._follow, owner, batch["id"])
+
+    async def create(self, owner: str, order: Json, is_retry: bool) -> Json:
+        """OpenAI's clients repeat a request without an idempotency key. So the same order gives
+        the same batch, unless that brings no results, and the user asks again."""
+        async with self._desk.taking:
+            for batch in self._shelf.newest_first(owner, "batch"):
+                is_same = all(batch[name] == value for name, value in order.items())
+                if is_same and (is_retry or batch["status"] not in _WITHOUT_RESULTS):
+                    return batch
+            return await self._take(owner, order)
+
+    def cancel(self, owner: str, id: str) -> Json:
+        """A batch that has ended stays as it is. Raises Invalid(`unknown_job`)."""
+        batch = self._shelf.get(owner, "batch", id)
+        if not self._book.get(_job_of(id)).state.is_open:
+            return batch
+        self._desk.cancel(_job_of(id))
+        return self._refresh(owner, id)
+
+    async def _take(self, owner: str, order: Json) -> Json:
+        file = self._shelf.get(owner, "file", order["input_file_id"])
+        if file["purpose"] != "batch":
+            raise malformed("`input_file_id` must name a file with the purpose batch")
+        self._require_room(owner, file["bytes"])
+        path, endpoint = self._shelf.content(file["id"]), order["endpoint"]
+        name, total, content = await trio.to_thread.run_sync(_read_input, path, endpoint)
+        if _OPERATORS_MODEL.fullmatch(name):
+            raise Invalid("unknown_model", "`model` must be a name, not a path or the id of a job")
+        notes: list[str] = []
+        model = await self._models.resolve(name, notes.append)
+        id, task = Hash(secrets.token_bytes(32)), NodeJobTask[ENDPOINTS[endpoint].name]
+        job = BookedJob(id, sha256(canonical(order)), task, model, "", tuple(notes), owner=owner)
+        await trio.to_thread.run_sync(self._desk.store_input, id, content)
+        batch = _with_job(_new_batch(id, order, name, total), job)
+        # The batch first: no job may spend that its owner cannot see.
+        self._shelf.put(owner, batch, len(content))
+        self._desk.add(job)
+        self._nursery.start_soon(self._follow, owner, batch["id"])
+        return batch
+
+    def _require_room(self, owner: str, size: int) -> None:
+        if sum(name == owner for name, _ in self._shelf.open_batches()) >= KEY_OPEN_BATCHES_MAX:
+            why = f"an API key may have {KEY_OPEN_BATCHES_MAX} open batches; wait until one ends"
+            raise Unavailable("rate_limited", why)
+        self._desk.require_room(owner)
+        self._shelf.require_room(owner, size)
+
+    async def _follow(self, owner: str, id: str) -> None:
+        while True:
+            try:
+                while self._book.get(_job_of(id)).state.is_open:
+                    if time.time() >= self._refresh(owner, id)["expires_at"]:
+                        self._desk.cancel(_job_of(id))
+                    await trio.sleep(FOLLOW_S)
+                return await self._close(owner, self._refresh(owner, id))
+            except Exception as error:  # noqa: BLE001
+                # Boundary: results that are paid for must outlast a full disk.
+                log.error("%s has to wait: %s", id, describe_fault(error).message)
+            await trio.sleep(RETRY_S)
+
+    def _refresh(self, owner: str, id: str) -> Json:
+        before = self._shelf.get(owner, "batch", id)
+        if (batch := _with_job(before, self._book.get(_job_of(id)))) != before:
+            self._shelf.update(batch)
+        return batch
+
+    async def _close(self, owner: str, batch: Json) -> None:
+        job = self._book.get(_job_of(batch["id"]))
+        if job.state is NodeJobState.DONE:
+            try:
+                batch = _with_status(batch | await self._deliver(job, batch), "completed")
+            except Invalid as fault:
+                batch = _with_status(batch | _errors(describe_fault(fault)), "failed")
+        size = sum(file.stat().st_size for file in self._book.folder(job.id).glob("*"))
+        self._shelf.put(owner, batch, size, int(time.time()) + KEPT_S)
+
+    async def _deliver(self, job: BookedJob, batch: Json) -> Json:
+        """Write the files of results. Returns the fields of the batch that tell of them."""
+        folder = self._book.folder(job.id)
+        if not (folder / OUTPUT).exists():
+            raise Invalid("job_expired", "the node no longer has the rows of this job")
+        drafts = {kind: folder / f"{kind}.draft" for kind in ("output", "error")}
+        _, chosen = await self._models.open(ENDPOINTS[batch["endpoint"]], job.model)
+        failed = await trio.to_thread.run_sync(
+            split_output, chosen, folder / INPUT, folder / OUTPUT, drafts["output"], drafts["error"]
+        )
+        total = job.progress.total
+        counts = {"total": total, "completed": total - failed, "failed": failed}
+        fields: Json = {"request_counts": counts}
+        for kind, draft in drafts.items():
+            if draft.stat().st_size:
+                name = f"{batch['id']}_{kind}.jsonl"
+                id = f"file-{sha256(name.encode()).hex()[:32]}"  # the same after a crash
+                self._shelf.add_file(job.owner, id, draft, name, "batch_output")
+                fields[f"{kind}_file_id"] = id
+        return fields
+
+
+def _job_of(batch_id: str) -> Hash:
+    return Hash(bytes.fromhex(batch_id.removeprefix(BATCH_PREFIX)))
+
+
+def _read_input(path: Path, endpoint: str) -> tuple[str, int, bytes]:
+    """The model, the number of requests, and the content. Raises as `check_requests`."""
+    try:
+        check_format(path)
+        return *check_requests(path, endpoint), path.read_bytes()
+    except Invalid as fault:
+        raise Invalid(fault.code, fault.message.replace(str(path), "the input file")) from None
+
+
+def _new_batch(job: Hash, order: Json, model: str, total: int) -> Json:
+    now = int(time.time())
+    return {
+        "id": BATCH_PREFIX + job.hex(),
+        "object": "batch",
+        **order,
+        "model": model,
+        "status": "validating",
+        "errors": None,
+        "output_file_id": None,
+        "error_file_id": None,
+        "created_at": now,
+        "expires_at": now + WINDOW_S,
+        **{f"{status}_at": None for status in _TIMED},
+        "request_counts": {"total": total, "completed": 0, "failed": 0},
+    }
+
+
+def _with_job(batch: Json, job: BookedJob) -> Json:
+    """The batch with the present state of its job."""
+    status = _STATUS[job.state]
+    is_late = time.time() >= batch["expires_at"] and batch["cancelling_at"] is None
+    if status == "cancelling" and (job.error or is_late):
+        status = batch["status"]  # Its owner has not cancelled it, so it will fail or expire.
+    elif status == "cancelled" and is_late:
+        status = "expired"
+    done = 0 if status in _WITHOUT_RESULTS else job.progress.done
+    changes = {
+        "request_counts": batch["request_counts"] | {"completed": done},
+        "aios": {"job": job.id.hex(), "cost": str(job.cost), "notes": list(job.notes)},
+    }
+    return _with_status(batch | changes | (_errors(job.error) if job.error else {}), status)
+
+
+def _with_status(batch: Json, status: str) -> Json:
+    if status == batch["status"]:
+        return batch
+    now = int(time.time())
+    if status == "finalizing" and batch["in_progress_at"] is None:
+        batch = batch | {"in_progress_at": now}
+    return batch | {"status": status, f"{status}_at": now}
+
+
+def _errors(fault: JobFault) -> Json:
+    error = {"code": fault.code, "message": fault.message, "param": None, "line": None}
+    return {"errors": {"object": "list", "data": [error]}}
