@@ -27,7 +27,7 @@ from compute.answers.skills import (
     read_text,
     record,
 )
-from compute.exact.quantize import Int32s, quantize
+from compute.exact.quantize import Float64s, Int32s, quantize
 from compute.exact.token_rows import CUT
 from compute.export.api import TrainedModel, describe_typical, find_odd_values
 from compute.fairness.tally import decide, positive_of
@@ -60,6 +60,11 @@ REASON_CELLS_MAX: Final = 1 << 20
 ODD_VALUES_SCHEMA: Final = array(
     record({"feature": TEXT, "problem": {"enum": ["out_of_range", "missing"]}})
 ) | {"description": "Values unlike those that the model has learned. Check them, and their units."}
+TEXT_FIELDS: Final = {
+    "truncated": {"type": "boolean", "description": "The model has read only the beginning."},
+    "input_tokens": COUNT,
+}
+"""The schemas of what an output says about its text."""
 
 
 def decision_skills(model: TrainedModel) -> list["DecideSkill"]:
@@ -148,23 +153,13 @@ class DecideSkill:
         """threshold: that of abstention."""
         features = self._model.features
         values = softmax(z) if self._classes else decide(features.label, z, None)[:, np.newaxis]
-        ranked = np.argsort(-values[0], kind="stable")[:LISTED_MAX].tolist()
-        chosen = ranked[0]
+        chosen = int(values[0].argmax())
         if self._model.threshold is not None:
             chosen = int(choose_classes(z[:1], positive_of(features))[0])
         whole, *others = values[:, chosen].tolist()
         output: Json = {"decision": whole}
         if self._classes:
-            is_unsure = whole * METRIC_ONE < threshold
-            output = {
-                "decision": None if is_unsure else self._classes[chosen],
-                "probability": round(whole, DECIMALS),
-                "abstained": is_unsure,
-                "classes": [
-                    {"class": self._classes[n], "probability": round(float(values[0, n]), DECIMALS)}
-                    for n in ranked
-                ],
-            }
+            output = class_fields(self._classes, values[0], chosen, threshold)
         if self._is_text:
             is_tokens = isinstance(self._features[0], TokenFeature)
             is_cut = is_tokens and bool((x & CUT).any())
@@ -186,20 +181,41 @@ class DecideSkill:
     def _describe_output(self) -> Json:
         properties: Json = {"decision": {"type": "number"}}
         if self._classes:
-            name = TEXT | _enum(self._classes)
-            properties = {
-                "decision": {"type": ["string", "null"], "description": "Null if it abstains."},
-                "probability": PROBABILITY,
-                "abstained": {"type": "boolean", "description": "It is too unsure to decide."},
-                "classes": array(record({"class": name, "probability": PROBABILITY})),
-            }
+            properties = describe_classes(self._classes)
         if self._is_text:
-            cut = {"type": "boolean", "description": "The model has read only the beginning."}
-            return record(properties | {"truncated": cut, "input_tokens": COUNT})
+            return record(properties | TEXT_FIELDS)
         effect = {"type": "number", "description": "What it adds to the probability or number."}
         unknown = "Features whose value the model has not learned."
         properties["reasons"] = array(record({"feature": TEXT, "effect": effect}))
         return record(properties | {"unknown_values": array(TEXT) | {"description": unknown}})
+
+
+def class_fields(
+    classes: Sequence[str], probabilities: Float64s, chosen: int, threshold: int
+) -> Json:
+    """What an output says about the classes. threshold: that of abstention."""
+    ranked = np.argsort(-probabilities, kind="stable")[:LISTED_MAX].tolist()
+    probability = float(probabilities[chosen])
+    is_unsure = probability * METRIC_ONE < threshold
+    return {
+        "decision": None if is_unsure else classes[chosen],
+        "probability": round(probability, DECIMALS),
+        "abstained": is_unsure,
+        "classes": [
+            {"class": classes[n], "probability": round(float(probabilities[n]), DECIMALS)}
+            for n in ranked
+        ],
+    }
+
+
+def describe_classes(classes: Sequence[str]) -> Json:
+    """The schemas of `class_fields`."""
+    return {
+        "decision": {"type": ["string", "null"], "description": "Null if it abstains."},
+        "probability": PROBABILITY,
+        "abstained": {"type": "boolean", "description": "It is too unsure to decide."},
+        "classes": array(record({"class": TEXT | _enum(classes), "probability": PROBABILITY})),
+    }
 
 
 def list_odd_values(features: FeaturesDocument, rows: Sequence[Json]) -> list[list[Json]]:

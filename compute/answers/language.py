@@ -1,14 +1,17 @@
 """Which skills a transformer has."""
 
 from compute.answers.chat import ChatSkill
+from compute.answers.classification import ClassifySkill
 from compute.answers.completion import CompleteSkill
 from compute.answers.decisions import DecideSkill
 from compute.answers.embedding import EmbedSkill
+from compute.answers.reranking import RerankSkill
 from compute.answers.skills import ModelSkill
 from compute.export.api import TrainedModel
 from compute.models.lora.recipe import LoraRecipe
 from compute.pretrained.api import find_base
 from p2p_aios.errors import require
+from p2p_aios.types.answers import Skill
 from p2p_aios.types.pretrained import PretrainedBase
 
 
@@ -21,8 +24,12 @@ def language_skills(model: TrainedModel) -> list[ModelSkill]:
 
 
 def pretrained_skills(base: PretrainedBase, arithmetic: int) -> list[ModelSkill]:
-    """Raises as `find_base`."""
+    """Raises as `find_base` and `Pretrained.skill`."""
     if not (pretrained := find_base(base)).architecture.is_decoder:
+        if pretrained.skill is Skill.CLASSIFY:
+            return [ClassifySkill(base, arithmetic)]
+        if pretrained.skill is Skill.RERANK:
+            return [RerankSkill(base, arithmetic)]
         return [EmbedSkill(base, arithmetic)]
     if not pretrained.coder.has_template:
         return [CompleteSkill(base, arithmetic)]

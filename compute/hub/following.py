@@ -33,7 +33,7 @@ from p2p_aios.sdk import Client
 from p2p_aios.sdk.chapters import follows_chapter
 from p2p_aios.system.files import try_lock
 from p2p_aios.types.agents import RenewAgent
-from p2p_aios.types.answers import ANSWER_VERSION
+from p2p_aios.types.answers import ANSWER_VERSION, Skill
 from p2p_aios.units import Height
 
 POLL_S: Final = 1.0
@@ -95,12 +95,11 @@ def open_served_folder(folder: Path, modules: Iterable[str] = ()) -> ServedModel
 def open_served_base(
     name: str, on_progress: Callable[[str, float], None] = lambda *_: None
 ) -> ServedModel:
-    """A pretrained model: OWNER/NAME, or a folder. Raises as `open_base` and `embedding_rule`."""
-    from compute.pretrained.api import embedding_rule, open_base
+    """A pretrained model: OWNER/NAME, or a folder. Raises as `open_base` and `check_use`."""
+    from compute.pretrained.api import check_use, embedding_rule, open_base
 
-    pretrained = open_base(name, on_progress)
-    pretrained.check_headless()
-    rule = None if pretrained.architecture.is_decoder else embedding_rule(pretrained)
+    pretrained = open_base(name, on_progress, check=check_use)
+    rule = embedding_rule(pretrained) if pretrained.skill is Skill.EMBED else None
     return ServedModel(pretrained.base, None, None, Height(0), embedding=rule)
 
 
@@ -149,8 +148,11 @@ async def open_registered(
 
 
 async def _read_disputable(client: Client, agent: HubAgent) -> None:
-    if agent.disputable < ANSWER_VERSION and await follows_chapter(client, NAME, 2):
-        agent.disputable = ANSWER_VERSION
+    """Each version of the chapter judges the answers of the same version."""
+    for version in range(agent.disputable + 1, ANSWER_VERSION + 1):
+        if not await follows_chapter(client, NAME, version):
+            return
+        agent.disputable = version
 
 
 @contextmanager

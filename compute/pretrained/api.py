@@ -1,5 +1,6 @@
 """The front door for opening pretrained models."""
 
+from compute.pretrained.alternatives import FOR_CHATS, FOR_IMAGES
 from compute.pretrained.bases import (
     OnStep,
     accept_bases,
@@ -10,9 +11,19 @@ from compute.pretrained.bases import (
     open_base,
     quietly,
 )
+from compute.pretrained.call_syntax import CallSyntax
 from compute.pretrained.config import PREPROCESSOR, read_settings, write_config
 from compute.pretrained.embedding import embedding_rule
-from compute.pretrained.files import Pretrained, open_pretrained
+from compute.pretrained.files import CheckModel, Pretrained, open_pretrained
+from compute.pretrained.pairs import EncodedPair
 from compute.pretrained.template import ChatMessage
 from compute.pretrained.text import ROLES, TextCoder
+from compute.pretrained.uses import (
+    HEAD_UNUSED,
+    check_chats,
+    check_decoder,
+    check_encoder,
+    check_takes_texts,
+    check_use,
+)
 from compute.pretrained.weights import open_tensors

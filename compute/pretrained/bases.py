@@ -7,7 +7,7 @@ from dataclasses import replace
 from pathlib import Path
 from typing import Final
 
-from compute.pretrained.files import Pretrained, open_pretrained
+from compute.pretrained.files import CheckModel, Pretrained, open_pretrained
 from compute.pretrained.text import TextCoder
 from p2p_aios.errors import Invalid
 from p2p_aios.types.pretrained import AcceptedBases, AllowedBases, PretrainedBase
@@ -23,12 +23,21 @@ def quietly(_step: str, _share: float) -> None:
     pass
 
 
-def open_base(name: str, on_progress: OnStep = quietly, size_max: int | None = None) -> Pretrained:
+def open_base(
+    name: str,
+    on_progress: OnStep = quietly,
+    size_max: int | None = None,
+    check: CheckModel | None = None,
+) -> Pretrained:
     """As `open_pretrained`, but the files of a name are hashed only once."""
     key = os.path.abspath(name) if name and os.path.isdir(name) else name
     with _TURN:
         if key not in _BY_NAME:
-            _BY_NAME[key] = open_pretrained(key, on_progress=on_progress, parameters_max=size_max)
+            _BY_NAME[key] = open_pretrained(
+                key, on_progress=on_progress, parameters_max=size_max, check=check
+            )
+        elif check is not None:
+            check(_BY_NAME[key])
         return _BY_NAME[key]
 
 

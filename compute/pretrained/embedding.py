@@ -1,4 +1,4 @@
-"""Reads how sentence-transformers embeds with a model. What is not built is refused by name."""
+"""Reads how sentence-transformers uses a model. What is not built is refused by name."""
 
 import re
 from dataclasses import replace
@@ -8,6 +8,7 @@ from typing import Any, Final
 from compute.exact.transformer.architecture import unsupported
 from compute.pretrained.config import malformed, read_document, read_settings
 from compute.pretrained.files import FindFile, Pretrained
+from compute.pretrained.heads import is_sigmoid, read_length
 from p2p_aios.errors import Invalid
 from p2p_aios.types.pretrained import EmbeddingRule, Pooling
 
@@ -43,14 +44,10 @@ def embedding_rule(
             return EmbeddingRule(Pooling.MEAN, _read_length(pretrained, fetch, {}), False)
         folders = _read_modules(listing)
         whole = read_settings(fetch("config_sentence_transformers.json"))
-        prompts = whole.get("prompts")
-        if isinstance(prompts, dict) and prompts.get(str(whole.get("default_prompt_name"))):
-            raise unsupported("it puts a prompt before each text (default_prompt_name)")
         if whole.get("truncate_dim"):
             raise unsupported("it shortens its vectors (truncate_dim)")
         settings = read_settings(fetch("sentence_bert_config.json"))
-        if settings.get("do_lower_case") and not _ignores_case(pretrained):
-            raise unsupported("it has do_lower_case, but its tokenizer keeps capitals")
+        _check_texts_stay(pretrained, whole, settings)
         if (pooling := fetch(f"{folders[1]}/config.json")) is None:
             raise malformed(f"{folders[1]}/config.json is missing")
         tokens = _read_length(pretrained, fetch, settings)
@@ -58,6 +55,43 @@ def embedding_rule(
         if rule == stated or (length := _read_processing(settings)) is None:
             return rule
         return replace(rule, tokens=min(length, pretrained.architecture.context))
+
+
+def check_cross_encoder(pretrained: Pretrained) -> None:
+    """Newer versions save settings in files that the model's id does not cover, so that no receipt
+    could name them. They must change no score.
+
+    Raises as `open_pretrained`.
+    """
+    head = pretrained.read_head()
+    with pretrained.further_files() as fetch:
+        if (listing := fetch("modules.json")) is None:
+            return
+        if (kinds := _list_modules(listing)[0]) != _MODULES[:1]:
+            raise unsupported(f"its modules are {', '.join(kinds)[:120]}, not only Transformer")
+        whole = read_settings(fetch("config_sentence_transformers.json"))
+        settings = read_settings(fetch("sentence_bert_config.json"))
+        _check_texts_stay(pretrained, whole, settings)
+        if (activation := whole.get("activation_fn")) and is_sigmoid(
+            activation
+        ) != head.has_sigmoid:
+            raise unsupported(
+                "config.json does not name its activation; in a copy, add "
+                f'"sentence_transformers": {{"activation_fn": "{activation}"}}'
+            )
+        tokens = _read_processing(settings) or _read_length(pretrained, fetch, settings)
+        if min(tokens, pretrained.architecture.context) != head.tokens:
+            raise unsupported(f"it cuts a pair to {tokens} tokens, but not by model_max_length")
+
+
+def _check_texts_stay(
+    pretrained: Pretrained, whole: dict[str, Any], settings: dict[str, Any]
+) -> None:
+    prompts = whole.get("prompts")
+    if isinstance(prompts, dict) and prompts.get(str(whole.get("default_prompt_name"))):
+        raise unsupported("it puts a prompt before each text (default_prompt_name)")
+    if settings.get("do_lower_case") and not _ignores_case(pretrained):
+        raise unsupported("it has do_lower_case, but its tokenizer keeps capitals")
 
 
 def _read_processing(settings: dict[str, Any]) -> int | None:
@@ -76,15 +110,20 @@ def _read_processing(settings: dict[str, Any]) -> int | None:
     raise malformed("max_length in processing_kwargs must be a whole number above 1")
 
 
-def _read_modules(path: Path) -> list[str]:
-    """The folder of each."""
+def _list_modules(path: Path) -> tuple[list[str], list[str]]:
+    """The kind of each, and its folder."""
     modules = read_document(path)
     if not isinstance(modules, list) or not all(isinstance(own, dict) for own in modules):
         raise malformed("modules.json must be a list of objects")
     kinds = [re.sub(r"^sentence_transformers\.(\w+\.)*", "", str(m.get("type"))) for m in modules]
+    return kinds, [str(own.get("path", "")) for own in modules]
+
+
+def _read_modules(path: Path) -> list[str]:
+    """The folder of each."""
+    kinds, folders = _list_modules(path)
     if kinds not in (_MODULES[:2], _MODULES):
         raise unsupported(f"its modules are {', '.join(kinds)[:120]}, not {', '.join(_MODULES)}")
-    folders = [str(own.get("path", "")) for own in modules]
     if folders[0] or not _FOLDER.fullmatch(folders[1]):
         raise unsupported("by modules.json, its transformer or its pooling lies elsewhere")
     return folders
@@ -102,15 +141,7 @@ def _read_pooling(path: Path) -> Pooling:
 
 def _read_length(pretrained: Pretrained, fetch: FindFile, settings: dict[str, Any]) -> int:
     tokenizer, most = read_settings(fetch("tokenizer_config.json")), pretrained.architecture.context
-    if tokenizer.get("truncation_side", "right") != "right":
-        raise unsupported("it cuts off the beginning of a long text (truncation_side)")
-    given = settings.get("max_seq_length") or tokenizer.get("model_max_length") or most
-    try:
-        if (tokens := int(min(given, most))) >= 2:
-            return tokens
-    except (TypeError, ValueError):
-        pass
-    raise malformed("max_seq_length and model_max_length must be numbers above 1")
+    return read_length(tokenizer, most, settings.get("max_seq_length"))
 
 
 def _ignores_case(pretrained: Pretrained) -> bool:

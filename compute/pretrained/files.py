@@ -3,20 +3,23 @@
 import hashlib
 import os
 import re
-from collections.abc import Callable, Iterator, Mapping
-from contextlib import AbstractContextManager, contextmanager
+from collections.abc import Callable, Iterable, Iterator, Mapping
+from contextlib import AbstractContextManager, contextmanager, suppress
 from dataclasses import dataclass, replace
+from functools import partial
 from pathlib import Path
-from typing import Any, Final, TypeVar
+from typing import TYPE_CHECKING, Any, Final, TypeVar
 
 from compute.exact.transformer import VERSION
 from compute.exact.transformer.architecture import Architecture, unsupported
 from compute.exact.transformer.decoder import Decoder
 from compute.exact.transformer.encoder import Encoder
+from compute.exact.transformer.heads import SequenceClassifier
 from compute.exact.transformer.image_architecture import ImageArchitecture
 from compute.exact.transformer.image_encoder import ImageEncoder
 from compute.exact.transformer.layers import Tensors
 from compute.exact.transformer.opening import open_model
+from compute.pretrained.alternatives import nearest_to, suggesting
 from compute.pretrained.config import (
     PREPROCESSOR,
     malformed,
@@ -24,15 +27,26 @@ from compute.pretrained.config import (
     read_preprocessor,
     read_settings,
 )
+from compute.pretrained.heads import PretrainedHead, read_head
 from compute.pretrained.text import TOKENIZER, TextCoder
-from compute.pretrained.weights import find_head, open_tensors
+from compute.pretrained.weights import head_among, open_tensors, tensor_names
+from compute.pretrained.wordpiece import VOCABULARY, is_wordpiece
+from p2p_aios.documents import FileMalformed, parse_json
 from p2p_aios.errors import Invalid, Unavailable
+from p2p_aios.types.answers import Skill
 from p2p_aios.types.pretrained import PretrainedBase
 from p2p_aios.units import Hash
 
+if TYPE_CHECKING:
+    from compute.pretrained.hub import HubSnapshot
+
 _M = TypeVar("_M", Encoder, Decoder)
 FindFile = Callable[[str], Path | None]
+CheckModel = Callable[["Pretrained"], object]
+"""Raises Invalid if a model does not fit its use. It may get one whose weights are still absent."""
 SHARDS_MAX: Final = 256
+HEADER_BYTES_MAX: Final = 1 << 18
+"""So much of the weights is read before their download. It names about 2,000 tensors."""
 _OPTIONAL: Final = (
     "tokenizer_config.json",
     "special_tokens_map.json",
@@ -61,6 +75,8 @@ class Pretrained:
     """The same, also without an owner."""
     images: ImageArchitecture | None = None
     """Of a model for images. Each use of its `architecture` or `coder` raises."""
+    head: str | None = None
+    """As `head_among`. None for images: such a model serves only as the base of a new head."""
 
     @property
     def takes_images(self) -> bool:
@@ -93,9 +109,36 @@ class Pretrained:
         return [self.folder / name for name in self.hashes if _SHARD.fullmatch(name)]
 
     @property
-    def head(self) -> str | None:
-        """As `find_head`. None for images: such a model serves only as the base of a new head."""
-        return None if self.takes_images else find_head(self.weights)
+    def skill(self) -> Skill:
+        """What it does with texts as it is. Raises as `read_head`."""
+        if self.head:
+            return Skill.RERANK if self.read_head().is_reranker else Skill.CLASSIFY
+        if not self.architecture.is_decoder:
+            return Skill.EMBED
+        return Skill.CHAT if self.coder.has_template else Skill.COMPLETE
+
+    @property
+    def oldest_arithmetic(self) -> int:
+        """The first version of the exact pass whose programs can open it."""
+        return 2 if VOCABULARY in self.hashes else self.sizes.oldest_arithmetic
+
+    def check_version(self, arithmetic: int) -> None:
+        """Raises Invalid(`pretrained_unsupported`), as the programs of that version do."""
+        if not self.takes_images:
+            self.architecture.check_version(arithmetic)
+        if arithmetic < self.oldest_arithmetic:
+            raise unsupported(f"without {TOKENIZER}, it needs version 2 of the exact pass")
+
+    def settings(self, file: str) -> dict[str, Any]:
+        """Empty unless `id` covers this file. Raises as `read_settings`."""
+        return read_settings(self.folder / file if file in self.hashes else None)
+
+    def read_head(self) -> PretrainedHead:
+        """Raises Invalid: `pretrained_misfit`, `pretrained_unsupported`, `pretrained_malformed`."""
+        if self.head is None:
+            raise Invalid("pretrained_misfit", "this model has no head for texts")
+        config, tokenizer = self.settings("config.json"), self.settings("tokenizer_config.json")
+        return read_head(self.head, config, tokenizer, self.architecture)
 
     def check_headless(self) -> None:
         """Raises Invalid(`pretrained_unsupported`): without its head, it would be another model."""
@@ -106,7 +149,7 @@ class Pretrained:
     def further_files(self, renew: bool = False) -> Iterator[FindFile]:
         """Gives files of the same folder or commit that `id` does not cover."""
         if not self.hub_name:
-            yield lambda file: _existing(self.folder / file)
+            yield partial(_existing, self.folder)
             return
         from compute.pretrained.hub import HubSnapshot
 
@@ -120,6 +163,7 @@ class Pretrained:
         if self.architecture.is_decoder != (kind is Decoder):
             why = "is an encoder, and cannot chat" if kind is Decoder else "is no encoder"
             raise Invalid("pretrained_misfit", f"this model {why}")
+        self.check_version(arithmetic)
         with self._open_tensors() as tensors:
             return open_model(kind, self.architecture, tensors, arithmetic)
 
@@ -129,13 +173,24 @@ class Pretrained:
         with self._open_tensors() as tensors:
             return open_model(ImageEncoder, sizes, tensors, arithmetic)
 
-    def _open_tensors(self) -> AbstractContextManager[Tensors]:
+    def load_classifier(self, arithmetic: int = VERSION) -> SequenceClassifier:
+        """The encoder with its own head. Raises as `read_head` and `load`."""
+        head, sizes = self.read_head(), self.architecture
+        if arithmetic == 1:
+            raise unsupported("its head needs version 2 of the exact pass")
+        with self._open_tensors(head.layout.shapes(sizes.width, len(head.classes))) as tensors:
+            encoder = open_model(Encoder, sizes, tensors, arithmetic)
+            return SequenceClassifier(encoder, head.layout, tensors)
+
+    def _open_tensors(
+        self, head: Mapping[str, tuple[int, ...]] | None = None
+    ) -> AbstractContextManager[Tensors]:
         size = sum(path.stat().st_size for path in self.weights)
         if size > os.sysconf("SC_PAGE_SIZE") * os.sysconf("SC_PHYS_PAGES"):
             raise Unavailable(
                 "memory_exhausted", f"the weights need {size / 1e9:.1f} GB of memory, or more"
             )
-        return open_tensors(self.weights, self.sizes)
+        return open_tensors(self.weights, self.sizes, head)
 
 
 class _ForTexts:
@@ -153,6 +208,7 @@ def open_pretrained(
     renew: bool = False,
     on_progress: Callable[[str, float], None] = lambda *_: None,
     parameters_max: int | None = None,
+    check: CheckModel | None = None,
 ) -> Pretrained:
     """The model in this folder, or else the one with this name on Hugging Face.
 
@@ -160,69 +216,118 @@ def open_pretrained(
     renew: get its newest commit, and mend files of the cache that are damaged.
     on_progress: gets the name of a step, and which share of it is done.
     parameters_max: a larger model is refused before its download.
+    check: it is called before the weights are downloaded, and again with the whole model.
 
     Raises Invalid: `unknown_pretrained`, `pretrained_unsupported`, `pretrained_malformed`;
     Unavailable(`hub_unavailable`); OSError.
     """
     folder = Path(name)
     if name and os.path.isdir(folder):
-        return _read(
-            folder, None, lambda file: _existing(folder / file), on_progress, parameters_max
-        )
-    if isinstance(name, Path) or os.path.isfile(folder):
+        fetch: FindFile = partial(_existing, folder)
+        pretrained = _add_weights(_read(folder, fetch, parameters_max), fetch, on_progress)
+    elif isinstance(name, Path) or os.path.isfile(folder):
         raise Invalid(
             "unknown_pretrained", "a model is a folder with config.json, and this is no folder"
         )
-    # Imported here: a folder needs no client of the hub.
-    from compute.pretrained.hub import HubSnapshot
+    else:
+        # Imported here: a folder needs no client of the hub.
+        from compute.pretrained.hub import HubSnapshot
 
-    snapshot = HubSnapshot(name, renew, on_progress)
-    pretrained = _read(
-        snapshot.folder, snapshot.commit, snapshot.fetch, on_progress, parameters_max
-    )
-    snapshot.remember(pretrained.hashes)
-    named = snapshot.repository
-    return replace(pretrained, repository=named if "/" in named else "", hub_name=named)
+        snapshot = HubSnapshot(name, renew, on_progress)
+        outline = replace(
+            _read(snapshot.folder, snapshot.fetch, parameters_max),
+            commit=snapshot.commit,
+            repository=snapshot.repository if "/" in snapshot.repository else "",
+            hub_name=snapshot.repository,
+        )
+        if check is not None and (names := _peek_names(snapshot)):
+            check(_with_head(outline, names))
+        pretrained = _add_weights(outline, snapshot.fetch, on_progress)
+        snapshot.remember(pretrained.hashes)
+    if check is not None:
+        check(pretrained)
+    return pretrained
 
 
-def _read(
-    folder: Path,
-    commit: str | None,
-    fetch: FindFile,
-    report: Callable[[str, float], None],
-    parameters_max: int | None,
-) -> Pretrained:
-    """The weights come last, so that a model is refused before its long download."""
+def _read(folder: Path, fetch: FindFile, parameters_max: int | None) -> Pretrained:
+    """All but the weights, so that a model is refused before its long download."""
     if (config := fetch("config.json")) is None:
         raise malformed("there is no config.json, so this is no model of transformers")
-    architecture = read_config(config)
+    settings, files = read_settings(config), {config.name: config}
+    lacking: Any = _ForTexts()
+    with suggesting(nearest_to(settings)):
+        architecture = read_config(config)
     if parameters_max is not None and architecture.parameters > parameters_max:
         raise unsupported(f"it has more than {parameters_max:,} parameters")
-    lacking: Any = _ForTexts()
-    files, coder, images = {config.name: config}, lacking, None
-    if isinstance(architecture, ImageArchitecture):
-        files[PREPROCESSOR] = _fetch_needed(fetch, PREPROCESSOR, "AutoImageProcessor")
-        images = read_preprocessor(files[PREPROCESSOR], architecture)
-    else:
-        files[TOKENIZER] = _fetch_needed(fetch, TOKENIZER, "AutoTokenizer")
-        files |= {name: path for name in _OPTIONAL if (path := fetch(name))}
+    with suggesting(nearest_to(settings)):
+        if isinstance(architecture, ImageArchitecture):
+            if (preprocessor := fetch(PREPROCESSOR)) is None:
+                raise _lacking(PREPROCESSOR, "AutoImageProcessor")
+            files[PREPROCESSOR] = preprocessor
+            images = read_preprocessor(preprocessor, architecture)
+            return Pretrained(folder, None, lacking, _hash_files(files), lacking, images=images)
+        files |= _fetch_tokenizer(fetch, settings)
         coder = TextCoder(files, architecture.vocabulary)
-    files |= _fetch_weights(fetch)
+    return Pretrained(folder, None, architecture, _hash_files(files), coder)
+
+
+def _add_weights(
+    outline: Pretrained, fetch: FindFile, report: Callable[[str, float], None]
+) -> Pretrained:
+    with suggesting(nearest_to(outline.settings("config.json"))):
+        files = _fetch_weights(fetch)
+    hashes = {**outline.hashes, **_hash_files(files, report)}
+    pretrained = replace(outline, hashes=dict(sorted(hashes.items())))
+    with open_tensors(pretrained.weights, pretrained.sizes):
+        return _with_head(pretrained, tensor_names(pretrained.weights))
+
+
+def _with_head(pretrained: Pretrained, tensors: Iterable[str]) -> Pretrained:
+    return pretrained if pretrained.takes_images else replace(pretrained, head=head_among(tensors))
+
+
+def _peek_names(snapshot: "HubSnapshot") -> list[str]:
+    """The tensors that a download would bring. Empty if none is due, or they cannot be told.
+
+    The class that config.json names does not tell whether a head was saved.
+    """
+    if (snapshot.folder / _WEIGHTS).is_file():
+        return []
+    is_sharded = (snapshot.folder / _INDEX).is_file()
+    tensors: object = None
+    if is_sharded or (start := snapshot.peek(_WEIGHTS, HEADER_BYTES_MAX)) is None:
+        tensors = read_settings(snapshot.fetch(_INDEX)).get("weight_map")
+    else:
+        # A safetensors file begins with the length of its header, which is JSON.
+        length = int.from_bytes(start[:8], "little")
+        with suppress(FileMalformed, UnicodeDecodeError):
+            tensors = parse_json(start[8 : 8 + length].decode(), float)
+    return sorted(tensors.keys() - {"__metadata__"}) if isinstance(tensors, dict) else []
+
+
+def _hash_files(
+    files: Mapping[str, Path], report: Callable[[str, float], None] = lambda *_: None
+) -> dict[str, str]:
     hashes = {}
     for done, name in enumerate(sorted(files)):
         report("checking the files", done / len(files))
         with files[name].open("rb") as file:
             hashes[name] = hashlib.file_digest(file, "sha256").hexdigest()
-    of_texts = lacking if isinstance(architecture, ImageArchitecture) else architecture
-    pretrained = Pretrained(folder, commit, of_texts, hashes, coder, images=images)
-    with open_tensors(pretrained.weights, architecture):
-        return pretrained
+    return hashes
 
 
-def _fetch_needed(fetch: FindFile, name: str, writer: str) -> Path:
-    if (path := fetch(name)) is None:
-        raise unsupported(f"it has no {name}; `{writer}.save_pretrained` writes one")
-    return path
+def _fetch_tokenizer(fetch: FindFile, config: Mapping[str, Any]) -> dict[str, Path]:
+    files = {name: path for name in (TOKENIZER, *_OPTIONAL) if (path := fetch(name))}
+    if TOKENIZER in files:
+        return files
+    is_plain = is_wordpiece(config, read_settings(files.get("tokenizer_config.json")))
+    if is_plain and not read_settings(fetch("added_tokens.json")) and (path := fetch(VOCABULARY)):
+        return files | {VOCABULARY: path}
+    raise _lacking(TOKENIZER, "AutoTokenizer")
+
+
+def _lacking(name: str, writer: str) -> Invalid:
+    return unsupported(f"it has no {name}; `{writer}.save_pretrained` writes one")
 
 
 def _fetch_weights(fetch: FindFile) -> dict[str, Path]:
@@ -242,8 +347,9 @@ def _fetch_weights(fetch: FindFile) -> dict[str, Path]:
     return files
 
 
-def _existing(path: Path) -> Path | None:
+def _existing(folder: Path, file: str) -> Path | None:
     """Raises Invalid(`pretrained_malformed`)."""
+    path = folder / file
     if os.path.lexists(path) and not path.is_file():
         raise malformed(f"{path.name} is a link to nothing, or no file; copy a model with `cp -rL`")
     return path if path.is_file() else None

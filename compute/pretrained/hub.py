@@ -10,10 +10,11 @@ import os
 import re
 import time
 from collections.abc import Callable, Iterator, Mapping
-from contextlib import contextmanager, suppress
+from contextlib import AbstractContextManager, contextmanager, suppress
 from email.utils import parsedate_to_datetime
 from functools import cache
 from http import HTTPStatus
+from io import BytesIO
 from pathlib import Path
 from typing import Any, BinaryIO, Final
 from urllib.parse import quote
@@ -42,7 +43,7 @@ PAUSE_S: Final = 0.5
 WAIT_S_MAX: Final = 300
 """If a busy hub asks for a longer wait, the download ends."""
 _OWNED: Final = rf"{HUB_PART}/{HUB_PART}"
-_OWNERLESS: Final = rf"(?:distil)?bert-{HUB_PART}"
+_OWNERLESS: Final = rf"(?:(?:distil)?bert|(?:distil|xlm-)?roberta)-{HUB_PART}"
 """Old names of the supported architectures. Another word may be a mistyped folder, or a secret."""
 _NAME: Final = re.compile(
     rf"({_OWNED}|{_OWNERLESS})(?:@({HUB_PART}(?:/{HUB_PART}){{0,3}}))?", re.ASCII
@@ -119,6 +120,20 @@ class HubSnapshot:
                 link.symlink_to(os.path.relpath(blob, path.parent))
                 link.replace(path)
         return path
+
+    def peek(self, file: str, size: int) -> bytes | None:
+        """The first bytes of a file, which are not kept. None if the commit has no such file."""
+        if self._ask(self.commit, file) is None:
+            return None
+        beginning = BytesIO()
+        # If the fault lasts, the download meets it again, and explains it.
+        with suppress(httpx2.HTTPError), self._stream(file, f"0-{size - 1}") as response:
+            response.raise_for_status()
+            for chunk in response.iter_bytes():
+                beginning.write(chunk)
+                if beginning.tell() >= size:
+                    break
+        return beginning.getvalue()[:size]
 
     def remember(self, hashes: Mapping[str, str]) -> None:
         """From now on the revision means this commit, if its files are undamaged.
@@ -227,18 +242,12 @@ class HubSnapshot:
         draft.flush()
 
     def _receive(self, file: str, draft: BinaryIO, size: int) -> None:
-        """The client leaves the token out when it follows a redirection to another host."""
-        headers = build_hf_headers(headers={"Accept-Encoding": "identity"})
-        if draft.tell():
-            headers["Range"] = f"bytes={draft.tell()}-"
-        url, timeout_s = self._url(self.commit, file), constants.HF_HUB_DOWNLOAD_TIMEOUT
         step = f"downloading {file}"
         if size >= LARGE_BYTES:
             step = LongStep(f"{step} of {self.repository} ({size / 10**6:,.0f} MB)")
             log.info("%s", step)
         self._report(step, draft.tell() / size)
-        session = huggingface_hub.get_session()
-        with session.stream("GET", url, headers=headers, timeout=timeout_s) as response:
+        with self._stream(file, f"{draft.tell()}-" if draft.tell() else "") as response:
             response.raise_for_status()
             # A server that ignores the range sends the beginning again.
             at = draft.tell() if response.status_code == HTTPStatus.PARTIAL_CONTENT else 0
@@ -248,6 +257,14 @@ class HubSnapshot:
                 self._report(step, draft.tell() / size)
                 if at >= size:
                     break
+
+    def _stream(self, file: str, span: str) -> AbstractContextManager[httpx2.Response]:
+        """The client leaves the token out when it follows a redirection to another host."""
+        headers = build_hf_headers(headers={"Accept-Encoding": "identity"})
+        if span:
+            headers["Range"] = f"bytes={span}"
+        url, timeout_s = self._url(self.commit, file), constants.HF_HUB_DOWNLOAD_TIMEOUT
+        return huggingface_hub.get_session().stream("GET", url, headers=headers, timeout=timeout_s)
 
     def _url(self, revision: str, file: str) -> str:
         place = f"{quote(revision, safe='')}/{quote(file)}"

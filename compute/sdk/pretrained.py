@@ -17,7 +17,11 @@ from compute.exact.transformer.sampling import ChosenToken, TokenSampling, gener
 from compute.models.lora.recipe import LoraRecipe
 from compute.pretrained.api import (
     ChatMessage,
+    CheckModel,
     Pretrained,
+    check_decoder,
+    check_encoder,
+    check_use,
     embedding_rule,
     find_base,
     open_pretrained,
@@ -25,6 +29,7 @@ from compute.pretrained.api import (
 from p2p_aios.codec.cid import cid_of
 from p2p_aios.documents import FileMalformed, parse_json
 from p2p_aios.errors import Invalid, Unavailable
+from p2p_aios.types.answers import Skill
 from p2p_aios.types.pretrained import EmbeddingRule, Pooling
 
 if TYPE_CHECKING:
@@ -81,7 +86,7 @@ class Embedder:
 
         Raises as `open_pretrained`, `Pretrained.load` and `embedding_rule`.
         """
-        self.pretrained = _opened(model)
+        self.pretrained = _opened(model, _check_embeds if as_published else check_encoder)
         self.rule = EmbeddingRule(Pooling.MEAN, self.pretrained.architecture.context, True)
         if as_published:
             self.rule = embedding_rule(self.pretrained)
@@ -112,7 +117,7 @@ class Assistant:
         """
         tuned = None if isinstance(model, Pretrained) else _tuning_in(model)
         if tuned is None:
-            self.pretrained = _opened(cast(Pretrained | str | Path, model))
+            self.pretrained = _opened(cast(Pretrained | str | Path, model), check_decoder)
             self._decoder, self._id = self.pretrained.load(Decoder, arithmetic), self.pretrained.id
             _warn_of_head(self.pretrained)
         elif (recipe := tuned.family.recipe_of(LoraRecipe)) is None or not recipe.is_chat:
@@ -166,7 +171,8 @@ class Assistant:
         The first answer of the other version of the exact pass loads the model a second time.
         Raises as `answer`, for the messages.
         """
-        is_other = answer.arithmetic != self._arithmetic and answer.arithmetic in (1, VERSION)
+        versions = self.pretrained.oldest_arithmetic, VERSION
+        is_other = answer.arithmetic != self._arithmetic and answer.arithmetic in versions
         if is_other and self._id == self.pretrained.id:
             if self._other_version is None:
                 self._other_version = Assistant(self.pretrained, arithmetic=answer.arithmetic)
@@ -212,8 +218,13 @@ def _warn_of_head(pretrained: Pretrained) -> None:
         warnings.warn(f"the model's head {head!r} is not used", stacklevel=3)
 
 
-def _opened(model: Pretrained | str | Path) -> Pretrained:
-    return model if isinstance(model, Pretrained) else open_pretrained(model)
+def _check_embeds(pretrained: Pretrained) -> None:
+    check_encoder(pretrained)
+    check_use(pretrained, Skill.EMBED)
+
+
+def _opened(model: Pretrained | str | Path, check: CheckModel) -> Pretrained:
+    return model if isinstance(model, Pretrained) else open_pretrained(model, check=check)
 
 
 def export_merged(model: "TrainedModel", out: Path, warn: Callable[[str], None]) -> None:
@@ -235,17 +246,25 @@ def describe_pretrained(pretrained: Pretrained, warn: Callable[[str], None]) -> 
         "folder": str(pretrained.folder),
     }
     try:
-        pretrained.check_headless()
-        if fields["kind"] == "encoder":
-            rule = embedding_rule(pretrained, renew=True)
-            fields |= {
-                "pooling": rule.pooling.name.lower(),
-                "text_tokens": rule.tokens,
-                "normalizes": rule.normalizes,
-            }
+        if not pretrained.takes_images:
+            fields |= _describe_skill(pretrained)
     except (Invalid, Unavailable) as fault:
         warn(f"agents and batch jobs cannot use it as it is: {fault.message}")
     return fields
+
+
+def _describe_skill(pretrained: Pretrained) -> dict[str, object]:
+    if pretrained.skill is Skill.EMBED:
+        rule = embedding_rule(pretrained, renew=True)
+        pooling = rule.pooling.name.lower()
+        return {"pooling": pooling, "text_tokens": rule.tokens, "normalizes": rule.normalizes}
+    if pretrained.head is None:
+        return {}
+    check_use(pretrained)
+    if (head := pretrained.read_head()).is_reranker:
+        score = "sigmoid" if head.has_sigmoid else "logit"
+        return {"head": "reranker", "score": score, "text_tokens": head.tokens}
+    return {"head": "classifier", "classes": list(head.classes), "text_tokens": head.tokens}
 
 
 def _describe_sizes(pretrained: Pretrained) -> dict[str, object]:

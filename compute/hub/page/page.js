@@ -63,6 +63,7 @@ const gap = (value) => value?.toFixed(3) ?? "unknown";
 
 function headline(output) {
   if (output.abstained) return "No decision: the model is too unsure.";
+  if ("score" in output) return `Score: ${digits(output.score)}`;
   if (output.embedding) return `${output.embedding.slice(0, 6).map((n) => n.toFixed(4)).join(", ")}, … (${output.embedding.length} numbers)`;
   return typeof output.decision === "number" ? digits(output.decision) : output.text ?? output.decision;
 }

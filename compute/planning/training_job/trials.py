@@ -21,7 +21,16 @@ from compute.planning.training_job.examples import (
     as_wishes,
     prepare_examples,
 )
-from compute.pretrained.api import OnStep, open_base, quietly
+from compute.planning.wishes import wrong_wish
+from compute.pretrained.api import (
+    FOR_CHATS,
+    HEAD_UNUSED,
+    OnStep,
+    Pretrained,
+    check_takes_texts,
+    open_base,
+    quietly,
+)
 from p2p_aios.codec import schema
 from p2p_aios.codec.cid import cid_of
 from p2p_aios.errors import Invalid
@@ -43,9 +52,10 @@ def plan_training(
     `training_too_large`, and as `load_table`, `choose_features` and `open_base`.
     """
     as_wishes(options)  # A wrong option is refused before any download.
-    if options.base:
-        open_base(options.base, on_step)
     warnings: list[str] = []
+    check = check_takes_texts if options.label else _check_learns_chats
+    if options.base and open_base(options.base, on_step, check=check).head:
+        warnings.append(HEAD_UNUSED)
     on_step("preparing the rows", 0)
     examples = prepare_examples(source, options, warnings.append)
     on_step("preparing the rows", 0.7)
@@ -63,6 +73,12 @@ def plan_training(
     on_step("preparing the rows", 1)
     notes = (*examples.notes, *_describe(trials))
     return FitPlan(options, examples.rows.features, trials, blobs, notes, tuple(warnings))
+
+
+def _check_learns_chats(pretrained: Pretrained) -> None:
+    check_takes_texts(pretrained)
+    if not pretrained.architecture.is_decoder:
+        raise wrong_wish("label", f"is needed: an encoder cannot learn chats. {FOR_CHATS}")
 
 
 def _choose_trials(examples: TrainingExamples, options: FitOptions) -> list[TrialSettings]:

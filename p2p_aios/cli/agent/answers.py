@@ -44,6 +44,9 @@ def _known_fields(output: dict[str, Any]) -> dict[str, str]:
         first = ", ".join(f"{value:.4f}" for value in output["embedding"][:SHOWN_NUMBERS])
         shown = f"{first}, … ({len(output['embedding'])} numbers; --json has all)"
         return {"embedding": shown} | ({"warning": _CUT} if output.get("is_cut") else {})
+    if "score" in output:
+        warning = {"warning": _CUT} if output.get("is_cut") else {}
+        return {"score": f"{output['score']:.6g}"} | warning
     if "items" in output:
         return {"items": _ranked(output["items"], "item") or "there are no others"}
     decision = output["decision"]

@@ -79,6 +79,7 @@ def ask_agent(
     aios agent ask intents "My card has not arrived" --receipt answer.json
     aios agent ask income -s age=39 -s hours=40 -s education=Masters
     aios agent ask shop "1008, 1034" -s top=3
+    aios agent ask ranker -s query="lost card" -s document="How to block a card"
     aios agent ask leaves --image photo.jpg
     """
     from compute.sdk.agents import HubClient, open_purse

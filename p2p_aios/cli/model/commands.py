@@ -22,7 +22,7 @@ from p2p_aios.cli.model.options import (
     ModelThresholdOption,
     ReplaceOption,
 )
-from p2p_aios.cli.model.pretrained import chat, pull
+from p2p_aios.cli.model.pretrained import ONLY_TRAINED, chat, classify, is_pretrained, pull
 from p2p_aios.cli.model.recommending import recommend
 from p2p_aios.cli.shell.display import emit_fields, emit_json, warn
 from p2p_aios.cli.shell.files import open_output
@@ -212,7 +212,8 @@ def predict(
     """Predict the label of each row of a table, with the probability of each class, if any.
 
     The rows keep their order. Values unlike those that the model has learned are counted in
-    warnings. A model of images takes a folder, one image, or a table with their paths.
+    warnings. A model of images takes a folder, one image, or a table with their paths. A
+    pretrained classifier (OWNER/NAME of Hugging Face, or its folder) reads the column --text.
 
     \b
     aios model predict model new.csv -o predictions.csv
@@ -227,6 +228,11 @@ def predict(
         check_output(out, file, Path(model), flags.features)
         if out.suffix.lower() in NOT_CSV:
             raise typer.BadParameter(f"the predictions are CSV: name the file {out.stem}.csv")
+    if is_pretrained(model):
+        if last or flags.features or flags.modules or positive or threshold is not None:
+            raise typer.BadParameter(ONLY_TRAINED)
+        classify(model, file, out, reading.options(), kept or (), escape_formulas)
+        return
     trained = flags.load(model, last=last).with_decision(positive, threshold)
     # A bar would mix with predictions on the terminal.
     table_bar = open_progress("predicting") if out else nullcontext(lambda _: None)

@@ -1,20 +1,28 @@
-"""`aios model pull` and `aios model chat`."""
+"""`aios model pull`, `aios model chat`, and `aios model predict` with a pretrained classifier."""
 
+import os
+import shutil
 import sys
-from collections.abc import Iterator
-from contextlib import suppress
+from collections.abc import Iterator, Sequence
+from contextlib import ExitStack, suppress
 from dataclasses import asdict
+from pathlib import Path
+from tempfile import TemporaryDirectory
 from typing import TYPE_CHECKING, Annotated, Final
 
 import typer
 
+from p2p_aios.cli.agent.options import is_pretrained_name
 from p2p_aios.cli.model.options import ModelFlags
 from p2p_aios.cli.shell.arguments import checked
 from p2p_aios.cli.shell.display import emit_fields, emit_json
-from p2p_aios.cli.shell.progress import open_steps
+from p2p_aios.cli.shell.files import open_output
+from p2p_aios.cli.shell.progress import open_row_progress, open_steps
 from p2p_aios.cli.shell.session import current
 from p2p_aios.errors import Invalid
 from p2p_aios.system.terminal import say, say_piece, warn
+from p2p_aios.tables.options import TableOptions
+from p2p_aios.types.batches import BatchTask
 
 if TYPE_CHECKING:
     from compute.sdk.pretrained import ChatAnswer
@@ -27,6 +35,9 @@ PretrainedArgument = Annotated[
     ),
 ]
 LINE_BYTES_MAX: Final = 1 << 20
+ONLY_TRAINED: Final = (
+    "a pretrained model takes no --last, --features, --allow-module, --positive or --threshold"
+)
 
 
 def pull(model: PretrainedArgument) -> None:
@@ -89,6 +100,7 @@ def chat(
     aios model chat ./my-model -m "Name three colours." --temperature 0.7 --seed 1 --json
     """
     from compute.export.api import is_model_folder
+    from compute.pretrained.api import check_chats
     from compute.sdk.pretrained import Assistant, TokenSampling, open_pretrained
 
     sampling = checked(TokenSampling)(temperature, top_p, seed)
@@ -98,7 +110,7 @@ def chat(
         warn("--seed and --top-p have no effect without a --temperature")
     tuned = ModelFlags().load(model) if is_model_folder(model) else None
     with open_steps() as show:
-        opened = tuned or open_pretrained(model, on_progress=show)
+        opened = tuned or open_pretrained(model, on_progress=show, check=check_chats)
         show("loading the model", 0)
         assistant = Assistant(opened)
     is_typed = message is None and sys.stdin.isatty()
@@ -117,6 +129,44 @@ def chat(
             continue
         _end_answer(answer, tokens_max)
         history = [*asked, {"role": "assistant", "content": answer.text}]
+
+
+def is_pretrained(model: str) -> bool:
+    """Whether it is a folder of transformers, or a name of Hugging Face."""
+    from compute.export.api import is_model_folder
+
+    if os.path.isdir(model):
+        return os.path.isfile(Path(model, "config.json")) and not is_model_folder(model)
+    # If its first part is a folder, it is a mistyped path.
+    return is_pretrained_name(model) and not os.path.isdir(model.partition("/")[0])
+
+
+def classify(
+    model: str,
+    file: Path,
+    out: Path | None,
+    table: TableOptions,
+    kept: Sequence[str],
+    escapes: bool,
+) -> None:
+    """Write the CSV that `aios job run predict --local` does."""
+    from compute.sdk.batches import ReadingOptions, open_batch
+
+    options = ReadingOptions(keep=tuple(kept), table=table, escapes_formulas=escapes)
+    with ExitStack() as stack:
+        output = stack.enter_context(open_output(out))
+        draft = Path(stack.enter_context(TemporaryDirectory()), "predictions.csv")
+        with open_steps() as show:
+            opening = open_batch(BatchTask.PREDICT, file, model, draft, options, on_progress=show)
+            batch = stack.enter_context(opening)
+        with open_row_progress("predicting") as bar:
+            summary = batch.run_here(bar)
+        with draft.open("rb") as predictions:
+            shutil.copyfileobj(predictions, output)
+    for note in batch.notes:
+        warn(note)
+    if out is not None:
+        emit_fields({"file": str(out), "rows": summary.rows})
 
 
 def _read_typed() -> Iterator[str]:

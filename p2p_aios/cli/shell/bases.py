@@ -7,11 +7,14 @@ from typing import TYPE_CHECKING, Final
 import typer
 
 from p2p_aios.cli.shell.progress import open_steps
+from p2p_aios.errors import Invalid
 from p2p_aios.system.paths import with_folders
+from p2p_aios.system.terminal import warn
 from p2p_aios.types.pretrained import OWNER_PARAMETERS, TABLES_ONLY, AcceptedBases, AllowedBases
 
 if TYPE_CHECKING:
     from compute.features.api import FeaturesDocument
+    from compute.pretrained.api import CheckModel, Pretrained
 
 LABEL_HELP: Final = "The column to predict. Chats in a common form need none."
 
@@ -53,12 +56,41 @@ def choose_label(label: str | None, base: str | None) -> str:
     """It gets the base first. Raises as `open_pretrained`."""
     from compute.planning.api import CHATS
 
-    if base:
-        from compute.pretrained.api import open_base
+    missing = "name the column to predict with --label"
+    if not base:
+        if label is None:
+            raise typer.BadParameter(missing)
+        return label
+    from compute.pretrained.api import FOR_CHATS, check_takes_texts
 
-        with open_steps() as show:
-            if open_base(base, show).architecture.is_decoder:
-                return label or CHATS
-    if label is None:
-        raise typer.BadParameter("name the column to predict with --label")
-    return label
+    def check(pretrained: "Pretrained") -> None:
+        check_takes_texts(pretrained)
+        if label is None and not pretrained.architecture.is_decoder:
+            raise typer.BadParameter(f"{missing}: an encoder cannot learn chats. {FOR_CHATS}")
+
+    _fetch_for_training(base, check)
+    return label or CHATS
+
+
+def fetch_study_base(base: str, has_text: bool, is_tuned: bool) -> None:
+    """Raises Invalid: `pretrained_misfit`, `wish_malformed`, and as `open_pretrained`."""
+    from compute.pretrained.api import FOR_IMAGES, check_encoder
+
+    def check(pretrained: "Pretrained") -> None:
+        if pretrained.takes_images and not is_tuned:
+            return
+        check_encoder(pretrained)
+        if not has_text:
+            why = f"this base reads texts; give --text and --label. {FOR_IMAGES}"
+            raise Invalid("wish_malformed", why)
+
+    _fetch_for_training(base, check)
+
+
+def _fetch_for_training(base: str, check: "CheckModel") -> None:
+    from compute.pretrained.api import HEAD_UNUSED, open_base
+
+    with open_steps() as show:
+        pretrained = open_base(base, show, check=check)
+    if pretrained.head:
+        warn(f"warning: {HEAD_UNUSED}")

@@ -11,8 +11,9 @@ from typing import TYPE_CHECKING, Annotated, Any
 import typer
 
 from p2p_aios.cli.shell.arguments import KeyOption, PassphraseOption, checked, unlock
+from p2p_aios.cli.shell.bases import fetch_study_base
 from p2p_aios.cli.shell.display import emit_json
-from p2p_aios.cli.shell.progress import open_steps, print_progress
+from p2p_aios.cli.shell.progress import print_progress
 from p2p_aios.cli.shell.session import ask, current
 from p2p_aios.cli.shell.table_options import TableReading
 from p2p_aios.cli.study.printing import print_report
@@ -109,10 +110,7 @@ class StudyOptions:
         from compute.sdk.studies import order_study
 
         if base := asked.get("base"):
-            from compute.pretrained.api import open_base
-
-            with open_steps() as show:  # It may be a download.
-                open_base(base, show)
+            fetch_study_base(base, bool(asked.get("text")), asked.get("model") == "lora")
         order = order_study(
             kind, self.where, derive=self.derive, purpose=self.purpose, table=self.table, **asked
         )

@@ -60,12 +60,14 @@ class Hub:
             told["X-Linked-Etag"] = f'"{hashlib.sha256(body).hexdigest()}"'
             told |= {"X-Linked-Size": len(body), "Location": f"{self.storage_url}/storage/{file}"}
             return 302, told, b"", 0
-        start = int(headers.get("Range", "bytes=0-")[6:-1]) if self.has_ranges else 0
-        body = (body[::-1] if self.is_lying else body)[start:]
+        span = headers.get("Range", "bytes=0-") if self.has_ranges else "bytes=0-"
+        first, last = span.removeprefix("bytes=").split("-")
+        start, end = int(first), int(last or len(body)) + 1
+        body = (body[::-1] if self.is_lying else body)[start:end]
         sent = min(limit for limit in (len(body), self.budget, self.step) if limit is not None)
         if self.budget is not None:
             self.budget -= sent
-        return (206 if start else 200), {}, body, sent
+        return (206 if start or last else 200), {}, body, sent
 
 
 @contextmanager

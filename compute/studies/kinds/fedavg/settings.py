@@ -157,13 +157,16 @@ def _check_choice(
 
 
 def _with_base(settings: NetworkSettings, name: str, max_tokens: int | None) -> NetworkSettings:
-    from compute.pretrained.api import open_base
+    from compute.pretrained.api import Pretrained, open_base
 
-    pretrained = open_base(name)
-    _refuse((pretrained.takes_images, "--model lora needs a --base for texts, not for images"))
+    def check(base: Pretrained) -> None:
+        _refuse((base.takes_images, "--model lora needs a --base for texts, not for images"))
+        why = "--base must be an encoder: a study learns no chats; a task does"
+        _refuse((base.architecture.is_decoder, why))
+
+    pretrained = open_base(name, check=check)
     sizes = pretrained.architecture
     _refuse(
-        (sizes.is_decoder, "--base must be an encoder: a study learns no chats; a task does"),
         ((max_tokens or 0) > sizes.context, f"--max-tokens can be at most {sizes.context} here"),
         ((settings.lora_layers or 0) > sizes.layers, f"--lora-layers must be 0 to {sizes.layers}"),
     )

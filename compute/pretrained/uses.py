@@ -1,0 +1,75 @@
+"""Whether a pretrained model can do what is asked of it. No check needs its weights.
+
+So each can be the `check` of `open_pretrained`, which refuses a model before its download.
+"""
+
+from typing import Final
+
+from compute.pretrained.alternatives import FOR_SKILL, nearest_to, suggesting
+from compute.pretrained.embedding import check_cross_encoder, embedding_rule
+from compute.pretrained.files import Pretrained
+from p2p_aios.errors import Invalid
+from p2p_aios.types.answers import Skill
+from p2p_aios.types.pretrained import EmbeddingRule
+
+HEAD_UNUSED: Final = "the base's own head and its classes are left out; only its layers are used"
+_KINDS: Final = {
+    Skill.CHAT: "a decoder",
+    Skill.COMPLETE: "a decoder",
+    Skill.EMBED: "an encoder without a head",
+    Skill.CLASSIFY: "a classifier",
+    Skill.RERANK: "a reranker",
+}
+
+
+def check_use(
+    pretrained: Pretrained, skill: Skill | None = None, stated: EmbeddingRule | None = None
+) -> None:
+    """Check that it has this skill as it is, without a fine-tuning.
+
+    skill: by default its own, with texts. stated: as in `embedding_rule`.
+    Raises Invalid: `pretrained_misfit`, `chat_template_missing`, and as `embedding_rule`.
+    """
+    if pretrained.takes_images:
+        if skill is Skill.EMBED:
+            return
+        skill = skill or Skill.EMBED
+    if skill is Skill.CHAT:
+        check_chats(pretrained)
+    with suggesting(FOR_SKILL[skill] if skill else nearest_to(pretrained.settings("config.json"))):
+        skill = skill or pretrained.skill
+        if skill is Skill.EMBED:
+            embedding_rule(pretrained, stated=stated)
+        elif skill is not pretrained.skill:
+            why = f"this model is {_KINDS[pretrained.skill]}, and cannot {skill.name.lower()}"
+            raise Invalid("pretrained_misfit", why)
+        elif skill is Skill.RERANK:
+            check_cross_encoder(pretrained)
+
+
+def check_chats(pretrained: Pretrained) -> None:
+    """A head does not count. Raises Invalid: `pretrained_misfit`, `chat_template_missing`."""
+    check_decoder(pretrained)
+    with suggesting(FOR_SKILL[Skill.CHAT]):
+        pretrained.coder.check_template()
+
+
+def check_decoder(pretrained: Pretrained) -> None:
+    """Raises Invalid(`pretrained_misfit`)."""
+    with suggesting(FOR_SKILL[Skill.CHAT]):
+        if not pretrained.architecture.is_decoder:
+            raise Invalid("pretrained_misfit", "this model is an encoder, and cannot chat")
+
+
+def check_encoder(pretrained: Pretrained) -> None:
+    """Of texts. Raises Invalid(`pretrained_misfit`)."""
+    with suggesting(FOR_SKILL[Skill.EMBED]):
+        if pretrained.architecture.is_decoder:
+            raise Invalid("pretrained_misfit", "this model is no encoder")
+
+
+def check_takes_texts(pretrained: Pretrained) -> None:
+    """Raises Invalid(`pretrained_misfit`)."""
+    with suggesting(FOR_SKILL[Skill.EMBED]):
+        if pretrained.takes_images:
+            raise Invalid("pretrained_misfit", "this model takes images, not texts")
