@@ -27,7 +27,15 @@ SOURCES: Final = Path(__file__).parent.parent
 """The folder with the packages of AIOS. After an installation, the libraries are there, too."""
 PACKAGES: Final = ("compute", "p2p_aios")
 """The packages of AIOS that a job can import."""
-BATCH_LIBRARIES: Final = ("cbor2", "minijinja", "numba", "numpy", "pyarrow", "tokenizers")
+BATCH_LIBRARIES: Final = (
+    "cbor2",
+    "llguidance",
+    "minijinja",
+    "numba",
+    "numpy",
+    "pyarrow",
+    "tokenizers",
+)
 
 
 @dataclass(frozen=True, slots=True)

@@ -1,5 +1,6 @@
 """The front door for answering questions. It loads no tokenizer."""
 
+from compute.answers import tools
 from compute.answers.decisions import ODD_VALUES_SCHEMA, DecideSkill, list_odd_values
 from compute.answers.engine import (
     WRITING,
@@ -10,6 +11,7 @@ from compute.answers.engine import (
     schemas_of,
     skills_of,
 )
+from compute.answers.json_schemas import read_schema
 from compute.answers.openai_chat import (
     CHAT_PARAMETERS,
     SAMPLING,
@@ -19,14 +21,39 @@ from compute.answers.openai_chat import (
     check_parameters,
     completion_logprobs,
     read_chat,
+    read_chat_options,
     read_message,
     read_sampling,
+    schema_argument,
     unsupported,
     usage_of,
+)
+from compute.answers.openai_tools import (
+    call_items,
+    has_only_calls,
+    is_function,
+    match_results,
+    tools_remark,
 )
 from compute.answers.opening import open_blobs
 from compute.answers.pictures import UPLOAD, PictureSkill, check_disputable, pixel_arguments
 from compute.answers.receipts import AnswerReceipt
 from compute.answers.selection import FieldSelection
 from compute.answers.skills import FIRST_RULE
-from compute.answers.versions import find_addition, oldest_question
+from compute.answers.steps import (
+    DEPTH_HEADER,
+    DEPTH_KEY,
+    DEPTH_MAX,
+    OFFERING,
+    STEPS_MAX,
+    ToolStep,
+    asked_input,
+    compare_answer,
+    find_breaks,
+    has_results,
+    question_for,
+    read_depth,
+    read_steps,
+    result_of,
+)
+from compute.answers.versions import limit_question, oldest_question

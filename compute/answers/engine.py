@@ -23,12 +23,12 @@ from compute.models.registry import load_part
 from p2p_aios.crypto.hashing import sha256
 from p2p_aios.errors import Invalid
 from p2p_aios.types.agents import AgentKind
-from p2p_aios.types.answers import ModelQuestion, Skill
+from p2p_aios.types.answers import ANSWER_VERSION, ModelQuestion, Skill
 from p2p_aios.types.pretrained import PretrainedBase
 from p2p_aios.units import Hash
 
 if TYPE_CHECKING:
-    from compute.answers.chat import WritingSkill
+    from compute.answers.chat import ChatSkill, WritingSkill
     from compute.answers.embedding import EmbedSkill
     from compute.answers.writing import AnswerWriter
 
@@ -59,7 +59,9 @@ class EngineStep:
 
 
 def skills_of(
-    model: TrainedModel | PretrainedBase, version: int = 2, arithmetic: int = transformer.VERSION
+    model: TrainedModel | PretrainedBase,
+    version: int = ANSWER_VERSION,
+    arithmetic: int = transformer.VERSION,
 ) -> dict[Skill, ModelSkill]:
     """The first one answers a plain message. version: as `ModelQuestion.version`.
 
@@ -71,8 +73,14 @@ def skills_of(
         skills = pretrained_skills(model, arithmetic)
     else:
         skills = load_part(model.family.registered(model.features).skills)(model)
-    newest = {own.skill: own for own in skills}
-    return _first_version(newest) if version == 1 else newest
+    return _in_version({own.skill: own for own in skills}, version)
+
+
+def _in_version(newest: Mapping[Skill, ModelSkill], version: int) -> dict[Skill, ModelSkill]:
+    skills = dict(newest)
+    if version < 3 and Skill.CHAT in skills:
+        skills[Skill.CHAT] = cast("ChatSkill", skills[Skill.CHAT]).in_version_2()
+    return _first_version(skills) if version == 1 else skills
 
 
 def _first_version(skills: Mapping[Skill, ModelSkill]) -> dict[Skill, ModelSkill]:
@@ -129,7 +137,11 @@ class Engine:
             model.family.outputs(model.parameters, np.zeros((1, model.features.width), np.int32))
         if Skill.EMBED in self._skills:
             cast("EmbedSkill", self._skills[Skill.EMBED]).encoder.embed([[0]])
-        self._versions = {1: _first_version(self._skills), 2: self._skills}
+        for own in self._skills.values():
+            getattr(own, "classifier", None)  # loads the weights of a pretrained head
+        self._versions = {
+            version: _in_version(self._skills, version) for version in range(1, ANSWER_VERSION + 1)
+        }
 
     def step(
         self,

@@ -4,6 +4,7 @@ import json
 import os
 import struct
 from base64 import b64decode
+from collections.abc import Sequence
 from dataclasses import dataclass, field, replace
 from pathlib import Path
 from typing import Any, Final
@@ -23,19 +24,17 @@ from p2p_aios.documents import (
     read_file,
 )
 from p2p_aios.errors import Invalid
-from p2p_aios.types.answers import (
-    ANSWER_VERSION,
-    INPUT_BYTES_MAX,
-    AnswerClaim,
-    DisputeAnswer,
-    ModelQuestion,
-)
+from p2p_aios.types.answers import INPUT_BYTES_MAX, AnswerClaim, DisputeAnswer, ModelQuestion
 from p2p_aios.units import Hash, PublicKey, Signature
 
 RECEIPT_BYTES_MAX: Final = 64 << 20
 """A file may have the proofs of the model, too."""
-RECEIPT_VERSION: Final = 3
-"""In JSON, the `version` of a claim with `arithmetic`. Its rules are those of version 2."""
+ARITHMETIC_RECEIPT: Final = 3
+"""In JSON, the `version` of a claim with `arithmetic` whose rules are those of version 2."""
+RECEIPT_VERSION: Final = 4
+"""The same of a claim with the rules of version 3."""
+_RULES: Final = {2: 2, ARITHMETIC_RECEIPT: 2, RECEIPT_VERSION: 3}
+_CHAPTER_BY_SCHEMA: Final = {2: 1, 3: 2, 4: 3}
 ARITHMETIC_HEADER: Final = "aios-arithmetic"
 """With it, a caller names the newest version of the exact pass that it can check."""
 RECEIPT_KEY: Final = "aios/receipt"
@@ -66,6 +65,8 @@ class AnswerReceipt:
     """The answer in which it came, if any. It is not signed: see `compute.answers.envelopes`."""
     others: tuple["AnswerReceipt", ...] = field(default=(), repr=False, compare=False)
     """The further receipts of that answer: each embedding has its own."""
+    steps: tuple[Json, ...] = ()
+    """What an agent has done with its tools before this answer: see `compute.answers.steps`."""
 
     @property
     def batch(self) -> tuple["AnswerReceipt", ...]:
@@ -87,17 +88,27 @@ class AnswerReceipt:
 
     @property
     def needs_new_rules(self) -> bool:
-        """Whether only version 2 of `agents` takes its dispute."""
-        return version_of(self.dispute) > 2
+        """Whether version 1 of `agents` refuses its dispute."""
+        return self.chapter_version > 1
+
+    @property
+    def chapter_version(self) -> int:
+        """The oldest version of `agents` that takes its dispute."""
+        return _CHAPTER_BY_SCHEMA[version_of(self.dispute)]
 
     def to_json(self) -> Json:
         """Older programs refuse unknown fields, and tell by `version` that they are too old."""
         signed = schema.to_json(self.signed, version=max(2, version_of(self.claim)))
         signed["claim"]["version"] = signed["claim"].pop("rules", 1)
-        if self.claim.arithmetic > 1:
+        if self.claim.rules == _RULES[RECEIPT_VERSION]:
             signed["claim"]["version"] = RECEIPT_VERSION
+        elif self.claim.arithmetic > 1:
+            signed["claim"]["version"] = ARITHMETIC_RECEIPT
+        if self.claim.steps is None:
+            signed["claim"].pop("steps", None)
+        steps = {"steps": list(self.steps)} if self.steps else {}
         proofs = {} if self.proofs is None else {"proofs": self.proofs}
-        return {"input": self.input, "output": self.output, **signed, **proofs}
+        return {"input": self.input, "output": self.output, **signed, **steps, **proofs}
 
     def find_forgeries(self) -> list[str]:
         """Empty if its signer has signed all of it."""
@@ -111,9 +122,15 @@ class AnswerReceipt:
             "the output is not the one that was signed": (
                 sha256(canonical(self.output)) != claim.output
             ),
+            "the steps are not those that were signed": hash_steps(self.steps) != claim.steps,
             "the mark that an AI made the answer is missing": not claim.is_ai_generated,
         }
         return [why for why, is_so in faults.items() if is_so]
+
+
+def hash_steps(steps: Sequence[Json]) -> Hash | None:
+    """For `AnswerClaim.steps`."""
+    return sha256(canonical(list(steps))) if steps else None
 
 
 def sign_claim(key: KeyPair, chain: Hash, claim: AnswerClaim) -> SignedClaim:
@@ -176,9 +193,11 @@ def _parse_bare(value: Any) -> AnswerReceipt:
         raise Invalid("receipt_too_new", "a newer AIOS has made this receipt; update this one")
     if "rules" in value["claim"]:
         raise _malformed("in JSON, a claim names its rules only by `version`")
-    if (version == RECEIPT_VERSION) != (arithmetic != 1):
-        raise _malformed(f"`arithmetic` and version {RECEIPT_VERSION} of a claim go together")
-    # No chain takes such a claim, so with it an agent could escape every dispute.
+    if version != RECEIPT_VERSION and (version == ARITHMETIC_RECEIPT) != (arithmetic != 1):
+        raise _malformed(f"`arithmetic` and version {ARITHMETIC_RECEIPT} of a claim go together")
+    if version != RECEIPT_VERSION and value["claim"].get("steps") is not None:
+        raise _malformed(f"only version {RECEIPT_VERSION} of a claim has `steps`")
+    # Older chains take no such claim, so with it an agent could escape their disputes.
     if arithmetic != 1 and (value["claim"].get("agent") or not value["claim"].get("base")):
         raise _malformed("only the claim of a pretrained model names its `arithmetic`")
     if not isinstance(proofs := fields.pop("proofs", None), str | None):
@@ -187,11 +206,15 @@ def _parse_bare(value: Any) -> AnswerReceipt:
         # A2A turns whole numbers into floats, and this turns them back.
         fields = json.loads(canonical(fields))
         input, output = fields.pop("input"), fields.pop("output")
-        if version in (ANSWER_VERSION, RECEIPT_VERSION):
-            fields["claim"] |= {"rules": ANSWER_VERSION, "version": 1}
+        steps = fields.pop("steps", [])
+        if not (isinstance(steps, list) and all(isinstance(step, dict) for step in steps)):
+            raise Invalid("receipt_malformed", "`steps` must be a list of objects")
+        if isinstance(version, int | float) and version in _RULES:
+            fields["claim"] |= {"rules": _RULES[int(version)], "version": 1}
         encode_input(input)
         canonical(output)
-        return AnswerReceipt(schema.from_json(SignedClaim, fields), input, output, proofs)
+        signed = schema.from_json(SignedClaim, fields)
+        return AnswerReceipt(signed, input, output, proofs, steps=tuple(steps))
     except Invalid as fault:
         raise _malformed(fault.message) from None
 

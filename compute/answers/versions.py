@@ -1,9 +1,11 @@
-"""Which answers need version 2. All others are signed as version 1, which AIOS 0.12 can check."""
+"""Which version an answer needs. It is signed as the oldest one, which older programs can check."""
 
 from dataclasses import replace
 from typing import Final
 
+from compute.answers import tools
 from compute.answers.skills import Json
+from p2p_aios.errors import Invalid
 from p2p_aios.types.answers import (
     CHAT_TOKENS_MAX,
     EMBEDDED_TOKENS_MAX,
@@ -16,8 +18,29 @@ from p2p_aios.types.pretrained import Pooling
 _ADDED_ARGUMENTS: Final = {Skill.CHAT: ("stop", "logprobs"), Skill.EMBED: ("truncate",)}
 
 
-def find_addition(question: ModelQuestion, input: Json) -> str | None:
-    """What version 1 would refuse before it counts tokens. input: as its skill has read it."""
+def limit_question(question: ModelQuestion, input: Json, version: int) -> ModelQuestion:
+    """The question for an agent with a bond, whose chain judges answers up to this version.
+
+    input: as its skill has read it. Raises Invalid(`answer_undisputable`).
+    """
+    pooling = "its model's own pooling" if question.embedding else None
+    additions = {3: _added_in_3(question, input), 2: pooling or _added_in_2(question, input)}
+    for needed, addition in additions.items():
+        if addition and needed > version:
+            raise Invalid(
+                "answer_undisputable",
+                f"this agent has a bond, and an answer with {addition} cannot be disputed until "
+                f"its chain adopts version {needed} of `agents`",
+            )
+    return replace(question, version=version)
+
+
+def _added_in_3(question: ModelQuestion, input: Json) -> str | None:
+    return tools.find_addition(input) if question.skill is Skill.CHAT else None
+
+
+def _added_in_2(question: ModelQuestion, input: Json) -> str | None:
+    """What version 1 would refuse before it counts tokens."""
     if question.skill is Skill.COMPLETE:
         return "the skill `complete`"
     if len(question.input) > INPUT_BYTES_MAX:
@@ -26,9 +49,18 @@ def find_addition(question: ModelQuestion, input: Json) -> str | None:
     return next((f"`{name}`" for name in added if name in input), None)
 
 
-def oldest_question(question: ModelQuestion, input: Json, output: Json) -> ModelQuestion:
-    """The question in version 1, if that gives the same output. Else it stays as it is."""
-    is_same = find_addition(question, input) is None
+def oldest_question(
+    question: ModelQuestion, input: Json, output: Json, is_pretrained: bool = False
+) -> ModelQuestion:
+    """The question in the oldest version that gives the same output.
+
+    Pretrained models answer since version 2, and their heads since version 3.
+    """
+    has_head = is_pretrained and question.skill in (Skill.CLASSIFY, Skill.RERANK)
+    if has_head or _added_in_3(question, input):
+        return question
+    question = replace(question, version=min(question.version, 2))
+    is_same = not is_pretrained and _added_in_2(question, input) is None
     if question.skill is Skill.CHAT:
         is_same &= output["input_tokens"] + output["output_tokens"] <= CHAT_TOKENS_MAX
     elif (rule := question.embedding) is not None:

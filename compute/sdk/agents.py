@@ -121,7 +121,7 @@ async def quote_dispute(client: Client, receipt: AnswerReceipt) -> tuple[Amount,
         raise Invalid("receipt_forged", f"agent {claim.agent} has not signed this receipt")
     encode_input(receipt.input, LONG_INPUT_BYTES_MAX)  # Large images fit no transaction.
     if receipt.needs_new_rules:
-        await require_chapter(client, NAME, 2, "a dispute of this answer")
+        await require_chapter(client, NAME, receipt.chapter_version, "a dispute of this answer")
     model = None
     with suppress(Invalid):
         model = await find_model(client, str(view.record.spec.model or claim.model or 0))

@@ -25,6 +25,8 @@ class Range:
 
     least: int
     most: int
+    since: tuple[tuple[int, int], ...] = ()
+    """Each value that was added at the top later, with its schema version (`codec.versions`)."""
 
     @property
     def is_wide(self) -> bool:

@@ -10,6 +10,8 @@
 
     Variants({1: Ping, 2: Pong}, since={2: 2})      # a member of a union, by its tag
 
+    Range(1, 3, since=((3, 4),))                    # a further value of an integer
+
     class CancelTask(Action, tag=44, since=2): ...  # a member of a family
 
 Added fields at the end of a record are not encoded while they have their defaults. So a value that
@@ -28,7 +30,7 @@ from itertools import pairwise
 from operator import attrgetter
 from typing import Annotated, Any, Final, NewType, TypeVar, Union, get_args, get_origin
 
-from p2p_aios.codec.limits import Variants
+from p2p_aios.codec.limits import Range, Variants
 from p2p_aios.codec.tagged import Tagged, is_family
 
 FIRST_SCHEMA: Final = 1
@@ -159,8 +161,7 @@ def _gauge(annotation: Any) -> Gauge | None:
         return _gauge(annotation.__supertype__)
     origin, members = get_origin(annotation), get_args(annotation)
     if origin is Annotated:
-        variants = next((mark for mark in members[1:] if isinstance(mark, Variants)), None)
-        return _gauge(members[0]) if variants is None else _gauge_variants(variants)
+        return _gauge_marked(members[0], members[1:])
     if is_family(annotation):
         return version_of
     if is_dataclass(annotation):
@@ -170,8 +171,20 @@ def _gauge(annotation: Any) -> Gauge | None:
     if origin in (Union, types.UnionType):
         (present,) = [_gauge(member) for member in members if member is not type(None)]
         return present and (lambda value: FIRST_SCHEMA if value is None else present(value))
-    added = added_members(annotation)
-    return (lambda member: added.get(member, FIRST_SCHEMA)) if added else None
+    return _gauge_added(added_members(annotation))
+
+
+def _gauge_marked(inner: Any, marks: tuple[Any, ...]) -> Gauge | None:
+    for mark in marks:
+        if isinstance(mark, Variants):
+            return _gauge_variants(mark)
+        if isinstance(mark, Range) and mark.since:
+            return _gauge_added(dict(mark.since))
+    return _gauge(inner)
+
+
+def _gauge_added(added: Mapping[Any, int]) -> Gauge | None:
+    return (lambda value: added.get(value, FIRST_SCHEMA)) if added else None
 
 
 def _gauge_record(kind: type) -> Gauge | None:

@@ -20,15 +20,16 @@ from p2p_aios.types.pretrained import AllowedBases, EmbeddingRule, PretrainedBas
 from p2p_aios.types.workload import BYTE_WORK, TRANSFORMER_SPEED, evaluation_work, update_bytes_max
 from p2p_aios.units import Address, Amount, Cid, Hash, Height, Signature
 
-ANSWER_VERSION: Final = 2
+ANSWER_VERSION: Final = 3
 """Of all that leads from an input to its output: `compute.answers`. The exact pass has its own."""
+_VERSIONS: Final = Range(1, ANSWER_VERSION, since=((3, 4),))
 INPUT_BYTES_MAX: Final = 32 << 10
 LONG_INPUT_BYTES_MAX: Final = 60 << 10
-"""In version 2. With its claim, an input must fit the transaction that disputes it."""
+"""From version 2 on. With its claim, an input must fit the transaction that disputes it."""
 EMBEDDED_TOKENS_MAX: Final = 512
 CHAT_TOKENS_MAX: Final = 2048
 LONG_CHAT_TOKENS_MAX: Final = 8192
-"""Of a prompt and its answer together, in versions 1 and 2."""
+"""Of a prompt and its answer together, in version 1 and in later ones."""
 NO_CHAIN: Final = Hash(bytes(32))
 """Stands for the chain in the receipts of a pretrained model."""
 REASONED_FEATURES_MAX: Final = 256
@@ -41,6 +42,7 @@ DisputeId = Hash
 """Id of the transaction that opened the dispute."""
 
 
+@members_since(4, RERANK="CLASSIFY")
 @members_since(3, COMPLETE="CHAT")
 class Skill(IntEnum):
     """What is asked of a model."""
@@ -51,6 +53,7 @@ class Skill(IntEnum):
     CHAT = 4
     RECOMMEND = 5
     COMPLETE = 6
+    RERANK = 7
 
 
 @dataclass(frozen=True, slots=True)
@@ -63,7 +66,7 @@ class ModelQuestion:
     seed: Annotated[int, Range(0, 2**53 - 1)] = 0
     threshold: Annotated[int, Range(0, METRIC_ONE)] = 0
     """In millionths. With a lower probability, the agent abstains."""
-    version: Annotated[int, Range(1, ANSWER_VERSION), Since(3)] = 1
+    version: Annotated[int, _VERSIONS, Since(3)] = 1
     """Of the rules by which it is answered."""
     embedding: Annotated[EmbeddingRule | None, Since(3)] = None
     """None: the mean of at most `EMBEDDED_TOKENS_MAX` tokens, with length 1."""
@@ -94,13 +97,15 @@ class AnswerClaim:
     height: Height
     """The last block at which the agent has seen that this is its model."""
     is_ai_generated: bool
-    rules: Annotated[int, Range(1, ANSWER_VERSION), Since(3)] = 1
+    rules: Annotated[int, _VERSIONS, Since(3)] = 1
     """The version by which it was answered."""
     embedding: Annotated[EmbeddingRule | None, Since(3)] = None
     base: Annotated[PretrainedBase | None, Since(3)] = None
     """A model that is not fine-tuned. Then `weights` and `features` are the CID of its id."""
     arithmetic: Annotated[int, Range(1, 255), Since(4)] = 1
     """The version of the exact pass, only for `base`: a trained model has it in its recipe."""
+    steps: Annotated[Hash | None, Since(4)] = None
+    """Of the canonical JSON of the steps before this one, if the agent has used tools itself."""
 
     def digest(self, chain_id: Hash) -> Hash:
         return signing_digest("answer", chain_id, schema.encode(self))

@@ -16,6 +16,7 @@ from compute.sdk.models import export_model
 from compute.verify.answers import repeat_answer
 from compute.verify.folder import verify_folder
 from p2p_aios.codec import schema
+from p2p_aios.codec.cid import cid_of
 from p2p_aios.errors import AiosError, Invalid
 from p2p_aios.types.answers import ModelQuestion, RepeatAnswer, Skill, answer_work
 from p2p_aios.types.model_records import ImportModel
@@ -84,7 +85,7 @@ def test_the_price_of_a_dispute_covers_the_longest_chat(models):
 
 
 async def test_a_new_folder_embeds_by_the_rule_of_its_base(models, chain, tmp_path):
-    assert (await chain.register(bond=AIOS)).disputable == 2
+    assert (await chain.register(bond=AIOS)).disputable == 3
     model, folder = models["intents"].model, tmp_path / "intents"
     blobs = [
         write_parameters(model.parameters),
@@ -134,4 +135,42 @@ async def test_with_a_bond_it_signs_only_what_its_chain_can_judge(models):
         evading = signed_again(receipt, rules=2)
         assert "cannot judge" in (await verify(chain, evading)).differences[0]
         with pytest.raises(Invalid, match="version 2 of agents"):
+            await quote_dispute(chain.client, evading)
+
+
+COLOURS = {"schema": {"enum": ["red", "green"]}}
+
+
+async def test_a_validator_repeats_an_answer_with_its_schema(models):
+    model = models["assistant"].model
+    async with open_hub(agents_of(models, "assistant")) as url, HubClient(url) as hub:
+        receipt = (await hub.ask("assistant", "a", COLOURS)).receipt
+    assert receipt.output["text"].strip() in ('"red"', '"green"')
+    assert (receipt.to_json()["claim"]["version"], receipt.chapter_version) == (4, 3)
+    assert parse_receipt(receipt.to_json()) == receipt
+
+    blobs = [write_parameters(model.parameters), encode_features(model.features)]
+    bases = AllowedBases((str(find_base(model.traits.base).folder),))
+
+    def finding(question):
+        asked = RepeatAnswer(question, model.family.spec, *map(cid_of, blobs), bases, 4)
+        sent = schema.decode(RepeatAnswer, schema.encode(asked))
+        return repeat_answer(sent, [*blobs, *model.family.documents]).answer.finding.output
+
+    assert finding(receipt.question) == receipt.claim.output
+    assert finding(replace(receipt.question, version=2)) is None
+
+
+async def test_with_a_bond_a_schema_waits_for_version_3(models):
+    released = (replace(own, version=2) if own.chapter == "agents" else own for own in CHAPTERS)
+    async with open_chain(tuple(released)) as chain:
+        agent = await chain.register(bond=AIOS)
+        chatting = replace(agent, name="assistant", served=replace(models["assistant"]))
+        async with open_hub([agent, chatting]) as url, HubClient(url) as hub:
+            receipt = (await hub.ask("plans", arguments=ROW)).receipt
+            with pytest.raises(Invalid, match=r"answer_undisputable.*`schema`.*version 3"):
+                await hub.ask("assistant", "a", COLOURS)
+        evading = signed_again(receipt, rules=3)
+        assert "cannot judge" in (await verify(chain, evading)).differences[0]
+        with pytest.raises(Invalid, match="version 3 of agents"):
             await quote_dispute(chain.client, evading)

@@ -119,3 +119,5 @@ AGENT_CHAPTER: Final = Chapter(
 )
 AGENT_CHAPTER_2: Final = replace(AGENT_CHAPTER, version=2, schema=3, upgrade=keep_state)
 """Answers of version 2 can be disputed."""
+AGENT_CHAPTER_3: Final = replace(AGENT_CHAPTER_2, version=3, schema=4)
+"""Those of version 3, too: with a schema, with tools, or after steps."""

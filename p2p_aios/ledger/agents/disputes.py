@@ -58,7 +58,7 @@ from p2p_aios.units import Address, Amount, Hash, Height
 JURY_BLOCKS: Final = 2400
 """How long the committee has for a dispute: twenty minutes."""
 LONG_TIMES: Final = 8
-"""An answer of version 2 may take so many times as long."""
+"""An answer of a version after the first may take so many times as long."""
 OVERHEAD_BYTES: Final = 4096
 """The most that the transaction of a dispute weighs besides its input."""
 

@@ -198,9 +198,20 @@ def test_the_longest_input_of_version_2_can_be_disputed(world, monkeypatch):
     assert status(world, id) is DisputeStatus.UPHELD
 
 
-@pytest.mark.parametrize("changes", [{"rules": 2}, {"skill": Skill.COMPLETE}])
-def test_version_1_refuses_the_block_of_a_newer_dispute(changes):
-    world = trained(tuple(replace(e, version=1) if e.chapter == "agents" else e for e in EDITIONS))
+@pytest.mark.parametrize(
+    ("version", "changes"),
+    [
+        (1, {"rules": 2}),
+        (1, {"skill": Skill.COMPLETE}),
+        (2, {"rules": 3}),
+        (2, {"skill": Skill.RERANK}),
+        (2, {"steps": bytes(32)}),
+    ],
+)
+def test_an_older_version_refuses_the_block_of_a_newer_dispute(version, changes, world):
+    assert world.do((BOB, disputing(world.chain_id, ALICE, **changes))) == ("ok",)
+    older = (replace(e, version=version) if e.chapter == "agents" else e for e in EDITIONS)
+    world = trained(tuple(older))
     world.last_id(ALICE, entry(ALICE))
     assert world.do((BOB, disputing(world.chain_id, ALICE))) == ("ok",)
     with pytest.raises(Invalid, match="unknown_action"):

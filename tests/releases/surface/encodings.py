@@ -74,8 +74,18 @@ class Shapes:
                     for tag, variant in sorted(mark.by_tag.items())
                 }
                 return name
-        bounds = (f"({m.least}..{m.most})" for m in marks if isinstance(m, Size | Range))
+        bounds = (self._bounds(mark) for mark in marks if isinstance(mark, Size | Range))
         return self.name(kind) + "".join(bounds)
+
+    def _bounds(self, mark) -> str:
+        """Values that were added to a range are locked like the members of an enumeration."""
+        added = versions.of_values(mark)
+        first = f"({mark.least}..{mark.most - len(added)})"
+        for value, since in added:
+            self.sections.setdefault(f"enum int{first}", {})[str(value)] = Entry(
+                "added", since=since
+            )
+        return first
 
     def _add(self, word: str, kind, describe) -> None:
         heading = f"{word} {kind.__name__}"

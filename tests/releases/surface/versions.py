@@ -22,6 +22,10 @@ def of_member(member) -> int:
     return marks.added_members(type(member)).get(member, 1) if marks else 1
 
 
+def of_values(bounds) -> tuple[tuple[int, int], ...]:
+    return getattr(bounds, "since", ())
+
+
 def of_variant(variants, tag: int) -> int:
     return variants.since.get(tag, 1) if marks else 1
 
