@@ -1,10 +1,15 @@
 """Chats with a decoder, and what completions share with them."""
 
 from abc import ABC, abstractmethod
-from typing import Final
+from copy import copy
+from typing import Any, Final
 
+from compute.answers import tools
+from compute.answers.grammar import TokenGrammar, check_grammar, json_rule
+from compute.answers.json_schemas import read_schema
 from compute.answers.skills import (
     COUNT,
+    NUMBER_MAX,
     SEED,
     TEXT,
     Json,
@@ -12,11 +17,14 @@ from compute.answers.skills import (
     arguments_schema,
     array,
     check_names,
+    encode_input,
     malformed,
     read_list,
     read_number,
     record,
 )
+from compute.answers.tool_calls import CallingForm
+from compute.answers.tool_prompts import encode_question
 from compute.answers.transformer import TransformerSkill
 from compute.answers.writing import AnswerWriter, GrowingAnswer
 from compute.exact.transformer.decoder import Decoder, shared_length
@@ -27,7 +35,18 @@ from p2p_aios.types.answers import CHAT_TOKENS_MAX, LONG_CHAT_TOKENS_MAX, Skill
 
 STOPS_MAX: Final = 64
 STOP_CHARS_MAX: Final = 256
+CALL_ROOM_MIN: Final = 64
+"""Tokens of the context that optional tools must leave for the answer."""
 _MESSAGE: Final = record({"role": {"type": "string", "enum": list(ROLES)}, "content": TEXT})
+_TOOL_MESSAGE: Final = record(
+    {
+        "role": {"type": "string", "enum": [*ROLES, "tool"]},
+        "content": TEXT,
+        "tool_calls": tools.CALLS,
+        "name": TEXT,
+    },
+    ["role", "content"],
+)
 _TOKEN: Final = {"token": TEXT, "bytes": array(COUNT), "logprob": {"type": ["number", "null"]}}
 _OUTPUT: Final = {
     "text": TEXT,
@@ -47,6 +66,12 @@ def writing_options(tokens_min: int, tokens: int, alternatives_max: int) -> Json
         "stop": array(stop) | {"maxItems": STOPS_MAX},
         "logprobs": COUNT | {"maximum": alternatives_max},
     }
+
+
+def _chat_schema(message: Json, added: Json) -> Json:
+    options = writing_options(tokens_min=1, tokens=256, alternatives_max=20)
+    messages = array(message) | {"minItems": 1}
+    return arguments_schema({"messages": messages, **options, **added}, ["messages"])
 
 
 class WritingSkill(TransformerSkill, ABC):
@@ -99,31 +124,80 @@ class ChatSkill(WritingSkill):
     skill = Skill.CHAT
     description = "Answers the last message of a chat."
     added = ("stop", "logprobs")
-    input_schema = arguments_schema(
+    input_schema = _chat_schema(_TOOL_MESSAGE, tools.ADDED_ARGUMENTS)
+    output_schema = record(
         {
-            "messages": array(_MESSAGE) | {"minItems": 1},
-            **writing_options(tokens_min=1, tokens=256, alternatives_max=20),
+            **WritingSkill.output_schema["properties"],
+            "finish_reason": {"type": "string", "enum": ["stop", "length", "tool_calls"]},
+            "tool_calls": tools.CALLS,
         },
-        ["messages"],
+        _OUTPUT,
     )
 
+    def in_version_2(self) -> "ChatSkill":
+        """A copy that refuses a schema, tools, calls and results."""
+        older = copy(self)
+        older.input_schema = _chat_schema(_MESSAGE, {})
+        older.output_schema = WritingSkill.output_schema
+        return older
+
+    @property
+    def knows_tools(self) -> bool:
+        """Whether the model can decide by itself to call a tool."""
+        return self.pretrained.coder.call_syntax is not None
+
     def read(self, arguments: Json) -> Json:
+        """With a schema or tools, it is too slow for an event loop, and raises as `read_schema`."""
         check_names(arguments, self.input_schema["properties"])
-        if not (messages := read_list(arguments, "messages")):
+        if not (given := read_list(arguments, "messages")):
             raise malformed("`messages` must be a list with at least one message", "messages")
-        for message in messages:
-            is_pair = isinstance(message, dict) and message.keys() == {"role", "content"}
-            if not (is_pair and message["role"] in ROLES and isinstance(message["content"], str)):
-                roles = ", ".join(ROLES)
-                raise malformed(f"a message has a `role` ({roles}) and a `content`", "messages")
-        return {"messages": messages, **self._options(arguments)}
+        read = {"messages": list(map(self._read_message, given)), **self._options(arguments)}
+        tools.check_results(read["messages"])
+        if arguments.get("schema") is not None:
+            if "stop" in read:
+                raise malformed("`stop` could cut JSON to a schema short; leave it out", "stop")
+            read["schema"] = read_schema(arguments["schema"], "schema")
+        choice = tools.read_choice(arguments)
+        if choice not in ("auto", "none"):
+            return read | tools.read_offer(arguments)
+        if choice == "auto" and arguments.get("tools") and self.knows_tools:
+            return self._with_usable_tools(read, arguments)
+        return read
 
     def from_text(self, text: str) -> Json:
         return {"messages": [{"role": "user", "content": text}]}
 
     def begin(self, asked: ReadQuestion) -> GrowingAnswer:
-        prompt = self.pretrained.coder.encode_chat(asked.arguments["messages"])
-        return self._follow(prompt, asked, "chat")
+        coder, read = self.pretrained.coder, asked.arguments
+        vocabulary = self.pretrained.architecture.vocabulary
+        answer = self._follow(encode_question(coder, read), asked, "chat")
+        if "tools" in read:
+            form = CallingForm(coder, read)
+            answer.grammar, answer.part = TokenGrammar(coder, vocabulary, form.lark()), form.part
+        elif "schema" in read:
+            answer.grammar = TokenGrammar(coder, vocabulary, f"start: {json_rule(read['schema'])}")
+        return answer
+
+    def _read_message(self, message: Any) -> Json:
+        if "tools" in self.input_schema["properties"] and tools.is_about_tools(message):
+            return tools.read_tool_message(message)
+        is_pair = isinstance(message, dict) and message.keys() == {"role", "content"}
+        if not (is_pair and message["role"] in ROLES and isinstance(message["content"], str)):
+            roles = ", ".join(ROLES)
+            raise malformed(f"a message has a `role` ({roles}) and a `content`", "messages")
+        return {"role": message["role"], "content": message["content"]}
+
+    def _with_usable_tools(self, read: Json, arguments: Json) -> Json:
+        """Tools that the model need not call never cause a refusal: they are left out instead."""
+        coder, sizes = self.pretrained.coder, self.pretrained.architecture
+        try:
+            offered = read | tools.read_offer(arguments)
+            encode_input(offered | {"seed": NUMBER_MAX})  # A row of a batch also holds its seed.
+            room = min(sizes.context, LONG_CHAT_TOKENS_MAX) - len(encode_question(coder, offered))
+            check_grammar(CallingForm(coder, offered).lark())
+        except Invalid:
+            return read
+        return offered if room >= min(read["max_tokens"], CALL_ROOM_MIN) else read
 
     def _opening(self) -> list[int]:
         """What the template puts before a first message."""

@@ -30,6 +30,8 @@ class ChatTemplate:
     """Empty if the model has none."""
     names: Mapping[str, str]
     """Of special tokens, by their role, such as `bos_token`."""
+    skips_thinking: bool = False
+    """Whether a template that has the switch `enable_thinking` is told to turn it off."""
 
     def check(self) -> None:
         """Raises Invalid(`chat_template_missing`)."""
@@ -40,7 +42,12 @@ class ChatTemplate:
                 "called Instruct",
             )
 
-    def render(self, messages: Sequence[ChatMessage], is_open: bool = True) -> str:
+    def render(
+        self,
+        messages: Sequence[Mapping[str, Any]],
+        is_open: bool = True,
+        tools: Sequence[Mapping[str, Any]] = (),
+    ) -> str:
         """is_open: whether the assistant answers after this text.
 
         MiniJinja hides the insides of Python objects from a template, and counts its steps.
@@ -55,6 +62,10 @@ class ChatTemplate:
             globals={**self.names, "raise_exception": _refuse, "tools": None, "documents": None},
         )
         values: dict[str, Any] = {"messages": messages, "add_generation_prompt": is_open}
+        if tools:
+            values["tools"] = tools
+        if self.skips_thinking:
+            values["enable_thinking"] = False
         try:
             try:
                 text = environment.render_str(self.source, **values)

@@ -9,15 +9,20 @@ import re
 import threading
 from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
 from contextlib import contextmanager
+from dataclasses import replace
 from functools import cached_property
 from itertools import takewhile
 from pathlib import Path
 from typing import Any, Final
 
-from tokenizers import Tokenizer, models, normalizers, pre_tokenizers
+from tokenizers import Regex, Tokenizer, models, normalizers, pre_tokenizers
 
+from compute.exact.transformer.architecture import ENCODER_VARIANTS
+from compute.pretrained.call_syntax import CallSyntax, find_call_syntax
 from compute.pretrained.config import malformed, read_settings, read_text
+from compute.pretrained.pairs import EncodedPair, join_pair
 from compute.pretrained.template import ChatMessage, is_text, read_template
+from compute.pretrained.wordpiece import VOCABULARY, read_wordpiece
 from p2p_aios.errors import Invalid
 
 ROLES: Final = ("system", "user", "assistant")
@@ -32,6 +37,9 @@ _BYTE_OF: Final = {chr(byte): byte for byte in _VISIBLE} | {
     chr(256 + place): byte for place, byte in enumerate(sorted({*range(256)} - {*_VISIBLE}))
 }
 """A byte-level vocabulary writes each byte as a visible character."""
+_NEVER_THINKING: Final = ("qwen3",)
+"""Types of models that answer at once in every chat. Others keep their default in plain chats,
+because receipts of AIOS 0.13 depend on it."""
 _BERT_SETTINGS: Final = {
     "do_lower_case": "lowercase",
     "strip_accents": "strip_accents",
@@ -46,15 +54,27 @@ class TextCoder:
         settings = read_settings(files.get("tokenizer_config.json"))
         if "added_tokens_decoder" not in settings:
             settings |= read_settings(files.get("special_tokens_map.json"))
-        definition = read_text(files[TOKENIZER], TOKENIZER_BYTES_MAX)
+        if TOKENIZER in files:
+            definition = read_text(files[TOKENIZER], TOKENIZER_BYTES_MAX)
+        else:
+            definition = read_wordpiece(files[VOCABULARY], settings)
+        model_type = read_settings(files.get("config.json")).get("model_type")
         with _tokenizing():
             self._tokenizer = Tokenizer.from_str(definition)
             _configure(self._tokenizer, settings)
+            if model_type in ENCODER_VARIANTS:  # Others keep the tokens that AIOS 0.13 gave them.
+                _split_special_names(self._tokenizer)
         if max(self._tokenizer.get_vocab().values(), default=vocabulary) >= vocabulary:
             raise malformed(f"{TOKENIZER} does not fit the model's {vocabulary} tokens")
         self._template = read_template(files.get("chat_template.jinja"), settings)
+        self._direct_template = replace(self._template, skips_thinking=True)
+        if model_type in _NEVER_THINKING:
+            self._template = self._direct_template
         self.has_template = bool(self._template.source)
-        names = "|".join(map(re.escape, self._special_names())) or "(?!)"
+        self.marks = self._marks()
+        """The tokens that no message can bring, by their names."""
+        names = "|".join(map(re.escape, sorted(self.marks, key=len, reverse=True))) or "(?!)"
+        self._name = re.compile(f"({names})")
         self._first_of_name = re.compile(f"(?=(?:{names})).", re.DOTALL)
         self._turn = threading.Lock()
         self.stops = self._stops(files)
@@ -78,6 +98,14 @@ class TextCoder:
                 sequences.append(tokenizer.post_process(encoding).ids)
         return sequences, cut
 
+    def encode_pair(self, first: str, second: str, context: int) -> EncodedPair:
+        """Two texts as one sequence. Raises Invalid(`text_malformed`)."""
+        _check_text(first)
+        _check_text(second)
+        with self._turn, _tokenizing():
+            self._tokenizer.encode_special_tokens = True
+            return join_pair(self._tokenizer, first, second, context)
+
     def encode_prompt(self, text: str) -> list[int]:
         """The tokens that transformers gives. Raises Invalid(`text_malformed`)."""
         _check_text(text)
@@ -97,6 +125,28 @@ class TextCoder:
         _check_chat(messages)
         return self._encode_chat(messages, is_open=True)
 
+    def encode_tool_chat(
+        self, messages: list[dict[str, Any]], tools: list[dict[str, Any]]
+    ) -> list[int]:
+        """The tokens after which the assistant answers at once, without thinking.
+
+        messages, tools: as transformers takes them. Raises as `encode_chat`.
+        """
+        broken = self._break_names(messages)
+        return self._encode_rendered(
+            self._direct_template.render(broken, tools=self._break_names(tools))
+        )
+
+    @cached_property
+    def call_syntax(self) -> CallSyntax | None:
+        """None if the template knows no tools, or writes calls in a way that AIOS cannot follow."""
+        ends = [name for name, token in self.marks.items() if token in self.stops]
+        return find_call_syntax(self._direct_template, self.marks, ends)
+
+    def split_at_marks(self, text: str) -> list[str]:
+        """The names of `marks` in a text, and the texts between them."""
+        return [piece for piece in self._name.split(text) if piece]
+
     def encode_example(
         self, messages: Sequence[ChatMessage], length: int, unlearned: Collection[int] = ()
     ) -> tuple[list[int], list[int], bool]:
@@ -113,6 +163,9 @@ class TextCoder:
             if start >= length:
                 return whole[:length], answers, True
             end = _shared(whole, self._encode_chat(messages[: number + 1], is_open=False))
+            if self._template.skips_thinking:
+                # Only the last answer has an empty thought, so an earlier one reads differently.
+                end = len(whole)
             last = next((at for at in range(start, end) if whole[at] in self.stops), end - 1)
             answers += range(max(1, start), min(last + 1, length))
             if last >= length:
@@ -121,12 +174,25 @@ class TextCoder:
         return whole[: max(answers, default=0) + 1], answers, False
 
     def _encode_chat(self, messages: Sequence[ChatMessage], is_open: bool) -> list[int]:
-        first = self._first_of_name
         broken = [
-            {"role": message["role"], "content": first.sub(rf"\g<0>{_BREAK}", message["content"])}
+            {"role": message["role"], "content": self._break_names(message["content"])}
             for message in messages
         ]
-        parts = self._template.render(broken, is_open).split(_BREAK)
+        return self._encode_rendered(self._template.render(broken, is_open))
+
+    def _break_names(self, value: Any) -> Any:
+        """A JSON value, with a break in each name of a mark that its texts and keys have."""
+        if isinstance(value, dict):
+            return {self._break_names(key): self._break_names(own) for key, own in value.items()}
+        if isinstance(value, list):
+            return list(map(self._break_names, value))
+        if isinstance(value, str):
+            _check_text(value)
+            return self._first_of_name.sub(rf"\g<0>{_BREAK}", value)
+        return value
+
+    def _encode_rendered(self, text: str) -> list[int]:
+        parts = text.split(_BREAK)
         with self._turn, _tokenizing():
             self._tokenizer.encode_special_tokens = False
             encodings = [self._tokenizer.encode(part, add_special_tokens=False) for part in parts]
@@ -167,14 +233,14 @@ class TextCoder:
         state = "" if decoder is None else decoder.__getstate__().decode()
         return re.findall(r'"type": ?"(\w+)"', state)
 
-    def _special_names(self) -> list[str]:
+    def _marks(self) -> dict[str, int]:
         """Some models do not mark the tokens of their template as special."""
         used = " ".join([self._template.source, *self._template.names.values()])
-        return [
-            token.content
-            for token in self._tokenizer.get_added_tokens_decoder().values()
+        return {
+            token.content: number
+            for number, token in self._tokenizer.get_added_tokens_decoder().items()
             if token.special or (token.content.strip() and token.content in used)
-        ]
+        }
 
     def _stops(self, files: Mapping[str, Path]) -> frozenset[int]:
         stops = [self._tokenizer.token_to_id(self._template.names.get("eos_token", ""))]
@@ -207,6 +273,19 @@ def _configure(tokenizer: Tokenizer, settings: Mapping[str, Any]) -> None:
         scheme = "never" if settings.get("add_prefix_space") is False else where
         tokenizer.normalizer = None
         tokenizer.pre_tokenizer = pre_tokenizers.Metaspace(prepend_scheme=scheme, split=False)
+
+
+def _split_special_names(tokenizer: Tokenizer) -> None:
+    """A Unigram vocabulary has the special tokens among its pieces, and would find them in a text.
+
+    So a word ends after the first character of such a name.
+    """
+    added = tokenizer.get_added_tokens_decoder().values()
+    names = "|".join(re.escape(token.content) for token in added if token.special)
+    if names and isinstance(tokenizer.model, models.Unigram):
+        split = pre_tokenizers.Split(Regex(f"(?=(?:{names}))."), "merged_with_previous")
+        earlier = [] if tokenizer.pre_tokenizer is None else [tokenizer.pre_tokenizer]
+        tokenizer.pre_tokenizer = pre_tokenizers.Sequence([*earlier, split])
 
 
 @contextmanager

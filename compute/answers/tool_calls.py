@@ -1,0 +1,116 @@
+"""The grammar of an answer that may call tools, and how its text is parted from its calls."""
+
+import json
+import re
+from collections.abc import Sequence
+from typing import Final
+
+from compute.answers.grammar import json_rule
+from compute.answers.skills import Json
+from compute.answers.tool_prompts import ANSWER_TOOL, PLAIN_SYNTAX, answers_by_call
+from compute.answers.tools import CALLS_MAX, callable_tools
+from compute.pretrained.api import TextCoder
+
+_ANY_TEXT: Final = "/(?s:.+)/"
+_TEXT_UNLIKE_CALL: Final = r"/ ?[^{ \t\r\n](?s:.*)/"
+_STRING_OR_BRACE: Final = re.compile(r'"(?:[^"\\]|\\.)*"?|[{}]')
+
+
+class CallingForm:
+    """The form of the answers to a chat that has `tools`."""
+
+    def __init__(self, coder: TextCoder, read: Json) -> None:
+        self._coder, self._read = coder, read
+        self._syntax = coder.call_syntax or PLAIN_SYNTAX
+        self._answer_head = self._syntax.opening + ANSWER_TOOL + self._syntax.middle
+
+    def lark(self) -> str:
+        """Each schema has a rule of its own, so that a `$ref` means what it means alone."""
+        syntax, tools = self._syntax, callable_tools(self._read)
+        rules = {
+            "start": self._start(),
+            "calls": f"{self._fixed(syntax.opening)} {self._calls()} {self._fixed(syntax.closing)}",
+            "call": " | ".join(f"call_{number}" for number in range(len(tools))),
+        }
+        for number, tool in enumerate(tools):
+            head = self._fixed(tool["name"] + syntax.middle)
+            rules[f"call_{number}"] = f"{head} arguments_{number}"
+            rules[f"arguments_{number}"] = json_rule(tool["parameters"])
+        if "schema" in self._read:
+            rules["answer"] = json_rule(self._read["schema"])
+        return "".join(f"{name}: {rule}\n" for name, rule in rules.items())
+
+    def part(self, tokens: Sequence[int], is_end: bool) -> tuple[str, list[Json]]:
+        """The text so far, and at the end the whole calls. tokens: which the grammar allows."""
+        start = self._find_calls(tokens)
+        text = self._spell(tokens[:start])
+        if start is None and is_end:
+            return text, []
+        # A line feed before a call is a part of its syntax.
+        text = text.rstrip("\n")
+        if not is_end:
+            return text, []
+        written = self._spell(tokens[start:])
+        if written.startswith(self._answer_head):
+            return written.removeprefix(self._answer_head).removesuffix(self._syntax.closing), []
+        return text, self._whole_calls(written)
+
+    def _spell(self, tokens: Sequence[int]) -> str:
+        """The text as the grammar saw it, up to its last whole character."""
+        return b"".join(map(self._coder.token_bytes, tokens)).decode(errors="ignore")
+
+    def _start(self) -> str:
+        syntax = self._syntax
+        if "tool_choice" in self._read:
+            return "calls"
+        if answers_by_call(self._coder, self._read):
+            head = f"{self._fixed(syntax.opening)} {self._fixed(ANSWER_TOOL + syntax.middle)}"
+            return f"calls | {head} answer {self._fixed(syntax.closing)}"
+        if "schema" in self._read:
+            return "calls | answer"
+        return f"(calls | {_TEXT_UNLIKE_CALL})?" if syntax.is_bare else f"{_ANY_TEXT}? calls?"
+
+    def _calls(self) -> str:
+        is_named = isinstance(self._read.get("tool_choice"), dict)
+        is_parallel = self._read.get("parallel_tool_calls", True) and not is_named
+        if self._syntax.between is None or not is_parallel:
+            return "call"
+        return f"call ({self._fixed(self._syntax.between)} call){{0,{CALLS_MAX - 1}}}"
+
+    def _fixed(self, text: str) -> str:
+        """A text of the syntax, in Lark."""
+        marks, pieces = self._coder.marks, self._coder.split_at_marks(text)
+        return " ".join(
+            f"<[{marks[piece]}]>" if piece in marks else json.dumps(piece, ensure_ascii=False)
+            for piece in pieces
+        )
+
+    def _find_calls(self, tokens: Sequence[int]) -> int | None:
+        """The place of the token with which they begin."""
+        if self._syntax.is_bare:
+            return 0 if tokens and self._coder.token_bytes(tokens[0]).startswith(b"{") else None
+        mark = self._coder.marks[self._coder.split_at_marks(self._syntax.opening)[0]]
+        return tokens.index(mark) if mark in tokens else None
+
+    def _whole_calls(self, written: str) -> list[Json]:
+        calls, before = [], self._syntax.opening
+        while written.startswith(before):
+            name, _, rest = written.removeprefix(before).partition(self._syntax.middle)
+            if (length := _object_length(rest)) is None:
+                break
+            calls.append({"name": name, "arguments": rest[:length].lstrip()})
+            written, before = rest[length:], self._syntax.between or ""
+        return calls
+
+
+def _object_length(text: str) -> int | None:
+    """Of the JSON object with which the text begins. None if it is cut off.
+
+    Python's parser is not used: its limits on depth and digits differ from machine to machine.
+    """
+    depth = 0
+    for piece in _STRING_OR_BRACE.finditer(text):
+        depth += {"{": 1, "}": -1}.get(piece[0], 0)
+        if depth == 0:
+            return piece.end()
+    return None
