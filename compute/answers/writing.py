@@ -1,15 +1,16 @@
 """Writes the answers of many chats and completions together, a token in each step."""
 
-from collections.abc import Sequence
+from collections.abc import Callable, Sequence
 from dataclasses import dataclass, field
 from typing import Final
 
 from compute.answers.caches import KeptCaches
+from compute.answers.grammar import TokenGrammar
 from compute.answers.skills import DECIMALS, Json
 from compute.exact.quantize import Float64s
 from compute.exact.transformer.decoder import Decoder, KeyValueCache
 from compute.exact.transformer.layers import Tokens
-from compute.exact.transformer.sampling import TokenSampling, likeliest, log_probabilities
+from compute.exact.transformer.sampling import TokenSampling, likeliest, log_probabilities, restrict
 from compute.pretrained.api import TextCoder
 from p2p_aios.errors import Invalid
 
@@ -34,6 +35,10 @@ class GrowingAnswer:
     """Of a completion, which is decoded with its prompt: a tokenizer may drop a first space."""
     echo: str | None = None
     caller: bytes | None = None
+    grammar: TokenGrammar | None = None
+    """It limits the choice of tokens. The logprobs stay those of the model without it."""
+    part: Callable[[Sequence[int], bool], tuple[str, list[Json]]] | None = None
+    """From the answer's tokens and whether it has ended: its text, and its whole tool calls."""
     cache: KeyValueCache = field(default_factory=KeyValueCache)
     written: str = ""
     text: str = ""
@@ -41,7 +46,7 @@ class GrowingAnswer:
     logprobs: list[Json] = field(default_factory=list)
     output: Json | None = None
     fault: Invalid | None = None
-    """Its pass has overflowed. That ends only this answer, and no output counts then."""
+    """Its pass has overflowed, or its grammar failed. Only this answer ends, without an output."""
 
     @property
     def is_prompt_scored(self) -> bool:
@@ -76,11 +81,9 @@ class AnswerWriter:
             following = len(answer.cache.tokens) + 1
             for place in range(following - count, following):
                 try:
-                    row = next(logits)
+                    self._take(answer, place, next(logits))
                 except Invalid as fault:
                     answer.fault = fault
-                else:
-                    self._take(answer, place, row)
 
     def _admit(self) -> list[GrowingAnswer]:
         room, admitted = RUNNING_BYTES_MAX // self._decoder.token_bytes, list[GrowingAnswer]()
@@ -99,7 +102,11 @@ class AnswerWriter:
     def _take(self, answer: GrowingAnswer, place: int, logits: Float64s) -> None:
         """logits: of the token at this place."""
         if answer.start <= place < answer.end:
-            answer.tokens.append(answer.sampling.choose(logits, place))
+            grammar = answer.grammar
+            open_logits = restrict(logits, grammar.allowed) if grammar else logits
+            answer.tokens.append(answer.sampling.choose(open_logits, place))
+            if grammar:
+                grammar.take(answer.tokens[place])
         if answer.alternatives is not None and place < answer.end:
             logprobs = log_probabilities(logits, DECIMALS)
             tokens = answer.tokens[place], *likeliest(logits, answer.alternatives)
@@ -111,18 +118,26 @@ class AnswerWriter:
     def _show(self, answer: GrowingAnswer) -> None:
         length = len(answer.tokens)
         is_over = length > answer.start and answer.tokens[-1] in self._coder.stops
-        is_end = is_over or length == answer.end
-        answer.written += self._decode(answer, length - is_over, is_end)[len(answer.written) :]
+        is_whole = is_over or (answer.grammar is not None and answer.grammar.is_complete)
+        is_end = is_whole or length == answer.end
+        if answer.part:
+            text, calls = answer.part(answer.tokens[answer.start : length - is_over], is_end)
+        else:
+            text, calls = self._decode(answer, length - is_over, is_end), []
+        answer.written += text[len(answer.written) :]
         shown, is_cut = cut_at_stop(answer.written, answer.stops, is_end)
         answer.text = (answer.echo or "") + shown
         if not (is_end or is_cut):
             return
         answer.output = {
             "text": answer.text,
-            "finish_reason": "stop" if is_over or is_cut else "length",
+            "finish_reason": "stop" if is_whole or is_cut else "length",
             "input_tokens": answer.start,
             "output_tokens": length - answer.start,
         }
+        if calls and not is_cut:
+            answer.output["tool_calls"] = calls
+            answer.output["finish_reason"] = "tool_calls" if is_whole else "length"
         if answer.alternatives is not None:
             # A completion lists its end token: lm-eval drops the last entry, whatever it is.
             end = length - (is_over and answer.prompt_chars is None)
@@ -131,6 +146,8 @@ class AnswerWriter:
             answer.output["logprobs"] = answer.logprobs[: end - length or None]
 
     def _decode(self, answer: GrowingAnswer, end: int, is_end: bool = True) -> str:
+        if answer.grammar:
+            return answer.grammar.decode(end - answer.start)
         start = answer.start if answer.prompt_chars is None else 0
         return self._coder.decode_more(answer.tokens[start:end], answer.prompt_chars or 0, is_end)
 

@@ -7,6 +7,7 @@ from itertools import chain
 from typing import Final
 
 import numpy as np
+from numpy.typing import NDArray
 
 from compute.exact.quantize import Float64s
 from compute.exact.transformer.decoder import Decoder, KeyValueCache
@@ -98,6 +99,11 @@ def _choose_all(
     for row, place in zip(logits, places, strict=True):
         trail.update(canonical(row))
         yield ChosenToken(sampling.choose(row, place), trail.digest())
+
+
+def restrict(logits: Float64s, allowed: NDArray[np.bool_]) -> Float64s:
+    """Logits with which every other token has a probability of exactly 0, at any temperature."""
+    return np.where(allowed, logits, -np.inf)
 
 
 def log_probabilities(logits: Float64s, decimals: int) -> Float64s:

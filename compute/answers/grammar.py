@@ -1,0 +1,128 @@
+"""Constrained decoding: which tokens keep an answer inside a grammar.
+
+llguidance computes the masks. Its limits count work, not time, and the work depends on what its
+lexer has cached. So each answer compiles a matcher of its own. Answers share only the vocabulary,
+which never changes.
+
+Syntax: https://github.com/guidance-ai/llguidance/blob/main/docs/syntax.md
+"""
+
+import codecs
+import json
+from types import SimpleNamespace
+from typing import Final
+from weakref import WeakKeyDictionary
+
+import numpy as np
+from llguidance import LLMatcher, LLParserLimits, LLTokenizer, TokenizerWrapper
+from numpy.typing import NDArray
+
+from compute.answers.json_schemas import narrow_schema
+from compute.answers.schema_values import unsupported
+from compute.pretrained.api import TextCoder
+from p2p_aios.errors import Invalid
+
+_REASON_CHARS_MAX: Final = 200
+_LIMITS: Final = LLParserLimits(
+    max_items_in_row=10_000,
+    initial_lexer_fuel=1_000_000,
+    step_lexer_fuel=200_000,
+    step_max_items=200_000,
+    max_lexer_states=50_000,
+    max_grammar_size=100_000,
+    precompute_large_lexemes=False,
+    verbose_errors=False,
+)
+_OPTIONS: Final = '%llguidance {"no_forcing": true}\n'
+"""The model chooses how a fixed text is cut into tokens, so llguidance never encodes a text."""
+_LAYOUT: Final = {
+    "whitespace_pattern": r" |\n {0,16}",
+    # With \u, a further property could spell the name of a listed one, and replace its value.
+    "json_allowed_escapes": 'nrbtf\\"',
+}
+_SPECIAL_MARK: Final = b"\xff"
+"""For llguidance, a token that begins so matches no text. UTF-8 never has this byte."""
+_TOKENIZERS: Final = WeakKeyDictionary[TextCoder, LLTokenizer]()
+
+
+def json_rule(schema_text: str) -> str:
+    """The right side of a rule in Lark, for a text from `read_schema`."""
+    narrowed = narrow_schema(json.loads(schema_text))
+    return "%json " + json.dumps(narrowed | {"x-guidance": _LAYOUT})
+
+
+def check_grammar(lark_text: str) -> None:
+    """Compiles it without a tokenizer. Raises Invalid(`schema_unsupported`)."""
+    grammar = LLMatcher.grammar_from_lark(_OPTIONS + lark_text)
+    is_error, messages = LLMatcher.validate_grammar_with_warnings(grammar, limits=_LIMITS)
+    if is_error:
+        raise _refusal(messages[0])
+
+
+class TokenGrammar:
+    """Follows one answer. Raises Invalid(`schema_unsupported`), also in the middle of it."""
+
+    def __init__(self, coder: TextCoder, vocabulary: int, lark_text: str) -> None:
+        """vocabulary: number of the model's logits.
+
+        lark_text: it allows a special token only where it names its number, as in `<[7]>`.
+        """
+        if coder not in _TOKENIZERS:
+            _TOKENIZERS[coder] = _describe_tokens(coder, vocabulary)
+        self._coder, self._vocabulary = coder, vocabulary
+        self._stops = [token for token in sorted(coder.stops) if 0 <= token < vocabulary]
+        self._spelled: list[bytes] = []
+        grammar = LLMatcher.grammar_from_lark(_OPTIONS + lark_text)
+        self._matcher = LLMatcher(_TOKENIZERS[coder], grammar, log_level=0, limits=_LIMITS)
+        self.allowed = self._compute_mask()
+        """For each token, whether it may come next."""
+
+    @property
+    def is_complete(self) -> bool:
+        """Whether nothing can follow. The answer then needs no end token."""
+        return self._matcher.is_stopped()
+
+    def take(self, token: int) -> None:
+        """token: an allowed one."""
+        if token not in self._stops:
+            self._spelled.append(self._coder.token_bytes(token))
+            self._matcher.consume_token(token)
+            self.allowed = self._compute_mask()
+
+    def decode(self, count: int) -> str:
+        """The text of so many tokens as the grammar saw it, up to its last whole character.
+
+        A tokenizer's own decoder may drop or add spaces.
+        """
+        return codecs.getincrementaldecoder("utf-8")("replace").decode(
+            b"".join(self._spelled[:count])
+        )
+
+    def _compute_mask(self) -> NDArray[np.bool_]:
+        packed = np.frombuffer(self._matcher.compute_bitmask(), np.uint8)
+        if self._matcher.is_error():
+            raise _refusal(self._matcher.get_error())
+        mask = np.unpackbits(packed, bitorder="little").view(np.bool_)
+        allowed, may_end = mask[: self._vocabulary], mask[self._vocabulary]
+        allowed[self._stops] = may_end
+        if not (self.is_complete or allowed.any()):
+            raise unsupported("the model has no token with which the schema can go on")
+        return allowed
+
+
+def _refusal(error: str) -> Invalid:
+    """The later lines of the library's error quote the grammar."""
+    reason = error.partition("\n")[0].rpartition("JSON schema: ")[2][:_REASON_CHARS_MAX]
+    return unsupported(f"the schema is too costly or cannot be followed: {reason}")
+
+
+def _describe_tokens(coder: TextCoder, vocabulary: int) -> LLTokenizer:
+    """One more token, after those of the model, stands for all its end tokens."""
+    special = {*coder.marks.values(), *coder.stops}
+    tokens = []
+    for token in range(vocabulary + 1):
+        spelled = b"" if token in special else coder.token_bytes(token)
+        is_text = spelled and _SPECIAL_MARK not in spelled
+        tokens.append(spelled if is_text else _SPECIAL_MARK + b"<%d>" % token)
+    listed = SimpleNamespace(tokens=tokens, eos_token_id=vocabulary, bos_token_id=None)
+    return LLTokenizer(TokenizerWrapper(listed))
