@@ -19,6 +19,8 @@ from typing import Any, Final
 import numpy as np
 
 from compute.answers.openai_chat import completion_logprobs
+from compute.answers.openai_tools import call_items, chat_calls, has_only_calls
+from compute.answers.rankings import rank_results
 from compute.answers.receipts import METADATA, RECEIPT_KEY, WRAPPERS, AnswerReceipt, receipts_in
 from compute.answers.skills import Json, canonical, parse_object
 from p2p_aios.errors import Invalid
@@ -28,14 +30,25 @@ from p2p_aios.tables.names import quoted
 from p2p_aios.types.answers import Skill
 from p2p_aios.types.learning import METRIC_ONE
 
-REMARKS: Final = ("fairness", "odd_values")
-"""They stand beside an output. They are not signed, because they follow from what is proven."""
+REMARKS: Final = ("fairness", "odd_values", "tools_unused")
+"""They stand beside an output, and are not signed. The first two follow from what is proven."""
 DIFFERENCES_MAX: Final = 10
 _GAPS: Final = ("parity_difference", "equalized_odds_difference", "error_difference")
 _NEEDED: Final = frozenset(
-    {"message", "content", "text", "data", "embedding", "finish_reason", "is_cut"}
+    {
+        "message",
+        "content",
+        "text",
+        "data",
+        "embedding",
+        "finish_reason",
+        "is_cut",
+        "relevance_score",
+    }
+    | {"tool_calls", "function", "name", "arguments", "id", "call_id"}
 )
 """Inside of a result, they cannot be left out."""
+_Check = Callable[[str, Any], None]
 
 
 def fairness_remark(report: FairnessReport | None) -> Json | None:
@@ -92,15 +105,19 @@ class _EnvelopeWalk:
             **dict.fromkeys(("isError", "is_error"), False),
             "receipt": self._same_receipt,
             "receipts": [partial(self._same_receipt, index=n) for n in range(len(self._found))],
-            "error": None,
+            **dict.fromkeys(("error", "tool_calls"), None),
             "content": content,
             "parts": self._parts,
+            "results": partial(self._ranking, given.get("top_n")),
             "role": "ROLE_AGENT",
             "jsonrpc": "2.0",
             **self._openai_forms(given),
         }
         if not isinstance(given.get("output"), list):
             forms["output"] = partial(self._equal, self._receipt.output)
+        has_result = any(given.get(name) for name in ("choices", "output"))
+        if "tool_calls" in self._receipt.output and "object" in given and not has_result:
+            self.differing.append(f"{place}.tool_calls".lstrip("."))
         return self._beside(forms, place, given)
 
     def _openai_forms(self, given: Json) -> Json:
@@ -109,8 +126,11 @@ class _EnvelopeWalk:
         status = "incomplete" if is_cut else "completed"
         text = partial(self._text, selected=given.get("selected"))
         logprobs = partial(self._equal, self._receipt.output.get("logprobs", []))
-        part = {"type": "output_text", "text": text, "logprobs": logprobs, "parsed": _parsed(text)}
+        parsed = self._parsed(self._receipt, text)
+        part = {"type": "output_text", "text": text, "logprobs": logprobs, "parsed": parsed}
         item = {"id": self._free, "type": "message", "role": "assistant", "status": status}
+        messages = [] if has_only_calls(self._receipt.output) else [item | {"content": [part]}]
+        calls = map(self._function, self._calls(call_items, self._receipt, given))
         counts = ([own.output.get(f"{s}_tokens") for own in receipts] for s in ("input", "output"))
         read, written = (sum(n for n in numbers if type(n) is int) for numbers in counts)
         usage = {"prompt_tokens": read, "input_tokens": read, "total_tokens": read + written}
@@ -118,7 +138,7 @@ class _EnvelopeWalk:
         return {
             "model": self._receipt.claim.name,
             "choices": [self._choice(given, index, own) for index, own in enumerate(receipts)],
-            "output": [item | {"content": [part]}],
+            "output": [*messages, *calls],
             "output_text": text,
             "status": status,
             "incomplete_details": {"reason": "max_output_tokens"} if is_cut else None,
@@ -142,17 +162,64 @@ class _EnvelopeWalk:
             chunk: Json = {"text": "", "index": self._free}
         else:
             choice["logprobs"] = {"content": partial(self._equal, own.output.get("logprobs"))}
-            whole = {"message": {"role": "assistant", "content": text, "parsed": _parsed(text)}}
+            whole = {"message": self._message(given, own, text)}
             chunk = {"delta": {"role": "assistant"}}
         if given.get("object") != "chat.completion.chunk" and not given.get("is_chunk"):
             return choice | whole
         self.unchecked.append("the text of earlier chunks")
+        if "tool_calls" in own.output:
+            self.unchecked.append("the tool calls of earlier chunks")
         return choice | chunk
+
+    def _message(self, given: Json, own: AnswerReceipt, text: _Check) -> Json:
+        content = self._no_text if has_only_calls(own.output) else text
+        message: Json = {"role": "assistant", "content": content, "parsed": self._parsed(own, text)}
+        calls = [
+            call | {"index": index, "function": self._function(call["function"])}
+            for index, call in enumerate(self._calls(chat_calls, own, given))
+        ]
+        return message | ({"tool_calls": calls} if calls else {})
+
+    def _calls(
+        self, write: Callable[[Json, str], list[Json]], own: AnswerReceipt, given: Json
+    ) -> list[Json]:
+        try:
+            return write(own.output, str(given.get("id")))
+        except (TypeError, KeyError, UnicodeError):  # an agent can sign anything
+            self.differing.append("tool_calls")
+            return []
+
+    def _function(self, call: Json) -> Json:
+        return call | {"parsed_arguments": partial(self._value_of, call["arguments"])}
+
+    def _parsed(self, own: AnswerReceipt, text: _Check) -> _Check:
+        """OpenAI's libraries put a structured output beside its text."""
+        if own.claim.skill is Skill.CHAT:
+            return partial(self._value_of, own.output.get("text"))
+        return lambda place, given: text(place, json.dumps(given))
+
+    def _value_of(self, text: Any, place: str, given: Any) -> None:
+        with suppress(TypeError, ValueError, OverflowError, RecursionError):
+            if _is_same(json.loads(text), given):
+                return
+        self.differing.append(place)
+
+    def _no_text(self, place: str, given: Any) -> None:
+        if given not in (None, ""):
+            self.differing.append(place)
 
     def _logprob_columns(self, own: AnswerReceipt, place: str, given: Any) -> None:
         try:
             self._equal(completion_logprobs(own.output), place, given)
         except (TypeError, KeyError):  # an agent can sign anything
+            self.differing.append(place)
+
+    def _ranking(self, top_n: Any, place: str, given: Any) -> None:
+        """The results of `/v1/rerank`, in their order."""
+        self.unchecked.append("that the receipts are of all your documents, in your order")
+        try:
+            self._match(rank_results(self._receipt.batch, top_n), place, given)
+        except Invalid:
             self.differing.append(place)
 
     def _match(self, form: Any, place: str, given: Any) -> None:
@@ -239,12 +306,12 @@ class _EnvelopeWalk:
         self._remarked(place, _fields_of(given))
 
     def _parts(self, place: str, given: Any) -> None:
-        """A caller of A2A chooses the text, the data, or both."""
+        """A caller of A2A chooses the text, the data, or both. Calls are only in the data."""
         text = {"text": self._text, "mediaType": "text/plain"}
         data = {"data": self._remarked, "mediaType": "application/json"}
         form = [text, data]
         if isinstance(given, list) and len(given) == 1 and isinstance(given[0], dict):
-            form = [data if given[0].get("data") else text]
+            form = [data if given[0].get("data") or "tool_calls" in self._receipt.output else text]
         self._match(form, place, given)
 
     def _vector(self, own: AnswerReceipt, place: str, given: Any) -> None:
@@ -254,9 +321,15 @@ class _EnvelopeWalk:
             self.differing.append(place)
 
 
-def _parsed(text: Callable[[str, Any], None]) -> Callable[[str, Any], None]:
-    """OpenAI's libraries put a structured output beside its text."""
-    return lambda place, given: text(place, json.dumps(given))
+def _is_same(true: Any, given: Any) -> bool:
+    """As JSON. Unlike canonical JSON, it keeps all digits of an integer, which may be an id."""
+    if isinstance(true, dict) and isinstance(given, dict):
+        return true.keys() == given.keys() and all(_is_same(true[key], given[key]) for key in true)
+    if isinstance(true, list) and isinstance(given, list):
+        return len(true) == len(given) and all(map(_is_same, true, given))
+    if type(true) is int and type(given) is float:
+        return float(true) == given
+    return isinstance(true, bool) == isinstance(given, bool) and bool(true == given)
 
 
 def _fields_of(text: Any) -> Json | None:

@@ -8,15 +8,24 @@ from collections.abc import Collection, Mapping, Sequence
 from itertools import accumulate
 from typing import Any, Final
 
+from compute.answers.openai_tools import (
+    allows_text,
+    chat_calls,
+    has_only_calls,
+    match_results,
+    read_calls,
+    read_tools,
+)
 from compute.answers.skills import NUMBER_MAX, Json, malformed, read_number
 from p2p_aios.errors import Invalid
 from p2p_aios.tables.names import quoted
 
 SAMPLING: Final = ("temperature", "top_p", "seed", "max_tokens", "stop")
-CHAT_PARAMETERS: Final = (
+_PLAIN_PARAMETERS: Final = (
     *SAMPLING,
     *("messages", "max_completion_tokens", "logprobs", "top_logprobs"),
 )
+CHAT_PARAMETERS: Final = (*_PLAIN_PARAMETERS, "response_format", "tool_choice")
 STEERING: Final[Mapping[str, list[Any]]] = {
     **{name: [0] for name in ("frequency_penalty", "presence_penalty", "min_p")},
     "best_of": [1],
@@ -53,13 +62,22 @@ _ALTERNATIVES: Final = {"type": "integer", "minimum": 0, "maximum": 20, "default
 _TEXT_PARTS: Final = ("text", "input_text", "output_text")
 
 
-def chat_arguments(body: Json) -> Json:
-    """Those of `ChatSkill`, for the body of a chat completion. Raises as `check_parameters`."""
-    return read_chat(check_parameters(body, CHAT_PARAMETERS))
+def chat_arguments(body: Json, version: int = 3) -> Json:
+    """Those of `ChatSkill`, for the body of a chat completion. Raises as `check_parameters`.
+
+    version: of answers. Before 3, offered tools are dropped, and JSON and calls are refused.
+    """
+    if version < 3:
+        return _read_plain_chat(check_parameters(body, _PLAIN_PARAMETERS))
+    given = check_parameters(body, CHAT_PARAMETERS)
+    return read_chat(given) | schema_argument(given.get("response_format"), "response_format")
 
 
 def chat_completion(output: Json, id: str, model: str, created: int = 0) -> Json:
-    message = {"role": "assistant", "content": output["text"], "refusal": None}
+    content = None if has_only_calls(output) else output["text"]
+    message = {"role": "assistant", "content": content, "refusal": None}
+    if calls := chat_calls(output, id):
+        message["tool_calls"] = calls
     logprobs = {"content": output["logprobs"], "refusal": None} if "logprobs" in output else None
     choice = {"index": 0, "message": message, "logprobs": logprobs}
     choice["finish_reason"] = output["finish_reason"]
@@ -99,9 +117,10 @@ def check_parameters(body: Json, own: Collection[str]) -> Json:
     """Those that are not null. Raises Invalid: `unsupported_parameter`, `question_malformed`."""
     given = {name: value for name, value in body.items() if value is not None}
     for name, value in given.items():
-        if name in ("tool_choice", "function_call"):
-            if not _allows_text(value):
-                raise unsupported(name, f'this model calls no tools; let `{name}` be "auto"')
+        if name in ("tool_choice", "function_call") and name not in own:
+            if not allows_text(value):
+                why = f'`{name}` cannot demand a call here; let it be "auto"'
+                raise unsupported(name, why)
         elif name not in own and name not in _HINTS and value not in _NEUTRAL.get(name, ()):
             raise unsupported(name)
         if name in _TYPES and not isinstance(value, _TYPES[name][0]):
@@ -110,16 +129,36 @@ def check_parameters(body: Json, own: Collection[str]) -> Json:
 
 
 def read_chat(given: Json) -> Json:
-    """given: as `check_parameters` returns it."""
-    arguments = read_sampling(given)
+    """All arguments but the schema. given: as `check_parameters` returns it."""
+    options = read_chat_options(given)
+    turns = [read_message(message, "messages") for message in given.get("messages", ())]
+    return {"messages": match_results(turns, "messages"), **options}
+
+
+def read_chat_options(given: Json) -> Json:
+    arguments = read_sampling(given) | read_tools(given)
     if "max_completion_tokens" in given:
         arguments["max_tokens"] = given["max_completion_tokens"]
     if given.get("logprobs", False) not in (True, False):
         raise malformed("`logprobs` must be true or false", "logprobs")
     if (top := read_number(given, "top_logprobs", _ALTERNATIVES)) or given.get("logprobs"):
         arguments["logprobs"] = top
-    messages = [read_message(message, "messages") for message in given.get("messages", ())]
-    return {"messages": messages, **arguments}
+    return arguments
+
+
+def schema_argument(form: Any, param: str) -> Json:
+    """What a format asks of a chat. Raises Invalid(`unsupported_parameter`)."""
+    match form:
+        case None | {"type": "text"}:
+            return {}
+        case {"type": "json_object"}:
+            return {"schema": {"type": "object"}}
+        case {"type": "json_schema", "json_schema": {"schema": dict(schema)}}:
+            return {"schema": schema}
+        case {"type": "json_schema", "schema": dict(schema)}:
+            return {"schema": schema}
+    why = "a format is `text`, `json_object`, or `json_schema` with an object as its `schema`"
+    raise unsupported(param, why)
 
 
 def read_sampling(given: Json) -> Json:
@@ -132,25 +171,43 @@ def read_sampling(given: Json) -> Json:
 
 
 def read_message(message: Any, param: str) -> Json:
-    """As a chat takes it. Raises Invalid: `question_malformed`, `unsupported_parameter`."""
+    """For `match_results`. Raises Invalid: `question_malformed`, `unsupported_parameter`."""
     if not isinstance(message, dict):
         raise malformed("a message must be an object with `role` and `content`", param)
-    role, content = message.get("role"), message.get("content")
-    is_call = role in ("tool", "function") or message.get("type", "message") != "message"
-    if is_call or any(message.get(key) for key in ("tool_calls", "function_call", "audio")):
-        raise unsupported(param, "a message can have only a role and a text")
-    if isinstance(content, list):
-        if not all(isinstance(p, dict) and p.get("type") in _TEXT_PARTS for p in content):
-            raise unsupported(param, "a message can have only text")
-        texts = [part.get("text") for part in content]
-        content = "\n".join(texts) if all(isinstance(text, str) for text in texts) else None
-    if role not in ("system", "developer", "user", "assistant") or not isinstance(content, str):
+    role, calls = message.get("role"), message.get("tool_calls")
+    is_foreign = role == "function" or message.get("type", "message") != "message"
+    if is_foreign or message.get("function_call") or message.get("audio"):
+        raise unsupported(param, "a message can have only a text, `tool_calls`, or a tool's result")
+    content = message.get("content")
+    text = "" if calls and content is None else _read_content(content, param)
+    if role not in ("system", "developer", "user", "assistant", "tool") or text is None:
         raise malformed("a message needs a `role` and a text as `content`", param)
-    return {"role": "system" if role == "developer" else role, "content": content}
+    turn: Json = {"role": "system" if role == "developer" else role, "content": text}
+    if calls:
+        if role != "assistant":
+            raise malformed("only a message of the assistant can have `tool_calls`", param)
+        turn["tool_calls"] = read_calls(calls, param)
+    if role == "tool":
+        if not isinstance(message.get("tool_call_id"), str):
+            raise malformed("a tool's result needs the id of its call", param)
+        turn["id"] = message["tool_call_id"]
+    return turn
 
 
-def _allows_text(tool_choice: Any) -> bool:
-    match tool_choice:
-        case "none" | "auto" | {"mode": "auto"} | {"allowed_tools": {"mode": "auto"}}:
-            return True
-    return False
+def _read_plain_chat(given: Json) -> Json:
+    options, messages = read_chat_options(given | {"tools": [], "tool_choice": "none"}), []
+    for message in given.get("messages", ()):
+        fields = message if isinstance(message, dict) else {}
+        if fields.get("role") == "tool" or fields.get("tool_calls"):
+            raise unsupported("messages", "a message can have only a role and a text")
+        messages.append(read_message(message, "messages"))
+    return {"messages": messages, **options}
+
+
+def _read_content(content: Any, param: str) -> str | None:
+    if not isinstance(content, list):
+        return content if isinstance(content, str) else None
+    if not all(isinstance(part, dict) and part.get("type") in _TEXT_PARTS for part in content):
+        raise unsupported(param, "a message can have only text")
+    texts = [part.get("text") for part in content]
+    return "\n".join(texts) if all(isinstance(text, str) for text in texts) else None

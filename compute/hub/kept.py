@@ -1,4 +1,4 @@
-"""What a hub remembers for its callers: receipts, and the turns of OpenAI's responses.
+"""What a hub remembers for its callers: receipts, and OpenAI's responses with their turns.
 
 All of it is in memory, and nothing can be listed. A call is found by its random id. Only a caller
 with a secret finds one by its input, because others could guess inputs to learn what was asked.

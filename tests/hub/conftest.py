@@ -4,7 +4,7 @@ import numpy as np
 import pytest
 
 from compute.hub import following
-from compute.hub.following import open_served_folder
+from compute.hub.following import open_served_base, open_served_folder
 from compute.planning.steps import plan_task
 from compute.planning.wishes import TaskWishes
 from p2p_aios.types.model import count_parameters
@@ -13,6 +13,7 @@ from tests.compute.features.shopping import purchases
 from tests.compute.pretrained.tiny import BERT, write_pretrained
 from tests.compute.pretrained.tuning import chats, model_of, plan, texts
 from tests.hub.chain import open_chain
+from tests.hub.eager import write_eager_model
 from tests.hub.serving import agents_of, hub_in_thread, served_like
 
 
@@ -43,6 +44,18 @@ def models(folder):
 @pytest.fixture(scope="module")
 def url(models):
     with hub_in_thread(agents_of(models)) as url:
+        yield url
+
+
+@pytest.fixture(scope="session")
+def eager(tmp_path_factory):
+    return open_served_base(str(write_eager_model(tmp_path_factory.mktemp("eager"))))
+
+
+@pytest.fixture(scope="module")
+def eager_url(models, eager):
+    agents = agents_of(models | {"eager": eager}, "eager", "assistant", "plans")
+    with hub_in_thread(agents) as url:
         yield url
 
 

@@ -12,6 +12,49 @@ from tests.conftest import ROOT
 KITS = {"python": "AIOS_PYTHON_CLIENTS", "js": "AIOS_JS_CLIENTS"}
 PAGE = (ROOT / "docs/reference/hub.md").read_text()
 PRIVATE = {"LANGSMITH_TRACING": "false", "OTEL_SDK_DISABLED": "true", "DO_NOT_TRACK": "1"}
+LANGCHAIN_TOOLS = """
+from typing import Literal
+from langchain_core.tools import tool
+from langchain_openai import ChatOpenAI
+from pydantic import BaseModel
+
+class Trip(BaseModel):
+    to: Literal["Oslo"]
+
+@tool
+def weather(town: Literal["Oslo"]) -> str:
+    "The weather in a town."
+    return f"rain in {town}"
+
+hub = {"base_url": "http://127.0.0.1:8700/v1", "api_key": "none"}
+for use_responses_api in (False, True):
+    model = ChatOpenAI(model="eager", use_responses_api=use_responses_api, **hub)
+    for method in ("json_schema", "function_calling"):
+        print(model.with_structured_output(Trip, method=method).invoke("Hello").to)
+    print(model.with_structured_output(method="json_mode").invoke("Hello"))
+    bound = model.bind_tools([weather], parallel_tool_calls=False)
+    first, *chunks = bound.stream("Hello")
+    for calling in (bound.invoke("Hello"), sum(chunks, first)):
+        (result,) = map(weather.invoke, calling.tool_calls)
+        print(result.content, model.invoke(["Hello", calling, result]).text)
+"""
+VERCEL_TOOLS = """
+import { createOpenAI } from "@ai-sdk/openai";
+import { generateText, jsonSchema, Output, stepCountIs, streamText } from "ai";
+
+const hub = createOpenAI({ baseURL: "http://127.0.0.1:8700/v1", apiKey: "none" });
+const properties = { town: { const: "Oslo" } };
+const schema = jsonSchema({ type: "object", properties, required: ["town"] });
+const tools = { weather: { inputSchema: schema, execute: ({ town }) => `rain in ${town}` } };
+const providerOptions = { openai: { parallelToolCalls: false } };
+for (const model of [hub.chat("eager"), hub.responses("eager")]) {
+  const chat = { model, prompt: "Hello", providerOptions };
+  console.log((await generateText({ ...chat, output: Output.object({ schema }) })).output.town);
+  for (const step of await streamText({ ...chat, tools, stopWhen: stepCountIs(2) }).steps) {
+    console.log(step.toolResults[0].output);
+  }
+}
+"""
 
 pytestmark = pytest.mark.slow
 
@@ -19,6 +62,10 @@ pytestmark = pytest.mark.slow
 def run_example(title, url):
     """What it prints."""
     language, code = re.search(rf"## {title}\n.*?```(\w+)\n(.*?)```", PAGE, re.DOTALL).groups()
+    return run_client(language, code, url)
+
+
+def run_client(language, code, url):
     if not (kit := os.environ.get(KITS[language])):
         pytest.skip(f"{KITS[language]} names no folder with the clients: see .ci/install")
     done = subprocess.run(
@@ -56,6 +103,16 @@ def test_a_client_of_openai_chats_and_embeds(url, title, more):
     assert texts.endswith(replies(url, "Hello", *more))
     vector = ask(url, "intents", skill="embed", message="Hello")["embedding"]
     assert float(number) == pytest.approx(vector[0], abs=1e-6)
+
+
+def test_langchain_gets_structured_outputs_and_runs_tools(eager_url):
+    printed = run_client("python", LANGCHAIN_TOOLS, eager_url).splitlines()
+    assert printed == ["Oslo", "Oslo", "{}", "rain in Oslo ?", "rain in Oslo ?"] * 2
+
+
+def test_vercel_ai_gets_an_object_and_runs_tools(eager_url):
+    printed = run_client("js", VERCEL_TOOLS, eager_url).splitlines()
+    assert printed == ["Oslo", "rain in Oslo", "rain in Oslo"] * 2
 
 
 def test_the_a2a_sdk_checks_the_card_and_chats(url):

@@ -22,21 +22,24 @@ UNSIGNED = {"id", "object", "created", "created_at", "completed_at", "messageId"
 UNSIGNED |= {"input_tokens_details", "output_tokens_details", "resultType"}
 SETTINGS = {"frequency_penalty", "presence_penalty", "top_logprobs", "background", "store", "text"}
 SETTINGS |= {"service_tier", "truncation", "parallel_tool_calls", "temperature", "tool_choice"}
-SETTINGS |= {"top_p", "max_output_tokens"}
+SETTINGS |= {"top_p", "max_output_tokens", "tools"}
 
 
-def ask_all(url, name, arguments, text):
-    """The answer in each protocol."""
+def ask_all(url, name, arguments, text, tokens=3, **options):
+    """The answer in each protocol. options: for those of OpenAI."""
+    asked = {"model": name, **options}
     rpc = {"jsonrpc": "2.0", "id": 1}
     message = {"messageId": "1", "role": "ROLE_USER", "parts": [{"data": arguments}]}
     requests = {
         f"/agents/{name}": {"arguments": arguments},
-        "/v1/chat/completions": {"model": name, "messages": chat(text), "max_tokens": 3},
-        "/v1/responses": {"model": name, "input": text, "max_output_tokens": 3},
+        "/v1/chat/completions": asked | {"messages": chat(text), "max_tokens": tokens},
+        "/v1/responses": asked | {"input": text, "max_output_tokens": tokens},
         "/mcp": rpc | {"method": "tools/call", "params": {"name": name, "arguments": arguments}},
         f"/a2a/{name}": rpc | {"method": "SendMessage", "params": {"message": message}},
     }
-    with httpx.Client(base_url=url, trust_env=False, timeout=120) as client:
+    with httpx.Client(
+        base_url=url, headers={"AIOS-Arithmetic": "2"}, trust_env=False, timeout=120
+    ) as client:
         return [call(client, *request)["body"] for request in requests.items()]
 
 
@@ -56,7 +59,7 @@ def changed(value, place=""):
         for n, own in enumerate(value[:2]):
             for at, part in changed(own, f"{place}[{n}]"):
                 yield at, [*value[:n], part, *value[n + 1 :]]
-    elif isinstance(value, str) and value.startswith("{"):
+    elif isinstance(value, str) and value.startswith('{"'):
         yield from ((at, json.dumps(part)) for at, part in changed(json.loads(value), place))
     else:
         yield from ((place, own) for own in ("other", 7.5, {"a": 1}, [[1]]))

@@ -243,7 +243,7 @@ def test_many_long_and_unfit_texts_to_embed(client):
                 "tool_choice": "required",
                 "function_call": {"name": "f"},
                 "presence_penalty": 0.5,
-                "response_format": {"type": "json_object"},
+                "response_format": {"type": "grammar"},
                 "store": "no",
                 "invented": 1,
                 "temperature": 3,

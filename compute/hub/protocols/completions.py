@@ -15,6 +15,7 @@ from compute.answers.api import (
     completion_logprobs,
     read_chat,
     read_sampling,
+    tools_remark,
     unsupported,
     usage_of,
 )
@@ -23,7 +24,7 @@ from compute.answers.skills import Json, malformed
 from compute.hub.agents import HubAgent, HubAnswer
 from compute.hub.hub import Hub
 from compute.hub.protocols.http import HubCall, HubEndpoint, openai_error
-from compute.hub.protocols.openai import ChatReply, read_format, read_request, reply
+from compute.hub.protocols.openai import ChatReply, read_request, reply, reply_to_chat
 from p2p_aios.crypto.keys import format_address
 from p2p_aios.errors import Invalid
 from p2p_aios.types.answers import Skill
@@ -66,8 +67,7 @@ def _model_of(hub: Hub, agent: HubAgent) -> Json:
 
 
 async def _chat(hub: Hub, call: HubCall) -> Json | None:
-    agent, body = await read_request(hub, call, (*CHAT_PARAMETERS, "stream", "response_format"))
-    selection = read_format(agent, body.get("response_format"), "response_format")
+    agent, body = await read_request(hub, call, (*CHAT_PARAMETERS, "stream"))
     head = _head(f"chatcmpl-{call.id}", "chat.completion.chunk", body)
 
     async def tell(delta: Json, end: Json | None = None, **more: Json) -> None:
@@ -76,11 +76,18 @@ async def _chat(hub: Hub, call: HubCall) -> Json | None:
         await call.emit(head | {"choices": [choice], **more})
 
     on_text = (lambda text: tell({"content": text})) if body.get("stream") else None
-    (said,) = await reply(hub, call, agent, [read_chat(body)], on_text, selection)
+    said = await reply_to_chat(hub, call, agent, body, read_chat(body), on_text)
     whole = chat_completion(said.output, head["id"], agent.name, head["created"])
     if on_text is None:
         return whole | said.extras
-    end = {name: whole["choices"][0][name] for name in ("finish_reason", "logprobs")}
+    (choice,) = whole["choices"]
+    for index, tool_call in enumerate(choice["message"].get("tool_calls", ())):
+        # As at OpenAI, the name comes before the arguments: clients make an event of each.
+        function = tool_call["function"]
+        opening = tool_call | {"function": function | {"arguments": ""}}
+        for part in (opening, {"function": {"arguments": function["arguments"]}}):
+            await tell({"tool_calls": [{"index": index, **part}]})
+    end = {name: choice[name] for name in ("finish_reason", "logprobs")}
     await tell({}, end, **said.extras)
     await _end_stream(call, head, whole["usage"])
     return None
@@ -89,6 +96,7 @@ async def _chat(hub: Hub, call: HubCall) -> Json | None:
 async def _complete(hub: Hub, call: HubCall) -> Json | None:
     agent, body = await read_request(hub, call, (*SAMPLING, "prompt", "echo", "logprobs", "stream"))
     inputs, head = _read_prompts(agent, body), _head(f"cmpl-{call.id}", "text_completion", body)
+    head |= tools_remark(body, takes_functions=False)
 
     async def tell(text: str, index: int = 0) -> None:
         choice = {"index": index, "text": text, "logprobs": None, "finish_reason": None}
@@ -171,7 +179,7 @@ async def _embed(hub: Hub, call: HubCall) -> Json | None:
     tokens = sum(answer.output["input_tokens"] for answer in answers)
     usage = {"prompt_tokens": tokens, "total_tokens": tokens}
     head = {"id": f"embd-{call.id}", "object": "list", "model": agent.name}
-    return head | {"data": data, "usage": usage}
+    return head | {"data": data, "usage": usage} | tools_remark(body, takes_functions=False)
 
 
 def _embedding(index: int, answer: HubAnswer, body: Json) -> Json:

@@ -7,12 +7,21 @@ from collections.abc import Collection
 from dataclasses import dataclass
 from typing import Any
 
-from compute.answers.api import STEERING, WRITING, FieldSelection, check_parameters, unsupported
+from compute.answers.api import (
+    STEERING,
+    WRITING,
+    FieldSelection,
+    check_parameters,
+    schema_argument,
+    tools_remark,
+    unsupported,
+)
 from compute.answers.skills import Json, canonical, malformed
 from compute.hub.agents import HubAgent, HubAnswer
 from compute.hub.batching import OnPiece, naming_input
 from compute.hub.hub import Hub
 from compute.hub.protocols.http import HubCall
+from p2p_aios.errors import Invalid
 from p2p_aios.types.answers import Skill
 
 
@@ -53,18 +62,33 @@ def only_images(parts: list[Any]) -> list[Json]:
     return images
 
 
-def read_format(agent: HubAgent, form: object, param: str) -> FieldSelection | None:
+async def reply_to_chat(
+    hub: Hub, call: HubCall, agent: HubAgent, body: Json, chat: Json, on_text: OnPiece | None
+) -> ChatReply:
+    """In the format that the body asks for. chat: the other arguments."""
+    if "text" in body:
+        param, form = "text", body["text"].get("format")
+    else:
+        param, form = "response_format", body.get("response_format")
+    is_writer = agent.skill().skill in WRITING
+    schema = schema_argument(form, param) if is_writer else {}
+    selection = None if is_writer else _read_selection(agent, form, param)
+    try:
+        (said,) = await reply(hub, call, agent, [chat | schema], on_text, selection)
+    except Invalid as fault:
+        if fault.details.get("param") == "schema":
+            fault.details["param"] = param
+        raise
+    return ChatReply(said.output, tools_remark(body, takes_functions=is_writer) | said.extras)
+
+
+def _read_selection(agent: HubAgent, form: object, param: str) -> FieldSelection | None:
     """Raises Invalid(`unsupported_parameter`) for a format that the agent cannot keep to."""
-    skill = agent.skill()
     match form:
-        case None | {"type": "text"}:
-            return None
-        case _ if skill.skill in WRITING:
-            raise unsupported(param, "this agent writes free text, and cannot promise JSON")
-        case {"type": "json_object"}:
+        case None | {"type": "text" | "json_object"}:
             return None
         case {"json_schema": {"schema": schema}} | {"type": "json_schema", "schema": schema}:
-            fields = [*skill.output_schema["properties"], "odd_values"]
+            fields = [*agent.skill().output_schema["properties"], "odd_values"]
             return FieldSelection(schema, fields, param, agent.cashier is not None)
     raise unsupported(param)
 
@@ -99,6 +123,8 @@ async def reply(
 def _plain_message(arguments: Json) -> str:
     for name in filter(arguments.__contains__, ("logprobs", "echo")):
         raise unsupported(name, f"this agent writes no tokens, so it has no `{name}`")
+    if arguments.get("tool_choice", "auto") not in ("auto", "none"):
+        raise unsupported("tool_choice", 'this model calls no tools; let `tool_choice` be "auto"')
     match arguments:
         case {"prompt": str(text)} | {"messages": [*_, {"role": "user", "content": str(text)}]}:
             return text

@@ -1,19 +1,29 @@
 """OpenAI's `/v1/responses`. A request can refer to the turns that `compute.hub.kept` has."""
 
+import json
 import time
+from functools import partial
 from typing import Any, Final
 
 from starlette.routing import Route
 
-from compute.answers.api import read_chat, read_message
+from compute.answers.api import (
+    call_items,
+    has_only_calls,
+    is_function,
+    match_results,
+    read_chat_options,
+    read_message,
+    unsupported,
+)
 from compute.answers.skills import Json, canonical, malformed
 from compute.hub.hub import Hub
 from compute.hub.protocols.http import BODY_BYTES_MAX, HubCall, HubEndpoint, HubFault, openai_error
-from compute.hub.protocols.openai import ChatReply, read_format, read_request, reply
+from compute.hub.protocols.openai import ChatReply, read_request, reply_to_chat
 from p2p_aios.errors import Invalid
 
 _OWN: Final = (
-    *("input", "instructions", "previous_response_id", "stream", "text", "include"),
+    *("input", "instructions", "previous_response_id", "stream", "text", "include", "tool_choice"),
     *("temperature", "top_p", "seed", "stop", "max_output_tokens", "top_logprobs"),
 )
 _ECHOED: Final[Json] = {
@@ -38,7 +48,6 @@ _FIXED: Final[Json] = {
     "background": False,
     "object": "response",
     "service_tier": "default",
-    "tools": [],
     "truncation": "disabled",
 }
 _REFERENCES: Final = ("item_reference", None)
@@ -49,30 +58,50 @@ _GONE: Final = (
 
 
 def routes(hub: Hub) -> list[Route]:
-    endpoint = HubEndpoint(hub, "openai", _respond, _describe_error)
-    return [Route("/v1/responses", endpoint, methods=["POST"])]
+    own = partial(HubEndpoint, hub, "openai", describe_error=_describe_error)
+    return [
+        Route("/v1/responses", own(_respond), methods=["POST"]),
+        Route("/v1/responses/{id}", own(_retrieve), methods=["GET"]),
+    ]
 
 
 async def _respond(hub: Hub, call: HubCall) -> Json | None:
     agent, body = await read_request(hub, call, _OWN)
-    selection = read_format(agent, body.get("text", {}).get("format"), "text")
     turns, instructions = _read_turns(hub, call, body), body.get("instructions")
-    chat = {
-        "messages": ([{"role": "system", "content": instructions}] if instructions else []) + turns,
+    system = [{"role": "system", "content": instructions}] if instructions else []
+    renamed = {
         "max_tokens": body.get("max_output_tokens"),
         "logprobs": "message.output_text.logprobs" in body.get("include", ()),
     }
+    chat = read_chat_options(body | renamed)
+    chat["messages"] = system + match_results(_join_calls(turns), "input")
     draft = _ResponseDraft(call, agent.name, body)
     on_text = draft.tell if body.get("stream") else None
-    (said,) = await reply(hub, call, agent, [read_chat(body | chat)], on_text, selection)
-    turns.append({"role": "assistant", "content": said.output["text"]})
+    whole = draft.whole(await reply_to_chat(hub, call, agent, body, chat, on_text))
     if body.get("store", True):
-        hub.kept.keep(call.caller, [f"turns resp_{call.id}"], turns)
-        hub.kept.keep(call.caller, [f"turns msg_{call.id}"], turns[-1:])
+        _keep(hub, call, turns, whole)
     if on_text is None:
-        return draft.whole(said)
-    await draft.end(said)
+        return whole
+    await draft.end(whole)
     return None
+
+
+async def _retrieve(hub: Hub, call: HubCall) -> Json | None:
+    for name, value in call.request.query_params.items():
+        if (name, value) != ("stream", "false"):
+            raise unsupported(name)
+    if (whole := hub.kept.find(call.caller, f"response {call.request.path_params['id']}")) is None:
+        why = "the hub has no such response for your key; it keeps one for an hour at most"
+        raise Invalid("receipt_not_kept", why)
+    return dict(whole)
+
+
+def _keep(hub: Hub, call: HubCall, earlier: list[Json], whole: Json) -> None:
+    added = {item["id"]: _read_item(item) for item in whole["output"]}
+    hub.kept.keep(call.caller, [f"response {whole['id']}"], whole)
+    hub.kept.keep(call.caller, [f"turns {whole['id']}"], [*earlier, *added.values()])
+    for id, turn in added.items():
+        hub.kept.keep(call.caller, [f"turns {id}"], [turn])
 
 
 def _read_turns(hub: Hub, call: HubCall, body: Json) -> list[Json]:
@@ -90,16 +119,48 @@ def _read_turns(hub: Hub, call: HubCall, body: Json) -> list[Json]:
                 if (added := hub.kept.find(call.caller, f"turns {id}")) is None:
                     raise malformed(_GONE, "previous_response_id" if id == previous else "input")
             case _:
-                added = [read_message(item, "input")]
+                added = [_read_item(item)]
         turns += added
-        size += sum(len(turn["role"]) + len(turn["content"]) for turn in added)
+        size += sum(map(_size_of, added))
         if size > BODY_BYTES_MAX:
             raise Invalid("question_too_large", "the conversation is too long", param="input")
     return turns
 
 
+def _read_item(item: Any) -> Json:
+    match item:
+        case {"type": "function_call"}:
+            calls = [{"id": item.get("call_id"), "function": item}]
+            message = {"role": "assistant", "tool_calls": calls}
+        case {"type": "function_call_output"}:
+            result = {"tool_call_id": item.get("call_id"), "content": item.get("output")}
+            message = {"role": "tool", **result}
+        case _:
+            message = item
+    return read_message(message, "input")
+
+
+def _size_of(turn: Json) -> int:
+    called = [text for call in turn.get("tool_calls", ()) for text in call.values()]
+    return sum(map(len, (turn["role"], turn["content"], turn.get("id", ""), *called)))
+
+
+def _join_calls(turns: list[Json]) -> list[Json]:
+    """The text and each call of one answer are items of their own, but one message of a chat."""
+    joined: list[Json] = []
+    for turn in turns:
+        follows_answer = bool(joined) and joined[-1]["role"] == turn["role"] == "assistant"
+        if follows_answer and ("tool_calls" in turn or "tool_calls" in joined[-1]):
+            joined[-1]["content"] += turn["content"]
+        else:
+            joined.append({name: part for name, part in turn.items() if name != "tool_calls"})
+        if "tool_calls" in turn:
+            joined[-1].setdefault("tool_calls", []).extend(turn["tool_calls"])
+    return joined
+
+
 class _ResponseDraft:
-    """A response with one message, which has one text."""
+    """A response: a message with one text, then the calls."""
 
     def __init__(self, call: HubCall, model: str, body: Json) -> None:
         self._call, self._item = call, f"msg_{call.id}"
@@ -111,6 +172,7 @@ class _ResponseDraft:
         self._begun = {
             **_FIXED,
             **echoed,
+            "tools": _echo_functions(body),
             **dict.fromkeys(("completed_at", "incomplete_details", "usage")),
             "id": f"resp_{call.id}",
             "created_at": int(time.time()),
@@ -130,45 +192,73 @@ class _ResponseDraft:
             "output_tokens_details": {"reasoning_tokens": 0},
             "total_tokens": read + written,
         }
+        messages = (
+            [] if has_only_calls(said.output) else [self._message(status, [_part(said.output)])]
+        )
         return self._begun | {
             "status": status,
             "completed_at": None if is_cut else int(time.time()),
             "incomplete_details": {"reason": "max_output_tokens"} if is_cut else None,
-            "output": [self._message(status, [_part(said.output)])],
+            "output": messages + call_items(said.output, self._begun["id"]),
             "usage": usage,
             **said.extras,
         }
 
     async def tell(self, piece: str) -> None:
-        await self._begin()
-        await self._emit("output_text.delta", **self._place, delta=piece, logprobs=[])
+        if piece:
+            await self._begin(has_message=True)
+            await self._emit("output_text.delta", **self._place, delta=piece, logprobs=[])
 
-    async def end(self, said: ChatReply) -> None:
-        await self._begin()
-        whole = self.whole(said)
-        text, logprobs = said.output["text"], said.output.get("logprobs", [])
-        if logprobs:
-            await self._emit("output_text.delta", **self._place, delta="", logprobs=logprobs)
-        await self._emit("output_text.done", **self._place, text=text, logprobs=logprobs)
-        await self._emit("content_part.done", **self._place, part=_part(said.output))
-        await self._emit("output_item.done", output_index=0, item=whole["output"][0])
+    async def end(self, whole: Json) -> None:
+        await self._begin(has_message=whole["output"][0]["type"] == "message")
+        for index, item in enumerate(whole["output"]):
+            if item["type"] == "message":
+                await self._end_text(item["content"][0])
+            else:
+                await self._tell_call(index, item)
+            await self._emit("output_item.done", output_index=index, item=item)
         await self._emit(whole["status"], response=whole)
 
-    async def _begin(self) -> None:
-        if not self._call.is_streaming:
-            await self._emit("created", response=self._begun)
-            await self._emit("in_progress", response=self._begun)
+    async def _begin(self, has_message: bool) -> None:
+        if self._call.is_streaming:
+            return
+        await self._emit("created", response=self._begun)
+        await self._emit("in_progress", response=self._begun)
+        if has_message:
             item = self._message("in_progress", [])
             await self._emit("output_item.added", output_index=0, item=item)
             await self._emit("content_part.added", **self._place, part=_part({"text": ""}))
 
-    async def _emit(self, name: str, **fields: Any) -> None:
-        event = _event(self._call, f"response.{name}") | fields
+    async def _end_text(self, part: Json) -> None:
+        if logprobs := part["logprobs"]:
+            await self._emit("output_text.delta", **self._place, delta="", logprobs=logprobs)
+        await self._emit("output_text.done", **self._place, text=part["text"], logprobs=logprobs)
+        await self._emit("content_part.done", **self._place, part=part)
+
+    async def _tell_call(self, index: int, item: Json) -> None:
+        begun = item | {"status": "in_progress", "arguments": ""}
+        place = {"item_id": item["id"], "output_index": index}
+        called = {"name": item["name"], "arguments": item["arguments"]}
+        await self._emit("output_item.added", output_index=index, item=begun)
+        await self._emit("function_call_arguments.delta", **place, delta=item["arguments"])
+        await self._emit("function_call_arguments.done", **place, **called)
+
+    async def _emit(self, kind: str, **fields: Any) -> None:
+        event = _event(self._call, f"response.{kind}") | fields
         await self._call.emit(event, event["type"])
 
     def _message(self, status: str, content: list[Json]) -> Json:
         item = {"id": self._item, "type": "message", "role": "assistant"}
         return item | {"status": status, "content": content}
+
+
+def _echo_functions(body: Json) -> list[Json]:
+    functions = list(filter(is_function, body.get("tools", ())))
+    try:
+        json.dumps(functions, allow_nan=False)
+    except (ValueError, RecursionError):  # Tools that are dropped never fail a request.
+        return []
+    return functions
 
 
 def _part(output: Json) -> Json:
