@@ -8,7 +8,15 @@ from dataclasses import dataclass, replace
 from pathlib import Path
 from typing import Any, Final
 
-from compute.exact.transformer.architecture import TERMS_MAX, Architecture, Rope, unsupported
+from compute.exact.transformer.architecture import (
+    DECODER_VARIANTS,
+    ENCODER_VARIANTS,
+    RELATIVE_BUCKETS,
+    TERMS_MAX,
+    Architecture,
+    Rope,
+    unsupported,
+)
 from compute.exact.transformer.image_architecture import CHANNELS, Colour, ImageArchitecture
 from p2p_aios.documents import (
     FileMalformed,
@@ -22,15 +30,33 @@ from p2p_aios.errors import Invalid
 
 SETTINGS_BYTES_MAX: Final = 16 << 20
 IMAGE_FAMILIES: Final = ("vit", "dinov2")
-FAMILIES: Final = ("bert", "distilbert", "llama", *IMAGE_FAMILIES)
+DECODER_FAMILIES: Final = ("llama", *DECODER_VARIANTS)
+FAMILIES: Final = ("bert", "distilbert", *ENCODER_VARIANTS, *DECODER_FAMILIES, *IMAGE_FAMILIES)
 PREPROCESSOR: Final = "preprocessor_config.json"
 _SHOWN_CHARS: Final = 40
+_QWEN_DEFAULTS: Final = {
+    "vocab_size": 151936,
+    "intermediate_size": 22016,
+    "num_key_value_heads": 32,
+    "max_position_embeddings": 32768,
+    "sliding_window": 4096,
+}
+_DEFAULTS: Final[Mapping[str, Mapping[str, int]]] = {
+    "roberta": {"vocab_size": 50265},
+    "mpnet": {"vocab_size": 30527},
+    "qwen2": _QWEN_DEFAULTS,
+    "qwen3": _QWEN_DEFAULTS | {"head_dim": 128},
+}
+"""Those that differ from the defaults of BERT or Llama."""
 
 
 @dataclass(frozen=True, slots=True)
 class _Config:
     values: Mapping[str, Any]
     file: str = "config.json"
+
+    def overridden(self, **values: Any) -> "_Config":
+        return replace(self, values={**self.values, **values})
 
     def count(self, key: str, default: int) -> int:
         value = default if self.values.get(key) is None else self.values[key]
@@ -82,7 +108,12 @@ def read_config(path: Path) -> Architecture | ImageArchitecture:
     if config.values.get("quantization_config"):
         raise unsupported("it is quantized; use the model from which it was made")
     config.choice("transformers_weights", "model.safetensors", "model.safetensors.index.json")
-    config.choice("is_causal", family == "llama")
+    config.choice("is_causal", family in DECODER_FAMILIES)
+    config = _Config({**_DEFAULTS.get(family, {}), **config.values})
+    if family in ENCODER_VARIANTS:
+        return _mpnet(config) if family == "mpnet" else _roberta(config, family)
+    if family in DECODER_VARIANTS:
+        return _qwen(config, family)
     if family in IMAGE_FAMILIES:
         return _image_encoder(config, family)
     if family == "llama":
@@ -109,10 +140,10 @@ def read_preprocessor(path: Path, sizes: ImageArchitecture) -> ImageArchitecture
 
 
 def write_config(sizes: Architecture) -> dict[str, Any]:
-    """The config.json of a BERT or a Llama with these sizes."""
+    """The config.json of a model with these sizes. A DistilBERT becomes a BERT."""
     shared = {
         "vocab_size": sizes.vocabulary,
-        "max_position_embeddings": sizes.context,
+        "max_position_embeddings": sizes.positions,
         "num_hidden_layers": sizes.layers,
         "hidden_size": sizes.width,
         "intermediate_size": sizes.inner,
@@ -120,7 +151,9 @@ def write_config(sizes: Architecture) -> dict[str, Any]:
     }
     if (rope := sizes.rope) is None:
         own = {"layer_norm_eps": sizes.epsilon, "type_vocab_size": max(1, sizes.token_types)}
-        return {"model_type": "bert", **shared, **own}
+        if sizes.padding is not None:
+            own["pad_token_id"] = sizes.padding
+        return {"model_type": sizes.variant or "bert", **shared, **own}
     stretched = {
         "rope_type": "llama3",
         "factor": rope.factor,
@@ -130,7 +163,7 @@ def write_config(sizes: Architecture) -> dict[str, Any]:
     }
     kind = {"rope_type": "default"} if rope.factor == 1 else stretched
     return {
-        "model_type": "llama",
+        "model_type": sizes.variant or "llama",
         **shared,
         "num_key_value_heads": sizes.key_heads,
         "head_dim": sizes.head_width,
@@ -182,6 +215,21 @@ def _bert(config: _Config) -> Architecture:
         config.number("layer_norm_eps", 1e-12),
         config.count("type_vocab_size", 2),
     )
+
+
+def _roberta(config: _Config, variant: str) -> Architecture:
+    padding = config.values.get("pad_token_id", 1)
+    positions = config.count("max_position_embeddings", 512)
+    if type(padding) is not int or not 0 <= padding < positions - 1:
+        raise malformed("pad_token_id in config.json must be one of the first positions")
+    sizes = _bert(config.overridden(max_position_embeddings=positions - padding - 1))
+    return replace(sizes, variant=variant, padding=padding)
+
+
+def _mpnet(config: _Config) -> Architecture:
+    """In transformers, its positions follow token 1, whatever its config.json says."""
+    config.choice("relative_attention_num_buckets", RELATIVE_BUCKETS)
+    return replace(_roberta(config.overridden(pad_token_id=1), "mpnet"), token_types=0)
 
 
 def _distilbert(config: _Config) -> Architecture:
@@ -244,6 +292,21 @@ def _llama(config: _Config) -> Architecture:
         rope=_rope(config),
         has_own_output=not config.choice("tie_word_embeddings", False, True),
     )
+
+
+def _qwen(config: _Config, variant: str) -> Architecture:
+    """A sliding window that is in use bounds the context, so that it never hides a token."""
+    built = ["full_attention"]
+    if config.choice("use_sliding_window", False, True):
+        built.append("sliding_attention")
+    else:
+        config = config.overridden(sliding_window=None)
+    kinds = config.values.get("layer_types")
+    for kind in kinds if isinstance(kinds, list) else [kinds]:
+        _Config({"layer_types": kind}).choice("layer_types", *built)
+    if variant == "qwen2":
+        config = config.overridden(attention_bias=None)  # Its biases do not depend on this key.
+    return replace(_llama(config), variant=variant)
 
 
 def _rope(config: _Config) -> Rope:

@@ -1,7 +1,7 @@
 """Finds the tensors of an architecture in safetensors files."""
 
 import re
-from collections.abc import Callable, Iterator, Sequence
+from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from contextlib import ExitStack, contextmanager
 from functools import partial
 from pathlib import Path
@@ -14,43 +14,32 @@ import safetensors
 from compute.exact.transformer.architecture import Architecture, unsupported
 from compute.exact.transformer.image_architecture import ImageArchitecture
 from compute.exact.transformer.layers import Tensors
+from compute.exact.transformer.tensor_names import encoder_name
 from compute.pretrained.config import malformed
 
 _TYPES: Final = ("F32", "F16", "BF16")
 _WORDS: Final = "model.embed_tokens.weight"
 _OUTPUT: Final = "lm_head.weight"
 _LFS_POINTER: Final = b"version https://git-lfs"
-_ENCODER_NAMES: Final = (
-    (r"^(distil)?bert\.", ""),
-    (r"\.gamma$", ".weight"),
-    (r"\.beta$", ".bias"),
-    (r"^transformer\.", "encoder."),
-    (r"\.q_lin\.", ".self.query."),
-    (r"\.k_lin\.", ".self.key."),
-    (r"\.v_lin\.", ".self.value."),
-    (r"\.out_lin\.", ".output.dense."),
-    (r"\.sa_layer_norm\.", ".attention.output.LayerNorm."),
-    (r"\.ffn\.lin1\.", ".intermediate.dense."),
-    (r"\.ffn\.lin2\.", ".output.dense."),
-    (r"\.output_layer_norm\.", ".output.LayerNorm."),
-)
-"""From the names of models with a head, of early ones and of DistilBERT, to those of BertModel."""
 _NO_HEAD: Final = re.compile(r"(embeddings|encoder|model|lm_head|pooler|cls)\.|vocab_")
 """The layers, and what only pretraining has used."""
 
 
 @contextmanager
 def open_tensors(
-    files: Sequence[Path], architecture: Architecture | ImageArchitecture
+    files: Sequence[Path],
+    architecture: Architecture | ImageArchitecture,
+    head: Mapping[str, tuple[int, ...]] | None = None,
 ) -> Iterator[Tensors]:
-    """Checks names, shapes and types at once. Other tensors, such as a head, are left out.
+    """Checks names, shapes and types at once. Other tensors are left out.
 
+    head: the shapes of further tensors to read.
     Raises Invalid: `pretrained_malformed`, `pretrained_unsupported`.
     """
-    shapes = architecture.shapes()
+    shapes = architecture.shapes() | dict(head or {})
     found: dict[str, tuple[Any, str]] = {}
     is_tied = False
-    rename: Callable[[str], str] = _encoder_name
+    rename: Callable[[str], str] = encoder_name
     if isinstance(architecture, ImageArchitecture):
         rename = partial(re.sub, rf"^{architecture.model_type}\.", "")
     elif architecture.is_decoder:
@@ -80,14 +69,18 @@ def open_tensors(
         yield read
 
 
-def find_head(files: Sequence[Path]) -> str | None:
-    """A tensor that was trained for a task, such as ranking. Raises as `open_tensors`."""
+def tensor_names(files: Sequence[Path]) -> list[str]:
+    """As they are stored. Raises as `open_tensors`."""
+    names: list[str] = []
     for path in files:
         with _open(path) as file:
-            for stored in file.keys():  # noqa: SIM118
-                if not _NO_HEAD.match(_encoder_name(stored)):
-                    return str(stored)[:60]
-    return None
+            names += file.keys()
+    return names
+
+
+def head_among(names: Iterable[str]) -> str | None:
+    """A tensor that was trained for a task, such as ranking."""
+    return next((name[:60] for name in names if not _NO_HEAD.match(encoder_name(name))), None)
 
 
 def _open(path: Path) -> Any:
@@ -98,12 +91,6 @@ def _open(path: Path) -> Any:
             if file.read(len(_LFS_POINTER)) == _LFS_POINTER:
                 raise malformed(f"{path.name} is a pointer; run `git lfs pull`") from None
         raise malformed(f"{path.name} is no safetensors file, or is not complete") from None
-
-
-def _encoder_name(name: str) -> str:
-    for old, new in _ENCODER_NAMES:
-        name = re.sub(old, new, name)
-    return name
 
 
 def _check(name: str, tensor: Any, shape: tuple[int, ...]) -> None:

@@ -7,6 +7,8 @@ task that its panel must then call unfit.
 from collections.abc import Callable, Iterable
 from dataclasses import replace
 
+import trio
+
 from compute.planning.taskfile import TaskDraft
 from p2p_aios.codec.cid import matches
 from p2p_aios.ledger.learning.seating import obstacle_of
@@ -65,7 +67,8 @@ async def adapt_arithmetic(
 ) -> TaskDraft:
     """The draft in version 1 of the exact pass, if the chain or a contributor has no other.
 
-    A parent model keeps its recipe. Raises as `require_chapter` if the validators cannot read that.
+    A parent model keeps its recipe, and so does a base that version 1 lacks. Raises as
+    `require_chapter` if the validators cannot read that.
     """
     task, terms = draft.task, draft.task.model.recipe
     if terms is None or terms.pretrained is None:
@@ -76,16 +79,21 @@ async def adapt_arithmetic(
         why = "a contributor has not been upgraded"
     else:
         return draft
+    from compute.exact.transformer.architecture import oldest_arithmetic_of
     from compute.models.lora.recipe import LoraRecipe
     from compute.models.recipe import decode_recipe, downgrade_model
+    from compute.pretrained.api import find_opened
 
     own = next((blob for blob in draft.uploads if matches(terms.document, blob)), None)
     document = own or await client.get_blob(terms.document, DOCUMENT_BYTES_MAX)
     recipe = decode_recipe(document)
     if not isinstance(recipe, LoraRecipe) or recipe.arithmetic == 1:
         return draft
-    if task.parent is not None:
-        await require_chapter(client, "learning", 4, "a task that goes on with this model")
+    opened = await trio.to_thread.run_sync(find_opened, recipe.base)
+    oldest = opened.oldest_arithmetic if opened else oldest_arithmetic_of(recipe.model_type)
+    if task.parent is not None or oldest > 1:
+        does = "fine-tunes this base" if task.parent is None else "goes on with this model"
+        await require_chapter(client, "learning", 4, f"a task that {does}")
         on_warning(f"{why}, and cannot train this model, which has version 2 of the exact pass")
         return draft
     on_warning(f"the model gets version 1 of the exact pass, which is slower, because {why}")

@@ -13,6 +13,7 @@ import numpy as np
 import numpy.typing as npt
 
 from compute.exact.float32.kernels import Kernels, Packed
+from compute.exact.float32.relative import RelativeAttention
 from compute.exact.quantize import Float32s
 
 _quietly: Final = np.errstate(all="ignore")
@@ -104,6 +105,22 @@ class Tape:
             (x, lambda g: kernels.norm_gradient(x.value, g, gain, is_centered, epsilon)),
         )
 
+    def norm_heads(self, x: Node, columns: slice, gain: Float32s, epsilon: float) -> Node:
+        """An RMS norm of each head in these columns. gain: (head_width,)."""
+        kernels, heads = self._kernels, x.value[:, columns].reshape(-1, len(gain))
+
+        def with_heads(whole: Float32s, own: Float32s) -> Float32s:
+            result = whole.copy()
+            result[:, columns] = own.reshape(len(whole), -1)
+            return result
+
+        def derive(g: Float32s) -> Float32s:
+            own = g[:, columns].reshape(heads.shape)
+            return with_heads(g, kernels.norm_gradient(heads, own, gain, False, epsilon))
+
+        y = with_heads(x.value, kernels.norm(heads, gain, None, epsilon))
+        return self._record(y, (x, derive))
+
     def relu(self, x: Node) -> Node:
         derive = partial(self._kernels.relu_gradient, x.value)
         return self._record(self._kernels.relu(x.value), (x, derive))
@@ -137,6 +154,15 @@ class Tape:
             kernels.attention(q, k, v, lengths, head_width, is_causal),
             (x, lambda g: kernels.attention_gradient(q, k, v, g, lengths, head_width, is_causal)),
         )
+
+    @_quietly
+    def relative_attention(
+        self, x: Node, lengths: Sequence[int], head_width: int, biases: Float32s
+    ) -> Node:
+        """As `attention`, with the biases of a `RelativeAttention`."""
+        relative = RelativeAttention(self._kernels, lengths, head_width, biases)
+        q, k, v = split_heads(x.value, len(biases) * head_width)
+        return self._record(relative.attend(q, k, v), (x, partial(relative.gradient, q, k, v)))
 
     def _record(self, value: Float32s, *inputs: _Input) -> Node:
         trained = [(node, derive) for node, derive in inputs if node.is_trained]

@@ -20,6 +20,14 @@ WEIGHT_MAX: Final = float(1 << 16)
 """With weights up to this size, no value of version 1 comes near the largest float64."""
 BOUND_MIN: Final = 1 / (1 << 60)
 """The smallest divisor, and the smallest bound of a rounded row. It is far from subnormal."""
+ENCODER_VARIANTS: Final = ("roberta", "xlm-roberta", "mpnet")
+DECODER_VARIANTS: Final = ("qwen2", "qwen3")
+VARIANTS: Final = (*ENCODER_VARIANTS, *DECODER_VARIANTS)
+"""The types of models that calculate a little otherwise than BERT or Llama."""
+RELATIVE_BIAS: Final = "encoder.relative_attention_bias.weight"
+RELATIVE_BUCKETS: Final = 32
+RELATIVE_CONTEXT_MAX: Final = 1 << 11
+"""With a relative bias, all scores of a head are in memory at once."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -53,9 +61,14 @@ class Architecture:
     rope: Rope | None = None
     """Only a decoder has it."""
     token_types: int = 0
-    """Rows of an encoder's embedding of token types. All tokens have the first."""
+    """Rows of an encoder's embedding of token types. A single text has only the first."""
     has_own_output: bool = False
     """Whether a decoder's logits have a matrix of their own, and not that of the embedding."""
+    variant: str = ""
+    """One of `VARIANTS`. Empty for BERT, DistilBERT and Llama."""
+    padding: int | None = None
+    """Of `ENCODER_VARIANTS`: the token of padding, which is also its position. The positions of
+    the other tokens follow."""
 
     def __post_init__(self) -> None:
         for name, value, lowest, highest in self._ranges():
@@ -74,12 +87,45 @@ class Architecture:
         return self.rope is not None
 
     @property
+    def has_head_bias(self) -> bool:
+        """Whether queries, keys and values have a bias."""
+        return not self.is_decoder or self.variant == "qwen2"
+
+    @property
+    def has_head_norms(self) -> bool:
+        """Whether each head of queries and keys gets an RMS norm."""
+        return self.variant == "qwen3"
+
+    @property
+    def has_relative_bias(self) -> bool:
+        """Whether the scores of attention get a bias for the distance of their tokens."""
+        return self.variant == "mpnet"
+
+    @property
+    def positions(self) -> int:
+        """Rows of an encoder's embedding of positions."""
+        return self.context if self.padding is None else self.padding + 1 + self.context
+
+    @property
+    def oldest_arithmetic(self) -> int:
+        """The first version of the exact pass that runs it."""
+        return oldest_arithmetic_of(self.variant)
+
+    @property
     def parameters(self) -> int:
         return sum(map(prod, self.shapes().values()))
 
     def shapes(self) -> dict[str, tuple[int, ...]]:
         """The tensors, by their names in the `BertModel` or `LlamaForCausalLM` of transformers."""
         return self._llama_shapes() if self.is_decoder else self._bert_shapes()
+
+    def check_version(self, arithmetic: int) -> None:
+        """Raises Invalid(`pretrained_unsupported`) if that version of the exact pass lacks it."""
+        if arithmetic < self.oldest_arithmetic:
+            raise unsupported(
+                f"its architecture is {self.variant}, which needs version "
+                f"{self.oldest_arithmetic} of the exact pass, not {arithmetic}"
+            )
 
     def check_tokens(self, tokens: Sequence[int], before: int = 0) -> None:
         """Raises Invalid: `context_exceeded`, `tokens_malformed`."""
@@ -107,6 +153,10 @@ class Architecture:
             ("number of token types", self.token_types, 0, TERMS_MAX),
             ("epsilon", self.epsilon, BOUND_MIN, 1),
         ]
+        if self.padding is not None:
+            ranges.append(("pad_token_id", self.padding, 0, self.vocabulary - 1))
+        if self.has_relative_bias:
+            ranges.append(("context", self.context, 2, RELATIVE_CONTEXT_MAX))
         if (rope := self.rope) is not None:
             ranges += [
                 ("rope_theta", rope.theta, 1, 1e12),
@@ -127,11 +177,12 @@ class Architecture:
             biased[f"{at}attention.output.LayerNorm"] = biased[f"{at}output.LayerNorm"] = (width,)
             biased[f"{at}intermediate.dense"] = (self.inner, width)
             biased[f"{at}output.dense"] = (width, self.inner)
-        rows = {"word": self.vocabulary, "position": self.context, "token_type": self.token_types}
+        rows = {"word": self.vocabulary, "position": self.positions, "token_type": self.token_types}
         return {
             **{f"embeddings.{of}_embeddings.weight": (n, width) for of, n in rows.items() if n},
             **{f"{name}.weight": shape for name, shape in biased.items()},
             **{f"{name}.bias": shape[:1] for name, shape in biased.items()},
+            **({RELATIVE_BIAS: (RELATIVE_BUCKETS, self.heads)} if self.has_relative_bias else {}),
         }
 
     def _llama_shapes(self) -> dict[str, tuple[int, ...]]:
@@ -148,7 +199,19 @@ class Architecture:
             shapes[f"{at}self_attn.o_proj"] = (width, queries)
             shapes[f"{at}mlp.gate_proj"] = shapes[f"{at}mlp.up_proj"] = (self.inner, width)
             shapes[f"{at}mlp.down_proj"] = (width, self.inner)
-        return {f"{name}.weight": shape for name, shape in shapes.items()}
+            if self.has_head_norms:
+                for name in ("q_norm", "k_norm"):
+                    shapes[f"{at}self_attn.{name}"] = (self.head_width,)
+        biased = ("q_proj", "k_proj", "v_proj") if self.has_head_bias else ()
+        return {
+            **{f"{name}.weight": shape for name, shape in shapes.items()},
+            **{f"{name}.bias": shapes[name][:1] for name in shapes if name.endswith(biased)},
+        }
+
+
+def oldest_arithmetic_of(model_type: str) -> int:
+    """As `Architecture.oldest_arithmetic`, for a recipe whose base need not be at hand."""
+    return 2 if model_type in VARIANTS else 1
 
 
 def unsupported(why: str) -> Invalid:

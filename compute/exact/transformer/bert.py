@@ -1,16 +1,20 @@
-"""BERT (Devlin et al. 2019), and those with its layers: MiniLM and DistilBERT."""
+"""BERT (Devlin et al. 2019), and those with its layers: MiniLM and DistilBERT.
+
+RoBERTa (arXiv:1907.11692) and XLM-RoBERTa count positions from their token of padding. MPNet
+(arXiv:2004.09297) does so too, and its attention has a bias for the distance of two tokens.
+"""
 
 from collections.abc import Sequence
 from copy import copy
 from dataclasses import dataclass
-from typing import Self
+from typing import Final, Self
 
 import numpy as np
 
 from compute.exact.float32.kernels import Kernels
 from compute.exact.float32.tape import Node, Tape, constant
-from compute.exact.quantize import Float32s, Float64s
-from compute.exact.transformer.architecture import BOUND_MIN, Architecture
+from compute.exact.quantize import Float32s, Float64s, Int64s
+from compute.exact.transformer.architecture import BOUND_MIN, RELATIVE_BIAS, Architecture
 from compute.exact.transformer.encoder import POOLING_EPSILON
 from compute.exact.transformer.frozen import (
     Adapters,
@@ -21,6 +25,9 @@ from compute.exact.transformer.frozen import (
 )
 from compute.exact.transformer.layers import Tensors, Tokens, read_tensor
 from compute.exact.transformer.lora import LoraFactors
+
+_BUCKET_STARTS: Final = (*range(8), 8, 12, 16, 23, 32, 46, 64, 91)
+"""The least distance in each of MPNet's buckets. From 8 on they are 8 × √2^n, rounded up."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -43,16 +50,24 @@ class Bert:
         read = FrozenReader(kernels, tensors, architecture.epsilon)
         self._words = read_tensor(tensors, "embeddings.word_embeddings.weight")
         self._places = read.array("embeddings.position_embeddings.weight")
+        self._types: Float32s | None = None
         if architecture.token_types:
-            self._places += read.array("embeddings.token_type_embeddings.weight")[0]
+            self._types = read.array("embeddings.token_type_embeddings.weight")
+        self._biases: Float32s | None = None
+        if architecture.has_relative_bias:
+            offsets = np.arange(1 - architecture.context, architecture.context)
+            self._biases = read.array(RELATIVE_BIAS)[relative_buckets(offsets)].T.copy()
         self._norm = read.layer_norm("embeddings.LayerNorm")
         self._layers = [
             _read_layer(read, f"encoder.layer.{number}") for number in range(architecture.layers)
         ]
         self._adapters: Adapters = {}
 
-    def embedded(self, sequences: Sequence[Tokens]) -> Float32s:
-        x = np.concatenate([self._places[: len(tokens)] for tokens in sequences])
+    def embedded(self, sequences: Sequence[Tokens], types: Sequence[Tokens] = ()) -> Float32s:
+        padding = self.architecture.padding
+        x = self._places[np.concatenate([_positions(tokens, padding) for tokens in sequences])]
+        if self._types is not None:
+            x += self._types[np.concatenate(types) if types else 0]
         x += self._words[np.concatenate(sequences)].astype(np.float32, copy=False)
         return self._norm(Tape(self._kernels), Node(x)).value
 
@@ -63,7 +78,10 @@ class Bert:
         sizes = self.architecture
         for layer in self._layers[layers.start : layers.stop]:
             heads = layer.heads(tape, x, adapters)
-            attended = tape.attention(heads, lengths, sizes.heads, sizes.head_width)
+            if self._biases is None:
+                attended = tape.attention(heads, lengths, sizes.heads, sizes.head_width)
+            else:
+                attended = tape.relative_attention(heads, lengths, sizes.head_width, self._biases)
             x = layer.mix_norm(tape, tape.add(x, layer.mix(tape, attended, adapters)))
             inner = tape.gelu(layer.up(tape, x, adapters))
             x = layer.down_norm(tape, tape.add(x, layer.down(tape, inner, adapters)))
@@ -94,6 +112,19 @@ class Bert:
         squares = np.cumsum(x * x, axis=1)[:, -1:]  # unlike `sum`, it has a defined order
         result: Float64s = x / np.maximum(np.sqrt(squares), BOUND_MIN)
         return result
+
+
+def relative_buckets(offsets: Int64s) -> Int64s:
+    """MPNet's bucket for each position of a key minus that of its query."""
+    buckets = np.searchsorted(_BUCKET_STARTS, np.abs(offsets), side="right") - 1
+    return np.where(offsets > 0, buckets + len(_BUCKET_STARTS), buckets)
+
+
+def _positions(tokens: Tokens, padding: int | None) -> Int64s:
+    if padding is None:
+        return np.arange(len(tokens))
+    is_counted = np.asarray(tokens) != padding
+    return np.where(is_counted, padding + np.cumsum(is_counted), padding)
 
 
 def _read_layer(read: FrozenReader, at: str) -> _BertLayer:

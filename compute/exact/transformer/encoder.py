@@ -22,8 +22,8 @@ class EncoderNetwork(Protocol):
     def adapted(self, factors: LoraFactors) -> Self:
         """With these adapters. It shares the weights."""
 
-    def embedded(self, sequences: Sequence[Tokens]) -> States:
-        """The states before the first layer."""
+    def embedded(self, sequences: Sequence[Tokens], types: Sequence[Tokens] = ()) -> States:
+        """The states before the first layer. types: as in `Encoder.through`."""
 
     def run(self, x: States, lengths: Sequence[int], layers: range) -> States:
         """The states after these layers."""
@@ -69,17 +69,24 @@ class Encoder:
         return widened(pooled) + 0.0  # the sum turns -0.0 into 0.0
 
     def through(
-        self, sequences: Sequence[Tokens], layers: range, states: Sequence[States] | None = None
+        self,
+        sequences: Sequence[Tokens],
+        layers: range,
+        states: Sequence[States] | None = None,
+        types: Sequence[Tokens] | None = None,
     ) -> list[States]:
         """For each sequence its states after these layers: (tokens, width).
 
         states: those before them; None before the first layer. The tokens are not checked.
+        types: for pairs of texts, the type of each token, below `Architecture.token_types`. A
+        model without types ignores them. Version 1 takes none.
         """
         results: dict[int, States] = {}
         for batch in batches(sequences):
             lengths = [len(sequences[number]) for number in batch]
             if states is None:
-                x = self.network.embedded([sequences[number] for number in batch])
+                own_types = [types[number] for number in batch] if types else []
+                x = self.network.embedded([sequences[number] for number in batch], own_types)
             else:
                 x = np.concatenate([states[number] for number in batch])
             parts = np.split(finite(self.network.run(x, lengths, layers)), np.cumsum(lengths[:-1]))

@@ -88,6 +88,11 @@ class ImageArchitecture:
         return self.model_type == "dinov2"
 
     @property
+    def oldest_arithmetic(self) -> int:
+        """The first version of the exact pass that runs it."""
+        return 1
+
+    @property
     def parameters(self) -> int:
         return sum(map(prod, self.shapes().values()))
 

@@ -1,4 +1,8 @@
-"""Llama (Touvron et al. 2023), with grouped keys and the stretched positions of Llama 3.1."""
+"""Llama (Touvron et al. 2023), with grouped keys and the stretched positions of Llama 3.1.
+
+Qwen2 (arXiv:2407.10671) adds a bias to queries, keys and values. Qwen3 (arXiv:2505.09388) instead
+normalizes each head of queries and keys.
+"""
 
 from collections.abc import Sequence
 from copy import copy
@@ -30,6 +34,8 @@ class _LlamaLayer:
     heads_norm: FrozenNorm
     heads: FrozenLinear
     """Queries, keys and values."""
+    head_gains: Sequence[tuple[slice, Float32s]]
+    """For Qwen3: the columns of the queries and of the keys, each with the gain of their norm."""
     mix: FrozenLinear
     up_norm: FrozenNorm
     up: FrozenLinear
@@ -51,7 +57,8 @@ class Llama:
             self._output = read.linear("lm_head", has_bias=False)
         self._norm = read.rms_norm("model.norm")
         self._layers = [
-            _read_layer(read, f"model.layers.{number}") for number in range(architecture.layers)
+            _read_layer(read, architecture, f"model.layers.{number}")
+            for number in range(architecture.layers)
         ]
         self._adapters: Adapters = {}
 
@@ -74,6 +81,8 @@ class Llama:
         for number in layers:
             layer = self._layers[number]
             heads = layer.heads(tape, layer.heads_norm(tape, x), adapters)
+            for columns, gain in layer.head_gains:
+                heads = tape.norm_heads(heads, columns, gain, sizes.epsilon)
             heads = tape.rotate(heads, sizes.heads + sizes.key_heads, cos, sin)
             if caches:
                 attended = Node(self._attend_cached(heads.value, lengths, caches, number))
@@ -123,10 +132,14 @@ class Llama:
         return np.concatenate(attended)
 
 
-def _read_layer(read: FrozenReader, at: str) -> _LlamaLayer:
+def _read_layer(read: FrozenReader, sizes: Architecture, at: str) -> _LlamaLayer:
+    stems = [f"{at}.self_attn.{name}" for name in "qkv"]
+    heads = read.linear(*(f"{stem}_proj" for stem in stems), has_bias=sizes.has_head_bias)
+    normed = stems[:2] if sizes.has_head_norms else []
     return _LlamaLayer(
         read.rms_norm(f"{at}.input_layernorm"),
-        read.linear(*(f"{at}.self_attn.{name}_proj" for name in "qkv"), has_bias=False),
+        heads,
+        [(heads.places[f"{stem}_proj"], read.array(f"{stem}_norm.weight")) for stem in normed],
         read.linear(f"{at}.self_attn.o_proj", has_bias=False),
         read.rms_norm(f"{at}.post_attention_layernorm"),
         read.linear(f"{at}.mlp.gate_proj", f"{at}.mlp.up_proj", has_bias=False),

@@ -26,6 +26,8 @@ def open_model(
 
     Raises Invalid(`pretrained_unsupported`) and Unavailable(`arithmetic_differs`).
     """
+    if isinstance(sizes, Architecture):
+        sizes.check_version(arithmetic)
     check_arithmetic(arithmetic)
     if arithmetic == 1:
         return kind(_VERSION_1[kind](sizes, tensors))

@@ -1,24 +1,14 @@
 """The files with which peft loads a fine-tuning beside its base."""
 
 import json
-from typing import Final
 
 import numpy as np
 import safetensors.numpy
 
 from compute.exact.quantize import Int32s
+from compute.exact.transformer.tensor_names import own_name
 from compute.export.manifest import ADAPTER_CONFIG_FILE, ADAPTER_FILE
 from compute.models.lora.recipe import FACTOR_B, LoraRecipe, frozen_factors
-
-_DISTILBERT: Final = {
-    "encoder.": "transformer.",
-    "attention.self.query": "attention.q_lin",
-    "attention.self.key": "attention.k_lin",
-    "attention.self.value": "attention.v_lin",
-    "attention.output.dense": "attention.out_lin",
-    "intermediate.dense": "ffn.lin1",
-    "output.dense": "ffn.lin2",
-}
 
 
 def adapter_files(recipe: LoraRecipe, parameters: Int32s, folder: str = "") -> dict[str, bytes]:
@@ -27,7 +17,7 @@ def adapter_files(recipe: LoraRecipe, parameters: Int32s, folder: str = "") -> d
         return {}
     trained, tensors, targets = recipe.split(parameters), {}, []
     for name, a in frozen_factors(recipe).items():
-        targets.append(_own_name(recipe, name))
+        targets.append(own_name(recipe.model_type, name))
         for factor, values in (("A", a), ("B", trained[name + FACTOR_B])):
             key = f"base_model.model.{targets[-1]}.lora_{factor}.weight"
             tensors[key] = values.astype(np.float32)
@@ -46,9 +36,3 @@ def adapter_files(recipe: LoraRecipe, parameters: Int32s, folder: str = "") -> d
         ADAPTER_CONFIG_FILE: json.dumps(config, indent=2).encode() + b"\n",
         ADAPTER_FILE: bytes(safetensors.numpy.save(tensors, {"format": "pt"})),
     }
-
-
-def _own_name(recipe: LoraRecipe, name: str) -> str:
-    for ours, theirs in _DISTILBERT.items() if recipe.model_type == "distilbert" else ():
-        name = name.replace(ours, theirs)
-    return name

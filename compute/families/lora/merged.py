@@ -12,6 +12,7 @@ import safetensors.numpy
 
 from compute.exact.quantize import ONE, Float64s
 from compute.exact.transformer.architecture import Architecture
+from compute.exact.transformer.tensor_names import own_name
 from compute.export.api import TrainedModel, open_folder
 from compute.families.vision.merged import classifier_config, encoder_tensors, preprocessor_config
 from compute.features.document import ClassLabel, NumberLabel
@@ -34,10 +35,17 @@ _GAIN: Final = 1 << 16
 """By so much the mean outweighs the token that the pooling layer adds to it."""
 _FLAT: Final = 1 << 12
 """Divided by this, all values lie where tanh changes none of them."""
+_CLASSIFIERS: Final = {
+    "": ("Bert", "bert", "bert.pooler.dense", "classifier"),
+    "roberta": ("Roberta", "roberta", "classifier.dense", "classifier.out_proj"),
+    "xlm-roberta": ("XLMRoberta", "roberta", "classifier.dense", "classifier.out_proj"),
+    "mpnet": ("MPNet", "mpnet", "classifier.dense", "classifier.out_proj"),
+}
+"""By variant, in transformers: how the class begins, its encoder, and the maps around its tanh."""
 
 
 def write_merged(model: TrainedModel, folder: str | os.PathLike[str]) -> None:
-    """A decoder becomes a `LlamaForCausalLM`, an encoder a `BertForSequenceClassification`, and a
+    """A decoder keeps its class, an encoder becomes one like `BertForSequenceClassification`, and a
     model of images a `ViTForImageClassification` or a `Dinov2ForImageClassification`.
 
     Raises Invalid: `pretrained_misfit`, and as `find_base` and `open_folder`.
@@ -95,7 +103,9 @@ def _as_classifier(
 ) -> tuple[_Tensors, dict[str, Any]]:
     """transformers classifies by the first token. So one more layer gives it the normalized mean:
     without queries and keys, it attends equally to all tokens."""
-    deeper = replace(sizes, layers=sizes.layers + 1, token_types=max(1, sizes.token_types))
+    kind, prefix, pooler, last = _CLASSIFIERS[sizes.variant]
+    types = sizes.token_types if sizes.variant else max(1, sizes.token_types)
+    deeper = replace(sizes, layers=sizes.layers + 1, token_types=types)
     at, same = f"encoder.layer.{sizes.layers}.", np.eye(sizes.width, dtype=np.float32)
     tensors: _Tensors = {
         name: np.full(shape, name.endswith("LayerNorm.weight"), np.float32)
@@ -104,22 +114,27 @@ def _as_classifier(
     }
     tensors[f"{at}attention.self.value.weight"] = same
     tensors[f"{at}attention.output.dense.weight"] = same * _GAIN
-    tensors |= {"pooler.dense.weight": same / _FLAT, "pooler.dense.bias": same[0] * 0}
+    if sizes.has_relative_bias:
+        # All layers share that bias. Beside equal scores of 2^32 or more, float32 rounds it away.
+        for name in ("query", "key"):
+            tensors[f"{at}attention.self.{name}.bias"] += _GAIN
+    named = {f"{prefix}.{own_name(sizes.variant, n)}": t for n, t in (encoder | tensors).items()}
+    named |= {f"{pooler}.weight": same / _FLAT, f"{pooler}.bias": same[0] * 0}
     weight, bias = map(recipe.split(model.parameters).__getitem__, HEAD)
-    head, labels = _classifier(model, weight * _FLAT, bias)
-    config = write_config(deeper) | {"architectures": ["BertForSequenceClassification"]} | labels
-    return {f"bert.{name}": values for name, values in (encoder | tensors).items()} | head, config
+    head, labels = _classifier(model, weight * _FLAT, bias, last)
+    config = write_config(deeper) | {"architectures": [f"{kind}ForSequenceClassification"]} | labels
+    return named | head, config
 
 
 def _classifier(
-    model: TrainedModel, weight: Float64s, bias: Float64s
+    model: TrainedModel, weight: Float64s, bias: Float64s, layer: str = "classifier"
 ) -> tuple[_Tensors, dict[str, Any]]:
     """The last layer, and its part of config.json. A number gets the unit of its label."""
     label = model.features.label
     if isinstance(label, NumberLabel):
         weight, bias = weight * float(label.scale), bias * float(label.scale) + float(label.center)
     names = label.classes if isinstance(label, ClassLabel) else (label.name,)
-    head = {"classifier.weight": weight, "classifier.bias": bias}
+    head = {f"{layer}.weight": weight, f"{layer}.bias": bias}
     return {name: values.astype(np.float32) for name, values in head.items()}, {
         "problem_type": "single_label_classification" if names[1:] else "regression",
         "id2label": dict(enumerate(names)),

@@ -254,6 +254,8 @@ def _choose_steps(
         is_chat = model.objective is Objective.CHAT
         factor = 1 if not protection.noise else 2 if protection.is_mild else 8
         size = max(1, min((4 if is_chat else 32) * factor, min(rows) // STEPS_MIN))
+        if is_chat:  # With a large vocabulary, a step takes only a few long answers.
+            size = min(size, whole_batch(model, size, size))
         steps = 1 if is_chat or protection.noise else ROUND_STEPS
     batch = wishes.batch or size
     least = math.ceil(STEPS_MIN / math.ceil(min(rows) / batch)) if protection.clip else 1

@@ -33,7 +33,7 @@ _LOADING: Final = threading.Lock()
 
 @dataclass(frozen=True, slots=True)
 class LoraFamily(ModelFamily):
-    """It also raises as `find_base` and `LoraRecipe.check_fit`."""
+    """It also raises as `find_base`, `Pretrained.check_version` and `LoraRecipe.check_fit`."""
 
     spec: ModelSpec
     recipe: LoraRecipe
@@ -129,6 +129,7 @@ class LoraFamily(ModelFamily):
 
     def _open(self) -> Pretrained:
         pretrained = find_base(self.recipe.base, permission.bases())
+        pretrained.check_version(self.recipe.arithmetic)
         self.recipe.check_fit(pretrained.architecture)
         return pretrained
 

@@ -14,6 +14,7 @@ from transformers.initialization import no_init_weights
 
 from compute.exact.transformer.architecture import Architecture
 from compute.exact.transformer.encoder import POOLING_EPSILON
+from compute.exact.transformer.tensor_names import own_name
 from compute.models.lora.recipe import FACTOR_B, HEAD, LoraRecipe, frozen_factors
 from compute.pretrained.api import Pretrained, open_tensors, write_config
 
@@ -23,19 +24,24 @@ _Module: Any = torch.nn.Module
 class LayerStack(_Module):  # type: ignore[misc]
     """Some layers. Rows are padded at their end; the last of their channels is 1 for a token."""
 
-    def __init__(self, layers: Any, rotary: Any) -> None:
+    def __init__(self, layers: Any, rotary: Any, relative: Any) -> None:
+        """rotary: of a decoder. relative: gives MPNet's biases. Both may be None."""
         super().__init__()
-        self.layers, self.rotary = layers, rotary
+        self.layers, self.rotary, self.relative = layers, rotary, relative
 
     def forward(self, x: Any) -> Any:
         states = x[..., :-1]
-        if self.rotary is None:
+        if self.relative is not None:
+            mask = torch.where(x[:, None, None, :, -1] > 0, 0.0, -torch.inf)
+            seen = {"attention_mask": mask, "position_bias": self.relative(states[:1])}
+        elif self.rotary is None:
             seen = {"attention_mask": x[:, None, None, :, -1] > 0}
         else:  # no token sees a later one, so padding needs no mask
             places = torch.arange(x.shape[1], device=x.device)[None]
             seen = {"position_embeddings": self.rotary(states, places)}
         for layer in self.layers:
-            states = layer(states, **seen)
+            result = layer(states, **seen)
+            states = result[0] if isinstance(result, tuple) else result
         return states
 
 
@@ -57,7 +63,8 @@ class LoraNetwork:
     def __init__(self, recipe: LoraRecipe, pretrained: Pretrained, device: Any) -> None:
         sizes = pretrained.architecture
         whole = _build(sizes, pretrained).requires_grad_(False).eval()
-        _add_adapters(recipe, whole)
+        adapted = _add_adapters(recipe, sizes, whole)
+        relative = whole.encoder.compute_position_bias if sizes.has_relative_bias else None
         first = sizes.layers - recipe.layers
         if recipe.is_chat:
             model = whole.model
@@ -68,12 +75,9 @@ class LoraNetwork:
             norm = torch.nn.LayerNorm(sizes.width, POOLING_EPSILON, elementwise_affine=False)
             head = torch.nn.Linear(sizes.width, recipe.outputs, device=device)
             self.embed, self.output = whole.to(device).embeddings, None
-        self.frozen = LayerStack(layers[:first], rotary)
-        self.trained = TrainedPart(LayerStack(layers[first:], rotary), norm, head)
-        named = {
-            m.name + FACTOR_B: whole.get_submodule(m.name).lora_B["default"].weight
-            for m in recipe.maps
-        }
+        self.frozen = LayerStack(layers[:first], rotary, relative)
+        self.trained = TrainedPart(LayerStack(layers[first:], rotary, relative), norm, head)
+        named = {name + FACTOR_B: own.lora_B["default"].weight for name, own in adapted.items()}
         if head is not None:
             named |= zip(HEAD, (head.weight, head.bias), strict=True)
         self.parameters = [named[tensor.name].requires_grad_() for tensor in recipe.tensors]
@@ -81,28 +85,33 @@ class LoraNetwork:
 
 
 def _build(sizes: Architecture, pretrained: Pretrained) -> Any:
-    config = transformers.AutoConfig.for_model(**write_config(sizes), attn_implementation="sdpa")
+    config = transformers.AutoConfig.for_model(**write_config(sizes))
+    options = {"attn_implementation": "eager" if sizes.has_relative_bias else "sdpa"}
     with no_init_weights():
         if sizes.is_decoder:
-            whole = transformers.LlamaForCausalLM(config)
+            whole = transformers.AutoModelForCausalLM.from_config(config, **options)
         else:
-            whole = transformers.BertModel(config, add_pooling_layer=False)
+            whole = transformers.AutoModel.from_config(config, add_pooling_layer=False, **options)
     if sizes.is_decoder and not sizes.has_own_output:
         whole.lm_head.weight = whole.model.embed_tokens.weight
-    shapes = sizes.shapes()
+    names = {own_name(sizes.variant, name): name for name in sizes.shapes()}
     with open_tensors(pretrained.weights, sizes) as read, torch.no_grad():
         for name, parameter in whole.named_parameters():
             # DistilBERT has no token types.
-            values = read(name) if name in shapes else np.zeros(parameter.shape)
+            values = read(names[name]) if name in names else np.zeros(parameter.shape)
             parameter.copy_(torch.from_numpy(values.astype(np.float32)))
     return whole
 
 
-def _add_adapters(recipe: LoraRecipe, whole: Any) -> None:
+def _add_adapters(recipe: LoraRecipe, sizes: Architecture, whole: Any) -> dict[str, Any]:
+    """Gives the adapted modules, by the names of the recipe."""
     if not recipe.maps:
-        return
-    names = [adapted.name for adapted in recipe.maps]
+        return {}
+    names = [own_name(sizes.variant, adapted.name) for adapted in recipe.maps]
     config = peft.LoraConfig(r=recipe.rank, lora_alpha=recipe.alpha, target_modules=names)
     peft.inject_adapter_in_model(config, whole).requires_grad_(False)
+    modules = {}
     for name, a in frozen_factors(recipe).items():
-        whole.get_submodule(name).lora_A["default"].weight.copy_(torch.from_numpy(a))
+        modules[name] = whole.get_submodule(own_name(sizes.variant, name))
+        modules[name].lora_A["default"].weight.copy_(torch.from_numpy(a))
+    return modules

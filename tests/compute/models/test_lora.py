@@ -21,10 +21,22 @@ from compute.training.local import train_update
 from testnet.lab.attack.player import run_trial
 from testnet.lab.attack.trial import Trial
 from tests.compute.pretrained.test_beside_transformers import DISTILLED, MINILM, SMOLLM, STRETCHED
-from tests.compute.pretrained.tiny import BERT, LLAMA, real_cache, write_pretrained, write_tokenizer
+from tests.compute.pretrained.tiny import (
+    BERT,
+    LLAMA,
+    MPNET,
+    QWEN2,
+    QWEN3,
+    ROBERTA,
+    XLM_ROBERTA,
+    real_cache,
+    write_pretrained,
+    write_tokenizer,
+)
 from tests.compute.pretrained.tuning import chat, chats, model_of, plan, texts, write_lines
 
 pytestmark = pytest.mark.slow
+VARIANTS = {config["model_type"]: config for config in (ROBERTA, XLM_ROBERTA, MPNET)}
 
 
 @pytest.fixture
@@ -50,6 +62,10 @@ def train(planned, table, base=None, dp_sgd=None, **changes):
         (BERT, texts(), 0),
         (BERT, texts().set_column(1, "price", pa.array([0.5, 2.5, 9.0] * 30)), 2),
         (LLAMA | {"rope_scaling": STRETCHED, "tie_word_embeddings": True}, chats(), 1),
+        (ROBERTA, texts(), 1),
+        (MPNET, texts(), 1),
+        (QWEN2, chats(), 1),
+        (QWEN3, chats(), 1),
     ],
 )
 def test_a_step_follows_the_gradient_of_the_exact_loss(tmp_path, config, table, layers):
@@ -101,11 +117,14 @@ def write_adapter(folder, model):
     return folder
 
 
-@pytest.mark.parametrize("kind", ["bert", "distilbert", "numbers", "head"])
+@pytest.mark.parametrize("kind", ["bert", "distilbert", "numbers", "head", *VARIANTS])
 def test_transformers_classifies_as_the_exact_pass(libraries, tmp_path, kind):
     torch, transformers, peft = libraries
     base, table = tmp_path / "base", texts(30)
-    write_distilled(base, transformers) if kind == "distilbert" else write_pretrained(base, BERT)
+    if kind == "distilbert":
+        write_distilled(base, transformers)
+    else:
+        write_pretrained(base, VARIANTS.get(kind, BERT))
     if kind == "numbers":
         table = table.set_column(1, "price", pa.array([0.5, 2.5, 9.0] * 10))
     model = model_of(plan(base, table, lora_layers=0 if kind == "head" else None))
@@ -133,13 +152,15 @@ def test_transformers_classifies_as_the_exact_pass(libraries, tmp_path, kind):
         assert merged.config.id2label[int(logits.argmax())] == model.predict(table)[row]
 
 
-def test_transformers_chats_as_the_exact_pass(libraries, tmp_path):
+@pytest.mark.parametrize("config", [LLAMA, QWEN2, QWEN3], ids=lambda config: config["model_type"])
+def test_transformers_chats_as_the_exact_pass(libraries, tmp_path, config):
     torch, transformers, peft = libraries
-    base = write_pretrained(tmp_path / "base", LLAMA | {"rms_norm_eps": 1e-5})
+    base = write_pretrained(tmp_path / "base", config | {"rms_norm_eps": 1e-5})
     weights = load_file(base / "model.safetensors")
     short = {name: values.astype(ml_dtypes.bfloat16) for name, values in weights.items()}
     save_file(short, base / "model.safetensors")
     model = model_of(plan(base, chats()))
+    model = replace(model, parameters=8 * model.parameters)
     answer = Assistant(model).answer(chat("Hello"), tokens_max=6)
     assert answer.tokens != Assistant(base).answer(chat("Hello"), tokens_max=6).tokens
     write_merged(model, tmp_path / "merged")

@@ -12,10 +12,12 @@ from tokenizers.normalizers import Prepend, Replace, Sequence
 from compute.answers.engine import Engine
 from compute.answers.skills import canonical
 from compute.exact.float32.tape import Node, Tape
+from compute.exact.transformer.bert import relative_buckets
 from compute.exact.transformer.decoder import Decoder
 from compute.exact.transformer.encoder import Encoder
 from compute.exact.transformer.known import checked_kernels
 from compute.exact.transformer.lora import linear_maps
+from compute.exact.transformer.tensor_names import own_name
 from compute.pretrained.bases import open_base
 from compute.sdk.pretrained import Assistant, open_pretrained
 from p2p_aios.errors import Unavailable
@@ -43,6 +45,8 @@ CHAT = [
 ]
 STRETCHED = {"rope_type": "llama3", "factor": 8.0, "low_freq_factor": 1.0, "high_freq_factor": 4.0}
 STRETCHED |= {"original_max_position_embeddings": 64, "rope_theta": 500.0}
+GROUPED = {"num_key_value_heads": 2}
+WINDOW = {"use_sliding_window": True, "sliding_window": 101, "max_window_layers": 1}
 DISTILLED = {"vocab_size": 258, "dim": 32, "hidden_dim": 48, "n_layers": 2, "n_heads": 4}
 MINILM = bench.ENCODER + "@1110a243fdf4706b3f48f1d95db1a4f5529b4d41"
 SMOLLM = bench.DECODER + "@12fd25f77366fa6b3b4b768ec3050bf629380bac"
@@ -92,25 +96,33 @@ def embedding_of(torch, peer, tokens):
         ("BertModel", SIZES, "float32"),
         ("BertForMaskedLM", SIZES | {"layer_norm_eps": 0.01}, "float16"),
         ("DistilBertForSequenceClassification", DISTILLED, "bfloat16"),
+        ("RobertaForMaskedLM", SIZES | {"pad_token_id": 0, "type_vocab_size": 1}, "float32"),
+        ("XLMRobertaModel", SIZES | {"max_position_embeddings": 102}, "float16"),
+        ("MPNetForMaskedLM", SIZES | {"max_position_embeddings": 102}, "bfloat16"),
+        ("MPNetModel", SIZES | {"pad_token_id": 0}, "float32"),
     ],
 )
 def test_encoders_agree(transformers, torch, tmp_path, kind, config, dtype):
     peer = saved(torch, getattr(transformers, kind), tmp_path, config, dtype)
-    sequences = [TOKENS, TOKENS[:3]]
+    sequences = [TOKENS, TOKENS[:3], [7], [7, 1, 8, 0, 9]]  # 0 or 1 may be the token of padding
     ours = open_pretrained(tmp_path).load(Encoder).embed(sequences)
     assert np.allclose(ours, [embedding_of(torch, peer, own) for own in sequences], 0, 5e-5)
 
 
 @pytest.mark.parametrize(
-    ("config", "dtype", "options"),
+    ("kind", "config", "dtype", "options"),
     [
-        ({}, "float32", {"max_shard_size": "30KB"}),
-        ({"num_key_value_heads": 1, "tie_word_embeddings": True}, "bfloat16", {}),
-        ({"num_key_value_heads": 2, "head_dim": 16, "rope_parameters": STRETCHED}, "float16", {}),
+        ("Qwen2", GROUPED | {"tie_word_embeddings": True}, "bfloat16", {}),
+        ("Qwen2", GROUPED | WINDOW, "float32", {}),
+        ("Qwen3", GROUPED | {"head_dim": 16, "rms_norm_eps": 0.1}, "bfloat16", {}),
+        ("Llama", {}, "float32", {"max_shard_size": "30KB"}),
+        ("Llama", {"num_key_value_heads": 1, "tie_word_embeddings": True}, "bfloat16", {}),
+        ("Llama", GROUPED | {"head_dim": 16, "rope_parameters": STRETCHED}, "float16", {}),
     ],
 )
-def test_decoders_agree(transformers, torch, tmp_path, config, dtype, options):
-    peer = saved(torch, transformers.LlamaForCausalLM, tmp_path, SIZES | config, dtype, **options)
+def test_decoders_agree(transformers, torch, tmp_path, kind, config, dtype, options):
+    causal = getattr(transformers, f"{kind}ForCausalLM")
+    peer = saved(torch, causal, tmp_path, SIZES | config, dtype, **options)
     base, ids = open_pretrained(tmp_path), torch.tensor([TOKENS])
     assert (len(base.weights) > 1) == bool(options)
     assert base.architecture.parameters == peer.num_parameters()
@@ -128,26 +140,32 @@ def test_decoders_agree(transformers, torch, tmp_path, config, dtype, options):
 def random_adapters(peer, maps):
     """The adapters for a tape, and the parameters of peft for their B."""
     peft = pytest.importorskip("peft", reason="peft is not installed")
-    config = peft.LoraConfig(r=3, lora_alpha=3, target_modules=[*maps], init_lora_weights=False)
+    targets = [own_name(peer.config.model_type, name) for name in maps]
+    config = peft.LoraConfig(r=3, lora_alpha=3, target_modules=targets, init_lora_weights=False)
     peft.inject_adapter_in_model(config, peer)
     adapters, parameters = {}, []
-    for name in maps:
-        a, b = (peer.get_parameter(f"{name}.lora_{factor}.default.weight") for factor in "AB")
+    for name, target in zip(maps, targets, strict=True):
+        a, b = (peer.get_parameter(f"{target}.lora_{factor}.default.weight") for factor in "AB")
         adapters[name] = Node(a.detach().numpy()), Node(b.detach().numpy(), is_trained=True)
         parameters.append(b)
     return adapters, parameters
 
 
-@pytest.mark.parametrize("kind", [Encoder, Decoder])
+def test_each_distance_has_the_bucket_that_mpnet_gives_it(torch):
+    from transformers.models.mpnet.modeling_mpnet import MPNetEncoder
+
+    offsets = torch.arange(-2048, 2048)
+    expected = MPNetEncoder.relative_position_bucket(offsets)
+    assert relative_buckets(offsets.numpy()).tolist() == expected.tolist()
+
+
+@pytest.mark.parametrize("family", ["Bert", "Roberta", "MPNet", "Llama", "Qwen2", "Qwen3"])
 def test_gradients_agree_and_inference_has_the_bits_of_training(
-    transformers, torch, tmp_path, kind
+    transformers, torch, tmp_path, family
 ):
-    if kind is Decoder:
-        peer = saved(
-            torch, transformers.LlamaForCausalLM, tmp_path, SIZES | {"num_key_value_heads": 2}
-        )
-    else:
-        peer = saved(torch, transformers.BertModel, tmp_path, SIZES)
+    kind = Encoder if family in ("Bert", "Roberta", "MPNet") else Decoder
+    ending, config = ("Model", SIZES) if kind is Encoder else ("ForCausalLM", SIZES | GROUPED)
+    peer = saved(torch, getattr(transformers, family + ending), tmp_path, config)
     model, tape = open_pretrained(tmp_path).load(kind, 2), Tape(checked_kernels())
     network, layers = model.network, range(model.architecture.layers)
     adapters, theirs = random_adapters(peer, linear_maps(model.architecture, layers))
@@ -299,10 +317,12 @@ def test_smollm_gives_the_answer_of_transformers(transformers):
 
 @pytest.mark.usefixtures("real")
 def test_the_page_of_the_manual(tmp_path):
-    printed = follow(tmp_path, *steps_of("services/pretrained.md", "Chat"))
+    printed = follow(tmp_path, *steps_of("services/agents.md", "Try a pretrained model"))
     assert "Paris" in printed
     (program,) = re.findall(
-        r"^```python\n(.*?)^```$", text_of("services/pretrained.md"), re.M | re.S
+        r"^```python\n(.*?)^```$",
+        text_of("services/agents.md", "Try a pretrained model"),
+        re.M | re.S,
     )
     names = {}
     exec(program, names)

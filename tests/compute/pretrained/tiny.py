@@ -9,6 +9,7 @@ from safetensors.numpy import save_file
 from tokenizers import Tokenizer, decoders, models, pre_tokenizers, processors
 
 from compute.exact.transformer.known import seeded_tensors
+from compute.exact.transformer.tensor_names import own_name
 from compute.pretrained.config import read_config
 
 SPECIAL = ["<|start|>", "<|end|>"]
@@ -28,6 +29,11 @@ SIZES = {
 }
 LLAMA = {"model_type": "llama", "num_key_value_heads": 2, "eos_token_id": END, **SIZES}
 BERT = {"model_type": "bert", **SIZES}
+QWEN2 = LLAMA | {"model_type": "qwen2", "tie_word_embeddings": True}
+QWEN3 = LLAMA | {"model_type": "qwen3", "head_dim": 16}
+MPNET = BERT | {"model_type": "mpnet", "max_position_embeddings": 130, "layer_norm_eps": 1e-5}
+ROBERTA = MPNET | {"model_type": "roberta", "type_vocab_size": 1}
+XLM_ROBERTA = ROBERTA | {"model_type": "xlm-roberta"}
 _IMAGE_SIZES = {"hidden_size": 32, "num_hidden_layers": 2, "num_attention_heads": 4}
 VIT = {"model_type": "vit", "intermediate_size": 48, "patch_size": 4, "image_size": 16}
 VIT |= _IMAGE_SIZES
@@ -50,7 +56,9 @@ def write_image_model(folder: Path, config=DINOV2) -> Path:
 def write_pretrained(folder: Path, config=LLAMA) -> Path:
     write_tokenizer(folder)
     (folder / "config.json").write_text(json.dumps(config))
-    save_file(seeded_tensors(read_config(folder / "config.json")), folder / "model.safetensors")
+    sizes = read_config(folder / "config.json")
+    tensors = {own_name(sizes.variant, name): t for name, t in seeded_tensors(sizes).items()}
+    save_file(tensors, folder / "model.safetensors")
     return folder
 
 

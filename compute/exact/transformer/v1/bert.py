@@ -20,6 +20,7 @@ from compute.exact.transformer.v1.layers import (
     adapt_layers,
     attend_within,
 )
+from p2p_aios.errors import invariant
 
 
 @dataclass(frozen=True, slots=True)
@@ -67,7 +68,8 @@ class Bert:
         result: Float64s = x / np.maximum(np.sqrt(np.vecdot(x, x)), BOUND_MIN)[:, np.newaxis]
         return result
 
-    def embedded(self, sequences: Sequence[Tokens]) -> Float64s:
+    def embedded(self, sequences: Sequence[Tokens], types: Sequence[Tokens] = ()) -> Float64s:
+        invariant(not types, "pairs of texts came with version 2")
         x = self._words[np.concatenate(sequences)].astype(np.float64)
         x += np.concatenate([self._places[: len(tokens)] for tokens in sequences])
         return steps.layer_norm(x, *self._norm, self.architecture.epsilon)

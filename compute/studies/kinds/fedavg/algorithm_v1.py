@@ -4,11 +4,24 @@ from dataclasses import replace
 from typing import Final
 
 from compute.studies.kinds.fedavg import algorithm
+from compute.studies.kinds.fedavg.options import NetworkOptions
+from compute.studies.kinds.fedavg.settings import NetworkSettings, make_settings
 from p2p_aios.types.studies import StudyKind
+
+
+def _settle(options: NetworkOptions) -> NetworkSettings:
+    settings = make_settings(options)
+    if settings.base:
+        from compute.pretrained.api import find_base
+
+        find_base(settings.base).check_version(1)
+    return settings
+
 
 ALGORITHM: Final = replace(
     algorithm.ALGORITHM,
     kind=StudyKind("fedavg", 1),
+    settle=_settle,
     discloses=algorithm.say_what_fit_discloses,
     steps_max=252,
 )

@@ -3,6 +3,7 @@
 from dataclasses import replace
 from typing import Final
 
+from compute.pretrained.api import find_base
 from compute.studies.frozen.encoders import with_arithmetic
 from compute.studies.kinds.train_head import algorithm
 from compute.studies.kinds.train_head.options import HeadOptions
@@ -13,7 +14,10 @@ from p2p_aios.types.studies import StudyKind
 
 def _settle(options: HeadOptions) -> HeadSettings:
     refuse_in_version_1(options.leave_site_out)
-    return _in_first_arithmetic(make_settings(options))
+    settings = make_settings(options)
+    if settings.texts:
+        find_base(settings.texts.feature.base).check_version(1)
+    return _in_first_arithmetic(settings)
 
 
 def _in_first_arithmetic(settings: HeadSettings) -> HeadSettings:
