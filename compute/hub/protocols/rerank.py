@@ -20,7 +20,10 @@ _PARAMETERS: Final = ("model", "query", "documents", "top_n", "return_documents"
 def routes(hub: Hub) -> list[Route]:
     """Newer clients of Cohere send the same to the second path."""
     endpoint = HubEndpoint(hub, "rerank", _rerank, openai_error)
-    return [Route(path, endpoint, methods=["POST"]) for path in ("/v1/rerank", "/v2/rerank")]
+    return [
+        Route("/v1/rerank", endpoint, methods=["POST"]),
+        Route("/v2/rerank", endpoint, methods=["POST"]),
+    ]
 
 
 async def _rerank(hub: Hub, call: HubCall) -> Json | None:
