@@ -12,6 +12,7 @@ from typing import Any, Final
 from urllib.parse import unquote
 
 from compute.answers.schema_values import (
+    allow_short_numbers,
     constants_of,
     measure_constant,
     narrow_counts,
@@ -33,6 +34,8 @@ PARTS_MAX: Final = 5000
 """Subschemas and constants. Those of schemas that apply together are multiplied."""
 _EXPRESSION_PARTS: Final = 8
 """For a range of numbers, a format or a class of Unicode. Each is a large regular expression."""
+_SHORT_NUMBER_PARTS: Final = 4
+"""For the options that `allow_short_numbers` adds."""
 MEMBERS_MAX: Final = 512
 """Of the listed properties of an object, and of an array or object whose size has a bound."""
 UNIQUE_VALUES_MAX: Final = 8
@@ -135,6 +138,10 @@ class _SchemaNarrowing:
             why = "or a `$ref` with other keywords beside it leads back to itself"
             raise unsupported(f"the schema has more than {DEPTH_MAX} levels, {why}")
         own = {name: value for name, value in schema.items() if name not in _JOINING}
+        if schema.keys() == {"$ref", "type"}:
+            # A type that only repeats the definition's must not prevent recursion.
+            target = self._resolve(self._look_up(schema["$ref"]))
+            own = {} if types_of(target) == types_of(schema) else own
         joined = [("allOf", part) for part in schema.get("allOf", ())]
         joined += [(name, schema[name]) for name in ("$ref", "anyOf", "oneOf") if name in schema]
         is_alone = is_alone and bool(own) + len(joined) == 1
@@ -267,7 +274,10 @@ class _SchemaNarrowing:
             self._joined_steps.add(narrowed["multipleOf"])
             if len(self._joined_steps) > 1:  # Their common multiple may overflow in llguidance.
                 raise unsupported("schemas that apply together must have the same `multipleOf`")
-        self._expressions += bool(narrowed.keys() & {"minimum", "maximum"}) + ("format" in schema)
+        is_range = bool(narrowed.keys() & {"minimum", "maximum"})
+        self._expressions += is_range + ("format" in schema)
+        if "number" in types and is_range:
+            self._count(_SHORT_NUMBER_PARTS)
         self._expressions += narrowed.get("pattern", "").lower().count(r"\p")
         if "array" in types:
             narrowed |= self._narrow_array(schema, is_alone and not constants)
@@ -276,7 +286,8 @@ class _SchemaNarrowing:
         if constants:
             size = sum(map(measure_constant, constants.values())) + len(json.dumps(constants)) // 64
             self._count(size * max(1, self._parts - before))
-        return narrowed | constants
+            return narrowed | constants
+        return allow_short_numbers(narrowed)
 
     def _narrow_array(self, schema: Json, is_alone: bool) -> Json:
         narrowed = narrow_counts(schema, "Items", MEMBERS_MAX)

@@ -13,6 +13,7 @@ PATTERN_CHARS_MAX: Final = 1024
 LENGTH_MAX: Final = 1 << 16
 """Of a text with `minLength` or `maxLength`."""
 TYPES: Final = ("null", "boolean", "integer", "number", "string", "array", "object")
+_NUMBER_LIMITS: Final = ("minimum", "maximum", "multipleOf")
 _DIGITS: Final = 15
 """A float tells all numbers with so many digits apart."""
 _DATE: Final = (
@@ -103,6 +104,16 @@ def narrow_number(schema: Json) -> Json:
                 raise unsupported(f"`{name}` leaves no number within ±{NUMBER_MAX}")
             narrowed[name] = sign * bound + 0
     return narrowed
+
+
+def allow_short_numbers(narrowed: Json) -> Json:
+    """Below a bound of 0.95, llguidance allows 0.90 but not 0.9. So such numbers are listed."""
+    limits = {name: narrowed[name] for name in _NUMBER_LIMITS if name in narrowed}
+    bounds = [limits[name] for name in ("minimum", "maximum") if limits.get(name, 0) % 1]
+    if not bounds or "number" not in narrowed["type"]:
+        return narrowed
+    short = {math.trunc(bound * unit) / unit for bound in bounds for unit in (1, 10, 100, 1000)}
+    return {"anyOf": [narrowed, {"type": "number", **limits, "enum": sorted(short)}]}
 
 
 def _is_small_step(step: float, decimals: int) -> bool:

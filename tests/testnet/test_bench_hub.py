@@ -13,9 +13,11 @@ from p2p_aios.system.children import python_command
 from testnet.demo.servers import serving, serving_agents
 from testnet.ensemble.processes import find_processes
 from testnet.lab.bench.hub.answers import BARE, compare_with_bare
+from testnet.lab.bench.hub.chat import measure_chat
 from testnet.lab.bench.hub.load import send_load
 from testnet.lab.bench.scratch import only_validators, scratch_folder
 from tests.compute.export.training import FEATURES, TEST, export
+from tests.compute.pretrained.tiny import LLAMA, write_pretrained
 
 
 @pytest.mark.slow
@@ -42,3 +44,15 @@ def test_a_hub_and_a_bare_endpoint_answer_the_same_load(tmp_path: Path) -> None:
     with scratch_folder(only_validators(1)) as (layout, plan):
         trio.run(run)
         assert find_processes(plan.id) == ()
+
+
+@pytest.mark.slow
+def test_chats_with_a_schema_are_compared_with_plain_ones(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr("testnet.lab.bench.hub.chat.TURN", "{0}")
+    monkeypatch.setattr("testnet.lab.bench.hub.chat.TOKENS_MAX", 16)
+    folder = write_pretrained(tmp_path / "tiny", LLAMA | {"max_position_embeddings": 1024})
+    figures = trio.run(measure_chat, folder)
+    assert figures["schema_tokens"] == figures["chat_tokens"]
+    assert figures["schema_ratio"] > 0

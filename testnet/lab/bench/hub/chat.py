@@ -16,7 +16,7 @@ from typing import Final
 import httpx
 import trio
 
-from compute.answers.skills import Json
+from compute.answers.skills import TEXT, Json, array, record
 from compute.sdk.pretrained import Assistant, TokenSampling
 from testnet.demo.servers import serving_agents
 from testnet.lab.bench.learning.transformer import DECODER
@@ -32,6 +32,15 @@ ANSWER_S_MAX: Final = 600.0
 TURN: Final = 10 * "Here is one more note about {0} for you to keep. "
 """About 125 tokens of SmolLM2. The long chat has one such turn about each topic."""
 TURN_ANSWER_TOKENS: Final = 3
+_PERSON: Final = record({"name": TEXT | {"maxLength": 20}, "age": {"type": "integer"}})
+STORY: Final = record(
+    {
+        "mood": {"enum": ["happy", "sad", "calm"]},
+        "people": array(_PERSON) | {"minItems": 1, "maxItems": 2},
+        "sentences": array(TEXT) | {"minItems": TOKENS_MAX},
+    }
+)
+"""A schema whose answers never end early."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -49,7 +58,7 @@ class _TimedHub:
         self.wall_s[name] += time.perf_counter() - begun_s
         self.cpu_s[name] += max(0.01, usage_of([self.pid]).cpu_s - used_s)  # one tick of the clock
 
-    async def ask(self, messages: list[Json], **options: float) -> Json:
+    async def ask(self, messages: list[Json], **options: object) -> Json:
         body = {"model": self.model, "messages": messages, **options}
         response = await self.http.post("/v1/chat/completions", json=body)
         return dict(response.raise_for_status().json()["receipt"]["output"])
@@ -66,14 +75,20 @@ async def measure_chat(given: Path | None) -> dict[str, float]:
         ):
             name = (await http.get("/v1/models")).json()["data"][0]["id"]
             hub = _TimedHub(http, name, server.pid)
-            return await _compare(assistant, hub) | await _take_turns(hub)
+            figures = await _compare(assistant, hub) | await _take_turns(hub)
+            return figures | await _compare_schema(hub)
 
 
-async def _compare(assistant: Assistant, hub: _TimedHub) -> dict[str, float]:
-    chats = {
+def _story_chats() -> dict[int, list[Json]]:
+    """By their seeds."""
+    return {
         seed: [{"role": "user", "content": f"Write a long story about {topic}."}]
         for seed, topic in enumerate(TOPICS, start=1)
     }
+
+
+async def _compare(assistant: Assistant, hub: _TimedHub) -> dict[str, float]:
+    chats = _story_chats()
     said: dict[str, dict[int, tuple[str, int]]] = defaultdict(dict)
 
     async def ask_hub(way: str, seed: int, tokens: int = TOKENS_MAX) -> None:
@@ -110,6 +125,24 @@ async def _compare(assistant: Assistant, hub: _TimedHub) -> dict[str, float]:
         "chat_same_in_batch": float(said["alone"] == said["together"]),
         "chat_same_as_model_chat": float(said["alone"] == said["direct"]),
     }
+
+
+async def _compare_schema(hub: _TimedHub) -> dict[str, float]:
+    """Both ways write equally many tokens. The schema is compiled for each answer."""
+    chats, tokens = _story_chats(), {"plain": 0, "schema": 0}
+    form = {"type": "json_schema", "json_schema": {"name": "story", "schema": STORY}}
+    # The first schema makes the hub index its vocabulary.
+    await hub.ask(chats[1], response_format=form, max_tokens=1, store=False)
+    for seed, messages in chats.items():
+        options = {"temperature": TEMPERATURE, "seed": seed, "store": False}
+        with hub.timing("plain"):
+            length = (await hub.ask(messages, max_tokens=TOKENS_MAX, **options))["output_tokens"]
+        with hub.timing("schema"):
+            output = await hub.ask(messages, max_tokens=length, response_format=form, **options)
+        tokens["plain"] += length
+        tokens["schema"] += output["output_tokens"]
+    token_s = {way: hub.cpu_s[way] / count for way, count in tokens.items()}
+    return {"schema_tokens": tokens["schema"], "schema_ratio": token_s["schema"] / token_s["plain"]}
 
 
 async def _take_turns(hub: _TimedHub) -> dict[str, float]:
