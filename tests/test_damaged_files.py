@@ -8,6 +8,7 @@ import pytest
 
 from compute.cluster.environment import check_token
 from compute.contributor.enrolment import PIN, settle_chain
+from compute.hub.api import read_tools
 from compute.models.local_data import load_local_data
 from compute.planning.taskfile import read_task
 from compute.privacy.budget import PrivacyBudget
@@ -55,6 +56,7 @@ LOADERS: dict[str, Load] = {
     "settings": settings,
     "genesis": load_genesis,
     "task": read_task,
+    "tools": read_tools,
     "transfers": read_transfers,
     "key": lambda path: load_keystore(path, "pass"),
     "public half": public_half,

@@ -138,10 +138,10 @@ def _tell_decision(output: Json) -> str:
     if output["abstained"]:
         told = "no decision, because the model is too unsure."
     else:
-        told = f"the decision is {output['decision']}"
-        told += f", with a probability of {output['probability']:.1%}."
+        told = f'the decision is "{output["decision"]}"'
         if reasons := [own["feature"] for own in output["reasons"] if own["effect"] > 0]:
-            told += f" The main reason is {reasons[0]}."
+            told += f", mainly because of {reasons[0]}"
+        told += f", with a probability of {output['probability']:.1%}."
     if unknown := output["unknown_values"]:
         told += f" The model has not learned the value of {', '.join(unknown)}."
     return told

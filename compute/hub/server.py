@@ -156,7 +156,7 @@ def _has_first_pass(served: ServedModel) -> bool:
     """Whether version 1 of the exact pass runs this pretrained model."""
     skill: Any = served.first_skill
     has_head = skill.skill in (Skill.CLASSIFY, Skill.RERANK)
-    return not has_head and skill.pretrained.sizes.oldest_arithmetic == 1
+    return not has_head and skill.pretrained.oldest_arithmetic == 1
 
 
 async def _follow(follower: AgentFollower) -> None:

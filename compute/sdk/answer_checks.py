@@ -259,7 +259,7 @@ def recompute_pretrained(
         return replace(verification, differences=(*verification.differences, why))
     check(pretrained)
     has_head = pretrained.skill in (Skill.CLASSIFY, Skill.RERANK)
-    if receipt.claim.arithmetic == 1 and (has_head or pretrained.sizes.oldest_arithmetic > 1):
+    if receipt.claim.arithmetic == 1 and (has_head or pretrained.oldest_arithmetic > 1):
         why = "the receipt names version 1 of the exact pass, which cannot run this model"
         return replace(verification, differences=(*verification.differences, why))
     rule = None
