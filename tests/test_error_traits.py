@@ -27,6 +27,7 @@ BY_CODE = {
     "compute/sdk/jobs.py": "a job's record says that it is cancelled",
     "compute/sdk/batch_cancelling.py": "a job's record says that it is cancelled",
     "compute/sdk/training_ledger.py": "a job's record says that it is cancelled",
+    "p2p_aios/rpc/batch_api.py": "OpenAI's name that a code is told with",
     "p2p_aios/rpc/http/bodies.py": "the HTTP status that a code is told with",
     "p2p_aios/rpc/jsonrpc/faults.py": "the JSON-RPC number that a code is told with",
     "compute/contributor/data/own_rows.py": "a table that only tasks with features can use",

@@ -321,7 +321,7 @@ def keys_of(section: Any, path: tuple[str, ...] = ()) -> Iterator[tuple[tuple[st
         inner = [
             kind for kind in (hints[field.name], *get_args(hints[field.name])) if is_dataclass(kind)
         ]
-        if inner:
+        if inner and field.default != ():  # A list of tables is one key.
             yield from keys_of(inner[0], (*path, field.name))
         else:
             yield (*path, field.name), field.default
