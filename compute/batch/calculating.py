@@ -37,12 +37,14 @@ from compute.models.recipe import ARITHMETIC_LEARNING, require_arithmetic
 from p2p_aios.codec.cid import matches
 from p2p_aios.errors import Invalid
 from p2p_aios.types.answers import ModelQuestion, Skill
-from p2p_aios.types.batches import BatchModel, BatchTask
+from p2p_aios.types.batches import FIRST_ANSWERS, NEWEST_ANSWERS, BatchModel, BatchTask
 from p2p_aios.types.model import is_exact
 from p2p_aios.types.pretrained import AllowedBases, EmbeddingRule, PretrainedBase
 
 if TYPE_CHECKING:
+    from compute.answers.classification import ClassifySkill
     from compute.answers.embedding import EmbedSkill
+    from compute.answers.reranking import RerankSkill
     from compute.pretrained.api import Pretrained
 
 LOADED_MAX: Final = 2
@@ -52,8 +54,7 @@ TEXTS_TOGETHER: Final = 256
 IMAGES_TOGETHER: Final = 16
 ROWS_TOGETHER: Final = 4096
 _LEARNING: Final = 3
-_ANSWERS: Final = 2
-"""The versions of features and of answers that belong to version 3 of `compute`."""
+"""The version of features that belongs to version 3 of `compute`."""
 _TURN: Final = threading.Lock()
 _Answering = Callable[[Sequence[bytes]], list[RowResult]]
 
@@ -69,7 +70,8 @@ def answer_rows(
     if model.base is not None:
         from compute.pretrained.api import find_base
 
-        find_base(model.base, allowed)
+        # A part of version 1 may reach older programs, which refuse to open newer bases.
+        find_base(model.base, allowed).check_version(model.arithmetic)
     with _TURN:
         return _load(model, tuple(blobs))(rows)
 
@@ -79,6 +81,10 @@ def _load(model: BatchModel, blobs: tuple[bytes, ...]) -> _Answering:
     if len(blobs) != len(model.blobs) or not all(map(matches, model.blobs, blobs)):
         raise Invalid("blob_mismatch", "these are not the files of the job's model")
     require_arithmetic(arithmetic := model.arithmetic)
+    if model.answers > NEWEST_ANSWERS:
+        raise Invalid("job_inputs", "this batch needs a newer AIOS; update this one")
+    if model.uses_head and model.pretrained and model.answers > FIRST_ANSWERS:
+        return partial(_in_slices, _load_head(model, model.pretrained), TEXTS_TOGETHER)
     source: TrainedModel | PretrainedBase | None = model.pretrained
     if model.trained is not None:
         if not is_exact(model.trained.spec):
@@ -101,14 +107,35 @@ def _load(model: BatchModel, blobs: tuple[bytes, ...]) -> _Answering:
             embed = partial(_embed_images, pretrained, arithmetic, side)
             embed([canonical(pixel_arguments(bytes(3 * side * side)))])
             return partial(_in_slices, embed, IMAGES_TOGETHER)
-        skills = skills_of(source, arithmetic=arithmetic)
-        skill = cast("EmbedSkill", require_skill(skills, Skill.EMBED))
+        skill = _find_embedding(source, arithmetic)
         skill.encoder.embed([[0]])
         return partial(_in_slices, partial(_embed, skill, model.embedding), TEXTS_TOGETHER)
     if model.task is BatchTask.CHAT and source:
-        chat = require_skill(skills_of(source), Skill.CHAT)
-        return partial(_chat, chat, Engine(source, arithmetic))
+        chat = require_skill(skills_of(source, model.answers, arithmetic), Skill.CHAT)
+        return partial(_chat, chat, Engine(source, arithmetic), model.answers)
     raise Invalid("job_inputs", "the model does not fit the task of the batch")
+
+
+def _find_embedding(source: TrainedModel | PretrainedBase, arithmetic: int) -> "EmbedSkill":
+    """An encoder embeds even if it has a head, because it does so in release 0.13.0."""
+    from compute.answers.embedding import EmbedSkill
+    from compute.pretrained.api import find_base
+
+    if isinstance(source, PretrainedBase) and not find_base(source).architecture.is_decoder:
+        return EmbedSkill(source, arithmetic)
+    return cast(EmbedSkill, require_skill(skills_of(source), Skill.EMBED))
+
+
+def _load_head(model: BatchModel, base: PretrainedBase) -> _Answering:
+    """It loads the weights, so that their fault is never taken for that of a row."""
+    skills = skills_of(base, model.answers, model.arithmetic)
+    if model.task is BatchTask.RERANK:
+        reranking = cast("RerankSkill", require_skill(skills, Skill.RERANK))
+        reranking.classifier.logits([[0]])
+        return partial(_rerank, reranking)
+    classifying = cast("ClassifySkill", require_skill(skills, Skill.CLASSIFY))
+    classifying.classifier.logits([[0]])
+    return partial(_classify, classifying)
 
 
 def _in_slices(answer: _Answering, step: int, rows: Sequence[bytes]) -> list[RowResult]:
@@ -135,6 +162,19 @@ def _embed(skill: "EmbedSkill", rule: EmbeddingRule, rows: Sequence[bytes]) -> l
     vectors = skill.vectors([tokens for tokens, _ in texts], rule).astype("<f4")
     pairs = zip(vectors, texts, strict=True)
     return [RowResult(vector.tobytes(), is_cut=is_cut) for vector, (_, is_cut) in pairs]
+
+
+def _classify(skill: "ClassifySkill", rows: Sequence[bytes]) -> list[RowResult]:
+    texts = [skill.encode(**skill.read(parse_object(row, "a row"))) for row in rows]
+    probabilities = skill.probabilities_of([tokens for tokens, _ in texts]).astype("<f8")
+    pairs = zip(probabilities, texts, strict=True)
+    return [RowResult(own.tobytes(), is_cut=is_cut) for own, (_, is_cut) in pairs]
+
+
+def _rerank(skill: "RerankSkill", rows: Sequence[bytes]) -> list[RowResult]:
+    pairs = [skill.encode(**skill.read(parse_object(row, "a row"))) for row in rows]
+    scored = zip(skill.scores(pairs).astype("<f4").reshape(-1, 1), pairs, strict=True)
+    return [RowResult(score.tobytes(), is_cut=pair.is_cut) for score, pair in scored]
 
 
 def _embed_images(
@@ -197,7 +237,9 @@ def _text_of(cell: Any) -> str | None:
     return cell if cell is None or isinstance(cell, str) else str(cell).lower()
 
 
-def _chat(skill: ModelSkill, engine: Engine, rows: Sequence[bytes]) -> list[RowResult]:
+def _chat(
+    skill: ModelSkill, engine: Engine, version: int, rows: Sequence[bytes]
+) -> list[RowResult]:
     results: dict[int, RowResult] = {}
     waiting, running = enumerate(rows), set[int]()
     try:
@@ -209,7 +251,7 @@ def _chat(skill: ModelSkill, engine: Engine, rows: Sequence[bytes]) -> list[RowR
                     arguments = parse_object(row, "a row")
                     seed = read_number(arguments, "seed", SEED) or 0
                     added[number] = ModelQuestion(
-                        Skill.CHAT, canonical(skill.read(arguments)), seed, version=_ANSWERS
+                        Skill.CHAT, canonical(skill.read(arguments)), seed, version=version
                     )
                 except Invalid:  # Which fault comes first depends on how deep Python can parse.
                     results[number] = RowResult(error="question_malformed")

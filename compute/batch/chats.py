@@ -3,11 +3,12 @@
 import sqlite3
 from collections.abc import Callable, Iterator
 from contextlib import closing
+from dataclasses import dataclass
 from operator import index
 from pathlib import Path
-from typing import Final, TypeVar
+from typing import Final, TypeVar, cast
 
-from compute.answers.api import chat_arguments, chat_completion
+from compute.answers.api import chat_arguments, chat_completion, skills_of, tools_remark
 from compute.answers.chat import ChatSkill
 from compute.answers.skills import (
     Json,
@@ -17,6 +18,7 @@ from compute.answers.skills import (
     malformed,
     parse_object,
 )
+from compute.batch.models import ChosenModel
 from compute.batch.table_parts import open_plain
 from p2p_aios.errors import Invalid
 from p2p_aios.tables import faults
@@ -24,10 +26,60 @@ from p2p_aios.tables.lines import open_json
 from p2p_aios.tables.options import TableOptions
 from p2p_aios.tables.unpacking import PlainFile
 from p2p_aios.types.answers import ModelQuestion, Skill
+from p2p_aios.types.batches import FIRST_ANSWERS, NEWEST_ANSWERS
 
 URL: Final = "/v1/chat/completions"
+NEEDS_UPGRADE: Final = "a schema or tool calls need upgraded workers, or --local"
+_NO_TOOLS_YET: Final = "The tools were not used: they need upgraded workers, or --local."
 
 T = TypeVar("T")
+
+
+@dataclass(frozen=True, slots=True)
+class ChatRow:
+    question: bytes
+    """What a worker gets."""
+    tools_unused: str
+    """A sentence, if the request offers tools that the model does not get."""
+
+
+class ChatReader:
+    """Reads requests by the version of answers that the batch has."""
+
+    def __init__(self, chosen: ChosenModel) -> None:
+        self._version = chosen.model.answers
+        self._skills = {
+            version: cast(ChatSkill, skills_of(chosen.source, version)[Skill.CHAT])
+            for version in (self._version, NEWEST_ANSWERS)
+        }
+
+    def read(self, request: Json) -> ChatRow:
+        """Raises Invalid if a hub of that version would refuse the request."""
+        body = read_body(request, URL)
+        try:
+            return self._read(body, self._version)
+        except Invalid as fault:
+            if self._version < NEWEST_ANSWERS and self._fits_newest(body):
+                raise Invalid(fault.code, NEEDS_UPGRADE) from None
+            raise
+
+    def _fits_newest(self, body: Json) -> bool:
+        try:
+            self._read(body, NEWEST_ANSWERS)
+        except Invalid:
+            return False
+        return True
+
+    def _read(self, body: Json, version: int) -> ChatRow:
+        skill, arguments = self._skills[version], chat_arguments(body, version)
+        read = skill.read(arguments)
+        question = encode_input(read | {"seed": arguments.get("seed", 0)})
+        # This finds a prompt that is too long, and a schema that gives no grammar.
+        skill.begin(ReadQuestion(ModelQuestion(Skill.CHAT, question, version=version), read))
+        remark = tools_remark(body, takes_functions="tools" in read).get("tools_unused", "")
+        if remark and version == FIRST_ANSWERS:
+            remark = _NO_TOOLS_YET
+        return ChatRow(question, remark)
 
 
 def read_requests(
@@ -38,7 +90,7 @@ def read_requests(
     database = closing(sqlite3.connect("", check_same_thread=False))
     with database as seen, open_plain(path, options, notes) as (file, form):
         if form != "jsonl":
-            raise faults.malformed(path, "chats must be JSON Lines, each with `body` or `messages`")
+            raise faults.malformed(path, "requests must be JSON Lines with `body` or `messages`")
         seen.execute("CREATE TABLE ids (id BLOB PRIMARY KEY) WITHOUT ROWID")
         line = b""
         for line in list_lines(file, options):
@@ -84,15 +136,6 @@ def read_body(request: Json, endpoint: str) -> Json:
     return body
 
 
-def read_chat(skill: ChatSkill, request: Json) -> bytes:
-    """The question that a worker gets. Raises Invalid if a hub would refuse the request."""
-    arguments = chat_arguments(read_body(request, URL))
-    read = skill.read(arguments)
-    question = encode_input(read | {"seed": arguments.get("seed", 0)})
-    skill.begin(ReadQuestion(ModelQuestion(Skill.CHAT, question, version=2), read))  # Does it fit?
-    return question
-
-
 def write_response(value: bytes, id: str, model: str) -> Json | None:
     """value: of a `RowResult`. None if it is no answer."""
     try:
@@ -106,11 +149,18 @@ def write_response(value: bytes, id: str, model: str) -> Json | None:
 def read_response(response: Json) -> bytes:
     """The way back. Raises Invalid, LookupError, TypeError, ValueError."""
     choice, usage = response["body"]["choices"][0], response["body"]["usage"]
-    output = {
-        "text": str(choice["message"]["content"]),
+    message = choice["message"]
+    output: Json = {
+        "text": str(message["content"] or ""),
         "finish_reason": str(choice["finish_reason"]),
         "input_tokens": index(usage["prompt_tokens"]),
         "output_tokens": index(usage["completion_tokens"]),
     }
+    if "tool_calls" in message:
+        functions = [call["function"] for call in message["tool_calls"]]
+        output["tool_calls"] = [
+            {"name": str(function["name"]), "arguments": str(function["arguments"])}
+            for function in functions
+        ]
     logprobs = choice["logprobs"]
     return canonical(output | ({"logprobs": logprobs["content"]} if logprobs else {}))

@@ -55,7 +55,7 @@ def without_message(entry: Any, suffix: str) -> Any:
 
 
 def rebuild_results(entries: Sequence[Any], suffix: str) -> bytes:
-    """The blob that these embeddings or chats claim. Empty for others: predictions are rounded."""
+    """The blob that these rows claim. Not for predictions, which are rounded."""
     try:
         return encode_results([_rebuild(entry, suffix) for entry in entries])
     except (*_UNREADABLE, csv.Error):
@@ -68,8 +68,8 @@ def _rebuild(entry: Any, suffix: str) -> RowResult:
     elif suffix == ".csv":
         *_, vector, is_cut, error = next(csv.reader([str(entry, "utf-8")]))
         vector = json.loads(vector or "[]")
-    elif "embedding" in (line := json.loads(entry)):
-        vector, is_cut, error = line["embedding"], line["is_cut"], line["error"]
+    elif "is_cut" in (line := json.loads(entry)):
+        *_, vector, is_cut, error = line.values()
     elif line["error"]:
         return RowResult(error=str(line["error"]["code"]))
     else:

@@ -4,13 +4,16 @@ A row is a JSON object in a byte string:
 
 - EMBED: `{"text": …}`, or `{"pixels": …}` with as many patches as the rule has tokens, less one.
 - PREDICT: the model's columns, each with a text, a number, a truth value or null. An image is its
-  resized pixels in base64, and never a file.
-- CHAT: the arguments of the skill `chat`. Without a `seed`, it is 0.
+  resized pixels in base64, and never a file. For a pretrained classifier, `{"text": …}`.
+- RERANK: `{"query": …, "document": …}`.
+- CHAT: the arguments of the skill `chat` in `BatchModel.answers`. Without a `seed`, it is 0.
 
 The value of its result is:
 
 - EMBED: the vector, as little-endian float32.
-- PREDICT: the model's outputs (`ModelFamily.outputs`), as little-endian int32.
+- PREDICT: the model's outputs (`ModelFamily.outputs`), as little-endian int32. Of a pretrained
+  classifier, the probability of each class, as little-endian float64.
+- RERANK: the score, as little-endian float32.
 - CHAT: the output of the skill, as canonical JSON.
 """
 

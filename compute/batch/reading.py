@@ -5,6 +5,7 @@ The messages of rows become a part of the output, so they name no path.
 
 import json
 from base64 import b64encode
+from collections import Counter
 from collections.abc import Callable, Iterable, Iterator
 from dataclasses import dataclass, replace
 from functools import partial
@@ -14,11 +15,9 @@ from typing import Any, Final, cast
 import numpy as np
 import pyarrow as pa
 
-from compute.answers.api import skills_of
-from compute.answers.chat import ChatSkill
 from compute.answers.skills import PIXELS
 from compute.batch.cells import SentColumn, find_inputs
-from compute.batch.chats import read_chat, read_requests
+from compute.batch.chats import NEEDS_UPGRADE, ChatReader, read_requests
 from compute.batch.embedding_requests import has_requests, read_text
 from compute.batch.models import ChosenModel
 from compute.batch.record import ReadingOptions as ReadingOptions
@@ -33,7 +32,6 @@ from p2p_aios.tables.names import column_key, listed, quoted
 from p2p_aios.tables.s3 import local_copy
 from p2p_aios.tables.scanning import ScannedTable, UntypedTable
 from p2p_aios.tables.texts import cell_texts, is_text
-from p2p_aios.types.answers import Skill
 from p2p_aios.types.batches import BatchTask
 
 ROW_BYTES_MAX: Final = 1 << 20
@@ -56,7 +54,12 @@ class InputRow:
     error: RowError | None = None
     kept: tuple[Any, ...] = ()
     """The cells of `ReadingOptions.keep` as scalars of pyarrow, after the path of an image; or the
-    `custom_id` of a chat."""
+    `custom_id` of a chat, and its `ChatRow.tools_unused`."""
+
+    @property
+    def needs_upgrade(self) -> bool:
+        """Whether only the batch's version of answers stands in its way."""
+        return self.error is not None and self.error.message == NEEDS_UPGRADE
 
 
 _Asked = Iterable[bytes | RowError]
@@ -97,12 +100,7 @@ def read_rows(
 
 def _read(path: Path, chosen: ChosenModel, options: ReadingOptions, notes: list[str]) -> _Questions:
     if chosen.model.task is BatchTask.CHAT:
-        skill = cast(ChatSkill, skills_of(chosen.source)[Skill.CHAT])
-        for asked, name in read_requests(path, partial(read_chat, skill), options.table, notes):
-            yield (
-                asked if isinstance(asked, bytes) else RowError(asked.code, asked.message),
-                (name,),
-            )
+        yield from _read_chats(path, chosen, options, notes)
         return
     if has_requests(path, chosen, options):
         yield from _read_requested_texts(path, chosen, options, notes)
@@ -121,12 +119,26 @@ def _read(path: Path, chosen: ChosenModel, options: ReadingOptions, notes: list[
         kept = _find_columns(header, *options.keep)
         if chosen.image:
             yield from _read_paths(table, header, kept, chosen, notes)
-        elif chosen.model.task is BatchTask.EMBED:
-            if not options.text and len(names) == 1 and column_key(only := min(names)) != "text":
-                notes.append(f"the column {quoted(only)} is embedded; see --text and --no-header")
-            yield from _read_texts(table, header, kept, options.text)
+        elif chosen.model.task is BatchTask.RERANK:
+            yield from _read_texts(table, kept, _find_pair(header, options))
+        elif chosen.model.task is BatchTask.EMBED or chosen.model.uses_head:
+            column = _find_text(header, chosen.model.task, options, notes)
+            yield from _read_texts(table, kept, {"text": column})
         else:
             yield from _read_inputs(table, header, kept, cast(TrainedModel, chosen.source), notes)
+
+
+def _read_chats(
+    path: Path, chosen: ChosenModel, options: ReadingOptions, notes: list[str]
+) -> _Questions:
+    remarks = Counter[str]()
+    for chat, name in read_requests(path, ChatReader(chosen).read, options.table, notes):
+        if isinstance(chat, Invalid):
+            yield RowError(chat.code, chat.message), (name, "")
+        else:
+            remarks[chat.tools_unused] += 1
+            yield chat.question, (name, chat.tools_unused)
+    notes += [f"rows with unused tools: {rows:,}. {why}" for why, rows in remarks.items() if why]
 
 
 def _read_requested_texts(
@@ -140,16 +152,46 @@ def _read_requested_texts(
             yield _encode({"text": text}) if text else _BLANK, kept
 
 
-def _read_texts(table: UntypedTable, header: pa.Table, kept: list[str], name: str) -> _Questions:
-    names = header.column_names
-    if not name and len(names) != 1 and not TableColumns(header).spelling("text"):
-        raise Invalid("column_missing", f"name the column to embed with --text: {listed(names)}")
-    (name,) = _find_columns(header, name or (names[0] if len(names) == 1 else "text"))
-    table = replace(table, options=replace(table.options, text=(*table.options.text, name)))
-    for part in _slices(ScannedTable(table, lambda _: False), [name, *kept]):
-        with naming_cell(name):
-            texts = as_text(part[name]).to_pylist()
-        asked = [_encode({"text": text}) if text.strip() else _BLANK for text in texts]
+def _find_text(header: pa.Table, task: BatchTask, options: ReadingOptions, notes: list[str]) -> str:
+    """The column to embed or to classify."""
+    names, named = header.column_names, options.text
+    verb, done = ("embed", "embedded") if task is BatchTask.EMBED else ("classify", "classified")
+    if task is BatchTask.PREDICT and not named and options.table.text:
+        named, *others = options.table.text
+        if others:
+            raise Invalid("table_option_wrong", "this model reads one column; give --text once")
+    if not named and len(names) == 1:
+        named = names[0]
+        if column_key(named) != "text":
+            notes.append(f"the column {quoted(named)} is {done}; see --text and --no-header")
+    elif not named and not TableColumns(header).spelling("text"):
+        raise Invalid("column_missing", f"name the column to {verb} with --text: {listed(names)}")
+    return _find_columns(header, named or "text")[0]
+
+
+def _find_pair(header: pa.Table, options: ReadingOptions) -> dict[str, str]:
+    columns = TableColumns(header)
+    query, document = columns.spelling("query"), columns.spelling(options.text or "document")
+    if not query or not document or query == document:
+        raise Invalid(
+            "column_missing",
+            "reranking needs the column `query`, and `document` or another that --text names; "
+            f"the table has {listed(header.column_names)}",
+        )
+    return {"query": query, "document": document}
+
+
+def _read_texts(table: UntypedTable, kept: list[str], columns: dict[str, str]) -> _Questions:
+    """columns: the name of each in the table, by its key in a question."""
+    names = list(columns.values())
+    table = replace(table, options=replace(table.options, text=(*table.options.text, *names)))
+    for part in _slices(ScannedTable(table, lambda _: False), [*names, *kept]):
+        texts = {}
+        for key, name in columns.items():
+            with naming_cell(name):
+                texts[key] = as_text(part[name])
+        rows = pa.table(texts).to_pylist()
+        asked = [_encode(row) if all(map(str.strip, row.values())) else _BLANK for row in rows]
         yield from _with_kept(part, _without_broken(part, asked), kept)
 
 

@@ -7,25 +7,26 @@ from dataclasses import asdict, dataclass, field, replace
 from hashlib import sha256
 from itertools import chain, islice
 from pathlib import Path
-from typing import Any, BinaryIO, Final, cast
+from typing import Any, BinaryIO, Final
 
 import numpy as np
 import pyarrow as pa
 import pyarrow.parquet as pq
 
 from compute.batch.chats import write_response
+from compute.batch.columns import columns_of
 from compute.batch.models import ChosenModel
 from compute.batch.parts import RowResult
 from compute.batch.reading import InputRow, RowError
 from compute.batch.record import ReadingOptions
-from compute.export.api import TrainedModel, kept_cells, prediction_cells, prediction_names
+from compute.export.api import kept_cells
 from compute.export.image_rows import FILE_COLUMN
 from p2p_aios.errors import Invalid, require
 from p2p_aios.system.files import open_result
 from p2p_aios.tables.names import quoted
 from p2p_aios.tables.s3 import uploading
 from p2p_aios.tables.writer import CsvWriter, write_json_lines
-from p2p_aios.types.batches import BatchTask
+from p2p_aios.types.batches import FIRST_ANSWERS, BatchTask
 
 GROUP_ROWS: Final = 2048
 """In memory at once, and in a row group of Parquet."""
@@ -35,6 +36,7 @@ _MESSAGES: Final = {
     "context_exceeded": "it has more tokens than the model reads; shorten it",
     "question_too_large": "it is too large for a worker; shorten it",
     "question_malformed": "the model cannot take this text or these arguments",
+    "schema_unsupported": "its schema is too costly to follow; simplify it",
     "cell_unfit": "a cell is not the number or date that its column needs",
 }
 AnsweredRows = Iterable[tuple[InputRow, RowResult | None]]
@@ -76,7 +78,7 @@ def check_output(out: str | Path, chosen: ChosenModel, options: ReadingOptions) 
         )
     if task is BatchTask.CHAT and options.keep:
         raise Invalid("table_option_wrong", "chats have no columns to keep; use `custom_id`")
-    names = _name_columns(_predictor(chosen, options), _with_file(chosen, options))
+    names = _name_columns(chosen, _with_file(chosen, options))
     for name in options.keep:
         if names.count(name) > 1:
             why = f"with this --keep, the output would have two columns {quoted(name)}"
@@ -109,7 +111,11 @@ def _chat_lines(
         id = sha256(b"%d %s" % (row.number, row.question or b"")).hexdigest()[:32]
         response = None if result.error else write_response(result.value, id, title)
         error = written.count(row, result, response is not None)
-        line = {"id": f"batch_req_{id}", "custom_id": row.kept[0], "response": response}
+        custom_id, tools_unused = row.kept
+        # An output of release 0.13.0 has no remark, and must still be verified.
+        if response and tools_unused and chosen.model.answers > FIRST_ANSWERS:
+            response["body"]["tools_unused"] = tools_unused
+        line = {"id": f"batch_req_{id}", "custom_id": custom_id, "response": response}
         yield json.dumps(line | {"error": error and asdict(error)}).encode() + b"\n"
 
 
@@ -140,11 +146,10 @@ def _tables(
     is_csv: bool,
 ) -> Iterator[pa.Table]:
     """At least one."""
-    model, width = _predictor(chosen, options), chosen.width
+    columns, names = columns_of(chosen, options), _name_columns(chosen, options)
 
     def judge(row: InputRow, result: RowResult) -> tuple[Any, ...]:
-        is_sound = len(result.value) == 4 * width
-        is_sound = is_sound and bool(model or np.isfinite(np.frombuffer(result.value, "<f4")).all())
+        is_sound = len(result.value) == chosen.value_bytes and columns.is_sound(result.value)
         if error := written.count(row, result, is_sound):
             return b"", False, f"{error.code}: {error.message}", *row.kept
         return result.value, result.is_cut, None, *row.kept
@@ -155,46 +160,20 @@ def _tables(
         kept = [pa.chunked_array([pa.array(column)]) for column in cells]
         is_good = np.array([error is None for error in errors], np.bool_)
         places = pa.array(np.cumsum(is_good) - 1, mask=~is_good)
-        if model is None:
-            vectors = pa.FixedSizeListArray.from_arrays(
-                np.frombuffer(b"".join(values), "<f4"), width
-            )
-            own = [vectors.cast(pa.list_(pa.float32())).take(places), pa.array(cut, pa.bool_())]
-        else:
-            outputs = np.frombuffer(b"".join(values), "<i4").reshape(-1, width)
-            own = [column.take(places) for column in _predictions(model, outputs, is_csv)]
-            kept = [*map(kept_cells, options.keep, kept)] if is_csv else kept
-        yield pa.table([*kept, *own, pa.array(errors, pa.string())], _name_columns(model, options))
+        own = [column.take(places) for column in columns.cells(b"".join(values), is_csv)]
+        if chosen.model.task is not BatchTask.PREDICT:
+            own.append(pa.array(cut, pa.bool_()))
+        elif is_csv:
+            kept = [*map(kept_cells, options.keep, kept)]
+        yield pa.table([*kept, *own, pa.array(errors, pa.string())], names)
         if not group:
             return
-
-
-def _predictions(model: TrainedModel, outputs: Any, is_csv: bool) -> list[pa.Array]:
-    predicted = model.read_outputs(outputs)
-    values, *probabilities = prediction_cells(predicted)
-    if is_csv:
-        return [values, *probabilities]
-    values = values if predicted.values.dtype == object else pa.array(predicted.values)
-    return [values, *(column.cast(pa.float64()) for column in probabilities)]
-
-
-def _predictor(chosen: ChosenModel, options: ReadingOptions) -> TrainedModel | None:
-    if chosen.model.task is not BatchTask.PREDICT:
-        return None
-    try:
-        threshold = None if options.threshold is None else float(options.threshold)
-    except ValueError:
-        raise Invalid("decision_malformed", "the threshold is no number") from None
-    return cast(TrainedModel, chosen.source).with_decision(options.positive, threshold)
 
 
 def _with_file(chosen: ChosenModel, options: ReadingOptions) -> ReadingOptions:
     return replace(options, keep=(FILE_COLUMN, *options.keep)) if chosen.image else options
 
 
-def _name_columns(model: TrainedModel | None, options: ReadingOptions) -> list[str]:
-    return [
-        *options.keep,
-        *(prediction_names(model) if model else ["embedding", "is_cut"]),
-        "error",
-    ]
+def _name_columns(chosen: ChosenModel, options: ReadingOptions) -> list[str]:
+    cut = [] if chosen.model.task is BatchTask.PREDICT else ["is_cut"]
+    return [*options.keep, *columns_of(chosen, options).names, *cut, "error"]

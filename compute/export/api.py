@@ -19,6 +19,7 @@ from compute.export.manifest import (
 )
 from compute.export.model import (
     AllowedFamily,
+    PredictedRows,
     TrainedModel,
     as_table,
     kept_cells,

@@ -80,7 +80,9 @@ class PartOrders:
         base = self._chosen.model.base
         offers = await self._client.read(get_offers, GetOffers(base))
         workers = [offer for offer in offers.workers if offer.address not in self._struck]
-        if not workers:
+        arithmetic = self._chosen.model.worker_arithmetic
+        is_chain_too_old = arithmetic > 1 and self.tariff.version < 4
+        if not workers and not is_chain_too_old:
             others = ", except those that have cheated" if self._struck else ""
             raise Invalid(
                 "no_worker",
@@ -88,7 +90,6 @@ class PartOrders:
                 f"`aios worker join --allow-batch {'MODEL' if base else TABLES_ONLY}`, "
                 "or calculate here with --local",
             )
-        arithmetic = self._chosen.model.arithmetic
         workers = [offer for offer in workers if offer.arithmetic >= arithmetic]
         if not workers:
             raise Invalid(

@@ -1,4 +1,4 @@
-"""Batch inference: embeds, predicts or answers each row of a file, on workers or here.
+"""Batch inference: embeds, predicts, reranks or answers each row of a file, on workers or here.
 
 with open_batch(BatchTask.EMBED, "texts.csv", MODEL, "vectors.parquet") as batch:
     quote = await batch.quote(client, key.address)
@@ -66,8 +66,8 @@ from p2p_aios.system.files import flush_path, sync_folder
 from p2p_aios.system.paths import with_folders
 from p2p_aios.system.steady import changed
 from p2p_aios.tables.s3 import exists, local_copy
-from p2p_aios.types.batches import BatchModel, BatchTask
-from p2p_aios.units import Address, Amount
+from p2p_aios.types.batches import FIRST_ANSWERS, BatchModel, BatchTask
+from p2p_aios.units import Address, Amount, Hash
 
 __all__ = [
     "BatchCost",
@@ -187,6 +187,8 @@ class FileBatch:
         self.notes: list[str] = []
         """What the user should know about the input, the workers and the output."""
         self._rows, self._digest, self._is_written = 0, b"", False
+        self._too_new_rows = 0
+        self._reading_notes: list[str] = []
         self._warned: set[str] = set()
 
     def cost(self) -> BatchCost:
@@ -204,6 +206,7 @@ class FileBatch:
 
         self._require_place()
         self._read()
+        self._warn(*self._reading_notes)
         return self._summarize(self._write(self._record, calculate()), [])
 
     async def quote(
@@ -273,66 +276,85 @@ class FileBatch:
     async def _plan(self, client: Client, terms: BatchTerms) -> PartOrders:
         """Divide the rows, or find out how far an earlier run has come."""
         await require_batches(client)
-        journal = self._journal
-        if not journal.has_orders:
+        journal, (chain, _) = self._journal, await client.chain()
+        is_begun = journal.has_orders and await self._resume(chain)
+        if not is_begun:
             await self._choose_version(client, terms)  # before a large file is read
-        await trio.to_thread.run_sync(self._read, trio.from_thread.check_cancelled)
-        chain, _ = await client.chain()
-        digest = self._spool.hasher.digest()
-        versions: dict[bytes, BatchModel] = {
-            identify_batch(chain, model, digest): model for model in self.chosen.versions
-        }
-        begun = versions.get(journal.read("fact", "identity"))
-        is_same, written = begun is not None, journal.read("fact", "written")
-        if journal.has_orders and not (is_same or written or journal.read("fact", "cancelled")):
-            raise Invalid(
-                "batch_differs",
-                "the unfinished batch for this output has other rows, another model or another "
-                f"chain; restore them, end it with `aios job cancel`, or delete {journal.path}",
-            )
-        if journal.has_orders and begun is not None:
-            self._use(begun)  # Its parts are paid for in that version.
-        elif journal.has_orders:
-            self._require_place()
-            await self._choose_version(client, terms)
+            await trio.to_thread.run_sync(self._read, trio.from_thread.check_cancelled)
+        self._warn(*self._reading_notes)
         orders = await self._open_orders(client, terms, self.chosen)
+        written = journal.read("fact", "written")
+        is_same = journal.read("fact", "identity") == self._identify(chain, self.chosen.model)
         if is_same and written and not self._is_written:
             self._is_written = written == await trio.to_thread.run_sync(self._fingerprint)
         if not self._is_written:
             self._require_place()
-            if not (is_same and journal.has_orders):
-                fitting = await orders.find_workers()
-                workers = orders.present(fitting) or fitting
-                parts = self._spool.divide(len(workers), terms.part_rows, usual_part_s(workers))
-                journal.begin(identify_batch(chain, self.chosen.model, digest), parts)
-                if self.chosen.reader:
-                    journal.note_fact("reader", b"%d" % self.chosen.reader)
+            if not is_begun:
+                await self._begin(chain, orders, terms)
             await orders.collect()
         return orders
 
+    async def _resume(self, chain: Hash) -> bool:
+        """Take the version in which parts were paid for. False if those were of another batch,
+        which has ended. Raises Invalid(`batch_differs`)."""
+        journal = self._journal
+        answers = int(journal.read("fact", "answers") or FIRST_ANSWERS)
+        for model in self.chosen.versions:
+            if model.answers == answers:
+                self._use(model)
+                await trio.to_thread.run_sync(self._read, trio.from_thread.check_cancelled)
+                if journal.read("fact", "identity") == self._identify(chain, model):
+                    return True
+        if journal.read("fact", "written") or journal.read("fact", "cancelled"):
+            return False
+        raise Invalid(
+            "batch_differs",
+            "the unfinished batch for this output has other rows, another model or another "
+            f"chain; restore them, end it with `aios job cancel`, or delete {journal.path}",
+        )
+
+    async def _begin(self, chain: Hash, orders: PartOrders, terms: BatchTerms) -> None:
+        """Raises Invalid(`no_worker`), and as `find_workers`."""
+        if self._too_new_rows:
+            why = f"a schema or tool calls run only with --local: {orders.explain_old_workers()}"
+            if not self._spool.count:
+                raise Invalid("no_worker", why)
+            self._warn(f"rows that are refused and not sent: {self._too_new_rows:,}, because {why}")
+        fitting = await orders.find_workers()
+        workers = orders.present(fitting) or fitting
+        parts = self._spool.divide(len(workers), terms.part_rows, usual_part_s(workers))
+        self._journal.begin(self._identify(chain, self.chosen.model), parts)
+        self._journal.note_fact("answers", b"%d" % self.chosen.model.answers)
+        if self.chosen.reader:
+            self._journal.note_fact("reader", b"%d" % self.chosen.reader)
+
+    def _identify(self, chain: Hash, model: BatchModel) -> Hash:
+        return identify_batch(chain, model, self._spool.hasher.digest())
+
     async def _choose_version(self, client: Client, terms: BatchTerms) -> None:
-        """Take the newest version of the exact pass that a worker has. Raises as `find_workers`."""
+        """Take the newest version of the model that a worker has. Raises as `find_workers`."""
         versions = self.chosen.versions
         orders = await self._open_orders(client, terms, replace(self.chosen, model=versions[0]))
         fitting = await orders.find_workers()
         offered = [offer.arithmetic for offer in orders.present(fitting) or fitting]
-        model = [model for model in versions if model.arithmetic <= max(offered)][-1]
+        model = [model for model in versions if model.worker_arithmetic <= max(offered)][-1]
         self._use(model)
-        used = f"this batch uses version {model.arithmetic} of the exact pass"
-        if model != versions[-1]:
+        if model.arithmetic < versions[-1].arithmetic:
+            used = f"this batch uses version {model.arithmetic} of the exact pass"
             why = orders.explain_old_workers()
             self._warn(f"{used}, whose last digits differ from those of --local: {why}")
-        elif min(offered) < model.arithmetic:
-            self._warn(f"{used}, so workers that have not been upgraded get no part of it")
+        elif min(offered) < model.worker_arithmetic:
+            self._warn("workers that have not been upgraded get no part of this batch")
 
     def _use(self, model: BatchModel) -> None:
+        if model.answers != self.chosen.model.answers:
+            self._digest = b""  # The same lines give other questions, so they are read again.
         self.chosen = replace(self.chosen, model=model)
         self._record = replace(self._record, model=model)
 
-    def _warn(self, note: str) -> None:
-        if note not in self._warned:
-            self._warned.add(note)
-            self.notes.append(note)
+    def _warn(self, *notes: str) -> None:
+        self.notes += [note for note in notes if note not in self._warned]
+        self._warned.update(notes)
 
     def _require_place(self) -> None:
         if not (self._may_overwrite or self._journal.read("fact", "writing")) and exists(self._out):
@@ -343,8 +365,11 @@ class FileBatch:
             return
         self._spool.clear()
         digest = _hash_file(self._file)
-        for row in read_rows(self._file, self.chosen, self._record.options, self.notes.append):
+        self._too_new_rows, self._reading_notes = 0, []
+        options = self._record.options
+        for row in read_rows(self._file, self.chosen, options, self._reading_notes.append):
             check()
+            self._too_new_rows += row.needs_upgrade
             self._rows = row.number
             if row.question is not None:
                 self._spool.add(row.question)

@@ -11,7 +11,7 @@ import trio
 
 from compute.batch.api import ChosenModel, choose_model
 from compute.export.manifest import is_model_folder
-from compute.pretrained.api import find_base, open_base
+from compute.pretrained.api import Pretrained, find_base, open_base
 from compute.sdk.naming import find_source
 from p2p_aios.errors import Invalid
 from p2p_aios.sdk import Client
@@ -76,10 +76,8 @@ class ServedModels:
     async def fetch_base(self, resolved: str) -> None:
         """Download it. Raises Invalid(`pretrained_misfit`), and as `open_base`."""
         size_max = None if resolved in self._allowed.models else self._allowed.parameters_max
-        fetch = partial(open_base, resolved, size_max=size_max)
-        base = await trio.to_thread.run_sync(fetch, abandon_on_cancel=True)  # type: ignore[call-arg]
-        if base.takes_images:  # Its rows would be paths on the node's disk.
-            raise Invalid("pretrained_misfit", "job.run takes no images")
+        fetch = partial(open_base, resolved, size_max=size_max, check=_refuse_images)
+        await trio.to_thread.run_sync(fetch, abandon_on_cancel=True)  # type: ignore[call-arg]
 
     def _find_listed(self, name: str) -> str | None:
         for listed in self._allowed.models:
@@ -109,9 +107,12 @@ class ServedModels:
 
 @lru_cache(WARM_MODELS_MAX)
 def _choose(task: BatchTask, name: str, size_max: int | None) -> ChosenModel:
-    if size_max is not None:
-        open_base(name, size_max=size_max)  # It refuses a larger one before the download.
-    return choose_model(task, name)
+    return choose_model(task, name, size_max=size_max)
+
+
+def _refuse_images(base: Pretrained) -> None:
+    if base.takes_images:  # Its rows would be paths on the node's disk.
+        raise Invalid("pretrained_misfit", "job.run takes no images")
 
 
 def _short_name(listed: str) -> str:

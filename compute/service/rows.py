@@ -44,7 +44,7 @@ def spell_rows(asked: RunRows) -> bytes:
 def _spell_row(asked: RunRows, row: JsonValue) -> str:
     if row.startswith("{"):
         return "{ }" if row == "{}" else row
-    if not row.startswith('"') or asked.task in (NodeJobTask.PREDICT, NodeJobTask.TRAIN):
+    if not row.startswith('"') or asked.task not in (NodeJobTask.EMBED, NodeJobTask.CHAT):
         return _NO_OBJECT
     if asked.task is NodeJobTask.EMBED:
         return json.dumps({asked.text or "text": json.loads(row)})

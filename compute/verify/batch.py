@@ -33,6 +33,7 @@ from compute.batch.api import (
     write_output,
 )
 from compute.batch.calculating import answer_rows
+from compute.batch.openai_files import compare_downloads
 from compute.batch.parts import RowResult, decode_results, encode_results, encode_rows
 from compute.exact import transformer
 from p2p_aios.codec.cid import format_cid, matches
@@ -45,7 +46,7 @@ from p2p_aios.sdk import Client
 from p2p_aios.sdk.node_jobs import fetch_job_files
 from p2p_aios.tables.options import DEFAULT_OPTIONS
 from p2p_aios.tables.s3 import exists, local_copy
-from p2p_aios.types.batches import PART_BYTES_MAX
+from p2p_aios.types.batches import NEWEST_ANSWERS, PART_BYTES_MAX
 from p2p_aios.types.compute import JobKind
 from p2p_aios.types.node_jobs import INPUT, OUTPUT
 from p2p_aios.units import Cid, Hash
@@ -104,11 +105,13 @@ async def verify_job(
     model: str | Path | None = None,
     sample: int | Literal["auto"] | None = "auto",
     on_progress: Callable[[float], None] = lambda _: None,
+    downloaded: Sequence[Path] = (),
 ) -> JobVerification:
     """Check every row of an output, and calculate `sample` random rows again; None means all.
 
     "auto" is `SAMPLE_ROWS`, but all rows of a local run, since nothing else vouches for them. Such
     a run needs no client. source, model: if they are no longer where the record says.
+    downloaded: files of results from the Batch API, which must follow from this output.
 
     Raises Invalid: `job_record_unfit`, `data_file_missing`, `unknown_job`, and as `read_rows` and
     `choose_model`.
@@ -133,6 +136,8 @@ async def verify_job(
                 check.run((None if is_local else SAMPLE_ROWS) if sample == "auto" else sample)
             except _CheckEnded as end:
                 check.differ(str(end))
+            if downloaded and not outcome.differences:
+                outcome.differences = compare_downloads(chosen, rows, written, downloaded)
         return outcome
 
     return await trio.to_thread.run_sync(run)
@@ -154,10 +159,10 @@ def is_local_run(output: str | Path) -> bool:
 
 
 def _open_model(record: BatchRecord, name: str | Path) -> ChosenModel:
-    if record.model.arithmetic > transformer.VERSION:
+    if record.model.arithmetic > transformer.VERSION or record.model.answers > NEWEST_ANSWERS:
         raise Invalid("job_record_unfit", "a newer AIOS has calculated this batch; update this one")
     chosen = choose_model(record.model.task, name, stated=record.model.embedding)
-    own, base = chosen.model, record.model.pretrained
+    own, base = replace(chosen.model, answers=record.model.answers), record.model.pretrained
     if base and own.pretrained and own.pretrained.id == base.id:
         # The same files may have several names, and run in each version of the exact pass.
         own = replace(own, pretrained=base, arithmetic=record.model.arithmetic)

@@ -13,7 +13,12 @@ from p2p_aios.types.batches import PART_BYTES_MAX, BatchTask
 from p2p_aios.types.gateway import Answered
 from p2p_aios.types.job_work import CheckPart, PartChecked
 
-ROWS_AT_ONCE: Final = {BatchTask.EMBED: 64, BatchTask.PREDICT: 256, BatchTask.CHAT: 8}
+ROWS_AT_ONCE: Final = {
+    BatchTask.EMBED: 64,
+    BatchTask.PREDICT: 256,
+    BatchTask.CHAT: 8,
+    BatchTask.RERANK: 64,
+}
 """Nobody can interrupt the calculation, so it looks at the clock after so many rows."""
 _WRONG: Final = Answered(PartChecked(is_right=False))
 

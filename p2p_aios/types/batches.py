@@ -4,7 +4,7 @@ from enum import IntEnum
 from typing import Annotated, Final
 
 from p2p_aios.codec.limits import Range, Size
-from p2p_aios.codec.versions import Since
+from p2p_aios.codec.versions import Since, members_since
 from p2p_aios.lazy_dataclass import dataclass
 from p2p_aios.types.model import ModelSpec, model_documents, pretrained_of
 from p2p_aios.types.pretrained import EmbeddingRule, PretrainedBase
@@ -15,12 +15,19 @@ PART_BYTES_MAX: Final = 8 << 20
 """Of the rows of a part, and of its output."""
 AVOIDED_MAX: Final = 16
 AUDITED_ONE_ROW_OF: Final = 64
+FIRST_ANSWERS: Final = 2
+"""The version of answers with which batches began."""
+NEWEST_ANSWERS: Final = 3
+"""It brings chats with a schema or tools, pretrained classifiers, and rerankers."""
 
 
+@members_since(4, RERANK="PREDICT")
 class BatchTask(IntEnum):
     EMBED = 1
     PREDICT = 2
     CHAT = 3
+    RERANK = 5
+    """The numbers are those of `NodeJobTask`, where 4 is a training."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -43,6 +50,19 @@ class BatchModel:
     """Only for EMBED, which needs it."""
     arithmetic: Annotated[int, Range(1, 255), Since(4)] = 1
     """The version of the exact pass, which its worker needs. For `trained`, that of the recipe."""
+    answers: Annotated[int, Range(FIRST_ANSWERS, 255), Since(4)] = FIRST_ANSWERS
+    """The version of answers by which its rows are read, answered and refused."""
+
+    @property
+    def worker_arithmetic(self) -> int:
+        """What its worker must have stated. Version 3 of answers came with version 2 of the pass,
+        so it needs such a worker even for a model that was fine-tuned in version 1."""
+        return self.arithmetic if self.answers == FIRST_ANSWERS else max(2, self.arithmetic)
+
+    @property
+    def uses_head(self) -> bool:
+        """Whether it runs a pretrained classifier or reranker."""
+        return self.trained is None and self.task in (BatchTask.PREDICT, BatchTask.RERANK)
 
     @property
     def base(self) -> PretrainedBase | None:

@@ -11,6 +11,7 @@ from dataclasses import astuple, replace
 from functools import partial
 from pathlib import Path
 
+import httpx
 import pyarrow.csv
 import pyarrow.parquet
 import pytest
@@ -32,9 +33,12 @@ from p2p_aios.types.compute import JobKind, RetireWorker, WorkerCondition
 from p2p_aios.units import AIOS, Amount
 from testnet.ensemble.readiness import REGISTERED
 from testnet.folder.creation import Wish
+from testnet.folder.layout import read_token
 from testnet.standalone import make_batch_worker
+from tests.compute.batch.local_runs import ACTING, write_chats
 from tests.compute.export.training import TEST, export
-from tests.compute.pretrained.tiny import BERT, write_pretrained
+from tests.compute.pretrained.headed import write_classifier, write_reranker
+from tests.compute.pretrained.tiny import BERT, QWEN3, write_pretrained
 from tests.ledger.compute.test_batch_parts import part_order
 from tests.live.manual import text_of
 from tests.live.standing_testnet import QUICK_BLOCKS, standing_testnet
@@ -48,6 +52,9 @@ WAIT_S_MAX = 120
 EMBED = ("job", "run", "embed", "texts.csv", "--text", "text", "--model", "encoder", "--keep", "id")
 PREDICT = ("job", "run", "predict", "new.csv", "--model", "model")
 CHAT = ("job", "run", "chat", "prompts.jsonl", "--model", "decoder")
+ACT = ("job", "run", "chat", "acting.jsonl", "--model", "qwen")
+CLASSIFY = ("job", "run", "predict", "texts.csv", "--model", "classifier")
+RERANK = ("job", "run", "rerank", "pairs.csv", "--model", "reranker", "--text", "passage")
 
 
 def write_inputs():
@@ -87,7 +94,15 @@ def wait_until(holds):
 @pytest.fixture(scope="module")
 def net(tmp_path_factory):
     root = tmp_path_factory.mktemp("batches")
-    bases = write_pretrained(root / "encoder", BERT), write_pretrained(root / "decoder")
+    bases = (
+        write_pretrained(root / "encoder", BERT),
+        write_pretrained(root / "decoder"),
+        write_pretrained(root / "qwen", QWEN3 | {"max_position_embeddings": 2048}),
+        write_classifier(root / "classifier"),
+        write_reranker(root / "reranker"),
+    )
+    write_chats(root / "acting.jsonl", *ACTING.values())
+    (root / "pairs.csv").write_text("query,passage\na,abba\na,xyz\nb,\n")
     export(root / "model")
     with chdir(root):
         write_inputs()
@@ -160,6 +175,9 @@ def interrupted(is_due):
         (EMBED, "a.parquet", (12, 1, 1)),
         (PREDICT, "a.csv", (120, 0, 0)),
         (CHAT, "a.jsonl", (4, 1, 0)),
+        (ACT, "acted.jsonl", (5, 1, 0)),
+        (CLASSIFY, "classes.csv", (12, 1, 1)),
+        (RERANK, "scores.parquet", (3, 1, 0)),
     ],
 )
 def test_workers_write_the_bytes_of_a_local_run(net, aios, command, out, counts):
@@ -177,6 +195,29 @@ def test_workers_write_the_bytes_of_a_local_run(net, aios, command, out, counts)
     assert "file_exists" in refusal(aios, *command, "-o", out)
     assert aios(*command, "-o", out, "--overwrite") == summary
     check_run(net, aios, command, summary, before)
+
+
+def test_the_node_buys_scores_classes_and_calls(net):
+    def call(method, **params):
+        request = {"jsonrpc": "2.0", "id": 1, "method": method, "params": params}
+        headers = {"authorization": f"Bearer {read_token(net.layout, net.plan)}"}
+        url = net.plan.nodes[0].url
+        answer = httpx.post(url, json=request, headers=headers, timeout=60, trust_env=False).json()
+        assert "result" in answer, answer
+        return answer["result"]
+
+    def buy(task, model, row):
+        id = call("job.run", task=task, model=model, rows=[row])["id"]
+        wait_until(lambda: call("job.results", id=id)["state"] in ("done", "failed"))
+        job = call("job.results", id=id)
+        assert job["error"] is None
+        return job["rows"][0]
+
+    assert 0 < buy("rerank", "reranker", {"query": "a", "document": "b"})["score"] < 1
+    assert buy("predict", "classifier", {"text": "a"})["prediction"]
+    response = buy("chat", "qwen", json.loads(ACTING["forced"]))["response"]
+    (called,) = response["body"]["choices"][0]["message"]["tool_calls"]
+    assert [*json.loads(called["function"]["arguments"])] == ["z", "a"]
 
 
 def test_nothing_leaves_before_the_user_agrees(net, aios, monkeypatch):

@@ -155,9 +155,9 @@ def old(folder, encoder, tmp_path_factory):
         return json.loads(share_release("4e71361", tmp_path_factory).run("-c", RELEASE, folder))
 
 
-def tuned_part(encoder, arithmetic):
+def tuned_part(base, arithmetic, table=None):
     """The model and the blobs of a part of version 1, whose recipe has this version."""
-    model = model_of(plan(encoder, texts()))
+    model = model_of(plan(base, table or texts()))
     spec, (document,) = model.family.spec, model.family.documents
     recipe = encode_recipe(replace(decode_recipe(document), arithmetic=arithmetic))
     spec = replace(spec, recipe=replace(spec.recipe, document=cid_of(recipe)))

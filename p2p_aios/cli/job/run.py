@@ -46,7 +46,7 @@ class BatchFlags:
         typer.Option(
             "--model",
             metavar="MODEL",
-            help="A folder; for embed and chat also OWNER/NAME of Hugging Face.",
+            help="A folder, or OWNER/NAME of Hugging Face.",
         ),
     ]
     out: Annotated[str, typer.Option("--out", "-o", metavar="FILE", help="A file, or s3://….")]
@@ -83,11 +83,7 @@ def embed(
     aios job run embed texts.csv --text text --model OWNER/NAME -o vectors.parquet
     aios job run embed photos/ --model facebook/dinov2-small -o vectors.parquet
     """
-    text, *others = reading.text or [""]
-    if others:
-        raise typer.BadParameter("name one column with --text")
-    keep, table = tuple(kept or ()), reading.options()
-    _run(BatchTask.EMBED, flags, text=text, keep=keep, table=table, escapes_formulas=escapes)
+    _run_on_texts(BatchTask.EMBED, flags, reading, kept, escapes)
 
 
 @app.command()
@@ -102,7 +98,10 @@ def predict(
 ) -> None:
     """Predict the label of each row of a table, or of each image.
 
+    A pretrained classifier reads the column --text.
+
     \b
+    aios job run predict texts.csv --model OWNER/NAME -o classes.csv
     aios job run predict new.csv --model model -o predictions.csv
     aios job run predict photos/ --model leaves -o predictions.csv
     """
@@ -114,7 +113,7 @@ def predict(
 @app.command()
 @spread
 def chat(flags: BatchFlags) -> None:
-    """Answer each line of a batch file of OpenAI.
+    """Answer each line of a batch file of OpenAI, also with a schema or tools.
 
     \b
     aios job run chat prompts.jsonl --model HuggingFaceTB/SmolLM2-135M-Instruct -o answers.jsonl
@@ -122,7 +121,35 @@ def chat(flags: BatchFlags) -> None:
     _run(BatchTask.CHAT, flags)
 
 
+@app.command()
+@spread
+def rerank(
+    flags: BatchFlags,
+    reading: TableReading,
+    kept: KeptOption = None,
+    escapes: FormulasOption = True,
+) -> None:
+    """Score how well the document of each row fits its query.
+
+    The columns are `query` and `document`. --text names another column for the documents.
+
+    \b
+    aios job run rerank pairs.csv --model cross-encoder/ms-marco-MiniLM-L6-v2 -o scores.csv
+    """
+    _run_on_texts(BatchTask.RERANK, flags, reading, kept, escapes)
+
+
 app.command()(train)
+
+
+def _run_on_texts(
+    task: BatchTask, flags: BatchFlags, reading: TableReading, kept: list[str] | None, escapes: bool
+) -> None:
+    text, *others = reading.text or [""]
+    if others:
+        raise typer.BadParameter("name one column with --text")
+    keep, table = tuple(kept or ()), reading.options()
+    _run(task, flags, text=text, keep=keep, table=table, escapes_formulas=escapes)
 
 
 def _run(task: BatchTask, flags: BatchFlags, **options: Any) -> None:

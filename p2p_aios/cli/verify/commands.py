@@ -254,6 +254,10 @@ def verify_job(
         ),
     ] = None,
     is_whole: Annotated[bool, typer.Option("--all", help="Repeat all rows.")] = False,
+    downloaded: Annotated[
+        list[Path] | None,
+        typer.Option(metavar="FILE", help="Also check this output or error file of the Batch API."),
+    ] = None,
 ) -> None:
     """Check the output of a batch, and calculate random rows again. Status 1 means a difference.
 
@@ -278,6 +282,7 @@ def verify_job(
         trusted = trust_node()
     if is_whole or sample is not None:
         check = partial(check, sample=sample)
+    check = partial(check, downloaded=downloaded or ())
     with open_progress("checking the rows") as report:
         check = partial(check, source=source, model=model, on_progress=report)
         found = trio.run(check, None) if trusted is None else ask(check, checked=trusted)

@@ -50,7 +50,7 @@ class FittingWorkers:
             return []
         part = part_of(job.order)
         fitting = self._accepting(part.model.base) & self._covering(job.escrow)
-        fitting &= self._having(state, part.model.arithmetic)
+        fitting &= self._having(state, part.model.worker_arithmetic)
         fitting &= ~self._mask((*part.avoided, *job.struck))
         # A worker that is off always has room. So the part rather waits for a busy one.
         fitting = fitting & ~self._absent or fitting

@@ -21,7 +21,14 @@ from p2p_aios.ledger.draw import draw_distinct
 from p2p_aios.ledger.environment import Environment
 from p2p_aios.ledger.money.accounts import credit
 from p2p_aios.ledger.state import State
-from p2p_aios.types.batches import BatchArguments, BatchModel, BatchTask, audited_rows
+from p2p_aios.types.batches import (
+    FIRST_ANSWERS,
+    NEWEST_ANSWERS,
+    BatchArguments,
+    BatchModel,
+    BatchTask,
+    audited_rows,
+)
 from p2p_aios.types.compute import JobSettled, SubmitJob
 from p2p_aios.types.model import check_model, is_exact
 from p2p_aios.types.pretrained import check_pretrained
@@ -52,12 +59,7 @@ def check_part(state: State, order: SubmitJob) -> None:
     `part_too_large`."""
     part = part_of(order)
     model = part.model
-    # Arguments are bytes, so no schema keeps this field out. Older programs cannot decode it,
-    # and their receipts have this code.
-    newest = 2 if (active_version(state, "compute") or 1) >= 4 else 1
-    if model.arithmetic > newest:
-        why = f"this chain has no batches with version {model.arithmetic} of the exact pass"
-        raise Invalid("arguments_malformed", why)
+    _check_versions(state, model)
     _check_model(model)
     if not order.inputs or order.inputs[1:] != model.blobs:
         raise Invalid("job_inputs", "a part needs its rows, and then the blobs of its model")
@@ -71,6 +73,21 @@ def check_part(state: State, order: SubmitJob) -> None:
             raise Invalid("part_too_large", why) from None
 
 
+def _check_versions(state: State, model: BatchModel) -> None:
+    """Arguments are bytes, so no schema keeps additions out. Older programs cannot decode them,
+    and their receipts have this code."""
+    has_additions = (active_version(state, "compute") or 1) >= 4
+    if model.arithmetic > (2 if has_additions else 1):
+        why = f"this chain has no batches with version {model.arithmetic} of the exact pass"
+    elif model.answers > (NEWEST_ANSWERS if has_additions else FIRST_ANSWERS):
+        why = f"this chain has no batches with version {model.answers} of answers"
+    elif model.task is BatchTask.RERANK and model.answers == FIRST_ANSWERS:
+        why = "reranking needs version 3 of answers"
+    else:
+        return
+    raise Invalid("arguments_malformed", why)
+
+
 def _check_model(model: BatchModel) -> None:
     if model.trained is not None:
         check_model(model.trained.spec)
@@ -80,8 +97,14 @@ def _check_model(model: BatchModel) -> None:
         why = "a batch has either a pretrained or a trained model"
     elif (model.embedding is None) == (model.task is BatchTask.EMBED):
         why = "embeddings need a rule for pooling, and other tasks have none"
-    elif (model.trained if model.task is BatchTask.PREDICT else model.base) is None:
-        why = "predictions need a trained model; embeddings and chats need a pretrained base"
+    elif model.uses_head and model.answers == FIRST_ANSWERS:
+        why = "predictions need a trained model, or version 3 of answers"
+    elif model.task is not BatchTask.PREDICT and model.base is None:
+        why = "only predictions need no pretrained base"
+    elif model.task is BatchTask.RERANK and model.trained is not None:
+        why = "reranking needs a pretrained model"
+    elif model.pretrained is not None and model.arithmetic < model.worker_arithmetic:
+        why = "a pretrained model has version 3 of answers only in version 2 of the exact pass"
     elif model.trained is not None and not is_exact(model.trained.spec):
         why = "a batch needs a model whose outputs have the same bits on every machine"
     else:

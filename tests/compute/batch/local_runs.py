@@ -42,3 +42,37 @@ def chat_line(name, text="hi", **more):
     body = {"model": "any", "messages": [{"role": "user", "content": text}], "max_tokens": 3}
     head = {"custom_id": name, "method": "POST", "url": "/v1/chat/completions"}
     return json.dumps(head | {"body": body | more})
+
+
+def write_chats(path, *lines):
+    path.write_text("".join(f"{line}\n" for line in lines))
+    return path
+
+
+def _format(schema):
+    return {"type": "json_schema", "json_schema": {"name": "answer", "schema": schema}}
+
+
+_SCHEMA = {
+    "type": "object",
+    "properties": {"z": {"type": "boolean"}, "a": {"enum": [1, 2]}},
+    "required": ["z", "a"],
+    "additionalProperties": False,
+}
+TOOL = {"type": "function", "function": {"name": "f", "parameters": _SCHEMA}}
+_CALL = {"id": "1", "type": "function", "function": {"name": "f", "arguments": "{}"}}
+_TURNS = [
+    {"role": "user", "content": "hi"},
+    {"role": "assistant", "content": None, "tool_calls": [_CALL]},
+    {"role": "tool", "tool_call_id": "1", "content": "3"},
+]
+_FORCED = {"type": "function", "function": {"name": "f"}}
+_BODIES = {
+    "auto": {"tools": [TOOL], "tool_choice": "auto"},
+    "schema": {"response_format": _format(_SCHEMA), "max_tokens": 60},
+    "forced": {"tools": [TOOL], "tool_choice": _FORCED, "max_tokens": 120},
+    "result": {"messages": _TURNS},
+    "bad schema": {"response_format": _format({"type": "string", "pattern": "("})},
+}
+ACTING = {name: chat_line(name, **body) for name, body in _BODIES.items()}
+"""Lines with schemas and tools. Release 0.13.0 answers only the first."""

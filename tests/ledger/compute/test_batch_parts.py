@@ -274,3 +274,28 @@ def test_a_part_of_version_2_waits_for_a_worker_that_has_it():
     old = world.last_id(ALICE, part_order(avoided=(FIRST,)))
     world.block()
     assert job_of(world, new).worker == job_of(world, old).worker == SECOND
+
+
+def test_version_3_of_answers_needs_a_new_worker_even_in_version_1_of_the_pass():
+    world = batch_world()
+    id = world.last_id(ALICE, part_order(replace(trained(), answers=3)))
+    world.block()
+    assert job_of(world, id).status is JobStatus.QUEUED
+    world.do((WORKERS[1], batch_offer(arithmetic=2)))
+    world.block()
+    assert job_of(world, id).worker == SECOND
+
+
+@pytest.mark.parametrize(
+    ("model", "code"),
+    [
+        (replace(CHAT, task=BatchTask.PREDICT, arithmetic=2, answers=3), "ok"),
+        (replace(CHAT, task=BatchTask.RERANK, arithmetic=2, answers=3), "ok"),
+        (replace(CHAT, task=BatchTask.RERANK, arithmetic=2), "arguments_malformed"),
+        (replace(CHAT, arithmetic=2, answers=4), "arguments_malformed"),
+        (replace(CHAT, answers=3), "model_malformed"),
+        (replace(trained(), task=BatchTask.RERANK, answers=3), "model_malformed"),
+    ],
+)
+def test_the_versions_of_a_part_must_fit_its_task(model, code):
+    assert batch_world().do((ALICE, part_order(model))) == (code,)
