@@ -37,6 +37,7 @@ from compute.answers.openai_tools import (
 )
 from compute.answers.opening import open_blobs
 from compute.answers.pictures import UPLOAD, PictureSkill, check_disputable, pixel_arguments
+from compute.answers.rankings import rank, read_top
 from compute.answers.receipts import AnswerReceipt
 from compute.answers.selection import FieldSelection
 from compute.answers.skills import FIRST_RULE
@@ -56,4 +57,5 @@ from compute.answers.steps import (
     read_steps,
     result_of,
 )
+from compute.answers.tools import CALLS_MAX
 from compute.answers.versions import limit_question, oldest_question

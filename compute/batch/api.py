@@ -10,7 +10,7 @@ from compute.batch.models import (
     result_bytes,
     row_work,
 )
-from compute.batch.openai_files import ENDPOINTS, check_requests, split_output
+from compute.batch.openai_files import ENDPOINTS, check_requests, compare_downloads, split_output
 from compute.batch.reading import BROKEN_LINE, InputRow, read_rows
 from compute.batch.record import (
     RECORD_SUFFIX,

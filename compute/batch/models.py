@@ -7,9 +7,8 @@ from functools import partial
 from pathlib import Path
 from typing import Any, Final
 
-from compute.answers.api import skills_of
+from compute.answers.api import CALLS_MAX, skills_of
 from compute.answers.skills import FIRST_RULE
-from compute.answers.tools import CALLS_MAX
 from compute.exact import transformer
 from compute.exact.parameters import write_parameters
 from compute.exact.transformer.architecture import TERMS_MAX

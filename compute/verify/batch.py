@@ -23,6 +23,7 @@ from compute.batch.api import (
     ReadingOptions,
     RecordedPart,
     choose_model,
+    compare_downloads,
     identify_batch,
     read_entries,
     read_record,
@@ -33,7 +34,6 @@ from compute.batch.api import (
     write_output,
 )
 from compute.batch.calculating import answer_rows
-from compute.batch.openai_files import compare_downloads
 from compute.batch.parts import RowResult, decode_results, encode_results, encode_rows
 from compute.exact import transformer
 from p2p_aios.codec.cid import format_cid, matches

@@ -1,7 +1,8 @@
-"""The manual's agent that uses a tool, word for word, with SmolLM2 and a table's model."""
+"""The manual's sections on tools, word for word, with SmolLM2 and a table's model."""
 
 import re
 import socket
+import sys
 
 import pytest
 
@@ -25,10 +26,16 @@ def test_a_chat_asks_the_model_of_a_table(tmp_path, monkeypatch):
         "until grep -q ^OpenAI hub.log; do kill -0 $!; sleep 1; done\n"
         "export AIOS_HUB=$(awk '/^OpenAI/ {print $2}' hub.log)"
     )
+    programs = re.findall(r"```python\n(.*?)```", text_of(PAGE, "JSON and tool calls"), re.S)
+    program = "".join(programs).replace("http://127.0.0.1:8700/v1", "$AIOS_HUB")
+    restarting = serving.commands.replace(" loans --tools tools.toml", "")
+    calling = Step(f"kill $!; wait; rm hub.log\n{restarting}\n{sys.executable} <<END\n{program}END")
     with socket.socket() as closed:
         closed.bind(("127.0.0.1", 0))
         no_node = Step(f"export AIOS_RPC=http://127.0.0.1:{closed.getsockname()[1]}")
         table = steps_of("researchers/fairness.md")[0]
-        printed = follow(tmp_path, table, training, no_node, serving, *steps_in(section))
+        printed = follow(tmp_path, table, training, no_node, serving, *steps_in(section), calling)
+    assert "name='Oslo'" in printed
+    assert re.search(r'weather \{\s*"name": ?"Oslo"\s*\}\n.*8', printed)
     assert re.search(r'call.1 +loans \{ ?"age": ?39, ?"hours": ?40, ?"income": ?60', printed)
     assert "taken on trust" not in printed

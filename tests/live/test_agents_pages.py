@@ -1,4 +1,4 @@
-"""The manual's two pages about agents, word for word, with a real validator, hub and Ray."""
+"""The manual's guide to agents, word for word, with a real validator, hub and Ray."""
 
 import json
 import os
@@ -24,7 +24,8 @@ from tests.live.manual import Step, aios_at, follow, run, steps_in, steps_of, te
 from tests.sdk.test_learning import run_example
 
 pytestmark = [pytest.mark.slow, pytest.mark.large]
-FREE, REGISTERED = text_of("services/agents.md").split("\n## Agents on the chain\n")
+GUIDE, REGISTERED = text_of("services/agents.md").split("\n## Agents on the chain\n")
+FREE = GUIDE[GUIDE.index("## Serve your own model") : GUIDE.index("## JSON and tool calls")]
 
 
 @contextmanager

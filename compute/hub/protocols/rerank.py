@@ -4,8 +4,7 @@ from typing import Final
 
 from starlette.routing import Route
 
-from compute.answers.api import unsupported
-from compute.answers.rankings import rank, read_top
+from compute.answers.api import rank, read_top, unsupported
 from compute.answers.skills import Json, canonical, malformed
 from compute.hub.hub import Hub
 from compute.hub.protocols.completions import EMBEDDED_BYTES_MAX
