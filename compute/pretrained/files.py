@@ -3,9 +3,9 @@
 import hashlib
 import os
 import re
-from collections.abc import Callable, Iterable, Iterator, Mapping
+from collections.abc import Callable, Iterator, Mapping
 from contextlib import AbstractContextManager, contextmanager, suppress
-from dataclasses import dataclass, replace
+from dataclasses import dataclass, field, replace
 from functools import partial
 from pathlib import Path
 from typing import TYPE_CHECKING, Any, Final, TypeVar
@@ -75,8 +75,8 @@ class Pretrained:
     """The same, also without an owner."""
     images: ImageArchitecture | None = None
     """Of a model for images. Each use of its `architecture` or `coder` raises."""
-    head: str | None = None
-    """As `head_among`. None for images: such a model serves only as the base of a new head."""
+    tensors: tuple[str, ...] = field(default=(), repr=False, compare=False)
+    """Their names, which can be known before the weights are there. Empty: ask the weights."""
 
     @property
     def takes_images(self) -> bool:
@@ -107,6 +107,11 @@ class Pretrained:
     @property
     def weights(self) -> list[Path]:
         return [self.folder / name for name in self.hashes if _SHARD.fullmatch(name)]
+
+    @property
+    def head(self) -> str | None:
+        """As `head_among`. None for images: such a model serves only as the base of a new head."""
+        return None if self.takes_images else head_among(self.tensors or tensor_names(self.weights))
 
     @property
     def skill(self) -> Skill:
@@ -241,7 +246,7 @@ def open_pretrained(
             hub_name=snapshot.repository,
         )
         if check is not None and (names := _peek_names(snapshot)):
-            check(_with_head(outline, names))
+            check(replace(outline, tensors=tuple(names)))
         pretrained = _add_weights(outline, snapshot.fetch, on_progress)
         snapshot.remember(pretrained.hashes)
     if check is not None:
@@ -279,11 +284,7 @@ def _add_weights(
     hashes = {**outline.hashes, **_hash_files(files, report)}
     pretrained = replace(outline, hashes=dict(sorted(hashes.items())))
     with open_tensors(pretrained.weights, pretrained.sizes):
-        return _with_head(pretrained, tensor_names(pretrained.weights))
-
-
-def _with_head(pretrained: Pretrained, tensors: Iterable[str]) -> Pretrained:
-    return pretrained if pretrained.takes_images else replace(pretrained, head=head_among(tensors))
+        return replace(pretrained, tensors=tuple(tensor_names(pretrained.weights)))
 
 
 def _peek_names(snapshot: "HubSnapshot") -> list[str]:
