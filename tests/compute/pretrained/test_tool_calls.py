@@ -148,7 +148,9 @@ def test_unusable_tools_are_refused_only_if_a_call_is_forced(chats, tools):
     skill, given = chats["tagged"], {"messages": [QUESTION], "tools": tools}
     assert skill.read(given) == skill.in_version_2().read({"messages": [QUESTION]})
     assert are_unused(given, skill.read(given))
-    with pytest.raises(Invalid):
+    with pytest.raises(
+        Invalid, match=r"question_malformed|schema_unsupported|context_exceeded|chat_malformed"
+    ):
         begin(skill, tools=tools, tool_choice="required")
 
 
