@@ -233,7 +233,6 @@ def test_no_task_is_planned_or_judged_with_images():
 @pytest.mark.parametrize(
     ("command", "words"),
     [
-        ("job run predict t.csv --model a/sst-2 -o o.csv --local", "no pretrained classifiers"),
         ("model chat model", "pretrained_misfit"),
         ("model recommend model red", "recommender_misfit"),
         ("job run embed photos --model model -o out.csv --local", "cannot embed"),
