@@ -28,6 +28,7 @@ _OFFSET: Final = struct.Struct("<Q")
 _NO_OBJECT: Final = '{"this row was no object"}'
 """A broken line, which gets its own error. The reader knows JSON Lines by how the first begins."""
 _ROW_FORM: Final = "a row is an object with columns, or for embed and chat a valid text"
+_FILE_FORM: Final = "the file of job.run must be CSV, JSON Lines or Parquet"
 _JSON_ARRAY: Final = re.compile(rb'(\xef\xbb\xbf)?\s*\[\s*["{]')
 
 
@@ -82,12 +83,12 @@ def check_input(
             )
 
 
-def check_format(path: Path) -> None:
+def check_format(path: Path, advice: str = _FILE_FORM) -> None:
     """Refuse other formats, and what unpacks to too much. Raises Invalid."""
     file, form = open_file(path, DEFAULT_OPTIONS, [], INPUT_BYTES_MAX, INPUT_BYTES_MAX)
     with closing(file):
         if form not in ("csv", "jsonl", "parquet") or _JSON_ARRAY.match(file.read(0, 1024)):
-            raise malformed(path, "the file of job.run must be CSV, JSON Lines or Parquet")
+            raise malformed(path, advice)
 
 
 def index_output(folder: Path) -> None:

@@ -79,7 +79,7 @@ async def _answer(
             why = "this node offers no Batch API; its operator can add jobs.api_keys"
             raise Invalid("jobs_off", why)
         if not caller.key_name:
-            why = "send one of the node's jobs.api_keys as a bearer token; rpc.token is none"
+            why = "the API key is missing or wrong; send one of jobs.api_keys, not rpc.token"
             raise Invalid("unauthorized", why)
         return await handler(jobs, request)
     except (Invalid, Unavailable) as fault:

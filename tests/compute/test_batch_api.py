@@ -144,6 +144,7 @@ async def test_bad_files_and_parameters_make_no_batch(as_alice, tmp_path):
             (request("a", colour="red"), "colour"),
             (b"", "data_file_malformed"),
             (b"text\na\n", "JSON Lines"),
+            (b"[" + GOOD + b"]", "JSON Lines, with one request in each line"),
             (gzip.compress(b"a\n" * (33 << 20), 1), "too_large"),
             *(
                 (request("a", model=name), "model_not_found")
@@ -184,6 +185,23 @@ async def test_a_key_pays_once_and_within_its_limit(as_alice):
         assert order(alice, file, extra_headers={"x-stainless-retry-count": "1"}) == first
         assert order(alice, file) != first
 
+    await as_alice(use)
+
+
+async def test_others_order_while_a_file_is_checked(as_alice, monkeypatch):
+    def use(alice):
+        bob, check = alice.with_options(api_key="bob", timeout=10), batches.check_requests
+
+        def check_after_bob(*arguments):
+            monkeypatch.setattr(batches, "check_requests", check)
+            order(bob, upload(bob, GOOD))
+            return check(*arguments)
+
+        monkeypatch.setattr(batches, "check_requests", check_after_bob)
+        assert "503 overloaded" in refusal(order, alice, upload(alice, GOOD))
+        assert (len(alice.batches.list().data), len(bob.batches.list().data)) == (0, 1)
+
+    monkeypatch.setattr("compute.service.desk.OPEN_JOBS_MAX", 1)
     await as_alice(use)
 
 

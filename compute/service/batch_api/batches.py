@@ -4,6 +4,7 @@ import logging
 import re
 import secrets
 import time
+from collections import defaultdict
 from pathlib import Path
 from typing import Final
 
@@ -47,6 +48,8 @@ class KeyBatches:
         """The open batches of the shelf go on in `nursery`."""
         self._desk, self._shelf, self._nursery = desk, shelf, nursery
         self._book, self._models = desk.means.book, desk.means.models
+        self._creating = defaultdict[str, trio.Lock](trio.Lock)
+        """One for each owner, because a large file takes seconds to check."""
         for owner, batch in shelf.open_batches():
             if self._book.find(_job_of(batch["id"])) is None:
                 shelf.forget(batch["id"])  # A crash came before its job, and before its answer.
@@ -56,7 +59,7 @@ class KeyBatches:
     async def create(self, owner: str, order: Json, is_retry: bool) -> Json:
         """OpenAI's clients repeat a request without an idempotency key. So the same order gives
         the same batch, unless that brings no results, and the user asks again."""
-        async with self._desk.taking:
+        async with self._creating[owner]:
             for batch in self._shelf.newest_first(owner, "batch"):
                 is_same = all(batch[name] == value for name, value in order.items())
                 if is_same and (is_retry or batch["status"] not in _WITHOUT_RESULTS):
@@ -84,11 +87,13 @@ class KeyBatches:
         model = await self._models.resolve(name, notes.append)
         id, task = Hash(secrets.token_bytes(32)), NodeJobTask[ENDPOINTS[endpoint].name]
         job = BookedJob(id, sha256(canonical(order)), task, model, "", tuple(notes), owner=owner)
-        await trio.to_thread.run_sync(self._desk.store_input, id, content)
         batch = _with_job(_new_batch(id, order, name, total), job)
-        # The batch first: no job may spend that its owner cannot see.
-        self._shelf.put(owner, batch, len(content))
-        self._desk.add(job)
+        async with self._desk.taking:
+            self._require_room(owner, len(content))  # It may have been taken meanwhile.
+            await trio.to_thread.run_sync(self._desk.store_input, id, content)
+            # The batch first: no job may spend that its owner cannot see.
+            self._shelf.put(owner, batch, len(content))
+            self._desk.add(job)
         self._nursery.start_soon(self._follow, owner, batch["id"])
         return batch
 
@@ -157,7 +162,7 @@ def _job_of(batch_id: str) -> Hash:
 def _read_input(path: Path, endpoint: str) -> tuple[str, int, bytes]:
     """The model, the number of requests, and the content. Raises as `check_requests`."""
     try:
-        check_format(path)
+        check_format(path, "it must be JSON Lines, with one request in each line")
         return *check_requests(path, endpoint), path.read_bytes()
     except Invalid as fault:
         raise Invalid(fault.code, fault.message.replace(str(path), "the input file")) from None
