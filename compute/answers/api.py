@@ -56,6 +56,7 @@ from compute.answers.steps import (
     read_depth,
     read_steps,
     result_of,
+    without_offer,
 )
 from compute.answers.tools import CALLS_MAX
 from compute.answers.versions import limit_question, oldest_question

@@ -24,6 +24,12 @@ DEPTH_KEY: Final = "aios/depth"
 """They tell the next hub the depth: in HTTP, and in the `_meta` of MCP."""
 OFFERING: Final = ("tools", "tool_choice", "parallel_tool_calls")
 """The arguments of a chat that the hub sets in each step."""
+DEFAULT_OPTIONS: Final[dict[Skill, Json]] = {
+    Skill.CHAT: {"max_tokens": 256, "temperature": 0, "top_p": 1},
+    Skill.COMPLETE: {"max_tokens": 16, "temperature": 0, "top_p": 1},
+    Skill.RECOMMEND: {"top": 5},
+}
+"""What an agent adds to the arguments of a call. Receipts depend on them."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -112,6 +118,10 @@ def has_results(input: Json) -> bool:
     return isinstance(messages, list) and any(map(is_about_tools, messages))
 
 
+def without_offer(chat: Json) -> Json:
+    return {name: value for name, value in chat.items() if name not in OFFERING}
+
+
 def read_depth(told: object) -> int:
     """Of a request. A caller that lies can only keep tools from running."""
     return next((depth for depth in range(DEPTH_MAX + 1) if told in (depth, str(depth))), 0)
@@ -134,17 +144,25 @@ def result_of(answer: AnswerReceipt) -> str:
 
 
 def _tell_decision(output: Json) -> str:
-    """A class of a table's model, in words, because a small model only repeats JSON."""
+    """A class in words, because a small model only repeats JSON."""
     if output["abstained"]:
         told = "no decision, because the model is too unsure."
     else:
         told = f'the decision is "{output["decision"]}"'
-        if reasons := [own["feature"] for own in output["reasons"] if own["effect"] > 0]:
+        if reasons := [own["feature"] for own in output.get("reasons", ()) if own["effect"] > 0]:
             told += f", mainly because of {reasons[0]}"
-        told += f", with a probability of {output['probability']:.1%}."
-    if unknown := output["unknown_values"]:
+        told += f", with a probability of {_tell_probability(output['probability'])}."
+    if unknown := output.get("unknown_values"):
         told += f" The model has not learned the value of {', '.join(unknown)}."
+    if output.get("truncated"):
+        told += " The model has read only the beginning of the text."
     return told
+
+
+def _tell_probability(probability: float) -> str:
+    """Rounding must not make a model seem certain."""
+    told = f"{probability:.1%}"
+    return {"100.0%": "more than 99.9%", "0.0%": "less than 0.1%"}.get(told, told)
 
 
 def _read_step(step: Json) -> ToolStep:
@@ -177,19 +195,21 @@ def _compare_next(step: ToolStep, after: AnswerReceipt) -> Iterator[str]:
         yield "it has another agent, model, height or seed than the next one"
     if after.input.get("messages") != step.next_messages:
         yield "the next input is not this one with its call and its result"
-    # A forced call has no schema, and an answer that may call nothing needs no tools.
-    names = (own.input.keys() | after.input.keys()) - {"messages", "schema", *OFFERING}
-    names |= (own.input.keys() & {"schema"}) | (after.input.keys() & {"tools"})
+    names = (own.input.keys() | after.input.keys()) - {"messages", *OFFERING}
+    names |= after.input.keys() & {"tools"}  # An answer that may call nothing has none.
     if any(own.input.get(name) != after.input.get(name) for name in names):
         yield "the next input has other tools or options"
 
 
 def _was_asked(answer: AnswerReceipt, arguments: str) -> bool:
+    """With an option of its own, such as a schema, a hub could dictate the other agent's answer."""
     skill, input = answer.claim.skill, asked_input(answer)
+    if "tool_calls" in answer.output:
+        return False
+    if skill is Skill.CHAT:  # It may have its own tools.
+        input = without_offer(input)
     try:
         asked = question_for(skill, parse_object(arguments, "the arguments"))
-        if skill is not Skill.DECIDE:  # Other skills add the defaults of their options.
-            input = {name: input.get(name) for name in asked}
-        return bool(asked) and canonical(input) == canonical(asked)
+        return canonical(input) == canonical(DEFAULT_OPTIONS.get(skill, {}) | asked)
     except Invalid:
         return False

@@ -10,7 +10,6 @@ from typing import TYPE_CHECKING, Final, cast
 import trio
 
 from compute.answers.api import (
-    OFFERING,
     WRITING,
     EngineStep,
     PictureSkill,
@@ -22,6 +21,7 @@ from compute.answers.api import (
     skills_of,
     tools,
     unsupported,
+    without_offer,
 )
 from compute.answers.envelopes import fairness_remark
 from compute.answers.receipts import ARITHMETIC_HEADER, AnswerReceipt, hash_steps, sign_claim
@@ -212,6 +212,11 @@ class HubAgent:
         default_factory=lambda: trio.CapacityLimiter(READERS_MAX), init=False, repr=False
     )
 
+    @property
+    def is_held_back(self) -> bool:
+        """Whether it has a bond on a chain that cannot yet judge answers with tools."""
+        return bool(self.entry and self.entry.bond) and self.disputable < TOOLS_VERSION
+
     def check_healthy(self) -> None:
         """Raises as `check_ready`, and Unavailable(`node_unreachable`) if it cannot be paid."""
         self.check_ready()
@@ -339,7 +344,7 @@ class HubAgent:
         served, height, own = self.served, self.served.height, self.skill(Skill.CHAT)
         refuse_callers_tools(given)
         _check_arithmetic(payment, "tools")
-        chat = await self.read(own, _without_offer(given))
+        chat = await self.read(own, without_offer(given))
         seeded = {"seed": self._question(served, Skill.CHAT, given, chat).seed}
 
         async def ask_model(arguments: Json, on_piece: OnPiece | None) -> AnswerReceipt:
@@ -380,9 +385,8 @@ class HubAgent:
     async def _read_chat(self, skill: ModelSkill, given: Json, payment: CallPayment) -> Json:
         """Where version 3 cannot be used, tools that the model need not call are left out."""
         is_optional = given.get("tool_choice") in (None, "auto", "none")
-        is_held_back = self.entry and self.entry.bond and self.disputable < TOOLS_VERSION
-        if is_optional and (is_held_back or payment.arithmetic == 1):
-            given = _without_offer(given)
+        if is_optional and (self.is_held_back or payment.arithmetic == 1):
+            given = without_offer(given)
         read = await self.read(skill, given)
         if addition := tools.find_addition(read):
             _check_arithmetic(payment, addition)
@@ -435,10 +439,6 @@ class HubAgent:
             arithmetic=arithmetic if served.base else 1,
         )
         return AnswerReceipt(sign_claim(self.key, served.chain, claim), input, output)
-
-
-def _without_offer(chat: Json) -> Json:
-    return {name: value for name, value in chat.items() if name not in OFFERING}
 
 
 def _check_arithmetic(payment: CallPayment, addition: str) -> None:

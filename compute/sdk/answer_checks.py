@@ -312,7 +312,7 @@ def _model_answers(receipt: AnswerReceipt) -> list[tuple[str, AnswerReceipt]]:
 
 
 def _list_trusted(receipt: AnswerReceipt) -> tuple[str, ...]:
-    if not receipt.steps and has_results(receipt.input):
+    if not receipt.steps and any(has_results(own.input) for own in receipt.batch):
         return ("the calls and results of tools that came with the question",)
     return tuple(describe_trusted(*numbered) for numbered in enumerate(read_steps(receipt), 1))
 

@@ -35,6 +35,8 @@ def verify_tools(
             continue
         if not inner.is_recomputed:
             on_trust.append(trusted)
+        if "tools" in step.answer.input and not step.answer.steps:
+            notes.append(f"{place}: its model has read tools, and nothing shows who offered them")
         if inner.odd_values:
             odd = ", ".join(own["feature"] for own in inner.odd_values)
             notes.append(f"{place}: the question has odd values for {odd}")

@@ -51,8 +51,6 @@ class ToolLoop:
             chat["messages"] = self.steps[-1].next_messages
         if choice == "none":
             return await self.ask_model(chat, self.on_piece)
-        if choice == "required":
-            chat.pop("schema", None)
         # Words before a call are not the answer, and only the end shows whether a call follows.
         receipt = await self.ask_model(chat, None)
         if self.on_piece and receipt.output["text"] and "tool_calls" not in receipt.output:

@@ -12,7 +12,7 @@ from compute.hub.acting.peers import AgentAtUrl, AgentOfHub
 from compute.hub.acting.servers import START_S_MAX, ServerAtUrl, ServerProcess, ServerTools
 from compute.hub.acting.sources import ToolSource
 from compute.hub.acting.toolbox import Toolbox
-from compute.hub.agents import HubAgent
+from compute.hub.agents import TOOLS_VERSION, HubAgent
 from compute.hub.hub import Hub
 from p2p_aios.errors import Invalid, Unavailable
 from p2p_aios.tables.names import quoted
@@ -36,6 +36,13 @@ async def open_toolboxes(hub: Hub, tools: Mapping[str, ListedTools], nursery: tr
             raise Invalid("tools_malformed", why) from None
         if agent.toolbox is not None:
             raise Invalid("tools_malformed", f"{agent.name} is listed under two names")
+        if agent.is_held_back:
+            log.warning(
+                "%s has a bond and tools, so it refuses chats until its chain adopts version %d "
+                "of `agents`",
+                agent.name,
+                TOOLS_VERSION,
+            )
         agent.toolbox = await _open_toolbox(hub, agent, listed, nursery)
 
 

@@ -21,6 +21,15 @@ def answer_fields(output: dict[str, Any], fairness: dict[str, Any] | None = None
     return {"answer": brief(output)}
 
 
+def call_fields(output: dict[str, Any]) -> dict[str, str]:
+    """The tools that a model asks its caller to run, each on one line."""
+    try:
+        calls = [f"{call['name']} {call['arguments']}" for call in output.get("tool_calls", ())]
+    except (LookupError, TypeError):
+        calls = [brief(output["tool_calls"])]
+    return {f"tool_call_{number}": one_line(call) for number, call in enumerate(calls, 1)}
+
+
 def odd_fields(odd_values: Sequence[Any]) -> dict[str, str]:
     try:
         told = "; ".join(f"{odd['feature']} is {_PROBLEMS[odd['problem']]}" for odd in odd_values)
@@ -37,9 +46,15 @@ def brief(value: Any) -> str:
     return text if len(text) <= SHOWN_CHARS_MAX else f"{text[:SHOWN_CHARS_MAX]}…"
 
 
+def one_line(text: str) -> str:
+    """So that no result can pass for a line of the verdict."""
+    line = " ".join(text.split())
+    return line if len(line) <= SHOWN_CHARS_MAX else f"{line[:SHOWN_CHARS_MAX]}…"
+
+
 def _known_fields(output: dict[str, Any]) -> dict[str, str]:
     if "text" in output:
-        return {"answer": str(output["text"])}
+        return {"answer": str(output["text"])} | call_fields(output)
     if "embedding" in output:
         first = ", ".join(f"{value:.4f}" for value in output["embedding"][:SHOWN_NUMBERS])
         shown = f"{first}, … ({len(output['embedding'])} numbers; --json has all)"
@@ -65,7 +80,13 @@ def _known_fields(output: dict[str, Any]) -> dict[str, str]:
 
 
 def _ranked(entries: list[dict[str, Any]], name: str) -> str:
-    return ", ".join(f"{entry[name]} ({entry['probability']:.1%})" for entry in entries)
+    return ", ".join(f"{entry[name]} ({_percent(entry['probability'])})" for entry in entries)
+
+
+def _percent(probability: float) -> str:
+    """Rounding must not make a model seem certain."""
+    shown = f"{probability:.1%}"
+    return {"100.0%": ">99.9%", "0.0%": "<0.1%"}.get(shown, shown)
 
 
 def _fairness_fields(fairness: dict[str, Any]) -> dict[str, str]:

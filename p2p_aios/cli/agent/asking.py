@@ -219,13 +219,17 @@ def _read_pairs(pairs: list[str]) -> dict[str, Any]:
 def _show(
     answer: "HubReply", entry: "AgentRecord | None", arguments: dict[str, Any], threshold: str
 ) -> None:
-    from p2p_aios.cli.agent.answers import answer_fields, odd_fields
+    from p2p_aios.cli.agent.answers import answer_fields, call_fields, odd_fields
     from p2p_aios.tables.names import column_key, listed
 
+    if "text" in answer.output and not current().is_json:
+        say()  # Ends the streamed text, before any warning.
     signed = answer.receipt.signed
     if entry and (signed.claim.agent, signed.signer) != (entry.number, entry.spec.public_key):
         warn(f"warning: agent {entry.number} has not signed this answer; no bond is behind it")
     used = {*map(column_key, answer.receipt.input), "seed"}
+    if "tools" in answer.receipt.input:  # A receipt leaves out their defaults.
+        used |= {column_key("tool_choice"), column_key("parallel_tool_calls")}
     if unused := [name for name in arguments if column_key(name) not in used]:
         warn(f"the model does not use {listed(unused)}")
     if current().is_json:
@@ -233,7 +237,8 @@ def _show(
         odd = {"odd_values": list(answer.odd_values)} if answer.odd_values else {}
         emit_json({"output": answer.output, "fairness": answer.fairness, "receipt": receipt} | odd)
     elif "text" in answer.output:
-        say()
+        if calls := call_fields(answer.output):
+            emit_fields(calls)
         if answer.output.get("finish_reason") == "length":
             warn("the answer was cut: see --set max_tokens=N")
     else:

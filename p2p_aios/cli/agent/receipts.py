@@ -5,7 +5,7 @@ from typing import TYPE_CHECKING, Annotated, Any, Final
 
 import typer
 
-from p2p_aios.cli.agent.answers import SHOWN_CHARS_MAX, answer_fields, brief, odd_fields
+from p2p_aios.cli.agent.answers import answer_fields, brief, odd_fields, one_line
 from p2p_aios.cli.agent.options import ask_hub, hub_option, probe_chain
 from p2p_aios.cli.shell.arguments import is_confirmed
 from p2p_aios.cli.shell.bases import fetch_base_of
@@ -70,7 +70,9 @@ def verify_answer(
 
     receipt = read_receipt(file)
     checks = _check(receipt, file, recompute, model, hub)
-    _tell(receipt, verify_tools(checks, receipt, check_other) if recompute else checks, file)
+    # A false answer of another agent does not cost this one its bond.
+    disputable = file if checks.differences and checks.is_recomputed else None
+    _tell(receipt, verify_tools(checks, receipt, check_other) if recompute else checks, disputable)
 
 
 def _check(
@@ -137,7 +139,8 @@ def _check_trained(
     return checks
 
 
-def _tell(receipt: "AnswerReceipt", checks: "AnswerVerification", file: Path) -> None:
+def _tell(receipt: "AnswerReceipt", checks: "AnswerVerification", disputable: Path | None) -> None:
+    """disputable: the receipt's file, if its own model has given another answer."""
     from compute.verify.api import draw_trace
     from p2p_aios.cli.shell.console import TextConsole
 
@@ -153,14 +156,9 @@ def _tell(receipt: "AnswerReceipt", checks: "AnswerVerification", file: Path) ->
             warn("not checked: whether the question has odd values; give the folder with --model")
         if checks.is_proven:
             tell_trust(checks.trusts, receipt.signed.chain)
-        if (
-            checks.differences
-            and checks.is_recomputed
-            and checks.agent
-            and checks.agent.record.bond
-        ):
+        if disputable and checks.agent and checks.agent.record.bond:
             step = "; give a false step with --step" if receipt.steps else ""
-            warn(f"`aios agent dispute {file}` takes it to the chain{step}")
+            warn(f"`aios agent dispute {disputable}` takes it to the chain{step}")
         for trusted in checks.on_trust:
             say(f"? taken on trust: {trusted}")
     proven = ("agent", "record", "trace", "fairness", "stated")
@@ -239,17 +237,11 @@ def _describe_question(receipt: "AnswerReceipt") -> dict[str, str]:
 
     fields = {"question": brief(asked_input(receipt))}
     for number, step in enumerate(read_steps(receipt), 1):
-        fields[f"call_{number}"] = _one_line(f"{step.tool} {step.arguments}")
-        fields[f"result_{number}"] = _one_line(step.result)
+        fields[f"call_{number}"] = one_line(f"{step.tool} {step.arguments}")
+        fields[f"result_{number}"] = one_line(step.result)
         if step.answer is not None:
             fields[f"signer_{number}"] = format_address(address_of(step.answer.signed.signer))
     return fields
-
-
-def _one_line(text: str) -> str:
-    """So that no result can pass for a line of the verdict."""
-    line = " ".join(text.split())
-    return line if len(line) <= SHOWN_CHARS_MAX else f"{line[:SHOWN_CHARS_MAX]}…"
 
 
 def dispute(

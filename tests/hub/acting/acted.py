@@ -47,8 +47,11 @@ async def open_acting(chat, listed, *others, **settings):
         yield client
 
 
-def dictate(monkeypatch):
-    """Chats know tools, and call those that the words of the question name, while they may."""
+def dictate(monkeypatch, **given):
+    """Chats know tools, and call those that the words of the question name, while they may.
+
+    given: the arguments of a tool, by its name.
+    """
     true_step = Engine.step
 
     def answer(input):
@@ -56,7 +59,7 @@ def dictate(monkeypatch):
         output = {"text": "Done.", "finish_reason": "stop", "input_tokens": 1, "output_tokens": 1}
         names = question.split()[len(later) // 2 :]
         if names and "tools" in input and input.get("tool_choice") != "none":
-            arguments = {"plans": ROW, "chat": {"message": question}}.get(names[0], {})
+            arguments = {"plans": ROW, "chat": {"message": question}, **given}.get(names[0], {})
             calls = [{"name": names[0], "arguments": json.dumps(arguments)}]
             output |= {"text": "Wait.", "finish_reason": "tool_calls", "tool_calls": calls}
         return _result(output, output["text"])

@@ -6,14 +6,16 @@ from dataclasses import replace
 import pytest
 import trio
 
-from compute.answers.api import read_steps
+from compute.answers.api import ToolStep, compare_answer, read_steps, result_of
 from compute.answers.receipts import hash_steps, sign_claim
 from compute.answers.skills import canonical
+from compute.answers.steps import DEFAULT_OPTIONS
 from compute.hub.acting.file import ListedAgent, ListedServer, ListedTools
-from compute.sdk.agents import recompute_answer, verify_answer_offline
+from compute.sdk.agents import HubClient, recompute_answer, verify_answer_offline
 from compute.sdk.answer_checks import find_changes
 from compute.sdk.step_checks import verify_tools
 from p2p_aios.cli.agent import receipts
+from p2p_aios.cli.agent.answers import answer_fields
 from p2p_aios.crypto.hashing import sha256
 from tests.hub.acting.acted import dictate, open_acting, open_shop
 from tests.hub.serving import agents_of, open_hub
@@ -68,6 +70,72 @@ def test_nothing_can_be_dropped_or_swapped(receipt):
         false = signed(receipt, steps=tuple(step.to_json() for step in steps))
         assert words in "".join(find_changes(false))
     assert "came with the question" in verify_answer_offline(signed(receipt, steps=())).on_trust[0]
+
+
+def test_no_schema_can_be_added_to_the_last_step(receipt):
+    bound = signed(receipt, input=receipt.input | {"schema": '{"const":1}'})
+    assert find_changes(bound) == ("step 2: the next input has other tools or options",)
+
+
+async def test_no_option_can_be_added_for_the_other_agent(receipt, eager_url):
+    call = replace(
+        receipt, output={"tool_calls": [{"name": "eager", "arguments": '{"message": "Hi"}'}]}
+    )
+    dictating = {"schema": {"const": "yes"}}, {"max_tokens": 1}, {"stop": ["?"]}
+    async with HubClient(eager_url) as hub:
+        for options in ({}, *dictating, {"tools": [{"name": "a"}]}):
+            answer = (await hub.ask("eager", "Hi", options)).receipt
+            found = compare_answer(ToolStep(call, result_of(answer), answer), 0)
+            assert found == (["the other agent was asked something else"] if options else [])
+
+
+def test_the_default_options_are_those_of_the_skills(models):
+    for name in ("assistant", "intents", "shop"):
+        for skill, own in models[name].skills.items():
+            asked = own.from_text("a")
+            assert own.read(asked) == DEFAULT_OPTIONS.get(skill, {}) | asked
+
+
+@pytest.mark.parametrize(
+    ("probability", "told", "shown"),
+    [
+        (0.99994, "more than 99.9%", ">99.9%"),
+        (0.9994, "99.9%", "99.9%"),
+        (0.0004, "less than 0.1%", "<0.1%"),
+    ],
+)
+def test_rounding_makes_nothing_certain(receipt, probability, told, shown):
+    answer, chosen = read_steps(receipt)[0].answer, {"class": "a", "probability": probability}
+    output = answer.output | {"abstained": False, "probability": probability, "classes": [chosen]}
+    assert f"a probability of {told}." in result_of(replace(answer, output=output))
+    assert answer_fields(output)["probabilities"] == f"a ({shown})"
+
+
+def test_what_else_a_model_has_read_is_named(receipt):
+    first, _ = read_steps(receipt)
+    several = replace(first.receipt, others=(signed(receipt, steps=()),))
+    assert "came with the question" in verify_answer_offline(several).on_trust[0]
+    offered = replace(receipt, steps=(replace(first, answer=first.receipt).to_json(),))
+    checks = verify_tools(verify_answer_offline(receipt), offered, verify_answer_offline)
+    assert "who offered them" in checks.notes[0]
+
+
+def test_the_commands_show_the_calls_that_are_left_to_the_caller(eager_url, tmp_path):
+    aios = AiosHere({"AIOS_HOME": str(tmp_path / "home"), "AIOS_RPC": eager_url})
+    offer, file = ("-s", 'tools=[{"name": "a"}]', "-s", "tool_choice=auto"), tmp_path / "calls.json"
+    asking = "agent", "ask", "eager", "Hi", *offer, "--hub", eager_url, "--receipt", file
+    for command in (asking, ("verify", "answer", file)):
+        _, out, errors = aios.run(*command)
+        assert "tool call 1 a {}" in " ".join(out.split())
+        assert "does not use" not in errors
+
+
+def test_the_class_of_a_text_is_told_in_words(receipt):
+    output = {"decision": "fees", "probability": 0.75, "abstained": False, "truncated": True}
+    assert result_of(replace(receipt, output=output)) == (
+        'the decision is "fees", with a probability of 75.0%. '
+        "The model has read only the beginning of the text."
+    )
 
 
 def test_a_false_step_is_found(receipt):

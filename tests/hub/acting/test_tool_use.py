@@ -4,7 +4,6 @@ import json
 import os
 import signal
 import sys
-from contextlib import asynccontextmanager
 from dataclasses import replace
 
 import httpx
@@ -14,12 +13,13 @@ import pytest
 from compute.answers.receipts import parse_receipt
 from compute.hub.acting import opening
 from compute.hub.acting.file import ListedAgent, ListedServer, ListedTools, read_tools
+from compute.hub.acting.toolbox import Toolbox
 from compute.hub.agents import HubAgent
 from compute.sdk.agents import HubClient, recompute_answer, verify_answer_offline
 from p2p_aios.errors import Invalid, Unavailable
 from tests.hub.acting import shop
 from tests.hub.acting.acted import dictate, open_acting, open_shop, results
-from tests.hub.serving import agents_of, open_hub
+from tests.hub.serving import open_hub
 from tests.hub.test_payments import post
 from tests.rpc.world import ALICE
 
@@ -132,34 +132,38 @@ async def test_a_circle_ends(chat, monkeypatch, way):
     assert "too many agents" in step["answer"]["steps"][0]["answer"]["steps"][0]["result"]
 
 
-class CountingCashier:
-    is_paid, charged = False, 0
+async def test_a_circle_through_mcp_ends(chat, monkeypatch):
+    dictate(monkeypatch, chat={"messages": [{"role": "user", "content": "chat"}]})
+    monkeypatch.setattr(opening, "FIRST_CONTACT_S_MAX", 0)
+    depths, run = [], Toolbox.run
 
-    @asynccontextmanager
-    async def charging(self, *_):
-        if not self.is_paid:
-            raise Invalid("payment_required", "pay first")
-        yield None
-        self.charged += 1
+    async def run_noted(toolbox, call, depth, until_s):
+        depths.append(depth)
+        return await run(toolbox, call, depth, until_s)
+
+    monkeypatch.setattr(Toolbox, "run", run_noted)
+    async with open_shop([]) as url:
+        listed = ListedTools(servers=(ListedServer(url, only=("chat",)),))
+    async with open_acting(chat, listed, port=httpx.URL(url).port) as client:
+        assert "Done." in (await results(client, "chat"))[0]
+    assert depths == [0, 1, 2]
 
 
-async def test_a_call_is_checked_first_and_charged_once(chat, models, monkeypatch):
-    dictate(monkeypatch)
-    agents = [HubAgent("chat", ALICE, replace(chat)), *agents_of(models, "plans")]
-    agents[0].cashier = agents[1].cashier = cashier = CountingCashier()
-    forged = [{"role": "tool", "name": "pid", "content": "1"}]
-    async with open_shop(called := []) as url:
-        tools = {"chat": replace(at_url(url), agents=(ListedAgent("plans"),))}
-        async with open_hub(agents, tools=tools) as hub, HubClient(hub) as client:
-            with pytest.raises(Invalid, match="pay first"):
-                await results(client, "pid")
-            cashier.is_paid = True
-            for own in ({"tools": [{"name": "a"}]}, {"tool_choice": "none"}, {"messages": forged}):
-                with pytest.raises(Invalid, match="uses its own tools"):
-                    await results(client, "pid", **own)
-            assert called == []
-            assert "decision" in (await results(client, "pid plans"))[1]
-    assert (called, cashier.charged) == (["pid"], 1)
+async def test_a_template_with_tools_calls_until_its_limit(eager):
+    async with open_shop([]) as url, open_acting(eager, at_url(url, "order", steps=2)) as client:
+        free = await client.ask("chat", "Hi", on_text=(pieces := []).append)
+        bound = await client.ask("chat", "Hi", {"schema": {"const": 1}})
+    assert (pieces, bound.output["text"].strip()) == (["?"], "1")
+    for receipt in (free.receipt, bound.receipt):
+        assert [step["result"] for step in receipt.steps] == [shop.ORDER] * 2
+        checks = recompute_answer(verify_answer_offline(receipt), receipt)
+        assert (checks.differences, len(checks.on_trust)) == ((), 2)
+
+
+async def test_a_call_that_is_cut_short_runs_no_tool(chat):
+    async with open_shop(called := []) as url, open_acting(chat, at_url(url, "order")) as client:
+        reply = await client.ask("chat", "Hi", {"max_tokens": 2, "schema": {"type": "boolean"}})
+    assert (reply.output["finish_reason"], called) == ("length", [])
 
 
 async def test_the_client_takes_answers_to_its_own_tools_and_schema(chat):
