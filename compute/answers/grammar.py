@@ -113,6 +113,9 @@ class TokenGrammar:
 def _refusal(error: str) -> Invalid:
     """The later lines of the library's error quote the grammar."""
     reason = error.partition("\n")[0].rpartition("JSON schema: ")[2][:_REASON_CHARS_MAX]
+    if reason.endswith("regex parse error:"):
+        fault = error.partition("\nerror: ")[2].partition("\n")[0][:_REASON_CHARS_MAX]
+        return unsupported(f"a `pattern` of the schema is no regular expression: {fault}")
     return unsupported(f"the schema is too costly or cannot be followed: {reason}")
 
 

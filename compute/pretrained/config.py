@@ -102,7 +102,7 @@ def read_config(path: Path) -> Architecture | ImageArchitecture:
     config = _Config(read_settings(path))
     family = config.values.get("model_type")
     if family not in FAMILIES:
-        raise unsupported(f"its architecture is {_shown(family)}, not {' or '.join(FAMILIES)}")
+        raise unsupported(f"its architecture is {_shown(family)}; AIOS runs {', '.join(FAMILIES)}")
     if config.values.get("auto_map"):
         raise unsupported("it brings code of its own (auto_map), which AIOS never runs")
     if config.values.get("quantization_config"):

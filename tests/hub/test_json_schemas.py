@@ -93,10 +93,15 @@ def test_a_schema_is_refused_before_it_is_compiled(schema, why):
 
 
 @pytest.mark.parametrize(
-    "schema", [DIGIT | {"minimum": 10}, {"allOf": [TEXT, FLAG]}, TEXT | {"pattern": "(a"}]
+    ("schema", "why"),
+    [
+        (DIGIT | {"minimum": 10}, "cannot be followed"),
+        ({"allOf": [TEXT, FLAG]}, "cannot be followed"),
+        (TEXT | {"pattern": "(a"}, "`pattern`.*unclosed group"),
+    ],
 )
-def test_a_schema_is_refused_before_the_first_token(model, schema):
-    with pytest.raises(Invalid, match="schema_unsupported"):
+def test_a_schema_is_refused_before_the_first_token(model, schema, why):
+    with pytest.raises(Invalid, match=f"schema_unsupported.*{why}"):
         compiled(model, schema)
 
 
