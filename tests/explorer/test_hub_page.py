@@ -13,8 +13,9 @@ from compute.exact.parameters import write_parameters
 from compute.features.document import BasketFeature, ClassLabel, FeaturesDocument, TextFeature
 from compute.features.encoding import encode_features
 from compute.hub.access import ApiKey
+from compute.hub.acting.file import ListedServer, ListedTools
 from compute.hub.agents import HubAgent
-from compute.hub.following import fetch_served
+from compute.hub.following import fetch_served, open_served_base
 from compute.hub.server import HubSettings, serve_hub
 from compute.models.initial import initial_parameters
 from p2p_aios.explorer.files import explorer_routes
@@ -24,11 +25,14 @@ from p2p_aios.types.model import ModelKind, ModelSpec, Objective
 from p2p_aios.types.model_records import ImportModel
 from tests.compute.export.training import FEATURES, SPEC, TRAIN, train
 from tests.compute.images.pictures import COLOURS, coloured, saved, served_colours, write_model
+from tests.compute.pretrained.tiny import LLAMA, write_pretrained
 from tests.explorer.auditing import MARKUP, TERMS, tallies_of
 from tests.explorer.test_dao_pages import see
 from tests.explorer.test_explorer_access import AXE, AXE_SCRIPT, ask
 from tests.explorer.test_receipt_page import paste
 from tests.explorer.visiting import browsing, needs_chromium, visit
+from tests.hub.acting.acted import dictate, open_acting, open_shop
+from tests.hub.acting.shop import ORDER
 from tests.rpc.serving import serving
 from tests.rpc.world import WORKER
 
@@ -144,3 +148,17 @@ async def test_a_person_uploads_an_image_and_sees_its_pixels(tmp_path):
         await browser.run(AXE_SCRIPT.read_text())
         assert await ask(browser, AXE) == []
         nursery.cancel_scope.cancel()
+
+
+async def test_a_person_sees_which_tools_an_agent_has_called(tmp_path, monkeypatch):
+    dictate(monkeypatch)
+    roomy = LLAMA | {"max_position_embeddings": 2048}
+    chat = open_served_base(str(write_pretrained(tmp_path / "chat", roomy)))
+    async with (
+        open_shop([]) as url,
+        open_acting(chat, ListedTools(servers=(ListedServer(url),))) as client,
+        browsing(tmp_path / "browser") as browser,
+    ):
+        await browser.send("Page.navigate", url=client.url)
+        await submit(browser, "[data-skill=chat]", text="order")
+        await see(browser, "It uses tools", "Done.", "order {}", ORDER, "Taken on trust")

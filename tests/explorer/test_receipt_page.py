@@ -5,12 +5,13 @@ from dataclasses import replace
 
 import pytest
 
-from compute.answers.receipts import sign_claim
+from compute.answers.receipts import hash_steps, sign_claim
 from compute.export.manifest import plain_features
 from p2p_aios.codec import schema
 from p2p_aios.codec.cid import cid_of, format_cid
 from p2p_aios.ledger.governance.lifecycle import ProposalState
 from p2p_aios.solo.chain import open_solo
+from p2p_aios.types.answers import Skill
 from p2p_aios.types.datasets import DataUse, Purpose
 from p2p_aios.types.governance import ExecuteProposal
 from p2p_aios.types.model import ModelKind, ModelSpec, Objective
@@ -82,7 +83,25 @@ def changed(receipt):
         (good | {"verified": True}, "malformed", "`verified`"),
         (claiming(is_ai_generated="yes"), "malformed", "`is_ai_generated`"),
         (claiming(skill="guess"), "malformed", "guess"),
-        (claiming(version=3), "malformed", "newer AIOS"),
+        (claiming(version=3), "malformed", "`version`"),
+        (claiming(version=5), "unproven", "newer AIOS"),
+        (good | {"steps": [{}]}, "false", "The steps are not"),
+        ({"receipts": [good, good]}, "unproven", "list of receipts"),
+        ({"receipts": [claiming(base={"name": "a/b"})]}, "unproven", "pretrained"),
+    ]
+
+
+def of_version_4(solo, claim):
+    steps = ({"result": MARKUP},)
+    bare = signed(solo, claim, rules=3, steps=hash_steps(steps))
+    return [
+        (signed(solo, claim, rules=3, skill=Skill.RERANK), "genuine", "answers of version 3"),
+        (replace(bare, steps=steps), "genuine", "only the command checks that they follow"),
+        (replace(bare, steps=({"result": "other"},)), "false", "The steps are not"),
+        (bare, "false", "The steps are not"),
+        (bare.to_json() | {"steps": [7]}, "malformed", "`steps`"),
+        (signed(solo, claim, rules=3, arithmetic=2), "malformed", "`arithmetic`"),
+        (signed(solo, claim, rules=2, steps=ZERO_HASH), "malformed", "unknown field"),
     ]
 
 
@@ -133,6 +152,7 @@ async def test_a_receipt_is_checked_and_leads_back_to_the_data(tmp_path):
         receipt = signed(solo, claim)
         async with proving(tmp_path / "browser", solo) as browser:
             await check_verdicts(browser, [*changed(receipt), *misclaimed(solo, claim, imported)])
+            await check_verdicts(browser, of_version_4(solo, claim))
             regression = ModelSpec(ModelKind.LINEAR, (3, 1), objective=Objective.REGRESSION)
             specs = regression, ModelSpec(ModelKind.LOGISTIC, (3, 1))
             assert await verdicts(browser, PLAIN, [schema.to_json(spec) for spec in specs]) == [

@@ -39,6 +39,8 @@ function field(name, schema) {
   return make("label", {}, name, input, make("datalist", { id: list }, choices.map((value) => make("option", { value }))));
 }
 
+const textField = (name) => make("label", {}, name, make("textarea", { name, required: "" }));
+
 function valueOf(text, schema) {
   if (schema.type === "array") {
     return text.split(/[,\n]/).map((part) => part.trim()).filter(Boolean).map((part) => valueOf(part, schema.items));
@@ -54,7 +56,13 @@ function table(caption, rows) {
   return make("table", {}, make("caption", {}, caption), make("tbody", {}, lines));
 }
 
-const chance = (name, p) => [name, make("progress", { value: p, "aria-hidden": true }), `${(100 * p).toFixed(1)} %`];
+/** Rounding must not make a model seem certain. */
+function percent(probability) {
+  const rounded = (100 * probability).toFixed(1);
+  return `${{ "100.0": ">99.9", "0.0": "<0.1" }[rounded] ?? rounded} %`;
+}
+
+const chance = (name, p) => [name, make("progress", { value: p, "aria-hidden": true }), percent(p)];
 const digits = (value, options) => value.toLocaleString("en", { maximumSignificantDigits: 6, ...options });
 const effect = (value, isProbability) => (
   isProbability ? `${digits(100 * value, { signDisplay: "always", maximumSignificantDigits: 3 })} points` : digits(value, { signDisplay: "always" })
@@ -77,6 +85,13 @@ async function proofsOf(agent) {
   return btoa(Array.from(bytes, (byte) => String.fromCharCode(byte)).join(""));
 }
 
+/** The result of a tool can be wrong, and so can the arguments that the model has given it. */
+function stepRow({ receipt, result, answer }) {
+  const [called] = receipt.output.tool_calls;
+  const source = answer ? "With the receipt of that agent." : "Taken on trust: no receipt proves this result.";
+  return [`${called.name} ${called.arguments}`, result, make("p", { class: "note" }, source)];
+}
+
 /** It saves the whole answer, so that `aios verify answer` covers all that is shown. */
 function shown(answer, agent) {
   const { output, fairness, odd_values: odd = [], receipt } = answer;
@@ -91,12 +106,13 @@ function shown(answer, agent) {
     ...odd.map(({ feature, problem }) => make("p", { class: "fault" }, `The value of ${feature} is ${PROBLEMS[problem]}`)),
     (output.truncated || output.is_cut) && make("p", { class: "fault" }, "The model has read only the beginning of the text."),
     output.finish_reason === "length" && make("p", { class: "fault" }, "The answer was cut off at its limit of tokens."),
+    table("Calls of tools, and their results", receipt.steps?.map(stepRow)),
     table("Probabilities", output.classes?.map((own) => chance(own.class, own.probability))),
     table("Recommended", output.items?.map((own) => chance(own.item, own.probability))),
     table(`What each feature adds to the ${!output.classes ? "number" : output.abstained ? "highest probability" : "probability of the decision"}`, output.reasons?.map((own) => [own.feature, effect(own.effect, "classes" in output)])),
     table("The model's gaps between groups", fairness?.gaps.map((own) => [own.column, `parity ${gap(own.parity_difference)}, errors ${gap(own.error_difference)}`])),
     make("details", {}, make("summary", {}, "Receipt"), make("pre", {}, text)),
-    make("p", { class: "note" }, "This page checks no signature. ", make("a", { href, download: "answer.json" }, "Save the answer with its receipt"), " and check it: ", make("code", {}, "aios verify answer answer.json"), agent.base ? "." : ", or in the explorer of its chain."),
+    make("p", { class: "note" }, "This page checks no signature. ", make("a", { href, download: "answer.json" }, "Save the answer with its receipt"), " and check it: ", make("code", {}, "aios verify answer answer.json", agent.base && " --recompute"), agent.base ? "." : ", or in the explorer of its chain."),
   ].filter(Boolean);
 }
 
@@ -118,7 +134,7 @@ const dataUrlOf = (file) => new Promise((resolve, reject) => {
 function skillForm(agent, skill, { description, input }) {
   const isText = ["chat", "classify", "complete", "embed"].includes(skill);
   const entries = isText || agent.image ? [] : Object.entries(input.properties);
-  const fields = isText ? [make("label", {}, "text", make("textarea", { name: "text", required: "" }))] : entries.map(([name, schema]) => field(name, schema));
+  const fields = isText ? [textField("text")] : entries.map(([name, schema]) => (skill === "rerank" ? textField(name) : field(name, schema)));
   if (agent.image) fields.push(make("label", {}, "image: JPEG, PNG, TIFF, WebP, BMP or PPM", make("input", { name: "image", type: "file", accept: "image/jpeg,image/png,image/tiff,image/webp,image/bmp,.ppm,.pgm,.pbm,.pnm", required: "" })));
   const answer = make("div", { class: "answer", "aria-live": "polite" });
   const button = make("button", {}, "Ask");
@@ -161,7 +177,7 @@ function agentSection(agent) {
   const terms = agent.agent ? `Agent ${agent.agent}, with a bond of ${coins(agent.bond)}.` : "Not registered.";
   const paid = agent.price !== "0" && make("p", {}, `A call costs ${coins(agent.price)}. This page cannot pay: use `, make("code", {}, "aios agent ask"), ".");
   const forms = Object.entries(agent.skills).map(([skill, own]) => (paid ? make("p", {}, own.description) : skillForm(agent, skill, own)));
-  const about = make("p", { class: "note" }, `Model ${agent.model || agent.base?.name || agent.weights}. ${terms}`);
+  const about = make("p", { class: "note" }, `Model ${agent.model || agent.base?.name || agent.weights}. ${terms}`, agent.uses_tools && " It uses tools, which may get what you ask.");
   return make("section", { "data-agent": agent.name }, make("h2", {}, agent.name), about, forms, paid, addresses(agent));
 }
 

@@ -5,7 +5,7 @@ import { ProvenState } from "./checker.js";
 import { addressOf, formatAddress, hexToBytes } from "./codec.js";
 import { markOf, proven } from "./marks.js";
 import { plainFeatures } from "./model_files.js";
-import { readReceipt } from "./receipts.js";
+import { RULES, UncheckableReceipt, readReceipt } from "./receipts.js";
 import { VIEWS } from "./views.js";
 
 /**
@@ -17,6 +17,7 @@ export async function checkAnswer(light, text) {
   try {
     read = readReceipt(light.shapes, text);
   } catch (fault) {
+    if (fault instanceof UncheckableReceipt) return { verdict: "unproven", reasons: [fault.message] };
     return { verdict: "malformed", reasons: [`This page cannot read it: ${fault.message}.`] };
   }
   const { receipt, isWrapped, forgeries } = read;
@@ -28,7 +29,8 @@ export async function checkAnswer(light, text) {
     return { verdict: "unproven", reasons: ["Its signature fits, but it names no model of the chain. “aios verify answer --model FOLDER” compares it with the folder of a study."] };
   }
   const found = { reasons: [], notes: isWrapped ? ["What stands around the receipt. Nobody has signed it, and it may say something else than the answer below. The command compares the two."] : [] };
-  if (receipt.claim.version > 1 && receipt.claim.agent !== null) found.notes.push("Whether this chain takes disputes of answers of version 2. The command checks that.");
+  if (receipt.claim.version > 1 && receipt.claim.agent !== null) found.notes.push(`Whether this chain takes disputes of answers of version ${RULES[receipt.claim.version]}. The command checks that.`);
+  if (receipt.claim.steps) found.notes.push("The agent's calls of tools and their results, which it has added to the question. It has signed these steps, but only the command checks that they follow from each other, and names the results that nothing proves.");
   const mark = await markOf(async () => {
     const state = new ProvenState(light, await light.latest());
     Object.assign(found, await compareModel(state, receipt.claim, found), { agent: await compareAgent(state, receipt, found) });

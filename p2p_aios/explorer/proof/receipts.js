@@ -4,7 +4,9 @@ import { isSigned } from "./certificates.js";
 import { bytesToHex, hexToBytes, sha256, signingDigest, utf8ToBytes } from "./codec.js";
 import { ProofFault } from "./fault.js";
 
-const VERSION = 2;
+const VERSION = 4;
+/** The version of the answer, by that of its claim. Only a pretrained model has claims of version 3. */
+export const RULES = { 1: 1, 2: 2, 4: 3 };
 const INPUT_BYTES_MAX = 60 << 10;
 const PIXELS_BYTES_MAX = 3 << 19;
 const NAME_BYTES_MAX = 64;
@@ -15,12 +17,14 @@ const matches = (pattern) => (value) => typeof value === "string" && pattern.tes
 const hex = (bytes) => matches(new RegExp(`^[0-9a-f]{${2 * bytes}}$`));
 const whole = (least, most = Number.MAX_SAFE_INTEGER) => (value) => Number.isInteger(value) && least <= value && value <= most;
 const optional = (isFit) => (value) => value === null || isFit(value);
+const omissible = (isFit) => (value) => value === undefined || isFit(value);
+const areObjects = (value) => Array.isArray(value) && value.every(isObject);
 const isCid = matches(/^b[a-z2-7]{58}$/);
 
 /** Shapes have no limits, and trust the types of single values. A receipt comes from anybody. */
-const RECEIPT = { input: isObject, output: isObject, chain: hex(32), claim: isObject, signer: hex(33), signature: hex(64) };
+const RECEIPT = { input: isObject, output: isObject, chain: hex(32), claim: isObject, signer: hex(33), signature: hex(64), steps: omissible(areObjects) };
 const CLAIM = {
-  version: whole(1, VERSION),
+  version: (version) => Number.isInteger(version) && version in RULES,
   name: (name) => typeof name === "string" && utf8ToBytes(name).length <= NAME_BYTES_MAX,
   agent: optional(whole(1)),
   model: optional(whole(1)),
@@ -36,26 +40,32 @@ const CLAIM = {
   is_ai_generated: (mark) => typeof mark === "boolean",
 };
 const CLAIM_2 = { ...CLAIM, embedding: optional(isObject), base: (base) => base === null };
+const CLAIM_4 = { ...CLAIM_2, arithmetic: omissible(whole(1, 1)), steps: omissible(optional(hex(32))) };
 const RULE = { pooling: CLAIM.skill, tokens: whole(2, 1 << 20), normalizes: CLAIM.is_ai_generated };
+
+/** What may be a true receipt, but cannot be checked against a chain here. */
+export class UncheckableReceipt extends Error {}
 
 /**
  * {receipt, isWrapped, forgeries} of the JSON of a receipt, or of an answer that has it as `receipt`. There are no
- * forgeries if its signer has signed all of it. Throws ProofFault(`receipt_malformed`).
+ * forgeries if its signer has signed all of it. Throws ProofFault(`receipt_malformed`), or UncheckableReceipt.
  */
 export function readReceipt(shapes, text) {
   try {
     const value = parseStrictly(text);
     const isWrapped = isObject(value) && !("claim" in value);
-    const { proofs: _, ...receipt } = Object(isWrapped ? value.receipt : value);
+    const { proofs: _, ...receipt } = Object(isWrapped ? value.receipt ?? value.receipts?.[0] : value);
     if (!isObject(receipt.claim)) throw new Error("it needs the objects `claim`, `input` and `output`");
-    if (receipt.claim.base) throw new Error("no chain has its pretrained model, so check it with “aios verify answer --recompute”");
-    if (whole(VERSION + 1)(receipt.claim.version)) throw new Error("a newer AIOS has made it");
+    if (receipt.claim.base) throw new UncheckableReceipt("No chain has its pretrained model, so check it with “aios verify answer --recompute”.");
+    if (isWrapped && !value.receipt) throw new UncheckableReceipt("It has a list of receipts. Give one of them, or check all with “aios verify answer”.");
+    if (whole(VERSION + 1)(receipt.claim.version)) throw new UncheckableReceipt("A newer AIOS has made it.");
     checkFields(receipt, RECEIPT);
-    checkFields(receipt.claim, receipt.claim.version === 1 ? CLAIM : CLAIM_2);
+    checkFields(receipt.claim, { 1: CLAIM, 2: CLAIM_2 }[receipt.claim.version] ?? CLAIM_4);
     if (receipt.claim.embedding) checkFields(receipt.claim.embedding, RULE);
     if (receipt.claim.model === null && receipt.claim.task === null) throw new Error("it names neither a model nor a task");
     return { receipt, isWrapped, forgeries: findForgeries(shapes, receipt) };
   } catch (fault) {
+    if (fault instanceof UncheckableReceipt) throw fault;
     throw new ProofFault("receipt_malformed", explain(fault));
   }
 }
@@ -83,14 +93,16 @@ function checkFields(value, fields) {
   if (unfit !== undefined) throw new Error(`its \`${unfit}\` is missing or malformed`);
 }
 
-function findForgeries(shapes, { input, output, chain, claim, signer, signature }) {
+function findForgeries(shapes, { input, output, chain, claim, signer, signature, steps = [] }) {
   const [asked, answered] = [input, output].map((value) => utf8ToBytes(canonical(value)));
   if (asked.length > (Object.keys(input).join() === "pixels" ? PIXELS_BYTES_MAX : INPUT_BYTES_MAX)) throw new Error("its input is larger than an agent accepts");
-  const digest = signingDigest("answer", hexToBytes(chain), shapes.encode("AnswerClaim", { ...claim, version: 1, rules: claim.version }));
+  const digest = signingDigest("answer", hexToBytes(chain), shapes.encode("AnswerClaim", { ...claim, version: 1, rules: RULES[claim.version] }));
+  const stepsHash = steps.length > 0 ? bytesToHex(sha256(utf8ToBytes(canonical(steps)))) : null;
   return [
     !isSigned(signer, digest, signature) && "The signature is not that of the signer.",
     bytesToHex(sha256(asked)) !== claim.input && "The input is not the one that was signed.",
     bytesToHex(sha256(answered)) !== claim.output && "The output is not the one that was signed.",
+    stepsHash !== (claim.steps ?? null) && "The steps are not those that were signed.",
     !claim.is_ai_generated && "The mark that an AI made the answer is missing.",
   ].filter(Boolean);
 }
