@@ -35,7 +35,7 @@ def test_a_chat_asks_the_model_of_a_table(tmp_path, monkeypatch):
         no_node = Step(f"export AIOS_RPC=http://127.0.0.1:{closed.getsockname()[1]}")
         table = steps_of("researchers/fairness.md")[0]
         printed = follow(tmp_path, table, training, no_node, serving, *steps_in(section), calling)
-    assert "name='Oslo'" in printed
-    assert re.search(r'weather \{\s*"name": ?"Oslo"\s*\}\n.*8', printed)
+    assert "city='Oslo'" in printed
+    assert re.search(r'weather \{\s*"city": ?"Oslo"\s*\}\n.*8', printed)
     assert re.search(r'call.1 +loans \{ ?"age": ?39, ?"hours": ?40, ?"income": ?60', printed)
     assert "taken on trust" not in printed

@@ -97,6 +97,9 @@ def with_receipts(value) -> Iterator[dict]:
 
 def lasting(value, place=""):
     """What callers can rely on in a JSON value."""
+    if place.endswith(("/role/enum", "/finish_reason/enum")):
+        # Each value must stay. Only a request with tools meets the added ones.
+        return dict.fromkeys(value, True)
     if FREE.search(place):
         return type(value).__name__
     match value := opened(value):
