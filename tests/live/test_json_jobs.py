@@ -302,6 +302,7 @@ def test_the_client_of_openai_buys_batches_that_verify(node, net, aios, monkeypa
         file, nonce = api.upload(client, chats), node.wallet().nonce
         (id,) = set(pool.map(lambda _: api.order(client, file, api.CHAT), range(3)))
         wait_until(lambda: node.wallet().next_nonce > nonce)
+        wait_until(lambda: int(api.retrieve(client, id).aios["cost"]))  # a batch lags its job
         limit = sum(int(batch.aios["cost"]) for batch in client.batches.list())
         limit += int(embedded.aios["cost"]) * 3 // 2
         with node.crashed():
