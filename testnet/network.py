@@ -4,7 +4,7 @@
         await network.client.status()
 
 Both forms run the same folder. Usually a supervisor starts a process for each node and worker
-(`ensemble`). The other form is for studies, and starts none (`one_process`).
+(`ensemble`). The other form runs them in this process, for studies and jobs (`one_process`).
 """
 
 from collections.abc import AsyncIterator, Callable
@@ -89,7 +89,7 @@ async def open_local_network(
             layout = layout_at(spec.root)
         plan = spec.create(layout)
         if spec.is_one_process:
-            from testnet.one_process import run_in_process
+            from testnet.one_process.running import run_in_process
 
             await stack.enter_async_context(run_in_process(layout, plan))
         elif spec.is_kept:

@@ -4,7 +4,6 @@ import logging
 from collections.abc import AsyncIterator
 from contextlib import AsyncExitStack, asynccontextmanager, closing
 from pathlib import Path
-from typing import Final
 
 from p2p_aios.crypto.keys import format_address
 from p2p_aios.documents import find_dangling
@@ -40,7 +39,7 @@ from p2p_aios.node.work.cards import CardWork
 from p2p_aios.node.work.columns import StorageWork
 from p2p_aios.node.work.dispatcher import Dispatcher
 from p2p_aios.node.work.dormant import BitcoinWork
-from p2p_aios.node.work.gateway import Gateway, GatewayConfig, open_gateway
+from p2p_aios.node.work.gateway import GATEWAY_LOG, Gateway, GatewayConfig, open_gateway
 from p2p_aios.node.work.kinds import Kinds, make_tools
 from p2p_aios.node.work.revealed import WaitingReveals
 from p2p_aios.sdk.proofs import Trusted, trust_genesis
@@ -54,8 +53,6 @@ from p2p_aios.system.refusal import attempting
 from p2p_aios.system.sandbox.callfilter import is_available
 from p2p_aios.types.genesis import Genesis, chain_id
 from p2p_aios.units import Hash
-
-GATEWAY_LOG: Final = "gateway.log"
 
 log = logging.getLogger(__name__)
 

@@ -48,7 +48,12 @@ MEMORY: Final = Path("/dev/shm")
 IDLE_S: Final = 0.1
 """Time between two blocks of `Solo.run` while nothing is submitted."""
 
-NOBODY: Final[Any] = SimpleNamespace(gossip=None, host=None, peers=SimpleNamespace(connected=tuple))
+NOBODY: Final[Any] = SimpleNamespace(
+    gossip=None,
+    host=SimpleNamespace(is_connected=lambda _: False),
+    peers=SimpleNamespace(connected=tuple),
+    committee=SimpleNamespace(others=()),
+)
 """The network of a node that has no peers."""
 
 
@@ -72,6 +77,7 @@ class Solo(StoredBackend):
         self.finality = Finality(self.chain)
         self.finality.listen(lambda final, _: self.transactions.forget_finalized(final))
         self.finality.listen(self._publish)
+        self.blob_service = BlobService(self.chain, self.blobs, NOBODY)
         absent: Any = None
         # What `LocalNode` reads of `node.parts.Parts`, whose module loads libp2p and consensus.
         parts: Any = SimpleNamespace(
@@ -80,7 +86,7 @@ class Solo(StoredBackend):
             transactions=self.transactions,
             catchup=SyncDriver(self.chain, NOBODY, self.transactions, self.finality),
             finality=self.finality,
-            blobs=BlobService(self.chain, self.blobs, NOBODY),
+            blobs=self.blob_service,
             key=self.key,
             voting=None,
             gateway=None,

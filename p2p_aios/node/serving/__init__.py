@@ -5,7 +5,7 @@ in the process that votes, hostile clients could delay votes. So the node starts
 that serves HTTP and WebSocket. The child reads the final chain from disk. For everything else
 (`p2p_aios.rpc.chain.running`), it sends requests to the node over a socket (`messages`).
 
-- `process` starts the child and keeps it running.
+- `process` starts the child with its `settings`, and keeps it running.
 - `child_link` is the node's end of the socket.
 - `node_link` is the child's end. `sharing` combines its questions, and `running` answers them.
 - `__main__` is the program of the child.

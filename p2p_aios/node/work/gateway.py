@@ -42,6 +42,8 @@ from p2p_aios.types.gateway import (
 )
 from p2p_aios.units import Address, Cid
 
+GATEWAY_LOG: Final = "gateway.log"
+"""In the data folder of the node."""
 CALL_S: Final = 60.0
 """Time for one call, unless the caller sets another."""
 IN_FLIGHT_MAX: Final = 64

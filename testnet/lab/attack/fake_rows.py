@@ -4,6 +4,7 @@ import math
 import random
 from collections.abc import Sequence
 from contextlib import AbstractContextManager
+from functools import partial
 from unittest.mock import patch
 
 from compute.batch.parts import RowResult, decode_results, encode_results
@@ -11,8 +12,11 @@ from compute.contributor.batches.process import BatchProcess
 from p2p_aios.types.batches import BatchArguments
 
 
-def faking_rows(share: float) -> AbstractContextManager[object]:
-    """This share of each part, rounded up, gets the result of another row, which looks right."""
+def faking_rows(share: float, only: BatchProcess | None = None) -> AbstractContextManager[object]:
+    """Give this share of each part, rounded up, the result of another row, which looks right.
+
+    only: that of the one worker who lies. By default, all do.
+    """
     honest = BatchProcess.answer
 
     def answer(process: BatchProcess, arguments: BatchArguments, inputs: Sequence[bytes]) -> bytes:
@@ -22,4 +26,6 @@ def faking_rows(share: float) -> AbstractContextManager[object]:
             told[row] = next(fake for fake in fakes if fake != true[row])
         return encode_results(told)
 
+    if only is not None:
+        return patch.object(only, "answer", partial(answer, only))
     return patch.object(BatchProcess, "answer", answer)

@@ -1,19 +1,13 @@
-"""Runs the folder of a testnet inside this process: its one validator, and its sites of studies.
-
-Sites, ledger, RPC and proofs are those of every network. But there is no consensus, libp2p or Ray,
-and nobody judges learning tasks or jobs. A block is made as soon as its work is there.
-"""
+"""Starts and ends the parts of a network in one process."""
 
 import logging
 import subprocess
-import time
-from collections.abc import AsyncIterator, Iterator
+from collections.abc import AsyncIterator, Awaitable, Callable, Iterator
 from contextlib import asynccontextmanager, contextmanager
 from contextvars import Context
-from dataclasses import replace
 from functools import partial
 from pathlib import Path
-from typing import Any, BinaryIO, Final
+from typing import Any, Final
 
 import trio
 
@@ -22,10 +16,8 @@ from p2p_aios.codec.versions import SCHEMA_VERSION
 from p2p_aios.crypto.keystore import load_keystore
 from p2p_aios.errors import AiosError, first_error, invariant
 from p2p_aios.explorer.files import explorer_routes
-from p2p_aios.node.chain.candidate import Slot
 from p2p_aios.node.identity import load_genesis
 from p2p_aios.progress import ProgressEvent
-from p2p_aios.rpc.chain.history import prove_state
 from p2p_aios.rpc.config import RpcConfig
 from p2p_aios.rpc.jsonrpc.dispatch import CallDispatcher
 from p2p_aios.rpc.jsonrpc.registry import Service
@@ -35,15 +27,9 @@ from p2p_aios.solo.chain import Solo, open_solo
 from p2p_aios.system.children import public_environment
 from p2p_aios.system.shortcuts import Shortcut, offer_shortcut
 from p2p_aios.system.terminal import PlainFormatter
-from p2p_aios.types.proof import StateProof
-from p2p_aios.types.studies import AnswerStep, JoinStudy, OfferStudies, SignResult
-from p2p_aios.units import Cid, Height, Millis
 from testnet.folder.layout import SITE_FILE, Layout, NodePlan, Plan
+from testnet.one_process.chain import OnDemandChain
 
-IDLE_S: Final = 0.5
-"""Longest time between two blocks."""
-SHARED: Final = (OfferStudies, JoinStudy, AnswerStep, SignResult)
-"""What every site sends in turn."""
 LOGGERS: Final = (
     "compute.contributor",
     "compute.studies",
@@ -54,64 +40,90 @@ LOGGERS: Final = (
 """Those of sites and nodes."""
 
 
-class _StudyChain(Solo):
-    """A small chain for light studies. Its reads are quicker than a hand-over to a thread."""
+class ServiceTask:
+    """A task in the place of a process. It can be stopped, and started again."""
 
-    async def prove_state(self, key: bytes, height: Height | None) -> StateProof:
-        return self._prove(partial(prove_state, key=key), height)
+    def __init__(self, nursery: trio.Nursery, serve: Callable[..., Awaitable[None]]) -> None:
+        self._nursery, self._serve = nursery, serve
+        self._scope = trio.CancelScope()
+        self._running = trio.Lock()
 
-    async def open_blob(self, cid: Cid, fetched_bytes_max: int = 0) -> BinaryIO | None:
-        del fetched_bytes_max  # It has no peers.
-        path = self.blobs.lend(cid)
-        return None if path is None else self._open(path)
+    async def start(self) -> None:
+        """Start it, and wait until it is ready. Raises whatever keeps it from starting."""
+        await self._nursery.start(self._run)
 
-    def next_slot(self) -> Slot:
-        """Take the time of the clock, which a study's report names."""
-        now_ms = max(time.time_ns() // 10**6, self.chain.tip.timestamp_ms + 1)
-        return replace(super().next_slot(), timestamp_ms=Millis(now_ms))
+    async def stop(self) -> None:
+        """Cancel it, and wait until it has ended."""
+        self._scope.cancel()
+        async with self._running:
+            self._scope = trio.CancelScope()
 
-    async def run_for(self, sites: int) -> None:
-        """As `run`. But a step needs the answers of all sites, so they share a block."""
-        while True:
-            await self.finalize()
-            with trio.move_on_after(IDLE_S):
-                while not self._has_work(sites):
-                    self._news = trio.Event()
-                    await self._news.wait()
+    async def _run(self, task_status: Any = trio.TASK_STATUS_IGNORED) -> None:
+        async with self._running:
+            with self._scope:
+                await self._serve(task_status=task_status)
 
-    def _has_work(self, sites: int) -> bool:
-        waiting = self.waiting
-        return len(waiting) >= sites or any(
-            not isinstance(it.body.action, SHARED) for it in waiting
-        )
+
+class InProcessNetwork:
+    """The parts of a running network, for a caller that adds workers or causes faults."""
+
+    def __init__(
+        self, layout: Layout, chain: OnDemandChain, rpc: ServiceTask, nursery: trio.Nursery
+    ) -> None:
+        self.chain = chain
+        self.rpc = rpc
+        """The RPC of the node, with its job service."""
+        self._layout, self._nursery = layout, nursery
+        self._turn = trio.CapacityLimiter(1)  # Threads that contend for the GIL are slower.
+
+    def make_site(self, name: str) -> ServiceTask:
+        """Prepare the site or worker that has a folder of this name. It is not started yet."""
+        return ServiceTask(self._nursery, partial(_run_site, self._layout, name, self._turn))
 
 
 @asynccontextmanager
-async def run_in_process(layout: Layout, plan: Plan) -> AsyncIterator[None]:
-    """Run until the end of the block. The chain is not kept. Raises as `run_site`."""
+async def run_in_process(layout: Layout, plan: Plan) -> AsyncIterator[InProcessNetwork]:
+    """Run a testnet until the end of the block. The chain is not kept.
+
+    It runs jobs if the plan has `batches`. Raises as `run_site` and `run_duties`.
+    """
     invariant(len(plan.nodes) == 1 and plan.ray is None, "one process has one node and no Ray")
-    node, genesis = plan.nodes[0], load_genesis(layout.genesis_file)
-    key = load_keystore(layout.node(node.name) / "validator.pem", None)
+    folder, genesis = layout.node(plan.nodes[0].name), load_genesis(layout.genesis_file)
+    key = load_keystore(folder / "validator.pem", None)
     layout.home.mkdir(mode=0o700, exist_ok=True)
     try:
         with _removing_if_killed(layout), _logging_to(layout.log("network")):
             async with (
-                open_solo(genesis, key, _StudyChain, layout.node(node.name)) as solo,
+                open_solo(genesis, key, OnDemandChain, folder) as chain,
                 trio.open_nursery() as nursery,
             ):
-                await nursery.start(_serve, solo, node)
-                nursery.start_soon(solo.run_for, len(plan.workers))
-                ready = {worker.name: trio.Event() for worker in plan.workers}
-                turn = trio.CapacityLimiter(1)  # Threads that contend for the GIL are slower.
-                for name, event in ready.items():
-                    # The caller's context has its own settings of decimal and numpy.
-                    Context().run(nursery.start_soon, _run_site, layout, name, turn, event)
-                for event in ready.values():
-                    await event.wait()
-                yield
+                rpc = await _start_node(chain, folder, plan, nursery)
+                network = InProcessNetwork(layout, chain, rpc, nursery)
+                async with trio.open_nursery() as starting:
+                    for worker in plan.workers:
+                        # The caller's context has its own settings of decimal and numpy.
+                        Context().run(starting.start_soon, network.make_site(worker.name).start)
+                yield network
                 nursery.cancel_scope.cancel()
     except ExceptionGroup as group:
         raise first_error(group, AiosError, Exception) from None
+
+
+async def _start_node(
+    chain: OnDemandChain, folder: Path, plan: Plan, nursery: trio.Nursery
+) -> ServiceTask:
+    """Start what the plan needs of a node. Returns its RPC."""
+    if plan.batches is None:
+        nursery.start_soon(chain.run_for_studies, len(plan.workers))
+        rpc = ServiceTask(nursery, partial(_serve, chain, plan.nodes[0]))
+    else:
+        from testnet.one_process.jobs import run_duties, serve_jobs  # A study needs none of it.
+
+        nursery.start_soon(chain.run_for_jobs)
+        await nursery.start(run_duties, chain, folder / "config.toml")
+        rpc = ServiceTask(nursery, partial(serve_jobs, chain, folder / "config.toml"))
+    await rpc.start()
+    return rpc
 
 
 async def _serve(solo: Solo, node: NodePlan, task_status: Any = trio.TASK_STATUS_IGNORED) -> None:
@@ -123,13 +135,13 @@ async def _serve(solo: Solo, node: NodePlan, task_status: Any = trio.TASK_STATUS
 
 
 async def _run_site(
-    layout: Layout, name: str, turn: trio.CapacityLimiter, ready: trio.Event
+    layout: Layout, name: str, turn: trio.CapacityLimiter, task_status: Any
 ) -> None:
-    """A trial neither reads nor charges the privacy accounts of its user."""
+    """Run a site, which neither reads nor charges the privacy accounts of the user."""
 
     def hear(news: ProgressEvent) -> None:
         if news.event == "registered":
-            ready.set()
+            task_status.started()
 
     folder = layout.worker(name)
     config, key = read_site_config(folder / SITE_FILE), load_keystore(folder / "key.pem", None)
