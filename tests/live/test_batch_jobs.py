@@ -1,120 +1,79 @@
-"""`aios job run` with tiny models, on a node and on workers in processes of their own."""
+"""One journey for each way to buy work, on real processes. `tests/jobs` has all other cases.
 
+The validator and the first worker are those of `aios testnet up`, on Ray, and the node has TLS.
+Further workers are standalone.
+"""
+
+import base64
 import json
 import os
 import re
 import signal
 import subprocess
-import time
-from contextlib import ExitStack, chdir, contextmanager
-from dataclasses import astuple, replace
-from functools import partial
+from contextlib import contextmanager
+from dataclasses import replace
 from pathlib import Path
 
-import httpx
+import numpy as np
 import pyarrow.csv
-import pyarrow.parquet
 import pytest
 import trio
+from openai.types import CreateEmbeddingResponse
 
-from compute.batch.record import read_record
-from compute.sdk import batch_orders
-from compute.sdk.batch_journal import PartJournal
-from compute.sdk.batches import BatchTask, BatchTerms, open_batch
+from compute.sdk.trainings import FitOptions, open_training
 from p2p_aios.crypto.keys import format_address
-from p2p_aios.crypto.keystore import generate_key, load_keystore
-from p2p_aios.errors import Invalid, Unavailable
+from p2p_aios.crypto.keystore import generate_key
+from p2p_aios.ledger.compute.queries import ListJobs
+from p2p_aios.ledger.compute.trainings.queries import list_trainings
+from p2p_aios.node.serving.job_child import PROGRAM
 from p2p_aios.params import PRESETS
-from p2p_aios.sdk.blobs import Blobs
-from p2p_aios.sdk.transactions import Transactions
-from p2p_aios.system.children import python_command
-from p2p_aios.tables.s3 import local_copy, upload
-from p2p_aios.types.compute import JobKind, RetireWorker, WorkerCondition
-from p2p_aios.units import AIOS, Amount
+from p2p_aios.types.compute import JobKind, RetireWorker
+from p2p_aios.types.node_jobs import ENDED
+from p2p_aios.units import AIOS
+from testnet.ensemble.guests import joined
+from testnet.ensemble.processes import command_of, find_processes
 from testnet.ensemble.readiness import REGISTERED
+from testnet.faults import kept_down
 from testnet.folder.creation import Wish
-from testnet.folder.layout import read_token
+from testnet.network import addresses_of
 from testnet.standalone import make_batch_worker
-from tests.compute.batch.local_runs import ACTING, write_chats
-from tests.compute.export.training import TEST, export
-from tests.compute.pretrained.headed import write_classifier, write_reranker
-from tests.compute.pretrained.tiny import BERT, QWEN3, write_pretrained
-from tests.ledger.compute.test_batch_parts import part_order
+from tests.compute.contributor.planned_parts import OPTIONS, PART_MS, TABLE
+from tests.jobs.buying import WAIT_S_MAX, account, alice, ask, check_run, wait_until
+from tests.jobs.inputs import EMBED, write_inputs
+from tests.jobs.json_caller import API_KEY, JsonCaller, configure
+from tests.live import openai_batches as api
 from tests.live.manual import text_of
 from tests.live.standing_testnet import QUICK_BLOCKS, standing_testnet
-from tests.s3_server import bucket as bucket
-from tests.s3_server import s3_server as s3_server
+from tests.rpc.test_rpc_tls import secured
 
-pytestmark = pytest.mark.slow
+pytestmark = [pytest.mark.slow, pytest.mark.large]
 
-KEYS = [generate_key() for _ in range(3)]
-WAIT_S_MAX = 120
-EMBED = ("job", "run", "embed", "texts.csv", "--text", "text", "--model", "encoder", "--keep", "id")
-PREDICT = ("job", "run", "predict", "new.csv", "--model", "model")
-CHAT = ("job", "run", "chat", "prompts.jsonl", "--model", "decoder")
-ACT = ("job", "run", "chat", "acting.jsonl", "--model", "qwen")
-CLASSIFY = ("job", "run", "predict", "texts.csv", "--model", "classifier")
-RERANK = ("job", "run", "rerank", "pairs.csv", "--model", "reranker", "--text", "passage")
+KEYS = [generate_key() for _ in range(4)]
+"""Of the standalone workers, by their numbers."""
+ONE_EPOCH = replace(
+    PRESETS["fast"], block_interval_ms=QUICK_BLOCKS, epoch_blocks=12_000, challenge_blocks=24_000
+)
+"""Within the first epoch, no missed standing work can take a worker out of the draw."""
 
 
-def write_inputs():
-    texts = ["", "long " * 200, *(f"text {number}" for number in range(10))]
-    pyarrow.csv.write_csv(pyarrow.table({"id": range(12), "text": texts}), "texts.csv")
-    pyarrow.csv.write_csv(TEST, "new.csv")
-    with open("prompts.jsonl", "w") as file:
-        for text in "abc":
-            body = {"messages": [{"role": "user", "content": text}], "max_tokens": 3}
-            line = {"custom_id": text, "method": "POST", "url": "/v1/chat/completions"}
-            print(json.dumps(line | {"body": body}), file=file)
-        print("no JSON", file=file)
-
-
-@contextmanager
-def working(net, number, faked=0, ending=signal.SIGKILL):
-    """A registered worker, which gets a signal at the end."""
-    # Without standing work, which would make it silent at a time that no test chooses.
-    named = (net.layout, net.plan, number, KEYS[number])
-    spec = make_batch_worker(*named, faked=faked, kinds=(JobKind.EVALUATE,)).service.spec
-    with subprocess.Popen(spec.argv, env=spec.environment, stdout=subprocess.PIPE) as process:
-        try:
-            assert any(REGISTERED.encode() in line for line in process.stdout)
-            yield format_address(KEYS[number].address)
-        finally:
-            process.send_signal(ending)
-            (net.layout.worker(spec.name) / "key.pem").unlink()
-
-
-def wait_until(holds):
-    deadline_s = time.monotonic() + WAIT_S_MAX
-    while not holds():
-        assert time.monotonic() < deadline_s
-        time.sleep(0.3)
+def prepare(layout):
+    tls = secured(layout.root / "tls")
+    configure(layout, "rpc", tls_certificate=tls.tls_certificate, tls_key=tls.tls_key, niceness=0)
+    configure(layout, "jobs", api_keys=[API_KEY])
 
 
 @pytest.fixture(scope="module")
 def net(tmp_path_factory):
-    root = tmp_path_factory.mktemp("batches")
-    bases = (
-        write_pretrained(root / "encoder", BERT),
-        write_pretrained(root / "decoder"),
-        write_pretrained(root / "qwen", QWEN3 | {"max_position_embeddings": 2048}),
-        write_classifier(root / "classifier"),
-        write_reranker(root / "reranker"),
-    )
-    write_chats(root / "acting.jsonl", *ACTING.values())
-    (root / "pairs.csv").write_text("query,passage\na,abba\na,xyz\nb,\n")
-    export(root / "model")
-    with chdir(root):
-        write_inputs()
+    root = tmp_path_factory.mktemp("journeys")
     wish = Wish(
         nodes=1,
-        workers=0,
-        has_ray=False,
-        funds=tuple((key.address, Amount(1000 * AIOS)) for key in KEYS),
-        params=replace(PRESETS["fast"], block_interval_ms=QUICK_BLOCKS),
-        batches=tuple(map(str, bases)),
+        workers=1,
+        funds=tuple((key.address, 1000 * AIOS) for key in KEYS),
+        params=ONE_EPOCH,
+        batches=tuple(map(str, write_inputs(root))),
     )
-    with standing_testnet(root / ".testnet", wish) as standing, working(standing, 0):
+    with standing_testnet(root / ".testnet", wish, prepare=prepare) as standing:
+        assert not services(standing)
         yield standing
 
 
@@ -124,303 +83,157 @@ def aios(net, monkeypatch):
     return net.aios(Path("home").absolute())
 
 
-def ask(net, question):
-    async def run():
-        async with net.client() as client:
-            return await question(client)
-
-    return trio.run(run)
-
-
-def alice(net):
-    return load_keystore(net.layout.wallet("alice"), None)
+@pytest.fixture
+def node(net):
+    caller = JsonCaller(net, has_tls=True)
+    with caller.http:
+        wait_until(lambda: caller.call("job.results", id="00" * 32) == "unknown_job")
+        yield caller
 
 
-def account(net):
-    return ask(net, lambda client: client.account(alice(net).address))
-
-
-def refusal(aios, *words):
-    status, out, errors = aios.run(*words)
-    assert status != 0, out
-    return errors
-
-
-def check_run(net, aios, command, summary, before):
-    """The output is that of a local run, and the summary names all that was spent."""
-    out = Path(summary["out"])
-    aios(*command, "--local", "--overwrite", "-o", f"local{out.suffix}")
-    assert out.read_bytes() == Path(f"local{out.suffix}").read_bytes()
-    assert before.balance - account(net).balance == int(summary["paid"]) + int(summary["fees"])
+def services(net):
+    rows = find_processes(net.plan.id, "node-0")
+    return [row.id.pid for row in rows if PROGRAM in command_of(row.id.pid)]
 
 
 @contextmanager
-def interrupted(is_due):
-    """Ctrl-C comes as soon as the journal has noted such a part."""
-    note = PartJournal.note
-
-    def note_and_stop(journal, number, *results, **changes):
-        note(journal, number, *results, **changes)
-        if is_due(journal.parts[number]):
-            raise KeyboardInterrupt
-
-    with pytest.MonkeyPatch.context() as patch:
-        patch.setattr(PartJournal, "note", note_and_stop)
-        yield
-
-
-@pytest.mark.parametrize(
-    ("command", "out", "counts"),
-    [
-        (EMBED, "a.parquet", (12, 1, 1)),
-        (PREDICT, "a.csv", (120, 0, 0)),
-        (CHAT, "a.jsonl", (4, 1, 0)),
-        (ACT, "acted.jsonl", (5, 1, 0)),
-        (CLASSIFY, "classes.csv", (12, 1, 1)),
-        (RERANK, "scores.parquet", (3, 1, 0)),
-    ],
-)
-def test_workers_write_the_bytes_of_a_local_run(net, aios, command, out, counts):
-    before, summary = account(net), aios(*command, "-o", out, "--yes")
-    assert (summary["rows"], summary["bad_rows"], summary["cut_texts"]) == counts
-    assert summary["workers"] == [format_address(KEYS[0].address)]
-    aios("verify", "job", out, "--all")
-    job = read_record(out).parts[0].job.hex()
-    assert summary["unaudited_parts"] == bool(aios("job", "show", job)["code"])
-    assert aios("job", "wait", job)["kind"] == "batch"
-    assert command[2] in aios.run("job", "show", job)[1]
-
-    assert aios(*command, "-o", out) == summary
-    Path(out).write_text("edited")
-    assert "file_exists" in refusal(aios, *command, "-o", out)
-    assert aios(*command, "-o", out, "--overwrite") == summary
-    check_run(net, aios, command, summary, before)
-
-
-def test_the_node_buys_scores_classes_and_calls(net):
-    def call(method, **params):
-        request = {"jsonrpc": "2.0", "id": 1, "method": method, "params": params}
-        headers = {"authorization": f"Bearer {read_token(net.layout, net.plan)}"}
-        url = net.plan.nodes[0].url
-        answer = httpx.post(url, json=request, headers=headers, timeout=60, trust_env=False).json()
-        assert "result" in answer, answer
-        return answer["result"]
-
-    def buy(task, model, row):
-        id = call("job.run", task=task, model=model, rows=[row])["id"]
-        wait_until(lambda: call("job.results", id=id)["state"] in ("done", "failed"))
-        job = call("job.results", id=id)
-        assert job["error"] is None
-        return job["rows"][0]
-
-    assert 0 < buy("rerank", "reranker", {"query": "a", "document": "b"})["score"] < 1
-    assert buy("predict", "classifier", {"text": "a"})["prediction"]
-    response = buy("chat", "qwen", json.loads(ACTING["forced"]))["response"]
-    (called,) = response["body"]["choices"][0]["message"]["tool_calls"]
-    assert [*json.loads(called["function"]["arguments"])] == ["z", "a"]
-
-
-def test_nothing_leaves_before_the_user_agrees(net, aios, monkeypatch):
-    before = account(net)
-    monkeypatch.setattr(Blobs, "put", lambda *_: pytest.fail("a blob was sent"))
-    write_pretrained(Path("other"), BERT | {"num_hidden_layers": 1})
-    aios("key", "new", "poor", "--no-passphrase")
-    told = refusal(aios, *PREDICT, "-o", "b.csv", "--price", "1")
-    for words in ("Rows: 120", "about 0.1", "Everybody can read", "weights", "batch_unconfirmed"):
-        assert words in told
-    assert "gains nothing" not in told
-    assert "gains nothing" in refusal(aios, *PREDICT, "-o", "b.csv", "--price", "0.01")
-    for words, *line in (
-        ("output_is_input", *PREDICT, "-o", "./new.csv", "--overwrite"),
-        ("file_exists", *PREDICT, "-o", "texts.csv"),
-        ("funds_insufficient", *PREDICT, "-o", "b.csv", "--key", "poor"),
-        ("lower --price", *PREDICT, "-o", "b.csv", "--price", "9000"),
-        ("--window must be", *PREDICT, "-o", "b.csv", "--window", "1"),
-        ("--allow-batch", *EMBED[:4], "--model", "other", "-o", "b.csv"),
-    ):
-        assert words in refusal(aios, *line, "--yes")
-    with open_batch(BatchTask.PREDICT, "new.csv", "model", "b.csv"):
-        assert "account_busy" in refusal(aios, *PREDICT, "-o", "b.csv", "--yes")
-    assert account(net).next_nonce == before.next_nonce
-    assert not [*Path().glob("b.csv*")]
-
-
-def test_interruptions_pay_no_part_twice(net, aios, monkeypatch):
-    before, line = account(net), (*PREDICT, "-o", "c.csv", "--part-rows", "20", "--yes")
-    with interrupted(lambda part: part.signed):
-        assert "Repeat the command" in refusal(aios, *line)
-    assert account(net).next_nonce == before.nonce
-    assert "batch_differs" in refusal(aios, *EMBED, "-o", "c.csv", "--yes")
-
-    command = python_command("p2p_aios.cli.main", *line)
-    with subprocess.Popen(command, env=os.environ | aios.variables) as process:
+def working(net, number):
+    """Run the process of a registered standalone worker, which retires at the end."""
+    # Without standing work, which would make it silent at a time that no test chooses.
+    named = (net.layout, net.plan, number, KEYS[number])
+    spec = make_batch_worker(*named, kinds=(JobKind.EVALUATE,)).service.spec
+    with subprocess.Popen(spec.argv, env=spec.environment, stdout=subprocess.PIPE) as process:
         try:
-            wait_until(lambda: account(net).next_nonce >= before.nonce + 2)
+            assert any(REGISTERED.encode() in line for line in process.stdout)
+            yield process
         finally:
             process.kill()
-
-    async def lose_answer(*arguments):
-        await submit(*arguments)
-        raise Unavailable("node_unreachable", "the answer is lost")
-
-    submit = Transactions.submit
-    monkeypatch.setattr(Transactions, "submit", lose_answer)
-    summary = aios(*line)
-    assert account(net).nonce - before.nonce == summary["parts"] == 6
-    check_run(net, aios, PREDICT, summary, before)
+            ask(net, lambda client: client.send_and_wait(KEYS[number], RetireWorker()))
 
 
-def test_a_lost_output_is_bought_again_but_not_for_ever(net, aios, monkeypatch):
-    async def find_nothing(*_):
-        return None
-
-    before, line = account(net), (*PREDICT, "-o", "d.csv", "--yes")
-    with monkeypatch.context() as patch:
-        patch.setattr(Blobs, "find", find_nothing)
-        patch.setattr(batch_orders, "PATIENCE_S", 0)
-        errors = refusal(aios, *line)
-    assert "3 times in vain" in errors
-    assert "part 1 must be ordered again" in errors
-    summary = aios(*line)
-    assert 4 * int(summary["repeated_cost"]) == 3 * int(summary["paid"])
-    check_run(net, aios, PREDICT, summary, before)
+def test_workers_write_the_bytes_of_a_local_run(net, aios):
+    before, summary = account(net), aios(*EMBED, "-o", "a.parquet", "--yes")
+    assert (summary["rows"], summary["bad_rows"], summary["unaudited_parts"]) == (12, 1, 0)
+    assert summary["workers"] == [*map(format_address, addresses_of(net.layout, net.plan))]
+    aios("verify", "job", "a.parquet", "--all")
+    check_run(net, aios, EMBED, summary, before)
 
 
-def test_who_delivers_an_undecodable_output_gets_no_further_part(net, aios, monkeypatch):
-    async def find_rubbish(*_):
-        return b"rubbish"
+def test_the_curl_lines_of_the_manual_give_a_result_that_verifies(node, aios):
+    def curl(line, id=""):
+        line = line.replace("sentence-transformers/all-MiniLM-L6-v2", "encoder").replace("ID", id)
+        environment = {"PATH": os.environ["PATH"]} | aios.variables
+        return subprocess.check_output(["sh", "-c", line], env=environment)
 
-    before = account(net)
-    monkeypatch.setattr(Blobs, "find", find_rubbish)
-    assert "except those that have cheated" in refusal(aios, *PREDICT, "-o", "g.csv", "--yes")
-    assert account(net).next_nonce == before.nonce + 1
-    assert not Path("g.csv").exists()
+    pages = text_of("computing/jobs.md") + text_of("reference/jobs.md")
+    run, results, upload, fetch = re.findall(r"^curl .*(?:\n  .*)*", pages, re.M)
+    id = json.loads(curl(run))["result"]["id"]
+    assert node.end(id) == json.loads(curl(results, id))["result"]
+    assert aios("verify", "job", id)["repeated"] == 1
 
-
-def test_both_files_can_lie_in_s3(aios, bucket):
-    upload(Path("new.csv"), f"{bucket}/new.csv")
-    line = (*PREDICT[:3], f"{bucket}/new.csv", *PREDICT[4:], "-o")
-    assert "output_is_input" in refusal(aios, *line, f"{bucket}/new.csv", "--overwrite")
-    assert aios(*line, f"{bucket}/out.csv", "--yes") == aios(*line, f"{bucket}/out.csv")
-    aios(*PREDICT, "--local", "-o", "h.csv")
-    with local_copy(f"{bucket}/out.csv") as out:
-        assert out.read_bytes() == Path("h.csv").read_bytes()
-
-
-def test_the_programs_of_the_manual_get_the_same_vectors(aios, monkeypatch):
-    monkeypatch.setenv("AIOS_RPC", aios.variables["AIOS_RPC"])
-    page, names = text_of("computing/jobs.md") + text_of("reference/jobs.md"), {}
-    for program in re.findall(r"```python\n(.*?)```", page, re.S):
-        exec(program.replace("sentence-transformers/all-MiniLM-L6-v2", "encoder"), names)
-    written = pyarrow.parquet.ParquetFile("vectors.parquet").read()["embedding"].to_pylist()
-    assert [*map(list, names["vectors"])] == written[2:4]
+    job = node.end(node.start(file=json.loads(curl(upload))["cid"]))
+    curl(fetch, job["id"])
+    assert aios("verify", "job", "output.jsonl", "--input", "input")["rows"] == 12
+    aios("job", "run", "embed", "texts.csv", "--model", "encoder", "--local", "-o", "local.jsonl")
+    assert Path("output.jsonl").read_bytes() == Path("local.jsonl").read_bytes()
+    assert job["rows"] == [*map(json.loads, Path("local.jsonl").read_bytes().splitlines())]
+    for offset, following in ((0, 5), (5, 10), (10, None), (99, None)):
+        page = node.call("job.results", id=job["id"], offset=offset, limit=5)
+        assert (page["rows"], page["next"]) == (job["rows"][offset : offset + 5], following)
 
 
-def test_a_running_batch_is_cancelled_and_its_output_is_free_again(net, aios):
-    before, line = account(net), (*PREDICT, "-o", "i.csv", "--part-rows", "1", "--yes")
-    assert "unknown_job" in refusal(aios, "job", "cancel", "i.csv")
-    command = python_command("p2p_aios.cli.main", *line)
-    with subprocess.Popen(command, env=os.environ | aios.variables, stderr=subprocess.PIPE) as run:
-        try:
-            wait_until(lambda: account(net).nonce > before.nonce)
-            ended = aios("job", "cancel", "i.csv")
-            assert b"job_cancelled" in run.stderr.read()
-        finally:
-            run.kill()
-    assert before.balance - account(net).balance == int(ended["paid"]) + int(ended["fees"])
-    assert (aios("job", "cancel", "i.csv"), ended["locked"]) == (ended, "0")
-    assert "batch_unconfirmed" in refusal(aios, *EMBED, "-o", "i.csv")
+def test_the_client_of_openai_buys_batches_that_verify(node, net, aios, monkeypatch):
+    monkeypatch.setenv("OPENAI_BASE_URL", f"{net.plan.nodes[0].url}/v1")
+    monkeypatch.setenv("OPENAI_API_KEY", API_KEY["key"])
+    aios = replace(aios, variables=aios.variables | {"AIOS_TOKEN": API_KEY["key"]})
+    texts = api.request("a", input="a") + api.request("blank", input=" ")
+    Path("requests.jsonl").write_bytes(
+        texts + api.request("b", input=["a"], encoding_format="base64")
+    )
+    before, names = node.wallet(), {}
+    exec(re.search("```python\n(.*?)```", text_of("reference/batch-api.md"), re.S)[1], names)
+    with names["client"] as client:
+        embedded = api.retrieve(client, names["batch"].id)
+        assert embedded.request_counts.to_dict() == {"total": 3, "completed": 2, "failed": 1}
+        lines = api.lines_of(client, embedded.output_file_id)
+        plain = CreateEmbeddingResponse.model_validate(lines["a"]["response"]["body"])
+        packed = base64.b64decode(lines["b"]["response"]["body"]["data"][0]["embedding"])
+        assert packed == np.array(plain.data[0].embedding, "<f4").tobytes()
+        verify = "verify", "job", embedded.aios["job"], "--input", "requests.jsonl"
+        assert aios(*verify, "--downloaded", "results.jsonl")["verified"]
+        Path("results.jsonl").write_text(Path("results.jsonl").read_text().replace("0.", "1.", 1))
+        assert aios.run(*verify, "--downloaded", "results.jsonl")[0] == 1
+    assert before.balance - node.wallet().balance == int(embedded.aios["cost"])
 
 
-def test_an_interrupted_batch_is_cancelled_and_can_still_go_on(net, aios):
-    before, line = account(net), (*PREDICT, "-o", "j.csv", "--part-rows", "60", "--yes")
-    with interrupted(lambda part: part.signed):
-        refusal(aios, *line)
-    other = str(net.layout.wallet("bob"))
-    assert "not_submitter" in refusal(aios, "job", "cancel", "j.csv", "--key", other)
-    assert aios("job", "cancel", "j.csv")["locked"] == "0"
-    check_run(net, aios, PREDICT, aios(*line), before)
+async def until_seated(client, guest):
+    while not any(
+        training.seat_of(guest.key.address)
+        for training in await client.read(list_trainings, ListJobs())
+    ):
+        await trio.sleep(0.1)
 
 
-def test_a_job_without_a_worker_is_cancelled_by_its_id(net, aios):
-    order = part_order()
-    id = ask(net, lambda client: client.sender(alice(net)).send(order))
-    ask(net, lambda client: client.wait(id))
-    before, ended = account(net), aios("job", "cancel", id.hex())
-    assert (ended["paid"], int(ended["returned"])) == ("0", order.payment)
-    assert account(net).balance - before.balance == order.payment - int(ended["fees"])
-    assert "job_cancelled" in refusal(aios, "job", "wait", id.hex())
+async def train_with_faults(net, training, events):
+    """A liar gets a seat. Its successor is killed at work, and starts again."""
+
+    async def disturb():
+        await until_seated(client, liar)
+        async with joined(client, [successor]):
+            await until_seated(client, successor)
+            successor.kill()
+            successor.service.spec.hold.unlink()
+            await trio.sleep_forever()
+
+    liar, successor = (
+        make_batch_worker(net.layout, net.plan, n, KEYS[n], faked, kinds=(JobKind.EVALUATE,))
+        for n, faked in enumerate((1, 0))
+    )
+    with trio.fail_after(WAIT_S_MAX):
+        async with net.client() as client, joined(client, [liar]), trio.open_nursery() as nursery:
+            nursery.start_soon(disturb)
+            summary = await training.run(client, alice(net), on_progress=events.append)
+            bonded = {worker.address for worker in await client.workers() if worker.bond}
+            nursery.cancel_scope.cancel()
+    assert successor.service.restarts == 1
+    return summary, bonded
+
+
+def test_a_liar_alone_loses_its_bond_and_a_killed_worker_goes_on(net, tmp_path):
+    pyarrow.csv.write_csv(TABLE, source := tmp_path / "rows.csv")
+    with open_training(source, tmp_path / "local", OPTIONS, part_ms=PART_MS) as training:
+        local, events = training.run_here(), []
+    with open_training(source, tmp_path / "bought", OPTIONS, part_ms=PART_MS) as training:
+        summary, bonded = trio.run(train_with_faults, net, training, events)
+    assert (summary.state, summary.struck) == (local.state, (KEYS[0].address,))
+    assert set(summary.workers) == bonded == {*addresses_of(net.layout, net.plan), KEYS[1].address}
+    assert [news.event for news in events].count("struck") == 1
+    assert net.layout.log(net.plan.workers[0].name).read_text().count("passed and paid") >= 1
+    assert "has lost its bond" in net.layout.log("batch-0").read_text()
+
+
+def test_ctrl_c_lets_a_worker_report_its_stop(net, capfd):
+    with working(net, 2) as process:
+        process.send_signal(signal.SIGINT)
+        process.wait(WAIT_S_MAX)
+    assert "this worker is off" in capfd.readouterr().err
 
 
 @pytest.mark.usefixtures("aios")
-def test_batches_of_one_key_run_at_once_and_each_order_is_approved(net):
-    before, key, batches, approved = account(net), alice(net), [], []
+def test_a_training_and_a_json_job_outlast_a_crash_of_the_node(net, node, monkeypatch):
+    monkeypatch.setattr("compute.sdk.training_orders.PATIENCE_S", WAIT_S_MAX)
+    before, jobs, options = node.wallet(), [], FitOptions(label="price")
 
-    def refuse(*_):
-        raise Invalid("funds_insufficient", "over the limit")
+    def crash_once(event):
+        if event.event == "ordered" and not jobs:
+            jobs.append(node.start(rows=["a"]))
+            with kept_down(net.layout, "node-0"):
+                wait_until(lambda: not services(net))
+            slow.send_signal(signal.SIGCONT)
 
-    def approve(payment, fee):
-        assert sum(sum(astuple(batch.cost())) for batch in batches) >= 0.99 * sum(approved)
-        approved.append(payment + fee)
-
-    async def run(client):
-        with pytest.raises(Invalid, match="over the limit"):
-            await batches[0].run(client, key, approve=refuse)
-        async with trio.open_nursery() as nursery:
-            for batch in batches:
-                terms = BatchTerms(part_rows=60)
-                nursery.start_soon(partial(batch.run, client, key, terms, approve=approve))
-
-    with ExitStack() as stack:
-        for name in "klmn":
-            chosen = batches[0].chosen if batches else None
-            opening = open_batch(
-                BatchTask.PREDICT, "new.csv", "model", f"{name}.csv", chosen=chosen
-            )
-            batches.append(stack.enter_context(opening))
-        ask(net, run)
-        spent = sum(sum(astuple(batch.cost())) for batch in batches)
-    assert before.balance - account(net).balance == spent <= sum(approved)
-    assert account(net).nonce - before.nonce == len(approved) == 8
-    assert len({Path(f"{name}.csv").read_bytes() for name in "klmn"}) == 1
-
-
-def test_a_stopped_worker_is_not_counted_and_a_killed_ones_parts_go_to_another(net, aios):
-    def is_stopped():
-        workers = ask(net, lambda client: client.workers())
-        return WorkerCondition.STOPPED in {worker.condition for worker in workers}
-
-    with working(net, 1, ending=signal.SIGINT):
-        assert not is_stopped()
-    wait_until(is_stopped)
-    wait_until(lambda: "Workers: 1" in refusal(aios, *PREDICT, "-o", "e.csv"))
-    with working(net, 1):
-        assert not is_stopped()
-        before = account(net)
-    try:
-        summary = aios(*PREDICT, "-o", "e.csv", "--part-rows", "20", "--window", "24", "--yes")
-    finally:
-        ask(net, lambda client: client.send_and_wait(KEYS[1], RetireWorker()))
-    jobs = ask(net, lambda client: client.jobs(is_closed=True))
-    assert any(KEYS[1].address in job.missed for job in jobs)
-    assert (len(summary["workers"]), summary["repeated_parts"]) == (1, 0)
-    check_run(net, aios, PREDICT, summary, before)
-
-
-def test_a_liars_earlier_parts_are_done_again(net, aios):
-    line = (*PREDICT, "-o", "f.csv", "--yes")
-    with working(net, 2):
-        # Its first start is slow. The other worker must not finish the next batch meanwhile.
-        assert aios(*PREDICT, "-o", "warm.csv", "--yes")["parts"] == 2
-        before = account(net)
-        with interrupted(lambda part: part.is_fetched and part.worker == KEYS[2].address):
-            refusal(aios, *line, "--part-rows", "6")
-    with working(net, 2, faked=1) as liar:
-        summary = aios(*line)
-    assert summary["struck"] == [liar]
-    assert liar not in summary["workers"]
-    assert summary["repeated_parts"] > 0
-    each = int(summary["paid"]) // (summary["parts"] + summary["repeated_parts"])
-    assert int(summary["repeated_cost"]) == summary["repeated_parts"] * each
-    check_run(net, aios, PREDICT, summary, before)
-    aios("verify", "job", "f.csv", "--all")
+    with working(net, 3) as slow, open_training("houses.csv", "patient", options) as training:
+        slow.send_signal(signal.SIGSTOP)
+        summary = ask(net, lambda client: training.run(client, alice(net), on_progress=crash_once))
+        wait_until((net.layout.node("node-0") / "data/jobs" / jobs[0] / ENDED).exists)  # no call
+    assert (summary.parts, len(summary.workers)) == (1, 2)
+    assert (node.end(jobs[0])["state"], node.wallet().nonce) == ("done", before.nonce + 1)

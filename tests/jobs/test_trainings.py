@@ -1,4 +1,4 @@
-"""Buying trainings at a real node with two workers: by the command, the SDK and `job.run`."""
+"""Buying trainings from two workers: by the command, the SDK and `job.run`."""
 
 import json
 import os
@@ -8,75 +8,41 @@ import shutil
 import signal
 import subprocess
 from concurrent.futures import ThreadPoolExecutor
-from contextlib import ExitStack, contextmanager
-from functools import partial
+from contextlib import ExitStack, suppress
 from pathlib import Path
-from random import Random
 
 import pytest
 
 from compute.sdk import trainings
 from compute.sdk.trainings import FitOptions, open_training
+from p2p_aios.node.serving.job_child import PROGRAM
 from p2p_aios.sdk.blobs import Blobs
 from p2p_aios.units import AIOS
-from testnet.faults import kept_down
+from testnet.ensemble.processes import command_of
 from tests.compute.pretrained.tiny import BERT, write_pretrained
+from tests.jobs.buying import account, alice, ask, interrupted, patch_buyer, refusal, wait_until
+from tests.jobs.inputs import TRAIN
+from tests.jobs.json_caller import configure
 from tests.live.manual import first_missing, steps_of, text_of
-from tests.live.test_batch_jobs import account, alice, ask, interrupted, refusal, wait_until
-from tests.live.test_batch_jobs import aios as aios
-from tests.live.test_json_jobs import JsonCaller, configure, services
-from tests.live.training_network import training_network, working
 
-pytestmark = pytest.mark.slow
+pytestmark = [pytest.mark.slow, pytest.mark.usefixtures("worker")]
 
 PAGE = "computing/training.md"
-TRAIN = ("job", "run", "train", "houses.csv", "--label", "price")
-
-
-def write_houses(folder):
-    chance, lines = Random(1), ["area,rooms,price"]
-    for _ in range(200):
-        area, rooms = chance.uniform(30, 200), chance.randint(1, 7)
-        lines.append(f"{area:.1f},{rooms},{3 * area + 9 * rooms + chance.gauss(0, 60):.1f}")
-    (folder / "houses.csv").write_text("\n".join(lines))
-    (folder / "new.csv").write_text("area,rooms\n120,4\n")
-
-
-@pytest.fixture(scope="module")
-def net(tmp_path_factory):
-    write_houses(root := tmp_path_factory.mktemp("trainings"))
-    tickets = (f"{word} {number},{word}\n" for number in range(40) for word in ("card", "loan"))
-    (root / "tickets.csv").write_text("text,topic\n" + "".join(tickets))
-    bases, limit = (
-        [write_pretrained(root / "encoder", BERT)],
-        partial(configure, section="jobs", limit="5"),
-    )
-    with training_network(root, bases, workers=0, prepare=limit) as standing:
-        yield standing
 
 
 @pytest.fixture(scope="module", autouse=True)
-def worker(net):
-    """The process of one of the two."""
-    with working(net, 0, 1) as (first, _):
-        yield first
+def partner(net):
+    """The second worker."""
+    with net.working() as started:
+        yield started
 
 
-@contextmanager
-def paused(worker):
-    """Meanwhile no part can pass."""
-    worker.send_signal(signal.SIGSTOP)
-    try:
-        yield
-    finally:
-        worker.send_signal(signal.SIGCONT)
-
-
-@pytest.fixture
-def node(net):
-    caller = JsonCaller(net, has_tls=False)
-    with caller.http:
-        yield caller
+@pytest.fixture(scope="module", autouse=True)
+def houses(net):
+    """Give the node a low limit, and `new.csv` a house, as the guide expects."""
+    with net.rpc_down():
+        configure(net.layout, "jobs", limit="5")
+    (net.layout.root.parent / "new.csv").write_text("area,rooms\n120,4\n")
 
 
 @pytest.fixture
@@ -90,13 +56,23 @@ def three_parts(monkeypatch):
     monkeypatch.setattr(trainings, "plan_training", plan_short_parts)
 
 
+def find_job_service(net):
+    """Find its process by its working folder."""
+    folder = (net.layout.node("node-0") / "data/jobs").resolve()
+    for process in Path("/proc").glob("[0-9]*"):
+        with suppress(OSError):
+            if (process / "cwd").readlink() == folder and PROGRAM in command_of(int(process.name)):
+                return int(process.name)
+    pytest.fail("the job service does not run")
+
+
 def events_of(aios, *words):
     status, out, errors = aios.run("--json", *words)
     assert status == 0, errors
     return [*map(json.loads, out.splitlines())]
 
 
-def test_the_guide_buys_the_model_of_a_local_run(net, aios, monkeypatch):
+def test_the_guide_buys_the_model_of_a_local_run(net, aios):
     before, printed = account(net), ""
     for step in steps_of(PAGE, "Train on a table"):
         for program, *words in map(shlex.split, step.commands.splitlines()):
@@ -111,7 +87,6 @@ def test_the_guide_buys_the_model_of_a_local_run(net, aios, monkeypatch):
     assert 0.9 < spent / AIOS / float(re.search(r"at most (\S+) AIOS", printed)[1]) <= 1
 
     # The program has another output, and so no journal. It finds the trainings on the chain.
-    monkeypatch.setenv("AIOS_RPC", aios.variables["AIOS_RPC"])
     exec(re.search(r"```python\n(.*?)```", text_of(PAGE), re.S)[1], names := {})
     assert before.balance - account(net).balance == spent
     *parts, done = events_of(aios, *TRAIN, "--search", "4", "-o", "model", "--overwrite")
@@ -123,7 +98,7 @@ def test_the_guide_buys_the_model_of_a_local_run(net, aios, monkeypatch):
 
 def test_nothing_leaves_before_the_user_agrees(net, aios, monkeypatch):
     before, line = account(net), (*TRAIN, "--seed", "1", "-o", "refused")
-    monkeypatch.setattr(Blobs, "put", lambda *_: pytest.fail("a blob was sent"))
+    patch_buyer(monkeypatch, Blobs, "put", lambda *_: pytest.fail("a blob was sent"))
     aios("key", "new", "poor", "--no-passphrase")
     assert "batch_unconfirmed" in refusal(aios, *line)
     assert "model_folder_taken" in refusal(aios, *TRAIN, "-o", "houses.csv", "--overwrite")
@@ -156,7 +131,7 @@ def test_a_training_is_interrupted_and_cancelled_and_pays_each_part_once(net, ai
     assert "training_differs" in refusal(aios, *line, "--seed", "2")
     assert "not_submitter" in refusal(aios, "job", "cancel", "m", "--key", net.layout.wallet("bob"))
 
-    with paused(worker):
+    with worker.paused():
         assert int(aios("job", "cancel", "m", "--timeout", "0")["locked"]) == 6 * AIOS // 10
         (listed,) = aios("job", "list", "--trainings")
         shown = aios.run("job", "list")[1]
@@ -180,11 +155,11 @@ def test_the_curl_lines_train_across_a_crash_and_predict(net, node, aios, worker
 
     upload, train, fetch, predict = re.findall(r"^curl .*(?:\n  .*)*", text_of(PAGE), re.M)
     before, cid = node.wallet(), curl(upload)["cid"]
-    with paused(worker):
+    with worker.paused():
         id = curl(train, cid=cid)["result"]["id"]
         wait_until(lambda: node.call("training.list"))
         reserved = int(node.call("job.results", id=id)["cost"])
-        os.kill(*services(net), signal.SIGKILL)
+        os.kill(find_job_service(net), signal.SIGKILL)
     wait_until(lambda: node.call("job.results", id=id) != "jobs_interrupted")
     job = node.end(id)
     assert (job["state"], job["progress"]) == ("done", {"done": 1, "total": 1})
@@ -212,7 +187,7 @@ def test_a_node_refuses_bad_trainings_and_cancels_all_trials(net, node, worker):
     job = node.end(node.call("job.run", **train, options=dear)["id"])
     assert (job["error"]["code"], job["cost"]) == ("jobs_limit_reached", "0")
 
-    with ThreadPoolExecutor() as pool, paused(worker):
+    with ThreadPoolExecutor() as pool, worker.paused():
         id = node.call("job.run", **train, options={"label": "price", "search": 2})["id"]
         wait_until(lambda: len(node.call("training.list")) == 2)
         pool.submit(node.call, "job.cancel", id=id)
@@ -245,7 +220,7 @@ def test_cancelling_stops_a_running_command(net, aios, node, worker):
         with open_training("houses.csv", "stopped", FitOptions(label="price", seed=5)) as training:
             ask(net, lambda client: training.run(client, alice(net)))
 
-    with ThreadPoolExecutor() as pool, paused(worker):
+    with ThreadPoolExecutor() as pool, worker.paused():
         running = pool.submit(buy)
         wait_until(lambda: node.call("training.list"))
         aios("job", "cancel", "stopped", "--timeout", "0")
@@ -253,10 +228,14 @@ def test_cancelling_stops_a_running_command(net, aios, node, worker):
     assert aios("job", "cancel", "stopped")["locked"] == "0"
 
 
-def test_a_late_worker_is_named_and_the_refund_explained(net, aios, worker):
+def test_a_late_worker_is_named_and_the_refund_explained(net, node, aios, worker):
     window = ask(net, lambda client: client.params()).reveal_blocks_min
-    with paused(worker):
-        told = refusal(aios, *TRAIN, "--seed", "3", "--window", str(window), "-o", "late", "--yes")
+    line = (*TRAIN, "--seed", "3", "--window", window, "-o", "late", "--yes")
+    with ThreadPoolExecutor() as pool, worker.paused():
+        buying = pool.submit(refusal, aios, *line)
+        wait_until(lambda: buying.done() or node.call("training.list"))
+        net.advance_until(lambda: not node.call("training.list"))
+        told = buying.result()
     for words in ("was late", "job_refunded", "longer --window", "Paid so far: 0.0"):
         assert words in told
 
@@ -269,11 +248,25 @@ def test_a_run_waits_for_a_slow_worker_and_a_lost_node(net, worker, monkeypatch)
 
     def crash_once(event):
         if "until block" in event.text and not crashes:
-            crashes.append(faults.enter_context(kept_down(net.layout, "node-0")))
+            crashes.append(faults.enter_context(net.rpc_down()))
         elif "trying again" in event.text and crashes:
             faults.close()
 
     with ExitStack() as faults, open_training("houses.csv", "patient", options) as training:
-        faults.enter_context(paused(worker))
+        faults.enter_context(worker.paused())
         summary = ask(net, lambda client: training.run(client, alice(net), on_progress=crash_once))
     assert (len(crashes), summary.parts, len(summary.workers)) == (1, 1, 2)
+
+
+def test_a_liar_alone_loses_its_bond_and_another_worker_takes_its_seat(net, aios, worker, partner):
+    line = (*TRAIN, "--seed", "6", "-o", "disputed", "--yes")
+    partner.stop()  # so that the liar is drawn
+    with ThreadPoolExecutor() as pool, net.working() as liar, liar.lying():
+        try:
+            buying = pool.submit(aios, *line)
+            wait_until(lambda: not liar.has_bond)
+        finally:
+            partner.start()
+        done = buying.result()
+    assert (done["struck"], worker.has_bond, partner.has_bond) == ([liar.name], True, True)
+    assert aios(*line, "--local", "--overwrite")["state"] == done["state"]
