@@ -52,14 +52,16 @@ lock-release commit="HEAD":
     echo "$lock" > "tests/releases/surface-$name.txt"
     echo "wrote tests/releases/surface-$name.txt"
 
-# Write tests/releases/data/COMMIT: what a release stores, and all later ones must open. Needs PyTorch
-freeze-release commit="HEAD":
+# Write tests/releases/data/COMMIT: what a release stores, and all later ones must open. `same` is left out
+freeze-release commit="HEAD" *same:
     #!/usr/bin/env bash
     set -euo pipefail
     name=$(git rev-parse --short=7 --verify {{ quote(commit + "^{commit}") }})
     data=tests/releases/data/$name
     [ -z "$(git ls-files "$data")" ] || { echo "$data is frozen already" >&2; exit 1; }
-    for maker in freezing trained studied; do
+    {{ bin }}/python -m tests.releases.old_program "$name" tests.releases.freezing "$data" {{ same }}
+    for maker in trained studied bought; do
+        [[ " {{ same }} " != *" $maker "* ]] || continue
         {{ bin }}/python -m tests.releases.old_program "$name" "tests.releases.$maker" "$data"
     done
     echo "wrote $data"

@@ -2,6 +2,6 @@
 
 from p2p_aios.system.clashes import warn_of_clash
 
-__version__ = "0.13.1"
+__version__ = "0.14.0"
 
 warn_of_clash()

@@ -3,7 +3,8 @@
     python -m tests.releases.old_client ERRAND TESTNET URL [NAME=VALUE ...]
 
 It prints what it has found as JSON. It must not use anything that the release did not have, except
-in `use_second_schema` and with `version=2`: these are written against release 0.12.0.
+in `use_second_schema` and with `version=2`: these are written against release 0.12.0. The same
+holds for `use_fourth_schema` and `version=4`, and release 0.13.1.
 """
 
 import io
@@ -55,6 +56,7 @@ READING_OF_SECOND = (
     *("contract list", "contract show 1", "gov status", "gov list", "gov show 1"),
     *("fairness list", "model list", "agent list"),
 )
+READING_OF_FOURTH = ("job show {training}", "study list", "worker list --sites")
 CONTRACT = """(module
   (import "aios_v1" "storage_write" (func $write (param i32 i32 i32 i32)))
   (memory (export "memory") 1)
@@ -144,9 +146,34 @@ class User:
             await governance.submit_proposal(client, validator, "Pay", price, timeout_s=WAIT_S_MAX)
         return {"contract": format_address(keeper.address), "wasm": wasm.hex()}
 
+    def use_fourth_schema(self, token):
+        """Order a training that finds no workers, and cancel it. Then do the same as JSON."""
+        return trio.run(self._use_fourth_schema, token)
+
+    async def _use_fourth_schema(self, token):
+        from p2p_aios.sdk.earnings import read_totals
+        from p2p_aios.sdk.node_jobs import cancel_node_job
+        from p2p_aios.types.compute import CancelJob
+        from p2p_aios.types.node_jobs import JobTicket
+        from p2p_aios.types.trainings import SubmitTraining, TrainingWork, training_id
+
+        async with Client(self.url, token, checked=self.genesis) as client:
+            work = TrainingWork(await client.put_blob(b"a"), (await client.put_blob(b"b"),), 2)
+            id = training_id(self.alice.address, work)
+            for action in (SubmitTraining(work, 10**7, 20), CancelJob(id)):
+                await client.send_and_wait(self.alice, action, timeout_s=WAIT_S_MAX)
+            rows = [{"x": number, "y": "ab"[number % 2]} for number in range(60)]
+            order = {"task": "train", "rows": rows, "options": {"label": "y"}}
+            ticket = await client.request("job.run", JobTicket, **order)
+            ended = await cancel_node_job(client, ticket.id, WAIT_S_MAX)
+            assert (ended.state.is_open, ended.cost) == (False, 0), ended
+            assert (await read_totals(client)).workers == ()
+        return {"training": id.hex()}
+
     def read(self, height, payment, task=NOTHING, job=NOTHING, version=1, **made):
         """Answers about the chain at one height. Those with proofs must be the same."""
         ids = {"learn": task, "job": job, "payment": payment, "version": int(version), "made": made}
+        ids["training"] = made.pop("training", NOTHING)
         plain, proven = (
             trio.run(self._read, checked, int(height), ids) for checked in (None, self.genesis)
         )
@@ -222,6 +249,7 @@ class User:
         """The JSON of commands that read. Then they run again, and demand proofs."""
         lines = READING + (READING_OF_WORK if "task" in names else ())
         lines += READING_OF_SECOND if int(version) > 1 else ()
+        lines += READING_OF_FOURTH if int(version) > 3 else ()
         names["bob"] = format_address(self.bob.address)
         printed = {line: self._command(line.format(**names)) for line in lines}
         checkpoint = self.testnet / "checkpoint.json"

@@ -18,6 +18,8 @@ def pack(folder: Path, archive: Path) -> None:
         member.uid, member.gid, member.uname, member.gname = 0, 0, "", ""
         return member
 
+    for spare in folder.rglob("log.spare"):  # random bytes, which a site makes anew
+        spare.unlink()
     files = (it for it in folder.rglob("*") if it.is_file() and not any(map(it.match, CHARGED)))
     naming = [file for file in files if os.fsencode(folder) in file.read_bytes()]
     assert not naming, naming

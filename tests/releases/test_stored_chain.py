@@ -19,9 +19,10 @@ from p2p_aios.types.learning_events import RoundSettled, TaskFinished
 from p2p_aios.types.storage import StorageProven
 from tests.releases.freezing.answers import read_blocks
 from tests.releases.freezing.commands import aios
-from tests.releases.freezing.frozen import RELEASES, REPORT, Frozen, thaw
+from tests.releases.freezing.frozen import ANSWERS, RELEASES, REPORT, Frozen, thaw
 from tests.releases.freezing.jobs import deliver
 from tests.releases.freezing.stage import Stage, open_live
+from tests.releases.packing import missing
 
 EVENTS_ABSENT = {"UpdateMissed", "AllowancePaid"}
 """The first needs blocks that are too full for a revealed update. The second needs a private
@@ -97,13 +98,18 @@ async def test_a_node_goes_on_with_the_folder(frozen: Frozen, tmp_path: Path) ->
     its archive on the storage network, if the release has made one."""
     facts, copy = frozen.facts, tmp_path / "report.bin"
     archive = f"--archive {facts['archive']}" if "archive" in facts else ""
+    # With a backup, `test_stored_nodes` compares what commands print.
+    printed = (
+        frozen.answers["printed"] if (frozen.folder / ANSWERS).exists() and not archive else {}
+    )
     async with open_live(frozen.config) as stage:
         stage.blobs.pin_all(list(stage.blobs), 10**9)  # on a slow machine, uploads would expire
         await finish_and_count(frozen, stage)
         await deliver(stage, bytes.fromhex(facts["job"]))
         assert stage.seen(JobSettled)
         await stage.until(lambda: stage.seen(StorageProven))
-        repeated, supply, _, _, dataset, history, replay = await aios(
+        *told, repeated, supply, _, _, dataset, history, replay = await aios(
+            *printed,
             f"verify round --task {facts['task']} --round {facts['settled_round']}",
             "verify supply --checkpoint checkpoint.json",
             f"storage get {facts['object']} --out ../report.bin",
@@ -114,6 +120,7 @@ async def test_a_node_goes_on_with_the_folder(frozen: Frozen, tmp_path: Path) ->
             url=stage.url,
             folder=frozen.folder,
         )
+    assert missing(printed, dict(zip(printed, told, strict=True)), are_values_compared=False) == []
     assert repeated["verified"]
     assert repeated["result"] == {"metrics": [], "tallies": [], **facts["settled_result"]}
     assert supply["supply_ok"]

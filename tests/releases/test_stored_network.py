@@ -54,7 +54,7 @@ def nearly(result):
 
 
 def test_the_archives_are_there():
-    assert "4e71361" in network.RELEASES
+    assert {"4e71361", "381bba5"} <= set(network.RELEASES)
 
 
 def test_rules_requests_and_logs_are_listed_as_they_were(said):
@@ -91,7 +91,9 @@ def test_the_open_study_ends_with_the_right_result_and_needs_no_further_approval
 
 
 def test_the_open_batch_ends_and_pays_no_part_twice(said):
-    assert len(said["thawed"]["jobs"]) == 2
+    assert len(said["thawed"]["jobs"]) == (2 if network.has_batches() else 0)
+    if not network.has_batches():
+        return  # `bought` has those of this release.
     summary = aios(RESEARCHER, f"{BATCH} -o open.csv")
     assert (summary["parts"], summary["audited_parts"], summary["repeated_parts"]) == (5, 5, 0)
     assert Path("open.csv").read_text() == Path("done.csv").read_text()

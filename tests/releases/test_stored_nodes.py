@@ -12,13 +12,13 @@ from p2p_aios.types.learning_events import RoundSettled
 from tests.live.aios_here import AiosHere
 from tests.releases.freezing.answers import read_events
 from tests.releases.freezing.commands import aios
-from tests.releases.freezing.frozen import LATER_RELEASES, REPORT, thaw
+from tests.releases.freezing.frozen import REPORT, releases_with, thaw
 from tests.releases.freezing.operators import OBSERVERS, configure, read_tip
 from tests.releases.freezing.stage import open_live
 from tests.releases.packing import missing
 
 
-@pytest.fixture(params=LATER_RELEASES)
+@pytest.fixture(params=releases_with("tips"))
 def frozen(request, tmp_path, monkeypatch):
     monkeypatch.chdir(tmp_path)
     return thaw(tmp_path, request.param)

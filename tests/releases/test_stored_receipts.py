@@ -30,7 +30,7 @@ FREE = re.compile(
 )
 """Places where only the type must stay: what differs between two hubs, sentences for people,
 what changes in a receipt if the output gains a field, and whether the hub has kept a response."""
-DRAWN_ID = re.compile(r"(chatcmpl-|embd-|resp_|msg_)[0-9a-f]+")
+DRAWN_ID = re.compile(r"(chatcmpl-|embd-|resp_|msg_|rerank-|call_|fc_)[0-9a-f]+")
 REFUSAL = re.compile(r"([a-z]+(?:_[a-z]+)+): .*")
 
 

@@ -7,53 +7,68 @@ from pathlib import Path
 
 import pytest
 
+from compute.studies.folder import read_study
 from compute.verify.study import verify_study
 from p2p_aios import study
 from p2p_aios.cli.main import main
 from tests.releases.packing import missing
+from tests.releases.studied.answers import serving
 from tests.releases.studied.results import RELEASES, unpacked
 from tests.releases.surface.lock import parse_lock
+from tests.releases.test_stored_receipts import lasting
+from tests.releases.trained.hub import call
 from tests.releases.trained.user import aios
 from tests.releases.trained.uses import run_command
 
 pytestmark = pytest.mark.xdist_group("stored studies")
 
-STUDIES = {
-    **{kind: kind for kind in ("describe", "regress", "survival", "score", "flower")},
-    **dict.fromkeys(("trees", "linear"), "train"),
-    "private": "train-private",
-    "head": "train-head",
-    "network": "fedavg",
+STUDIES = (
+    *("describe", "regress", "survival", "score", "flower"),
+    *("trees", "linear", "private", "head", "network"),
+)
+STATISTICS = ("mixed", "meta", "propensity", "competing")
+FOLDERS = {
+    "4e71361": (*STUDIES, "adapted", "batches"),
+    "381bba5": (*STUDIES, *STATISTICS, "adapted", "fitted", "tuned", "batches"),
 }
-"""The kind of each folder."""
-SENTENCES = ("unchecked", "figures", "warnings")
+SENTENCES = ("checked", "unchecked", "figures", "warnings")
 """Fields for people, whose words may change."""
 
 
 @pytest.fixture(scope="module", params=RELEASES)
-def said(request, tmp_path_factory):
-    with unpacked(request.param, tmp_path_factory.mktemp("studies")) as said:
+def release(request):
+    return request.param
+
+
+@pytest.fixture(scope="module")
+def said(release, tmp_path_factory):
+    with unpacked(release, tmp_path_factory.mktemp("studies")) as said:
         yield said
 
 
-def test_there_is_a_folder_of_each_kind(said):
-    lock = parse_lock(Path(__file__).with_name("surface-4e71361.txt").read_text())
-    kinds = {version.split()[0] for version in lock.sections["stored algorithms of studies"]}
-    assert set(STUDIES.values()) == kinds
-    assert said["commands"].keys() == {*STUDIES, "adapted", "batches"}
+def test_there_is_a_folder_of_each_kind_in_its_newest_version(release, said):
+    lock = parse_lock(Path(__file__).with_name(f"surface-{release}.txt").read_text())
+    newest = dict(map(str.split, lock.sections["stored algorithms of studies"]))
+    kinds = (read_study(Path("models", name)).agreement.spec.kind for name in STUDIES)
+    assert {kind.name: str(kind.version) for kind in kinds} == newest
+    assert said["commands"].keys() == set(FOLDERS[release])
 
 
 def test_the_archives_are_there():
-    assert "4e71361" in RELEASES
+    assert sorted(FOLDERS) == RELEASES
 
 
-@pytest.mark.parametrize("name", [*STUDIES, "adapted", "batches"])
+@pytest.mark.parametrize(
+    ("release", "name"),
+    [(it, name) for it in FOLDERS for name in FOLDERS[it]],
+    indirect=["release"],
+)
 def test_the_commands_verify_and_predict_as_they_did(said, name):
     """With its key, each step of a study is repeated, and must give the sites' commitments."""
     for line, then in said["commands"][name].items():
-        lasting = {field: then["said"][field] for field in then["said"] if field not in SENTENCES}
+        kept = {field: then["said"][field] for field in then["said"] if field not in SENTENCES}
         now = run_command(line)
-        assert missing(then | {"said": lasting}, now) == [], (f"aios {line}", now["said"])
+        assert missing(then | {"said": kept}, now) == [], (f"aios {line}", now["said"])
         assert "--key-file" not in line or now["said"]["steps"] > 0
 
 
@@ -62,6 +77,7 @@ def test_a_program_verifies_a_folder():
     assert study.verify("models/regress", key_file="keys/regress").steps > 0
 
 
+@pytest.mark.parametrize("release", ["4e71361"], indirect=True)
 @pytest.mark.parametrize("name", STUDIES)
 @pytest.mark.usefixtures("said")
 def test_earlier_words_are_named_and_hide_no_changed_figure(name, tmp_path):
@@ -74,6 +90,7 @@ def test_earlier_words_are_named_and_hide_no_changed_figure(name, tmp_path):
     assert "report.html does not follow" in difference
 
 
+@pytest.mark.parametrize("release", ["4e71361"], indirect=True)
 @pytest.mark.parametrize("name", ["linear", "private", "trees"])
 @pytest.mark.usefixtures("said")
 def test_the_wrong_importances_of_a_linear_model_are_called_wrong(name, capsys):
@@ -89,3 +106,17 @@ def test_each_answer_is_calculated_again(said):
         Path("answer.json").write_text(json.dumps(answer["body"]))
         verdict = aios(f"verify answer answer.json --recompute --model {answer['model']}")
         assert (verdict["verified"], verdict["recomputed"]) == (True, True), kind
+        if steps := answer["body"].get("receipt", {}).get("steps"):
+            assert len(verdict["on_trust"]) == sum("answer" not in step for step in steps), verdict
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("release", ["381bba5"], indirect=True)
+def test_a_hub_with_the_file_of_tools_answers_as_that_of_the_release(said):
+    new = re.compile("schema|tools|steps|ranking|classifier|chat: ")
+    answers = {kind: answer for kind, answer in said["answers"].items() if new.search(kind)}
+    assert answers["steps"]["body"]["receipt"]["steps"][0]["answer"]
+    with serving({answer["model"] for answer in answers.values()}) as client:
+        for kind, then in answers.items():
+            now = call(client, then["path"], then["request"])["body"]
+            assert missing(lasting(then["body"]), lasting(now)) == [], kind

@@ -1,4 +1,4 @@
-"""The words on which the folders and the open studies of 0.13.0 rely are still known.
+"""The words on which the folders and the open studies of each release rely are still known.
 
 The stored folders show only some sentences. So these tests read the texts in the release's source.
 They notice a text that is gone from `compute.studies`, but not one that has moved within it.
@@ -11,6 +11,7 @@ from functools import reduce
 from pathlib import Path
 
 import pytest
+from packaging.version import Version
 
 from compute.verify.legacy.wordings import WORDINGS
 from tests.releases.old_program import share_release
@@ -18,13 +19,21 @@ from tests.sources import python_files
 
 pytestmark = pytest.mark.xdist_group("stored wording")
 
-PAGES = ("reports/*.py", "folder.py", "model_folder.py", "cohort.py", "differences.py")
+RELEASES = {"0.13.0": "4e71361", "0.13.1": "381bba5"}
+PAGES = (
+    *("reports/*.py", "*report*.py", "folder.py", "model_folder.py", "cohort.py"),
+    "differences.py",
+)
 SIGNED = (
     *("algorithms/*.py", "census.py", "levels.py", "newton.py", "follow_up.py", "assessing.py"),
     *("folds.py", "boosting.py", "preparing.py", "linear.py", "scores.py", "choosing.py"),
-    *("labels.py", "usable.py"),
+    *("labels.py", "usable.py", "kinds/*/algorithm*.py", "quality/*.py"),
+    *("conducting.py", "numerals.py", "strategy.py", "fitting.py", "kinds/survival/c*.py"),
+    *("episodes.py", "classes.py", "meta/tables.py", "own_fit.py", "balance.py", "weights.py"),
+    *("categories.py", "estimates.py", "outcome.py", "robust.py", "comparison.py", "left_out.py"),
+    "shortcuts.py",
 )
-"""The files of the release that put warnings and reasons into results."""
+"""The files of the releases that put warnings and reasons into results."""
 PASSING = re.compile(
     r"Invalid|require|invariant|why|\w*damaged|compare_texts|parse_where|_WhereParser"
     r"|find_algorithm|ALGORITHM|\w*(disclos|DISCLOS)\w*"
@@ -54,9 +63,14 @@ def _texts(node: ast.AST) -> Iterator[str]:
         yield from _texts(child)
 
 
+@pytest.fixture(scope="module", params=RELEASES)
+def release(request):
+    return request.param
+
+
 @pytest.fixture(scope="module")
-def then(tmp_path_factory):
-    source = share_release("4e71361", tmp_path_factory).source
+def then(release, tmp_path_factory):
+    source = share_release(RELEASES[release], tmp_path_factory).source
     return list(source.glob("compute/studies/**/*.py"))
 
 
@@ -65,16 +79,18 @@ def today():
     return "\n".join(read_texts(python_files("compute/studies")))
 
 
-def test_each_reworded_phrase_of_a_report_is_listed(then, today):
+def test_each_reworded_phrase_of_a_report_is_listed(release, then, today):
     texts = read_texts(path for path in then if any(map(path.match, PAGES)))
-    assert [text for text in texts if text not in today], "without the list, some are lost"
-    restored = reduce(lambda text, wording: wording.restore(text), WORDINGS, today)
+    wordings = [wording for wording in WORDINGS if Version(wording.release) >= Version(release)]
+    assert not wordings or any(text not in today for text in texts), "else no list is needed"
+    restored = reduce(lambda text, wording: wording.restore(text), wordings, today)
     lost = sorted(text for text in texts if text not in restored)
     assert lost == [], "add the changed phrases to compute/verify/legacy/wordings.py"
 
 
 def test_the_sentences_that_sites_sign_keep_their_words(then, today):
-    texts = read_texts(path for path in then if any(map(path.match, SIGNED)))
+    signing = (path for path in then if any(map(path.match, SIGNED)))
+    texts = read_texts(path for path in signing if not path.match("*report.py"))
     assert "The linear model was still improving at its last step." in texts
     lost = sorted(text for text in texts if text not in today)
     assert lost == [], "sites of two releases must sign the same bytes: reword these in the report"

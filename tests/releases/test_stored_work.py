@@ -1,4 +1,4 @@
-"""What was open when a release stopped can be finished: a masked task, a proposal, a deposit."""
+"""What was open when a release stopped can be finished: tasks, trainings, proposals, deposits."""
 
 from contextlib import AsyncExitStack
 
@@ -17,21 +17,23 @@ from p2p_aios.types.learning_events import RoundSettled, TaskFinished
 from p2p_aios.types.masking import MaskStep
 from p2p_aios.types.privacy import cost_of
 from p2p_aios.types.proposals import TreasurySpent
+from p2p_aios.types.trainings import TrainingEnded
 from p2p_aios.units import AIOS
 from tests.ledger.agents.entries import PRICE, collection
 from tests.releases.freezing.agents import HONEST
 from tests.releases.freezing.clinics import CLINICS, ROUNDS, contributing
 from tests.releases.freezing.commands import aios
-from tests.releases.freezing.frozen import LATER_RELEASES, thaw
+from tests.releases.freezing.frozen import LATER_RELEASES, releases_with, thaw
 from tests.releases.freezing.learning import ALICE, BOB
 from tests.releases.freezing.stage import open_live
+from tests.releases.freezing.trainings import Training
 from tests.releases.old_program import TODAY, share_release
 
-pytestmark = pytest.mark.parametrize("release", LATER_RELEASES)
 TASK_S_MAX = 150
 
 
 @pytest.mark.slow
+@pytest.mark.parametrize("release", releases_with("masked_task"))
 async def test_contributors_of_both_programs_finish_the_masked_task(release, tmp_path_factory):
     """At today's node. Two were upgraded: one before it has shared its seeds, and one after."""
     frozen = thaw(tmp_path_factory.mktemp("masked") / "frozen", release)
@@ -61,6 +63,21 @@ async def test_contributors_of_both_programs_finish_the_masked_task(release, tmp
     assert [told["verified"] for told in checked] == [True] * ROUNDS, "the release agrees"
 
 
+@pytest.mark.parametrize("release", releases_with("training"))
+async def test_the_training_passes_with_the_seal_of_the_release(release, tmp_path):
+    frozen = thaw(tmp_path, release)
+    async with frozen.scripted() as stage:
+        training = Training(stage, bytes.fromhex(frozen.facts["training"]))
+        before = training.record
+        assert sum(seat.seal is not None for seat in before.seats) == 1
+        for _ in range(before.order.work.parts):
+            await training.pass_part()
+        assert stage.seen(TrainingEnded) == [TrainingEnded(training.id, BOB.address, 0, None)]
+        assert training.record.paid == before.escrow
+        assert audit_supply(stage.chain.store.state_items()).is_sound
+
+
+@pytest.mark.parametrize("release", LATER_RELEASES)
 async def test_the_proposal_is_executed_and_the_deposit_pays(release, tmp_path):
     async with thaw(tmp_path, release).scripted() as stage:
         await stage.do((BOB, ExecuteProposal(stage.ask(get_dao).proposals, 10**6, ())))

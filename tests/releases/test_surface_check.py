@@ -1,11 +1,17 @@
-"""The check of the surface sees each kind of break in a small program, and lets growth pass."""
+"""The check of the surface sees each kind of break in a small program, and lets growth pass.
 
+What the describer must search for is taken out of a real release.
+"""
+
+import shutil
 import sys
+from pathlib import Path
 from types import ModuleType
 
 import pytest
 import typer
 
+from tests.releases.old_program import Program, share_release
 from tests.releases.surface.encodings import Shapes
 from tests.releases.surface.interfaces import describe_command, describe_method, describe_settings
 from tests.releases.surface.lock import Surface, explain, find_breaches, format_lock, parse_lock
@@ -111,6 +117,44 @@ IMPORTED = (f"{MODULE}:visit", f"{MODULE}:Butler")
 ONE, TWO = 'Chapter("hall", 1, rules=(Rule(Greet, None),)', 'Chapter("yard", 1),'
 LEAVING = 'Chapter("yard", 1), Chapter("yard", 2, rules=(Rule(Leave, None),)),'
 GESTURES = "Wave | Nod, Variants({1: Wave, 2: Nod})"
+
+JOBS, API, HUB = "p2p_aios/types/node_jobs.py", "compute/service/batch_api", "compute/hub"
+RENAMINGS = (
+    ("p2p_aios/rpc/methods/node_jobs.py", "job.cancel", "rpc job.cancel"),
+    (JOBS, "request_id", "rpc job.run"),
+    (JOBS, "trials", "record JobResults"),
+    (JOBS, "output.jsonl", "http files of a job"),
+    ("compute/fitting/options.py", "lora_rank", "record FitOptions"),
+    ("compute/batch/columns.py", "probability_", "http words of the rows of jobs"),
+    ("compute/batch/writing.py", "is_cut", "http words of the rows of jobs"),
+    ("compute/batch/chats.py", "status_code", "http fields of the rows of jobs"),
+    ("p2p_aios/rpc/batch_api.py", "/cancel", "http routes"),
+    (f"{API}/calls.py", "completion_window", "http parameters of the Batch API"),
+    (f"{API}/calls.py", "has_more", "http fields of the Batch API"),
+    (f"{API}/shelf.py", "created_at", "http fields of the Batch API"),
+    (f"{API}/batches.py", "output_file_id", "http fields of the Batch API"),
+    (f"{API}/batches.py", "finalizing", "http words of the Batch API"),
+    (f"{HUB}/protocols/rerank.py", "/v2/rerank", "http routes of a hub"),
+    (f"{HUB}/protocols/rerank.py", "return_documents", "http parameters of rankings"),
+    ("compute/answers/rankings.py", "relevance_score", "http fields of rankings"),
+    (f"{HUB}/acting/file.py", "secret_env", "settings of tools with a command"),
+    (f"{HUB}/acting/file.py", "tool_seconds", "settings of tools with the highest limits"),
+    ("compute/contributor/config.py", "left_out", "settings of a site [data]"),
+)
+"""A file of 0.13.1, a name in it, and the section that must notice if that name is lost."""
+DESCRIBING = """
+from compute.fitting.options import FitOptions
+from tests.releases.surface import describe, interfaces as it
+
+shapes = it.Shapes()
+shapes.name(FitOptions)
+sections = {f"rpc {name}": it.describe_method(it.METHODS[name], shapes) for name in it.METHODS}
+sections["http routes"] = it.listing(it.list_routes(it.NODE))
+sections["http routes of a hub"] = it.listing(it.list_routes(it.HUB))
+sections |= describe.describe_plain_json({}) | describe.describe_owner_files(shapes)
+print(describe.format_lock(describe.Surface(4, sections | shapes.sections)), end="")
+"""
+"""Only these sections, because the others need all modules."""
 
 
 def surface_of(text, schema):
@@ -243,6 +287,7 @@ def test_a_released_version_of_a_chapter_cannot_grow(old, new, complaint):
         ("record FeaturesDocument", "0: version int(1..1)", "0: version int(1..2)", True),
         ("record FeaturesDocument", "0: version int(1..1)", "0: version int(2..2)", False),
         ("record FeaturesDocument", "4: clip int(1..127)", "4: clip int(1..255)", False),
+        ("record TrainingRecipe", "0: version int(1..1)", "0: version int(1..2)", True),
         ("record AnswerClaim", "0: version int(1..1)", "0: version int(1..2)", False),
         ("machine functions of aios_v1", "fail", "fail\n    random", False),
         ("rules with numbers", "SEAT = 48", "SEAT = 48\n    SEAT_2 = 64", True),
@@ -252,6 +297,21 @@ def test_a_released_version_of_a_chapter_cannot_grow(old, new, complaint):
 def test_what_may_grow_depends_on_who_reads_it(heading, old, new, is_kept):
     lock, today = (parse_lock(f"schema 2\n{heading}\n    {entries}") for entries in (old, new))
     assert (list(find_breaches(lock, today)) == []) == is_kept
+
+
+@pytest.mark.slow
+def test_a_lost_name_of_jobs_rankings_tools_or_sites_is_noticed(tmp_path, tmp_path_factory):
+    shared = share_release("381bba5", tmp_path_factory).source
+    unfinished = shutil.ignore_patterns("*.pyc.*")  # Another test may be compiling it.
+    program = Program(shutil.copytree(shared, tmp_path / "changed", ignore=unfinished))
+    for path, name, _ in RENAMINGS:
+        file = program.source / path
+        file.write_text(file.read_text().replace(name, f"{name}x"))
+    lock = parse_lock(Path(__file__).with_name("surface-381bba5.txt").read_text())
+    breaches = list(find_breaches(lock, parse_lock(program.run("-c", DESCRIBING))))
+    for _, name, heading in RENAMINGS:
+        told = explain([breach for breach in breaches if breach.heading == heading])
+        assert name in told or "`is read: no`" in told, (name, heading)
 
 
 def test_after_the_next_release_its_marks_and_defaults_are_fixed_and_its_version_is_used_up():

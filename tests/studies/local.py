@@ -104,7 +104,7 @@ def check_version(name, algorithm, settings, frames, is_exact=True, **options):
     is_exact: false if the sites train in float32, so that today's totals depend on the machine."""
     course, steps = trace(algorithm, settings, frames, **options)
     totals, expected = VECTORS / f"{name}.totals.z", VECTORS / f"{name}.json"
-    if os.environ.get("AIOS_WRITE_VECTORS") and algorithm.kind.version > 1:
+    if os.environ.get("AIOS_WRITE_VECTORS") and not is_released(algorithm.kind):
         totals.parent.mkdir(exist_ok=True)
         totals.write_bytes(zlib.compress(json.dumps([total for _, total in steps]).encode()))
         expected.write_text(outcome_of(course))
@@ -115,6 +115,11 @@ def check_version(name, algorithm, settings, frames, is_exact=True, **options):
     for table in again.result.tables if is_exact else ():
         today, stored = (frame_of(each.result, table) for each in (course, again))
         pd.testing.assert_frame_equal(today, stored, rtol=1e-7)
+
+
+def is_released(kind):
+    locks = Path(__file__).parents[1].glob("releases/surface-*.txt")
+    return any(f"\n    {kind.name} {kind.version}: " in lock.read_text() for lock in locks)
 
 
 def outcome_of(course):

@@ -1,10 +1,11 @@
-"""Freezes what a node and its users store: `python -m tests.releases.freezing FOLDER`.
+"""Freezes what a node and its users store: `python -m tests.releases.freezing FOLDER [SAME ...]`.
 
 It writes `stored.tar.xz` and `stored.json` into FOLDER. `frozen` says what is in them. First a
 script makes a chain with every action (`story`). Then a real node goes on with it, while users,
 contributors and operators run the commands that leave files behind.
 
-`just freeze-release` runs it with the source of a release.
+`just freeze-release` runs it with the source of a release. SAME names what that stores as an
+earlier one did, and what is therefore left out: `operators`, `clinics`.
 """
 
 import json
@@ -29,7 +30,7 @@ from p2p_aios.rpc.accounts.histories import AccountHistories
 from p2p_aios.types.storage import StorageProven
 from testnet.folder.creation import Wish, create
 from testnet.folder.layout import layout_at
-from tests.releases.freezing import answers, clinics, frozen, jobs, operators
+from tests.releases.freezing import answers, clinics, frozen, jobs, operators, trainings
 from tests.releases.freezing.commands import HOME, ON_LOOPBACK, aios
 from tests.releases.freezing.mistakes import MistakenStage
 from tests.releases.freezing.rounds import COLUMNS, Round, make_rows
@@ -150,7 +151,7 @@ async def write_histories(chain) -> None:
         nursery.cancel_scope.cancel()
 
 
-async def make_all() -> dict:
+async def make_all(same: list[str]) -> dict:
     await make_node()
     write_inputs()
     async with open_scripted(CONFIG, kind=MistakenStage) as scripted:
@@ -159,19 +160,23 @@ async def make_all() -> dict:
         nursery.start_soon(provide, stage, STORING[:2], lambda: False)
         facts = await use_commands(stage)
         stage.blobs.pin_all(list(stage.blobs), 10**9)  # the task waits longer than its pins last
-        facts |= await operators.make_archives(stage)
-        facts |= await clinics.leave_masked_task(stage)
+        if "operators" not in same:
+            facts |= await operators.make_archives(stage)
+        if "clinics" not in same:
+            facts |= await clinics.leave_masked_task(stage)
         facts |= await leave_work_open(stage, bytes.fromhex(facts["task"]))
+        facts |= await trainings.leave_training_open(stage)
         await stage.until(
             lambda: any(proof.provider == KEEPER.address for proof in stage.seen(StorageProven))
         )
         printed = await answers.run_commands(stage, facts)
         nursery.cancel_scope.cancel()
-    await aios(f"node backup --config {CONFIG} --out backup.zip")
-    await operators.found_network()
-    facts["tips"] = {
-        name: operators.read_tip(Path(name)) for name in (*operators.OBSERVERS, "founder")
-    }
+    if "operators" not in same:
+        await aios(f"node backup --config {CONFIG} --out backup.zip")
+        await operators.found_network()
+        facts["tips"] = {
+            name: operators.read_tip(Path(name)) for name in (*operators.OBSERVERS, "founder")
+        }
     async with open_scripted(CONFIG) as stopped:
         tip = stopped.chain.tip
         Path(frozen.ANSWERS).write_text(json.dumps(answers.collect(stopped) | {"printed": printed}))
@@ -188,15 +193,15 @@ async def make_all() -> dict:
     }
 
 
-def freeze(target: Path) -> None:
+def freeze(target: Path, same: list[str]) -> None:
     target.mkdir(parents=True, exist_ok=True)
     with tempfile.TemporaryDirectory() as name:
         folder = Path(name).resolve()
         with chdir(folder):
-            facts = trio.run(make_all)
+            facts = trio.run(make_all, same)
         pack(folder, target / frozen.ARCHIVE)
     (target / frozen.FACTS).write_text(json.dumps(facts, indent=1) + "\n")
 
 
 if __name__ == "__main__":
-    freeze(Path(sys.argv[1]))
+    freeze(Path(sys.argv[1]), sys.argv[2:])

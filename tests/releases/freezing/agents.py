@@ -15,6 +15,7 @@ from p2p_aios.types.agents import (
     WithdrawDeposit,
 )
 from p2p_aios.types.answers import (
+    ANSWER_VERSION,
     AnswerFinding,
     DisputeAnswer,
     DisputeEnded,
@@ -48,8 +49,9 @@ async def serve(stage: Stage, model: int) -> None:
     await stage.do((ALICE, WithdrawAgentBond(LEAVING)), code="agent_bond_locked")
     await stage.do((BOB, WithdrawDeposit(LEAVING)), code="deposit_locked")
     finding = find_answer(stage, model)
-    for agent, output in ((HONEST, finding.output), (LIAR, ZERO_HASH)):
-        id = await _dispute(stage, agent, model, output)
+    newest = {"rules": ANSWER_VERSION, "steps": sha256(b"steps")}
+    for agent, output, terms in ((HONEST, finding.output, {}), (LIAR, ZERO_HASH, newest)):
+        id = await _dispute(stage, agent, model, output, **terms)
         jury = stage.state.require(DISPUTES, id).jury
         await give_verdict(stage, id, jury.epoch, finding, SealDispute, ReportDispute)
     await _dispute(stage, IMPOSTOR, 1, finding.output)  # its channel never had model 1
@@ -64,7 +66,7 @@ def find_answer(stage: Stage, model: int) -> AnswerFinding:
     return repeat_answer(request, list(map(stage.blobs.get, request.blobs))).answer.finding
 
 
-async def _dispute(stage: Stage, agent: int, model: int, output: bytes) -> bytes:
-    claim = replace(CLAIM, agent=agent, model=model, input=sha256(QUESTION), output=output)
+async def _dispute(stage: Stage, agent: int, model: int, output: bytes, **terms) -> bytes:
+    claim = replace(CLAIM, agent=agent, model=model, input=sha256(QUESTION), output=output, **terms)
     signature = ALICE.sign_digest(claim.digest(stage.chain.chain_id))
     return await stage.submit(BOB, DisputeAnswer(claim, signature, QUESTION))

@@ -5,6 +5,7 @@ fees      for each rule: the least fees of all transactions with its action, add
 printed   the JSON of commands that read
 """
 
+import re
 from collections import Counter, defaultdict
 from collections.abc import Iterator
 from dataclasses import MISSING, fields
@@ -28,7 +29,7 @@ ANSWERS_MAX = 30
 """Of one query."""
 QUERIES = {query.name: query for query in RULEBOOK.queries}
 SOURCES = {
-    "id": ("task", "job", "dataset", "offer", "deal", "dispute", "study"),
+    "id": ("training", "dataset", "task", "job", "offer", "deal", "dispute", "study"),
     "address": ("contract", "provider", "validator", "worker", "site"),
     "number": ("number", "proposal"),
     "name": ("name", "channel"),
@@ -52,7 +53,7 @@ READING = (
     ),
     *("contract show {escrow}", "contract view {escrow} show", "contract events {escrow}"),
     *("agent list", "agent show 1", "provider list", "pash leaderboard", "account show"),
-    *("network invitations", "study list"),
+    *("network invitations", "study list", "job list", "job show {training}"),
     *("verify round --task {masked_task} --round 0", "verify fairness dao/loans --standard 1"),
 )
 
@@ -103,7 +104,9 @@ def collect(stage: Stage) -> dict:
 async def run_commands(stage: LiveStage, facts: dict) -> dict:
     (escrow,) = (e.contract for e in read_events(stage, ContractReturned) if e.method == "claim")
     names = {"escrow": format_address(escrow), "clinic": format_address(KEYS["clinic 0"].address)}
-    lines = [line.format(**facts, **names) for line in READING]
+    has_clinics = "masked_task" in facts
+    asked = (line for line in READING if has_clinics or not re.search("{masked|{clinic", line))
+    lines = [line.format(**facts, **names) for line in asked]
     return dict(zip(lines, await aios(*lines, url=stage.url), strict=True))
 
 

@@ -34,6 +34,8 @@ RELAY = module(
     f"{READ_INPUT} (drop {host('call', 0, 5000, 3, 20, 400, '0L', 0, 0)})", more=data(5000, b"run")
 )
 """Calls the first address of its input with the others."""
+CROWDED = module("i32.const 1 " * 60 + "drop " * 60)
+"""It has so many operands that it pays a surcharge."""
 
 
 @dataclass(frozen=True)
@@ -78,6 +80,7 @@ async def use_contracts(stage: Stage, private: bytes, model: int, dataset: bytes
     await stage.do((BOB, escrow.call("claim")))
     for subjects in ((private, model, dataset), (bytes(32), 999, bytes(32))):
         await stage.do((BOB, (await deploy(stage, _reader(*subjects))).run()))
+    await stage.do((BOB, (await deploy(stage, CROWDED)).run()))
     await _fail(stage)
 
 

@@ -9,7 +9,8 @@
     checkpoint.json
     testnet/          a testnet that has never run
 
-The releases after 0.1.0 also have:
+The releases after 0.1.0 also have `answers.json`, with what they said about the chain: see
+`answers`. They have the following, unless an earlier release stored it in the same way:
 
     clinics/          $AIOS_HOME of three contributors, with their tables and privacy budgets
     masked/           the file of their task
@@ -19,11 +20,10 @@ The releases after 0.1.0 also have:
     archive/          its finished epochs; they are also on the storage network
     founder/          the node of another, closed network, which was killed
     founder-keys.zip  its backup without the chain
-    answers.json      what the release said about the chain: see `answers`
 
 At the tip, a learning task is in the COMMIT phase of its third round of four, and one of its three
 contributors has committed. A job is assigned, and a storage deal runs. `stage.KEYS` has all keys.
-`clinics` says where the masked task stands.
+`clinics` says where the masked task stands. From 0.13.1 on, a training is open, too.
 
     frozen = thaw(tmp_path)
     async with frozen.scripted(rulebook) as stage:
@@ -113,6 +113,11 @@ class Frozen:
         update = store.find(self.task, current.number, current.record.base)
         await current.play({BY_ADDRESS[parse_address(self.facts["contributor"])]: update})
         await play_to_the_end(stage, self.task)
+
+
+def releases_with(fact: str) -> list[str]:
+    """Those that have frozen the files or the work of which this fact tells."""
+    return [name for name in RELEASES if fact in json.loads((DATA / name / FACTS).read_text())]
 
 
 def thaw(folder: Path, release: str = "023ca4c") -> Frozen:

@@ -39,6 +39,7 @@ NAMES = (
     *(f"examiner {number}" for number in range(3)),
     *(f"member {number}" for number in range(8)),
     *(f"clinic {number}" for number in range(3)),
+    *(f"fitter {number}" for number in range(4)),
     "stranger",
 )
 """The first five are validators. Only `keeper` stays to the end: the frozen node is its node."""

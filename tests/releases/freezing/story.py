@@ -25,6 +25,7 @@ from tests.releases.freezing import (
     parts,
     storage,
     studies,
+    trainings,
     validators,
 )
 from tests.releases.freezing.rounds import play_to_the_end
@@ -114,4 +115,6 @@ async def _use_models(stage: ScriptedStage, dataset: bytes) -> None:
     await studies.approve_task(stage)
     await studies.run_studies(stage, first)
     await parts.audit_parts(stage, first)
+    await parts.interrupt_parts(stage, first)
+    await trainings.buy_trainings(stage, first, dataset)
     await models.retire_members(stage)

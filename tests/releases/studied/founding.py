@@ -4,17 +4,19 @@ import json
 import tempfile
 import time
 from pathlib import Path
+from unittest.mock import patch
 
+from compute.contributor.config_file import write_site_config
 from testnet.folder.ports import choose_ports
 from tests.releases.packing import pack
 from tests.releases.studied import network
 from tests.releases.studied.network import (
-    BATCH,
     EAST,
     FOUNDER,
     OPEN_STEP,
     QUESTIONS,
     RESEARCHER,
+    SITE_FILE,
     SITES,
     SOUTH,
     WEST,
@@ -25,13 +27,15 @@ from tests.releases.studied.network import (
     running,
     running_sites,
     submit,
-    succeeds,
     wait_for,
 )
 from tests.releases.trained.stored import ELSEWHERE
 from tests.releases.trained.tables import people, write_csv
 
-RULE = f"worker allow --submitter {RESEARCHER} --kind describe --column age --column sex --masked"
+RULE = (
+    f"worker allow --submitter {RESEARCHER} --kind describe --column age --column sex --masked "
+    "--cohort 'age >= 30' --cohort 'age >= 32' --derive 'old = age >= 65' --uses 9"
+)
 OTHER_RULE = f"worker allow --submitter {RESEARCHER} --kind train --table main --epsilon 1"
 
 
@@ -48,8 +52,8 @@ def make_network() -> None:
     rpc = _found()
     with network.running_node():
         _invite()
+        _write_site_file()
         with running_sites(*SITES):
-            wait_for(lambda: succeeds(RESEARCHER, f"{BATCH} -o done.csv"))  # once `west` offers it
             studies, results = _decide_studies()
             studies["open"] = submit(QUESTIONS["open"])
             approve(WEST, studies["open"])
@@ -59,20 +63,12 @@ def make_network() -> None:
     said = {"rpc": rpc, "studies": studies, "results": results, "printed": printed}
     network.SAID.write_text(json.dumps(said | {"stopped_ns": time.time_ns()}))
     network.replace_paths(Path.cwd(), ELSEWHERE)
-    for spare in Path().glob("*/workers/*/log.spare"):  # random bytes, which a site makes anew
-        spare.unlink()
 
 
 def _write_inputs() -> None:
     for seed, site in enumerate(SITES, 1):
         Path(site).mkdir()
         write_csv(Path(site, "people.csv"), people(120, seed))
-    write_csv(Path("rows.csv"), people(50, 0))
-    tables = [write_csv(Path(f"others-{seed}.csv"), people(120, seed)) for seed in (4, 5, 6)]
-    learning = "--label approved --columns sex,age,income --model linear"
-    aios(RESEARCHER, f"study train {' '.join(map(str, tables))} {learning} -o model")
-    for table in tables:
-        table.unlink()
 
 
 def _found() -> str:
@@ -97,6 +93,13 @@ def _invite() -> None:
         Path(f"{member}.invite").unlink()
 
 
+def _write_site_file() -> None:
+    """With the settings that the site's options and its invitation give."""
+    with patch("p2p_aios.cli.worker.joining._run") as run:
+        assert network.succeeds(SOUTH, f"worker join --data {Path.cwd()}/{SOUTH}/people.csv")
+    write_site_config(Path.cwd() / SOUTH / SITE_FILE, run.call_args.args[0], Path.cwd())
+
+
 def _decide_studies() -> tuple[dict[str, str], dict]:
     """Their ids, and the results of those that end."""
     studies = {"by a person": submit(QUESTIONS["by a person"])}
@@ -115,26 +118,15 @@ def _decide_studies() -> tuple[dict[str, str], dict]:
 
 
 def _leave_work_open(study: str) -> None:
-    """Sites run in turns, so each stops at a known step. So do the batch and its worker."""
+    """Sites run in turns, so each stops at a known step."""
     with running_sites(EAST, SOUTH):
         approve(EAST, study)
         approve(SOUTH, study)
         wait_for(lambda: _progress(study) == ("running", 0, 1))
-    _order_two_parts()
     with running_sites(WEST):
-        wait_for(lambda: _progress(study) == ("running", 1, 2) and not _count_open_jobs())
-    _order_two_parts()
+        wait_for(lambda: _progress(study) == ("running", 1, 2))
     with running_sites(EAST, SOUTH):
         wait_for(lambda: _progress(study) == ("running", OPEN_STEP, 1))
-
-
-def _order_two_parts() -> None:
-    with running(RESEARCHER, f"{BATCH} -o open.csv"):
-        wait_for(lambda: _count_open_jobs() == 2)
-
-
-def _count_open_jobs() -> int:
-    return len(aios(RESEARCHER, "job list"))
 
 
 def _progress(study: str) -> tuple[str, int, int]:

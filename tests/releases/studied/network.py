@@ -2,16 +2,19 @@
 
     node/                 of the founder, which is the only validator
     north/                $AIOS_HOME of the founder
-    east/ south/ west/    $AIOS_HOME of each site, with its table. `west` also runs batches
+    east/ south/ west/    $AIOS_HOME of each site, with its table. From 0.13.1 on, `south`
+                          runs from its `site.json`
     university/           $AIOS_HOME of the researcher
     ministry.invite       an invitation that nobody has used
     odds/, cohort/        the results of its first two studies
-    model/, rows.csv      of two batches: `done.csv` is written, and `open.csv` has only a journal
     said.json             the ids of the studies, and what the release has printed
 
 Each site has a standing rule, and has seen the studies of `QUESTIONS`. Two sites have sent their
-sums of step `OPEN_STEP` of the open one, and `west` has not. Of the five parts of the open batch,
-two are in its journal, two are assigned, and one is not ordered yet.
+sums of step `OPEN_STEP` of the open one, and `west` has not.
+
+In the network of 0.13.0, `west` also runs two batches of `rows.csv` with `model/`. `done.csv` is
+written. Of the five parts of `open.csv`, two are in its journal, two are assigned, and one is not
+ordered yet. `bought` has the batches of later releases.
 """
 
 import json
@@ -35,9 +38,10 @@ from tests.releases.trained.stored import DATA, ELSEWHERE, replace_path
 
 ARCHIVE, SAID, INVITATION = "private.tar.xz", Path("said.json"), Path("ministry.invite")
 RELEASES = sorted(archive.parent.name for archive in DATA.glob(f"*/{ARCHIVE}"))
+SITE_FILE = "site.json"
 FOUNDER, RESEARCHER = "north", "university"
 SITES = EAST, SOUTH, WEST = ("east", "south", "west")
-REGRESSION = "regress --formula 'credit ~ age + C(sex)'"
+REGRESSION = "regress --derive 'decades = age / 10' --formula 'credit ~ decades + C(sex)' --robust"
 QUESTIONS = {
     "by a person": REGRESSION,
     "by a rule": "describe --columns age,sex --where 'age >= 30'",
@@ -124,9 +128,16 @@ def running_node() -> Iterator[None]:
 def running_sites(*sites: str) -> Iterator[None]:
     with ExitStack() as stack:
         for site in sites:
-            batches = " --allow-batch tables --capacity 2" if site == WEST else ""
-            stack.enter_context(running(site, f"worker join --data {site}/people.csv{batches}"))
+            file = Path(site, SITE_FILE)
+            options = f"--config {file}" if file.exists() else f"--data {site}/people.csv"
+            if site == WEST and has_batches():
+                options += " --allow-batch tables --capacity 2"
+            stack.enter_context(running(site, f"worker join {options}"))
         yield
+
+
+def has_batches() -> bool:
+    return Path("done.csv").exists()
 
 
 def read_sites() -> dict:
@@ -179,7 +190,7 @@ def _home_of(member: str) -> dict[str, str]:
 
 
 def _move_node(old: str, new: str) -> None:
-    for pattern in ("node/node.toml", "*/config.toml", "*/members/*/nodes.json"):
+    for pattern in ("node/node.toml", "*/config.toml", "*/members/*/nodes.json", f"*/{SITE_FILE}"):
         for file in Path().glob(pattern):
             file.write_text(file.read_text().replace(old, new))
     invitation = read_invitation(INVITATION)

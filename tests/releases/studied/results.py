@@ -1,11 +1,13 @@
 """What a user has got from studies, batches and a hub with a release, unpacked for a test.
 
-models/       the folder of a study of each kind, and an adapted model
-keys/         the keys of these studies
+models/       the folder of a study of each kind, an adapted model, and from 0.13.1 on a
+              fine-tuning and the model of a training job
+keys/         the keys of the studies whose folders have their steps
 tables/       the rows of the sites, and further ones
 farms/        the images of the sites
 bases/        tiny pretrained models
 batches/      outputs of `aios job run --local`, with their records
+tools.toml    from 0.13.1 on: what the agent `acting` of the hub may use
 home/         $AIOS_HOME: the key of the hub
 said.json     what the release was asked, with its answers and receipts
 """
@@ -28,7 +30,7 @@ ENCODER, DECODER, VISION = BASES = ("bases/encoder", "bases/decoder", "bases/vis
 
 @contextmanager
 def working_with_bases(folder: Path) -> Iterator[None]:
-    bases = os.pathsep.join(str(folder / base) for base in BASES)
+    bases = os.pathsep.join(str(folder / base) for base in (*BASES, "bases/classifier"))
     with working_in(folder), patch.dict(os.environ, AIOS_BASES=bases):
         yield
 

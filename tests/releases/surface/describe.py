@@ -9,6 +9,8 @@ from tests.releases.surface.encodings import Shapes, describe_encodings
 from tests.releases.surface.interfaces import describe_interfaces
 from tests.releases.surface.lock import Surface, format_lock
 from tests.releases.surface.names import describe_python
+from tests.releases.surface.owner_files import describe_owner_files
+from tests.releases.surface.plain_json import describe_plain_json
 from tests.releases.surface.rules import describe_rules
 from tests.releases.surface.studies import describe_studies
 from tests.releases.surface.task_files import describe_task_files
@@ -26,6 +28,7 @@ def describe_surface(locks: Iterable[Surface] = ()) -> Surface:
     sections = describe_encodings(shapes, locked) | describe_rules(shapes)
     sections |= describe_interfaces(shapes, locked) | describe_task_files()
     sections |= describe_python(locked) | describe_studies(shapes)
+    sections |= describe_plain_json(locked) | describe_owner_files(shapes)
     return Surface(versions.SCHEMA, sections | shapes.sections)
 
 

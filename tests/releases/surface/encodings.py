@@ -20,11 +20,11 @@ from tests.releases.surface.lock import Entry, Section, listing
 
 CODERS = (
     *("schema.decode", "schema.decode_as", "schema.encode_as", "schema.from_json"),
-    "read_settings",
+    *("read_settings", "decode_bulky"),
 )
 PIPED = {
     *("NodeFrame", "QuestionFrame", "CardReading", "CheckingOrder", "CountingOrder"),
-    *("ParsingOrder", "ReadingOrder", "RowsForm", "ModelTrace", "AppliedCounts"),
+    *("ParsingOrder", "ReadingOrder", "RowsForm", "ModelTrace", "AppliedCounts", "PartEnded"),
 }
 """What only a program and its own child process exchange. Both are always of one release."""
 WRITTEN = {"ApiKey"}
@@ -32,7 +32,7 @@ WRITTEN = {"ApiKey"}
 INDIRECT = {
     *("Opaque", "Roots", "RowResult", "Sealed", "StoredTip"),
     *("KnownParties", "StandingRules", "WorkRequests"),  # the requests of a site
-    *("HostReply", "KeptAnswer", "KeptStudyKey", "StudyStart"),  # its journal of a study
+    *("HostReply", "KeptAnswer", "KeptStudyKey", "StudyStart", "WitnessNote"),  # its studies
 }
 """Encoded types that no call of the codec names. `Sealed` is the `Opaque` of release 0.1.0."""
 NAMED_TYPES = ("record", "enum", "union", "scalar")

@@ -28,6 +28,8 @@ NODE = ("p2p_aios.rpc", "p2p_aios.explorer")
 HUB = ("compute.hub", "compute.answers", "compute.sdk.vouchers")
 """The modules that serve each of them."""
 HUB_WORDS = "http words of a hub"
+UNSTORED = ("normals", "proven_for")
+"""Fields of `DpSgd` that the file of a site does not have."""
 _C_NAME = re.compile(r"^(?:#define|static inline [^(]*|\}|typedef .*) \*?(\w+)[ (;]", re.M)
 
 
@@ -86,15 +88,17 @@ def describe_command(command, line: str) -> Iterator[tuple[str, Section]]:
 
 
 def describe_settings(kind: type, heading: str, shapes: Shapes) -> Iterator[tuple[str, Section]]:
-    """A table of a TOML file, and the tables in it."""
+    """A table of a file, and the tables in it."""
     hints = get_type_hints(kind, include_extras=True)
     section = {}
-    for field in fields(kind):
+    for field in (field for field in fields(kind) if field.name not in UNSTORED):
         hint = hints[field.name]
-        table = next(filter(is_dataclass, (hint, *get_args(hint)[:1])), None)
-        section[field.name] = Entry("table" if table else shapes.name(hint), _is_required(field))
-        if table:
-            yield from describe_settings(table, f"{heading} [{field.name}]", shapes)
+        tables = list(filter(is_dataclass, (hint, *get_args(hint))))
+        tables = [table for table in tables if isinstance(table, type)]
+        section[field.name] = Entry("table" if tables else shapes.name(hint), _is_required(field))
+        for table in tables:
+            choice = f" of the type {table.__name__}" if len(tables) > 1 else ""
+            yield from describe_settings(table, f"{heading} [{field.name}]{choice}", shapes)
     yield heading, section
 
 

@@ -62,7 +62,7 @@ INPUTS = ("rpc", "command", "settings", "python")
 """Kinds of sections whose entries are given by callers. They may come to accept more."""
 CLOSED = ("chapter", "machine")
 """Kinds of sections that cannot grow: nodes with and without the addition would disagree."""
-DOCUMENTS = ("record FeaturesDocument", "record ModelManifest")
+DOCUMENTS = ("record FeaturesDocument", "record ModelManifest", "record TrainingRecipe")
 """No rule of the ledger reads these, so their field `version` may come to accept more."""
 
 

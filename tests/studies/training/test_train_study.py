@@ -1,7 +1,6 @@
 """The whole algorithm: which models it fits and keeps, and that every division gives the same."""
 
 import json
-import os
 from dataclasses import replace
 from hashlib import sha256
 
@@ -33,7 +32,6 @@ def train(rows, rules=TREES, **options):
 
 
 def test_every_division_and_every_machine_gets_the_same_trees():
-    """AIOS_WRITE_VECTORS=1 writes the hashes of an unreleased version."""
     settings, golden = ALGORITHM.make("y", rounds=8), VECTORS / "train.json"
     course, _ = trace(FIRST, FIRST.make("y", rounds=8), thirds(BENT), rules=TREES)
     assert course.result.facts["model"] == "trees"
@@ -43,8 +41,6 @@ def test_every_division_and_every_machine_gets_the_same_trees():
     hashes = [course.state.hex(), sha256(encode_result(course.result)).hexdigest()]
     assert json.loads(golden.read_text()) == hashes
     newest, digest = VECTORS / "v2" / "train.json", sha256(encode_result(other)).hexdigest()
-    if os.environ.get("AIOS_WRITE_VECTORS"):
-        newest.write_text(json.dumps(digest) + "\n")
     assert json.loads(newest.read_text()) == digest
 
 
