@@ -124,7 +124,7 @@ class Sender:
                     ids.append(result)
                     continue
                 self._nonce = None
-                if not result.has(Trait.OUTRUN):
+                if not (result.has(Trait.OUTRUN) or await self._was_signed_late(each, result)):
                     raise result
                 if result.has(Trait.UNDECIDED) and await self._submit(sent, each, is_open=True):
                     ids.append(each.id)
@@ -201,8 +201,8 @@ class Sender:
     async def _submit(
         self, sent: Sent, signed: CheckedTransaction, *, is_open: bool = False
     ) -> bool:
-        """Submit a transaction. Returns False if another one has its nonce, so it can never be
-        included.
+        """Submit a transaction. Returns False if it can never be included, because another one has
+        its nonce, or because it was signed late.
 
         Raises all other errors of the node. Raises Unavailable(`transaction_undecided`) if a node
         did not answer (`is_open`). This node may have accepted the transaction, so a caller that
@@ -221,6 +221,8 @@ class Sender:
                 if is_rival and (refusal.has(Trait.PAST) or not is_open):
                     return False
                 if not is_open:
+                    if await self._was_signed_late(signed, refusal):
+                        return False
                     raise
                 if not is_rival or trio.current_time() >= deadline:
                     raise Unavailable(
@@ -229,6 +231,16 @@ class Sender:
                         f"check with `aios tx show {signed.id.hex()}`",
                     ) from None
             await trio.sleep(DECIDED_PAUSE_S)
+
+    async def _was_signed_late(self, signed: CheckedTransaction, refusal: AiosError) -> bool:
+        """Whether a transaction has expired unused, because the height that we knew was old.
+
+        Blocks outrun our clock if they are made on demand, or if this machine has slept.
+        """
+        if not refusal.has(Trait.PAST) or refusal.has(Trait.UNDECIDED):
+            return False
+        account = await self._read()
+        return account.height >= signed.body.expires and account.nonce <= signed.body.nonce
 
     async def _sign(self, sent: Sent, action: Action, fee: Amount | None) -> CheckedTransaction:
         return await self._sign_at(await self._next_nonce(sent), action, fee)

@@ -66,6 +66,39 @@ async def test_a_known_height_is_not_used_for_longer_than_quick_blocks_allow() -
         assert (await client.account(ALICE.address)).nonce == 2
 
 
+async def test_what_was_signed_for_an_old_height_is_signed_again_and_paid_once() -> None:
+    params = replace(GENESIS.params, block_interval_ms=10_000, transaction_lifetime_blocks=8)
+    async with (
+        open_solo(replace(GENESIS, params=params), VALIDATOR) as solo,
+        serving(backend=solo) as served,
+        Client(served.url) as client,
+    ):
+        for _ in range(2):
+            await client.send(ALICE, GIFT)
+            await make_blocks(solo, 10)
+        await client.sender(ALICE).send_all([GIFT, GIFT])
+        assert waiting(solo) == [2, 3]
+
+
+async def test_an_expired_transaction_that_is_in_a_block_is_not_signed_again(monkeypatch) -> None:
+    params = replace(GENESIS.params, transaction_lifetime_blocks=8)
+    async with (
+        open_solo(replace(GENESIS, params=params), VALIDATOR) as solo,
+        serving(backend=solo) as served,
+        Client(served.url) as client,
+    ):
+
+        async def refuse_a_copy(raw):
+            await solo.submit(raw)
+            await make_blocks(solo, 10)
+            raise Invalid("expired", "its last height has passed", Trait.PAST)
+
+        monkeypatch.setattr(client._transactions, "submit", refuse_a_copy)
+        with pytest.raises(Invalid, match="expired"):
+            await client.send(ALICE, GIFT)
+        assert (await client.account(ALICE.address)).next_nonce == 1
+
+
 async def test_many_programs_send_from_one_account_at_once() -> None:
     """Each with a client of its own: nothing but the node's refusals holds them apart."""
     async with serving() as served, trio.open_nursery() as nursery:
