@@ -66,6 +66,6 @@ freeze-release commit="HEAD" *same:
     done
     echo "wrote $data"
 
-# What CI runs, in a clean copy of the last commit: the gate and the changed subjects, or `--all`
+# What CI runs, in a clean copy of the last commit: 45 minutes at most. Also `--owed`, `--all`, or subjects
 ci *arguments:
     .ci/run {{ arguments }}

@@ -20,11 +20,10 @@ from p2p_aios.crypto import pkcs8
 from p2p_aios.system.names import remember_names
 from p2p_aios.system.process import spare_collector
 from testnet.folder import ports
-from tests import waiting
+from tests import deadline, waiting
 from tests.examples import FAST, FULL
 from tests.journal import PromptFailures, Stopwatch
-from tests.schedule import LIVE_GROUPS, PARTS, Schedule
-from tests.subjects import ALL
+from tests.schedule import PARTS, WAITING_WORKERS, Schedule
 
 if TYPE_CHECKING:
     from p2p_aios.solo.chain import Solo
@@ -57,11 +56,14 @@ hypothesis.settings.register_profile("full", UNTIMED, max_examples=FULL)
 hypothesis.settings.register_profile("fast", UNTIMED, max_examples=FAST)
 
 
-def pytest_addoption(parser: pytest.Parser) -> None:
+def pytest_addoption(parser: pytest.Parser, pluginmanager: pytest.PytestPluginManager) -> None:
+    pluginmanager.register(deadline)
     parser.addoption("--part", choices=PARTS, help="run one of the three parts of the tests")
     parser.addoption(
-        "--subjects", default=ALL, help="run only these of .ci/subjects.toml, such as gate,pump"
+        "--subjects", default="all", help="run only these of .ci/subjects.toml, such as gate,pump"
     )
+    # For files as plain arguments, pytest would import their conftest.py before `pytest_configure`.
+    parser.addoption("--files", help="run only these files, with commas between them")
 
 
 def pytest_configure(config: pytest.Config) -> None:
@@ -88,7 +90,7 @@ def pytest_configure(config: pytest.Config) -> None:
 def pytest_xdist_auto_num_workers(config: pytest.Config):
     processors = yield
     workers = {"quick": processors, "alone": 1}
-    return workers.get(config.getoption("part"), processors + len(LIVE_GROUPS))
+    return workers.get(config.getoption("part"), processors + WAITING_WORKERS)
 
 
 @pytest.hookimpl(wrapper=True)

@@ -11,11 +11,9 @@ leaves idle, but two Ray clusters that start at once make each other miss their 
 are more workers than processors, and they begin with different work:
 
     the first     the group `large`: live tests with the marker `large`, one after the other
-    the second    the group `small`: the other live tests
-    the others    the remaining tests, the slow files first
+    the others    the other live tests, then the slow files, then the rest
 
-A worker that is done helps with the remaining tests. It takes a whole file at a time, so that the
-fixtures of a module are built once.
+A worker takes a whole file at a time, so that the fixtures of a module are built once.
 """
 
 import fcntl
@@ -25,44 +23,50 @@ from pathlib import Path
 import pytest
 from xdist.scheduler import LoadGroupScheduling
 
-from tests.subjects import ALL, ROOT, SUBJECTS, subjects_named
+from tests.ci.subjects import ROOT, SUBJECTS, files_of, may_run_alone, subjects_of
 
 PARTS = ("quick", "rest", "alone")
-LIVE_GROUPS = ("large", "small")
-"""Each has a worker of its own, beyond one for each processor."""
+WAITING_WORKERS = 2
+"""Beyond one worker for each processor."""
 
 
 def name_of(file: Path) -> str:
     return os.path.relpath(file.resolve(), ROOT)
 
 
+def wanted_files(config: pytest.Config) -> set[str] | None:
+    """The files that `--files` or `--subjects` asks for, or None for all."""
+    if files := config.getoption("files"):
+        return set(files.split(","))
+    names = config.getoption("subjects").split(",")
+    if names == ["all"]:
+        return None
+    if unknown := set(names) - SUBJECTS.keys():
+        raise pytest.UsageError(f"{min(unknown)} is none of: {', '.join(SUBJECTS)}")
+    return {file for name in names for file in files_of(name)}
+
+
 def part_of(file: str, item: pytest.Item) -> str:
-    if SUBJECTS["quick"].has_file(file):
+    if "quick" in subjects_of(file):
         return "quick"
     return "alone" if item.get_closest_marker("alone") and may_run_alone(file) else "rest"
-
-
-def may_run_alone(file: str) -> bool:
-    """Known without importing the file."""
-    return b"pytest.mark.alone" in (ROOT / file).read_bytes()
 
 
 def group_of(file: str, markers: set[str]) -> str | None:
     """One worker runs all tests of a group, one after the other."""
     if file.startswith("tests/live/plain/"):  # they share a testnet
-        return "small"
-    if file.startswith("tests/live/"):
-        return "large" if markers & {"large", "alone"} else "small"
+        return "plain"
+    if file.startswith("tests/live/") and markers & {"large", "alone"}:
+        return "large"
     return "databases" if file.startswith("tests/pump/") else None
 
 
 def turn_of(file: str, markers: set[str]) -> tuple[int, ...]:
     """If all parts run at once, the groups begin with the close deadlines, before Ray starts."""
     group = group_of(file, markers)
-    if group in LIVE_GROUPS:
-        is_later = "large" in markers or "alone" not in markers
-        return LIVE_GROUPS.index(group), not file.startswith("tests/live/plain/"), is_later
-    return len(LIVE_GROUPS), "slow" not in markers
+    if group in ("large", "plain"):
+        return 0, group == "plain", "large" in markers or "alone" not in markers
+    return 1, not file.startswith("tests/live/"), "slow" not in markers
 
 
 class FilesAndGroups(LoadGroupScheduling):
@@ -75,11 +79,7 @@ class Schedule:
 
     def __init__(self, config: pytest.Config) -> None:
         self._part = config.getoption("part")
-        names = config.getoption("subjects")
-        try:
-            self._subjects = None if names == ALL else subjects_named(names)
-        except KeyError as name:
-            raise pytest.UsageError(f"{name} is none of: {', '.join(SUBJECTS)}") from None
+        self._files = wanted_files(config)
         self._is_worker = hasattr(config, "workerinput")
         if self._is_worker:
             # Linux shares the processors between sessions first, and each service of a testnet has
@@ -91,14 +91,14 @@ class Schedule:
 
     def pytest_ignore_collect(self, collection_path: Path) -> bool | None:
         """Files without a wanted test are not even imported."""
+        file = name_of(collection_path)
+        if self._files and not any(f"{wanted}/".startswith(f"{file}/") for wanted in self._files):
+            return True
         if not collection_path.is_file():
             return None
-        file = name_of(collection_path)
-        if self._part and (self._part == "quick") != SUBJECTS["quick"].has_file(file):
+        if self._part and (self._part == "quick") != ("quick" in subjects_of(file)):
             return True
         if self._part == "alone" and not may_run_alone(file):
-            return True
-        if self._subjects and not any(subject.has_file(file) for subject in self._subjects):
             return True
         return None
 
@@ -126,5 +126,4 @@ class Schedule:
     def _is_wanted(self, file: str, item: pytest.Item) -> bool:
         if self._part and part_of(file, item) != self._part:
             return False
-        name = item.name.partition("[")[0]
-        return not self._subjects or any(subject.has_test(file, name) for subject in self._subjects)
+        return not self._files or file in self._files

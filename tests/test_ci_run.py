@@ -1,20 +1,21 @@
-"""`.ci/run` does what the README says, in a clean copy, and fails loudly where it cannot."""
+"""`.ci/run` does what the README says, in a clean copy and in time, and fails where it cannot.
+
+Here it tests a small project, whose test command only notes its arguments.
+"""
 
 import json
 import os
+import re
 import shutil
 import subprocess
 import sys
+from dataclasses import dataclass
 from pathlib import Path
 
 import pytest
 
-ROOT = Path(__file__).parent.parent
-STEPS = (
-    *("python", "torch", "helia", "asc", "mcp", "s3", "py-clients", "js-clients", "conda"),
-    *("compiler", "databases", "chromium", "proxies", "hosts", "wheel", "models"),
-)
-PRINTS_ITS_PART = "echo --part quick # pytest"
+from tests.ci.subjects import NO_TIME, ROOT
+
 README = """# A project
 
 ## Run it
@@ -35,319 +36,349 @@ So:
 exit 51
 ```
 """
+TABLE = """
+[subjects]
+quick = { tests = ["tests/core"] }
+gate = { tests = ["tests/gate", "tests/gate/test_both.py"] }
+pump = { tests = ["tests/pump", "tests/gate/test_both.py"], owns = ["pump"], installs = ["s3"] }
+hub = { tests = ["tests/hub"], owns = ["hub"] }
+lab = { tests = ["tests/lab", "tests/hub/test_bench.py"] }
+
+[missing]
+s3 = "AIOS_SEAWEEDFS"
+"""
+FILES = {
+    "README.md": README.format("bash pytest --part quick"),
+    "pytest": '[[ $1 != --version ]] || exit 0; echo "$@" >> $TMPDIR/calls; eval "$ALSO"',
+    ".ci/subjects.toml": TABLE,
+    ".ci/install": '#!/bin/bash\necho $1 >> $TMPDIR/installed; eval "${INSTALLING-}"',
+    "hub/server.py": "# serves agents\n" * 20,
+    "tests/core/test_core.py": "",
+    "tests/gate/test_gate.py": "",
+    "tests/gate/test_both.py": "",
+    "tests/world.py": "from tests.core import test_core",
+    "tests/pump/conftest.py": "import tests.world",
+    "tests/pump/test_pump.py": "",
+    "tests/hub/test_hub.py": "PAGE, PROGRAM = 'services/a page with ε.md', 'tests.liar'",
+    "tests/hub/test_bench.py": "pytestmark = pytest.mark." + "alone",
+    "tests/lab/test_lab.py": "",
+}
+GATE, OTHERS = ["quick", "gate"], ["pump", "hub", "lab"]
+
+
+@dataclass
+class Project:
+    root: Path
+
+    def git(self, *arguments):
+        command = ["git", "-c", "user.name=Test", "-c", "user.email=test@example.invalid"]
+        return subprocess.check_output([*command, *arguments], cwd=self.root, text=True).strip()
+
+    def commit(self, files):
+        for name, text in files.items():
+            (self.root / name).parent.mkdir(parents=True, exist_ok=True)
+            (self.root / name).write_text(text)
+        (self.root / ".ci/install").chmod(0o755)
+        self.git("add", "-A")
+        self.git("commit", "-q", "-m", "test")
+
+    def change(self, *paths):
+        self.commit(dict.fromkeys(paths, "# changed\n"))
+
+    def records(self):
+        lines = (self.root / ".ci/passed").read_text().splitlines()
+        return {name: (commit, int(seconds)) for name, commit, seconds in map(str.split, lines)}
+
+    def record(self, *names, seconds=100, commit=None):
+        """Note that these subjects have passed, by default on the last commit."""
+        commit = commit or self.git("rev-parse", "HEAD")
+        with (self.root / ".ci/passed").open("a") as file:
+            file.writelines(f"{name} {commit} {seconds}\n" for name in names)
+
+    def ci(self, *options, also="", **variables):
+        """Run it. The test command `also` runs this shell code."""
+        ours = ("AIOS_", "PYTEST_")
+        environment = {name: os.environ[name] for name in os.environ if not name.startswith(ours)}
+        environment["PATH"] = f"{Path(sys.executable).parent}:{os.environ['PATH']}"
+        done = subprocess.run(
+            [self.root / ".ci/run", *options],
+            cwd=self.root.parent,
+            env=environment | {"TMPDIR": self.root.parent, "CI": "true", "ALSO": also} | variables,
+            capture_output=True,
+            text=True,
+        )
+        assert "Traceback" not in done.stderr, done.stderr
+        assert list(self.root.parent.glob("aios-ci.*")) == []
+        return done
+
+    def noted(self, name):
+        return (self.root.parent / name).read_text().splitlines()
 
 
 @pytest.fixture
-def checkout(tmp_path: Path) -> Path:
-    checkout = tmp_path / "checkout"
-    (checkout / ".ci").mkdir(parents=True)
-    (checkout / "tests").mkdir()
-    for file in (".ci/run", ".ci/subjects.toml", "tests/subjects.py"):
-        shutil.copy(ROOT / file, checkout / file)
-    git(checkout, "init", "-q")
-    return checkout
+def project(tmp_path):
+    """All its subjects have passed."""
+    project = Project(tmp_path / "checkout")
+    shutil.copytree(ROOT / "tests/ci", project.root / "tests/ci")
+    (project.root / ".ci").mkdir()
+    shutil.copy(ROOT / ".ci/run", project.root / ".ci")
+    project.git("init", "-q")
+    project.commit(FILES)
+    project.record(*GATE, *OTHERS)
+    project.commit({})
+    return project
 
 
-def git(checkout: Path, *arguments: str) -> str:
-    identity = ("-c", "user.name=Test", "-c", "user.email=test@example.invalid")
-    return subprocess.check_output(["git", *identity, *arguments], cwd=checkout, text=True).strip()
+def started(done):
+    return re.findall(r"after \d+ s, ([a-z ]+):", done.stderr)
 
 
-def commit(checkout: Path, readme: str) -> None:
-    (checkout / "README.md").write_text(readme)
-    git(checkout, "add", "-A")
-    git(checkout, "commit", "-q", "-m", "test")
+def in_subject(name, code):
+    return f"if [[ $* == *test_{name}.py* ]]; then {code}; fi"
 
 
-def ci(
-    checkout: Path, *options: str, shared: str | None = None, installs: bool = False, **variables
-) -> subprocess.CompletedProcess[str]:
-    ours = ("AIOS_", "PYTEST_")
-    environment = {name: value for name, value in os.environ.items() if not name.startswith(ours)}
-    environment |= {"TMPDIR": str(checkout.parent), "CI": "true" if installs else "false"}
-    environment |= variables
-    if shared is not None:
-        environment["AIOS_SHARED"] = shared
-    return subprocess.run(
-        [str(checkout / ".ci" / "run"), *options],
-        cwd=checkout.parent,
-        env=environment,
-        capture_output=True,
-        text=True,
-        timeout=60,
-        check=False,
-    )
+def test_the_line_runs_in_a_copy_of_the_commit(project):
+    (project.root / "not-committed").touch()
+    done = project.ci("quick", also="ls -A; pwd; echo vectors=${AIOS_SHARED-}")
+    assert (done.returncode, project.noted("calls")) == (0, ["--part quick"])
+    listed = set(done.stdout.split())
+    assert {".ci", "README.md", "vectors="} <= listed
+    assert not {"not-committed", ".git", str(project.root)} & listed
 
 
-def copies(checkout: Path) -> list[Path]:
-    return list(checkout.parent.glob("aios-ci.*"))
-
-
-def test_the_line_runs_in_a_copy_of_the_commit(checkout: Path) -> None:
-    commit(checkout, README.format("ls -A; pwd; echo vectors=${AIOS_SHARED-}; : pytest"))
-    (checkout / "not-committed").touch()
-    done = ci(checkout)
-    assert done.returncode == 0, done.stderr
-    listed = done.stdout.split()
-    assert listed[:2] == [".ci", "README.md"]
-    assert "not-committed" not in listed
-    assert str(checkout) not in listed
-    assert "vectors=" in listed
-    assert copies(checkout) == []
-
-
-def test_its_status_is_ours(checkout: Path) -> None:
-    commit(checkout, README.format("exit 7 # pytest"))
-    assert ci(checkout).returncode == 7
-    assert copies(checkout) == []
-
-
-@pytest.mark.parametrize(
-    ("failing", "status"), [("quick", 1), ("rest", 1), ("alone", 1), ("none", 0)]
-)
-def test_each_part_runs_once_whichever_fails(checkout: Path, failing: str, status: int) -> None:
-    commit(checkout, README.format(f"set -- --part quick; echo $2; [ $2 != {failing} ] # pytest"))
-    done = ci(checkout)
-    assert (done.returncode, done.stdout.split()) == (status, ["quick", "rest", "alone"])
-
-
-def test_a_failing_first_line_of_several_is_not_passed_over(checkout: Path) -> None:
-    commit(checkout, README.format("false\ntrue # pytest"))
-    assert ci(checkout).returncode == 1
-
-
-def test_vectors_beside_the_checkout_are_handed_on_as_an_absolute_path(checkout: Path) -> None:
-    commit(checkout, README.format("echo vectors=$AIOS_SHARED # pytest"))
-    (checkout.parent / "shared").mkdir()
-    assert f"vectors={checkout.parent / 'shared'}" in ci(checkout).stdout
-    (checkout.parent / "elsewhere").mkdir()
-    assert f"vectors={checkout.parent / 'elsewhere'}" in ci(checkout, shared="elsewhere").stdout
-
-
-def test_named_vectors_that_are_not_there_are_a_failure(checkout: Path) -> None:
-    commit(checkout, README.format("true # pytest"))
-    done = ci(checkout, shared="/nonexistent")
-    assert done.returncode == 2
-    assert "AIOS_SHARED" in done.stderr
+def test_vectors_are_handed_on_as_an_absolute_path(project, tmp_path):
+    (tmp_path / "shared").mkdir()
+    (tmp_path / "elsewhere").mkdir()
+    shown = "echo $AIOS_SHARED"
+    assert project.ci("quick", also=shown).stdout == f"{tmp_path}/shared\n"
+    named = project.ci("quick", also=shown, AIOS_SHARED="elsewhere")
+    assert named.stdout == f"{tmp_path}/elsewhere\n"
+    missing = project.ci(AIOS_SHARED="nowhere")
+    assert missing.returncode == 2
+    assert "AIOS_SHARED" in missing.stderr
 
 
 @pytest.mark.parametrize(
     "readme",
     [
         "# nothing\n",
-        "## Test it\n\nno block\n",
-        "## Test it\n\n```sh\npytest\n",
-        "## Test it\n\n```sh\n\n```\n",
-        "## Test it\n\n```sh\necho done\n```\n",
-        "## Test it\n\n## Use it\n\n```sh\npytest\n```\n",
-        "## Test it all\n\n```sh\npytest\n```\n",
+        "## Test it\n\n```sh\npytest --part quick\n",
+        "## Test it\n\n```sh\necho --part quick\n```\n",
+        "## Test it\n\n```sh\nbash pytest\n```\n",
+        "## Test it\n\n## Use it\n\n```sh\nbash pytest --part quick\n```\n",
+        "## Test it all\n\n```sh\nbash pytest --part quick\n```\n",
+        README.format("false\nbash pytest --part quick"),
     ],
 )
-def test_a_readme_without_the_line_is_a_failure(checkout: Path, readme: str) -> None:
-    commit(checkout, readme)
-    done = ci(checkout)
-    assert done.returncode == 2
-    assert "Test it" in done.stderr
+def test_a_readme_without_a_working_line_is_a_failure(project, readme):
+    project.commit({"README.md": readme})
+    done = project.ci()
+    assert (done.returncode, started(done)) == (2, [])
+    assert "README" in done.stderr
 
 
-def with_installer(checkout: Path, failing: str = "", failures: int = 0) -> Path:
-    """Give the checkout an installer that installs nothing. Returns the file with its calls."""
-    calls = checkout.parent / "calls"
-    script = checkout / ".ci" / "install"
-    script.write_text(
-        f"#!/bin/sh\necho $1 >> {calls}\n"
-        f'[ $1 != "{failing}" ] || [ $(grep -c $1 {calls}) -gt {failures} ]\n'
-    )
-    script.chmod(0o755)
-    return calls
-
-
-@pytest.mark.parametrize("step", STEPS)
-def test_an_installation_is_tried_twice_and_then_fails_the_run(checkout: Path, step: str) -> None:
-    calls = with_installer(checkout, step, failures=2)
-    commit(checkout, README.format(PRINTS_ITS_PART))
-    done = ci(checkout, installs=True)
-    assert done.returncode == 2
-    assert "--part rest" not in done.stdout
-    assert f"the second try to install {step} failed" in done.stderr
-    assert calls.read_text().split().count(step) == 2
-    assert copies(checkout) == []
-
-
-def test_the_tests_get_what_was_installed_at_the_second_try(checkout: Path) -> None:
-    calls = with_installer(checkout, "helia", failures=1)
-    line = "basename -a ${PATH%%:*} ${AIOS_HELIA-} ${AIOS_WHEEL-} # pytest --part quick"
-    commit(checkout, README.format(line))
-    done = ci(checkout, installs=True)
-    assert (done.returncode, done.stdout.split()) == (0, ["bin", *["bin", "helia", "wheel"] * 2])
-    assert sorted(calls.read_text().split()) == sorted([*STEPS, "helia"])
-
-
-@pytest.mark.parametrize(
-    ("reason", "status"),
-    [
-        ("PyTorch is not installed", 2),
-        ("Chromium is not installed", 2),
-        ("database_missing: MariaDB is not installed: install the package mariadb-server", 2),
-        ("AIOS_HELIA names no folder with Helia", 2),
-        ("AIOS_WHEEL names no folder", 2),
-        ("AIOS_PRETRAINED names no folder", 2),
-        ("AIOS_SEAWEEDFS names no folder", 2),
-        ("AIOS_JS_CLIENTS names no folder", 2),
-        ("needs the extra `transformers`", 2),
-        ("git has no commit a583132: set AIOS_RELEASES to a folder that holds it", 2),
-        ("byzfl is not installed", 0),
-    ],
-)
-def test_no_test_is_skipped_for_lack_of_what_was_installed(
-    checkout: Path, reason: str, status: int
-) -> None:
-    with_installer(checkout)
-    (checkout / "test_it.py").write_text(f"import pytest\ndef test_it(): pytest.skip({reason!r})")
-    plain = "PYTEST_DISABLE_PLUGIN_AUTOLOAD=1"
-    commit(checkout, README.format(f"{plain} {sys.executable} -m pytest -ra"))
-    done = ci(checkout, installs=True)
-    assert done.returncode == status, done.stderr
-    assert "slowest 25 durations" in done.stdout
-
-
-def passed_and_changed(checkout: Path, *paths: str, line: str = PRINTS_ITS_PART) -> None:
-    """Three commits: one that has passed, one that records this, and one that writes the paths."""
-    commit(checkout, README.format(line))
-    (checkout / ".ci" / "passed").write_text(git(checkout, "rev-parse", "HEAD") + "\n")
-    commit(checkout, README.format(line))
-    for path in paths:
-        write(checkout / path, "# changed\n")
-        commit(checkout, README.format(line))
-
-
-def write(file: Path, text: str) -> None:
-    file.parent.mkdir(parents=True, exist_ok=True)
-    file.write_text(text)
-
-
-def selected(done: subprocess.CompletedProcess[str]) -> set[str]:
-    """The subjects that pytest is asked for, beyond those that always run."""
-    assert done.returncode == 0, done.stderr
-    quick, rest, alone = done.stdout.splitlines()
-    assert (quick, alone) == ("--part quick", rest.replace("--part rest", "--part alone"))
-    names = set(rest.removeprefix("--part rest --subjects=").split(","))
-    assert names == {"all"} or {"quick", "gate"} <= names
-    return names - {"quick", "gate"}
-
-
-@pytest.mark.parametrize(
-    ("paths", "subjects"),
-    [
-        ((), set()),
-        (("tests/ledger/test_new.py",), set()),
-        (("docs/concepts/limits.md", "CHANGELOG.md"), {"manual"}),
-        (("docs/start/a page with ε.md",), {"manual", "walkthroughs"}),
-        (("tests/pump/test_new.py", "tests/hub/test_mcp.py"), {"pump", "hub"}),
-        (("testnet/lab/simulate/world.py",), {"simulator", "lab", "commands", "wheel"}),
-        (("docs/index.md", "p2p_aios/codec/cbor.py"), {"all"}),
-        (("p2p_aios/crypto/keys.py",), {"all"}),
-        (("pyproject.toml",), {"all"}),
-        (("p2p_aios/pumpkin.py",), {"all"}),
-        (("tests/pump/conftest.py",), {"all"}),
-        (("tests/new/test_new.py",), {"all"}),
-    ],
-)
-def test_changes_select_subjects(checkout: Path, paths: tuple[str], subjects: set[str]) -> None:
-    passed_and_changed(checkout, *paths)
-    done = ci(checkout)
-    assert selected(done) == subjects
-    for name in subjects:
-        (told,) = [line for line in done.stderr.splitlines() if f"selected {name}: " in line]
-        assert told.endswith(paths)
-
-
-def test_a_changed_test_selects_those_that_import_it(checkout: Path) -> None:
-    write(checkout / "tests/rpc/world.py", "from tests.ledger import test_jobs")
-    write(checkout / "tests/hub/test_hub.py", "from tests.rpc.world import open_world")
-    write(checkout / "tests/pump/conftest.py", "import tests.rpc.world")
-    write(checkout / "tests/pump/test_mysql.py", "")
-    write(checkout / "tests/sim/test_clocks.py", "")
-    passed_and_changed(checkout, "tests/ledger/test_jobs.py")
-    assert selected(ci(checkout)) == {"hub", "pump"}
-
-
-def test_a_moved_file_counts_at_its_old_place_too(checkout: Path) -> None:
-    write(checkout / "p2p_aios/codec/notes.md", "words\n" * 20)
-    passed_and_changed(checkout, "docs/index.md")
-    git(checkout, "mv", "p2p_aios/codec/notes.md", "docs")
-    commit(checkout, README.format(PRINTS_ITS_PART))
-    assert selected(ci(checkout)) == {"all"}
-
-
-@pytest.mark.parametrize("named", [None, "", "0" * 40, "--quiet"])
-def test_without_a_commit_that_has_passed_everything_runs(checkout: Path, named: str) -> None:
-    if named is not None:
-        write(checkout / ".ci" / "passed", f"{named}\n")
-    commit(checkout, README.format(PRINTS_ITS_PART))
-    assert selected(ci(checkout)) == {"all"}
-
-
-def test_options_choose_the_gate_alone_or_everything(checkout: Path) -> None:
-    passed_and_changed(checkout, "tests/pump/test_new.py")
-    assert selected(ci(checkout, "--since", "HEAD")) == set()
-    assert selected(ci(checkout, "--all")) == {"all"}
-    done = ci(checkout, "--al")
-    assert (done.returncode, done.stdout) == (2, "")
+@pytest.mark.parametrize("options", [["--al"], ["pumps"], ["--owed", "pump"]])
+def test_wrong_options_run_nothing(project, options):
+    done = project.ci(*options)
+    assert (done.returncode, started(done)) == (2, [])
     assert "usage" in done.stderr
 
 
-def test_a_subject_installs_only_what_it_needs(checkout: Path) -> None:
-    calls = with_installer(checkout)
-    passed_and_changed(checkout, "tests/pump/test_new.py")
-    assert selected(ci(checkout, installs=True)) == {"pump"}
-    assert calls.read_text().split() == ["python", "databases"]
+@pytest.mark.parametrize(
+    ("path", "after_the_gate"),
+    [
+        ("CHANGELOG.md", []),
+        ("docs/limits.md", []),
+        ("docs/services/a page with ε.md", ["hub"]),
+        ("tests/core/test_new.py", []),
+        ("tests/core/test_core.py", ["pump"]),
+        ("tests/liar.py", ["hub"]),
+        ("tests/lab/test_new.py", ["changed tests", "lab"]),
+        ("hub/server.py", ["hub", "pump", "lab"]),
+        ("hubris.py", OTHERS),
+        ("tests/conftest.py", OTHERS),
+        ("tests/vectors/table.json", OTHERS),
+    ],
+)
+def test_a_change_runs_its_owners_and_then_all_else_that_it_may_break(
+    project, path, after_the_gate
+):
+    project.change(path)
+    done = project.ci()
+    assert (done.returncode, started(done)) == (0, GATE + after_the_gate)
+    assert "nothing is owed" in done.stderr
+
+
+def test_a_moved_file_counts_at_its_old_place_too(project):
+    project.git("mv", "hub/server.py", "NOTES.md")
+    project.commit({})
+    assert started(project.ci()) == [*GATE, "hub", "pump", "lab"]
+
+
+def test_the_subjects_that_have_waited_longest_come_first(project):
+    for name in ("hub", "pump"):
+        project.change(f"before_{name}.py")
+        project.record(name)
+    project.change("last.py")
+    assert started(project.ci()) == [*GATE, "lab", "hub", "pump"]
+
+
+@pytest.mark.parametrize("commit", ["failed", "0" * 40, "--quiet"])
+def test_a_subject_without_a_known_commit_is_owed(project, commit):
+    project.record("hub", commit=commit)
+    assert started(project.ci("--owed")) == ["hub"]
+
+
+def test_what_does_not_fit_is_named_and_worked_off_later(project):
+    project.record("pump", "hub", seconds=40 * 60)
+    project.change("pump/source.py", "tests/hub/test_new.py")
+    done = project.ci()
+    assert (done.returncode, started(done)) == (0, [*GATE, "changed tests", "lab"])
+    assert project.noted("calls")[2].endswith(" --files=tests/hub/test_new.py")
+    assert "left out for lack of time: pump, hub\n" in done.stderr
+    assert "owed: pump, hub." in done.stderr
+    assert [started(project.ci("--owed")) for _ in range(3)] == [["pump"], ["hub"], []]
+    assert project.records()["hub"][1] < 40 * 60
+    project.commit({})
+    assert started(project.ci()) == GATE
+
+
+def test_all_runs_whatever_it_takes(project):
+    project.record(*OTHERS, seconds=10**6)
+    assert started(project.ci("--all")) == GATE + OTHERS
+    options = "--durations=5 --last-start=inf"
+    assert project.noted("calls")[-3:] == [
+        f"--part rest {options} --files=tests/hub/test_hub.py",
+        f"--part rest {options} --files=tests/hub/test_bench.py,tests/lab/test_lab.py",
+        f"--part alone {options} --files=tests/hub/test_bench.py",
+    ]
+
+
+def test_a_changed_test_runs_once_and_shortens_no_record(project):
+    project.change("tests/lab/test_lab.py")
+    project.ci()
+    assert " ".join(project.noted("calls")).count("test_lab.py") == 1
+    assert project.records()["lab"] == (project.git("rev-parse", "HEAD"), 100)
+
+
+def test_a_changed_test_that_fails_keeps_its_subject_owed(project):
+    project.change("tests/lab/test_lab.py")
+    done = project.ci(also=in_subject("lab", "exit 1"))
+    assert done.returncode == 1
+    assert "owed: lab." in done.stderr
 
 
 @pytest.mark.parametrize(
-    ("changed", "skip", "status"),
+    ("also", "status", "owed"),
     [
-        ("docs/index.md", "tests/releases/test_it.py:1: PyTorch is not installed", 0),
-        ("tests/compute/models/test_it.py", "tests/releases/test_it.py:1: AIOS_WHEEL is unset", 0),
-        ("tests/compute/models/test_it.py", "tests/releases/test_it.py: import .torch", 2),
-        ("docs/index.md", "tests/releases/test_it.py:1: Chromium is not installed", 2),
+        (in_subject("hub", "exit 1"), 1, ["hub"]),
+        ("[[ $2 != alone ]]", 1, ["lab"]),
+        ("[[ $2 != alone ]] || exit 5", 0, []),
+        ("[[ $2 != quick ]] || exit 5", 1, ["quick"]),
+        (in_subject("hub", "exit 5"), 1, ["hub"]),
+        (in_subject("hub", f"echo {NO_TIME}"), 0, ["hub"]),
+        (in_subject("hub", f"echo {NO_TIME}; exit 1"), 1, ["hub"]),
+        (in_subject("gate", f"echo {NO_TIME}"), 1, ["gate"]),
     ],
 )
-def test_a_test_may_only_lack_what_its_unselected_subjects_install(
-    checkout: Path, changed: str, skip: str, status: int
-) -> None:
-    with_installer(checkout)
-    passed_and_changed(checkout, changed, line=f"echo 'SKIPPED [1] {skip}' # pytest")
-    assert ci(checkout, installs=True).returncode == status
+def test_only_a_whole_subject_passes_and_stays_so_if_another_fails(project, also, status, owed):
+    project.change("source.py")
+    assert project.ci("--owed", also=also).returncode == status
+    assert started(project.ci("--owed")) == owed
 
 
-def test_only_a_whole_run_that_passes_offers_its_commit(checkout: Path) -> None:
-    with_installer(checkout)
-    passed_and_changed(checkout, line="true # pytest")
-    offer = f"echo {git(checkout, 'rev-parse', 'HEAD')} > .ci/passed"
-    assert offer in ci(checkout, "--all", installs=True).stderr
-    assert git(checkout, "status", "--porcelain") == ""
-    assert offer not in ci(checkout, "--all").stderr
-    assert offer not in ci(checkout, installs=True).stderr
-    assert offer not in ci(checkout, "--all", installs=True, PYTEST_ADDOPTS="-k few").stderr
-    commit(checkout, README.format("false # pytest"))
-    assert "> .ci/passed" not in ci(checkout, "--all", installs=True).stderr
+def test_a_subject_is_recorded_before_the_next_begins(project):
+    project.change("source.py")
+    done = project.ci(also=in_subject("hub", f"grep pump {project.root}/.ci/passed"))
+    assert done.stdout.split()[1] == project.git("rev-parse", "HEAD")
 
 
-def test_releases_are_unpacked_from_the_history(checkout: Path) -> None:
-    commit(checkout, "released\n")
-    git(checkout, "tag", "first")
-    surfaces = checkout / "tests" / "releases"
-    surfaces.mkdir(parents=True)
-    (surfaces / "surface-first.txt").touch()
-    commit(checkout, README.format("cat $AIOS_RELEASES/first/README.md # pytest"))
-    assert ci(checkout).stdout == "released\n"
-    assert copies(checkout) == []
-    (surfaces / "surface-0000000.txt").touch()
-    commit(checkout, README.format("true # pytest"))
-    done = ci(checkout)
+def test_a_failure_undoes_an_earlier_pass_on_the_same_source(project):
+    assert "owed: hub." in project.ci("hub", also="false").stderr
+
+
+def test_a_run_that_may_have_left_tests_out_is_not_recorded(project):
+    before = project.records()
+    assert project.ci("hub", PYTEST_ADDOPTS="-k few").returncode == 0
+    skip = "echo 'SKIPPED [1] tests/pump/test_pump.py:1: AIOS_SEAWEEDFS names no folder'"
+    assert project.ci("pump", also=skip, CI="false").returncode == 0
+    assert project.records() == before
+
+
+@pytest.mark.parametrize(
+    ("subject", "skip", "status"),
+    [
+        ("gate", "tests/gate/test_both.py:1: AIOS_SEAWEEDFS names no folder", 0),
+        ("pump", "tests/gate/test_both.py:1: AIOS_SEAWEEDFS names no folder", 1),
+        ("gate", "tests/gate/test_gate.py: AIOS_SEAWEEDFS names no folder", 1),
+        ("gate", "tests/gate/test_gate.py:1: byzfl is not installed", 0),
+    ],
+)
+def test_a_test_may_only_lack_what_its_other_subject_installs(project, subject, skip, status):
+    assert project.ci(subject, also=f"echo 'SKIPPED [1] {skip}'").returncode == status
+
+
+def test_a_tool_is_installed_when_it_is_needed_if_only_at_the_second_try(project):
+    done = project.ci(
+        "hub",
+        "pump",
+        also="basename -a ${PATH%%:*} ${AIOS_SEAWEEDFS-}",
+        INSTALLING="[[ $(grep -c s3 $TMPDIR/installed) != 1 ]]",
+    )
+    assert (done.returncode, done.stdout.split()) == (0, ["python", "python", "s3"])
+    assert project.noted("installed") == ["python", "s3", "s3"]
+
+
+def test_an_installation_that_fails_twice_fails_the_run(project):
+    done = project.ci("pump", INSTALLING="[[ $1 != s3 ]]")
+    assert (done.returncode, started(done)) == (2, [])
+    assert "the second try to install s3 failed" in done.stderr
+
+
+def test_an_installation_does_not_outlast_the_run(project):
+    program = (ROOT / "tests/ci/run.py").read_text()
+    project.commit({"tests/ci/run.py": re.sub("LAST_START_S = .*", "LAST_START_S = 0", program)})
+    project.record(*GATE)
+    done = project.ci("--owed", INSTALLING="[[ $1 != s3 ]] || sleep 300")
+    assert (done.returncode, started(done)) == (0, [])
+    assert "left out for lack of time: pump, hub, lab" in done.stderr
+
+
+def test_releases_are_unpacked_from_the_history(project):
+    project.commit({"NEWS": "released\n"})
+    project.git("tag", "first")
+    project.change("NEWS", "tests/releases/surface-first.txt")
+    assert project.ci("quick", also="cat $AIOS_RELEASES/first/NEWS").stdout == "released\n"
+    project.change("tests/releases/surface-0000000.txt")
+    done = project.ci()
     assert done.returncode == 2
     assert "no release 0000000" in done.stderr
+
+
+def run_with_deadline(folder, tests):
+    """The report of the real pytest. Its tests can move the deadline's clock, which is at 0."""
+    (folder / "pytest.ini").write_text("[pytest]\ntimeout = 1800\n")
+    (folder / "test_it.py").write_text(
+        "import time, types\nfrom tests import deadline\n"
+        "clock = deadline.time = types.SimpleNamespace(time=lambda: 0)\n" + tests
+    )
+    options = ("-p", "tests.deadline", "-p", "pytest_timeout", "-ra", "--last-start=1")
+    own = {"PYTEST_DISABLE_PLUGIN_AUTOLOAD": "1", "PYTHONPATH": str(ROOT)}
+    command = [sys.executable, "-m", "pytest", *options]
+    done = subprocess.run(command, cwd=folder, env=os.environ | own, capture_output=True, text=True)
+    return done.stdout
+
+
+def test_a_started_test_goes_on_and_no_other_starts(tmp_path):
+    tests = "def test_first(): clock.time = lambda: 2; time.sleep(1.1)\ndef test_second(): 1 / 0"
+    report = run_with_deadline(tmp_path, tests)
+    assert "1 passed, 1 skipped" in report
+    assert NO_TIME in report
+
+
+def test_a_test_that_hangs_beyond_the_bound_fails(tmp_path):
+    report = run_with_deadline(tmp_path, "deadline.GRACE_S = 0\ndef test_it(): time.sleep(300)")
+    assert "from pytest-timeout" in report
 
 
 def test_our_own_readme_has_both_lines() -> None:
@@ -379,7 +410,7 @@ def test_a_run_that_dies_has_left_its_failures_and_times(tmp_path: Path) -> None
         " assert 1 + 1 == 3\n"
         "def test_second(): os._exit(9)"
     )
-    plugins = ("-p", "xdist.plugin", "-p", "tests.conftest")
+    plugins = ("-p", "xdist.plugin", "-p", "pytest_timeout", "-p", "tests.conftest")
     own = {"PYTEST_DISABLE_PLUGIN_AUTOLOAD": "1", "AIOS_TEST_TIMES": "times"}
     done = subprocess.run(
         [sys.executable, "-m", "pytest", *plugins, "--part", "rest"],

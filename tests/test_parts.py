@@ -7,7 +7,6 @@ import pytest
 
 from tests.schedule import PARTS
 from tests.sources import ROOT
-from tests.subjects import SUBJECTS
 
 pytestmark = pytest.mark.slow
 FOLDERS = ("tests/crypto", "tests/live/plain")
@@ -27,16 +26,11 @@ def test_the_parts_are_a_partition_of_the_tests() -> None:
     assert sorted(test for part in parts for test in part) == sorted(collected(*FOLDERS))
 
 
-def test_a_subject_has_its_files_and_its_single_tests() -> None:
-    tests = collected("--subjects=gate", "--part", "rest", "tests/live")
-    single = {entry for entry in SUBJECTS["gate"].tests if "::" in entry}
-    others = {test.partition("[")[0] for test in tests} - single
-    assert all(any(test.startswith(entry) for test in tests) for entry in single)
-    assert {test.partition("::")[0] for test in others} == {
-        "tests/live/test_testnet_contributors.py"
-    }
+def test_a_subject_has_only_its_files() -> None:
+    files = {test.partition("::")[0] for test in collected("--subjects=gate", *FOLDERS)}
+    assert files == {"tests/live/plain/test_chain.py"}
 
 
-def test_the_gate_has_a_test_that_runs_alone() -> None:
-    """pytest fails if a part is empty."""
-    assert collected("--subjects=gate", "--part", "alone", "tests/live")
+def test_files_are_found_in_their_folders() -> None:
+    files = {"tests/test_waiting.py", "tests/crypto/test_keystore.py"}
+    assert {test.partition("::")[0] for test in collected(f"--files={','.join(files)}")} == files

@@ -1,4 +1,4 @@
-# .ci/run chooses the tests and installs what they need. CONTRIBUTING.md explains it.
+# Runs all subjects of .ci/subjects.toml side by side. CONTRIBUTING.md explains them.
 name: CI
 
 on:
@@ -17,15 +17,36 @@ concurrency:
   cancel-in-progress: true
 
 jobs:
-  test:
+  subjects:
     runs-on: ubuntu-24.04
-    timeout-minutes: 120
+    timeout-minutes: 5
+    outputs:
+      names: ${{ steps.list.outputs.names }}
+    steps:
+      - uses: actions/checkout@v4
+        with:
+          persist-credentials: false
+      - id: list
+        run: |
+          names=$(python3 -S -c 'import json, tests.ci.subjects as ci; print(json.dumps(list(ci.SUBJECTS)))')
+          echo "names=$names" >> "$GITHUB_OUTPUT"
+
+  test:
+    needs: subjects
+    name: ${{ matrix.subject }}
+    strategy:
+      fail-fast: false
+      matrix:
+        subject: ${{ fromJSON(needs.subjects.outputs.names) }}
+    runs-on: ubuntu-24.04
+    timeout-minutes: 30
     container:
       image: node:20-bookworm  # Debian 12, with git, a compiler and npm
       options: --init --privileged --shm-size 4g  # tests make network namespaces
     env:
       # Set this variable of the repository to a page that lists PyTorch's CPU builds.
       PIP_FIND_LINKS: ${{ vars.TORCH_CPU_WHEELS }}
+      SUBJECT: ${{ matrix.subject }}
     steps:
       - uses: actions/checkout@v4
         with:
@@ -35,9 +56,4 @@ jobs:
         with:
           init-shell: none
       - run: git config --global --add safe.directory "$GITHUB_WORKSPACE"
-      - name: The gate, and the subjects that have changed
-        if: github.event_name == 'push' || github.event_name == 'pull_request'
-        run: .ci/run
-      - name: All tests
-        if: github.event_name == 'schedule' || github.event_name == 'workflow_dispatch'
-        run: .ci/run --all
+      - run: .ci/run "$SUBJECT"

@@ -41,8 +41,8 @@ OF_TESTS = {
     "AIOS_TEST_TIMES",
     "AIOS_WHEEL",
     "--all",
+    "--owed",
     "--part",
-    "--since",
     "--subjects",
 }
 """Variables and options that only the tests read."""
