@@ -1,7 +1,7 @@
 """One journey for each way to buy work, on real processes. `tests/jobs` has all other cases.
 
-The validator and the first worker are those of `aios testnet up`, on Ray, and the node has TLS.
-Further workers are standalone.
+The two validators and the first worker are those of `aios testnet up`, on Ray. Buyers use the first
+node, which has TLS, so the second gets what it audits over libp2p. Further workers are standalone.
 """
 
 import base64
@@ -66,7 +66,7 @@ def prepare(layout):
 def net(tmp_path_factory):
     root = tmp_path_factory.mktemp("journeys")
     wish = Wish(
-        nodes=1,
+        nodes=2,
         workers=1,
         funds=tuple((key.address, 1000 * AIOS) for key in KEYS),
         params=ONE_EPOCH,
