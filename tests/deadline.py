@@ -2,7 +2,7 @@
 
 After the time in `--last-start`, tests are skipped, so their subject stays owed. A test that has
 started goes on. If it still runs after a grace period, it fails as one that hangs, and
-`tests.waiting` gives it a minute to clean up.
+`tests.waiting` lets it clean up.
 """
 
 import time

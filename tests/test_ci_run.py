@@ -9,11 +9,13 @@ import re
 import shutil
 import subprocess
 import sys
+import time
 from dataclasses import dataclass
 from pathlib import Path
 
 import pytest
 
+from tests.ci.shell import run_shell
 from tests.ci.subjects import NO_TIME, ROOT
 
 README = """# A project
@@ -223,7 +225,7 @@ def test_the_subjects_that_have_waited_longest_come_first(project):
     assert started(project.ci()) == [*GATE, "lab", "hub", "pump"]
 
 
-@pytest.mark.parametrize("commit", ["failed", "0" * 40, "--quiet"])
+@pytest.mark.parametrize("commit", ["failed", "0" * 40, "--quiet", "x 1\n\n<<<<<<<"])
 def test_a_subject_without_a_known_commit_is_owed(project, commit):
     project.record("hub", commit=commit)
     assert started(project.ci("--owed")) == ["hub"]
@@ -264,7 +266,7 @@ def test_a_changed_test_runs_once_and_shortens_no_record(project):
 def test_a_changed_test_that_fails_keeps_its_subject_owed(project):
     project.change("tests/lab/test_lab.py")
     done = project.ci(also=in_subject("lab", "exit 1"))
-    assert done.returncode == 1
+    assert (done.returncode, started(done)) == (1, [*GATE, "changed tests"])
     assert "owed: lab." in done.stderr
 
 
@@ -311,11 +313,13 @@ def test_a_run_that_may_have_left_tests_out_is_not_recorded(project):
         ("gate", "tests/gate/test_both.py:1: AIOS_SEAWEEDFS names no folder", 0),
         ("pump", "tests/gate/test_both.py:1: AIOS_SEAWEEDFS names no folder", 1),
         ("gate", "tests/gate/test_gate.py: AIOS_SEAWEEDFS names no folder", 1),
+        ("hub", "tests/pump/servers.py:1: AIOS_SEAWEEDFS names no folder", 1),
         ("gate", "tests/gate/test_gate.py:1: byzfl is not installed", 0),
     ],
 )
 def test_a_test_may_only_lack_what_its_other_subject_installs(project, subject, skip, status):
-    assert project.ci(subject, also=f"echo 'SKIPPED [1] {skip}'").returncode == status
+    coloured = f"echo '\x1b[33mSKIPPED\x1b[0m [1] {skip}'"
+    assert project.ci(subject, also=coloured).returncode == status
 
 
 def test_a_tool_is_installed_when_it_is_needed_if_only_at_the_second_try(project):
@@ -329,9 +333,9 @@ def test_a_tool_is_installed_when_it_is_needed_if_only_at_the_second_try(project
     assert project.noted("installed") == ["python", "s3", "s3"]
 
 
-def test_an_installation_that_fails_twice_fails_the_run(project):
-    done = project.ci("pump", INSTALLING="[[ $1 != s3 ]]")
-    assert (done.returncode, started(done)) == (2, [])
+def test_an_installation_that_fails_twice_fails_only_its_subject(project):
+    done = project.ci("pump", "hub", INSTALLING="[[ $1 != s3 ]]")
+    assert (done.returncode, started(done)) == (1, ["hub"])
     assert "the second try to install s3 failed" in done.stderr
 
 
@@ -342,6 +346,10 @@ def test_an_installation_does_not_outlast_the_run(project):
     done = project.ci("--owed", INSTALLING="[[ $1 != s3 ]] || sleep 300")
     assert (done.returncode, started(done)) == (0, [])
     assert "left out for lack of time: pump, hub, lab" in done.stderr
+
+
+def test_a_command_is_killed_with_its_children_at_the_end():
+    assert run_shell("(sleep 300; echo late) & wait", time.time() + 0.2) == (-9, "")
 
 
 def test_releases_are_unpacked_from_the_history(project):

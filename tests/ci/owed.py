@@ -6,6 +6,7 @@ seconds that it took.
 
 import ast
 import math
+import re
 import subprocess
 from collections import defaultdict
 from collections.abc import Iterator
@@ -16,6 +17,7 @@ from pathlib import Path
 from tests.ci.subjects import GATE, ROOT, SUBJECTS, files_of, is_among, subjects_of
 
 PASSED = ".ci/passed"
+RECORD = re.compile(r"^(\S+) +(\S+) +(\d+)$", re.MULTILINE)
 FAILED = "failed"
 """Stands in place of the commit, until the subject passes again."""
 SUBJECT_S = 8 * 60
@@ -39,9 +41,10 @@ class Owed:
 
 
 def read_records(checkout: Path) -> dict[str, Record]:
+    """Read `.ci/passed`. A damaged line, as from a merge, at worst makes its subject owed."""
     file = checkout / PASSED
-    lines = file.read_text().splitlines() if file.exists() else []
-    known = {name: Record(commit, int(seconds)) for name, commit, seconds in map(str.split, lines)}
+    lines = RECORD.findall(file.read_text()) if file.exists() else []
+    known = {name: Record(commit, int(seconds)) for name, commit, seconds in lines}
     return {name: known.get(name, Record()) for name in SUBJECTS}
 
 

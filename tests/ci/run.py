@@ -10,18 +10,21 @@ import math
 import os
 import re
 import shlex
-import subprocess
+import signal
 import sys
 import time
 from collections.abc import Sequence
 from pathlib import Path
 
 from tests.ci.owed import FAILED, SUBJECT_S, Record, list_owed, read_records, write_record
+from tests.ci.shell import run_shell, say
 from tests.ci.subjects import GATE, NO_TIME, ROOT, SUBJECTS, files_of, installs_of, may_run_alone
-from tests.ci.tools import CannotRun, install, say, skips_for_tools, unpack_releases
+from tests.ci.tools import CannotRun, install, skips_for_tools, unpack_releases
 
 LAST_START_S = 39 * 60
 """No test starts later. `tests.deadline` says how the rest of the 45 minutes is used."""
+END_S = 45 * 60 - 15
+"""What still runs then is killed, and fails. The last seconds are for removing the copy."""
 QUICK = "--part quick"
 NO_TESTS = 5
 """The exit status of pytest if a part is empty."""
@@ -75,6 +78,7 @@ class Run:
         self.outcomes: dict[str, Outcome] = {}
         self._checkout, self._commit = checkout, commit
         self._last_start = self.start + LAST_START_S if is_bounded else math.inf
+        self._end = self.start + END_S if is_bounded else math.inf
         self._line = read_test_line()
         self._is_ci = os.environ.get("CI") == "true"
         self._is_set_up = False
@@ -88,10 +92,12 @@ class Run:
         if files := sorted({file for owed in others for file in owed.changed_tests}):
             self._announce("changed tests", " ".join(files))
             subjects = [owed.subject for owed in others if owed.changed_tests]
-            outcome = self._test(subjects, files) if self._provide(subjects) else Outcome.LEFT_OUT
+            outcome = self._provide(subjects) or self._test(subjects, files)
             self.outcomes["changed tests"] = outcome
             if outcome == Outcome.PASSED:
                 self._passed_files.update(files)
+            elif outcome == Outcome.FAILED:  # They stay owed: a second try could pass by chance.
+                others = [owed for owed in others if not owed.changed_tests]
         for owed in others:
             self.test_subject(owed.subject, owed.reason)
 
@@ -100,8 +106,9 @@ class Run:
         seconds = read_records(self._checkout)[subject].seconds
         is_due = subject in GATE or not self.outcomes
         fits = time.time() + seconds <= self._last_start
-        if not ((is_due or fits) and self._provide([subject])):
-            self.outcomes[subject] = Outcome.LEFT_OUT
+        hindrance = self._provide([subject]) if is_due or fits else Outcome.LEFT_OUT
+        if hindrance:
+            self.outcomes[subject] = hindrance
             return
         self._announce(subject, reason)
         start = time.time()
@@ -123,25 +130,25 @@ class Run:
     def _announce(self, name: str, reason: str) -> None:
         say(f"after {time.time() - self.start:.0f} s, {name}: {reason}")
 
-    def _provide(self, subjects: Sequence[str]) -> bool:
-        """Install what the subjects need. Returns False if the time runs out."""
+    def _provide(self, subjects: Sequence[str]) -> Outcome | None:
+        """Install what the subjects need. If that does not work, return their outcome."""
         if not self._is_set_up:
             unpack_releases(self._checkout)
-            if self._is_ci:
-                install("python", math.inf)
-            status, _ = run_shell(self._line.replace(QUICK, "--version"))
+            if self._is_ci and not install("python", self._end):
+                raise CannotRun("Python is not installed")
+            status, _ = run_shell(self._line.replace(QUICK, "--version"), self._end)
             if status:
                 raise CannotRun("the README's command cannot install AIOS")
             self._is_set_up = True
         for tool in sorted(installs_of(subjects) - self._installed):
             if self._is_ci and not install(tool, self._last_start):
-                return False
+                return Outcome.FAILED if time.time() < self._last_start else Outcome.LEFT_OUT
             self._installed.add(tool)
-        return True
+        return None
 
     def _test(self, subjects: Sequence[str], files: Sequence[str]) -> Outcome:
-        is_quick = subjects == ["quick"]
-        results = list(map(run_shell, [self._line] if is_quick else self._commands(files)))
+        commands = [self._line] if subjects == ["quick"] else self._commands(files)
+        results = [run_shell(command, self._end) for command in commands]
         statuses = {status for status, _ in results}
         report = "".join(output for _, output in results)
         lacking = list(skips_for_tools(report, subjects))
@@ -178,21 +185,12 @@ def read_test_line() -> str:
     return block[1]
 
 
-def run_shell(command: str) -> tuple[int, str]:
-    """Run a command, and show its output as it comes. Returns its exit status and that output."""
-    output = bytearray()
-    arguments = ["bash", "-euo", "pipefail", "-c", command]
-    with subprocess.Popen(arguments, stdout=subprocess.PIPE) as shell:
-        while chunk := shell.stdout.read1():
-            sys.stdout.buffer.write(chunk)
-            sys.stdout.flush()
-            output += chunk
-    return shell.returncode, output.decode(errors="replace")
-
-
 if __name__ == "__main__":
+    signal.signal(signal.SIGTERM, signal.default_int_handler)
     try:
         sys.exit(main())
+    except KeyboardInterrupt:
+        sys.exit(130)
     except CannotRun as error:
         say(str(error))
         sys.exit(2)

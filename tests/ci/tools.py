@@ -2,19 +2,18 @@
 
 import os
 import re
+import shlex
 import subprocess
-import sys
 import time
 from collections.abc import Iterator, Sequence
 from pathlib import Path
 
+from tests.ci.shell import run_shell, say
 from tests.ci.subjects import ROOT, TABLE, installs_of, subjects_of
 
 WORK = ROOT.parent
 """The temporary folder around the clean copy."""
 INSTALL_S_MAX = 400
-TIMED_OUT = 124
-"""The exit status of `timeout`."""
 VARIABLES = {
     "asc": "AIOS_ASSEMBLYSCRIPT",
     "conda": "AIOS_CONDA_PYTHON",
@@ -35,24 +34,17 @@ class CannotRun(Exception):
     """The tests cannot run at all."""
 
 
-def say(text: str) -> None:
-    print(f".ci/run: {text}", file=sys.stderr, flush=True)
-
-
 def install(tool: str, deadline: float) -> bool:
-    """Install a tool, unless the time runs out. Registries fail now and then, so try twice."""
+    """Install a tool, and say whether that has worked. Registries fail at times, so try twice."""
     folder = WORK / tool
-    command = [".ci/install", tool, folder] if tool in VARIABLES else [".ci/install", tool]
+    command = [".ci/install", tool, str(folder)] if tool in VARIABLES else [".ci/install", tool]
     for attempt in ("first", "second"):
-        seconds = max(1, min(INSTALL_S_MAX, deadline - time.time()))
-        status = subprocess.call(["timeout", str(seconds), *command], stdout=sys.stderr)
+        status, _ = run_shell(shlex.join(command), min(deadline, time.time() + INSTALL_S_MAX))
         if status == 0:
             break
-        if status == TIMED_OUT and seconds < INSTALL_S_MAX:
-            return False
         say(f"the {attempt} try to install {tool} failed")
     else:
-        raise CannotRun("something that the tests need is not installed")
+        return False
     if tool in VARIABLES:
         endings = {"python": f":{os.environ['PATH']}", "conda": "/bin/python"}
         os.environ[VARIABLES[tool]] = f"{folder}{endings.get(tool, '')}"
@@ -76,6 +68,8 @@ def skips_for_tools(report: str, subjects: Sequence[str]) -> Iterator[str]:
     """The tests that have lacked a tool, unless another subject runs them with it."""
     for skip in SKIP.finditer(report):
         lacking = {tool for tool, words in TABLE["missing"].items() if re.search(words, skip[0])}
-        elsewhere = installs_of(subjects_of(skip[1])) - installs_of(subjects)
-        if lacking - elsewhere:
+        sharing = subjects_of(skip[1])
+        if sharing.intersection(subjects):  # Else a module of another folder has skipped it.
+            lacking -= installs_of(sharing) - installs_of(subjects)
+        if lacking:
             yield skip[0]
