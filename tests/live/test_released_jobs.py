@@ -53,6 +53,8 @@ TRAIN = f"job run train {PEOPLE} --label grade --hidden 4 --epochs 1"
 GUEST_BOND = 3200
 ONLY_FOR_THE_GUEST, FOR_THE_GUEST_AND_EAST = "--price 10000", "--price 10"
 """The prices of a batch and of a training that no other bonds cover."""
+RELEASED_SOURCES = os.environ.get("AIOS_RELEASES", "")
+"""While the network runs, no variable of AIOS is set."""
 
 
 @pytest.fixture(scope="module", params=RELEASES)
@@ -83,7 +85,9 @@ def old(release, tmp_path_factory):
     epoch = read_epoch() + 4
     if aios(FOUNDER, f"chapter upgrade --epoch {epoch}"):
         wait_for(lambda: read_epoch() >= epoch)
-    return share_release(release, tmp_path_factory)
+    with pytest.MonkeyPatch.context() as patch:
+        patch.setenv("AIOS_RELEASES", RELEASED_SOURCES)
+        return share_release(release, tmp_path_factory)
 
 
 def variables_of(program) -> dict[str, str]:
