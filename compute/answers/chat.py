@@ -144,7 +144,7 @@ class ChatSkill(WritingSkill):
     @property
     def knows_tools(self) -> bool:
         """Whether the model can decide by itself to call a tool."""
-        return self.pretrained.coder.call_syntax is not None
+        return self.coder.call_syntax is not None
 
     def read(self, arguments: Json) -> Json:
         """With a schema or tools, it is too slow for an event loop, and raises as `read_schema`."""
@@ -168,7 +168,7 @@ class ChatSkill(WritingSkill):
         return {"messages": [{"role": "user", "content": text}]}
 
     def begin(self, asked: ReadQuestion) -> GrowingAnswer:
-        coder, read = self.pretrained.coder, asked.arguments
+        coder, read = self.coder, asked.arguments
         vocabulary = self.pretrained.architecture.vocabulary
         answer = self._follow(encode_question(coder, read), asked, "chat")
         if "tools" in read:
@@ -189,7 +189,7 @@ class ChatSkill(WritingSkill):
 
     def _with_usable_tools(self, read: Json, arguments: Json) -> Json:
         """Tools that the model need not call never cause a refusal: they are left out instead."""
-        coder, sizes = self.pretrained.coder, self.pretrained.architecture
+        coder, sizes = self.coder, self.pretrained.architecture
         try:
             offered = read | tools.read_offer(arguments)
             encode_input(offered | {"seed": NUMBER_MAX})  # A row of a batch also holds its seed.
@@ -202,5 +202,5 @@ class ChatSkill(WritingSkill):
     def _opening(self) -> list[int]:
         """What the template puts before a first message."""
         chats = (self.from_text(text)["messages"] for text in "ab")
-        prompts = list(map(self.pretrained.coder.encode_chat, chats))
+        prompts = list(map(self.coder.encode_chat, chats))
         return prompts[0][: max(1, shared_length(prompts))]

@@ -77,7 +77,10 @@ def skills_of(
 
 
 def _in_version(newest: Mapping[Skill, ModelSkill], version: int) -> dict[Skill, ModelSkill]:
-    skills = dict(newest)
+    skills = {skill: copy(own) if hasattr(own, "version") else own for skill, own in newest.items()}
+    for own in skills.values():
+        if hasattr(own, "version"):
+            own.version = version
     if version < 3 and Skill.CHAT in skills:
         skills[Skill.CHAT] = cast("ChatSkill", skills[Skill.CHAT]).in_version_2()
     return _first_version(skills) if version == 1 else skills
@@ -154,7 +157,7 @@ class Engine:
         callers: of the added questions whose attention cache is kept for a next turn.
         """
         steps: dict[int, EngineStep] = {}
-        batches: dict[Skill, dict[int, ReadQuestion]] = defaultdict(dict)
+        batches: dict[tuple[Skill, int], dict[int, ReadQuestion]] = defaultdict(dict)
         if writer := self._writer:
             for number in dropped:
                 writer.release(number)
@@ -166,12 +169,14 @@ class Engine:
                     writer.answers[number] = cast("WritingSkill", skill).begin(asked)
                     writer.answers[number].caller = (callers or {}).get(number)
                 else:
-                    batches[question.skill][number] = asked
+                    batches[question.skill, question.version][number] = asked
             except Invalid as fault:
                 steps[number] = _refusal(fault)
-        for kind, batch in batches.items():
-            steps |= _answer(cast(BatchSkill, self._skills[kind]), batch)
-        decided = batches[Skill.DECIDE].items()
+        decided: list[tuple[int, ReadQuestion]] = []
+        for (kind, version), batch in batches.items():
+            steps |= _answer(cast(BatchSkill, self._versions[version][kind]), batch)
+            if kind is Skill.DECIDE:
+                decided += batch.items()
         if rows := {number: asked.arguments for number, asked in decided if steps[number].output}:
             lists = list_odd_values(cast(TrainedModel, self._model).features, list(rows.values()))
             for number, odd in zip(rows, lists, strict=True):

@@ -31,12 +31,14 @@ RECEIPT_BYTES_MAX: Final = 64 << 20
 """A file may have the proofs of the model, too."""
 ARITHMETIC_RECEIPT: Final = 3
 """In JSON, the `version` of a claim with `arithmetic` whose rules are those of version 2."""
-RECEIPT_VERSION: Final = 4
-"""The same of a claim with the rules of version 3."""
-_RULES: Final = {2: 2, ARITHMETIC_RECEIPT: 2, RECEIPT_VERSION: 3}
-_CHAPTER_BY_SCHEMA: Final = {2: 1, 3: 2, 4: 3}
+RECEIPT_VERSION: Final = 5
+"""The newest. From the rules of version 3 on, it is one more than their version."""
+_RULES: Final = {2: 2, ARITHMETIC_RECEIPT: 2, 4: 3, RECEIPT_VERSION: 4}
+_CHAPTER_BY_SCHEMA: Final = {2: 1, 3: 2, 4: 3, 5: 4}
 ARITHMETIC_HEADER: Final = "aios-arithmetic"
 """With it, a caller names the newest version of the exact pass that it can check."""
+ANSWERS_HEADER: Final = "aios-answers"
+"""The same for the version of answers."""
 RECEIPT_KEY: Final = "aios/receipt"
 METADATA: Final = ("_meta", "meta", "metadata")
 """The fields in which MCP, its library for Python, and A2A have RECEIPT_KEY."""
@@ -100,8 +102,8 @@ class AnswerReceipt:
         """Older programs refuse unknown fields, and tell by `version` that they are too old."""
         signed = schema.to_json(self.signed, version=max(2, version_of(self.claim)))
         signed["claim"]["version"] = signed["claim"].pop("rules", 1)
-        if self.claim.rules == _RULES[RECEIPT_VERSION]:
-            signed["claim"]["version"] = RECEIPT_VERSION
+        if self.claim.rules >= 3:
+            signed["claim"]["version"] = self.claim.rules + 1
         elif self.claim.arithmetic > 1:
             signed["claim"]["version"] = ARITHMETIC_RECEIPT
         if self.claim.steps is None:
@@ -193,10 +195,11 @@ def _parse_bare(value: Any) -> AnswerReceipt:
         raise Invalid("receipt_too_new", "a newer AIOS has made this receipt; update this one")
     if "rules" in value["claim"]:
         raise _malformed("in JSON, a claim names its rules only by `version`")
-    if version != RECEIPT_VERSION and (version == ARITHMETIC_RECEIPT) != (arithmetic != 1):
+    is_early = not _exceeds(version, ARITHMETIC_RECEIPT)
+    if is_early and (version == ARITHMETIC_RECEIPT) != (arithmetic != 1):
         raise _malformed(f"`arithmetic` and version {ARITHMETIC_RECEIPT} of a claim go together")
-    if version != RECEIPT_VERSION and value["claim"].get("steps") is not None:
-        raise _malformed(f"only version {RECEIPT_VERSION} of a claim has `steps`")
+    if is_early and value["claim"].get("steps") is not None:
+        raise _malformed("a claim has `steps` only from version 4 on")
     # Older chains take no such claim, so with it an agent could escape their disputes.
     if arithmetic != 1 and (value["claim"].get("agent") or not value["claim"].get("base")):
         raise _malformed("only the claim of a pretrained model names its `arithmetic`")

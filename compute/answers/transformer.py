@@ -2,15 +2,19 @@
 
 from functools import cached_property
 
+from compute.answers.skills import Json
 from compute.exact.quantize import Int32s
 from compute.exact.transformer.lora import LoraFactors
 from compute.models.lora.recipe import LoraRecipe
-from compute.pretrained.api import Pretrained, find_base
+from compute.pretrained.api import Pretrained, TextCoder, find_base
 from p2p_aios.types.pretrained import PretrainedBase
 
 
 class TransformerSkill:
     """What needs the base raises as `find_base` and `Pretrained.load`."""
+
+    version = 3
+    """Of answers. `skills_of` and an `Engine` set it, on a copy for each version."""
 
     def __init__(
         self, base: PretrainedBase, arithmetic: int, tuning: tuple[LoraRecipe, Int32s] | None = None
@@ -23,6 +27,14 @@ class TransformerSkill:
         if self._tuning is not None:
             self._tuning[0].check_fit(pretrained.architecture)
         return pretrained
+
+    @property
+    def coder(self) -> TextCoder:
+        return self.pretrained.coder
+
+    def differs_in_4(self, read: Json) -> bool:
+        """Whether version 3 might give another output for these arguments, or refuse them."""
+        return False
 
     def factors(self) -> LoraFactors:
         if self._tuning is None:

@@ -4,7 +4,7 @@ from dataclasses import replace
 from typing import Final
 
 from compute.answers import tools
-from compute.answers.skills import Json
+from compute.answers.skills import Json, ModelSkill
 from p2p_aios.errors import Invalid
 from p2p_aios.types.answers import (
     CHAT_TOKENS_MAX,
@@ -32,7 +32,14 @@ def limit_question(question: ModelQuestion, input: Json, version: int) -> ModelQ
                 f"this agent has a bond, and an answer with {addition} cannot be disputed until "
                 f"its chain adopts version {needed} of `agents`",
             )
-    return replace(question, version=version)
+    return replace(question, version=min(question.version, version))
+
+
+def _differs_in_4(question: ModelQuestion, input: Json, skill: ModelSkill | None) -> bool:
+    if question.skill is Skill.CHAT and input.keys() & {"schema", "tools"}:
+        return True
+    differs = getattr(skill, "differs_in_4", None)
+    return differs is not None and differs(input)
 
 
 def _added_in_3(question: ModelQuestion, input: Json) -> str | None:
@@ -50,12 +57,19 @@ def _added_in_2(question: ModelQuestion, input: Json) -> str | None:
 
 
 def oldest_question(
-    question: ModelQuestion, input: Json, output: Json, is_pretrained: bool = False
+    question: ModelQuestion,
+    input: Json,
+    output: Json,
+    is_pretrained: bool = False,
+    skill: ModelSkill | None = None,
 ) -> ModelQuestion:
     """The question in the oldest version that gives the same output.
 
     Pretrained models answer since version 2, and their heads since version 3.
     """
+    if question.version >= 4 and _differs_in_4(question, input, skill):
+        return question
+    question = replace(question, version=min(question.version, 3))
     has_head = is_pretrained and question.skill in (Skill.CLASSIFY, Skill.RERANK)
     if has_head or _added_in_3(question, input):
         return question

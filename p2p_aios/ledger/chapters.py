@@ -5,7 +5,12 @@ from typing import Final
 
 from p2p_aios.codec import schema
 from p2p_aios.ledger.activation.chapter import ACTIVATION
-from p2p_aios.ledger.agents.chapter import AGENT_CHAPTER, AGENT_CHAPTER_2, AGENT_CHAPTER_3
+from p2p_aios.ledger.agents.chapter import (
+    AGENT_CHAPTER,
+    AGENT_CHAPTER_2,
+    AGENT_CHAPTER_3,
+    AGENT_CHAPTER_4,
+)
 from p2p_aios.ledger.compute.chapter import COMPUTE, COMPUTE_2, COMPUTE_3, COMPUTE_4
 from p2p_aios.ledger.contracts.chapter import CONTRACT_CHAPTER, CONTRACT_CHAPTER_2
 from p2p_aios.ledger.datasets.chapter import PROVENANCE
@@ -49,6 +54,7 @@ CHAPTERS: Final = (
     AGENT_CHAPTER,
     AGENT_CHAPTER_2,
     AGENT_CHAPTER_3,
+    AGENT_CHAPTER_4,
     STUDY_CHAPTER,
     MEMBERSHIP,
     MEMBERSHIP_2,

@@ -85,7 +85,7 @@ def test_the_price_of_a_dispute_covers_the_longest_chat(models):
 
 
 async def test_a_new_folder_embeds_by_the_rule_of_its_base(models, chain, tmp_path):
-    assert (await chain.register(bond=AIOS)).disputable == 3
+    assert (await chain.register(bond=AIOS)).disputable == 4
     model, folder = models["intents"].model, tmp_path / "intents"
     blobs = [
         write_parameters(model.parameters),
@@ -146,7 +146,7 @@ async def test_a_validator_repeats_an_answer_with_its_schema(models):
     async with open_hub(agents_of(models, "assistant")) as url, HubClient(url) as hub:
         receipt = (await hub.ask("assistant", "a", COLOURS)).receipt
     assert receipt.output["text"].strip() in ('"red"', '"green"')
-    assert (receipt.to_json()["claim"]["version"], receipt.chapter_version) == (4, 3)
+    assert (receipt.to_json()["claim"]["version"], receipt.chapter_version) == (5, 4)
     assert parse_receipt(receipt.to_json()) == receipt
 
     blobs = [write_parameters(model.parameters), encode_features(model.features)]

@@ -121,3 +121,5 @@ AGENT_CHAPTER_2: Final = replace(AGENT_CHAPTER, version=2, schema=3, upgrade=kee
 """Answers of version 2 can be disputed."""
 AGENT_CHAPTER_3: Final = replace(AGENT_CHAPTER_2, version=3, schema=4)
 """Those of version 3, too: with a schema, with tools, or after steps."""
+AGENT_CHAPTER_4: Final = replace(AGENT_CHAPTER_3, version=4, schema=5)
+"""Those of version 4, too, which has wider grammars and follows more settings of tokenizers."""

@@ -206,6 +206,7 @@ def test_the_longest_input_of_version_2_can_be_disputed(world, monkeypatch):
         (2, {"rules": 3}),
         (2, {"skill": Skill.RERANK}),
         (2, {"steps": bytes(32)}),
+        (3, {"rules": 4}),
     ],
 )
 def test_an_older_version_refuses_the_block_of_a_newer_dispute(version, changes, world):
