@@ -32,7 +32,7 @@ class TransformerSkill:
     def coder(self) -> TextCoder:
         return self.pretrained.coder
 
-    def differs_in_4(self, read: Json) -> bool:
+    def differs_in_4(self, _read: Json, /) -> bool:
         """Whether version 3 might give another output for these arguments, or refuse them."""
         return False
 
