@@ -1,7 +1,7 @@
 """Brings all cells of a file into memory, as the file has them, each row with its line."""
 
 from collections.abc import Iterable
-from dataclasses import dataclass, replace
+from dataclasses import dataclass, field, replace
 from pathlib import Path
 
 import numpy as np
@@ -11,6 +11,7 @@ from p2p_aios.codec.cid import format_cid, matches
 from p2p_aios.documents import FileMalformed
 from p2p_aios.errors import Invalid
 from p2p_aios.tables.archive import read_arrays
+from p2p_aios.tables.codebooks import Codebooks
 from p2p_aios.tables.csv_format import CsvFormat, Positions
 from p2p_aios.tables.dataset import CHUNKS, SUFFIX, DataChunk, damaged, read_manifest
 from p2p_aios.tables.faults import ambiguous, check_columns, check_loaded, malformed, unfit_value
@@ -39,6 +40,7 @@ class TableCells:
     """Columns that only identify a row."""
     unquoted: pa.Table | None = None
     """If JSON was read strictly: for each cell, whether it was no text in the file."""
+    codebooks: Codebooks = field(default_factory=dict)
 
 
 def load_cells(
@@ -49,10 +51,13 @@ def load_cells(
     *,
     is_strict: bool = False,
     keeps_serials: bool = False,
+    keeps_apart: bool = True,
 ) -> TableCells:
     """form: the format. is_strict: no row decides the layout, or the type of another's cell.
 
     keeps_serials: the date serials of a workbook stay numbers.
+    keeps_apart: False gives the cells of release 0.13.1, for work that began there. It makes one
+    value of codes with the same label, and rounds long integers.
     Raises as `reader.load_table`.
     """
     if form == "parquet":
@@ -67,7 +72,10 @@ def load_cells(
     if form in READSTAT_FORMATS:
         from p2p_aios.tables.readstat import read_labelled
 
-        return TableCells(read_labelled(file, form, options, notes, is_strict=is_strict))
+        table, codebooks = read_labelled(
+            file, form, options, notes, is_strict=is_strict, keeps_apart=keeps_apart
+        )
+        return TableCells(table, codebooks=codebooks)
     check_loaded(file.path, 0, 0, file.size)
     if form == "jsonl":
         records = open_json(file, options)
@@ -108,8 +116,8 @@ def _load_json(records: LineFile[JsonLines], options: TableOptions) -> TableCell
             if len(lines[-1]) != parts[-1].num_rows:
                 raise malformed(records.file.path, "each line must be one JSON object")
             line, rows = line + count_lines(data), rows + parts[-1].num_rows
-            for field in parts[-1].schema:
-                kinds.setdefault(field.name, set()).add(field.type)
+            for head in parts[-1].schema:
+                kinds.setdefault(head.name, set()).add(head.type)
             check_loaded(records.file.path, rows, len(kinds))
         joinable = set() if options.exact else {pa.null(), pa.int64(), pa.float64()}
         mixed = {
@@ -152,9 +160,7 @@ def _record_of(names: Iterable[str], kind: pa.DataType) -> pa.DataType:
 
 
 def _as_floats(table: pa.Table, names: set[str]) -> pa.Table:
-    fields = (
-        field.with_type(pa.float64()) if field.name in names else field for field in table.schema
-    )
+    fields = (head.with_type(pa.float64()) if head.name in names else head for head in table.schema)
     return table.cast(pa.schema(fields), safe=False)
 
 

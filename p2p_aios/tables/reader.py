@@ -12,7 +12,7 @@ All rows decide the types. For files that are larger than memory, see `scanning`
 
 import re
 from contextlib import closing
-from dataclasses import dataclass, replace
+from dataclasses import dataclass, field, replace
 from pathlib import Path
 from typing import Final
 
@@ -23,6 +23,7 @@ from numpy.typing import NDArray
 
 from p2p_aios.errors import Invalid
 from p2p_aios.system.steady import watch_file
+from p2p_aios.tables.codebooks import Codebooks
 from p2p_aios.tables.columns import bare_values, guess_types
 from p2p_aios.tables.csv_format import Positions
 from p2p_aios.tables.faults import LOADED_BYTES_MAX, malformed, place
@@ -53,6 +54,8 @@ class LoadedTable:
     """What the reader has assumed, for the user."""
     key: tuple[str, ...] = ()
     """Columns that only identify a row: the primary key in a dataset, the index of pandas."""
+    codebooks: Codebooks = field(default_factory=dict)
+    """The codes behind the labels of SPSS, Stata and SAS."""
 
     def where(self, row: int, column: str | None = None) -> str:
         """Such as `sales.csv, line 7, column 'amount'`. row: from 0."""
@@ -140,7 +143,7 @@ def type_cells(
     if not cells.is_written:
         table = table.rename_columns(name_columns(path, table.column_names, options.names))
     lines = np.arange(1, table.num_rows + 1) if cells.lines is None else cells.lines
-    loaded = LoadedTable(path, table, lines, cells.unit, key=cells.key)
+    loaded = LoadedTable(path, table, lines, cells.unit, key=cells.key, codebooks=cells.codebooks)
     kept = frozenset(loaded.find(*options.text))
     kept |= {name for name in table.column_names if column_key(name) in purpose.texts}
     options = replace(options, separator=cells.separator, text=tuple(kept))

@@ -21,6 +21,7 @@ import pyarrow as pa
 from p2p_aios.errors import Invalid
 from p2p_aios.system.children import bare_environment, python_command
 from p2p_aios.system.process import ONE_THREAD
+from p2p_aios.tables.codebooks import Codebooks, ValueLabels
 from p2p_aios.tables.faults import ambiguous, check_loaded, malformed
 from p2p_aios.tables.formats import find_catalogue
 from p2p_aios.tables.layout import name_columns
@@ -28,7 +29,7 @@ from p2p_aios.tables.names import listed
 from p2p_aios.tables.options import TableOptions
 from p2p_aios.tables.readstat_child import WRONG_ENCODING
 from p2p_aios.tables.unpacking import PlainFile
-from p2p_aios.tables.variables import StoredVariable, ValueLabels, date_unit, read_variable
+from p2p_aios.tables.variables import StoredVariable, date_unit, read_variable
 
 _FORMATS: Final = {
     "spss": ("an SPSS file", "read_sav", "File > Export > CSV Data"),
@@ -49,9 +50,15 @@ _XPT_HEADER: Final = b"HEADER RECORD*******"
 
 
 def read_labelled(
-    file: PlainFile, form: str, options: TableOptions, notes: list[str], *, is_strict: bool = False
-) -> pa.Table:
-    """Read the table with its labels and dates. is_strict: no row decides how another is read.
+    file: PlainFile,
+    form: str,
+    options: TableOptions,
+    notes: list[str],
+    *,
+    is_strict: bool,
+    keeps_apart: bool,
+) -> tuple[pa.Table, Codebooks]:
+    """Read the table with its labels and dates. is_strict, keeps_apart: as for `load_cells`.
 
     Raises Invalid: `readstat_not_installed`, `data_file_malformed`, `data_file_ambiguous`,
     `data_file_too_large`, `table_option_wrong`.
@@ -79,15 +86,19 @@ def read_labelled(
     if form in ("sas", "xpt"):
         variables = _with_catalogue(file, variables, options, notes)
     names = name_columns(file.path, [variable.name for variable in variables], options.names)
-    columns = []
+    columns, codebooks = [], {}
     remarked: dict[str, list[str]] = {}
     for name, variable in zip(names, variables, strict=True):
-        column, remarks = read_variable(replace(variable, name=name), options, is_strict=is_strict)
+        column, remarks, book = read_variable(
+            replace(variable, name=name), options, is_strict=is_strict, keeps_apart=keeps_apart
+        )
         columns.append(column)
+        if book:
+            codebooks[name] = book
         for remark in remarks:
             remarked.setdefault(remark, []).append(name)
     notes += [f"{file.path}: in {listed(own)}, {remark}" for remark, own in remarked.items()]
-    return pa.table(columns, names)
+    return pa.table(columns, names), codebooks
 
 
 def _run_library(

@@ -6,7 +6,7 @@ cells that decide each column's type, and a second one gives the rows.
 
 from collections.abc import Callable, Iterator
 from contextlib import closing, contextmanager
-from dataclasses import dataclass, replace
+from dataclasses import dataclass, field, replace
 from functools import partial
 from itertools import islice
 from pathlib import Path
@@ -17,6 +17,7 @@ import pyarrow as pa
 import pyarrow.compute as pc
 
 from p2p_aios.system.steady import watch_file
+from p2p_aios.tables.codebooks import Codebooks
 from p2p_aios.tables.columns import bare_values, clean_texts, guess_types, read_column
 from p2p_aios.tables.csv_format import CsvFormat
 from p2p_aios.tables.faults import UNPACKED_BYTES_MAX, check_columns, malformed, place
@@ -49,6 +50,9 @@ class UntypedTable:
     """As in `TableCells`. Such a file may lack its header."""
     notes: tuple[str, ...] = ()
     """For the user: what the source has assumed or left out."""
+    codebooks: Codebooks = field(default_factory=dict)
+    keeps_apart: bool = True
+    """As for `load_cells`."""
 
     def locate(self, _row: int, column: str) -> str:
         return f"{self.path}, column {quoted(column)}"
@@ -69,7 +73,9 @@ class UntypedTable:
 
 
 @contextmanager
-def open_untyped(path: Path, options: TableOptions) -> Iterator[UntypedTable]:
+def open_untyped(
+    path: Path, options: TableOptions, *, keeps_apart: bool = True
+) -> Iterator[UntypedTable]:
     """Only CSV, JSON and Parquet are read in parts. Raises as `reader.load_table`."""
     notes: list[str] = []
     with watch_file(path):
@@ -77,6 +83,7 @@ def open_untyped(path: Path, options: TableOptions) -> Iterator[UntypedTable]:
         with closing(file):
             read: Callable[[], Iterator[pa.Table]]
             separator, is_written, records = "", False, None
+            codebooks: Codebooks = {}
             if form == "csv":
                 records = open_csv(file, options, notes)
                 read = partial(_csv_parts, records)
@@ -86,10 +93,13 @@ def open_untyped(path: Path, options: TableOptions) -> Iterator[UntypedTable]:
             elif form == "parquet":
                 read = ParquetParts(file).stream
             else:
-                cells = load_cells(file, form, options, notes)
+                cells = load_cells(file, form, options, notes, keeps_apart=keeps_apart)
                 read, is_written = [cells.table].__iter__, cells.is_written
+                codebooks = cells.codebooks
             options = replace(options, separator=separator)
-            table = UntypedTable(path, read, options, records, is_written, tuple(notes))
+            table = UntypedTable(
+                path, read, options, records, is_written, tuple(notes), codebooks, keeps_apart
+            )
             yield replace(table, read=partial(_rows_of_values if is_written else _named, table))
 
 
@@ -124,6 +134,12 @@ class ScannedTable:
             types[name].add(reading.notation.kind)
         self.types = {name: _common_type(seen) for name, seen in types.items()}
         """Null for a column without values."""
+        self.codebooks = {
+            name: book
+            for name, book in table.codebooks.items()
+            if self.types.get(name) == pa.string()
+        }
+        """Labels that are all numbers or dates are read as such, and have none."""
 
     def parts(self, names: list[str]) -> Iterator[pa.Table]:
         for part in self._table.read():

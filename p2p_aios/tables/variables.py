@@ -6,7 +6,6 @@ Categories are read by their labels, since two sites may have given them opposit
 """
 
 import re
-from collections.abc import Mapping
 from dataclasses import dataclass
 from typing import Final
 
@@ -14,10 +13,10 @@ import numpy as np
 import pyarrow as pa
 import pyarrow.compute as pc
 
+from p2p_aios.tables.codebooks import Codebook, ValueLabels, name_codes, spell_code
 from p2p_aios.tables.names import column_key
 from p2p_aios.tables.options import TableOptions
 
-ValueLabels = Mapping[float | str, str]
 _SAS_UNITS: Final = {
     r"(DATETIME|DATEAMPM|MDYAMPM|DT(DATE|MONYY|WKDATX|YEAR|YYQC)|(E|B|IS)8601D[NTXZ]|NLDATM[A-Z]*"
     r"|EURDFDT)[\d.]*": "second",
@@ -52,6 +51,8 @@ _NO_ANSWER: Final = re.compile(
 )
 _LABELS: Final = "the value labels are read, so options must name a label and not its code"
 _STRAYS: Final = "some codes have no label, and are categories of their own"
+_SHARED: Final = "several codes have the same label, so each is read as `label (code)`"
+_MERGED: Final = "several codes have the same label, and are read as one value"
 _NUMBERS: Final = (
     "the numbers are read and not their value labels; if one stands for a missing value, name it "
     "or its label with --missing, and for categories say --text COLUMN"
@@ -84,18 +85,22 @@ class StoredVariable:
 
 
 def read_variable(
-    variable: StoredVariable, options: TableOptions, *, is_strict: bool
-) -> tuple[pa.Array, list[str]]:
-    """Make a column, and remarks for the user. is_strict: no row decides how another is read."""
+    variable: StoredVariable, options: TableOptions, *, is_strict: bool, keeps_apart: bool = True
+) -> tuple[pa.Array, list[str], Codebook | None]:
+    """Make a column, remarks for the user, and a codebook if its labels are read.
+
+    is_strict, keeps_apart: as for `load_cells`.
+    """
     is_text = variable.storage == "string"
     values = _as_typed(variable.values) if variable.storage == "float" else variable.values
     labels = {
         code: label.strip()
         for code, label in variable.labels.items()
         # Among numbers, a letter is the tag of a missing value.
-        if isinstance(code, str) == is_text and label.strip() not in ("", _spell(code))
+        if isinstance(code, str) == is_text and label.strip() not in ("", spell_code(code))
     }
     gaps = [code for code, label in labels.items() if label in options.missing]
+    gaps += [code for code, text in name_codes(labels, ())[0].items() if text in options.missing]
     numbers = [float(word) for word in options.missing if re.fullmatch(r"-?\d+(\.\d*)?", word)]
     values = _without(values, [*gaps, *(options.missing if is_text else numbers)])
     unit = date_unit(variable)
@@ -104,11 +109,16 @@ def read_variable(
         present = codes.to_pylist()
         is_wanted = is_text or column_key(variable.name) in map(column_key, options.text)
         if is_wanted or _are_categories(labels, None if is_strict else present):
-            texts = pa.array([labels.get(code) or _spell(code) for code in present], pa.string())
+            named, book = name_codes(labels, present)
+            texts = [named[code] for code in present]
             remarks = [_LABELS] if is_strict or {*present} <= {*labels} else [_LABELS, _STRAYS]
-            return texts.take(pc.index_in(values, codes)), remarks
+            if any(named[code] in book.shared for code in (labels if is_strict else present)):
+                remarks.append(_SHARED if keeps_apart else _MERGED)
+            texts = texts if keeps_apart else [book.shared.get(text, text) for text in texts]
+            column = pa.array(texts, pa.string()).take(pc.index_in(values, codes))
+            return column, remarks, book if keeps_apart else None
     if is_text:
-        return values, []
+        return values, [], None
     known = _without(values, [code for code in labels if _means_missing(labels[code])])
     remarks = [_GAPS] if known.null_count > values.null_count else []
     if _without(known, [*labels]).null_count > known.null_count:
@@ -121,7 +131,7 @@ def read_variable(
         column = known.cast(pa.int64()) if not is_strict and pc.all(is_whole).as_py() else known
     if is_strict:
         remarks = [_NUMBERS] if labels else []
-    return column, remarks
+    return column, remarks, None
 
 
 def date_unit(variable: StoredVariable) -> str:
@@ -143,10 +153,6 @@ def _are_categories(labels: ValueLabels, present: list[float] | None) -> bool:
 
 def _means_missing(label: str) -> bool:
     return _NO_ANSWER.fullmatch(column_key(label)) is not None
-
-
-def _spell(code: float | str) -> str:
-    return code if isinstance(code, str) else repr(code).removesuffix(".0")
 
 
 def _without(values: pa.Array, codes: list[object]) -> pa.Array:

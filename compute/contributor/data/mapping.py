@@ -8,11 +8,12 @@ import re
 from collections import Counter
 from collections.abc import Sequence
 from contextlib import suppress
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from typing import TYPE_CHECKING, Annotated, Final
 
 from p2p_aios.codec.limits import Size
 from p2p_aios.errors import Invalid
+from p2p_aios.tables.codebooks import Codebooks
 from p2p_aios.tables.dataset import DataText, DataTexts
 from p2p_aios.tables.names import column_key, find_columns, quoted, unnumbered
 
@@ -65,6 +66,22 @@ class TableMapping:
             if column := recoded.get(column_key(name)):
                 cells = cells.set_column(place, name, _recode(cells.column(place), column))
         return self.rename(cells)
+
+    def fit_codebooks(self, codebooks: Codebooks) -> tuple["TableMapping", Codebooks]:
+        """The mapping in which a label stands for all codes that share it, and the codebooks of
+        the mapped table. A recoded column has none."""
+        shared = {column_key(name): book.shared for name, book in codebooks.items()}
+        columns = []
+        for column in self.columns:
+            meanings = dict(zip(column.codes, column.meanings, strict=True))
+            for text, label in shared.get(column_key(column.own), {}).items():
+                if code_key(label) in meanings:
+                    meanings.setdefault(code_key(text), meanings[code_key(label)])
+            columns.append(replace(column, codes=(*meanings,), meanings=(*meanings.values(),)))
+        lost = {*self.dropped, *(column_key(column.common) for column in columns if column.codes)}
+        renamed = zip(self.common(*codebooks), codebooks.values(), strict=True)
+        kept = {name: book for name, book in renamed if column_key(name) not in lost}
+        return replace(self, columns=tuple(columns)), kept
 
     def rename(self, cells: "pa.Table") -> "pa.Table":
         names = self.common(*cells.column_names)
