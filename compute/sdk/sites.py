@@ -86,7 +86,7 @@ async def check_offered(
 
 async def find_unupgraded(client: Client, sites: Sequence[StudySite]) -> list[str]:
     """Name the sites of release 0.13.0, as far as their offers show it: they lack a version 2."""
-    names, revised = [], {kind.name for kind in KINDS if kind.newest > 1}
+    names, revised = [], {kind.name for kind in KINDS if kind.newest > 1 and not kind.is_private}
     for site in sites:
         with suppress(Invalid):
             offer = (await client.read(get_site, GetStudySite(site.address))).offer

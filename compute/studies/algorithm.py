@@ -88,7 +88,7 @@ class StudyFacts:
     """The steps that algorithms share add to them. They come first in the result."""
     facts: dict[str, Figure] = field(default_factory=dict)
     """What these steps add to the facts of the result."""
-    version: int = 2
+    version: int = 3
     """That of the algorithm. Shared steps must keep the questions and words of each version."""
     unused: set[str] = field(default_factory=set)
     """The algorithm adds the columns that it leaves out, so that no check warns of them."""
@@ -186,6 +186,8 @@ class Algorithm(Generic[Settings]):
     """For a study of the user's own files: what their sites allow, and real ones may not."""
     shows_own_sums: Callable[[Settings], bool] = lambda _: False
     """Whether each site's sums follow from the totals, however many sites there are."""
+    concerns: Callable[[Settings, DisclosureRules, int], list[str]] = lambda *_: []
+    """Why the owner of a site with these rules must decide, if the study names so many sites."""
     checks: Callable[[Settings], DataChecks] | None = None
     """For an exact study of a table, from version 2 on."""
     downgrade: Callable[[Settings], Settings] | None = None

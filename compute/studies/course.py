@@ -141,7 +141,7 @@ def _conduct(
     counts |= {"empty_sites": study.empty_sites} if study.empty_sites else {}
     warnings = [*sorted(set(study.warnings)), *result.warnings]  # Their order depends on the salt.
     facts = {**counts, **study.facts, **result.facts}
-    if study.version > 1:
+    if study.version > 1 and not needs.privacy:
         is_chosen = bool(needs.complete and (cohort.terms or may_choose_gaps(cohort.derived)))
         facts |= _hide_incomplete(facts["rows_incomplete"], study.rules.cell_min, is_chosen)
     return annotate_result(replace(result, facts=facts, warnings=warnings), cohort, needs)

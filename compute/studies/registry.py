@@ -30,6 +30,8 @@ class Kind:
     name: str
     newest: int = 1
     """New studies get this version. Sites also serve all earlier ones."""
+    merging: int = 0
+    """The versions up to this one read tables as `RowNeeds.is_merging` says."""
     variant_of: str = ""
     """The kind whose command it shares. Its module `options` then has a `VARIANT`."""
     is_private: bool = False
@@ -90,14 +92,16 @@ class Kind:
 
 
 KINDS: Final = [
-    Kind("describe", newest=2),
-    Kind("regress", newest=2),
-    Kind("survival", newest=2),
-    Kind("score", newest=2),
-    Kind("train", newest=2, is_compiled=True),
-    Kind("train-private", variant_of="train", is_private=True, is_compiled=True),
-    Kind("train-head", newest=2, variant_of="train", is_heavy=True, is_compiled=True),
-    Kind("fedavg", newest=2, variant_of="train", is_heavy=True),
+    Kind("describe", newest=3, merging=2),
+    Kind("regress", newest=3, merging=2),
+    Kind("survival", newest=3, merging=2),
+    Kind("score", newest=3, merging=2),
+    Kind("train", newest=3, merging=2, is_compiled=True),
+    Kind(
+        "train-private", newest=2, merging=1, variant_of="train", is_private=True, is_compiled=True
+    ),
+    Kind("train-head", newest=3, merging=2, variant_of="train", is_heavy=True, is_compiled=True),
+    Kind("fedavg", newest=3, merging=2, variant_of="train", is_heavy=True),
     Kind("flower", newest=2, runs_app=True, is_heavy=True),
 ]
 
@@ -122,6 +126,16 @@ def find_algorithm(kind: StudyKind) -> "Algorithm[Any]":
 def is_superseded(kind: StudyKind) -> bool:
     """Whether this program has a later version. Raises as `find_kind`."""
     return kind.version < find_kind(kind.name).newest
+
+
+def discloses_more(kind: StudyKind) -> bool:
+    """Whether later versions show less of single people. Raises as `find_kind`."""
+    return kind.version == 1 and is_superseded(kind) and not find_kind(kind.name).is_private
+
+
+def is_merging(kind: StudyKind) -> bool:
+    """Whether its sites must read their tables as release 0.13.1 did. Raises as `find_kind`."""
+    return kind.version <= find_kind(kind.name).merging
 
 
 def read_asked(spec: SubmitStudy) -> Any:

@@ -91,20 +91,31 @@ def frame_of(result, name):
 
 
 def check_golden(name, algorithm, settings, frames, **options):
-    """Check each version of the algorithm that has such settings."""
+    """Check each version of the algorithm that has such settings.
+
+    A version without vectors of its own must give those of the one before it.
+    """
+    earlier = None
     for kind in find_kind(algorithm.kind.name).versions:
         if (own := find_algorithm(kind)).settings is type(settings):
             file = name if kind.version == 1 else f"v{kind.version}/{name.replace('-1-', '-')}"
-            check_version(file, own, settings, frames, **options)
+            if earlier and not (VECTORS / f"{file}.json").exists():
+                try:
+                    check_version(earlier, own, settings, frames, may_write=False, **options)
+                    continue
+                except AssertionError:
+                    if not os.environ.get("AIOS_WRITE_VECTORS"):
+                        raise
+            check_version(earlier := file, own, settings, frames, **options)
 
 
-def check_version(name, algorithm, settings, frames, is_exact=True, **options):
+def check_version(name, algorithm, settings, frames, is_exact=True, may_write=True, **options):
     """Stored totals must give the stored questions and result, to the bit. Today's totals must give
     nearly that result. AIOS_WRITE_VECTORS=1 writes the vectors of an unreleased version.
     is_exact: false if the sites train in float32, so that today's totals depend on the machine."""
     course, steps = trace(algorithm, settings, frames, **options)
     totals, expected = VECTORS / f"{name}.totals.z", VECTORS / f"{name}.json"
-    if os.environ.get("AIOS_WRITE_VECTORS") and not is_released(algorithm.kind):
+    if may_write and os.environ.get("AIOS_WRITE_VECTORS") and not is_released(algorithm.kind):
         totals.parent.mkdir(exist_ok=True)
         totals.write_bytes(zlib.compress(json.dumps([total for _, total in steps]).encode()))
         expected.write_text(outcome_of(course))

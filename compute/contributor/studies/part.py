@@ -354,8 +354,10 @@ class SitePart:
         if not of_earlier:
             of_earlier = memory.concerns_of_derived(self._used.use, rules.cell_min, self._id.hex())
         own = self._used.concerns(rules)
+        spec = self.spec
+        of_kind = find_algorithm(spec.kind).concerns(read_asked(spec), rules, len(spec.sites))
         # Few rows come close to many earlier studies. The latest one says enough.
-        return [*own, *of_earlier[:1]] if own else of_earlier
+        return [*of_kind, *own, *(of_earlier[:1] if own else of_earlier)]
 
     def _check_consent(self) -> None:
         site, consent, spec = self._site, self._site.consent, self.spec

@@ -4,6 +4,7 @@ from compute.studies.meta.consent import (
     OWN_CONSENT,
     check_method,
     discloses,
+    find_concerns,
     hide_events,
     require_consent,
 )

@@ -5,9 +5,13 @@ steps of DerSimonian and Laird give the sites six totals, which determine three 
 their names. The result has four independent figures, which determine two. Iterated methods give two
 more totals with each step, and so all pairs. The count is no proof for more sites: estimates that
 follow from a few whole numbers can be searched for.
+
+A site knows its own pair, so it takes five to hide the others'. Who contributes is known only after
+the owners have agreed. So they are asked if a study names three or four sites, and a study that
+names more pools nothing from fewer than five.
 """
 
-from typing import Final
+from typing import Final, Protocol
 
 from compute.studies.meta.pooling import METHODS, REML
 from compute.studies.result import StudyResult
@@ -19,11 +23,37 @@ OWN_CONSENT: Final = (
     "the result of --meta has each site's own estimates. For these, their forest plot and "
     "--meta-method reml, real sites must agree with --allow-site-figures"
 )
+HIDING_SITES: Final = 5
 
 
-def contributors_min(rules: DisclosureRules) -> int:
-    """Count the sites that a pooled coefficient needs."""
-    return 2 if rules.allows_site_figures else 3
+class MetaSettings(Protocol):
+    @property
+    def meta(self) -> bool: ...
+
+    @property
+    def meta_method(self) -> str | None: ...
+
+
+def contributors_min(rules: DisclosureRules, sites: int, version: int) -> int:
+    """Count the sites that a pooled coefficient needs. sites: all that the study names."""
+    if rules.allows_site_figures:
+        return 2
+    return HIDING_SITES if sites >= HIDING_SITES and version > 2 else 3
+
+
+def find_concerns(
+    settings: MetaSettings, rules: DisclosureRules, sites: int, version: int = 3
+) -> list[str]:
+    """Tell the owner of a site if the totals can show estimates that its rules keep private."""
+    if not settings.meta or settings.meta_method == REML or rules.allows_site_figures:
+        return []
+    if contributors_min(rules, sites, version) > min(sites, HIDING_SITES - 1):
+        return []
+    few = f"only {sites} sites" if sites < HIDING_SITES else f"as few as 3 of the {sites} sites"
+    return [
+        f"the meta-analysis pools {few}, so another site can work out your own estimates and "
+        "their standard errors, although you do not allow figures of your site alone"
+    ]
 
 
 def check_method(is_meta: bool, method: str | None) -> None:

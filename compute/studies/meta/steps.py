@@ -53,7 +53,8 @@ def _pool_masked(fit: OwnFit, study: StudyFacts) -> Asking[StudyResult]:
     counts = _split((yield CountOmissions(fit)), len(_OMISSIONS))
     omitted = [Counter(dict(zip(_OMISSIONS, row, strict=True))) for row in counts]
     sites = [len(study.sites) - reasons.total() for reasons in omitted]
-    places = [place for place, count in enumerate(sites) if count >= contributors_min(study.rules)]
+    least = contributors_min(study.rules, len(study.sites), study.version)
+    places = [place for place, count in enumerate(sites) if count >= least]
     pooled: dict[int, PooledEstimate] = {}
     if places:
         fixed = yield from _ask_weighted(fit, dict.fromkeys(places, Decimal(0)), 4)
@@ -87,7 +88,7 @@ def _pool_openly(fit: OwnFit, method: str, study: StudyFacts) -> Asking[StudyRes
     for place, of_sites in enumerate(by_term):
         estimates = [own for own in of_sites if isinstance(own, SiteEstimate)]
         omitted.append(Counter(own for own in of_sites if isinstance(own, Omission)))
-        if len(estimates) >= contributors_min(study.rules):
+        if len(estimates) >= contributors_min(study.rules, len(study.sites), study.version):
             pooled[place] = pooling.pool_known(estimates, method)
     result = tabulate_pooled(fit.model.design, pooled, omitted, study)
     return result.joined(tabulate_sites(fit.model.design, pooled, by_term, study))

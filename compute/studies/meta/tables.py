@@ -8,7 +8,7 @@ from typing import Final
 
 from compute.studies.algorithm import StudyFacts
 from compute.studies.distributions import Z_95, chi2_p
-from compute.studies.meta.consent import contributors_min
+from compute.studies.meta.consent import HIDING_SITES, contributors_min
 from compute.studies.meta.own_fit import Omission
 from compute.studies.meta.pooling import PooledEstimate, SiteEstimate
 from compute.studies.regression.design import Design
@@ -76,11 +76,16 @@ def _warn_of_omissions(
 def _warn_of_few(
     design: Design, pooled: Mapping[int, PooledEstimate], study: StudyFacts
 ) -> list[str]:
-    warnings = []
+    warnings, least = [], contributors_min(study.rules, len(study.sites), study.version)
     if lacking := [name for place, name in enumerate(design.names) if place not in pooled]:
         warnings.append(
             f"There is no pooled estimate of {list_names(lacking)}, since fewer than "
-            f"{contributors_min(study.rules)} sites have one of their own."
+            f"{least} sites have one of their own."
+        )
+    if lacking and least == HIDING_SITES:
+        warnings.append(
+            "Fewer sites could work out each other's estimates. To pool them, name only three or "
+            "four sites, whose owners are then asked, or ask all for --allow-site-figures."
         )
     if any(estimate.heterogeneity.sites < _SITES_ENOUGH for estimate in pooled.values()):
         warnings.append(

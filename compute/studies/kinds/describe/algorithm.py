@@ -470,7 +470,7 @@ def _discloses(settings: DescribeSettings, _rules: DisclosureRules) -> str:
 
 
 ALGORITHM: Final[Algorithm[DescribeSettings]] = Algorithm(
-    StudyKind("describe", 2),
+    StudyKind("describe", 3),
     DescribeSettingsV2,
     make_settings,
     needs,

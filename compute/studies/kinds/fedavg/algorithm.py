@@ -140,7 +140,7 @@ def _repeats(settings: NetworkSettings, _attachment: bytes) -> Repeatability:
 
 
 ALGORITHM: Final = Algorithm(
-    StudyKind("fedavg", 2),
+    StudyKind("fedavg", 3),
     NetworkSettings,
     make_settings,
     needs,

@@ -159,7 +159,7 @@ def _own_consent(settings: RegressSettingsV2) -> str:
 
 
 ALGORITHM: Final = Algorithm(
-    StudyKind("regress", 2),
+    StudyKind("regress", 3),
     RegressSettingsV2,
     make_settings,
     needs,
@@ -173,6 +173,7 @@ ALGORITHM: Final = Algorithm(
     title="a regression",
     repeats=Repeatability.ALWAYS,
     terms=lambda settings: settings.all_terms,
+    concerns=meta.find_concerns,
     own_consent=_own_consent,
     shows_own_sums=lambda settings: settings.random_intercept,
     usual_steps=lambda settings: 35 if settings.propensity else 20,

@@ -279,7 +279,7 @@ def _repeats(_settings: ScoreSettings, attachment: bytes) -> Repeatability:
 
 
 ALGORITHM: Final = Algorithm(
-    StudyKind("score", 2),
+    StudyKind("score", 3),
     ScoreSettings,
     make_request,
     needs,

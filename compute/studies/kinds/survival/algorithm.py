@@ -223,7 +223,7 @@ def _discloses(settings: SurvivalSettingsV2, rules: DisclosureRules) -> str:
 
 
 ALGORITHM: Final = Algorithm(
-    StudyKind("survival", 2),
+    StudyKind("survival", 3),
     SurvivalSettingsV2,
     make_settings,
     needs,
@@ -240,5 +240,6 @@ ALGORITHM: Final = Algorithm(
     title="a survival analysis",
     repeats=Repeatability.ALWAYS,
     terms=_all_terms,
+    concerns=meta.find_concerns,
     own_consent=lambda settings: meta.OWN_CONSENT if settings.meta else "",
 )

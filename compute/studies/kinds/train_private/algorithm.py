@@ -103,7 +103,7 @@ class CompareAtHome:
 
 
 ALGORITHM: Final = Algorithm(
-    StudyKind("train-private", 1),
+    StudyKind("train-private", 2),
     PrivateSettings,
     make_private,
     needs,
