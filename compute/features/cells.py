@@ -92,6 +92,11 @@ def class_key(text: str) -> str:
     return value_key(key.rstrip(".")) or key
 
 
+def literal_key(text: str) -> str:
+    """Equal only for texts that look the same."""
+    return compose(tidy(text))
+
+
 def is_number(text: str) -> bool:
     return _NUMBER.fullmatch(value_key(text)) is not None
 
@@ -172,7 +177,7 @@ def number_users(users: DistinctTexts, missing: Collection[str]) -> Int64s:
     places: dict[str, int] = {}
     numbers = [
         places.setdefault(name, len(places)) if name and value_key(name) not in missing else -1
-        for name in (compose(tidy(text)) for text in users.texts)
+        for name in map(literal_key, users.texts)
     ]
     return np.array(numbers, np.int64)[users.indices]
 

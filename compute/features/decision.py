@@ -6,8 +6,9 @@ from dataclasses import replace
 from decimal import Decimal
 from typing import Final
 
-from compute.features.cells import class_key, is_number, value_key
+from compute.features.cells import is_number, value_key
 from compute.features.document import ClassLabel, DecisionRule, FeatureLabel, FeaturesDocument
+from compute.features.levels import level_key
 from p2p_aios.errors import Invalid
 from p2p_aios.tables.names import listed, quoted
 
@@ -33,7 +34,8 @@ def choose_decision(
         raise _wrong(f"{option} is for classifications, but {quoted(label.name)} has no classes")
     if positive is None and len(label.classes) == 2:
         positive = min(reversed(label.classes), key=Counter(rows).__getitem__)
-    chosen = {class_key(name): name for name in label.classes}.get(class_key(positive or ""))
+    key_of = level_key(label)
+    chosen = {key_of(name): name for name in label.classes}.get(key_of(positive or ""))
     if chosen is None:
         why = "--threshold needs a class" if positive is None else f"{quoted(positive)} is no class"
         raise _wrong(f"{why}; --positive takes one of {listed(label.classes)}")

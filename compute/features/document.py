@@ -24,8 +24,10 @@ from p2p_aios.types.pretrained import PretrainedBase
 from p2p_aios.units import Cid
 
 FIRST_VERSION: Final = 1
-VERSION: Final = 2
-"""The newest. It has the fields that are marked `Since(3)`, and needs the chapter `learning` 3."""
+VERSION: Final = 3
+"""The newest. Version 2 has the fields that are marked `Since(3)`, and 3 those with `Since(5)`."""
+FEATURES_LEARNING: Final = {1: 1, 2: 3, 3: 5}
+"""For each version, the first one of the chapter `learning` whose validators read it."""
 COLUMNS_MAX: Final = 4096
 WIDTH_MAX: Final = 1 << 20
 """Largest number of inputs, as for the models of the chain."""
@@ -89,6 +91,8 @@ class CategoryFeature:
     categories: Annotated[tuple[FeatureText, ...], Size(0, CATEGORIES_MAX)]
     marks_missing: bool
     """Whether a missing value has one more input. Otherwise it counts as unknown."""
+    is_literal: Annotated[bool | None, Since(5)] = None
+    """Whether cells are compared as they are written: 1.10 is not 1.1, and `a` is not `A`."""
 
 
 class DateCycle(IntEnum):
@@ -152,6 +156,8 @@ class ChatLayout:
     """The column of the questions, if the label's column has only the answers."""
     is_required: Annotated[bool | None, Since(3)] = None
     """As in `AmountNotation`."""
+    is_verbatim: Annotated[bool | None, Since(5)] = None
+    """Whether messages keep their blanks, their form of Unicode and their thoughts."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -211,6 +217,8 @@ class ClassLabel:
 
     name: FeatureText
     classes: Annotated[tuple[FeatureText, ...], Size(2, CLASSES_MAX)]
+    is_literal: Annotated[bool | None, Since(5)] = None
+    """As in `CategoryFeature`."""
 
 
 @dataclass(frozen=True, slots=True)

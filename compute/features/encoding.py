@@ -11,8 +11,9 @@ from decimal import Decimal
 from pathlib import Path
 from typing import Any, Final
 
-from compute.features.cells import class_key, value_key
+from compute.features.cells import value_key
 from compute.features.document import (
+    FEATURES_LEARNING,
     FIRST_VERSION,
     VERSION,
     WIDTH_MAX,
@@ -32,6 +33,7 @@ from compute.features.document import (
     outputs_of,
     tokens_of,
 )
+from compute.features.levels import level_key
 from p2p_aios.codec import cbor, schema
 from p2p_aios.codec.versions import version_of
 from p2p_aios.documents import FileMalformed, FileMissing, FileUnreadable, read_json
@@ -120,7 +122,8 @@ def read_features(path: Path) -> FeaturesDocument:
 
 
 def _lowest_version(document: FeaturesDocument) -> int:
-    return FIRST_VERSION if version_of(document) < 3 else VERSION
+    needed = version_of(document)
+    return FIRST_VERSION if needed < 3 else 2 if needed < 5 else VERSION
 
 
 def _without_nulls(value: Any) -> Any:
@@ -135,8 +138,9 @@ def _check_version(version: object, learning: int | None = None) -> None:
             "features_too_new",
             f"the features document is newer than version {VERSION}; update AIOS to read it",
         )
-    if type(version) is int and version > FIRST_VERSION and learning is not None and learning < 3:
-        raise Invalid("features_too_new", "these features need version 3 of `learning`")
+    needed = FEATURES_LEARNING[version] if type(version) is int and version > FIRST_VERSION else 0
+    if learning is not None and learning < needed:
+        raise Invalid("features_too_new", f"these features need version {needed} of `learning`")
 
 
 def _check(document: FeaturesDocument) -> None:
@@ -161,9 +165,11 @@ def _check(document: FeaturesDocument) -> None:
                 if isinstance(column.notation, AmountNotation):
                     _check_amounts(column.name, column.notation)
             case CategoryFeature():
-                _check_texts(column.categories, value_key, f"the categories of {column.name!r}")
+                _check_texts(
+                    column.categories, level_key(column), f"the categories of {column.name!r}"
+                )
             case ClassLabel():
-                _check_texts(column.classes, class_key, "the classes")
+                _check_texts(column.classes, level_key(column), "the classes")
     if document.fairness is not None:
         _check_fairness(document.fairness, document.label)
     if document.decision is not None:
@@ -222,6 +228,8 @@ def _check_basket(document: FeaturesDocument) -> None:
         raise _malformed("a recommendation has no other features, and no sensitive columns")
     if outputs_of(document) != (basket.size, Objective.CLASSIFICATION):
         raise _malformed("a recommendation has a class for each of its inputs")
+    if isinstance(document.label, ClassLabel) and document.label.is_literal:
+        raise _malformed("the items of a recommendation cannot be literal")
 
 
 def _check_fairness(terms: FairnessTerms, label: FeatureLabel) -> None:

@@ -1,4 +1,4 @@
-"""Version 1 of a features document, for a chain whose validators read no later one."""
+"""An earlier version of a features document, for a chain whose validators read no later one."""
 
 from dataclasses import replace
 from typing import TypeVar
@@ -10,6 +10,7 @@ from compute.features.document import (
     FeatureLabel,
     FeaturesDocument,
     TokenFeature,
+    tokens_of,
 )
 from compute.features.encoding import stamp_features
 from compute.features.notation import ScaledColumn
@@ -18,17 +19,27 @@ from p2p_aios.tables.names import quoted
 AnyColumn = TypeVar("AnyColumn", Feature, FeatureLabel)
 
 
-def fall_back(document: FeaturesDocument) -> tuple[FeaturesDocument, list[str]] | None:
-    """The document in version 1, and what it loses. None if its task cannot do without that."""
+def fall_back(
+    document: FeaturesDocument, version: int = FIRST_VERSION
+) -> tuple[FeaturesDocument, list[str]] | None:
+    """The document in version 1 or 2, and what it loses. None if its task cannot do without it."""
     losses: list[str] = []
+    if (tokens := tokens_of(document)) and tokens.layout and tokens.layout.is_verbatim:
+        losses.append("chats lose the blanks around messages, and thoughts are not learned as such")
+        layout = replace(tokens.layout, is_verbatim=None)
+        document = replace(document, features=(replace(tokens, layout=layout),))
+    older = stamp_features(_as_first(document, losses) if version == FIRST_VERSION else document)
+    return (older, losses) if older.version <= version else None
+
+
+def _as_first(document: FeaturesDocument, losses: list[str]) -> FeaturesDocument:
     decision = document.decision
     if decision is not None and decision.threshold is None and document.fairness is not None:
         losses.append("only the groups use the positive class, and the scores do not")
         decision = None
     label = _plain(document.label, losses)
     features = tuple(_plain(feature, losses) for feature in document.features)
-    older = stamp_features(replace(document, label=label, features=features, decision=decision))
-    return (older, losses) if older.version == FIRST_VERSION else None
+    return replace(document, label=label, features=features, decision=decision)
 
 
 def _plain(column: AnyColumn, losses: list[str]) -> AnyColumn:

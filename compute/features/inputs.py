@@ -20,9 +20,7 @@ from compute.exact.quantize import Float32s, Float64s, Int64s
 from compute.exact.token_rows import CUT, have_flag
 from compute.features.cells import (
     CellUnfit,
-    class_key,
     is_number,
-    map_cells,
     read_numbers,
     read_texts,
     value_key,
@@ -43,6 +41,7 @@ from compute.features.document import (
     VectorFeature,
     width_of,
 )
+from compute.features.levels import NO_LEVEL, UNKNOWN_LEVEL, number_levels
 from compute.features.notation import ScaledColumn, read_values
 from compute.features.words import describe_column
 from p2p_aios.errors import Invalid
@@ -143,6 +142,10 @@ class ColumnInputs:
 
     def describe_base(self) -> list[str]:
         """What a training leaves out of the pretrained model."""
+        return []
+
+    def describe_changes(self, table: pa.Table) -> list[str]:
+        """Say what the model gets otherwise than it is written."""
         return []
 
     def describe_cut(self, x: Float32s) -> list[str]:
@@ -306,10 +309,10 @@ def _fill_cycles(inputs: Float32s, feature: DateFeature, seconds: Float64s) -> N
 def category_numbers(
     feature: CategoryFeature, column: pa.ChunkedArray, missing: Collection[str]
 ) -> Int64s:
-    unknown = len(feature.categories)
-    places = dict.fromkeys(("", *missing), unknown + feature.marks_missing)
-    places |= {value_key(text): place for place, text in enumerate(feature.categories)}
-    return map_cells(column, lambda text: places.get(value_key(text), unknown))
+    numbers, unknown = number_levels(feature, column, missing), len(feature.categories)
+    numbers[numbers == UNKNOWN_LEVEL] = unknown
+    numbers[numbers == NO_LEVEL] = unknown + feature.marks_missing
+    return numbers
 
 
 def _fill_words(
@@ -325,10 +328,8 @@ def _fill_words(
 
 def _class_numbers(label: ClassLabel, column: pa.ChunkedArray, missing: Collection[str]) -> Int64s:
     """(rows,), -1 where the label is missing."""
-    places = dict.fromkeys(("", *missing), -1)
-    places |= {class_key(text): place for place, text in enumerate(label.classes)}
-    numbers = map_cells(column, lambda t: places.get(class_key(t), places.get(value_key(t), -2)))
-    if len(unknown := np.flatnonzero(numbers == -2)):
+    numbers = number_levels(label, column, missing)
+    if len(unknown := np.flatnonzero(numbers == UNKNOWN_LEVEL)):
         fault = CellUnfit(int(unknown[0]), f"this is none of the classes {listed(label.classes)}")
         message, details = locate_cell(fault, label.name)
         raise Invalid("unknown_class", message, **details)

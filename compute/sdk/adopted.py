@@ -25,21 +25,22 @@ __all__: list[str] = []
 async def require_features(client: Client, features: Cid | None, uploads: Iterable[bytes]) -> None:
     """Raises as `require_chapter` if the validators may not read this document, and as
     `decode_features`. It is fetched unless it is among the uploads."""
-    if features is None or await follows_chapter(client, "learning", 3):
+    if features is None or await follows_chapter(client, "learning", 5):
         return
     from compute.features.api import decode_features
-    from compute.features.document import FIRST_VERSION
+    from compute.features.document import FEATURES_LEARNING, FIRST_VERSION
 
     blob = next((blob for blob in uploads if matches(features, blob)), None)
     version = decode_features(blob or await client.get_blob(features)).version
     if version > FIRST_VERSION:
-        await require_chapter(client, "learning", 3, f"a features document of version {version}")
+        what = f"a features document of version {version}"
+        await require_chapter(client, "learning", FEATURES_LEARNING[version], what)
 
 
 async def adapt_features(
     client: Client, draft: TaskDraft, on_warning: Callable[[str], object]
 ) -> TaskDraft:
-    """The draft with features of version 1, if the chain needs these and they are enough.
+    """The draft with features of an earlier version, if the chain needs these and they are enough.
 
     The rows of examiners and a parent model are bound to their document, so theirs stays.
     """
@@ -47,16 +48,20 @@ async def adapt_features(
     own = [blob for blob in draft.uploads if task.features and matches(task.features, blob)]
     if not own or task.examiners or task.parent is not None:
         return draft
-    if await follows_chapter(client, "learning", 3):
+    if await follows_chapter(client, "learning", 5):
         return draft
     from compute.features.api import decode_features, encode_features, fall_back
+    from compute.features.document import FEATURES_LEARNING
 
-    older, losses = fall_back(decode_features(own[0])) or (None, [])
+    document = decode_features(own[0])
+    version = 2 if await follows_chapter(client, "learning", FEATURES_LEARNING[2]) else 1
+    older, losses = fall_back(document, version) or (None, [])
     if older is None or not losses:
         return draft
     on_warning(
-        "this chain has not adopted version 3 of learning, so the task gets features of version 1, "
-        f"with another CID: {'; '.join(losses)}. {ADOPTING}"
+        f"this chain has not adopted version {FEATURES_LEARNING[document.version]} of learning, so "
+        f"the task gets features of version {older.version}, with another CID: "
+        f"{'; '.join(losses)}. {ADOPTING}"
     )
     uploads = tuple(encode_features(older) if blob in own else blob for blob in draft.uploads)
     return replace(draft, task=replace(task, features=older.cid), uploads=uploads)

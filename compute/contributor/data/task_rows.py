@@ -37,6 +37,7 @@ from compute.features.api import (
     find_groups,
     inputs_of,
     naming_cell,
+    number_levels,
     transform,
     transform_labelled,
     without_unfit,
@@ -175,7 +176,9 @@ def _apply_chats(
     x = x[(is_labelled if is_protected else is_known) | is_strict]
     counts = int(is_labelled.sum()), int((is_labelled & ~is_known).sum())
     data = LocalData(x, np.zeros(len(x), np.int64))
-    return AppliedRows(data, *counts, (*notes, *chats.describe_cut(x)))
+    return AppliedRows(
+        data, *counts, (*notes, *chats.describe_cut(x), *chats.describe_changes(table))
+    )
 
 
 def _apply_baskets(document: FeaturesDocument, table: pa.Table) -> AppliedRows:
@@ -207,8 +210,8 @@ def _find_empty(column: pa.ChunkedArray, missing: Collection[str]) -> RowMask:
 
 def _find_known(document: FeaturesDocument, labels: pa.ChunkedArray) -> RowMask:
     if isinstance(document.label, ClassLabel):
-        classes = {*map(cells.class_key, document.label.classes)}
-        return _find(labels, lambda text: cells.class_key(text) in classes)
+        with naming_cell(document.label.name):
+            return number_levels(document.label, labels, ()) >= 0
     return ~np.isnan(cells.read_numbers(labels, {*map(cells.value_key, document.missing)}))
 
 
