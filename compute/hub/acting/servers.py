@@ -4,7 +4,6 @@ The client offers a server nothing (no sampling, roots or elicitation), and foll
 result. A call that has failed is never sent again, because it may have had its effect.
 """
 
-import json
 import os
 from collections.abc import AsyncGenerator, AsyncIterator, Callable
 from contextlib import AbstractAsyncContextManager, asynccontextmanager, suppress
@@ -12,7 +11,6 @@ from dataclasses import dataclass
 from typing import Any, Final
 
 import httpx2
-import mcp_types as types
 import trio
 from mcp import Client
 from mcp.client.stdio import StdioServerParameters, stdio_client
@@ -22,6 +20,7 @@ from mcp.shared.exceptions import MCPError
 from compute.answers.api import DEPTH_KEY
 from compute.answers.skills import Json
 from compute.hub.acting.file import ListedServer
+from compute.hub.acting.replies import tell_error, tell_result
 from compute.hub.acting.sources import REPLY_BYTES_MAX, SourcedTool, ToolFailure
 from p2p_aios.codec.url import bearer_header
 from p2p_aios.errors import Invalid
@@ -60,12 +59,9 @@ class ServerTools:
         meta: Any = {DEPTH_KEY: depth}
         async with self.connect() as client:
             result = await client.call_tool(name, arguments, meta=meta)
-        parts = [_text_of(part) for part in result.content]
-        if not parts and result.structured_content is not None:
-            parts = [json.dumps(result.structured_content, ensure_ascii=False)]
         if result.is_error:
-            raise ToolFailure("\n".join(parts))
-        return "\n".join(parts)
+            raise ToolFailure(tell_result(result))
+        return tell_result(result)
 
 
 class ServerAtUrl:
@@ -94,14 +90,18 @@ class ServerAtUrl:
         try:
             transport = streamable_http_client(self._url, http_client=http)
             async with http, Client(transport, cache=None) as client:
-                yield client
+                try:
+                    yield client
+                except MCPError as error:
+                    guard.reason = guard.reason or tell_error(error)
+                    raise
         except Exception:  # noqa: BLE001
             # Boundary. The SDK raises many kinds, in groups, and they may name the address.
-            raise ToolFailure(guard.reason) from None
+            raise ToolFailure(guard.reason or _BROKEN) from None
 
 
 class ServerProcess:
-    """It gets one call at a time. After a failure it is stopped, and the next call starts it."""
+    """It gets one call at a time. If it has ended or was late, the next call starts it anew."""
 
     def __init__(self, server: ListedServer, nursery: trio.Nursery) -> None:
         program, *arguments = server.command
@@ -117,6 +117,7 @@ class ServerProcess:
     @asynccontextmanager
     async def connect(self) -> AsyncIterator[Client]:
         async with self._turn:
+            is_reached = False
             try:
                 client = await self._reach()
                 try:
@@ -124,11 +125,13 @@ class ServerProcess:
                 except MCPError:
                     self._stop()
                     client = await self._reach()
+                is_reached = True
                 yield client
-            except Exception:  # noqa: BLE001
-                # Boundary, as for a URL.
-                self._stop()
-                raise ToolFailure(_BROKEN) from None
+            except Exception as error:  # noqa: BLE001
+                # Boundary, as for a URL. One caller's bad call must not end what all share.
+                if not is_reached:
+                    self._stop()
+                raise ToolFailure(tell_error(error) or _BROKEN) from None
             except trio.Cancelled:
                 # A start goes on, because it may take longer than any call may.
                 if self._run is not None and self._run.started.is_set():
@@ -173,7 +176,7 @@ class _ProcessRun:
 class _ReplyGuard:
     """Limits the replies of one session. It keeps the reason, which the SDK does not pass on."""
 
-    reason = _BROKEN
+    reason: str | None = None
 
     async def watch(self, response: httpx2.Response) -> None:
         if response.is_redirect:
@@ -208,12 +211,3 @@ class _LimitedReply(httpx2.AsyncByteStream):
         if isinstance(self._parts, AsyncGenerator):
             await self._parts.aclose()
         await self._stream.aclose()
-
-
-def _text_of(part: types.ContentBlock) -> str:
-    match part:
-        case types.TextContent(text=text):
-            return text
-        case types.EmbeddedResource(resource=types.TextResourceContents(text=text)):
-            return text
-    return f"[{part.type} left out]"

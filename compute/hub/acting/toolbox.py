@@ -4,6 +4,7 @@ import json
 from collections.abc import Callable, Mapping
 from dataclasses import replace
 from typing import Final
+from urllib.parse import quote
 
 import trio
 
@@ -33,8 +34,8 @@ class Toolbox:
         self.limits, self._sources, self._check_tools = limits, sources, check_tools
         self._offers: dict[str, list[Json]] = {}
         self._routes: dict[str, ToolSource] = {}
-        escaped = [json.dumps(secret)[1:-1] for secret in limits.secrets]
-        self._secrets = sorted({*limits.secrets, *escaped}, key=len, reverse=True)
+        spellings = {form for secret in limits.secrets for form in _spell_secret(secret)}
+        self._secrets = sorted(spellings, key=len, reverse=True)
 
     async def list_source(self, place: str, seconds: float) -> None:
         """Its tools then stay the same while the hub runs, so that no server can slip in more.
@@ -112,3 +113,10 @@ class Toolbox:
 
 def failed_step(call: AnswerReceipt, why: str) -> ToolStep:
     return ToolStep(call, f"error: {why}")
+
+
+def _spell_secret(secret: str) -> list[str]:
+    """As it stands in a text, in JSON, and in a link."""
+    in_json = [json.dumps(secret, ensure_ascii=is_ascii)[1:-1] for is_ascii in (True, False)]
+    in_links = [quote(secret, safe, errors="surrogateescape") for safe in ("", "/")]
+    return [secret, *in_json, *in_links]

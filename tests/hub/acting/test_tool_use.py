@@ -82,6 +82,20 @@ async def test_what_goes_wrong_is_a_stated_result(chat, monkeypatch):
                 await results(client, "pid")
 
 
+@pytest.mark.parametrize("way", ["url", "command"])
+async def test_data_and_errors_reach_the_model_and_the_server_stays(chat, monkeypatch, way):
+    dictate(monkeypatch, refuse=(arguments := {}))
+    told = ['Found 1 record.\n{"in_stock": 417}', 'error: no such item\n{"try": 7}']
+    async with open_shop([]) as url:
+        command = ListedServer(command=(sys.executable, shop.__file__))
+        listed = at_url(url) if way == "url" else ListedTools(servers=(command,), tool_seconds=120)
+        async with open_acting(chat, listed) as client:
+            for code in (-32602, -32000):  # The SDK has the second for a closed connection, too.
+                arguments["code"] = code
+                pid, *later = await results(client, "pid stock refuse pid")
+                assert later == [*told, pid]
+
+
 async def test_a_result_beyond_the_context_is_left_out(chat):
     async with (
         open_shop([]) as url,
@@ -114,7 +128,7 @@ async def test_a_command_gets_only_its_secrets_and_is_started_again(chat, monkey
         assert (secret, same) == ("[secret] None", first)
         os.kill(int(first), signal.SIGKILL)
         second, crash, third = await results(client, "pid crash pid")
-        assert (len({first, second, third}), crash[:6]) == (3, "error:")
+        assert (len({first, second, third}), "does not answer" in crash) == (3, True)
         assert second.isdecimal()
     with pytest.raises(ProcessLookupError):
         os.kill(int(third), 0)
