@@ -23,6 +23,7 @@ from compute.sdk.hub_client import HubClient
 from compute.sdk.learning import check_accepted, share_accepting
 from compute.sdk.models import fetch_model
 from compute.sdk.naming import OwnKeys, channel_in, find_model
+from compute.sdk.step_checks import verify_tools
 from compute.sdk.vouchers import VoucherPurse as VoucherPurse
 from compute.sdk.vouchers import open_purse
 from p2p_aios.codec.url import parse_url
@@ -44,7 +45,7 @@ from p2p_aios.units import Address, Amount, Hash
 __all__ = [
     "HubClient", "draft_agent", "find_agent", "list_agents", "open_purse",
     "parse_receipt", "quote_dispute", "read_receipt", "recompute_answer", "verify_answer",
-    "verify_answer_offline",
+    "verify_answer_offline", "verify_tools",
 ]  # fmt: skip
 
 SEARCHED_MAX: Final = 2000

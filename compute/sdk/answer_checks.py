@@ -10,7 +10,7 @@ from contextlib import suppress
 from dataclasses import dataclass, replace
 from functools import partial
 from pathlib import Path
-from typing import Final
+from typing import Any, Final
 
 from compute.answers.api import (
     Engine,
@@ -26,6 +26,7 @@ from compute.answers.skills import Json, canonical
 from compute.exact.parameters import write_parameters
 from compute.export.api import TrainedModel, inherited_rule
 from compute.export.chain_api import ProvenModel, check_proofs, fetch_proofs, name_of, read_proofs
+from compute.export.descriptions import full_name
 from compute.export.manifest import (
     FEATURES_FILE,
     ModelSource,
@@ -38,6 +39,7 @@ from compute.export.record_proofs import PROOFS_BYTES_MAX, ModelProofs, find_anc
 from compute.features.api import decode_features, read_features
 from compute.features.cells import CellUnfit
 from compute.features.document import FeaturesDocument
+from compute.sdk.answer_origins import AnswerOrigin, list_choices, read_origin
 from compute.verify.api import ModelTrace, TracedDataset, read_datasets
 from p2p_aios.codec import schema
 from p2p_aios.codec.cid import cid_of
@@ -88,6 +90,10 @@ class AnswerVerification:
     for a pretrained model."""
     on_trust: tuple[str, ...] = ()
     """The results of tools that the model has read, and that were not calculated again."""
+    origins: tuple[AnswerOrigin, ...] = ()
+    """All that has shaped the answer, for each of its receipts. Empty if one is forged."""
+    chosen_by_hub: tuple[str, ...] = ()
+    """By which parts of `origins` a hub can steer the answer, although every check holds."""
 
 
 def find_changes(receipt: AnswerReceipt) -> tuple[str, ...]:
@@ -160,6 +166,7 @@ async def verify_answer(client: Client, receipt: AnswerReceipt) -> AnswerVerific
         differences=(*verification.differences, *differences),
         notes=(*verification.notes, *notes),
         agent=agent,
+        origins=_mark(verification, is_agent_proven=not differences),
     )
 
 
@@ -302,7 +309,21 @@ def _repeat(
             given = canonical(step.output).decode()[:SHOWN_CHARS_MAX]
             differences += (f"{place}the model gives another answer: {given}",)
     notes = tuple(note for note in verification.notes if note != _RULE_UNCHECKED)
-    return replace(verification, differences=differences, notes=notes, is_recomputed=True)
+    origins = _mark(verification, is_recomputed=not differences)
+    return replace(
+        verification, differences=differences, notes=notes, is_recomputed=True, origins=origins
+    )
+
+
+def _mark(verification: AnswerVerification, **findings: Any) -> tuple[AnswerOrigin, ...]:
+    return tuple(replace(origin, **findings) for origin in verification.origins)
+
+
+def _with_origins(verification: AnswerVerification, receipt: AnswerReceipt) -> AnswerVerification:
+    origins = tuple(map(read_origin, receipt.batch))
+    if verification.record is not None:
+        origins = tuple(replace(own, model=full_name(verification.record)) for own in origins)
+    return replace(verification, origins=origins, chosen_by_hub=list_choices(receipt))
 
 
 def _model_answers(receipt: AnswerReceipt) -> list[tuple[str, AnswerReceipt]]:
@@ -321,6 +342,8 @@ def _check_remarks(
     verification: AnswerVerification, receipt: AnswerReceipt, features: FeaturesDocument | None
 ) -> AnswerVerification:
     """Derives fairness and odd values again, and compares those of the answer with them."""
+    if verification.trusts and not verification.origins:
+        verification = _with_origins(verification, receipt)
     remarks: Json = {}
     if verification.trusts:
         remarks["fairness"] = fairness_remark(verification.fairness)

@@ -5,6 +5,7 @@ from dataclasses import replace
 
 from compute.answers.api import AnswerReceipt, read_steps
 from compute.sdk.answer_checks import AnswerVerification, describe_trusted
+from compute.sdk.answer_origins import read_origin
 from p2p_aios.errors import Invalid, Unavailable
 
 
@@ -13,13 +14,15 @@ def verify_tools(
     receipt: AnswerReceipt,
     verify: Callable[[AnswerReceipt], AnswerVerification],
 ) -> AnswerVerification:
-    """A result leaves `on_trust` only if `verify` has calculated it again.
+    """Check the other agents, too. A result leaves `on_trust` only if it was calculated again.
 
     verify: checks another agent's receipt. If it raises, as without the model, that is said.
     """
     if verification.differences or not receipt.steps:
         return verification
     differences, notes, on_trust = list[str](), list(verification.notes), list[str]()
+    origin, *others = verification.origins or (read_origin(receipt),)
+    steps = list(origin.steps)
     for number, step in enumerate(read_steps(receipt), 1):
         trusted, place = describe_trusted(number, step), f"step {number}, in the other agent"
         if step.answer is None:
@@ -33,6 +36,8 @@ def verify_tools(
                 "folder here or beside the receipt"
             )
             continue
+        if inner.origins:
+            steps[number - 1] = replace(steps[number - 1], answer=inner.origins[0])
         if not inner.is_recomputed:
             on_trust.append(trusted)
         if "tools" in step.answer.input and not step.answer.steps:
@@ -44,5 +49,9 @@ def verify_tools(
         notes += [f"{place}: {note}" for note in inner.notes]
         on_trust += [f"{place}: {result}" for result in inner.on_trust]
     return replace(
-        verification, differences=tuple(differences), notes=tuple(notes), on_trust=tuple(on_trust)
+        verification,
+        differences=tuple(differences),
+        notes=tuple(notes),
+        on_trust=tuple(on_trust),
+        origins=(replace(origin, steps=tuple(steps)), *others),
     )

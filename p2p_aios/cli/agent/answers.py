@@ -1,14 +1,17 @@
 """Inputs and outputs of agents, for people. They come from others, so any shape is shown."""
 
 import json
+import re
 from collections.abc import Sequence
 from contextlib import suppress
 from math import isqrt
 from typing import Any, Final
 
-SHOWN_CHARS_MAX: Final = 600
+PIXEL_CHARS_MAX: Final = 600
 SHOWN_NUMBERS: Final = 4
+_TEXT_OR_GAP: Final = re.compile(r'("(?:[^"\\]|\\.)*+"?)|\s+')
 _CUT: Final = "the model has read only the beginning of the text"
+_ENDED: Final = "the answer was cut off at its limit of tokens"
 _PROBLEMS: Final = {
     "out_of_range": "far from what the model has learned",
     "missing": "missing, and counts as the average",
@@ -18,43 +21,45 @@ _PROBLEMS: Final = {
 def answer_fields(output: dict[str, Any], fairness: dict[str, Any] | None = None) -> dict[str, str]:
     with suppress(LookupError, TypeError, ValueError, AttributeError):
         return _known_fields(output) | (_fairness_fields(fairness) if fairness else {})
-    return {"answer": brief(output)}
+    return {"answer": show_value(output)}
 
 
 def call_fields(output: dict[str, Any]) -> dict[str, str]:
     """The tools that a model asks its caller to run, each on one line."""
     try:
-        calls = [f"{call['name']} {call['arguments']}" for call in output.get("tool_calls", ())]
+        calls = [
+            show_call(call["name"], call["arguments"]) for call in output.get("tool_calls", ())
+        ]
     except (LookupError, TypeError):
-        calls = [brief(output["tool_calls"])]
-    return {f"tool_call_{number}": one_line(call) for number, call in enumerate(calls, 1)}
+        calls = [show_value(output["tool_calls"])]
+    return {f"tool_call_{number}": call for number, call in enumerate(calls, 1)}
 
 
 def odd_fields(odd_values: Sequence[Any]) -> dict[str, str]:
     try:
         told = "; ".join(f"{odd['feature']} is {_PROBLEMS[odd['problem']]}" for odd in odd_values)
     except (LookupError, TypeError):
-        told = brief(odd_values)
+        told = show_value(odd_values)
     return {"odd_values": told} if told else {}
 
 
-def brief(value: Any) -> str:
+def show_value(value: Any) -> str:
+    """As JSON, and whole, so that nothing hides behind a long beginning."""
     match value:
-        case {"pixels": str(pixels), **rest} if not rest and len(pixels) > SHOWN_CHARS_MAX:
+        case {"pixels": str(pixels), **rest} if not rest and len(pixels) > PIXEL_CHARS_MAX:
             return "an image of {0} × {0} pixels".format(isqrt(len(pixels) // 4))
-    text = json.dumps(value, ensure_ascii=False)
-    return text if len(text) <= SHOWN_CHARS_MAX else f"{text[:SHOWN_CHARS_MAX]}…"
+    return json.dumps(value, ensure_ascii=False)
 
 
-def one_line(text: str) -> str:
-    """So that no result can pass for a line of the verdict."""
-    line = " ".join(text.split())
-    return line if len(line) <= SHOWN_CHARS_MAX else f"{line[:SHOWN_CHARS_MAX]}…"
+def show_call(tool: str, arguments: str) -> str:
+    """Without the layout of its JSON. The texts in it stay as they are."""
+    return _TEXT_OR_GAP.sub(lambda match: match[1] or " ", f"{tool} {arguments}")
 
 
 def _known_fields(output: dict[str, Any]) -> dict[str, str]:
     if "text" in output:
-        return {"answer": str(output["text"])} | call_fields(output)
+        warning = {"warning": _ENDED} if output.get("finish_reason") == "length" else {}
+        return {"answer": str(output["text"])} | call_fields(output) | warning
     if "embedding" in output:
         first = ", ".join(f"{value:.4f}" for value in output["embedding"][:SHOWN_NUMBERS])
         shown = f"{first}, … ({len(output['embedding'])} numbers; --json has all)"

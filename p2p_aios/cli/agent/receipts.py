@@ -1,11 +1,12 @@
 """`aios verify answer`, and `aios agent dispute`."""
 
+from dataclasses import asdict
 from pathlib import Path
 from typing import TYPE_CHECKING, Annotated, Any, Final
 
 import typer
 
-from p2p_aios.cli.agent.answers import answer_fields, brief, odd_fields, one_line
+from p2p_aios.cli.agent.answers import answer_fields, odd_fields, show_value
 from p2p_aios.cli.agent.options import ask_hub, hub_option, probe_chain
 from p2p_aios.cli.shell.arguments import is_confirmed
 from p2p_aios.cli.shell.bases import fetch_base_of
@@ -47,7 +48,8 @@ def verify_answer(
 
     A whole answer, in any protocol of the hub, must also say what its receipt says. If the agent
     has used tools, each step must follow from the one before. --recompute repeats them all, and the
-    answers of other agents. No tool is called: a line with ? names each result taken on trust.
+    answers of other agents. No tool is called. The command shows all that each model has read, and
+    the agent behind each step. Lines with ? name what the hub has chosen, or is taken on trust.
 
     The node must prove the agent and the model. Without a node of that chain, the proofs come from
     a folder with the agent's name, from the receipt, or from --hub. A pretrained model has no
@@ -59,8 +61,7 @@ def verify_answer(
     aios verify answer answer.json --recompute
     aios verify answer answer.json --hub http://127.0.0.1:8700
     """
-    from compute.sdk.agents import read_receipt
-    from compute.sdk.step_checks import verify_tools
+    from compute.sdk.agents import read_receipt, verify_tools
 
     def check_other(other: "AnswerReceipt") -> "AnswerVerification":
         checks = _check(other, file, recompute, None, None)
@@ -142,10 +143,12 @@ def _check_trained(
 def _tell(receipt: "AnswerReceipt", checks: "AnswerVerification", disputable: Path | None) -> None:
     """disputable: the receipt's file, if its own model has given another answer."""
     from compute.verify.api import draw_trace
+    from p2p_aios.cli.agent.origins import further_rows, print_rows, question_rows
     from p2p_aios.cli.shell.console import TextConsole
 
     if checks.trusts and not current().is_json:
-        emit_fields(_describe(receipt, checks))
+        rows = [(name.replace("_", " "), text) for name, text in _describe(receipt, checks).items()]
+        print_rows([*question_rows(checks.origins[0]), *rows, *further_rows(checks.origins)])
         if checks.trace is not None:
             TextConsole().print(draw_trace(checks.trace, {}), soft_wrap=True)
         for note in checks.notes:
@@ -159,6 +162,8 @@ def _tell(receipt: "AnswerReceipt", checks: "AnswerVerification", disputable: Pa
         if disputable and checks.agent and checks.agent.record.bond:
             step = "; give a false step with --step" if receipt.steps else ""
             warn(f"`aios agent dispute {disputable}` takes it to the chain{step}")
+        for choice in checks.chosen_by_hub:
+            say(f"? chosen by the hub: {choice}")
         for trusted in checks.on_trust:
             say(f"? taken on trust: {trusted}")
     proven = ("agent", "record", "trace", "fairness", "stated")
@@ -168,6 +173,8 @@ def _tell(receipt: "AnswerReceipt", checks: "AnswerVerification", disputable: Pa
         "notes": list(checks.notes),
         "unchecked": list(checks.unchecked),
         "on_trust": list(checks.on_trust),
+        "chosen_by_hub": list(checks.chosen_by_hub),
+        "origins": [asdict(origin) for origin in checks.origins],
         "odd_values": checks.odd_values,
         "recomputed": checks.is_recomputed,
         "trusts": checks.trusts or None,
@@ -176,9 +183,15 @@ def _tell(receipt: "AnswerReceipt", checks: "AnswerVerification", disputable: Pa
         "claim": receipt.to_json()["claim"],
         **{name: (own := getattr(checks, name)) and schema.to_json(own) for name in proven},
     }
+    tell_verdict(result, _word_verdict(receipt, checks), checks.differences)
+
+
+def _word_verdict(receipt: "AnswerReceipt", checks: "AnswerVerification") -> str:
     again = f"it gives {'each step and ' if receipt.steps else ''}this answer again, to the bit"
     if checks.on_trust:
         again += ", from results of tools that are not proven"
+    if checks.chosen_by_hub:
+        again += ", given what the hub has chosen"
     last = again if checks.is_recomputed else "--recompute also calculates the answer again"
     agrees = "" if receipt.envelope is None else ", the answer agrees with it"
     model = "proven" if checks.is_proven else "that of the folder"
@@ -186,8 +199,7 @@ def _tell(receipt: "AnswerReceipt", checks: "AnswerVerification", disputable: Pa
         agrees += ", its steps follow from each other"
     if receipt.claim.base is not None:
         model = "the one with that id" if checks.is_recomputed else "only named, not checked"
-    verdict = f"the receipt is signed{agrees}, and its model is {model}; {last}"
-    tell_verdict(result, verdict, checks.differences)
+    return f"the receipt is signed{agrees}, and its model is {model}; {last}"
 
 
 def _describe(receipt: "AnswerReceipt", checks: "AnswerVerification") -> dict[str, str]:
@@ -212,8 +224,9 @@ def _describe(receipt: "AnswerReceipt", checks: "AnswerVerification") -> dict[st
         "height": str(claim.height),
         "model": model if checks.is_proven else "that of the folder",
     }
-    if (base := claim.base) is not None:
-        origin = {"model": f"pretrained: {base.name or 'from a folder'}", "model_id": base.id.hex()}
+    if claim.base is not None:
+        origin = {"model": checks.origins[0].model}
+    origin["model_id"] = checks.origins[0].model_id
     if claim.skill is Skill.EMBED:
         from compute.answers.api import FIRST_RULE
 
@@ -221,7 +234,6 @@ def _describe(receipt: "AnswerReceipt", checks: "AnswerVerification") -> dict[st
         length = ", normalised" if rule.normalizes else ""
         origin["pooling"] = f"{rule.pooling.name.lower()} of at most {rule.tokens} tokens{length}"
     return {
-        **_describe_question(receipt),
         **answer_fields(receipt.output),
         **odd_fields(checks.odd_values or ()),
         **({"further_receipts": str(len(receipt.others))} if receipt.others else {}),
@@ -230,18 +242,6 @@ def _describe(receipt: "AnswerReceipt", checks: "AnswerVerification") -> dict[st
         **origin,
         "fairness": describe_gaps(report) if report else unmeasured,
     }
-
-
-def _describe_question(receipt: "AnswerReceipt") -> dict[str, str]:
-    from compute.answers.api import asked_input, read_steps
-
-    fields = {"question": brief(asked_input(receipt))}
-    for number, step in enumerate(read_steps(receipt), 1):
-        fields[f"call_{number}"] = one_line(f"{step.tool} {step.arguments}")
-        fields[f"result_{number}"] = one_line(step.result)
-        if step.answer is not None:
-            fields[f"signer_{number}"] = format_address(address_of(step.answer.signed.signer))
-    return fields
 
 
 def dispute(
@@ -273,7 +273,7 @@ def dispute(
         receipt = read_steps(receipt)[step - 1].receipt
     price, bond = ask(lambda client: quote_dispute(client, receipt))
     warn(
-        f"A dispute makes this input public, for good: {brief(receipt.input)}",
+        f"A dispute makes this input public, for good: {show_value(receipt.input)}",
         f"It costs {format_amount(price)} AIOS and a fee. If the answer is false, you get half of "
         f"{format_amount(bond)} AIOS.",
     )
