@@ -1,6 +1,6 @@
 """The front door for the files and the model of a batch."""
 
-from compute.batch.embedding_requests import keep_request_ids
+from compute.batch.embedding_requests import choose_request_reader, keep_request_ids
 from compute.batch.entries import read_entries, rebuild_results, without_message
 from compute.batch.models import (
     ROW_WORK_PER_S,
@@ -17,9 +17,11 @@ from compute.batch.record import (
     BatchRecord,
     ReadingOptions,
     RecordedPart,
+    RequestReader,
     identify_batch,
     read_record,
     read_record_and_reader,
+    read_record_and_readers,
     write_record,
 )
 from compute.batch.writing import WrittenOutput, check_output, write_output

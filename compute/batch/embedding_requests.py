@@ -1,16 +1,18 @@
-"""Reads OpenAI's batch files for `/v1/embeddings`, so that each `custom_id` gets one vector."""
+"""Reads OpenAI's batch files for `/v1/embeddings`, so that each text gets a row with its vector."""
 
 import unicodedata
+from collections.abc import Iterator
 from contextlib import suppress
 from dataclasses import replace
 from itertools import islice
 from pathlib import Path
-from typing import Final
+from typing import Any, Final
 
+from compute.answers.receipts import EMBEDDED_MAX
 from compute.answers.skills import Json, canonical, malformed, parse_object
 from compute.batch.chats import list_lines, read_body
 from compute.batch.models import ChosenModel
-from compute.batch.record import ReadingOptions
+from compute.batch.record import ReadingOptions, RequestReader
 from compute.batch.table_parts import open_plain
 from p2p_aios.errors import Invalid
 from p2p_aios.tables.names import column_key
@@ -18,6 +20,8 @@ from p2p_aios.types.batches import BatchTask
 
 URL: Final = "/v1/embeddings"
 ID_COLUMN: Final = "custom_id"
+INDEX_COLUMN: Final = "index"
+"""The place of a text in its request, from 0."""
 GLANCE_LINES: Final = 100
 
 
@@ -35,25 +39,58 @@ def has_requests(path: Path, chosen: ChosenModel, options: ReadingOptions) -> bo
     return False
 
 
+def choose_request_reader(
+    path: Path, chosen: ChosenModel, options: ReadingOptions
+) -> RequestReader:
+    """The oldest rules that read this file rightly, so that older programs can check the batch."""
+    if has_requests(path, chosen, options):
+        for texts in _list_inputs(path, options):
+            if len(texts) != 1 or _as_cell(texts[0]) not in (texts[0], ""):
+                return RequestReader.SECOND
+    return RequestReader.FIRST
+
+
 def keep_request_ids(path: Path, chosen: ChosenModel, options: ReadingOptions) -> ReadingOptions:
-    """For such a file, let the output begin with the id. Raises Invalid(`table_option_wrong`)."""
+    """For such a file, let the output begin with the id, and the index if ids would repeat.
+
+    Raises Invalid(`table_option_wrong`).
+    """
     if not has_requests(path, chosen, options):
         return options
     if {*options.keep} - {ID_COLUMN}:
         raise Invalid("table_option_wrong", "requests have no columns to keep; use `custom_id`")
+    takes_lists = chosen.request_reader > RequestReader.FIRST
+    if takes_lists and any(len(texts) > 1 for texts in _list_inputs(path, options)):
+        return replace(options, keep=(ID_COLUMN, INDEX_COLUMN))
     return replace(options, keep=(ID_COLUMN,))
 
 
-def read_text(width: int, request: Json) -> str:
-    """The text of a request. width: of the model's vectors.
-
-    Raises Invalid: `question_malformed`, `unsupported_parameter`.
-    """
-    body = read_body(request, URL)
+def read_texts(chosen: ChosenModel, request: Json) -> list[str]:
+    """The texts of a request. Raises Invalid: `question_malformed`, `unsupported_parameter`."""
+    body, width = read_body(request, URL), chosen.width
     if body.get("dimensions") not in (None, width):
         raise Invalid("unsupported_parameter", f"this model's vectors have {width} `dimensions`")
-    match body.get("input"):
-        case str(text) | [str(text)]:
-            canonical(text)  # It refuses what is no Unicode.
-            return unicodedata.normalize("NFC", text).strip()  # as in a table
-    raise malformed("`input` must be one text; give each text a line with its own `custom_id`")
+    texts, is_first = _as_texts(body.get("input")), chosen.request_reader is RequestReader.FIRST
+    if is_first and len(texts) != 1:
+        raise malformed("`input` must be one text; give each text a line with its own `custom_id`")
+    if not 0 < len(texts) <= EMBEDDED_MAX:
+        raise malformed(f"`input` must be a text or a list of 1 to {EMBEDDED_MAX:,} texts")
+    canonical(texts)  # It refuses what is no Unicode.
+    return [_as_cell(texts[0])] if is_first else texts
+
+
+def _list_inputs(path: Path, options: ReadingOptions) -> Iterator[list[str]]:
+    with open_plain(path, options.table, []) as (file, _):
+        for line in list_lines(file, options.table):
+            with suppress(Invalid):
+                yield _as_texts(read_body(parse_object(line, "a line"), URL).get("input"))
+
+
+def _as_texts(input: Any) -> list[str]:
+    """Empty for anything else, such as tokens."""
+    texts = input if isinstance(input, list) else [input]
+    return texts if all(isinstance(text, str) for text in texts) else []
+
+
+def _as_cell(text: str) -> str:
+    return unicodedata.normalize("NFC", text).strip()

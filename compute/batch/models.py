@@ -9,6 +9,7 @@ from typing import Any, Final
 
 from compute.answers.api import CALLS_MAX, skills_of
 from compute.answers.skills import FIRST_RULE
+from compute.batch.record import RequestReader
 from compute.exact import transformer
 from compute.exact.parameters import write_parameters
 from compute.exact.transformer.architecture import TERMS_MAX
@@ -73,6 +74,7 @@ class ChosenModel:
     """Of a pretrained classifier."""
     oldest_arithmetic: int = 1
     """Of a pretrained model: the first version of the exact pass that runs it."""
+    request_reader: RequestReader = RequestReader.SECOND
 
     @property
     def value_bytes(self) -> int:

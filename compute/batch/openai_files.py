@@ -9,6 +9,7 @@ import json
 from collections.abc import Iterator, Sequence
 from functools import partial
 from hashlib import sha256
+from itertools import groupby
 from pathlib import Path
 from tempfile import TemporaryDirectory
 from typing import TYPE_CHECKING, Final, cast
@@ -24,7 +25,7 @@ from p2p_aios.system.files import open_result
 from p2p_aios.tables.names import quoted
 from p2p_aios.tables.options import DEFAULT_OPTIONS
 from p2p_aios.types.answers import Skill
-from p2p_aios.types.batches import BatchTask
+from p2p_aios.types.batches import FIRST_ANSWERS, BatchTask
 
 if TYPE_CHECKING:
     from compute.answers.embedding import EmbedSkill
@@ -78,6 +79,7 @@ def split_output(
 ) -> int:
     """Write the files `answers` and `errors`, and return the number of errors.
 
+    chosen: with the `request_reader` of the job.
     source: has passed `check_requests`. output: what its job has written, as JSON Lines.
     """
     failed = 0
@@ -121,29 +123,37 @@ def compare_downloads(
 
 def _embedding_lines(chosen: ChosenModel, source: Path, rows: Iterator[Json]) -> Iterator[Json]:
     """In the form that the output of chats has."""
-    skill = cast("EmbedSkill", skills_of(chosen.source)[Skill.EMBED])
+    skill = cast("EmbedSkill", skills_of(chosen.source, FIRST_ANSWERS)[Skill.EMBED])
     rule = require(chosen.model.embedding, "a model that embeds has a rule")
     requests = chats.read_requests(source, lambda line: line["body"], DEFAULT_OPTIONS, [])
-    for (read, custom_id), row in zip(requests, rows, strict=True):
-        body = cast(Json, read)
+    # In an output without ids, each row stands alone.
+    groups = groupby(rows, lambda row: row.get(embedding_requests.ID_COLUMN, object()))
+    for (read, custom_id), (_, group) in zip(requests, groups, strict=True):
+        body, own = cast(Json, read), list(group)
         id = "batch_req_" + sha256(json.dumps([custom_id, body]).encode()).hexdigest()[:32]
         line: Json = {"id": id, "custom_id": custom_id, "response": None, "error": None}
-        if row["error"]:
-            code, _, message = row["error"].partition(": ")
+        if bad := next((row for row in own if row["error"]), None):
+            code, _, message = bad["error"].partition(": ")
+            if (index := bad.get(embedding_requests.INDEX_COLUMN)) is not None:
+                message = f"input {index}: {message}"
             line["error"] = {"code": code, "message": message}
         else:
-            tokens, _ = skill.encode(embedding_requests.read_text(chosen.width, body), rule)
-            line["response"] = _response(id, 200, _embedding_list(body, row, len(tokens)))
+            texts = embedding_requests.read_texts(chosen, body)
+            tokens = sum(len(skill.encode(text, rule)[0]) for text in texts)
+            line["response"] = _response(id, 200, _embedding_list(body, own, tokens))
         yield line
 
 
-def _embedding_list(body: Json, row: Json, tokens: int) -> Json:
-    vector = row["embedding"]
-    if body.get("encoding_format") == "base64":
-        vector = base64.b64encode(np.array(vector, "<f4").tobytes()).decode()
+def _embedding_list(body: Json, rows: Sequence[Json], tokens: int) -> Json:
+    data = []
+    for index, row in enumerate(rows):
+        vector, is_cut = row["embedding"], row["is_cut"]
+        if body.get("encoding_format") == "base64":
+            vector = base64.b64encode(np.array(vector, "<f4").tobytes()).decode()
+        data.append({"object": "embedding", "index": index, "embedding": vector, "is_cut": is_cut})
     return {
         "object": "list",
-        "data": [{"object": "embedding", "index": 0, "embedding": vector, "is_cut": row["is_cut"]}],
+        "data": data,
         "model": body["model"],
         "usage": {"prompt_tokens": tokens, "total_tokens": tokens},
     }

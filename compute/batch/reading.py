@@ -18,7 +18,7 @@ import pyarrow as pa
 from compute.answers.skills import PIXELS
 from compute.batch.cells import SentColumn, find_inputs
 from compute.batch.chats import NEEDS_UPGRADE, ChatReader, read_requests
-from compute.batch.embedding_requests import has_requests, read_text
+from compute.batch.embedding_requests import has_requests, read_texts
 from compute.batch.models import ChosenModel
 from compute.batch.record import ReadingOptions as ReadingOptions
 from compute.batch.table_parts import BROKEN, open_marked
@@ -144,12 +144,20 @@ def _read_chats(
 def _read_requested_texts(
     path: Path, chosen: ChosenModel, options: ReadingOptions, notes: list[str]
 ) -> _Questions:
-    for text, name in read_requests(path, partial(read_text, chosen.width), options.table, notes):
-        kept = (pa.scalar(name, pa.string()),) if options.keep else ()
-        if isinstance(text, Invalid):
-            yield RowError(text.code, text.message), kept
+    """A row for each text. A request with a bad one gets only that row, and so costs nothing."""
+    for texts, name in read_requests(path, partial(read_texts, chosen), options.table, notes):
+        rows: list[tuple[int | None, bytes | RowError]]
+        if isinstance(texts, Invalid):
+            rows = [(None, RowError(texts.code, texts.message))]
         else:
-            yield _encode({"text": text}) if text else _BLANK, kept
+            rows = [
+                (index, _encode({"text": text}) if text.strip() else _BLANK)
+                for index, text in enumerate(texts)
+            ]
+        bad = [row for row in rows if isinstance(row[1], RowError)]
+        for index, asked in bad[:1] or rows:
+            kept = pa.scalar(name, pa.string()), pa.scalar(index, pa.int64())
+            yield asked, kept[: len(options.keep)]
 
 
 def _find_text(header: pa.Table, task: BatchTask, options: ReadingOptions, notes: list[str]) -> str:

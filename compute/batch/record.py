@@ -2,6 +2,7 @@
 
 import json
 from dataclasses import dataclass
+from enum import IntEnum
 from pathlib import Path
 from typing import Annotated, Final
 
@@ -21,7 +22,17 @@ from p2p_aios.units import Hash
 RECORD_SUFFIX: Final = ".job.json"
 RECORD_BYTES_MAX: Final = 128 << 20
 _READER: Final = "image_reader"
-"""A key beside the fields of `BatchRecord`, whose released form cannot change."""
+_REQUEST_READER: Final = "request_reader"
+"""Keys beside the fields of `BatchRecord`, whose released form cannot change."""
+
+
+class RequestReader(IntEnum):
+    """The rules by which a batch file of OpenAI becomes rows. Workers do not know of them."""
+
+    FIRST = 1
+    """A line has one text to embed, which is stripped and normalised like a cell of a table."""
+    SECOND = 2
+    """A line has up to 2,048 texts, which stay as they are."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -64,11 +75,17 @@ def identify_batch(chain: Hash, model: BatchModel, rows_digest: bytes) -> Hash:
     return sha256(chain + schema.encode(model) + rows_digest)
 
 
-def write_record(out: str | Path, record: BatchRecord, reader: ReaderVersion | None = None) -> str:
+def write_record(
+    out: str | Path,
+    record: BatchRecord,
+    reader: ReaderVersion | None = None,
+    requests: RequestReader = RequestReader.FIRST,
+) -> str:
     """Returns the name of the file. reader: that which has decoded the images, if any."""
     # Release 0.13.0 has schema 3, and refuses unknown fields.
     fields = schema.to_json(record, version=max(3, version_of(record)))
     fields |= {_READER: int(reader)} if reader else {}
+    fields |= {_REQUEST_READER: int(requests)} if requests > RequestReader.FIRST else {}
     name = f"{out}{RECORD_SUFFIX}"
     with uploading(name) as path, open_result(path) as file:
         file.write(json.dumps(fields, indent=1).encode() + b"\n")
@@ -77,22 +94,29 @@ def write_record(out: str | Path, record: BatchRecord, reader: ReaderVersion | N
 
 def read_record(out: str | Path) -> BatchRecord:
     """Raises Invalid(`job_record_unfit`), and as `local_copy`."""
-    return read_record_and_reader(out)[0]
+    return read_record_and_readers(out)[0]
 
 
 def read_record_and_reader(out: str | Path) -> tuple[BatchRecord, ReaderVersion]:
-    """The record, and the rules by which its images were read. Raises as `read_record`."""
+    return read_record_and_readers(out)[:2]
+
+
+def read_record_and_readers(out: str | Path) -> tuple[BatchRecord, ReaderVersion, RequestReader]:
+    """The record, and the rules for its images and its requests. Raises as `read_record`."""
     name = f"{out}{RECORD_SUFFIX}"
     with local_copy(name) as path:
         try:
-            fields, reader = read_json(path, RECORD_BYTES_MAX), ReaderVersion.FIRST
-            if isinstance(fields, dict):
-                reader = ReaderVersion(fields.pop(_READER, reader))
-            return schema.from_json(BatchRecord, fields), reader
+            fields = read_json(path, RECORD_BYTES_MAX)
+            beside = fields if isinstance(fields, dict) else {}
+            reader = ReaderVersion(beside.pop(_READER, ReaderVersion.FIRST))
+            requests = RequestReader(beside.pop(_REQUEST_READER, RequestReader.FIRST))
+            return schema.from_json(BatchRecord, fields), reader, requests
         except FileMissing:
             why = "is missing; `aios job run` writes it, and it must stay beside the output"
         except (FileMalformed, FileUnreadable, Invalid) as fault:
             why = f"is damaged, or of a newer release: {fault}"
         except ValueError:
-            why = f"is damaged, or of a newer release: its {_READER} is unknown"
+            why = (
+                f"is damaged, or of a newer release: its {_REQUEST_READER} or {_READER} is unknown"
+            )
     raise Invalid("job_record_unfit", f"{name} {why}")

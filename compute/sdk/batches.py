@@ -23,9 +23,11 @@ from compute.batch.api import (
     InputRow,
     ReadingOptions,
     RecordedPart,
+    RequestReader,
     WrittenOutput,
     check_output,
     choose_model,
+    choose_request_reader,
     identify_batch,
     keep_request_ids,
     read_rows,
@@ -162,11 +164,10 @@ def open_batch(
         chosen = chosen or choose_model(task, model, on_progress)
         if file.is_dir() and not chosen.image:
             raise Invalid("pretrained_misfit", f"{source} has images, and this model takes none")
+        chosen = _with_readers(chosen, journal, file, options)
         options = keep_request_ids(file, chosen, options)
         check_output(out, chosen, options)
         record = BatchRecord(chosen.model, with_folders([str(model)], Path())[0], source, options)
-        if chosen.image:
-            chosen = replace(chosen, reader=_choose_reader(journal))
         spool = RowSpool(stack.enter_context(TemporaryFile(dir=place.parent)), chosen)
         yield FileBatch(chosen, record, file, out, overwrite, spool, journal)
 
@@ -325,6 +326,7 @@ class FileBatch:
         parts = self._spool.divide(len(workers), terms.part_rows, usual_part_s(workers))
         self._journal.begin(self._identify(chain, self.chosen.model), parts)
         self._journal.note_fact("answers", b"%d" % self.chosen.model.answers)
+        self._journal.note_fact("request_reader", b"%d" % self.chosen.request_reader)
         if self.chosen.reader:
             self._journal.note_fact("reader", b"%d" % self.chosen.reader)
 
@@ -401,7 +403,7 @@ class FileBatch:
                 raise changed(self._file)
 
         written = write_output(self._out, self.chosen, record.options, pair())
-        write_record(self._out, record, self.chosen.reader)
+        write_record(self._out, record, self.chosen.reader, self.chosen.request_reader)
         self.notes += written.notes
         return written
 
@@ -430,12 +432,20 @@ async def require_batches(client: Client) -> None:
     await require_chapter(client, "compute", 3, "a batch")
 
 
-def _choose_reader(journal: PartJournal) -> ReaderVersion:
+def _with_readers(
+    chosen: ChosenModel, journal: PartJournal, file: Path, options: ReadingOptions
+) -> ChosenModel:
     """An unfinished batch keeps the rules with which it began, since its rows are paid for."""
     has_ended = journal.read("fact", "written") or journal.read("fact", "cancelled")
     if journal.has_orders and not has_ended:
-        return ReaderVersion(int(journal.read("fact", "reader") or ReaderVersion.FIRST))
-    return installed_version()
+        images = ReaderVersion(int(journal.read("fact", "reader") or ReaderVersion.FIRST))
+        requests = RequestReader(int(journal.read("fact", "request_reader") or RequestReader.FIRST))
+        return replace(chosen, reader=images if chosen.image else None, request_reader=requests)
+    return replace(
+        chosen,
+        reader=installed_version() if chosen.image else None,
+        request_reader=choose_request_reader(file, chosen, options),
+    )
 
 
 def _hash_file(path: Path) -> bytes:

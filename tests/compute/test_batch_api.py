@@ -123,6 +123,38 @@ async def test_a_key_sees_only_its_own(as_alice, tmp_path):
     await as_alice(use)
 
 
+@pytest.mark.parametrize("direction", ["asc", "desc"])
+async def test_files_can_be_deleted_while_paging(as_alice, monkeypatch, direction):
+    def use(alice):
+        rounds = []
+        for _ in range(2):  # Deleted files take no room.
+            rounds.append(files := [upload(alice, GOOD) for _ in range(5)])
+            pages = alice.files.list(limit=2, order=direction)
+            deleted = [alice.files.delete(file.id).id for file in pages]
+            assert deleted == (files if direction == "asc" else files[::-1])
+        assert alice.files.list().data == []
+        for call in (alice.files.retrieve, alice.files.content, alice.files.delete):
+            assert "404" in refusal(call, files[0])
+        assert "404" in refusal(alice.with_options(api_key="bob").files.list, after=files[0])
+        assert "404" in refusal(alice.files.list, after=rounds[0][0])
+
+    monkeypatch.setattr(shelf, "KEY_OBJECTS_MAX", 5)
+    await as_alice(use)
+
+
+async def test_a_page_can_follow_a_batch_that_is_no_longer_kept(as_alice, monkeypatch):
+    def use(alice):
+        first, second = (order(alice, upload(alice, GOOD)) for _ in range(2))
+        page = alice.batches.list(limit=1)
+        alice.batches.cancel(second)
+        while len(alice.batches.list().data) > 1:
+            time.sleep(0.01)
+        assert [batch.id for batch in page] == [second, first]
+
+    monkeypatch.setattr(batches, "KEPT_S", -1)
+    await as_alice(use)
+
+
 async def test_a_key_opens_nothing_else_of_a_private_network(as_alice):
     def use(alice):
         order(alice, upload(alice, GOOD))

@@ -13,7 +13,7 @@ import pyarrow.parquet
 import pytest
 import trio
 
-from compute.batch.record import read_record
+from compute.batch.record import RequestReader, read_record
 from compute.contributor.standalone.performing import DutyPerformer
 from compute.sdk import batch_orders
 from compute.sdk.batches import BatchTask, BatchTerms, open_batch
@@ -39,6 +39,7 @@ from tests.jobs.buying import (
 from tests.jobs.inputs import ACT, CHAT, CLASSIFY, EMBED, PREDICT, RERANK
 from tests.ledger.compute.test_batch_parts import part_order
 from tests.live.manual import text_of
+from tests.live.openai_batches import request
 from tests.s3_server import bucket as bucket
 from tests.s3_server import s3_server as s3_server
 
@@ -195,6 +196,19 @@ def test_an_interrupted_batch_is_cancelled_and_can_still_go_on(net, aios):
     assert "not_submitter" in refusal(aios, "job", "cancel", "j.csv", "--key", other)
     assert aios("job", "cancel", "j.csv")["locked"] == "0"
     check_run(net, aios, PREDICT, aios(*line), before)
+
+
+@pytest.mark.parametrize(("reader", "counts"), [(1, (2, 1)), (2, (3, 0))])
+def test_a_batch_keeps_the_rules_by_which_it_has_read_its_requests(aios, reader, counts):
+    Path("lists.jsonl").write_bytes(request("a", input=" a\n") + request("b", input=["b", "c"]))
+    out = f"lists-{reader}.csv"
+    line = ("job", "run", "embed", "lists.jsonl", "--model", "encoder", "-o", out, "--yes")
+    with pytest.MonkeyPatch.context() as patch, interrupted(lambda part: part.signed):
+        patch.setattr("compute.sdk.batches.choose_request_reader", lambda *_: RequestReader(reader))
+        refusal(aios, *line)
+    summary = aios(*line)
+    assert (summary["rows"], summary["bad_rows"]) == counts
+    assert aios("verify", "job", out, "--all")["verified"]
 
 
 def test_a_job_without_a_worker_is_cancelled_by_its_id(net, aios):

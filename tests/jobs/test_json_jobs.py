@@ -10,6 +10,7 @@ from dataclasses import replace
 import httpx
 import openai
 import pytest
+from openai.types import CreateEmbeddingResponse
 from openai.types.chat import ChatCompletion
 from trio_websocket import open_websocket_url
 
@@ -161,6 +162,30 @@ def test_jobs_request_ids_and_the_limit_outlast_a_crash(node, net, worker, funds
             configure(net.layout, "jobs", limit=JOBS_LIMIT)
 
 
+@pytest.mark.usefixtures("node")
+def test_a_request_of_the_batch_api_has_several_texts(net, aios):
+    aios = replace(aios, variables=aios.variables | {"AIOS_TOKEN": API_KEY["key"]})
+    inputs = {"all": ["a", "b c", "a"], "blank": ["a", " "], "a": "a", "b": "b c"}
+    content = b"".join(api.request(id, input=input) for id, input in inputs.items())
+    with openai.OpenAI(base_url=f"{net.plan.nodes[0].url}/v1", api_key=API_KEY["key"]) as client:
+        id = api.order(client, api.upload(client, content))
+        wait_until(lambda: api.has_ended(client, id))
+        batch = api.retrieve(client, id)
+        assert batch.request_counts.to_dict() == {"total": 4, "completed": 3, "failed": 1}
+        several, a, b = (
+            CreateEmbeddingResponse.model_validate(line["response"]["body"])
+            for line in api.lines_of(client, batch.output_file_id).values()
+        )
+        vectors = [own.data[0].embedding for own in (a, b, a)]
+        assert [(own.index, own.embedding) for own in several.data] == list(enumerate(vectors))
+        assert several.usage.total_tokens == 2 * a.usage.total_tokens + b.usage.total_tokens
+        error = api.lines_of(client, batch.error_file_id)["blank"]["error"]
+        assert error == {"code": "text_blank", "message": "input 1: the text is blank"}
+        for name in (batch.output_file_id, batch.error_file_id):
+            client.files.content(name).write_to_file(name)
+            assert aios("verify", "job", batch.aios["job"], "--downloaded", name)["verified"]
+
+
 def test_the_batches_and_the_limit_of_an_api_key_outlast_a_crash(node, net, aios, worker):
     aios = replace(aios, variables=aios.variables | {"AIOS_TOKEN": API_KEY["key"]})
     before, url = node.wallet(), f"{net.plan.nodes[0].url}/v1"
@@ -168,6 +193,7 @@ def test_the_batches_and_the_limit_of_an_api_key_outlast_a_crash(node, net, aios
         openai.OpenAI(base_url=url, api_key=API_KEY["key"]) as client,
         ThreadPoolExecutor() as pool,
     ):
+        earlier = sum(int(batch.aios["cost"]) for batch in client.batches.list())
         first = api.order(client, api.upload(client, api.request("a", input="a")))
         wait_until(lambda: api.has_ended(client, first))
         embedded = api.retrieve(client, first)
@@ -199,4 +225,4 @@ def test_the_batches_and_the_limit_of_an_api_key_outlast_a_crash(node, net, aios
         statuses = sorted(api.retrieve(client, id).status for id in ids)
         assert statuses == ["completed", "failed", "failed"]
         cost = sum(int(batch.aios["cost"]) for batch in client.batches.list(limit=2))
-        assert before.balance - node.wallet().balance == cost <= limit
+        assert earlier + before.balance - node.wallet().balance == cost <= limit

@@ -5,13 +5,14 @@ import re
 import secrets
 import time
 from collections import defaultdict
+from dataclasses import replace
 from pathlib import Path
 from typing import Final
 
 import trio
 
 from compute.answers.skills import Json, canonical, malformed
-from compute.batch.api import ENDPOINTS, check_requests, split_output
+from compute.batch.api import ENDPOINTS, check_requests, read_record_and_readers, split_output
 from compute.service.batch_api.shelf import KEPT_S, BatchShelf
 from compute.service.book import BookedJob
 from compute.service.course import describe_fault
@@ -60,7 +61,7 @@ class KeyBatches:
         """OpenAI's clients repeat a request without an idempotency key. So the same order gives
         the same batch, unless that brings no results, and the user asks again."""
         async with self._creating[owner]:
-            for batch in self._shelf.newest_first(owner, "batch"):
+            for batch in self._shelf.entries(owner, "batch"):
                 is_same = all(batch[name] == value for name, value in order.items())
                 if is_same and (is_retry or batch["status"] not in _WITHOUT_RESULTS):
                     return batch
@@ -80,7 +81,8 @@ class KeyBatches:
             raise malformed("`input_file_id` must name a file with the purpose batch")
         self._require_room(owner, file["bytes"])
         path, endpoint = self._shelf.content(file["id"]), order["endpoint"]
-        name, total, content = await trio.to_thread.run_sync(_read_input, path, endpoint)
+        async with self._desk.means.readings.shared():
+            name, total, content = await trio.to_thread.run_sync(_read_input, path, endpoint)
         if _OPERATORS_MODEL.fullmatch(name):
             raise Invalid("unknown_model", "`model` must be a name, not a path or the id of a job")
         notes: list[str] = []
@@ -140,10 +142,12 @@ class KeyBatches:
             raise Invalid("job_expired", "the node no longer has the rows of this job")
         drafts = {kind: folder / f"{kind}.draft" for kind in ("output", "error")}
         _, chosen = await self._models.open(ENDPOINTS[batch["endpoint"]], job.model)
+        _, _, request_reader = read_record_and_readers(folder / OUTPUT)
+        chosen = replace(chosen, request_reader=request_reader)
         failed = await trio.to_thread.run_sync(
             split_output, chosen, folder / INPUT, folder / OUTPUT, drafts["output"], drafts["error"]
         )
-        total = job.progress.total
+        total = batch["request_counts"]["total"]
         counts = {"total": total, "completed": total - failed, "failed": failed}
         fields: Json = {"request_counts": counts}
         for kind, draft in drafts.items():
@@ -195,6 +199,8 @@ def _with_job(batch: Json, job: BookedJob) -> Json:
     elif status == "cancelled" and is_late:
         status = "expired"
     done = 0 if status in _WITHOUT_RESULTS else job.progress.done
+    # The job counts texts, and a request may have several.
+    done = done * batch["request_counts"]["total"] // max(1, job.progress.total)
     changes = {
         "request_counts": batch["request_counts"] | {"completed": done},
         "aios": {"job": job.id.hex(), "cost": str(job.cost), "notes": list(job.notes)},

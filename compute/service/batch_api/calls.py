@@ -87,12 +87,7 @@ class BatchApi:
             raise malformed(f"`limit` must be a whole number from 1 to {limit_max:,}")
         if order not in ("asc", "desc"):
             raise malformed("`order` must be asc or desc")
-        entries = self._shelf.newest_first(owner, kind)
-        if order == "asc":
-            entries.reverse()
-        if "after" in query:
-            last = self._shelf.get(owner, kind, str(query["after"]))
-            entries = entries[entries.index(last) + 1 :]
+        entries = self._shelf.entries(owner, kind, query.get("after"), is_ascending=order == "asc")
         if "purpose" in query:
             entries = [file for file in entries if file["purpose"] == query["purpose"]]
         page = entries[: int(limit)]

@@ -17,6 +17,9 @@ KEPT_S: Final = KEPT_DAYS * 86_400
 KEY_BYTES_MAX: Final = 2 << 30
 KEY_OBJECTS_MAX: Final = 4000
 """Files and batches of one key. Results that are paid for are kept even beyond both limits."""
+REMOVED_S: Final = 86_400
+"""So long, what is deleted or has expired keeps its place, since a page may have ended with it."""
+_REMOVING: Final = "UPDATE shelf SET kind = 'removed', bytes = 0, entry = '{}', expiry = ? WHERE "
 Kind = Literal["file", "batch"]
 
 
@@ -34,12 +37,22 @@ class BatchShelf:
         query = "SELECT entry FROM shelf WHERE id = ? AND owner = ? AND kind = ?"
         if row := self._database.execute(query, (id, owner, kind)).fetchone():
             return dict(json.loads(row[0]))
-        why = f"this API key has no such {kind}; each is kept for {KEPT_DAYS} days"
-        raise Invalid("unknown_file", why) if kind == "file" else Invalid("unknown_job", why)
+        raise _unknown(kind)
 
-    def newest_first(self, owner: str, kind: Kind) -> list[Json]:
-        query = "SELECT entry FROM shelf WHERE owner = ? AND kind = ? ORDER BY rowid DESC"
-        return [json.loads(entry) for (entry,) in self._database.execute(query, (owner, kind))]
+    def entries(
+        self, owner: str, kind: Kind, after: str | None = None, *, is_ascending: bool = False
+    ) -> list[Json]:
+        """List them, by default the newest first. Raises as `get` for an unknown `after`."""
+        rows = self._database.execute(
+            "SELECT id, kind, entry FROM shelf WHERE owner = ? AND kind IN (?, 'removed') "
+            f"ORDER BY rowid {'ASC' if is_ascending else 'DESC'}",
+            (owner, kind),
+        ).fetchall()
+        if after is not None:
+            if after not in (ids := [id for id, _, _ in rows]):
+                raise _unknown(kind)
+            rows = rows[ids.index(after) + 1 :]
+        return [json.loads(entry) for _, own, entry in rows if own == kind]
 
     def open_batches(self) -> list[tuple[str, Json]]:
         """Each after its owner."""
@@ -48,7 +61,7 @@ class BatchShelf:
 
     def require_room(self, owner: str, size: int) -> None:
         """Raises Invalid(`batch_storage_full`)."""
-        query = "SELECT COUNT(*), TOTAL(bytes) FROM shelf WHERE owner = ?"
+        query = "SELECT COUNT(*), TOTAL(bytes) FROM shelf WHERE owner = ? AND kind != 'removed'"
         objects, used = self._database.execute(query, (owner,)).fetchone()
         if objects >= KEY_OBJECTS_MAX or used + size > KEY_BYTES_MAX:
             raise Invalid(
@@ -62,7 +75,8 @@ class BatchShelf:
         with self._database:
             self._database.execute(
                 "INSERT INTO shelf VALUES (?, ?, ?, ?, ?, ?) ON CONFLICT (id) DO UPDATE "
-                "SET bytes = excluded.bytes, expiry = excluded.expiry, entry = excluded.entry",
+                "SET kind = excluded.kind, bytes = excluded.bytes, "
+                "expiry = excluded.expiry, entry = excluded.entry",
                 (entry["id"], owner, entry["object"], size, expiry_s, json.dumps(entry)),
             )
 
@@ -76,8 +90,10 @@ class BatchShelf:
             self._database.execute("DELETE FROM shelf WHERE id = ?", (id,))
 
     def forget_expired(self) -> None:
+        now = time.time()
         with self._database:
-            self._database.execute("DELETE FROM shelf WHERE expiry < ?", (time.time(),))
+            self._database.execute("DELETE FROM shelf WHERE kind = 'removed' AND expiry < ?", [now])
+            self._database.execute(_REMOVING + "expiry < ?", (now + REMOVED_S, now))
 
     def content(self, id: str) -> Path:
         return self._root / id / FILE_CONTENT
@@ -106,5 +122,16 @@ class BatchShelf:
     def delete_file(self, owner: str, id: str) -> None:
         """Raises as `get`."""
         self.get(owner, "file", id)
-        self.forget(id)
+        with self._database:
+            self._database.execute(_REMOVING + "id = ?", (time.time() + REMOVED_S, id))
+            self._database.execute(
+                "DELETE FROM shelf WHERE id IN (SELECT id FROM shelf WHERE owner = ? "
+                "AND kind = 'removed' ORDER BY expiry DESC LIMIT -1 OFFSET ?)",
+                (owner, KEY_OBJECTS_MAX),
+            )
         shutil.rmtree(self._root / id, ignore_errors=True)
+
+
+def _unknown(kind: Kind) -> Invalid:
+    why = f"this API key has no such {kind}; each is kept for {KEPT_DAYS} days"
+    return Invalid("unknown_file", why) if kind == "file" else Invalid("unknown_job", why)

@@ -77,7 +77,7 @@ def embed(
 ) -> None:
     """Calculate a vector for each text of the column --text, or for each image.
 
-    A batch file of OpenAI for /v1/embeddings gives one vector for each custom_id.
+    A batch file of OpenAI for /v1/embeddings gives a row for each text, with its custom_id.
 
     \b
     aios job run embed texts.csv --text text --model OWNER/NAME -o vectors.parquet

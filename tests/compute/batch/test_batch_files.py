@@ -227,8 +227,8 @@ def test_a_batch_file_of_openai_gives_a_vector_for_each_custom_id(tmp_path):
         assert not trio.run(verify_job, None, out).differences
         return pq.read_table(out).to_pydict()
 
-    ids, texts = ["007", "NA", "c", "d", "e", "007", "g"], [" a  rive\u0301r ", "the sea"]
-    bodies = [{"input": own} for own in (texts[0], texts[1:], texts, " ", "\ud800", "again")]
+    ids, texts = ["007", "NA", "c", "d", "e", "007", "g"], ["a  river", "the sea"]
+    bodies = [{"input": own} for own in (texts[0], texts[1:], [7], " ", "\ud800", "again")]
     bodies.append({"input": "short", "dimensions": 2})
     head = {"method": "POST", "url": "/v1/embeddings"}
     lines = [head | {"custom_id": id, "body": body} for id, body in zip(ids, bodies, strict=True)]
