@@ -97,4 +97,5 @@ def _find_notation(table: ScannedTable, name: str, use: Feature) -> Notation:
     pattern = _LIKE_DATE if isinstance(use, DateFeature) else _LIKE_NUMBER
     sample = {name: reading.values.filter(matches(reading.values, pattern))}
     options = replace(table.options, decimal=reading.habit.value)
-    return guess_types(sample, options, lambda *_: name, [], [column_key(name)])[name].notation
+    ways = guess_types(sample, options, lambda *_: name, [], [column_key(name)], keeps_apart=False)
+    return ways[name].notation

@@ -13,6 +13,7 @@ import numpy as np
 import pyarrow as pa
 
 from p2p_aios.system.steady import watch_file
+from p2p_aios.tables.codebooks import merge_unknown
 from p2p_aios.tables.csv_format import CsvFormat
 from p2p_aios.tables.faults import UNPACKED_BYTES_MAX, TableFault
 from p2p_aios.tables.json_format import JsonLines, spell_records
@@ -22,6 +23,7 @@ from p2p_aios.tables.loading import load_cells, load_dataset, parse_json
 from p2p_aios.tables.opening import open_file
 from p2p_aios.tables.options import TableOptions
 from p2p_aios.tables.parquet import ParquetParts
+from p2p_aios.tables.reader import TablePurpose
 from p2p_aios.tables.rows import check_total, find_headers, only_values
 from p2p_aios.tables.scanning import UntypedTable
 from p2p_aios.tables.unpacking import PlainFile
@@ -29,6 +31,7 @@ from p2p_aios.tables.unpacking import PlainFile
 BROKEN: Final = ""
 """An added column, which is true in broken rows. No column of a file has this name."""
 GAP_ROWS_MAX: Final = 1 << 16
+_FIRST_READING: Final = TablePurpose(keeps_apart=False)
 _MarkedParts = Iterator[tuple[pa.Table, list[int]]]
 """Each with the places of its broken rows, which are empty."""
 
@@ -45,14 +48,18 @@ def open_plain(
 
 
 @contextmanager
-def open_marked(path: Path, options: TableOptions, notes: list[str]) -> Iterator[UntypedTable]:
+def open_marked(
+    path: Path, options: TableOptions, notes: list[str], purpose: TablePurpose = _FIRST_READING
+) -> Iterator[UntypedTable]:
     """Only CSV, JSON and Parquet are read in parts. Raises as `load_table`."""
+    keeps_apart = purpose.keeps_apart
 
     def table(
         read: Callable[[], _MarkedParts], is_written: bool = False, separator: str = ""
     ) -> UntypedTable:
         rows = partial(_written_rows if is_written else _typed_rows, path, options)
-        return UntypedTable(path, lambda: rows(read()), replace(options, separator=separator))
+        own = replace(options, separator=separator)
+        return UntypedTable(path, lambda: rows(read()), own, keeps_apart=keeps_apart)
 
     if path.is_dir():
         cells = load_dataset(path, options.sheet)
@@ -60,16 +67,19 @@ def open_marked(path: Path, options: TableOptions, notes: list[str]) -> Iterator
         return
     with open_plain(path, options, notes) as (file, form):
         if form == "csv":
-            records = open_csv(file, options, notes)
+            records = open_csv(file, options, notes, keeps_apart=keeps_apart)
             yield table(partial(_mend_csv, records), True, records.form.separator)
         elif form == "jsonl":
-            yield table(partial(_mend_json, open_json(file, options), options))
+            yield table(partial(_mend_json, open_json(file, options), options, keeps_apart))
         elif form == "parquet":
             yield table(lambda: ((part, []) for part in ParquetParts(file).stream()))
         else:
             # A batch of 0.13.0 goes on and verifies only if its file gives the same rows.
-            cells = load_cells(file, form, options, notes, keeps_serials=True)
-            yield table(lambda: iter([(cells.table, [])]), cells.is_written)
+            cells = load_cells(
+                file, form, options, notes, keeps_serials=True, keeps_apart=keeps_apart
+            )
+            whole = merge_unknown(cells.table, cells.codebooks, purpose.levels, notes)
+            yield table(lambda: iter([(whole, [])]), cells.is_written)
 
 
 def _mend_csv(records: LineFile[CsvFormat]) -> _MarkedParts:
@@ -95,13 +105,15 @@ def _mend_csv(records: LineFile[CsvFormat]) -> _MarkedParts:
         yield part, broken
 
 
-def _mend_json(records: LineFile[JsonLines], options: TableOptions) -> _MarkedParts:
+def _mend_json(
+    records: LineFile[JsonLines], options: TableOptions, keeps_apart: bool
+) -> _MarkedParts:
     for start, end in records.ranges():
         lines = [*filter(bytes.strip, records.read(start, end).splitlines())]
         broken = [row for row, line in enumerate(lines) if not _is_object(line)]
         for row in broken:
             lines[row] = b"{}"
-        yield parse_json(records, start, b"\n".join(lines), options), broken
+        yield parse_json(records, start, b"\n".join(lines), options, keeps_apart), broken
 
 
 def _is_object(line: bytes) -> bool:

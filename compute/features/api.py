@@ -15,6 +15,7 @@ from compute.features.codes import code_table, has_columns, input_columns, name_
 from compute.features.columns import TableColumns, naming_cell
 from compute.features.decision import choose_decision, sort_classes
 from compute.features.document import ClassLabel, FeaturesDocument, VectorFeature, outputs_of
+from compute.features.doubts import NotationDoubts, find_twins, note_merged
 from compute.features.encoding import (
     decode_features,
     encode_features,
@@ -41,6 +42,7 @@ from compute.features.identifiers import (
     identify,
     is_code,
     may_number_persons,
+    names_amount,
     names_persons,
     numbers_persons,
     why_named,

@@ -15,7 +15,7 @@ import numpy as np
 
 from compute.exact.quantize import Float64s
 from compute.features.arrays import fit_array
-from compute.features.cells import CellUnfit, class_key, value_key, words_of
+from compute.features.cells import CellUnfit, class_key, literal_key, value_key, words_of
 from compute.features.choices import CATEGORY_ROWS_MIN, FeatureKind, FitChoices, LearningGoal
 from compute.features.columns import TableColumns
 from compute.features.decision import choose_decision
@@ -38,9 +38,11 @@ from compute.features.document import (
     NumberLabel,
     TextFeature,
 )
+from compute.features.doubts import has_rounded_twins, note_merged
 from compute.features.encoding import stamp_features
 from compute.features.groups import fit_terms
 from compute.features.identifiers import identify, is_code
+from compute.features.levels import level_key
 from compute.features.scaling import (
     STRAY_SHARE,
     are_compact_dates,
@@ -101,7 +103,7 @@ def choose_features(summary: TableSummary, label: str, choices: FitChoices) -> F
     array = fit_array([c for c in summary.columns if column_key(c.name) not in others], choices)
     features = list(array)
     left_out: dict[str, str] = {}
-    notes = [*_note_notation(target)]
+    notes = [*_note_notation(target), *note_merged(summary.require([label])[0], target)]
     for place, column in enumerate(summary.columns):
         if not (key := column_key(column.name)):
             left_out[f"column {place + 1}"] = "it has no name"
@@ -116,6 +118,7 @@ def choose_features(summary: TableSummary, label: str, choices: FitChoices) -> F
             else:
                 features.append(chosen)
                 notes += (*_note_notation(chosen), *_note_unlisted(column, chosen))
+                notes += note_merged(column, chosen)
     if not features:
         whys = "".join(f"; {name!r}: {why}" for name, why in list(left_out.items())[:5])
         raise Invalid("features_empty", f"no column is left from which a model can learn{whys}")
@@ -144,7 +147,7 @@ def choose_terms(
             return terms, None
         positive = terms.positive
     elif choices.threshold is not None and isinstance(label, ClassLabel):
-        rows = summary.require([label.name])[0].counts(class_key)
+        rows = summary.require([label.name])[0].counts(level_key(label))
     return terms, choose_decision(label, positive, choices.threshold, rows)
 
 
@@ -172,7 +175,7 @@ def _note_notation(column: Feature | FeatureLabel) -> Iterator[str]:
 def _note_unlisted(column: ColumnSummary, feature: Feature) -> Iterator[str]:
     if not isinstance(feature, CategoryFeature):
         return
-    counts, kept = column.counts(), len(feature.categories)
+    counts, kept = column.counts(level_key(feature)), len(feature.categories)
     lost = counts.total() - sum(counts[text] for text in feature.categories)
     if lost > (0 if kept == LISTED_MAX else STRAY_SHARE * counts.total()):
         why = "which is the limit" if kept == LISTED_MAX else "as the others are too rare"
@@ -184,6 +187,8 @@ def _note_unlisted(column: ColumnSummary, feature: Feature) -> Iterator[str]:
 
 def _fit_column(column: ColumnSummary, kind: FeatureKind | None, rows_min: int) -> Feature | str:
     """The feature, or why there is none."""
+    if kind in (None, FeatureKind.TEXT) and _has_codes(column, rows_min):
+        return _fit_category(column, rows_min)
     match kind:
         case FeatureKind.IGNORE:
             return "as you asked"
@@ -200,6 +205,8 @@ def _fit_column(column: ColumnSummary, kind: FeatureKind | None, rows_min: int) 
     except CellUnfit:
         pass
     else:
+        if _why_useless(numbers) and has_rounded_twins(column):
+            return "its numbers differ only after 15 digits; if they are codes, name it with --text"
         return _why_useless(numbers) or _choose_for_numbers(column, numbers, rows_min)
     with suppress(CellUnfit):
         return _why_useless(column.seconds()) or _fit_date(column)
@@ -208,6 +215,15 @@ def _fit_column(column: ColumnSummary, kind: FeatureKind | None, rows_min: int) 
     except CellUnfit:
         return "its cells are lists, records or bytes"
     return _choose_for_texts(column, counts, rows_min)
+
+
+def _has_codes(column: ColumnSummary, rows_min: int) -> bool:
+    """Whether it has frequent codes that would merge as numbers or as words."""
+    if not column.is_kept or any(" " in text for text in column.values.to_pylist()):
+        return False
+    counts = column.counts(literal_key)
+    is_covered = 2 * sum(rows for rows in counts.values() if rows >= rows_min) >= counts.total()
+    return is_covered and (column.needs_literal() or has_rounded_twins(column))
 
 
 def _why_useless(numbers: Float64s) -> str | None:
@@ -290,12 +306,16 @@ def _fit_date(column: ColumnSummary) -> DateFeature:
 
 
 def _fit_category(column: ColumnSummary, rows_min: int) -> CategoryFeature:
+    is_literal = column.needs_literal()
     listed = [
         text
-        for text, count in column.holders().most_common(LISTED_MAX)
+        for text, count in column.holders(literal_key if is_literal else value_key).most_common(
+            LISTED_MAX
+        )
         if count >= rows_min and len(text.encode()) <= TEXT_BYTES_MAX
     ]
-    return CategoryFeature(column.title, ordered(listed), column.counts().total() < column.total)
+    has_gaps = column.counts().total() < column.total
+    return CategoryFeature(column.title, ordered(sorted(listed)), has_gaps, is_literal or None)
 
 
 def _fit_text(name: str, counts: Counter[str]) -> TextFeature:
@@ -304,9 +324,10 @@ def _fit_text(name: str, counts: Counter[str]) -> TextFeature:
 
 
 def _fit_label(column: ColumnSummary, goal: LearningGoal | None) -> FeatureLabel:
-    if goal is None:
+    if goal is None and not _has_codes(column, 2):
         goal = LearningGoal.REGRESSION if _is_amount(column) else None
-    counts = column.counts(class_key)
+    is_literal = column.needs_literal(class_key)
+    counts = column.counts(literal_key if is_literal else class_key)
     if len(counts) < 2:
         raise Invalid("label_unfit", f"the label {column.title!r} needs two different values")
     if goal is LearningGoal.REGRESSION:
@@ -319,7 +340,7 @@ def _fit_label(column: ColumnSummary, goal: LearningGoal | None) -> FeatureLabel
             f"the label {column.title!r} has {len(counts):,} different values; at most "
             f"{CHOSEN_CLASSES_MAX:,} classes of up to {TEXT_BYTES_MAX} bytes are allowed",
         )
-    return ClassLabel(column.title, ordered(counts))
+    return ClassLabel(column.title, ordered(sorted(counts)), is_literal or None)
 
 
 def _is_amount(column: ColumnSummary) -> bool:

@@ -41,12 +41,18 @@ from compute.features.document import (
     VectorFeature,
     width_of,
 )
-from compute.features.levels import NO_LEVEL, UNKNOWN_LEVEL, number_levels
+from compute.features.levels import NO_LEVEL, UNKNOWN_LEVEL, ListedColumn, levels_of, number_levels
 from compute.features.notation import ScaledColumn, read_values
 from compute.features.words import describe_column
 from p2p_aios.errors import Invalid
 from p2p_aios.tables.names import column_key, listed, quoted
-from p2p_aios.types.fairness import DECIMAL, FairnessTerms, SensitiveColumn, group_ranges
+from p2p_aios.types.fairness import (
+    DECIMAL,
+    FairnessTerms,
+    SensitiveColumn,
+    columns_of,
+    group_ranges,
+)
 from p2p_aios.types.pretrained import PretrainedBase
 
 if TYPE_CHECKING:
@@ -101,7 +107,12 @@ class ColumnInputs:
 
         columns = (self.document.label, *self.document.features)
         noted = (column_key(c.name) for c in columns if isinstance(c, ScaledColumn) and c.notation)
-        return TablePurpose(frozenset(noted), keeps_gaps=not self.texts, texts=self.texts)
+        listing = {column_key(c.name): c for c in columns if isinstance(c, ListedColumn)}
+        levels: dict[str, tuple[str, ...]] = {column_key(column.name): () for column in columns}
+        levels |= {column_key(c.name): c.values for c in columns_of(self.document.fairness)}
+        levels |= {key: levels_of(use) for key, use in listing.items()}
+        codes = frozenset(key for key, use in listing.items() if use.is_literal)
+        return TablePurpose(frozenset(noted), not self.texts, self.texts, codes, levels)
 
     def check_by_row(self) -> None:
         """Raises Invalid(`recommender_misfit`) unless they are `is_by_row`."""
@@ -144,7 +155,7 @@ class ColumnInputs:
         """What a training leaves out of the pretrained model."""
         return []
 
-    def describe_changes(self, table: pa.Table) -> list[str]:
+    def describe_changes(self, _table: pa.Table, /) -> list[str]:
         """Say what the model gets otherwise than it is written."""
         return []
 

@@ -2,6 +2,8 @@
 
 import binascii
 from contextlib import suppress
+from dataclasses import replace
+from typing import TYPE_CHECKING
 
 import numpy as np
 import pyarrow as pa
@@ -12,6 +14,9 @@ from compute.features.columns import TableColumns, naming_cell
 from compute.features.document import FeaturesDocument, ImageFeature
 from compute.features.inputs import ColumnInputs
 from p2p_aios.tables.names import column_key
+
+if TYPE_CHECKING:
+    from p2p_aios.tables.reader import TablePurpose
 
 
 class ImageInputs(ColumnInputs):
@@ -24,6 +29,12 @@ class ImageInputs(ColumnInputs):
     def __init__(self, document: FeaturesDocument, feature: ImageFeature) -> None:
         self.document, self.base = document, feature.base
         self.texts = frozenset({column_key(feature.name)})
+
+    @property
+    def purpose(self) -> "TablePurpose":
+        """Unlike a chat, a path loses the blanks around it."""
+        purpose = super().purpose
+        return replace(purpose, texts=frozenset(), codes=purpose.codes | self.texts)
 
     def fill(self, x: Float32s, table: pa.Table, first_row: int) -> None:
         feature = self.document.features[0]

@@ -23,7 +23,7 @@ from compute.features.cells import CellUnfit, number_users, read_texts, tidy, va
 from compute.features.choices import FitChoices
 from compute.features.columns import TableColumns, naming_cell
 from p2p_aios.errors import Invalid
-from p2p_aios.tables.habits import Habit, habit_of
+from p2p_aios.tables.habits import Habit, habit_of, is_kept
 from p2p_aios.tables.names import quoted, unnumbered
 from p2p_aios.tables.texts import is_text
 
@@ -65,6 +65,8 @@ class ColumnSummary:
     habit: Habit = Habit.PLAIN
     """How the file has written the column."""
     clues: RowClues = RowClues()
+    is_kept: bool = False
+    """Whether its cells are codes, of which each spelling means something else."""
     _counted: dict[object, Counter[str]] = field(default_factory=dict, init=False, repr=False)
 
     @property
@@ -95,10 +97,18 @@ class ColumnSummary:
             self._counted[key_of] = self._by_spelling(self.rows, key_of)
         return self._counted[key_of]
 
-    def holders(self) -> Counter[str]:
+    def spellings(self) -> list[str]:
+        """Its different cells in sorted order, also those that mean a gap."""
+        return sorted({*map(cells.literal_key, cells.as_text(self.values).to_pylist())})
+
+    def needs_literal(self, key_of: Callable[[str], str] = value_key) -> bool:
+        """Whether it has codes that this key would take for the same."""
+        return self.is_kept and len(self.counts(cells.literal_key)) > len(self.counts(key_of))
+
+    def holders(self, key_of: Callable[[str], str] = value_key) -> Counter[str]:
         """As `counts`, but of persons if they are known."""
         persons = self.clues.persons
-        return self.counts() if persons is None else self._by_spelling(persons, value_key)
+        return self.counts(key_of) if persons is None else self._by_spelling(persons, key_of)
 
     @contextmanager
     def naming(self) -> Iterator[None]:
@@ -116,7 +126,8 @@ class ColumnSummary:
         spellings: dict[str, str] = {}
         counts: Counter[str] = Counter()
         for _, text, amount in sorted(zip(ranks, texts, amounts.tolist(), strict=True)):
-            if (key := key_of(text)) and key not in self.missing:
+            key = key_of(text)
+            if key and (value_key(key) if key_of is cells.literal_key else key) not in self.missing:
                 counts[spellings.setdefault(key, tidy(text))] += amount
         return counts
 
@@ -183,6 +194,8 @@ def _summarize_column(
         return ColumnSummary(head.name, column, ones, missing, habit, clues)
     values, places = _find_distinct(column)
     summary = ColumnSummary(head.name, values, np.bincount(places), missing, habit)
+    if is_kept(head) and values.type == pa.large_string():
+        summary = _as_kept(summary)
     first_rows = np.flatnonzero(np.diff(np.maximum.accumulate(places), prepend=-1))
     counts_rows = determines = False
     holders = None if persons is None else np.zeros(len(values), np.int64)
@@ -194,6 +207,14 @@ def _summarize_column(
             if len(values) == len(places) > CODES_MAX:
                 counts_rows = bool((np.diff(summary.numbers().clip(-1e30, 1e30)) == 1).all())
     return replace(summary, clues=RowClues(counts_rows, determines, holders, first_rows))
+
+
+def _as_kept(column: ColumnSummary) -> ColumnSummary:
+    """Among words that are kept as they are written, NA is a name, as of North America."""
+    texts = column.values.to_pylist()
+    is_name = "NA" in texts and not any(map(cells.is_number, texts))
+    missing = {*column.missing} - {"na"} if is_name else column.missing
+    return replace(column, is_kept=True, missing=missing)
 
 
 def _is_continuous(column: pa.ChunkedArray) -> bool:
@@ -221,7 +242,8 @@ def _find_distinct(column: pa.ChunkedArray) -> tuple[pa.ChunkedArray, Int64s]:
 def _count_persons(column: ColumnSummary, places: Int64s, persons: Int64s) -> Int64s:
     """The first spelling of a value gets the persons of all. A row of nobody counts for nothing."""
     texts = () if column.is_numeric else cells.as_text(column.values).to_pylist()
-    keys = np.array([*map(value_key, texts)], object) if texts else np.arange(len(column.values))
+    key_of = cells.literal_key if column.is_kept else value_key
+    keys = np.array([*map(key_of, texts)], object) if texts else np.arange(len(column.values))
     _, firsts, same = np.unique(keys, return_index=True, return_inverse=True)
     pairs = np.unique((persons * len(keys) + firsts[same][places])[persons >= 0])
     return np.bincount(pairs % len(keys), minlength=len(keys))

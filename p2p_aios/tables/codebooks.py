@@ -6,10 +6,14 @@ the code, too: `.. (2)` and `.. (3)`. That follows from the labels alone, so no 
 
 import unicodedata
 from collections import Counter
-from collections.abc import Iterable, Mapping
+from collections.abc import Collection, Iterable, Mapping
 from dataclasses import dataclass
+from typing import TYPE_CHECKING
 
-from p2p_aios.tables.names import column_key
+from p2p_aios.tables.names import column_key, listed
+
+if TYPE_CHECKING:
+    import pyarrow as pa
 
 ValueLabels = Mapping[float | str, str]
 
@@ -45,6 +49,31 @@ def name_codes(
     numbered = ((text, code) for code, text in texts.items() if not isinstance(code, str))
     codes = {unicodedata.normalize("NFC", text): float(code) for text, code in numbered}
     return texts, Codebook(codes, shared)
+
+
+def merge_unknown(
+    table: "pa.Table", codebooks: Codebooks, known: Mapping[str, Collection[str]], notes: list[str]
+) -> "pa.Table":
+    """Give a model the labels alone where it has not learned their codes, as in release 0.13.1.
+
+    known: the categories or classes of each column that it reads, by `column_key`.
+    """
+    import pyarrow as pa
+
+    merged = []
+    for place, name in enumerate(table.column_names):
+        book, levels = codebooks.get(name), known.get(column_key(name))
+        if book is None or levels is None or not book.shared or table[name].type != pa.string():
+            continue
+        if {*map(column_key, levels)}.isdisjoint(map(column_key, book.shared)):
+            labels = [book.shared.get(text, text) for text in table[name].to_pylist()]
+            table = table.set_column(place, name, pa.array(labels, pa.string()))
+            merged.append(name)
+    if merged:
+        notes.append(
+            f"in {listed(merged)}, the model takes codes with the same label for one value"
+        )
+    return table
 
 
 def spell_code(code: float | str) -> str:

@@ -68,16 +68,19 @@ def guess_types(
     locate: Locate,
     notes: list[str],
     settled: Collection[str] = (),
+    *,
+    keeps_apart: bool = True,
 ) -> dict[str, ColumnReading]:
     """How each column of text is to be read. Raises Invalid(`data_file_ambiguous`).
 
     options: with the separator that the file has, and with `text` as the file spells it.
     settled: `column_key`s of columns that stay text if they are ambiguous.
+    keeps_apart: as for `load_cells`.
     """
     kept = set(options.text)
     texts = {name: clean_texts(column, options) for name, column in columns.items()}
     readings = {
-        name: [] if name in kept else _readings(name, column, options)
+        name: [] if name in kept else _readings(name, column, options, keeps_apart)
         for name, column in texts.items()
     }
     proven = {ways[0].choice for ways in readings.values() if len(ways) == 1}
@@ -156,7 +159,9 @@ def _without(texts: pa.ChunkedArray, words: Sequence[str]) -> pa.ChunkedArray:
     return pc.if_else(is_missing, None, texts) if pc.any(is_missing).as_py() else texts
 
 
-def _readings(name: str, texts: pa.ChunkedArray, options: TableOptions) -> list[ColumnReading]:
+def _readings(
+    name: str, texts: pa.ChunkedArray, options: TableOptions, keeps_apart: bool
+) -> list[ColumnReading]:
     """The ways to read a column: none for text, two if it is ambiguous."""
     values = bare_values(texts, options)
     if values.null_count == len(values):
@@ -180,7 +185,8 @@ def _readings(name: str, texts: pa.ChunkedArray, options: TableOptions) -> list[
     marks = _numbers(options, len(first.partition(".")[2]))
     if numbers := [way for mark, ways in marks.items() for way in read(ways, ("decimal", mark))]:
         is_words = options.exact and not pc.any(matches(values, r"\d")).as_py()  # Such as Inf.
-        return [] if is_words or _is_code(name, values) else _distinct(numbers)
+        is_long = keeps_apart and not options.exact and _are_integers(values)
+        return [] if is_words or is_long or _is_code(name, values) else _distinct(numbers)
     if not options.exact and (clear := read((*notations.ROUNDED_TIMES, *notations.CLEAR_DATES))):
         return clear
     if options.day_first is not None:
@@ -226,6 +232,13 @@ def _is_code(name: str, values: pa.ChunkedArray) -> bool:
         return False
     # Whoever means a power writes 1e5, not 10e4.
     return bool(pc.any(matches(values, r"^\+|^\d\d+[eE]|^\d{16}")).as_py())
+
+
+def _are_integers(values: pa.ChunkedArray) -> bool:
+    """Whether floats would only stand in for integers that are too long for 64 bits."""
+    return all(
+        pc.all(matches(part, r"^-?\d+$")).as_py() is not False for part in (values[:9], values)
+    )
 
 
 def _settle(

@@ -19,12 +19,11 @@ import pyarrow.json
 from p2p_aios.tables.csv_format import Positions
 from p2p_aios.tables.faults import TableFault
 from p2p_aios.tables.json_shape import check_shape
+from p2p_aios.tables.merging import EXACT_MAX
 from p2p_aios.tables.names import quoted
 from p2p_aios.tables.notations import has_lost_digits, loses_digits
 from p2p_aios.tables.texts import NOT_FINITE
 
-EXACT_MAX: Final = 2.0**53
-"""A float holds every integer up to this one."""
 _LONG_FRACTION: Final = re.compile(
     rb"[:,\[]\s*-?(?=[\d.]{16}|[\d.]+[eE][-+]?\d{3})(\d+(?:\.\d+)?[eE][-+]?\d+|\d+\.\d+)"
 )
@@ -134,6 +133,18 @@ def find_rounded(table: pa.Table, data: bytes) -> dict[str, int]:
             if name in floats and name not in rounded and _is_too_exact(value):
                 rounded[name] = number
     return rounded
+
+
+def find_long_integers(table: pa.Table, data: bytes) -> set[str]:
+    """Columns of floats for which the file has an integer that is too long, as identifiers are."""
+    floats = (field.name for field in table.schema if field.type == pa.float64())
+    large = [name for name in floats if _has_large_floats(table[name])]
+    return {
+        name
+        for row in (_rows(data) if large else ())
+        for name in large
+        if isinstance(value := row.get(name), int) and abs(value) > EXACT_MAX
+    }
 
 
 def _has_long_loss(data: bytes) -> bool:

@@ -55,9 +55,11 @@ def find_layout(
     unit: str = "line",
     *,
     is_strict: bool = False,
+    keeps_apart: bool = True,
 ) -> TableLayout:
     """head: the first rows after `options.skip_rows`, also the empty ones.
     is_strict: no row of the table is left out for what it contains.
+    keeps_apart: as for `load_cells`.
 
     Raises Invalid: `data_file_malformed`, `data_file_ambiguous`, `table_option_wrong`.
     """
@@ -92,7 +94,7 @@ def find_layout(
         return TableLayout(names, head.index(top) if titles else 0)
     is_again = bool(body) and _are_same(body[0].cells, top.cells)
     is_kept = options.exact or is_strict or is_again
-    if not is_kept and len(body) > 1 and _has_units(body[0], body[1:]):
+    if not is_kept and len(body) > 1 and _has_units(body[0], body[1:], keeps_apart):
         top = body[0]
         notes.append(f"{place(path, top.line, unit=unit)}: this row of units is left out")
     return TableLayout(names, head.index(top) + 1)
@@ -186,12 +188,16 @@ def _typed_cells(row: HeadRow, body: Sequence[HeadRow]) -> list[str]:
     return [cell for cell, kind in zip(row.cells, kinds, strict=True) if kind]
 
 
-def _has_units(row: HeadRow, body: Sequence[HeadRow]) -> bool:
-    """Whether a row has no value, but words above numbers: only there, or in several columns."""
+def _has_units(row: HeadRow, body: Sequence[HeadRow], allows_gaps: bool) -> bool:
+    """Whether a row has no value, but words above numbers: only there, or in several columns.
+
+    A dash stands for no unit. allows_gaps: beside it, so does an empty cell, as above dates.
+    """
     kinds = list(filter(None, map(_kind, row.cells)))
     above = _typed_cells(row, body)
     words = sum(bool(_kind(cell)) for cell in above)
-    is_bare = words == len(kinds) and (words or all(cell == "-" for cell in above))
+    is_dashed = {cell for cell in above if cell or not allows_gaps} == {"-"}
+    is_bare = words == len(kinds) and (words or is_dashed)
     return bool(above and set(kinds) <= {"text"} and (is_bare or words > 1))
 
 

@@ -118,7 +118,12 @@ def open_json(file: PlainFile, options: TableOptions) -> LineFile[JsonLines]:
 
 
 def open_csv(
-    file: PlainFile, options: TableOptions, notes: list[str], *, is_strict: bool = False
+    file: PlainFile,
+    options: TableOptions,
+    notes: list[str],
+    *,
+    is_strict: bool = False,
+    keeps_apart: bool = True,
 ) -> LineFile[CsvFormat]:
     """Finds separator, quoting and header. Raises as `find_layout`."""
     start, end = _bounds(file, options)
@@ -139,7 +144,9 @@ def open_csv(
         data = replace(lines, form=form).first_part(length)
         head, starts = form.head(data, file.line_at(lines.start))
         form.checked(data[: starts[-1]])
-    layout = find_layout(file.path, head, options, notes, is_strict=is_strict)
+    layout = find_layout(
+        file.path, head, options, notes, is_strict=is_strict, keeps_apart=keeps_apart
+    )
     is_guess = form.separator == "\t" and form.quotes is None and len(layout.names) == 1
     if is_guess and len(form.survey(data)[1]) < len(_LINES.survey(data)[1]):
         notes.append(f"{file.path}: quotes join several lines; if not, say --no-quotes")

@@ -16,7 +16,13 @@ from p2p_aios.tables.csv_format import CsvFormat, Positions
 from p2p_aios.tables.dataset import CHUNKS, SUFFIX, DataChunk, damaged, read_manifest
 from p2p_aios.tables.faults import ambiguous, check_columns, check_loaded, malformed, unfit_value
 from p2p_aios.tables.formats import FILE_NUMBER, READSTAT_FORMATS
-from p2p_aios.tables.json_format import JsonLines, JsonMisfit, find_rounded, spell_records
+from p2p_aios.tables.json_format import (
+    JsonLines,
+    JsonMisfit,
+    find_long_integers,
+    find_rounded,
+    spell_records,
+)
 from p2p_aios.tables.lines import LineFile, open_csv, open_json
 from p2p_aios.tables.names import default_name, listed
 from p2p_aios.tables.options import TableOptions
@@ -57,7 +63,7 @@ def load_cells(
 
     keeps_serials: the date serials of a workbook stay numbers.
     keeps_apart: False gives the cells of release 0.13.1, for work that began there. It makes one
-    value of codes with the same label, and rounds long integers.
+    value of codes with the same label, rounds long integers, and takes `,-,-,,` for values.
     Raises as `reader.load_table`.
     """
     if form == "parquet":
@@ -67,7 +73,14 @@ def load_cells(
     if form == "excel":
         from p2p_aios.tables.workbook import read_sheet
 
-        sheet = read_sheet(file, options, notes, is_strict=is_strict, keeps_serials=keeps_serials)
+        sheet = read_sheet(
+            file,
+            options,
+            notes,
+            is_strict=is_strict,
+            keeps_serials=keeps_serials,
+            keeps_apart=keeps_apart,
+        )
         return TableCells(*sheet, is_written=True)
     if form in READSTAT_FORMATS:
         from p2p_aios.tables.readstat import read_labelled
@@ -83,8 +96,8 @@ def load_cells(
             return _load_json_strictly(records)
         # Digits are lost in a float before its column could become text.
         text = frozenset(options.text if options.exact else ())
-        return _load_json(replace(records, form=JsonLines(text)), options)
-    return _load_csv(open_csv(file, options, notes, is_strict=is_strict))
+        return _load_json(replace(records, form=JsonLines(text)), options, keeps_apart)
+    return _load_csv(open_csv(file, options, notes, is_strict=is_strict, keeps_apart=keeps_apart))
 
 
 def _load_csv(records: LineFile[CsvFormat]) -> TableCells:
@@ -103,7 +116,9 @@ def _load_csv(records: LineFile[CsvFormat]) -> TableCells:
     return TableCells(table, np.concatenate(lines), "line", records.form.separator, is_written=True)
 
 
-def _load_json(records: LineFile[JsonLines], options: TableOptions) -> TableCells:
+def _load_json(
+    records: LineFile[JsonLines], options: TableOptions, keeps_apart: bool
+) -> TableCells:
     """A column whose values have several types becomes text."""
     while True:
         parts, lines = [], []
@@ -111,7 +126,7 @@ def _load_json(records: LineFile[JsonLines], options: TableOptions) -> TableCell
         kinds: dict[str, set[pa.DataType]] = {}
         for start, end in records.ranges():
             data = records.read(start, end)
-            parts.append(parse_json(records, start, data, options))
+            parts.append(parse_json(records, start, data, options, keeps_apart))
             lines.append(line + records.form.lines_of(data))
             if len(lines[-1]) != parts[-1].num_rows:
                 raise malformed(records.file.path, "each line must be one JSON object")
@@ -165,7 +180,7 @@ def _as_floats(table: pa.Table, names: set[str]) -> pa.Table:
 
 
 def parse_json(
-    records: LineFile[JsonLines], start: int, data: bytes, options: TableOptions
+    records: LineFile[JsonLines], start: int, data: bytes, options: TableOptions, keeps_apart: bool
 ) -> pa.Table:
     form = records.form
     with records.placing(start):
@@ -173,6 +188,8 @@ def parse_json(
             try:
                 table = form.parse(data)
                 as_text = set(find_rounded(table, data)) if options.exact else set()
+                if keeps_apart and not options.exact:
+                    as_text = find_long_integers(table, data)
             except JsonMisfit as misfit:
                 if misfit.column in form.text:
                     where = records.locate(start, data, misfit.row, misfit.column)

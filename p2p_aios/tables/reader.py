@@ -11,6 +11,7 @@ All rows decide the types. For files that are larger than memory, see `scanning`
 """
 
 import re
+from collections.abc import Mapping
 from contextlib import closing
 from dataclasses import dataclass, field, replace
 from pathlib import Path
@@ -23,20 +24,29 @@ from numpy.typing import NDArray
 
 from p2p_aios.errors import Invalid
 from p2p_aios.system.steady import watch_file
-from p2p_aios.tables.codebooks import Codebooks
-from p2p_aios.tables.columns import bare_values, guess_types
+from p2p_aios.tables.codebooks import Codebooks, merge_unknown
+from p2p_aios.tables.columns import bare_values, guess_types, trimmed
 from p2p_aios.tables.csv_format import Positions
 from p2p_aios.tables.faults import LOADED_BYTES_MAX, malformed, place
 from p2p_aios.tables.habits import with_habits
 from p2p_aios.tables.layout import name_columns
 from p2p_aios.tables.loading import TableCells, load_cells, load_dataset
-from p2p_aios.tables.names import column_key, default_name, find_columns
+from p2p_aios.tables.merging import (
+    ROUNDED_NOTE,
+    find_merged,
+    has_twin_codes,
+    seems_rounded,
+    word_merged,
+)
+from p2p_aios.tables.names import column_key, default_name, find_columns, quoted
 from p2p_aios.tables.notations import Notation, grouped_number
 from p2p_aios.tables.opening import open_file
 from p2p_aios.tables.options import DEFAULT_OPTIONS, TableOptions
 from p2p_aios.tables.rows import check_total, only_values
 
 PANDAS_INDEX: Final = re.compile(r"__index_level_\d+__|Unnamed: 0")
+TWIN_CLASSES_MAX: Final = 20
+"""With more values, a label with 1.5 and 1.50 is taken for an amount."""
 _PADDED_NUMBER: Final = Notation(pa.float64(), r"[-+]?\d+(\.\d*)?([eE][-+]?\d+)?")
 
 
@@ -100,7 +110,15 @@ class TablePurpose:
     keeps_gaps: bool = False
     """Whether an empty line in a file with one column is a row. Those at the end never are."""
     texts: frozenset[str] = frozenset()
-    """`column_key`s of columns that are text whatever they contain, if the table has them."""
+    """`column_key`s of columns that are text whatever they contain, also with their blanks."""
+    codes: frozenset[str] = frozenset()
+    """`column_key`s of columns that stay text if the file has them so."""
+    levels: Mapping[str, tuple[str, ...]] = field(default_factory=dict, hash=False)
+    """What a model knows of its columns, for `merge_unknown`."""
+    label: str = ""
+    """The column that a new model is to learn. Columns of codes are then marked (`habits`)."""
+    keeps_apart: bool = True
+    """As for `load_cells`."""
 
 
 ANY_PURPOSE: Final = TablePurpose()
@@ -126,7 +144,8 @@ def load_table(
     with watch_file(path):
         file, form = open_file(path, options, notes, LOADED_BYTES_MAX, LOADED_BYTES_MAX)
         with closing(file):
-            return type_cells(path, load_cells(file, form, options, notes), options, notes, purpose)
+            cells = load_cells(file, form, options, notes, keeps_apart=purpose.keeps_apart)
+            return type_cells(path, cells, options, notes, purpose)
 
 
 def type_cells(
@@ -137,7 +156,7 @@ def type_cells(
     purpose: TablePurpose = ANY_PURPOSE,
 ) -> LoadedTable:
     """Gives the columns their names and types. Raises as `load_table`."""
-    table = cells.table
+    table = merge_unknown(cells.table, cells.codebooks, purpose.levels, notes)
     if not table.num_columns:
         raise malformed(path, "it is empty")
     if not cells.is_written:
@@ -159,17 +178,47 @@ def type_cells(
         loaded = replace(loaded, table=table, lines=lines[is_kept])
         if options.skip_footer is None:
             check_total(table, loaded.where)
-    columns = dict(zip(loaded.table.column_names, loaded.table.columns, strict=True))
-    habits = {}
-    if cells.is_written or not options.exact:
-        texts = {name: column for name, column in columns.items() if column.type == pa.string()}
-        readings = guess_types(texts, options, loaded.where, notes, purpose.settled)
-        habits = {} if options.exact else {name: way.habit for name, way in readings.items()}
-        columns |= {name: reading.values for name, reading in readings.items()}
+    is_typed = options.exact and not cells.is_written
+    table = loaded.table if is_typed else _type_texts(loaded, options, notes, purpose)
+    columns = dict(zip(table.column_names, table.columns, strict=True))
+    rounded = (name for name, column in columns.items() if seems_rounded(column))
+    notes += (f"{path}, column {quoted(name)}: {ROUNDED_NOTE}" for name in rounded)
     key = loaded.key or _row_index(columns, has_header=bool(cells.separator))
-    return replace(
-        loaded, table=with_habits(pa.table(columns), habits), notes=tuple(notes), key=key
+    return replace(loaded, table=table, notes=tuple(notes), key=key)
+
+
+def _type_texts(
+    loaded: LoadedTable, options: TableOptions, notes: list[str], purpose: TablePurpose
+) -> pa.Table:
+    """Give the columns of text their types and habits."""
+    columns = dict(zip(loaded.table.column_names, loaded.table.columns, strict=True))
+    texts = {name: column for name, column in columns.items() if column.type == pa.string()}
+    kept = {*options.text, *(name for name in texts if _has_codes(name, texts[name], purpose))}
+    options = replace(options, text=tuple(kept))
+    readings = guess_types(
+        texts, options, loaded.where, notes, purpose.settled, keeps_apart=purpose.keeps_apart
     )
+    for name, reading in readings.items():
+        columns[name] = values = reading.values
+        if column_key(name) in purpose.texts and purpose.keeps_apart:
+            columns[name] = pc.if_else(values.is_valid(), texts[name], None)
+        elif purpose.label and values.type == pa.string() and has_twin_codes(values):
+            kept.add(name)
+        elif (row := find_merged(texts[name], values)) is not None:
+            notes.append(f"{loaded.where(row, name)}: {word_merged(name)}")
+    habits = {} if options.exact else {name: way.habit for name, way in readings.items()}
+    is_marked = purpose.label and purpose.keeps_apart
+    return with_habits(pa.table(columns), habits, {*map(column_key, kept)} if is_marked else ())
+
+
+def _has_codes(name: str, texts: pa.ChunkedArray, purpose: TablePurpose) -> bool:
+    """Whether a column stays text for its purpose, as the classes 1.1 and 1.10 do."""
+    if column_key(name) in purpose.codes:
+        return True
+    if not purpose.keeps_apart or column_key(name) != column_key(purpose.label):
+        return False
+    texts = trimmed(texts)
+    return pc.count_distinct(texts).as_py() <= TWIN_CLASSES_MAX and has_twin_codes(texts)
 
 
 def is_number(kind: pa.DataType) -> bool:

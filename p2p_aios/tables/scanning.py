@@ -25,17 +25,27 @@ from p2p_aios.tables.json_format import JsonLines
 from p2p_aios.tables.layout import name_columns
 from p2p_aios.tables.lines import LineFile, open_csv, open_json
 from p2p_aios.tables.loading import load_cells, parse_json
+from p2p_aios.tables.merging import (
+    ROUNDED_NOTE,
+    find_merged,
+    has_long_integers,
+    may_merge,
+    seems_rounded,
+    word_merged,
+)
 from p2p_aios.tables.names import column_key, find_columns, quoted
 from p2p_aios.tables.notations import TEXT, Notation
 from p2p_aios.tables.opening import open_file
 from p2p_aios.tables.options import TableOptions
 from p2p_aios.tables.parquet import ParquetParts
-from p2p_aios.tables.reader import plain_column
+from p2p_aios.tables.reader import is_number, plain_column
 from p2p_aios.tables.rows import check_total, find_headers, only_values
 from p2p_aios.tables.texts import cell_texts
 
 LATER_CELLS: Final = 4
 """Of each later part, so many cells join a column's sample, to settle what was ambiguous."""
+COMPARED_CELLS_MAX: Final = 1 << 19
+"""So many different cells of all columns are remembered, to find 1.10 in a later part than 1.1."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -85,11 +95,11 @@ def open_untyped(
             separator, is_written, records = "", False, None
             codebooks: Codebooks = {}
             if form == "csv":
-                records = open_csv(file, options, notes)
+                records = open_csv(file, options, notes, keeps_apart=keeps_apart)
                 read = partial(_csv_parts, records)
                 separator, is_written = records.form.separator, True
             elif form == "jsonl":
-                read = partial(_json_parts, open_json(file, options), options)
+                read = partial(_json_parts, open_json(file, options), options, keeps_apart)
             elif form == "parquet":
                 read = ParquetParts(file).stream
             else:
@@ -112,15 +122,18 @@ class ScannedTable:
         self._texts = set(map(column_key, table.options.text))
         self._samples: dict[str, pa.ChunkedArray] = {}
         self._guesses: dict[str, Notation] = {}
+        self._spellings: dict[str, pa.ChunkedArray] = {}
+        self._long: set[str] = set()
         types: dict[str, set[pa.DataType]] = {}
         for part in table.read():
             for name, column in self._columns(part).items():
                 seen = types.setdefault(name, set())
                 if column.null_count < len(column):
                     if column.type == pa.string():
-                        self._sample(name, column)
+                        self._sample(name, column, COMPARED_CELLS_MAX // part.num_columns)
                     else:
                         seen.add(column.type)
+                        self._measure(name, column)
             check_columns(table.path, len(types))
         if not types:
             raise malformed(table.path, "it is empty")
@@ -128,10 +141,18 @@ class ScannedTable:
         self.options = replace(table.options, text=tuple(text))
         settled = {column_key(name) for name in types if not must_be_clear(name)}
         self.notes = list(table.notes)
-        self.readings = guess_types(self._samples, self.options, self._find, self.notes, settled)
+        self.readings = guess_types(
+            self._samples,
+            self.options,
+            self._find,
+            self.notes,
+            settled,
+            keeps_apart=table.keeps_apart,
+        )
         """For each column that the file has as text: its notation, and a sample of its values."""
         for name, reading in self.readings.items():
             types[name].add(reading.notation.kind)
+            self._measure(name, reading.values)
         self.types = {name: _common_type(seen) for name, seen in types.items()}
         """Null for a column without values."""
         self.codebooks = {
@@ -140,6 +161,19 @@ class ScannedTable:
             if self.types.get(name) == pa.string()
         }
         """Labels that are all numbers or dates are read as such, and have none."""
+        rounded = [
+            name for name in types if name in self._long and self.types[name] == pa.float64()
+        ]
+        self.long_integers = {name for name in self._long if is_number(self.types[name])} - {
+            *rounded
+        }
+        """Columns of whole numbers that would lose digits as floats."""
+        self.respelled = dict(self._find_merged())
+        """Columns in which two cells such as 1.1 and 1.10 are one value, each with its note."""
+        self.doubts = {name: f"{table.locate(0, name)}: {ROUNDED_NOTE}" for name in rounded}
+        """For each column in which different values may have become one: its note."""
+        self.doubts |= self.respelled
+        self.notes += self.doubts.values()
 
     def parts(self, names: list[str]) -> Iterator[pa.Table]:
         for part in self._table.read():
@@ -155,23 +189,46 @@ class ScannedTable:
             for name, column in zip(part.column_names, part.columns, strict=True)
         }
 
-    def _sample(self, name: str, column: pa.ChunkedArray) -> None:
+    def _measure(self, name: str, values: pa.ChunkedArray) -> None:
+        if has_long_integers(values) or seems_rounded(values):
+            self._long.add(name)
+
+    def _find_merged(self) -> Iterator[tuple[str, str]]:
+        for name, reading in self.readings.items():
+            if not may_merge(self.types[name]):
+                continue
+            texts, values = self._samples[name], reading.values
+            if name in self._spellings:
+                texts = _joined(bare_values(texts, self.options), self._spellings[name])
+                values = reading.notation.read(texts)
+            if values is not None and (row := find_merged(texts, values)) is not None:
+                yield name, f"{self._table.find(name, texts[row].as_py())}: {word_merged(name)}"
+
+    def _sample(self, name: str, column: pa.ChunkedArray, compared_max: int) -> None:
         options = self._table.options
         texts = clean_texts(pa.chunked_array([pc.unique(column)]), options).drop_null()
         sample = self._samples.get(name, texts[:0])
         if name in self._guesses or len(bare_values(sample, options).drop_null()):
             texts = bare_values(texts, options).drop_null()
             notation = self._guesses.get(name) or self._guess(name, sample)
-            while notation.read(texts) is None:
+            while (values := notation.read(texts)) is None:
                 sample = _joined(sample, texts.take([notation.first_misfit(texts)]))
                 notation = self._guess(name, sample)
             self._guesses[name] = notation
+            self._measure(name, values)
+            known = self._spellings.get(name, texts[:0])
+            if notation != TEXT and len(known) < compared_max:
+                distinct = pc.unique(_joined(known, texts[:compared_max]))
+                self._spellings[name] = pa.chunked_array([distinct])
             texts = texts.take(np.arange(0, len(texts), 1 + len(texts) // LATER_CELLS))
         self._samples[name] = _joined(sample, texts)
 
     def _guess(self, name: str, sample: pa.ChunkedArray) -> Notation:
         table, settled = self._table, [column_key(name)]
-        return guess_types({name: sample}, table.options, table.locate, [], settled)[name].notation
+        readings = guess_types(
+            {name: sample}, table.options, table.locate, [], settled, keeps_apart=table.keeps_apart
+        )
+        return readings[name].notation
 
     def _typed(self, name: str, column: pa.ChunkedArray) -> pa.ChunkedArray:
         kind = self.types[name]
@@ -215,9 +272,11 @@ def _csv_parts(records: LineFile[CsvFormat]) -> Iterator[pa.Table]:
             yield records.form.parse(records.read(start, end))
 
 
-def _json_parts(records: LineFile[JsonLines], options: TableOptions) -> Iterator[pa.Table]:
+def _json_parts(
+    records: LineFile[JsonLines], options: TableOptions, keeps_apart: bool
+) -> Iterator[pa.Table]:
     for start, end in records.ranges():
-        yield parse_json(records, start, records.read(start, end), options)
+        yield parse_json(records, start, records.read(start, end), options, keeps_apart)
 
 
 def _named(table: UntypedTable) -> Iterator[pa.Table]:

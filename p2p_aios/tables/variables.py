@@ -58,6 +58,7 @@ _NUMBERS: Final = (
     "or its label with --missing, and for categories say --text COLUMN"
 )
 _GAPS: Final = "numbers whose label says that there is no value are read as missing"
+_ROUNDED: Final = "dates are finer than their format, so some that differ are read as one"
 _NO_DATES: Final = "dates outside the years 1 to 9999 are read as missing"
 
 
@@ -119,13 +120,15 @@ def read_variable(
             return column, remarks, book if keeps_apart else None
     if is_text:
         return values, [], None
-    known = _without(values, [code for code in labels if _means_missing(labels[code])])
+    known = _without(values, [code for code in labels if means_missing(labels[code])])
     remarks = [_GAPS] if known.null_count > values.null_count else []
     if _without(known, [*labels]).null_count > known.null_count:
         remarks.append(_NUMBERS)
     if unit:
         column = _read_dates(known, unit, _SPSS_EPOCH_S if variable.form == "spss" else _1960_S)
         remarks += [_NO_DATES] if column.null_count > known.null_count else []
+        if len(pc.unique(column.drop_null())) < len(pc.unique(known.filter(column.is_valid()))):
+            remarks.append(_ROUNDED)
     else:
         is_whole = pc.and_(pc.equal(pc.floor(known), known), pc.less(pc.abs(known), 2.0**53))
         column = known.cast(pa.int64()) if not is_strict and pc.all(is_whole).as_py() else known
@@ -143,7 +146,7 @@ def date_unit(variable: StoredVariable) -> str:
 
 def _are_categories(labels: ValueLabels, present: list[float] | None) -> bool:
     """Tell categories from a scale. present: the distinct values, if they may have a say."""
-    named = {code for code, label in labels.items() if not _means_missing(label)}
+    named = {code for code, label in labels.items() if not means_missing(label)}
     is_list = {0, 1} <= named or {1, 2} <= named
     if present is None:
         return is_list
@@ -151,7 +154,8 @@ def _are_categories(labels: ValueLabels, present: list[float] | None) -> bool:
     return strays < len(named) if is_list else bool(named) and not strays
 
 
-def _means_missing(label: str) -> bool:
+def means_missing(label: str) -> bool:
+    """Whether a value label says that there is no value, as `refused` does."""
     return _NO_ANSWER.fullmatch(column_key(label)) is not None
 
 

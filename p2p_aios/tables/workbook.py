@@ -44,6 +44,7 @@ def read_sheet(
     *,
     is_strict: bool = False,
     keeps_serials: bool = False,
+    keeps_apart: bool = True,
 ) -> tuple[pa.Table, Positions]:
     """The cells below the header, and the number of each row in the sheet.
 
@@ -69,7 +70,9 @@ def read_sheet(
         HeadRow(number, [(cell or "").strip() for cell in row])
         for number, row in enumerate(batch, skipped + 1)
     ]
-    layout = find_layout(file.path, head, options, notes, "row", is_strict=is_strict)
+    layout = find_layout(
+        file.path, head, options, notes, "row", is_strict=is_strict, keeps_apart=keeps_apart
+    )
     parts = [_table(batch[layout.first :], layout.names)]
     while batch := list(islice(rows, BATCH_ROWS)):
         parts.append(_table(batch, layout.names))

@@ -146,7 +146,7 @@ def test_without_the_extra(tmp_path, monkeypatch):
 
 def read(values, labels, form="spss", display="F8.2", is_strict=False, **options):
     variable = StoredVariable("x", form, "double", 8, display, pa.array(values, "f8"), labels)
-    column, remarks = read_variable(variable, TableOptions(**options), is_strict=is_strict)
+    column, remarks, _ = read_variable(variable, TableOptions(**options), is_strict=is_strict)
     return column.to_pylist(), " ".join(remarks)
 
 

@@ -30,7 +30,7 @@ from p2p_aios.tables.names import column_key, default_name, listed
 from p2p_aios.tables.notations import grouped_number, matches, plain_numbers
 from p2p_aios.tables.opening import open_file
 from p2p_aios.tables.options import TableOptions
-from p2p_aios.tables.reader import PANDAS_INDEX, LoadedTable, type_cells
+from p2p_aios.tables.reader import PANDAS_INDEX, LoadedTable, TablePurpose, type_cells
 from p2p_aios.tables.rows import only_values
 
 
@@ -44,6 +44,9 @@ class CellSpelling:
     """`column_key`s of the columns that are known to hold dates."""
     is_for_notations: bool = False
     """Whether numbers are spelled as by `grammar.spell_number`."""
+    texts: frozenset[str] = frozenset()
+    codes: frozenset[str] = frozenset()
+    """Both as in `TablePurpose`."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -66,7 +69,19 @@ class WrittenTable:
 
     def for_document(self, document: FeaturesDocument) -> "WrittenTable":
         has_notations = document.version > FIRST_VERSION and not inputs_of(document).base
-        return self.spelled(replace(self.spelling, is_for_notations=has_notations))
+        purpose = inputs_of(document).purpose
+        texts = purpose.texts if document.version > 2 else frozenset()
+        spelling = replace(self.spelling, texts=texts, codes=purpose.codes)
+        return self.spelled(replace(spelling, is_for_notations=has_notations))
+
+    def restore_codes(self, typed: LoadedTable, names: Sequence[str]) -> pa.Table:
+        """These columns of the usual reading, but with the codes that it has made numbers of."""
+        table = typed.table.select(names)
+        for place, name in enumerate(names):
+            if column_key(name) in self.spelling.codes and table[name].type != pa.string():
+                codes = self._column(name).filter(np.isin(self.loaded.lines, typed.lines))
+                table = table.set_column(place, name, codes)
+        return table
 
     def select(self, names: Sequence[str]) -> pa.Table:
         return pa.table([self._column(name) for name in names], list(names))
@@ -110,7 +125,9 @@ class WrittenTable:
         if column.type not in (pa.string(), pa.large_string(), pa.string_view(), pa.null()):
             return column
         texts = clean_texts(column.cast(pa.string()), options)
-        if name in options.text:
+        if column_key(name) in spelling.texts:
+            return pc.if_else(texts.is_valid(), column.cast(pa.string()), None)
+        if name in options.text or column_key(name) in spelling.codes:
             return texts
         if mark := spelling.decimal:
             bare = self._unambiguous(plain_numbers(mark, texts))
@@ -127,33 +144,40 @@ def holds_dates(kind: pa.DataType) -> bool:
     return bool(pa.types.is_date(kind) or pa.types.is_timestamp(kind))
 
 
-def load_strictly(path: Path, use: TableUse, options: TableOptions) -> WrittenTable:
+def load_strictly(
+    path: Path, use: TableUse, options: TableOptions, *, keeps_apart: bool = True
+) -> WrittenTable:
     """Raises as `load_usually`, but never for what a cell contains."""
     options = options_for(use, options)
-    cells, notes = _load_mapped(path, use, options, is_strict=True)
+    cells, notes = _load_mapped(path, use, options, is_strict=True, keeps_apart=keeps_apart)
     return as_written(path, cells, use, replace(options, names=()), notes)
 
 
-def load_usually(path: Path, use: TableUse, options: TableOptions) -> tuple[LoadedTable, list[str]]:
+def load_usually(
+    path: Path, use: TableUse, options: TableOptions, *, keeps_apart: bool = True
+) -> tuple[LoadedTable, list[str]]:
     """The table with its types, and the columns that may be features.
 
     Raises Invalid(`data_malformed`), and as `load_table`.
     """
     options = options_for(use, options)
-    cells, notes = _load_mapped(path, use, options, is_strict=False)
-    loaded = type_cells(path, cells, replace(options, names=()), notes)
+    cells, notes = _load_mapped(path, use, options, is_strict=False, keeps_apart=keeps_apart)
+    purpose = TablePurpose(keeps_apart=keeps_apart)
+    loaded = type_cells(path, cells, replace(options, names=()), notes, purpose)
     return loaded, _find_features(loaded, use)
 
 
 def _load_mapped(
-    path: Path, use: TableUse, options: TableOptions, *, is_strict: bool
+    path: Path, use: TableUse, options: TableOptions, *, is_strict: bool, keeps_apart: bool
 ) -> tuple[TableCells, list[str]]:
     """The cells under their final names, and the reader's notes."""
     notes: list[str] = []
     with watch_file(path):
         file, form = open_file(path, options, notes, LOADED_BYTES_MAX, LOADED_BYTES_MAX)
         with closing(file):
-            cells = load_cells(file, form, options, notes, is_strict=is_strict)
+            cells = load_cells(
+                file, form, options, notes, is_strict=is_strict, keeps_apart=keeps_apart
+            )
     table, lines, unquoted = cells.table, cells.lines, cells.unquoted
     if not cells.is_written:
         table = table.rename_columns(name_columns(path, table.column_names, options.names))
@@ -163,7 +187,21 @@ def _load_mapped(
     use.mapping.check(table.column_names, path)
     if unquoted is not None:
         unquoted = use.mapping.rename(unquoted.rename_columns(table.column_names))
-    return replace(cells, table=use.mapping.apply(table), lines=lines, unquoted=unquoted), notes
+    mapping, books = use.mapping.fit_codebooks(cells.codebooks)
+    table = mapping.apply(table)
+    return replace(cells, table=table, lines=lines, unquoted=unquoted, codebooks=books), notes
+
+
+def name_loaded(loaded: LoadedTable, use: TableUse, options: TableOptions) -> DataNames:
+    """As `name_rows`, also for the cells of release 0.13.1, by which its accounts are found."""
+    names = name_rows(loaded.table)
+    texts = (column for column in loaded.table.columns if column.type == pa.string())
+    is_recoded = any(column.codes for column in use.mapping.columns)
+    is_shared = any(book.shared for book in loaded.codebooks.values())
+    if is_recoded or is_shared or any(pc.any(matches(own, r"^-?\d{16}")).as_py() for own in texts):
+        with suppress(Invalid):
+            names |= name_rows(load_usually(loaded.path, use, options, keeps_apart=False)[0].table)
+    return names
 
 
 def name_ambiguous(path: Path, use: TableUse, options: TableOptions) -> DataNames:
@@ -172,7 +210,7 @@ def name_ambiguous(path: Path, use: TableUse, options: TableOptions) -> DataName
     names: DataNames = frozenset()
     for other in other_readings(options):
         with suppress(Invalid):
-            names |= name_rows(load_usually(path, use, other)[0].table)
+            names |= name_rows(load_usually(path, use, other, keeps_apart=False)[0].table)
     return names
 
 
@@ -198,7 +236,7 @@ def as_written(
     key = find_numbering(names, cells.separator)
     lines = np.arange(1, cells.table.num_rows + 1) if cells.lines is None else cells.lines
     table = cells.table.rename_columns(names)
-    loaded = LoadedTable(path, table, lines, cells.unit, tuple(notes), key)
+    loaded = LoadedTable(path, table, lines, cells.unit, tuple(notes), key, cells.codebooks)
     return WrittenTable(
         loaded,
         _find_features(loaded, use),

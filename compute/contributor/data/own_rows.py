@@ -307,6 +307,7 @@ class _HeldTable:
     ) -> "AppliedRows":
         from compute.contributor.data.task_rows import apply_features, choose_columns
         from compute.features.api import inputs_of
+        from p2p_aios.tables.codebooks import merge_unknown
 
         # An answer such as 3.50 must not become a number.
         is_written = is_strict or bool(inputs_of(document).texts)
@@ -316,16 +317,18 @@ class _HeldTable:
         names = choose_columns(
             [*features, self.label] if self.label else features, self.label, document
         )
-        table = (self.written.for_document(document) if is_written else loaded.table).select(names)
-        return apply_features(
+        written, notes = self.written.for_document(document), list[str]()
+        table = written.select(names) if is_written else written.restore_codes(loaded, names)
+        table = merge_unknown(table, loaded.codebooks, inputs_of(document).purpose.levels, notes)
+        applied = apply_features(
             document, table, loaded.where, is_protected=is_protected, is_strict=is_strict
         )
+        return replace(applied, notes=(*notes, *applied.notes))
 
 
 def _open_table(path: Path, origin: DataOrigin, *, is_strict: bool) -> OwnRows:
     """Strict work takes nothing from the usual reading but the names of its privacy account."""
     from compute.contributor.data import file_rows
-    from compute.contributor.data.row_names import name_rows
 
     use = origin.use
     written = file_rows.load_strictly(path, use, origin.reading)
@@ -341,7 +344,7 @@ def _open_table(path: Path, origin: DataOrigin, *, is_strict: bool) -> OwnRows:
         names = file_rows.name_ambiguous(path, use, origin.reading)
     else:
         holding = _HeldTable(loaded, features, label, written)
-        names = name_rows(loaded.table)
+        names = file_rows.name_loaded(loaded, use, origin.reading)
         # A task may read such a column by a notation. `apply_features` notes what it cannot read.
         notes = tuple(note for note in loaded.notes if "so the column is text" not in note)
         try:

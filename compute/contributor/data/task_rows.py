@@ -30,6 +30,7 @@ from compute.exact.token_rows import ANSWER, have_flag
 from compute.features import cells
 from compute.features.api import (
     ChatInputs,
+    NotationDoubts,
     ScaledColumn,
     TableColumns,
     chat_columns_of,
@@ -123,6 +124,8 @@ def apply_features(
         table = _without_odd_columns(table, notes)
     with naming_cell(document.label.name):
         is_labelled = ~_find_empty(table.column(0), () if is_protected else document.missing)
+    (doubts := NotationDoubts(document)).add(table)
+    notes += doubts.describe()
     table = _without_odd_cells(document, table, locate, notes)
     is_known = _find_known(document, table.column(0))
     if len(unknown := np.flatnonzero(is_labelled & ~is_known)):

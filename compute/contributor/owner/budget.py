@@ -17,7 +17,7 @@ def find_account(home: Path, place: Path | Cid) -> "DataAccount":
     from compute.contributor.data.tables import first_chunks
     from compute.privacy.accounts import ACCOUNTS, name_cids, name_place, read_account
     from p2p_aios.tables.dataset import read_manifest
-    from p2p_aios.tables.reader import load_table
+    from p2p_aios.tables.reader import TablePurpose, load_table
 
     if isinstance(place, Path) and not place.exists():
         raise Unavailable("data_missing", f"{place} does not exist")
@@ -26,5 +26,5 @@ def find_account(home: Path, place: Path | Cid) -> "DataAccount":
         names = names.union(*map(name_cids, map(first_chunks, read_manifest(place).tables)))
     elif isinstance(place, Path):
         with suppress(Invalid):  # It may need options, or be no table.
-            names |= name_rows(load_table(place).table)
+            names |= name_rows(load_table(place, purpose=TablePurpose(keeps_apart=False)).table)
     return read_account(home / ACCOUNTS, names)

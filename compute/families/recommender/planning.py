@@ -18,6 +18,7 @@ from compute.features.api import (
     FittedFeatures,
     TableColumns,
     find_baskets,
+    find_twins,
     inputs_of,
     ordered,
     stamp_features,
@@ -82,7 +83,9 @@ def fit_baskets(sample: pa.Table, label: str, per: str, choices: FitChoices) -> 
     used = {column_key(label), column_key(per)}
     left_out = [tidy(name) for name in sample.column_names if column_key(name) not in used]
     why = "a recommendation reads only users and items"
-    return FittedFeatures(stamp_features(document), dict.fromkeys(left_out, why))
+    twins = find_twins(column, target)
+    notes = (f"values: in {quoted(label)}, {twins}; rename items that differ",) if twins else ()
+    return FittedFeatures(stamp_features(document), dict.fromkeys(left_out, why), notes)
 
 
 def _choose_rows(model: ModelSpec, _: Recipes, shard: Shard, most: int) -> RoundRows:
