@@ -8,9 +8,10 @@ from typing import Any, Final
 import pyarrow as pa
 import pyarrow.compute as pc
 
-from compute.features.api import TableColumns, read_unscaled, read_values
+from compute.features.api import TableColumns, check_literal, read_unscaled, read_values
 from compute.features.cells import CellUnfit, as_text, read_numbers, value_key
 from compute.features.document import (
+    CategoryFeature,
     DateFeature,
     Feature,
     FeaturesDocument,
@@ -51,9 +52,11 @@ class SentColumn:
     def spell(self, column: pa.ChunkedArray) -> pa.ChunkedArray:
         """As texts, or as floats where the model would take a text in its own notation.
 
-        Raises CellUnfit for lists, records and bytes.
+        Raises CellUnfit for lists, records and bytes, and as `check_literal`.
         """
         use = self._use
+        if isinstance(use, CategoryFeature):
+            check_literal(use, column)
         if isinstance(use, NumberFeature) and use.notation and is_number(column.type):
             numbers = read_numbers(column, ()).clip(-sys.float_info.max, sys.float_info.max)
             return pa.chunked_array([pa.array(numbers, from_pandas=True)])

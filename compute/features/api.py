@@ -58,7 +58,7 @@ from compute.features.inputs import (
     read_unscaled,
     scale_numbers,
 )
-from compute.features.levels import NO_LEVEL, UNKNOWN_LEVEL, level_key, number_levels
+from compute.features.levels import NO_LEVEL, UNKNOWN_LEVEL, check_literal, level_key, number_levels
 from compute.features.model_fit import (
     check_features_fit,
     check_features_learnable,

@@ -107,12 +107,17 @@ class ColumnInputs:
 
         columns = (self.document.label, *self.document.features)
         noted = (column_key(c.name) for c in columns if isinstance(c, ScaledColumn) and c.notation)
-        listing = {column_key(c.name): c for c in columns if isinstance(c, ListedColumn)}
         levels: dict[str, tuple[str, ...]] = {column_key(column.name): () for column in columns}
         levels |= {column_key(c.name): c.values for c in columns_of(self.document.fairness)}
-        levels |= {key: levels_of(use) for key, use in listing.items()}
-        codes = frozenset(key for key, use in listing.items() if use.is_literal)
-        return TablePurpose(frozenset(noted), not self.texts, self.texts, codes, levels)
+        levels |= {column_key(c.name): levels_of(c) for c in columns if isinstance(c, ListedColumn)}
+        return TablePurpose(frozenset(noted), not self.texts, self.texts, self.codes, levels)
+
+    @property
+    def codes(self) -> frozenset[str]:
+        """`column_key`s of the literal columns."""
+        columns = (self.document.label, *self.document.features)
+        literal = (use for use in columns if isinstance(use, ListedColumn) and use.is_literal)
+        return frozenset(column_key(use.name) for use in literal)
 
     def check_by_row(self) -> None:
         """Raises Invalid(`recommender_misfit`) unless they are `is_by_row`."""

@@ -37,9 +37,7 @@ def number_levels(use: ListedColumn, column: pa.ChunkedArray, missing: Collectio
     """
     key_of, gaps = level_key(use), dict.fromkeys(("", *missing), NO_LEVEL)
     places = gaps | {key_of(text): place for place, text in enumerate(levels_of(use))}
-    if use.is_literal and pa.types.is_floating(column.type) and column.null_count < len(column):
-        why = "the model tells codes such as 1.1 and 1.10 apart, so they must be stored as text"
-        raise CellUnfit(0, why)
+    check_literal(use, column)
     others = gaps if use.is_literal else places
 
     def place_of(text: str) -> int:
@@ -47,3 +45,10 @@ def number_levels(use: ListedColumn, column: pa.ChunkedArray, missing: Collectio
         return others.get(value_key(text), UNKNOWN_LEVEL) if place is None else place
 
     return map_cells(column, place_of)
+
+
+def check_literal(use: ListedColumn, column: pa.ChunkedArray) -> None:
+    """Raises CellUnfit if codes have become floats, which no longer show how they were written."""
+    if use.is_literal and pa.types.is_floating(column.type) and column.null_count < len(column):
+        why = "the model tells codes such as 1.1 and 1.10 apart, so they must be stored as text"
+        raise CellUnfit(0, why)

@@ -4,7 +4,7 @@
 cells that decide each column's type, and a second one gives the rows.
 """
 
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Collection, Iterator
 from contextlib import closing, contextmanager
 from dataclasses import dataclass, field, replace
 from functools import partial
@@ -116,8 +116,13 @@ def open_untyped(
 class ScannedTable:
     """A table after the first pass. Raises as `reader.load_table`."""
 
-    def __init__(self, table: UntypedTable, must_be_clear: Callable[[str], bool]) -> None:
-        """must_be_clear: whether this column is refused if it is ambiguous, or stays text."""
+    def __init__(
+        self, table: UntypedTable, must_be_clear: Callable[[str], bool], codes: Collection[str] = ()
+    ) -> None:
+        """must_be_clear: whether this column is refused if it is ambiguous, or stays text.
+
+        codes: columns that stay text if the file has them so.
+        """
         self._table = table
         self._texts = set(map(column_key, table.options.text))
         self._samples: dict[str, pa.ChunkedArray] = {}
@@ -138,7 +143,7 @@ class ScannedTable:
         if not types:
             raise malformed(table.path, "it is empty")
         text = find_columns(list(types), table.options.text, table.path)
-        self.options = replace(table.options, text=tuple(text))
+        self.options = replace(table.options, text=(*text, *codes))
         settled = {column_key(name) for name in types if not must_be_clear(name)}
         self.notes = list(table.notes)
         self.readings = guess_types(

@@ -52,7 +52,7 @@ from compute.features.document import (
 )
 from compute.models.local_data import Labels, LocalData
 from p2p_aios.errors import Invalid
-from p2p_aios.tables.names import listed, quoted
+from p2p_aios.tables.names import column_key, listed, quoted
 from p2p_aios.types.fairness import columns_of, group_ranges
 
 UNKNOWN_SHARES: Final = (0.25, 0.75)
@@ -121,7 +121,7 @@ def apply_features(
         return _apply_baskets(document, table)
     notes: list[str] = []
     if is_strict:
-        table = _without_odd_columns(table, notes)
+        table = _without_odd_columns(table, kind.codes, notes)
     with naming_cell(document.label.name):
         is_labelled = ~_find_empty(table.column(0), () if is_protected else document.missing)
     (doubts := NotationDoubts(document)).add(table)
@@ -218,14 +218,17 @@ def _find_known(document: FeaturesDocument, labels: pa.ChunkedArray) -> RowMask:
     return ~np.isnan(cells.read_numbers(labels, {*map(cells.value_key, document.missing)}))
 
 
-def _without_odd_columns(table: pa.Table, notes: list[str]) -> pa.Table:
+def _without_odd_columns(table: pa.Table, codes: Collection[str], notes: list[str]) -> pa.Table:
     """By their type alone: whether they can be read as text may depend on one cell."""
     for place, column in enumerate(table.schema):
         if pa.types.is_nested(column.type) or "binary" in str(column.type):
-            notes.append(
-                f"{quoted(column.name)} has lists, records or bytes; they count as missing"
-            )
-            table = table.set_column(place, column.name, pa.nulls(len(table), pa.string()))
+            odd = "lists, records or bytes"
+        elif pa.types.is_floating(column.type) and column_key(column.name) in codes:
+            odd = "floats in place of codes such as 1.10"
+        else:
+            continue
+        notes.append(f"{quoted(column.name)} has {odd}; they count as missing")
+        table = table.set_column(place, column.name, pa.nulls(len(table), pa.string()))
     return table
 
 
