@@ -123,7 +123,7 @@ class ScannedTable:
 
         codes: columns that stay text if the file has them so.
         """
-        self._table = table
+        self.source = table
         self._texts = set(map(column_key, table.options.text))
         self._samples: dict[str, pa.ChunkedArray] = {}
         self._guesses: dict[str, Notation] = {}
@@ -181,16 +181,16 @@ class ScannedTable:
         self.notes += self.doubts.values()
 
     def parts(self, names: list[str]) -> Iterator[pa.Table]:
-        for part in self._table.read():
+        for part in self.source.read():
             columns, gaps = self._columns(part), pa.chunked_array([pa.nulls(part.num_rows)])
             yield pa.table({name: self._typed(name, columns.get(name, gaps)) for name in names})
 
     def _find(self, row: int, name: str) -> str:
-        return self._table.find(name, self._samples[name][row].as_py())
+        return self.source.find(name, self._samples[name][row].as_py())
 
     def _columns(self, part: pa.Table) -> dict[str, pa.ChunkedArray]:
         return {
-            name: plain_column(column, column_key(name) in self._texts, self._table.options)
+            name: plain_column(column, column_key(name) in self._texts, self.source.options)
             for name, column in zip(part.column_names, part.columns, strict=True)
         }
 
@@ -207,10 +207,10 @@ class ScannedTable:
                 texts = _joined(bare_values(texts, self.options), self._spellings[name])
                 values = reading.notation.read(texts)
             if values is not None and (row := find_merged(texts, values)) is not None:
-                yield name, f"{self._table.find(name, texts[row].as_py())}: {word_merged(name)}"
+                yield name, f"{self.source.find(name, texts[row].as_py())}: {word_merged(name)}"
 
     def _sample(self, name: str, column: pa.ChunkedArray, compared_max: int) -> None:
-        options = self._table.options
+        options = self.source.options
         texts = clean_texts(pa.chunked_array([pc.unique(column)]), options).drop_null()
         sample = self._samples.get(name, texts[:0])
         if name in self._guesses or len(bare_values(sample, options).drop_null()):
@@ -229,7 +229,7 @@ class ScannedTable:
         self._samples[name] = _joined(sample, texts)
 
     def _guess(self, name: str, sample: pa.ChunkedArray) -> Notation:
-        table, settled = self._table, [column_key(name)]
+        table, settled = self.source, [column_key(name)]
         readings = guess_types(
             {name: sample}, table.options, table.locate, [], settled, keeps_apart=table.keeps_apart
         )
@@ -243,7 +243,7 @@ class ScannedTable:
             way = TEXT if kind == pa.string() else self.readings[name].notation
             column = map_distinct(
                 column,
-                lambda texts: read_column(name, texts, way, self.options, self._table.locate),
+                lambda texts: read_column(name, texts, way, self.options, self.source.locate),
             )
         elif kind == pa.string():
             column = cell_texts(column)
