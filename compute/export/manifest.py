@@ -2,6 +2,7 @@
 
 import json
 import os
+from collections.abc import Sequence
 from dataclasses import dataclass, replace
 from pathlib import Path
 from typing import Annotated, Final
@@ -30,8 +31,14 @@ ModelSource = TaskId | ModelNumber
 FIRST_VERSION: Final = 1
 VERSION: Final = 2
 """It has `report.json`, a longer card, and metadata in the ONNX file."""
-TRAINING_VERSION: Final = 3
-"""Only the folder of a training job has it, so that older programs still open all others."""
+FIRST_TRAINING_VERSION: Final = 3
+"""Only the folders of training jobs have it and the next, so older programs open all others."""
+TRAINING_VERSION: Final = 4
+"""Its card has `warnings`, and its rows are divided by persons."""
+WARNED_VERSION: Final = 5
+"""As `VERSION`, for the folder of a task that has `warnings`."""
+WARNINGS_MAX: Final = 32
+WARNING_CHARS_MAX: Final = 1000
 MANIFEST_BYTES_MAX: Final = 4 << 20
 
 MANIFEST_FILE: Final = "model.json"
@@ -103,7 +110,7 @@ class RecordName:
 
 @dataclass(frozen=True, slots=True)
 class ModelManifest:
-    version: Annotated[int, Range(FIRST_VERSION, TRAINING_VERSION)]
+    version: Annotated[int, Range(FIRST_VERSION, WARNED_VERSION, since=((4, 5), (5, 5)))]
     chain: Hash
     record: RecordName | None
     """None if the task was not finished, or follows version 1 of `learning`."""
@@ -137,6 +144,10 @@ class ModelManifest:
     """The weights of that study, if one site has adapted them. Such a folder has no proofs."""
     embedding: Annotated[EmbeddingRule | None, Since(3)] = None
     """For a fine-tuned encoder: that of its base. The chain does not have it."""
+    warnings: Annotated[
+        tuple[Annotated[str, Size(1, 4 * WARNING_CHARS_MAX)], ...], Size(0, WARNINGS_MAX), Since(5)
+    ] = ()
+    """Sentences about the rows, from the planning of a job or a task. Nothing proves them."""
 
     @property
     def source(self) -> ModelSource:
@@ -151,7 +162,7 @@ class ModelManifest:
     @property
     def is_training_folder(self) -> bool:
         """Whether `compute.fitting.folder` has written it. Then it names no chain."""
-        return self.version == TRAINING_VERSION
+        return self.version in (FIRST_TRAINING_VERSION, TRAINING_VERSION)
 
     @property
     def is_first_version(self) -> bool:
@@ -161,8 +172,26 @@ class ModelManifest:
         return LAST_FILE if is_last and self.last.cid != self.best.cid else BEST_FILE
 
 
+def limit_warnings(warnings: Sequence[str]) -> tuple[str, ...]:
+    """Shorten them to what a manifest holds."""
+    if len(warnings) > WARNINGS_MAX:
+        kept = warnings[: WARNINGS_MAX - 1]
+        warnings = [*kept, f"There were {len(warnings) - len(kept):,} more warnings."]
+    return tuple(text[:WARNING_CHARS_MAX] for text in warnings)
+
+
+def with_warnings(manifest: ModelManifest, warnings: Sequence[str]) -> ModelManifest:
+    """Add them to the manifest of a task. Without any, it keeps its version."""
+    if not warnings:
+        return manifest
+    return replace(manifest, version=WARNED_VERSION, warnings=limit_warnings(warnings))
+
+
 def format_manifest(manifest: ModelManifest) -> bytes:
-    return json.dumps(schema.to_json(manifest), indent=2).encode() + b"\n"
+    members = schema.to_json(manifest)
+    if not manifest.warnings:  # Older programs refuse a field that they do not know.
+        del members["warnings"]
+    return json.dumps(members, indent=2).encode() + b"\n"
 
 
 def is_model_folder(path: str) -> bool:
@@ -179,7 +208,7 @@ def read_manifest(folder: Path) -> ModelManifest:
     except (FileMissing, FileUnreadable, FileMalformed) as fault:
         raise damaged(path, str(fault)) from None
     version = value.get("version") if isinstance(value, dict) else None
-    if type(version) is int and version > TRAINING_VERSION:
+    if type(version) is int and version > WARNED_VERSION:
         raise Invalid("model_folder_too_new", f"a newer AIOS has written {folder}; update this one")
     try:
         manifest = schema.from_json(ModelManifest, value)
@@ -191,6 +220,8 @@ def read_manifest(folder: Path) -> ModelManifest:
         raise damaged(path, "the model of a training job has no task, record or study")
     if manifest.is_study_folder and not manifest.study:
         raise damaged(path, "it names neither a task nor a record, nor a study")
+    if manifest.warnings and manifest.version < TRAINING_VERSION:
+        raise damaged(path, "a folder of this version has no warnings")
     if manifest.adapted_from and manifest.source:
         raise damaged(path, "an adapted model has no task and no record")
     return manifest

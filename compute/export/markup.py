@@ -27,4 +27,4 @@ def table(rows: Sequence[Sequence[str]]) -> str:
 
 
 def sentence(text: str) -> str:
-    return text[0].upper() + text[1:]
+    return text[:1].upper() + text[1:]

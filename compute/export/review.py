@@ -176,7 +176,8 @@ class ModelReview:
             yield ComparedScore("auc", values["auc"], interval, 0.5, "a constant")
 
     def warnings(self, names: Names = None) -> list[str]:
-        warnings, best, classes = self._weak_scores(), self.manifest.best, classes_of(self.features)
+        best, classes = self.manifest.best, classes_of(self.features)
+        warnings = [text.removesuffix(".") for text in self.manifest.warnings] + self._weak_scores()
         cells = (self.counts or _NO_COUNTS).confusion
         if never := sorted({cell.true for cell in cells} - {cell.predicted for cell in cells}):
             missed = _some([f"'{classes[place]}'" for place in never])

@@ -126,6 +126,11 @@ def is_code(column: ColumnSummary) -> bool:
     return is_id or column.is_named(_POSTCODE) or _is_padded(column)
 
 
+def names_amount(name: str) -> bool:
+    """Whether a column's name says that its numbers measure something, as `salary` does."""
+    return bool(_MEASURE.search(name_words(name)))
+
+
 def numbers_persons(name: str) -> bool:
     """Whether a column's name says that each person has a value of their own, as `mrn` does."""
     words = name_words(name)

@@ -5,6 +5,7 @@ from dataclasses import dataclass
 from typing import Annotated, Final
 
 from p2p_aios.codec.limits import Range, Size
+from p2p_aios.codec.versions import Since
 from p2p_aios.errors import Invalid
 from p2p_aios.tables.options import DEFAULT_OPTIONS, OptionText, OptionTexts, TableOptions
 
@@ -51,6 +52,9 @@ class FitOptions:
     lora_layers: OptionCount | None = None
     lora_rank: OptionCount | None = None
     reading: TableOptions = DEFAULT_OPTIONS
+    person: Annotated[OptionText | None, Since(5)] = None
+    """The column that says whose row it is. No split parts a person's rows, and it is not sent.
+    By default, it is an identifier that repeats."""
 
     def __post_init__(self) -> None:
         for name, least, most in (("search", 1, TRIALS_MAX), ("seed", 0, SEED_MAX)):

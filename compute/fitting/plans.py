@@ -31,6 +31,7 @@ class PlannedTrial:
 @dataclass(frozen=True, slots=True)
 class FitPlan:
     options: FitOptions
+    """With the `person` that planning has chosen."""
     features: FeaturesDocument
     trials: tuple[PlannedTrial, ...]
     """The first has the default settings."""
@@ -39,6 +40,8 @@ class FitPlan:
     notes: tuple[str, ...]
     """What was chosen, for people."""
     warnings: tuple[str, ...]
+    doubts: tuple[str, ...] = ()
+    """Those of the warnings that the card repeats."""
 
     @property
     def data(self) -> Hash:

@@ -22,10 +22,12 @@ from compute.features.api import (
 from compute.features.document import FeaturesDocument, is_by_order
 from compute.planning.comparison import compare_sites
 from compute.planning.persons import ROW_GUARANTEE, note_persons
+from compute.planning.reading import DividedRows
 from compute.planning.request import TaskRequest
 from compute.planning.split import locating
 from compute.planning.tables import OnWarning, warn_of_text, warn_of_unknown
 from compute.planning.wishes import TaskWishes, wrong_wish
+from compute.studies.training.doubts import doubt_copies, doubt_inputs, doubt_table
 from p2p_aios.errors import Invalid
 from p2p_aios.tables.names import column_key
 from p2p_aios.tables.reader import LoadedTable
@@ -98,6 +100,25 @@ def note_doubts(
         warn_of_text(features, loaded, warn)
     for text in note_persons(features, wishes, sites, None if request.test is None else tables[-1]):
         warn(text)
+
+
+def doubt_task(request: TaskRequest, features: FeaturesDocument, divided: DividedRows) -> list[str]:
+    """List the warnings that the model's card repeats. A private task judges only public rows."""
+    wishes = request.wishes
+    has_goal = bool(wishes.goal or request.start_from)
+    doubts = [*divided.doubts, *doubt_table(features, divided.sample.table, has_goal)]
+    if not wishes.is_private:
+        tested, learned = hash_contents([divided.test, divided.sample], request.label, wishes)
+        doubts += doubt_copies(count_common(tested, learned), len(tested))
+    return doubt_test_rows(features, divided.test, doubts)
+
+
+def doubt_test_rows(
+    features: FeaturesDocument, test: LoadedTable, known: Sequence[str]
+) -> list[str]:
+    """Add what the test rows show to the known warnings, and name the options of tasks."""
+    doubts = (*known, *doubt_inputs(features, test.table))
+    return [*dict.fromkeys(text.replace("--ignore.", "--kind COLUMN=ignore.") for text in doubts)]
 
 
 def count_rows(

@@ -5,12 +5,11 @@ from typing import Final
 
 import numpy as np
 
-from compute.features.api import TableColumns, find_identifiers
+from compute.features.api import TableColumns, numbers_persons
 from compute.features.document import FeaturesDocument, basket_of
-from compute.planning.split import persons_of
+from compute.planning.split import find_person, persons_of
 from compute.planning.wishes import TaskWishes
-from p2p_aios.tables.faults import as_argument
-from p2p_aios.tables.names import column_key, quoted
+from p2p_aios.tables.names import quoted
 from p2p_aios.tables.reader import LoadedTable
 
 ROW_GUARANTEE: Final = "ε holds for a row, not for a person"
@@ -33,15 +32,14 @@ def note_persons(
                 "predict it from the other columns, use --person in its place"
             )
         return
+    if test is None:  # Their persons were held back whole, and no ε is promised.
+        return
     if person is None:
-        if (person := _find_person(sites, label)) is None:
-            return
-        if test is None:
-            yield (
-                f"the test rows are held back one by one, so a {quoted(person)} can be trained on "
-                f"and tested. That makes the scores too good; --person {as_argument(person)} "
-                "prevents it"
-            )
+        person = guess_person(sites, label, wishes)
+    if person is None:  # Each table may have a person only once.
+        person = next(filter(numbers_persons, test.table.column_names), None)
+    if person is None:
+        return
     sites = [site for site in sites if TableColumns(site.table).spelling(person)]
     if sites and wishes.has_guarantee:
         most = np.bincount(np.concatenate(persons_of(sites, person))).max(initial=0)
@@ -50,9 +48,9 @@ def note_persons(
                 f"{ROW_GUARANTEE}: one {quoted(person)} has up to {most:,} "
                 f"rows, and for them together it can be {most:,} times as large, with a larger δ"
             )
-        else:
+        elif wishes.person:
             yield ROW_GUARANTEE
-    if test is not None and TableColumns(test.table).spelling(person):
+    if TableColumns(test.table).spelling(person):
         tested, *trained = persons_of([test, *sites], person)
         harm = "their test rows become public, and " if wishes.is_private else ""
         for site, persons in zip(sites, trained, strict=True):
@@ -63,9 +61,8 @@ def note_persons(
                 )
 
 
-def _find_person(sites: Sequence[LoadedTable], label: str) -> str | None:
-    for site in sites:
-        for name, identifier in find_identifiers(site.table).items():
-            if identifier.repeats and column_key(name) != column_key(label):
-                return name
-    return None
+def guess_person(sites: Sequence[LoadedTable], label: str, wishes: TaskWishes) -> str | None:
+    """Name the first identifier that repeats at a site."""
+    used = [label, *(name for name, kind in wishes.kinds.items() if kind != "ignore")]
+    repeated = (find_person(site.table, [*used, wishes.text or ""]) for site in sites)
+    return next((name for name, _ in filter(None, repeated)), None)

@@ -2,6 +2,7 @@
 
 import re
 from collections.abc import Callable, Sequence
+from contextlib import suppress
 from dataclasses import dataclass, replace
 from pathlib import Path
 from typing import Any, Final
@@ -10,6 +11,7 @@ import numpy as np
 import pyarrow as pa
 import pyarrow.compute as pc
 
+from compute.planning.persons import guess_person
 from compute.planning.planner import TableForm
 from compute.planning.request import TaskRequest
 from compute.planning.split import (
@@ -23,6 +25,7 @@ from compute.planning.split import (
 )
 from compute.planning.tables import OnWarning, load_rows, warn_of_reading
 from compute.planning.wishes import TaskWishes
+from compute.studies.training.doubts import say_repeats
 from p2p_aios.errors import Invalid
 from p2p_aios.tables.habits import inherit_habits
 from p2p_aios.tables.names import column_key, listed, quoted
@@ -38,6 +41,8 @@ class DividedRows:
     test: LoadedTable
     sample: LoadedTable
     """The rows that decide the features. In a private task, these are only the public ones."""
+    doubts: Sequence[str] = ()
+    """Warnings about the way in which they were divided."""
 
 
 def read_tables(
@@ -86,7 +91,7 @@ def read_tables(
 
 def divide_rows(request: TaskRequest, tables: list[LoadedTable], keeps_order: bool) -> DividedRows:
     """keeps_order: of the first table's columns. Raises Invalid as `hold_back`."""
-    wishes, label = request.wishes, request.label
+    wishes, doubts = request.wishes, list[str]()
     if not request.is_sample:
         rank = _rank_as_in(tables[0]) if keeps_order else rank_by_name
         tables = [
@@ -94,21 +99,34 @@ def divide_rows(request: TaskRequest, tables: list[LoadedTable], keeps_order: bo
         ]
     parts, tests = tables[:-1], tables[-1:]
     if request.test is None:
-        share = TEST_SHARE if request.test_share is None else request.test_share
-        if wishes.person is None:
-            pairs = [hold_back(table, label, share, wishes.per) for table in tables]
-        else:
-            pairs = hold_back_persons(tables, label, wishes.person, share)
+        pairs = _hold_back_all(request, tables, doubts.append)
         parts, tests = [rest for rest, _ in pairs], [held for _, held in pairs if len(held.table)]
     if request.is_sample:
-        return DividedRows(parts, tests[0], tests[0] if wishes.is_private else parts[0])
+        return DividedRows(parts, tests[0], tests[0] if wishes.is_private else parts[0], doubts)
     if len(parts) == 1:
         parts = _deal(parts[0], request.contributors or 1, wishes)
     if (per := wishes.per) is not None:
         apart = [_rename_users(t, per, n, wishes.missing) for n, t in enumerate(parts + tests)]
         parts, tests = apart[: len(parts)], apart[len(parts) :]
     sample = replace(_join(tests if wishes.is_private else parts), key=parts[0].key)
-    return DividedRows(parts, tests[0] if len(tests) == 1 else _join(tests), sample)
+    return DividedRows(parts, tests[0] if len(tests) == 1 else _join(tests), sample, doubts)
+
+
+def _hold_back_all(
+    request: TaskRequest, tables: Sequence[LoadedTable], warn: OnWarning
+) -> list[tuple[LoadedTable, LoadedTable]]:
+    """Hold back whole persons, if the user names their column or an identifier repeats."""
+    wishes, label = request.wishes, request.label
+    share = TEST_SHARE if request.test_share is None else request.test_share
+    if wishes.person is not None:
+        return hold_back_persons(tables, label, wishes.person, share)
+    if wishes.per is None and (person := guess_person(tables, label, wishes)):
+        with suppress(Invalid):  # The persons are too few, or a table lacks the column.
+            pairs = hold_back_persons(tables, label, person, share)
+            warn(say_repeats(person, is_kept_together=True))
+            return pairs
+        warn(say_repeats(person, is_kept_together=False))
+    return [hold_back(table, label, share, wishes.per) for table in tables]
 
 
 def _join(tables: Sequence[LoadedTable]) -> JoinedTable:

@@ -1,6 +1,6 @@
 """Chooses test rows: the same ones on every machine, with each label in its proportion."""
 
-from collections.abc import Iterator, Sequence
+from collections.abc import Collection, Iterator, Sequence
 from contextlib import contextmanager, suppress
 from dataclasses import dataclass, replace
 from typing import Any, Final, TypeVar
@@ -8,9 +8,18 @@ from typing import Any, Final, TypeVar
 import numpy as np
 import numpy.typing as npt
 import pyarrow as pa
+import pyarrow.compute as pc
 
 from compute.exact.quantize import Float64s, Int64s
-from compute.features.api import MISSING_KEYS, TableColumns, naming_cell
+from compute.features.api import (
+    MISSING_KEYS,
+    TableColumns,
+    find_identifiers,
+    may_number_persons,
+    names_persons,
+    naming_cell,
+    numbers_persons,
+)
 from compute.features.cells import (
     CellUnfit,
     class_key,
@@ -21,6 +30,7 @@ from compute.features.cells import (
 )
 from compute.planning.wishes import wrong_wish
 from p2p_aios.errors import Invalid
+from p2p_aios.tables.names import column_key
 from p2p_aios.tables.reader import LoadedTable
 
 TEST_SHARE: Final = 0.2
@@ -28,6 +38,8 @@ HELD_ROWS_MIN: Final = 30
 """At least so many rows are held back, or a quarter of a small table."""
 HELD_ROWS_MAX: Final = 10_000
 """They measure an accuracy to within a point. More would only be published, and not learned."""
+PERSONS_MIN: Final = 6
+"""A split by persons needs one for each of five folds, and one for the test."""
 AnyTable = TypeVar("AnyTable", pa.Table, LoadedTable)
 
 
@@ -136,6 +148,32 @@ def persons_of(tables: Sequence[pa.Table | LoadedTable], person: str) -> list[In
     persons = np.where(persons < 0, len(numbers) + np.arange(len(persons)), persons)
     ends = np.cumsum([len(piece) for piece in pieces])
     return np.split(np.unique(persons, return_inverse=True)[1], ends[:-1])
+
+
+def find_person(table: pa.Table, used: Collection[str]) -> tuple[str, int] | None:
+    """Find the repeating identifier that most likely names persons, and count these.
+
+    used: columns that the user wants the model to read or predict.
+    """
+    unused = {*map(column_key, table.column_names)} - {"", *map(column_key, used)}
+    identifiers, ranked = find_identifiers(table), []
+    for name, cells in zip(table.column_names, table.columns, strict=True):
+        is_named = may_number_persons(name)
+        # As floats, long numbers can look like a constant.
+        is_meant = is_named and (names_persons(name) or pa.types.is_integer(cells.type))
+        if column_key(name) not in unused or not (name in identifiers or is_meant):
+            continue
+        with suppress(Invalid, pa.ArrowException):  # Lists and records name nobody.
+            if len(pc.unique(cells).drop_null()) < 3:
+                continue
+            persons = int(persons_of([table], name)[0].max()) + 1
+            if len(table) - persons >= (1 if is_named else len(table) / 20):
+                rank = persons < PERSONS_MIN, not numbers_persons(name), not is_named
+                ranked.append((rank, persons, name))
+    if not ranked:
+        return None
+    _, persons, name = min(ranked)
+    return name, persons
 
 
 def person_in(public: pa.Table | LoadedTable, person: str | None) -> str | None:

@@ -27,7 +27,7 @@ from compute.features.api import (
     inputs_of,
     summarize,
 )
-from compute.planning.checks import check_copies, count_rows, note_doubts
+from compute.planning.checks import check_copies, count_rows, doubt_task, note_doubts
 from compute.planning.plan import choose_task
 from compute.planning.planner import planner_for
 from compute.planning.reading import DividedRows as DividedRows
@@ -65,7 +65,10 @@ def plan_request(request: TaskRequest, warn: OnWarning) -> tuple[TaskPlan, Divid
     rows = count_rows(request, fitted.document, divided.parts, warn)
 
     plan = choose_task(fitted, divided.test, rows, wishes, start, is_trusted=not request.is_sample)
-    return plan, divided
+    doubts = tuple(doubt_task(request, fitted.document, divided))
+    for text in doubts:
+        warn(text)
+    return replace(plan, content=replace(plan.content, doubts=doubts)), divided
 
 
 def plan_task(

@@ -29,6 +29,8 @@ class TaskContent:
     shard: bytes | None = field(default=None, repr=False)
     test_rows: int = 0
     """In `shard`."""
+    doubts: tuple[str, ...] = ()
+    """Warnings about the rows, for the card of the model. They are not published."""
 
     @cached_property
     def blobs(self) -> dict[str, bytes]:

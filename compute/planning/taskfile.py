@@ -65,6 +65,8 @@ class TaskDraft:
     """Content of the files that the task names. They are uploaded before the task."""
     choices: tuple[str, ...] = ()
     """Lines for people about what was chosen for it, if it was planned."""
+    warnings: tuple[str, ...] = ()
+    """About its rows. `export_model` puts them on the card."""
 
 
 def read_task(
@@ -91,7 +93,7 @@ def read_task(
     if not isinstance(document, dict):
         raise Invalid("task_malformed", f"{file} contains no task")
     plan, addresses = read_plan(document, file.parent, find_parent, on_warning)
-    return TaskDraft(make_task(plan, addresses), plan.uploads)
+    return TaskDraft(make_task(plan, addresses), plan.uploads, warnings=plan.content.doubts)
 
 
 def with_request(task: SubmitTask, purpose: str, table: str) -> SubmitTask:
@@ -127,7 +129,12 @@ def read_plan(
     content = _take_model(values, folder) if is_new else _take_parent(values, folder, find_parent)
     if protection is not None:
         content.check_protection(protection := parse_protection(protection))
-    content = _take_shard(values, folder, content, on_warning)
+    doubts = values.pop("warnings", [])
+    if not (isinstance(doubts, list) and all(text and isinstance(text, str) for text in doubts)):
+        raise Invalid("task_malformed", "warnings is a list of sentences")
+    content = _take_shard(values, folder, replace(content, doubts=tuple(doubts)), on_warning)
+    for text in content.doubts:
+        on_warning(text)
     terms = _read_terms(values, content)
     if content.base is not None:
         check_parameters(content.base, content.model, "the base")
@@ -237,6 +244,7 @@ def _take_shard(
         return content
     if features is None:
         raise Invalid("task_malformed", 'test_file needs features = "features.json"')
+    from compute.planning.checks import doubt_test_rows
     from compute.planning.plan import add_test_rows
     from compute.planning.planner import planner_in_file
     from compute.planning.public_start import PARAMETERS_MAX, fit_start, is_fittable
@@ -260,7 +268,7 @@ def _take_shard(
     for note in notes:
         on_warning(note)
     warn_of_unknown(features, loaded, on_warning)
-    return content
+    return replace(content, doubts=tuple(doubt_test_rows(features, loaded, content.doubts)))
 
 
 def _incomplete(fault: str) -> Invalid:

@@ -152,6 +152,7 @@ def format_task(
             ("mitigation", task.fairness and describe_mitigation(plan.mitigation), MITIGATIONS),
             ("contributors", None if task.contributors else (), _NAMED),
             *_terms(task),
+            ("warnings", planned.content.doubts or None, "for the model's card; they are not sent"),
         ],
         "[model]": planner_for(wishes).settings(model, wishes),
         "[plan]": [

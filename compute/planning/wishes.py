@@ -177,6 +177,9 @@ class TaskWishes:
     def shares_noise(self) -> bool:
         return self.masked and self.has_guarantee
 
+    is_legacy: bool = False
+    """Whether to plan as AIOS 0.13.1 did, in order to repeat one of its training jobs."""
+
     def __post_init__(self) -> None:
         self._check_values()
         self._check_together()

@@ -1,14 +1,17 @@
 """Adapts the joint model of a study to one site. It needs no node, and sends nothing."""
 
 import os
-from collections.abc import Callable
-from dataclasses import dataclass, field
+from collections.abc import Callable, Iterator
+from dataclasses import dataclass, field, replace
 from pathlib import Path
 from typing import Any, Final
 
+import numpy as np
 import pyarrow as pa
+import pyarrow.compute as pc
 
 from compute.contributor.studies.cells import StudyCells
+from compute.exact.quantize import Float64s
 from compute.exact.tabular import TableGoal, TableModel
 from compute.export.api import (
     TrainedModel,
@@ -19,14 +22,18 @@ from compute.export.api import (
     load_model,
 )
 from compute.features.api import TableColumns, code_table, read_labels
-from compute.features.document import NumberLabel
+from compute.features.cells import as_text
+from compute.features.document import ClassLabel, FeaturesDocument, NumberLabel
 from compute.planning.api import OnWarning, log, open_table
+from compute.planning.split import PERSONS_MIN, find_person
 from compute.studies.cohort import Cohort, describe_cohort, read_cohort
 from compute.studies.folder import PresentedStudy
 from compute.studies.model_folder import read_training, write_adapted
-from compute.studies.result import Figure
+from compute.studies.result import Figure, ResultTable
 from compute.studies.training.adapting import fit_site
 from compute.studies.training.comparison import compare_at_home
+from compute.studies.training.counting import SiteTable
+from compute.studies.training.doubts import doubt_loss, doubt_table, doubt_tested, say_repeats
 from compute.studies.training.importances import find_importances
 from compute.studies.training.own_rows import code_own_rows
 from compute.studies.training.settings import TrainSettings
@@ -93,7 +100,11 @@ def adapt_model(
             (cells,) = TableColumns(table, features).require([label.name])
             read_labels(label, cells, features.missing)
         table = _select(table, read_cohort(training.proven.agreement.spec.cohort), on_warning)
-        coded, held = code_own_rows(features, settings, table)
+        doubts: list[str] = []
+        if settings.person is None:
+            table, settings = _choose_person(table, features, settings, doubts.append)
+        coded, held = code_own_rows(features, settings, table, doubts.append)
+        doubts += _doubt_rows(features, table, settings)
     if joint.goal is TableGoal.POISSON and coded.labels.min() < 0:
         raise Invalid("label_unfit", "this model predicts counts or costs; a label is negative")
     for note in describe_odd_values(features, table, model.traits.ignores_tails):
@@ -105,11 +116,14 @@ def adapt_model(
     comparison = compare_at_home(
         features, coded, joints, settings, lambda fold: on_progress((1 + fold) / (1 + len(held)))
     )
+    doubts += _doubt_scores(comparison, coded.labels[np.isin(coded.folds, held)])
+    if has_shortcut(training.result):
+        doubts.append(_INHERITED)
     parts = ", ".join(f"{100 * share:.0f} % {_PARTS[name]}" for name, share in site.shares.items())
     shown = write_adapted(
         out, parent, adapted := as_trained(features, site.adapted), comparison,
         rows=len(coded.labels), method=f"Its margins are a weighted mean (stacking): {parts}.",
-        warnings=[_MAYBE_SEEN, _INHERITED] if has_shortcut(training.result) else [_MAYBE_SEEN],
+        warnings=[_MAYBE_SEEN, *doubts],
         importances=at_home(find_importances(features, site.adapted), coded),
         may_replace=may_replace,
     )  # fmt: skip
@@ -121,6 +135,46 @@ def adapt_table(model: TrainedModel, table: pa.Table) -> tuple[TrainedModel, Tra
     joint, settings = _open_joint(model), TrainSettings(model.features.label.name)
     site = fit_site(joint, code_own_rows(model.features, settings, table)[0], settings)
     return as_trained(model.features, site.alone), as_trained(model.features, site.adapted)
+
+
+def _choose_person(
+    table: pa.Table, features: FeaturesDocument, settings: TrainSettings, warn: OnWarning
+) -> tuple[pa.Table, TrainSettings]:
+    """Keep the rows of an identifier that repeats in one fold."""
+    used = [own.name for own in (features.label, *features.features)]
+    if (repeated := find_person(table, [*used, *settings.complete, *settings.sensitive])) is None:
+        return table, settings
+    name, persons = repeated
+    is_kept_together = persons >= PERSONS_MIN and not settings.time
+    warn(say_repeats(name, is_kept_together))
+    if not is_kept_together:
+        return table, settings
+    # A row without an identifier is a person of its own. It would be left out otherwise.
+    cells, own = as_text(table[name]), [f"row {row}" for row in range(len(table))]
+    cells = pc.if_else(pc.equal(cells, ""), pa.array(own, cells.type), cells)
+    table = table.set_column(table.column_names.index(name), name, cells)
+    return table, replace(settings, person=name)
+
+
+def _doubt_rows(features: FeaturesDocument, table: pa.Table, settings: TrainSettings) -> list[str]:
+    """Judge the rows, without those of a class that the model lacks."""
+    if isinstance(label := features.label, ClassLabel):
+        cells = pa.table(TableColumns(table, features).require([label.name]), [label.name])
+        table = table.filter(~np.isnan(SiteTable(cells).labels(label)))
+    doubts = doubt_table(features, table, has_goal=bool(settings.goal))
+    return [text.replace("--ignore.", "--ignore in the study.") for text in doubts]
+
+
+def _doubt_scores(comparison: ResultTable, labels: Float64s) -> Iterator[str]:
+    """Judge the scores of the adapted model. labels: of the held-back rows."""
+    rows = len(labels)
+    scores = {row["metric"]: row["adapted"] for row in comparison.records()}
+    if (r2 := scores.get("r2")) is not None:
+        yield from doubt_loss(1 - float(r2), 1, rows, has_classes=False)
+    elif (loss := scores.get("log_loss")) is not None:
+        shares = np.unique(labels, return_counts=True)[1] / rows
+        yield from doubt_loss(float(loss), -float(shares @ np.log(shares)), rows, has_classes=True)
+    yield from doubt_tested(rows)
 
 
 def _open_joint(model: TrainedModel) -> TableModel:

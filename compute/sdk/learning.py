@@ -149,7 +149,9 @@ def draft_task(
     """
     request = TaskRequest((sample,), label, wishes, test, reading=reading, rows=rows)
     plan, task, _ = _plan(request, contributors, on_warning)
-    return TaskDraft(with_request(task, purpose, table), plan.uploads, plan.choices)
+    return TaskDraft(
+        with_request(task, purpose, table), plan.uploads, plan.choices, plan.content.doubts
+    )
 
 
 def write_task(

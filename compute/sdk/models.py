@@ -7,7 +7,7 @@ import paths of PyTorch modules whose code may run.
 
 import os
 import time
-from collections.abc import Callable, Iterable
+from collections.abc import Callable, Iterable, Sequence
 from contextlib import suppress
 from dataclasses import dataclass, replace
 from pathlib import Path
@@ -139,12 +139,15 @@ async def export_model(
     features: FeaturesDocument | None = None,
     allow_modules: Iterable[str] = (),
     on_progress: Callable[[float], None] = lambda _: None,
+    warnings: Sequence[str] = (),
 ) -> ChainModel:
     """Write a model folder. on_progress: gets the share of the rounds that are saved.
 
+    warnings: those of its `TaskDraft`, for the card.
     Raises Invalid(`model_folder_taken`), Unavailable(`file_unwritable`), and as `prove_model`.
     """
     model = await prove_model(client, source, features, allow_modules, from_genesis=True)
+    model = replace(model, manifest=files.with_warnings(model.manifest, warnings))
     from compute.verify.api import round_blobs
 
     with open_folder(Path(folder), may_replace=may_replace) as draft:

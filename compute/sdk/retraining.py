@@ -6,7 +6,7 @@ from pathlib import Path
 
 from compute.export.manifest import TRAINING_FILE, read_manifest
 from compute.fitting.api import FitPlan
-from compute.fitting.folder.api import TrainingProof, read_fit, read_hashed, state_file
+from compute.fitting.folder.api import SavedFit, TrainingProof, read_fit, read_hashed, state_file
 from compute.planning.training_job import plan_training
 from compute.verify.api import FolderVerification, verify_folder
 from compute.verify.training import (
@@ -43,9 +43,9 @@ def verify_training(
     outcome = verify_folder(folder, trusted, prove_trainings=prove_trainings)
     if outcome.differences:
         return outcome
-    proof = read_fit(folder).proof
+    proof = (saved := read_fit(folder)).proof
     before = None if part is None else _read_state_before(folder, proof, part)
-    plan = _plan_again(proof, Path(data), on_step)
+    plan = _plan_again(saved, Path(data), on_step)
     if difference := _compare_plan(proof, plan, Path(data)):
         return replace(outcome, differences=(difference,))
     recipes = {proof.work_of(trial).recipe: schema.encode(trial.recipe) for trial in proof.trials}
@@ -72,13 +72,13 @@ def _read_state_before(folder: Path, proof: TrainingProof, part: int) -> bytes |
     return read_hashed(path, states[part - 2])
 
 
-def _plan_again(proof: TrainingProof, data: Path, on_step: OnRepeating) -> FitPlan:
-    base = None
+def _plan_again(saved: SavedFit, data: Path, on_step: OnRepeating) -> FitPlan:
+    proof, base = saved.proof, None
     if proof.base is not None:
         from compute.pretrained.api import find_base
 
         base = proof.base.name or str(find_base(proof.base, None, on_step).folder)
-    return plan_training(data, replace(proof.options, base=base), on_step)
+    return plan_training(data, replace(proof.options, base=base), on_step, repeats=saved.version)
 
 
 def _compare_plan(proof: TrainingProof, plan: FitPlan, data: Path) -> str:

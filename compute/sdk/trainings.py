@@ -110,6 +110,8 @@ class TrainingSummary:
     struck: tuple[Address, ...] = ()
     paid: Amount = _NOTHING
     fees: Amount = _NOTHING
+    warnings: tuple[str, ...] = ()
+    """About the rows and the model."""
 
 
 @contextmanager
@@ -300,7 +302,8 @@ class FileTraining:
         return sum(offer.cover >= highest for offer in workers)
 
     def _summarize(self, finished: FinishedFit, saved: SavedFit) -> TrainingSummary:
-        self.notes += list_weaknesses(saved)
+        weaknesses = [text for text in list_weaknesses(saved) if text not in saved.warnings]
+        self.notes += weaknesses
         best = finished.trials[finished.best]
         return TrainingSummary(
             out=str(self._out),
@@ -311,6 +314,7 @@ class FileTraining:
             scores={title: figure for title, figure, _ in compare_scores(saved).rows},
             state=best.states[-1],
             parts=sum(len(trial.states) for trial in finished.trials),
+            warnings=(*self.plan.warnings, *weaknesses),
         )
 
 

@@ -158,6 +158,8 @@ def verify_folder(
         manifest.chain, manifest.record, manifest.task, manifest.best.cid, "folder", False, 0, ()
     )
     findings = FolderFindings()
+    if manifest.version >= files.TRAINING_VERSION:
+        findings.unchecked.append("that the warnings about the rows are right and complete")
     try:
         if manifest.is_training_folder:
             return _verify_training(folder, outcome, trusted, prove_trainings, findings)
@@ -341,7 +343,7 @@ def compare_manifest(folder: Path, manifest: ModelManifest, proven: ProvenModel)
     return [
         f"{files.MANIFEST_FILE}: {field.name!r} is not as on the chain"
         for field in fields(ModelManifest)
-        if field.name != "embedding"
+        if field.name not in ("embedding", "warnings")
         and getattr(manifest, field.name) != getattr(expected, field.name)
     ]
 

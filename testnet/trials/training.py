@@ -7,7 +7,7 @@ import asyncio
 import tempfile
 from collections.abc import Mapping
 from contextlib import AsyncExitStack, suppress
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 from functools import partial
 from importlib import import_module
 from pathlib import Path
@@ -27,6 +27,7 @@ from compute.export.descriptions import (
     metrics_text,
     refusal_text,
 )
+from compute.export.manifest import with_warnings
 from compute.export.scoring import add_score, score_table
 from compute.fairness.words import describe_gaps, report_round
 from compute.features.document import FeaturesDocument
@@ -184,6 +185,8 @@ class TrainingRun:
         request = self.prepared.request
         if request.out is None:
             found = await prove_model(self.client, self.task, allow_modules=request.code)
+            doubts = self.prepared.planned.content.doubts
+            found = replace(found, manifest=with_warnings(found.manifest, doubts))
         else:
             found = await self._write(self.task, request.out)
         model, names = await found.fetch(self.client), self.follower.names
@@ -219,6 +222,7 @@ class TrainingRun:
             task,
             with_rounds=request.with_rounds,
             allow_modules=request.code,
+            warnings=self.prepared.planned.content.doubts,
         )
         try:
             return await save(folder, may_replace=request.may_replace)

@@ -35,9 +35,10 @@ def told(table, test=None, **wishes):
     return "\n".join(each.text for each in news)
 
 
-def test_a_person_of_several_tables_is_on_one_side_in_all():
+@pytest.mark.parametrize("wishes", [BY_PERSON, TaskWishes()])
+def test_a_person_of_several_tables_is_on_one_side_in_all(wishes):
     tables = visits(0, 60), visits(30, 100).astype(str), visits(10, 40)
-    _, divided = plan_request(TrainingRequest(tables, "pain", BY_PERSON), print)
+    _, divided = plan_request(TrainingRequest(tables, "pain", wishes), print)
     trained, tested = patients_in(*divided.parts), patients_in(divided.test)
     assert (len(trained), len(tested), trained & tested) == (80, 20, set())
 
@@ -65,7 +66,9 @@ def test_a_task_file_holds_back_whole_persons_in_a_new_folder(tmp_path):
 
 def test_the_user_is_told_what_repeated_persons_mean():
     site, test = visits(0, 50), visits(45, 60)
-    assert f"--person {PERSON} prevents it" in told(site)
+    assert "either all learned or all held back" in told(site)
+    assert "both learned and held back" in told(visits(0, 3))
+    assert "shares 5 of" in told(site.drop_duplicates(PERSON), test)
     assert "too good" not in told(site, person=PERSON)
     assert f"shares 5 of its values of '{PERSON}' with table 1" in told(site, test)
     private = told(site, test.drop(columns=PERSON), person=PERSON, epsilon=1)

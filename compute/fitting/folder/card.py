@@ -9,7 +9,7 @@ from typing import Final
 
 from compute.exact.quantize import ONE
 from compute.export.descriptions import counted, figures_of, mean_loss
-from compute.export.manifest import RoundWeights
+from compute.export.manifest import FIRST_TRAINING_VERSION, RoundWeights
 from compute.export.markup import sentence
 from compute.fitting.folder.proof import SavedFit, TrainingProof
 from compute.fitting.formats import FailureCause, LearnerKind
@@ -25,12 +25,12 @@ from compute.studies.reports.blocks import (
 )
 from compute.studies.reports.card import write_card_files
 from compute.studies.reports.table_model import NO_IMPORTANCES, report_model
+from compute.studies.training.doubts import TESTED_FEW, doubt_loss
 from p2p_aios.codec import schema
 from p2p_aios.codec.cid import cid_of, format_cid
 from p2p_aios.types.model import Objective
 from p2p_aios.types.trainings import trail_of
 
-TEST_ROWS_FEW: Final = 100
 _PROOF: Final = (
     "training.json has the options, the recipes and the hash after each part. With the data, “aios "
     "verify model FOLDER --retrain DATA” repeats the training to the bit. If it was bought on a "
@@ -52,7 +52,7 @@ def write_training_card(saved: SavedFit) -> dict[str, str]:
         f"{sentence(model.traits.opening + model.family.title)}, from a training job of AIOS on "
         f"{best.recipe.rows.total:,} rows."
     )
-    warnings = [f"{sentence(weakness)}." for weakness in list_weaknesses(saved)]
+    warnings = [f"{sentence(text).removesuffix('.')}." for text in list_weaknesses(saved)]
     return write_card_files(report, summary, warnings, [_list_hashes(saved.proof)])
 
 
@@ -70,14 +70,22 @@ def compare_scores(saved: SavedFit) -> TextTable:
         f"These scores are from {best.recipe.rows.test:,} held-back test rows, which chose neither "
         f"weights nor settings. The baseline {_describe_baseline(saved)}."
     )
+    if person := saved.proof.options.person:
+        note += f" No value of {person} is both among them and among the other rows."
     return TextTable("Results", ("score", "model", "baseline"), rows, note)
 
 
 def list_weaknesses(saved: SavedFit) -> Iterator[str]:
+    """List the warnings of the card: those about the rows, and then those about the scores."""
     result, rows = saved.result, saved.proof.best.recipe.rows.test
-    if mean_loss(result.test.score) >= mean_loss(result.baseline.score):
+    loss, baseline = mean_loss(result.test.score), mean_loss(result.baseline.score)
+    is_first = saved.version == FIRST_TRAINING_VERSION
+    yield from saved.warnings
+    if not is_first and result.spec.objective is not Objective.CHAT:
+        yield from doubt_loss(loss, baseline, rows, bool(len(saved.model.classes)))
+    elif loss >= baseline:
         yield f"in loss, the model does not beat the baseline, which {_describe_baseline(saved)}"
-    if rows < TEST_ROWS_FEW:
+    if is_first and rows < TESTED_FEW:
         yield f"with only {counted(rows, 'test row')}, the scores are very uncertain"
 
 

@@ -84,6 +84,9 @@ class SavedFit:
     curve: tuple[LossPoint, ...]
     result: FitResult
     model: TrainedModel
+    warnings: tuple[str, ...] = ()
+    version: int = files.TRAINING_VERSION
+    """These two are as in the manifest."""
 
 
 def prove_fit(fit: FinishedFit) -> SavedFit:
@@ -96,7 +99,8 @@ def prove_fit(fit: FinishedFit) -> SavedFit:
         loss = None if trial.validation_loss is None else round(trial.validation_loss * ONE)
         trials.append(TrialProof(planned.recipe, trial.states, loss, trial.failure))
     proof = TrainingProof(options, work.base, work.inputs, tuple(trials))
-    return SavedFit(proof, fit.trials[fit.best].curve, fit.result, fit.model)
+    warnings = files.limit_warnings(fit.plan.doubts)
+    return SavedFit(proof, fit.trials[fit.best].curve, fit.result, fit.model, warnings)
 
 
 def format_proof(proof: TrainingProof) -> bytes:
@@ -114,7 +118,7 @@ def read_fit(folder: Path) -> SavedFit:
     Raises Invalid(`model_folder_damaged`), and as `read_manifest`.
     """
     proof, path = _read_proof(folder / files.TRAINING_FILE), folder / files.LAST_STATE_FILE
-    features = read_folder_features(folder, files.read_manifest(folder))
+    features = read_folder_features(folder, manifest := files.read_manifest(folder))
     if any(trial.recipe.features != features.cid for trial in proof.trials):
         raise damaged(folder / files.FEATURES_FILE, "the training had other features")
     blob = read_hashed(path, proof.best.states[-1])
@@ -129,7 +133,7 @@ def read_fit(folder: Path) -> SavedFit:
         raise damaged(folder / files.TRAINING_FILE, "the last state has another recipe or base")
     if state.result.validation_loss != proof.best.validation_loss:
         raise damaged(folder / files.TRAINING_FILE, "the last state has another validation loss")
-    return SavedFit(proof, state.curve, state.result, model)
+    return SavedFit(proof, state.curve, state.result, model, manifest.warnings, manifest.version)
 
 
 def read_hashed(path: Path, cid: Cid) -> bytes:

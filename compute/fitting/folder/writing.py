@@ -61,8 +61,8 @@ def describe_fit(saved: SavedFit, embedding: EmbeddingRule | None) -> ModelManif
         cid_of(write_parameters(model.parameters)), None, test.score, test.metrics
     )
     return ModelManifest(
-        files.TRAINING_VERSION, NO_CHAIN, record=None, parent=None, task=None, is_finished=True,
+        saved.version, NO_CHAIN, record=None, parent=None, task=None, is_finished=True,
         protection=None, passes=0, model=model.family.spec, features=model.features.cid,
         has_proven_features=True, tensors=model.family.tensors(), best=weights, last=weights,
-        embedding=embedding,
+        embedding=embedding, warnings=saved.warnings,
     )  # fmt: skip

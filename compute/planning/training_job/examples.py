@@ -8,6 +8,8 @@ import numpy as np
 import pyarrow as pa
 
 from compute.exact.quantize import Int32s, Int64s, quantize
+from compute.exact.token_rows import ANSWER, have_flag
+from compute.export.manifest import FIRST_TRAINING_VERSION
 from compute.features.api import (
     ARRAY_COLUMNS_MIN,
     VALUE_MAX,
@@ -17,6 +19,7 @@ from compute.features.api import (
     identify,
     input_columns,
     inputs_of,
+    may_number_persons,
     naming_cell,
     read_labels,
     read_values,
@@ -25,9 +28,7 @@ from compute.features.api import (
 )
 from compute.features.cells import CellUnfit, value_key
 from compute.features.document import (
-    CategoryFeature,
     ClassLabel,
-    DateFeature,
     Feature,
     FeaturesDocument,
     NumberFeature,
@@ -41,18 +42,18 @@ from compute.fitting.learner import PreparedRows
 from compute.fitting.matrices import count_rows_max
 from compute.planning.planner import planner_for
 from compute.planning.reading import rank_by_name
-from compute.planning.split import locating
+from compute.planning.split import PERSONS_MIN, find_person, locating, persons_of
 from compute.planning.steps import fit_sample
 from compute.planning.tables import OnWarning, load_rows, warn_of_reading, warn_of_text
 from compute.planning.training_job.held_back import ROWS_MIN, shuffle_rows
 from compute.planning.wishes import CHATS, TaskWishes, wrong_wish
+from compute.studies.training.doubts import doubt_table, say_repeats
 from compute.studies.training.table import CLASSES_MAX
 from p2p_aios.errors import Invalid
 from p2p_aios.tables.names import column_key, default_name, listed, quoted
 from p2p_aios.tables.reader import LoadedTable
 
 CODED: Final = (LearnerKind.TREES, LearnerKind.LINEAR)
-_JUDGED_CELLS: Final = 1 << 22
 _BLOCK_ROWS: Final = 1024
 
 
@@ -61,12 +62,21 @@ class TrainingExamples:
     kind: LearnerKind
     rows: PreparedRows
     notes: tuple[str, ...]
+    person: str | None
+    doubts: tuple[str, ...]
+    """The warnings for the card."""
 
 
-def prepare_examples(source: Any, options: FitOptions, warn: OnWarning) -> TrainingExamples:
-    """Raises as `plan_training`."""
-    wishes = as_wishes(options)
-    loaded, planner = _read_table(source, options, wishes, warn), planner_for(wishes)
+def prepare_examples(
+    source: Any, options: FitOptions, warn: OnWarning, repeats: int | None = None
+) -> TrainingExamples:
+    """Read and prepare the rows. `repeats` and the errors are those of `plan_training`."""
+    wishes = replace(as_wishes(options), is_legacy=repeats == FIRST_TRAINING_VERSION)
+    whole, planner = _read_table(source, options, wishes, warn), planner_for(wishes)
+    person, doubts = options.person, list[str]()
+    if person is None and repeats is None:
+        person = _choose_person(whole, options, doubts.append)
+    loaded, wishes = _hide_columns(whole, options, person, wishes)
     fitted = fit_sample(loaded, options.label or CHATS, wishes)
     kind = _choose_learner(fitted.document, options)
     if kind in CODED:
@@ -86,11 +96,16 @@ def prepare_examples(source: Any, options: FitOptions, warn: OnWarning) -> Train
         warn(f"{inputs_of(features).unlabelled} are left out: {unlabelled:,}")
     _check_enough(len(labels))
     _check_label(features, table, labels, options)
-    _warn_of_leaks(features, table, warn)
-    shuffled = shuffle_rows(x, labels, isinstance(features.label, ClassLabel), options.seed, warn)
+    doubts += doubt_table(features, table, has_goal=bool(options.goal))
+    persons = _number_persons(whole, person, features) if person else None
+    has_classes = isinstance(features.label, ClassLabel)
+    shuffled = shuffle_rows(x, labels, has_classes, options.seed, doubts.append, persons)
     x, labels = x[shuffled.order], labels[shuffled.order]
     rows = PreparedRows(features, x, labels, shuffled.groups, shuffled.split, documents)
-    return TrainingExamples(kind, rows, tuple(_describe(fitted)))
+    notes = [*_describe(fitted)]
+    if person:
+        notes.append(f"person: {quoted(person)} divides the rows, and is left out (--person)")
+    return TrainingExamples(kind, rows, tuple(notes), person, tuple(doubts))
 
 
 def as_wishes(options: FitOptions) -> TaskWishes:
@@ -98,6 +113,8 @@ def as_wishes(options: FitOptions) -> TaskWishes:
     needed = {column_key(name) for name in (options.label, options.text) if name}
     if needed & {*map(column_key, options.ignore)}:
         raise wrong_wish("ignore", "names the column of --label or --text")
+    if options.person and column_key(options.person) in needed:
+        raise wrong_wish("person", "names the column of --label or --text")
     if options.label and options.text and len(needed) == 1 and not options.base:
         raise wrong_wish("text", "names the label; name the column to read")
     kinds = dict.fromkeys(options.ignore, "ignore")
@@ -128,8 +145,10 @@ def _read_table(
         raise wrong_wish("label", "must name the column that the model predicts")
     loaded = load_rows(source, options.reading, texts=form.texts if form else ())
     ignored = loaded.find(*options.ignore)
-    if options.base:
-        loaded = replace(loaded, table=loaded.table.drop_columns([*{*ignored}]))
+    if options.base:  # They must not become a part of a chat, but one may name the persons.
+        person = column_key(options.person or "")
+        dropped = {n for n in ignored if column_key(n) != person and not may_number_persons(n)}
+        loaded = replace(loaded, table=loaded.table.drop_columns([*dropped]))
     if form:
         loaded = form.gather(loaded, False)
     warn_of_reading(loaded, warn)
@@ -138,6 +157,44 @@ def _read_table(
     names = loaded.table.column_names
     places = sorted(range(len(names)), key=lambda place: rank_by_name(names[place]))
     return replace(loaded, table=loaded.table.select(places))
+
+
+def _choose_person(loaded: LoadedTable, options: FitOptions, warn: OnWarning) -> str | None:
+    """Choose an identifier that repeats, if it has enough values to divide the rows by it."""
+    table, (label,) = loaded.table, loaded.find(options.label or CHATS)
+    used = [label, options.text or ""]
+    if options.base and options.label and not options.text:  # Any other column may be the text.
+        used += (name for name in table.column_names if not may_number_persons(name))
+    if table[label].null_count:
+        table = table.filter(table[label].is_valid())
+    if (repeated := find_person(table, used)) is None:
+        return None
+    name, persons = repeated
+    warn(say_repeats(name, is_kept_together=persons >= PERSONS_MIN))
+    return name if persons >= PERSONS_MIN else None
+
+
+def _hide_columns(
+    loaded: LoadedTable, options: FitOptions, person: str | None, wishes: TaskWishes
+) -> tuple[LoadedTable, TaskWishes]:
+    """Drop the person. A base takes no `kinds`, so what it ignores is dropped too."""
+    hidden = {*map(column_key, options.ignore if options.base else ())}
+    if person:
+        hidden.update(map(column_key, loaded.find(person)))
+    names = enumerate(loaded.table.column_names)
+    table = loaded.table.select([place for place, name in names if column_key(name) not in hidden])
+    kinds = {name: kind for name, kind in wishes.kinds.items() if column_key(name) not in hidden}
+    return replace(loaded, table=table), replace(wishes, kinds=kinds)
+
+
+def _number_persons(loaded: LoadedTable, person: str, features: FeaturesDocument) -> Int64s:
+    """Number the person of each row that has a label."""
+    if isinstance(features.label, ClassLabel | NumberLabel):
+        (cells,) = TableColumns(loaded.table, features).require([features.label.name])
+        is_labelled = read_labels(features.label, cells, features.missing)[1]
+    else:
+        is_labelled = have_flag(inputs_of(features).transform(loaded.table), ANSWER)
+    return persons_of([loaded], person)[0][is_labelled]
 
 
 def _choose_learner(features: FeaturesDocument, options: FitOptions) -> LearnerKind:
@@ -227,24 +284,8 @@ def _check_label(
             raise Invalid("label_unfit", f"the label {name} looks like {identifier.why}; {advice}")
 
 
-def _warn_of_leaks(features: FeaturesDocument, table: pa.Table, warn: OnWarning) -> None:
-    """Judge the columns as a study does, on rows at equal distances."""
-    kinds = NumberFeature | CategoryFeature | DateFeature
-    if not (coded := tuple(own for own in features.features if isinstance(own, kinds))):
-        return
-    from compute.studies.training.shortcuts import find_leaks  # Texts need none of the studies.
-
-    judged, label = replace(features, features=coded), features.label
-    (column,) = TableColumns(table, features).require([label.name])
-    places = np.flatnonzero(read_labels(label, column, features.missing)[1])
-    stride = 1 + len(places) * len(coded) * outputs_of(features)[0] // _JUDGED_CELLS
-    x, labels = _code_rows(judged, table.take(places[::stride]))
-    for text in find_leaks(judged, x.T, labels):
-        warn(text)
-
-
 def _describe(fitted: FittedFeatures) -> Iterator[str]:
-    """The advice of learning tasks is cut off: it names options that a job does not have."""
+    """Say what was chosen. A job has no --kind, and `_choose_person` tells of repeats."""
     document = fitted.document
     if isinstance(document.label, ClassLabel | NumberLabel):
         goal, values = inputs_of(document).describe_label()

@@ -1,6 +1,7 @@
 """Plans the trials of a training: their settings, their parts, and their blobs."""
 
 from contextlib import suppress
+from dataclasses import replace
 from typing import Any, Final
 
 from compute.features.document import NumberLabel, tokens_of
@@ -43,11 +44,17 @@ _DRAWS_MAX: Final = 512
 
 
 def plan_training(
-    source: Any, options: FitOptions, on_step: OnStep = quietly, part_ms: int = PART_MS
+    source: Any,
+    options: FitOptions,
+    on_step: OnStep = quietly,
+    part_ms: int = PART_MS,
+    *,
+    repeats: int | None = None,
 ) -> FitPlan:
     """Plan a training from a path, or from what `as_table` takes.
 
     part_ms: the counted work of a part, which has at least one step. It changes no weight.
+    repeats: the version of the folder whose training this repeats. Its options name its person.
     Raises Invalid: `wish_malformed`, `label_unfit`, `cell_unfit`, `too_few_rows`, `too_many_rows`,
     `training_too_large`, and as `load_table`, `choose_features` and `open_base`.
     """
@@ -57,7 +64,9 @@ def plan_training(
     if options.base and open_base(options.base, on_step, check=check).head:
         warnings.append(HEAD_UNUSED)
     on_step("preparing the rows", 0)
-    examples = prepare_examples(source, options, warnings.append)
+    examples = prepare_examples(source, options, warnings.append, repeats)
+    options = replace(options, person=examples.person)
+    warnings += examples.doubts
     on_step("preparing the rows", 0.7)
     chosen = _choose_trials(examples, options)
     if len(chosen) < options.search:
@@ -72,7 +81,9 @@ def plan_training(
     blobs |= {trial.work.recipe: schema.encode(trial.recipe) for trial in trials}
     on_step("preparing the rows", 1)
     notes = (*examples.notes, *_describe(trials))
-    return FitPlan(options, examples.rows.features, trials, blobs, notes, tuple(warnings))
+    return FitPlan(
+        options, examples.rows.features, trials, blobs, notes, tuple(warnings), examples.doubts
+    )
 
 
 def _check_learns_chats(pretrained: Pretrained) -> None:

@@ -20,6 +20,7 @@ from compute.studies.result import in_quotes
 from compute.studies.training.binning import find_grid
 from compute.studies.training.categories import find_values, limit_values
 from compute.studies.training.counting import RowScope
+from compute.studies.training.doubts import doubt_amount, doubt_classes
 from compute.studies.training.profiles import ColumnProfile, profile_column
 from compute.studies.training.table import CLASSES_MAX, LABEL_MAX
 from p2p_aios.errors import Invalid
@@ -62,7 +63,10 @@ def find_label(
         raise _unfit(name, f"needs two classes with at least {least} each")
     if rare:
         study.warnings.append(f"The rows of classes with fewer than {least} were left out.")
-    return ClassLabel(name, classes), profile, summary
+    label = ClassLabel(name, classes)
+    if study.version > 2:
+        study.warnings.extend(doubt_classes(label, summary.counts(class_key)))
+    return label, profile, summary
 
 
 def scale_label(
@@ -85,7 +89,10 @@ def scale_label(
             "The label has extreme outliers. They can spoil the model and its scores, although "
             f"both clip them at {LABEL_MAX:,} times its scale. Leave them out with --where."
         )
-    return replace(label, center=center, scale=scale)
+    label = replace(label, center=center, scale=scale)
+    if study.version > 2 and goal is None and not column.fractions:
+        study.warnings.extend(doubt_amount(label, *grid.inner_range(least), column.distinct))
+    return label
 
 
 def default_positive(label: FeatureLabel, study: StudyFacts) -> str | None:

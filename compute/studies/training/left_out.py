@@ -27,9 +27,9 @@ from compute.studies.scoring.figures import INTERVAL, METRIC
 from compute.studies.training import linear
 from compute.studies.training.boosting import fit_trees
 from compute.studies.training.comparison import decode_figure, encode_figure
+from compute.studies.training.leaks import count_classes
 from compute.studies.training.scores import HeldScorer, score_settings, table_outputs
 from compute.studies.training.settings import TreeSettings
-from compute.studies.training.shortcuts import count_classes
 from compute.studies.training.summing import Summing, across_sites, answer_all
 from compute.studies.training.table import CodedRows, CodedTable, FittedModels, PooledTable
 from p2p_aios.errors import Invalid

@@ -35,7 +35,10 @@ class OneChunk:
 
 
 def code_own_rows(
-    features: FeaturesDocument, settings: TrainSettings, table: pa.Table
+    features: FeaturesDocument,
+    settings: TrainSettings,
+    table: pa.Table,
+    warn: Callable[[str], None] = lambda _: None,
 ) -> tuple[CodedRows, tuple[int, ...]]:
     """Those with a known label, and the folds to hold back.
 
@@ -59,9 +62,11 @@ def code_own_rows(
         with suppress(Invalid):  # All rows of one site may have the same time.
             time = _answer(profile_column(settings.time, scope), rows)
             rule = replace(rule, latest=_answer(find_latest(time, scope, 1), rows))
+    study = StudyFacts((), (), DisclosureRules(1, 1), b"", len(table), 0, {})
     with suppress(Invalid):  # At home, a fold may be empty.
-        study = StudyFacts((), (), DisclosureRules(1, 1), b"", len(table), 0, {})
         rule, held, _ = _answer(plan_folds(rule, len(table), scope, study), rows)
+    for text in study.warnings:
+        warn(text)
     kinds, site = _answer(find_weights(settings, features, scope), rows), scope.open(rows)
     weights = np.ones(len(site.table))
     if kinds is not None:

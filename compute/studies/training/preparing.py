@@ -36,6 +36,7 @@ from compute.studies.training.binning import join_cells
 from compute.studies.training.categories import SEARCHED_MAX, find_values, summary_of
 from compute.studies.training.choosing import choose_reading, fit_feature
 from compute.studies.training.counting import RowScope, SiteTable, in_portions
+from compute.studies.training.doubts import doubt_features
 from compute.studies.training.folds import FoldRule, code_site, find_latest, plan_folds
 from compute.studies.training.labels import default_positive, find_label, scale_label
 from compute.studies.training.profiles import ColumnProfile, profile_column
@@ -142,7 +143,10 @@ def settle_features(
         positive = default_positive(label, study)
     choices = replace(choices, positive=positive, threshold=settings.threshold)
     terms = choose_terms(TableSummary(summaries), label, choices)
-    return stamp_features(sort_classes(d.FeaturesDocument(1, label, inputs, MISSING, CLIP, *terms)))
+    features = d.FeaturesDocument(1, label, inputs, MISSING, CLIP, *terms)
+    if study.version > 2:
+        study.warnings.extend(doubt_features(features))
+    return stamp_features(sort_classes(features))
 
 
 def choose_goal(

@@ -18,6 +18,7 @@ from compute.studies.scoring import assessing, figures
 from compute.studies.scoring import questions as q
 from compute.studies.scoring.attachment import outline_model
 from compute.studies.scoring.cells import add_parts
+from compute.studies.training.doubts import NO_BETTER
 from compute.studies.training.losses import LOSS_ONE, sum_rounded
 from compute.studies.training.table import CodedTable, FittedModels
 from p2p_aios.errors import require
@@ -63,9 +64,7 @@ def score_held(
     warnings += assessing.decision_warnings(settings, pooled, rules.cell_min)
     for name, _, low, _, chance in tables["metrics"].rows:
         if name in ("auc", "r2") and low is not None and float(low) <= float(chance or 0):
-            warnings.append(
-                "On the held-back rows, the model is not clearly better than a constant."
-            )
+            warnings.append(NO_BETTER)
     if assessing.has_lone_group(holders, parts):
         warnings.append(
             "There are no figures for groups: all held-back rows of a group are at one site, "

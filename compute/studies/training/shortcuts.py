@@ -13,15 +13,21 @@ from typing import Final
 
 import numpy as np
 
-from compute.exact.quantize import ONE, Float64s, Int32s, Int64s
-from compute.exact.tabular import InputColumn, TableGoal
 from compute.features.api import name_columns
-from compute.features.document import ClassLabel, FeaturesDocument
 from compute.studies.algorithm import Asking, StudyFacts
 from compute.studies.result import Figure, StudyResult, in_quotes
 from compute.studies.ring import SumLayout
 from compute.studies.rows import SiteRows
 from compute.studies.training.counting import mix_bits
+from compute.studies.training.doubts import say_leak
+from compute.studies.training.leaks import (
+    CLASS_REST,
+    EVIDENCE_ROWS,
+    NUMBER_REST,
+    LabelTargets,
+    count_classes,
+    estimate_unexplained,
+)
 from compute.studies.training.losses import LOSS_ONE, sum_rounded
 from compute.studies.training.table import CodedTable, PooledTable
 
@@ -31,20 +37,12 @@ DISCLOSED: Final = (
     "From rounded sums, the result warns if one column or the site nearly determines the label. "
     "That names no site, but tells that the sites' labels differ."
 )
-_CLASS_REST, _NUMBER_REST = 0.2, 0.1
-"""A column leaks if it leaves less than this share of the variance within the sites."""
-_EVIDENCE_ROWS: Final = 16
-"""In so few rows, a column can fit the label perfectly by chance."""
 _SITE_SHARE: Final = 0.5
 _LEAK_UNITS, _SITE_UNITS = 64, 8
 """Times the number of sites, they stand for the whole variance. With exact sums, one of three
 sites could solve for the other two's counts of the classes."""
-_LEVELS_MAX: Final = 8
-"""Numbers with so few values are judged as categories."""
 _JUDGED_ROWS: Final = 50_000
 """A larger site judges its columns by a sample."""
-_LABEL_REACH: Final = 3
-"""In units of its scale. Otherwise one outlier could hold all the variance."""
 
 
 def find_shortcuts(
@@ -69,53 +67,23 @@ def judge_shortcuts(
     between, *margins = yield JudgeShortcuts(tuple(means), variance, sites, len(names), prepared)
 
     # For classes, a row counts as in two equal classes, so a rare class needs more rows.
-    evidence = _CLASS_REST / (2 * variance) if count_classes(table) else _NUMBER_REST
-    least = evidence * _EVIDENCE_ROWS / table.rows * _LEAK_UNITS * sites
+    evidence = CLASS_REST / (2 * variance) if count_classes(table) else NUMBER_REST
+    least = evidence * EVIDENCE_ROWS / table.rows * _LEAK_UNITS * sites
     leaks = sorted({name for name, margin in zip(names, margins, strict=True) if margin > least})
     is_confounded = between / (_SITE_UNITS * sites) > _site_threshold(table, sites)
 
-    label = in_quotes(prepared.features.label.name)
-    warnings = [_say_leak(in_quotes(name), label) for name in leaks]
+    label = prepared.features.label.name
+    warnings = [say_leak(name, label) for name in leaks]
     if is_confounded:
-        warnings.append(_say_confounded(label))
+        warnings.append(_say_confounded(in_quotes(label)))
     facts: dict[str, Figure] = {SITE_FACT: int(is_confounded)}
     if has_columns:
         facts[LEAK_FACT] = len(leaks)
     return StudyResult({}, facts, warnings)
 
 
-def find_leaks(features: FeaturesDocument, codes: Int32s, labels: Int64s) -> list[str]:
-    """Warn of the leaking columns of rows that are all here. labels: as in a `Shard`."""
-    if isinstance(features.label, ClassLabel):
-        targets = _Targets(len(features.label.classes), labels, np.ones(len(labels)))
-        allowed, row_variance = _CLASS_REST, 0.5
-    else:
-        values = (labels / ONE).clip(-_LABEL_REACH, _LABEL_REACH)
-        targets = _Targets(1, np.zeros_like(labels), values)
-        allowed, row_variance = _NUMBER_REST, float(values.var())
-    columns = [(own.name, column) for own in features.features for _, column in name_columns(own)]
-    leaks = set()
-    for (name, column), cells in zip(columns, codes, strict=True):
-        rest, by_chance = _unexplained(column, cells, targets)
-        if allowed * by_chance - rest > allowed * row_variance * _EVIDENCE_ROWS:
-            leaks.add(name)
-    return [_say_leak(in_quotes(name), in_quotes(features.label.name)) for name in sorted(leaks)]
-
-
 def has_shortcut(result: StudyResult) -> bool:
     return bool(result.facts.get(LEAK_FACT) or result.facts.get(SITE_FACT))
-
-
-def count_classes(table: PooledTable) -> int:
-    return {TableGoal.BINARY: 2, TableGoal.MULTICLASS: table.outputs}.get(table.goal, 0)
-
-
-def _say_leak(column: str, label: str) -> str:
-    return (
-        f"Column {column} alone nearly gives away the label {label}, by its value or by whether it "
-        "is missing. If it is not known at the time of a prediction, the scores are too good: "
-        "leave it out with --ignore."
-    )
 
 
 def _say_confounded(label: str) -> str:
@@ -152,7 +120,7 @@ class SumTargets:
         return ((1 + max(1, count_classes(self.prepared.table)), 64),)
 
     def measure(self, rows: SiteRows) -> list[int]:
-        targets = _Targets.of(self.prepared.table, self.prepared.read(rows).labels)
+        targets = LabelTargets.of(self.prepared.table, self.prepared.read(rows).labels)
         sums = (targets.values[targets.places == place] for place in range(targets.width))
         return [sum_rounded(np.square(targets.values)), *map(sum_rounded, sums)]
 
@@ -181,62 +149,17 @@ class JudgeShortcuts:
         if not (count := len(coded.labels)):
             return [0] * (1 + self.columns)
         has_classes = count_classes(table) > 0
-        deviations = _Targets.of(table, coded.labels).means() - self.means
+        deviations = LabelTargets.of(table, coded.labels).means() - self.means
         scales = np.maximum(self.means, 1 / table.rows) if has_classes else self.variance
         chi_square = count * math.fsum(np.square(deviations) / scales)
         vector = [chi_square / _largest_chi_square(table, self.sites) * _SITE_UNITS]
 
         stride = math.ceil(count / _JUDGED_ROWS)
         sample = np.flatnonzero(mix_bits(np.arange(count)) % stride == 0)
-        targets = _Targets.of(table, coded.labels[sample])
-        allowed = _CLASS_REST if has_classes else _NUMBER_REST
+        targets = LabelTargets.of(table, coded.labels[sample])
+        allowed = CLASS_REST if has_classes else NUMBER_REST
         for column, codes in zip(table.columns[: self.columns], coded.codes, strict=False):
-            rest, by_chance = _unexplained(column, codes[sample], targets)
+            rest, by_chance = estimate_unexplained(column, codes[sample], targets)
             margin = stride * (allowed * by_chance - rest)
             vector.append(margin / (table.rows * self.variance) * _LEAK_UNITS)
         return [round(value * self.sites) for value in vector]
-
-
-@dataclass(frozen=True, slots=True, eq=False)
-class _Targets:
-    """A sparse matrix of (rows, width), with one value in each row."""
-
-    width: int
-    places: Int64s
-    values: Float64s
-
-    @classmethod
-    def of(cls, table: PooledTable, labels: Float64s) -> "_Targets":
-        if classes := count_classes(table):
-            return cls(classes, labels.astype(np.int64), np.ones(len(labels)))
-        # The root evens out the variance of counts.
-        values = np.sqrt(labels) - 1 if table.goal is TableGoal.POISSON else labels
-        return cls(1, np.zeros(len(labels), np.int64), values.clip(-_LABEL_REACH, _LABEL_REACH))
-
-    def means(self) -> Float64s:
-        return np.bincount(self.places, self.values, self.width) / len(self.values)
-
-    def squared_deviations(self) -> Float64s:
-        means = self.means()
-        squares: Float64s = self.values * (self.values - 2 * means[self.places])
-        return squares + math.fsum(means * means)
-
-
-def _unexplained(column: InputColumn, codes: Int32s, targets: _Targets) -> tuple[float, float]:
-    """Estimate the sum of squares that a column leaves, and what an unrelated one would leave.
-
-    Rows with one value, or without any, are a group. For categories, the rest is that within the
-    groups. For numbers, the differences between neighbouring groups count too (as in von Neumann's
-    successive differences), but for the few jumps that even a perfect column needs.
-    """
-    _, groups, sizes = np.unique(codes, return_inverse=True, return_counts=True)
-    rows, cells = len(codes), groups * targets.width + targets.places
-    sums = np.bincount(cells, targets.values, len(sizes) * targets.width).reshape(len(sizes), -1)
-    means, deviations = sums / sizes[:, None], targets.squared_deviations()
-    within = np.square(targets.values).sum() - (sums * means).sum()
-    if column.categories or len(sizes) <= min(_LEVELS_MAX, rows // 3):
-        return within, deviations.sum() * (rows - len(sizes)) / max(1, rows - 1)
-    weights = sizes[1:] * sizes[:-1] / (sizes[1:] + sizes[:-1])
-    jumps = np.sort(weights * np.square(np.diff(means, axis=0)).sum(axis=1))
-    needed = max(1, int(np.count_nonzero(targets.means())) - 1)
-    return within + jumps[:-needed].sum(), max(0.0, deviations.sum() - needed * deviations.max())

@@ -61,6 +61,10 @@ class FitFlags:
     ignore: Annotated[
         list[str] | None, _option("ignore", "COLUMN", "Neither learn nor send it. Repeatable.")
     ] = None
+    person: Annotated[
+        str | None,
+        _option("person", "COLUMN", "No split parts a person's rows. Default: an id that repeats."),
+    ] = None
     seed: Annotated[int, _option("seed", "N", "For all random choices. Default: 0.")] = 0
     epochs: Annotated[int | None, _option("epochs", "N", "mlp, lora: passes over the rows.")] = None
     batch: Annotated[int | None, _option("batch", "N", "mlp, lora: rows of a step.")] = None
@@ -248,6 +252,7 @@ def _tell_summary(summary: "TrainingSummary") -> None:
         "workers": len(summary.workers),
         "struck": len(summary.struck),
     }
+    del told["warnings"]  # They were printed as notes.
     if not summary.trainings:
         told = dict(takewhile(lambda pair: pair[0] != "trainings", told.items()))
     told.pop("trainings", None)

@@ -97,14 +97,21 @@ def new(
 
     label, wishes = options.parse(label, reading)
     label = choose_label(label, wishes.base)
+    warnings: list[str] = []
+
+    def tell(text: str) -> None:
+        warnings.append(text)
+        warn(text)
+
     written = write_task(
         out, like, label, wishes, test=test, rows=rows, reading=reading.options(),
         contributors=[checked(parse_owner)(site, MemberRole.SITE) for site in named or ()],
-        may_replace=may_replace, on_warning=warn, purpose=purpose, table=site_table,
+        may_replace=may_replace, on_warning=tell, purpose=purpose, table=site_table,
     )  # fmt: skip
     files = list(map(str, written.paths))
     if current().is_json:
-        emit_fields({"file": str(out), "files": files, "choices": list(written.choices)})
+        told = {"choices": list(written.choices), "warnings": warnings}
+        emit_fields({"file": str(out), "files": files, **told})
     else:
         is_private = current().saved.member or ("node" in current().asked and ask(ask_private))
         lines = (line for line in written.choices if not (is_private and "(--budget)" in line))

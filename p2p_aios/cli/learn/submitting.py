@@ -110,7 +110,7 @@ def submit_task(
         _follow(id)
         # There is no place beside a pipe, or beside a link such as /dev/stdin.
         beside = file.parent if file.is_file() and not file.is_symlink() else Path()
-        _save(id, save or beside / f"model-{id.hex()[:8]}", save is not None)
+        _save(id, save or beside / f"model-{id.hex()[:8]}", save is not None, written.warnings)
     elif not signing.no_wait:
         task = ask(lambda client: client.task(id))
         for line in describe_sites(ask(lambda client: list_sites(client, task))):
@@ -237,12 +237,12 @@ def _follow(id: Hash) -> None:
         raise
 
 
-def _save(id: Hash, folder: Path, is_required: bool) -> None:
+def _save(id: Hash, folder: Path, is_required: bool, warnings: tuple[str, ...]) -> None:
     """Save the model of a finished task. A failure is an error only if the user asked for it."""
     from compute.sdk.models import export_model
 
     try:
-        ask(lambda client: export_model(client, id, folder))
+        ask(lambda client: export_model(client, id, folder, warnings=warnings))
     except AiosError as fault:
         warn(f"the model is not saved: {fault.message}. Try `aios model export {id.hex()}` soon")
         if is_required:

@@ -62,7 +62,7 @@ def test_few_different_inputs_are_divided_with_a_warning():
     table = {"deck": ["a", "b", "c"] * 40, "saved": [0, 1] * 60}
     plan = plan_training(table, FitOptions("saved"))
     assert plan.trials[0].recipe.rows.test == 12
-    assert "only 3 different inputs" in plan.warnings[0]
+    assert "12 of 12 test rows equal" in plan.warnings[0]
 
 
 @pytest.mark.parametrize("model", ["trees", "mlp"])

@@ -1,8 +1,9 @@
-"""Looks for the named classes in the user's own files. Real sites need several steps for that."""
+"""Looks for the named classes, and for stray spellings, in the user's own files."""
 
 from compute.features.api import TableColumns
 from compute.features.cells import class_key, read_texts
 from compute.studies.own_tables import OwnStudy
+from compute.studies.training.own_spellings import note_spellings
 from compute.studies.training.settings import TrainSettings
 from compute.studies.training.table import CLASSES_MAX
 from p2p_aios.errors import Invalid
@@ -21,3 +22,4 @@ def check(study: OwnStudy[TrainSettings]) -> None:
         if wrong and len(found) <= CLASSES_MAX:
             why = f"{quoted(settings.label)} has no class {listed(wrong)}"
             raise Invalid("wish_malformed", f"{why}, only {listed(sorted(found))}")
+    note_spellings(study, settings)
