@@ -45,7 +45,7 @@ class ClassifySkill(HeadSkill):
 
     def encode(self, text: str) -> tuple[list[int], bool]:
         """Its tokens, and whether some were cut off. Raises as `TextCoder.encode_texts`."""
-        (tokens,), cut = self.pretrained.coder.encode_texts([text], self.head.tokens)
+        (tokens,), cut = self.coder.encode_texts([text], self.head.tokens, self.reads_names)
         return tokens, bool(cut)
 
     def probabilities(self, texts: Sequence[str]) -> Float64s:

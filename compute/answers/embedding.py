@@ -70,7 +70,7 @@ class EmbedSkill(TransformerSkill):
     def encode(self, text: str, rule: EmbeddingRule) -> tuple[list[int], bool]:
         """Its tokens, and whether some were cut off. Raises as `TextCoder.encode_texts`."""
         context = min(self.pretrained.architecture.context, rule.tokens)
-        (tokens,), cut = self.pretrained.coder.encode_texts([text], context)
+        (tokens,), cut = self.coder.encode_texts([text], context, self.reads_names)
         return tokens, bool(cut)
 
     def vectors(self, sequences: Sequence[list[int]], rule: EmbeddingRule) -> Float32s:

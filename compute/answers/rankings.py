@@ -28,11 +28,11 @@ def rank(inputs: Sequence[Json], outputs: Sequence[Json], top_n: int | None) -> 
 
 def rank_results(receipts: Sequence[AnswerReceipt], top_n: object) -> list[Json]:
     """What these receipts prove. Raises Invalid(`question_malformed`) if they are of no ranking."""
-    query = receipts[0].input.get("query")
+    shared = receipts[0].input | {"document": ""}
     for receipt in receipts:
         has_score = type(receipt.output.get("score")) in (int, float)
         is_scored = receipt.claim.skill is Skill.RERANK and has_score
-        if not is_scored or receipt.input.get("query") != query:
-            raise malformed("the receipts are not the scores for one query")
+        if not is_scored or receipt.input | {"document": ""} != shared:
+            raise malformed("the receipts are not the scores for one query, with the same limits")
     inputs, outputs = [own.input for own in receipts], [own.output for own in receipts]
     return rank(inputs, outputs, read_top(top_n))

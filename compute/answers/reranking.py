@@ -1,6 +1,7 @@
 """How well a document fits a query, by a cross-encoder."""
 
 from collections.abc import Sequence
+from typing import Final
 
 import numpy as np
 
@@ -14,6 +15,7 @@ from compute.answers.skills import (
     check_names,
     malformed,
     parse_object,
+    read_number,
     record,
 )
 from compute.exact.quantize import Float32s
@@ -21,13 +23,21 @@ from compute.exact.transformer.heads import sigmoid
 from compute.pretrained.api import EncodedPair
 from p2p_aios.types.answers import Skill
 
+_TEXTS: Final = {"query": TEXT, "document": TEXT}
+_LIMITS: Final = {
+    "max_tokens_per_doc": COUNT | {"minimum": 1, "maximum": 1 << 31},
+    # A pair has up to four special tokens, and one of each text.
+    "truncate_prompt_tokens": COUNT | {"minimum": 6, "maximum": 1 << 31},
+}
+"""Since version 4: the most tokens of the document (Cohere), and of the whole pair (vLLM)."""
+
 
 class RerankSkill(HeadSkill):
     """A `BatchSkill`. A question has one document, so no score depends on the others."""
 
     skill = Skill.RERANK
     description = "Scores how well a document fits a query. A better one has a higher score."
-    input_schema = arguments_schema({"query": TEXT, "document": TEXT})
+    input_schema = arguments_schema(_TEXTS | _LIMITS, _TEXTS)
     output_schema = record(
         {"score": {"type": "number"}, "input_tokens": COUNT, "is_cut": {"type": "boolean"}},
         ["score", "input_tokens"],
@@ -35,19 +45,35 @@ class RerankSkill(HeadSkill):
 
     def read(self, arguments: Json) -> Json:
         """A document may be blank: a search can find one, and the others still need their ranks."""
-        check_names(arguments, self.input_schema["properties"])
+        check_names(arguments, _TEXTS | _LIMITS if self.version >= 4 else _TEXTS)
         if not isinstance(query := arguments.get("query"), str) or not query.strip():
             raise malformed("`query` must be a text that is not blank", "query")
         if not isinstance(document := arguments.get("document"), str):
             raise malformed("`document` must be a text", "document")
-        return {"query": query, "document": document}
+        limits = {name: read_number(arguments, name, schema) for name, schema in _LIMITS.items()}
+        # One that cuts nothing more is left out, so that older programs can check the receipt.
+        binding = {name: most for name, most in limits.items() if most and most < self.head.tokens}
+        return {"query": query, "document": document, **binding}
+
+    def differs_in_4(self, read: Json, /) -> bool:
+        has_limit = any(name in read for name in _LIMITS)
+        return has_limit or any(self.coder.has_names(read[name]) for name in _TEXTS)
 
     def from_text(self, text: str) -> Json:
         return parse_object(text, "a reranker needs `query` and `document`, so a message to it")
 
-    def encode(self, query: str, document: str) -> EncodedPair:
+    def encode(
+        self,
+        query: str,
+        document: str,
+        max_tokens_per_doc: int | None = None,
+        truncate_prompt_tokens: int | None = None,
+    ) -> EncodedPair:
         """Raises as `TextCoder.encode_pair`."""
-        return self.pretrained.coder.encode_pair(query, document, self.head.tokens)
+        context = truncate_prompt_tokens or self.head.tokens
+        return self.coder.encode_pair(
+            query, document, context, max_tokens_per_doc, self.reads_names
+        )
 
     def scores(self, pairs: Sequence[EncodedPair]) -> Float32s:
         """As `CrossEncoder.predict` of sentence-transformers."""

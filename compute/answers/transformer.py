@@ -32,9 +32,14 @@ class TransformerSkill:
     def coder(self) -> TextCoder:
         return self.pretrained.coder
 
-    def differs_in_4(self, _read: Json, /) -> bool:
+    @property
+    def reads_names(self) -> bool:
+        """Whether `[SEP]` in a text is that token. A fine-tuning has learned it as text."""
+        return self.version >= 4 and self._tuning is None
+
+    def differs_in_4(self, read: Json, /) -> bool:
         """Whether version 3 might give another output for these arguments, or refuse them."""
-        return False
+        return self._tuning is None and "text" in read and self.coder.has_names(read["text"])
 
     def factors(self) -> LoraFactors:
         if self._tuning is None:

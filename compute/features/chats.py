@@ -2,13 +2,14 @@
 
 Each row is read by itself, in the first form whose answer it has. So sites may use different
 forms, and no row decides how another is read. A null is the same as a key that is left out.
-These rules are part of version 2 of the features.
+These rules are part of version 2 of the features, and `is_verbatim` of version 3.
 """
 
 import json
 import unicodedata
 from collections.abc import Iterator, Mapping, Sequence
-from dataclasses import dataclass
+from contextlib import suppress
+from dataclasses import dataclass, replace
 from typing import Any, Final
 
 import pyarrow as pa
@@ -19,7 +20,7 @@ from p2p_aios.errors import Invalid
 from p2p_aios.tables.names import column_key, listed, quoted
 
 Turn = dict[str, Any]
-"""`role`, `content`, and `weight`, which is 0 or 1."""
+"""`role`, `content`, and `weight`, which is 0 or 1. An answer may have `reasoning_content`."""
 
 _FORMS: Final = {
     "messages": (),
@@ -35,6 +36,7 @@ _ROLES: Final = {
     **dict.fromkeys(("assistant", "gpt"), "assistant"),
 }
 _TEXT_PARTS: Final = ("text", "input_text", "output_text")
+_THOUGHTS: Final = ("reasoning_content", "reasoning", "thinking")
 _BLANKS: Final = " \t\r\n\0\u00a0\u2009\u202f\u3000\ufeff\u200b"
 _CHAT_FORM: Final = (
     'this base learns chats, as JSON such as [{"role": "user", "content": "Hello"}, …], or the '
@@ -48,6 +50,8 @@ class ChatColumns:
 
     label: str
     prompt: str | None = None
+    is_verbatim: bool = False
+    """Otherwise, messages are stripped and in NFC, and thoughts beside them are left out."""
 
     @property
     def is_common(self) -> bool:
@@ -97,6 +101,17 @@ class ChatColumns:
 
     def read(self, row: Mapping[str, Any]) -> list[Turn]:
         """row: one of `rows`. Raises Invalid(`chat_malformed`)."""
+        if not self.is_verbatim:
+            row = {key: _tidy(cell) if isinstance(cell, str) else cell for key, cell in row.items()}
+            return [
+                _turn(t["role"], _tidy(t["content"]), t["weight"]) for t in self._read_turns(row)
+            ]
+        turns = self._read_turns(row)
+        for turn in turns:
+            _check_text(turn.get("reasoning_content", ""))
+        return turns
+
+    def _read_turns(self, row: Mapping[str, Any]) -> list[Turn]:
         answer, asked = next(form for form in self.forms.items() if form[0] in row)
         if questions := [row[key] for key in asked if key in row]:
             turns = _read_history(row.get("history", [])) + _read_pair(questions, row[answer])
@@ -108,11 +123,24 @@ class ChatColumns:
             return [_turn("system", row["system"]), *turns]
         return turns
 
+    def needs_verbatim(self, table: pa.Table) -> bool:
+        """Whether some chat has a thought, or would be changed without `is_verbatim`."""
+        from compute.pretrained.api import has_thought  # Other inputs need no tokenizer.
+
+        tidied = replace(self, is_verbatim=False)
+        for row in filter(None, self.rows(table)):
+            with suppress(Invalid):
+                plain = tidied.read(row)
+                if self._read_turns(row) != plain or any(map(has_thought, plain)):
+                    return True
+        return False
+
 
 def chat_columns_of(document: FeaturesDocument) -> ChatColumns | None:
-    """None unless it has chats of version 2."""
-    tokens = tokens_of(document)
-    return ChatColumns(tokens.name, tokens.layout.prompt) if tokens and tokens.layout else None
+    """None unless it has chats of version 2 or later."""
+    if (tokens := tokens_of(document)) is None or tokens.layout is None:
+        return None
+    return ChatColumns(tokens.name, tokens.layout.prompt, bool(tokens.layout.is_verbatim))
 
 
 def parse_chat(cell: Any) -> list[Any]:
@@ -125,7 +153,7 @@ def parse_chat(cell: Any) -> list[Any]:
 def _list_in(cell: Any) -> list[Any] | None:
     """A file without lists, such as CSV, has them as JSON."""
     try:
-        value = json.loads(cell) if isinstance(cell, str) else cell
+        value = json.loads(cell.strip(_BLANKS)) if isinstance(cell, str) else cell
     except (ValueError, RecursionError):
         return None
     return value if isinstance(value, list) else None
@@ -147,7 +175,7 @@ def _read_pair(questions: Sequence[Any], answer: Any) -> list[Turn]:
     if len(questions) == 1 and _has_messages(questions[0]) and _has_messages(answer):
         given = [turn | {"weight": 0} for turn in _read_messages(questions[0])]
         return given + _read_messages(answer)
-    return [_turn("user", "\n".join(map(_tidy_text, questions))), _turn("assistant", answer)]
+    return [_turn("user", "\n".join(map(_check_text, questions))), _turn("assistant", answer)]
 
 
 def _read_history(cell: Any) -> list[Turn]:
@@ -174,7 +202,11 @@ def _read_message(message: Any, number: int) -> Turn:
         if not all(map(_is_text_part, content)):
             raise _malformed(f"all parts of message {number} must be texts")
         content = "\n".join(part["text"] for part in content)  # as the hub joins them
-    return _turn(_ROLES[role], content) | {"weight": int(weight != 0)}
+    turn = _turn(_ROLES[role], content, int(weight != 0))
+    thought = next(filter(None, map(message.get, _THOUGHTS)), None)
+    if thought and turn["role"] == "assistant":
+        turn["reasoning_content"] = thought
+    return turn
 
 
 def _is_text_part(part: Any) -> bool:
@@ -186,18 +218,21 @@ def _either(message: Mapping[str, Any], key: str, other: str) -> Any:
     return message.get(other) if message.get(key) is None else message[key]
 
 
-def _turn(role: str, content: Any) -> Turn:
-    return {"role": role, "content": _tidy_text(content), "weight": 1}
+def _turn(role: str, content: Any, weight: int = 1) -> Turn:
+    return {"role": role, "content": _check_text(content), "weight": weight}
 
 
-def _tidy_text(text: Any) -> str:
-    """As the reader of tables gives a cell, so that the form of a chat changes no token."""
+def _check_text(text: Any) -> str:
     if not isinstance(text, str):
         raise _malformed(f"a text is needed, not {type(text).__name__}")
     try:
         text.encode()
     except UnicodeError:
         raise _malformed("the text is not UTF-8") from None
+    return text
+
+
+def _tidy(text: str) -> str:
     return unicodedata.normalize("NFC", text.strip(_BLANKS))
 
 

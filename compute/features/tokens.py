@@ -1,6 +1,7 @@
 """Turns a column of texts or chats into rows of tokens (`compute.exact.token_rows`)."""
 
 from collections.abc import Iterator
+from contextlib import suppress
 from typing import TYPE_CHECKING, Any, Final
 
 import numpy as np
@@ -43,6 +44,11 @@ class TextInputs(ColumnInputs):
         head = find_base(self.feature.base).head
         return [f"the fine-tuning replaces the base's own head {head!r}"] if head else []
 
+    def describe_changes(self, table: pa.Table) -> list[str]:
+        (column,) = TableColumns(table, self.document).require([self.feature.name])
+        with naming_cell(self.feature.name):
+            return self.find_coder().describe_names(read_texts(column).texts)
+
     def fill(self, x: Float32s, table: pa.Table, first_row: int) -> None:
         (column,) = TableColumns(table, self.document).require([self.feature.name])
         coder, length = self.find_coder(), self.feature.length
@@ -74,6 +80,20 @@ class ChatInputs(TextInputs):
             for fault in self.fill_chats(x, self.cells_of(table)):
                 raise fault
 
+    def describe_changes(self, table: pa.Table) -> list[str]:
+        if (chats := self.chats) is None:
+            return []
+        coder, notes = self.find_coder(), set[str]()
+        if not chats.is_verbatim and chats.needs_verbatim(table):
+            return [
+                "these features strip messages and read no thoughts, which changes some chats; "
+                "a new training keeps both, if its sample has such a chat"
+            ]
+        for row in filter(None, chats.rows(table)):
+            with suppress(Invalid):  # `fill_chats` tells of it.
+                notes.update(coder.describe_changes(chats.read(row)))
+        return sorted(notes)
+
     def cells_of(self, table: pa.Table) -> list[Any]:
         """What each row has of its chat, or None."""
         if self.chats:
@@ -84,12 +104,14 @@ class ChatInputs(TextInputs):
         """Gives the fault of each cell that is no chat. Raises as `check_template`."""
         coder, chats = self.find_coder(), self.chats
         coder.check_template()
+        is_verbatim = chats is not None and chats.is_verbatim
         for row, cell in enumerate(cells):
             try:
                 if cell is not None:
                     chat = chats.read(cell) if chats else parse_chat(cell)
                     unlearned = {n for n, turn in enumerate(chat) if chats and not turn["weight"]}
-                    write_token_row(x[row], *coder.encode_example(chat, x.shape[1], unlearned))
+                    example = coder.encode_example(chat, x.shape[1], unlearned, is_verbatim)
+                    write_token_row(x[row], *example)
             except Invalid as fault:  # also of the template: one chat must not stop a contributor
                 yield CellUnfit(row, fault.message)
 

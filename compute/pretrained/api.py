@@ -15,9 +15,11 @@ from compute.pretrained.call_syntax import CallSyntax
 from compute.pretrained.config import PREPROCESSOR, read_settings, write_config
 from compute.pretrained.embedding import embedding_rule
 from compute.pretrained.files import CheckModel, Pretrained, open_pretrained
+from compute.pretrained.heads import CROSS_ENCODER
 from compute.pretrained.pairs import EncodedPair
 from compute.pretrained.template import ChatMessage
 from compute.pretrained.text import ROLES, TextCoder
+from compute.pretrained.thoughts import has_thought
 from compute.pretrained.uses import (
     HEAD_UNUSED,
     check_chats,

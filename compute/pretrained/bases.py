@@ -10,7 +10,7 @@ from typing import Final
 from compute.pretrained.files import CheckModel, Pretrained, open_pretrained
 from compute.pretrained.text import TextCoder
 from p2p_aios.errors import Invalid
-from p2p_aios.types.pretrained import AcceptedBases, AllowedBases, PretrainedBase
+from p2p_aios.types.pretrained import BASES_MAX, AcceptedBases, AllowedBases, PretrainedBase
 
 OnStep = Callable[[str, float], None]
 """Gets the name of a step, and which share of it is done."""
@@ -43,7 +43,10 @@ def open_base(
 
 def accept_bases(allowed: AllowedBases, on_progress: OnStep = quietly) -> AcceptedBases:
     """Open the models that an operator names. Raises as `open_pretrained`."""
-    ids = {open_base(name, on_progress).base.id for name in allowed.models}
+    opened = [open_base(name, on_progress) for name in allowed.models]
+    ids = {one.base.id for one in opened}
+    former = sorted({one.former.base.id for one in opened} - ids)
+    ids.update(former[: max(0, BASES_MAX - len(ids))])
     owners = allowed.owners
     return AcceptedBases(tuple(sorted(ids)), owners, allowed.parameters_max if owners else 0)
 
@@ -51,7 +54,7 @@ def accept_bases(allowed: AllowedBases, on_progress: OnStep = quietly) -> Accept
 def named_bases(ids: Iterable[bytes]) -> tuple[PretrainedBase, ...]:
     """Those of these models that this process has opened by a name of Hugging Face."""
     # Without the lock, which a download may hold for minutes.
-    bases = [one.base for one in _BY_NAME.copy().values()]
+    bases = [own.base for one in _BY_NAME.copy().values() for own in (one, one.former)]
     named: dict[bytes, PretrainedBase] = {base.id: base for base in bases if base.name}
     return tuple(named[id] for id in sorted(ids) if id in named)
 
@@ -63,7 +66,7 @@ def find_base(
 
     Raises Invalid: `base_not_allowed`, `base_missing`, `base_differs`, and as `open_pretrained`.
     """
-    if allowed is not None and not accept_bases(allowed).covers(wanted):
+    if allowed is not None and not _is_allowed(wanted, allowed):
         raise Invalid("base_not_allowed", f"nobody has allowed {wanted.title} on this machine")
     folders = os.environ.get(FOLDERS_VARIABLE, "").split(os.pathsep)
     pretrained = find_opened(wanted, folders if allowed is None else (), on_progress)
@@ -78,6 +81,7 @@ def find_base(
             f"this model needs a folder with the pretrained model whose id is {wanted.id.hex()}; "
             f"set {FOLDERS_VARIABLE} to it",
         )
+    pretrained = pretrained.with_id(wanted.id) or pretrained
     if (pretrained.base.id, pretrained.base.parameters) != (wanted.id, wanted.parameters):
         raise Invalid("base_differs", f"{wanted.title} has other files than the task names")
     return pretrained
@@ -95,12 +99,18 @@ def find_opened(
     if present := [one for one in _opened(wanted) if one.folder.is_dir()]:
         return present[0]
     named = (open_base(folder, on_progress) for folder in folders if _is_model(folder))
-    return next((one for one in named if one.base.id == wanted.id), None)
+    return next((own for one in named if (own := one.with_id(wanted.id))), None)
+
+
+def _is_allowed(wanted: PretrainedBase, allowed: AllowedBases) -> bool:
+    """Also by a former id for which the statement to the chain has no room."""
+    named = (open_base(name).with_id(wanted.id) for name in allowed.models)
+    return accept_bases(allowed).covers(wanted) or any(named)
 
 
 def _opened(wanted: PretrainedBase) -> list[Pretrained]:
     with _TURN:
-        return [one for one in _BY_NAME.values() if one.base.id == wanted.id]
+        return [own for one in _BY_NAME.values() if (own := one.with_id(wanted.id))]
 
 
 def _is_model(folder: str) -> bool:

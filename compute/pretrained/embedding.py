@@ -72,13 +72,9 @@ def check_cross_encoder(pretrained: Pretrained) -> None:
         whole = read_settings(fetch("config_sentence_transformers.json"))
         settings = read_settings(fetch("sentence_bert_config.json"))
         _check_texts_stay(pretrained, whole, settings)
-        if (activation := whole.get("activation_fn")) and is_sigmoid(
-            activation
-        ) != head.has_sigmoid:
-            raise unsupported(
-                "config.json does not name its activation; in a copy, add "
-                f'"sentence_transformers": {{"activation_fn": "{activation}"}}'
-            )
+        activation = whole.get("activation_fn")
+        if activation and is_sigmoid(activation) != head.has_sigmoid:
+            raise unsupported("its id does not cover its activation; open the model again")
         tokens = _read_processing(settings) or _read_length(pretrained, fetch, settings)
         if min(tokens, pretrained.architecture.context) != head.tokens:
             raise unsupported(f"it cuts a pair to {tokens} tokens, but not by model_max_length")

@@ -6,7 +6,7 @@ import re
 from collections.abc import Callable, Iterator, Mapping
 from contextlib import AbstractContextManager, contextmanager, suppress
 from dataclasses import dataclass, field, replace
-from functools import partial
+from functools import cached_property, partial
 from pathlib import Path
 from typing import TYPE_CHECKING, Any, Final, TypeVar
 
@@ -26,9 +26,16 @@ from compute.pretrained.config import (
     read_config,
     read_preprocessor,
     read_settings,
+    read_text,
 )
-from compute.pretrained.heads import PretrainedHead, read_head
-from compute.pretrained.text import TOKENIZER, TextCoder
+from compute.pretrained.heads import (
+    CROSS_ENCODER,
+    PretrainedHead,
+    changes_activation,
+    has_one_output,
+    read_head,
+)
+from compute.pretrained.text import TEMPLATE, TOKENIZER, TOOL_TEMPLATE, TextCoder
 from compute.pretrained.weights import head_among, open_tensors, tensor_names
 from compute.pretrained.wordpiece import VOCABULARY, is_wordpiece
 from p2p_aios.documents import FileMalformed, parse_json
@@ -50,7 +57,7 @@ HEADER_BYTES_MAX: Final = 1 << 18
 _OPTIONAL: Final = (
     "tokenizer_config.json",
     "special_tokens_map.json",
-    "chat_template.jinja",
+    TEMPLATE,
     "generation_config.json",
 )
 _WEIGHTS: Final = "model.safetensors"
@@ -58,7 +65,7 @@ _INDEX: Final = "model.safetensors.index.json"
 _SHARD: Final = re.compile(r"\w[\w.-]{0,100}\.safetensors", re.ASCII)
 
 
-@dataclass(frozen=True, slots=True, eq=False)
+@dataclass(frozen=True, eq=False)
 class Pretrained:
     """What only a model for texts has, or only one for images, raises `pretrained_misfit`."""
 
@@ -77,6 +84,21 @@ class Pretrained:
     """Of a model for images. Each use of its `architecture` or `coder` raises."""
     tensors: tuple[str, ...] = field(default=(), repr=False, compare=False)
     """Their names, which can be known before the weights are there. Empty: ask the weights."""
+    first_coder: TextCoder | None = field(default=None, repr=False)
+    """By version 1 of the settings. None if that reads the whole model in the same way."""
+
+    @cached_property
+    def former(self) -> "Pretrained":
+        """The model as AIOS 0.13 reads it. If that ignores a setting, it has another id."""
+        if self.first_coder is None:
+            return self
+        added = (TOOL_TEMPLATE, CROSS_ENCODER)
+        hashes = {name: digest for name, digest in self.hashes.items() if name not in added}
+        return replace(self, hashes=hashes, coder=self.first_coder, first_coder=None)
+
+    def with_id(self, id: bytes) -> "Pretrained | None":
+        """The reading of these files that has this id, if there is one."""
+        return next((own for own in (self, self.former) if own.id == id.hex()), None)
 
     @property
     def takes_images(self) -> bool:
@@ -96,6 +118,8 @@ class Pretrained:
     def id(self) -> str:
         """The SHA-256 of what `sha256sum` prints for the files. Their place does not count."""
         listing = "".join(f"{digest}  {name}\n" for name, digest in self.hashes.items())
+        if self.first_coder is not None:
+            listing += "settings 2\n"
         return hashlib.sha256(listing.encode()).hexdigest()
 
     @property
@@ -143,7 +167,9 @@ class Pretrained:
         if self.head is None:
             raise Invalid("pretrained_misfit", "this model has no head for texts")
         config, tokenizer = self.settings("config.json"), self.settings("tokenizer_config.json")
-        return read_head(self.head, config, tokenizer, self.architecture)
+        return read_head(
+            self.head, config, tokenizer, self.architecture, self.settings(CROSS_ENCODER)
+        )
 
     def check_headless(self) -> None:
         """Raises Invalid(`pretrained_unsupported`): without its head, it would be another model."""
@@ -272,8 +298,28 @@ def _read(folder: Path, fetch: FindFile, parameters_max: int | None) -> Pretrain
             images = read_preprocessor(preprocessor, architecture)
             return Pretrained(folder, None, lacking, _hash_files(files), lacking, images=images)
         files |= _fetch_tokenizer(fetch, settings)
-        coder = TextCoder(files, architecture.vocabulary)
-    return Pretrained(folder, None, architecture, _hash_files(files), coder)
+        added = _fetch_added(fetch, files, settings)
+        coder = TextCoder(files | added, architecture.vocabulary)
+        is_same = coder.is_as_first and not added
+        first = None if is_same else TextCoder(files, architecture.vocabulary, version=1)
+    return Pretrained(
+        folder, None, architecture, _hash_files(files | added), coder, first_coder=first
+    )
+
+
+def _fetch_added(
+    fetch: FindFile, files: Mapping[str, Path], config: Mapping[str, Any]
+) -> dict[str, Path]:
+    """The files that count since version 2 of the settings, if they have an effect."""
+    added = {}
+    # A model that opened without them still does, also offline. Its id then shows their lack.
+    with suppress(Unavailable, Invalid):
+        if TEMPLATE in files and (path := fetch(TOOL_TEMPLATE)) and read_text(path):
+            added[TOOL_TEMPLATE] = path
+        path = fetch(CROSS_ENCODER) if has_one_output(config) and fetch("modules.json") else None
+        if path and changes_activation(config, read_settings(path)):
+            added[CROSS_ENCODER] = path
+    return added
 
 
 def _add_weights(

@@ -12,6 +12,7 @@ from compute.exact.transformer.heads import HeadLayout
 from compute.pretrained.config import malformed
 from compute.pretrained.template import is_text
 
+CROSS_ENCODER: Final = "config_sentence_transformers.json"
 CLASSES_MAX: Final = 4096
 CLASS_CHARS_MAX: Final = 256
 _ROBERTA: Final = HeadLayout("classifier.dense", "classifier.out_proj")
@@ -48,9 +49,10 @@ class PretrainedHead:
 
 
 def read_head(
-    tensor: str, config: Settings, tokenizer: Settings, sizes: Architecture
+    tensor: str, config: Settings, tokenizer: Settings, sizes: Architecture, saved: Settings
 ) -> PretrainedHead:
     """tensor: one of the head. config, tokenizer: config.json and tokenizer_config.json.
+    saved: the settings in `CROSS_ENCODER`.
 
     Raises Invalid: `pretrained_unsupported`, `pretrained_malformed`.
     """
@@ -60,7 +62,10 @@ def read_head(
             f"it has a head ({tensor}) of {named[:60] or 'no named class'}, and only the heads of "
             "an encoder's …ForSequenceClassification run"
         )
-    classes, activation = _read_classes(config), _named_activation(config)
+    classes, activation = (
+        _read_classes(config),
+        saved.get("activation_fn") or _named_activation(config),
+    )
     problem = config.get("problem_type") or "single_label_classification"
     is_cross_encoder = len(classes) == 1 and activation is not None
     if problem != "single_label_classification" and not is_cross_encoder:
@@ -71,6 +76,19 @@ def read_head(
     has_types = sizes.token_types > 1 and _gives_types(config, tokenizer)
     tokens = read_length(tokenizer, sizes.context)
     return PretrainedHead(layout, classes, tokens, has_sigmoid, has_types)
+
+
+def has_one_output(config: Settings) -> bool:
+    """Whether config.json could be that of a cross-encoder."""
+    names = config.get("id2label")
+    count = len(names) if isinstance(names, dict) else config.get("num_labels")
+    return count == 1 and class_named_in(config).endswith("ForSequenceClassification")
+
+
+def changes_activation(config: Settings, saved: Settings) -> bool:
+    """Whether the settings in `CROSS_ENCODER` give other scores than config.json alone."""
+    other = _SIGMOID if _named_activation(config) in _IDENTITY else _IDENTITY
+    return saved.get("activation_fn") in other
 
 
 def class_named_in(config: Settings) -> str:

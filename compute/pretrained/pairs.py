@@ -2,7 +2,7 @@
 
 from dataclasses import dataclass
 
-from tokenizers import Tokenizer
+from tokenizers import Encoding, Tokenizer
 
 
 @dataclass(frozen=True, slots=True)
@@ -13,18 +13,26 @@ class EncodedPair:
     is_cut: bool
 
 
-def join_pair(tokenizer: Tokenizer, first: str, second: str, context: int) -> EncodedPair:
-    """Cuts as `truncation="longest_first"` does in transformers."""
+def join_pair(
+    tokenizer: Tokenizer, first: str, second: str, context: int, second_max: int | None
+) -> EncodedPair:
+    """Cuts as `truncation="longest_first"` does in transformers, after `second_max`."""
     room = max(0, context - tokenizer.num_special_tokens_to_add(True))
     encodings = [tokenizer.encode(text, add_special_tokens=False) for text in (first, second)]
-    is_cut = sum(map(len, encodings)) > room
-    if is_cut:
+    whole = sum(map(len, encodings))
+    if second_max is not None:
+        _cut(encodings[1], second_max)
+    if sum(map(len, encodings)) > room:
         shorter, longer = sorted(encodings, key=len)
         kept = min(len(shorter), room // 2)
-        for encoding, length in ((shorter, kept), (longer, room - kept)):
-            # The library keeps the pieces of the last cut, and joins each with each of the other
-            # text. After two cuts, that is only one token.
-            encoding.truncate(length + 1)
-            encoding.truncate(length)
+        _cut(shorter, kept)
+        _cut(longer, room - kept)
     joined = tokenizer.post_process(encodings[0], encodings[1])
-    return EncodedPair(joined.ids, joined.type_ids, is_cut)
+    return EncodedPair(joined.ids, joined.type_ids, sum(map(len, encodings)) < whole)
+
+
+def _cut(encoding: Encoding, length: int) -> None:
+    # The library keeps the pieces of the last cut, and joins each with each of the other text.
+    # After two cuts, that is only one token.
+    encoding.truncate(length + 1)
+    encoding.truncate(length)

@@ -32,6 +32,8 @@ class ChatTemplate:
     """Of special tokens, by their role, such as `bos_token`."""
     skips_thinking: bool = False
     """Whether a template that has the switch `enable_thinking` is told to turn it off."""
+    tool_source: str = ""
+    """The template named `tool_use`, which writes the chats that have tools or calls."""
 
     def check(self) -> None:
         """Raises Invalid(`chat_template_missing`)."""
@@ -62,17 +64,18 @@ class ChatTemplate:
             globals={**self.names, "raise_exception": _refuse, "tools": None, "documents": None},
         )
         values: dict[str, Any] = {"messages": messages, "add_generation_prompt": is_open}
-        if tools:
-            values["tools"] = tools
+        source = self.source
+        if tools or (self.tool_source and any("tool_calls" in own for own in messages)):
+            source, values["tools"] = self.tool_source or source, tools
         if self.skips_thinking:
             values["enable_thinking"] = False
         try:
             try:
-                text = environment.render_str(self.source, **values)
+                text = environment.render_str(source, **values)
             except minijinja.TemplateError:
                 # Only now: receipts depend on the text that a template gives without these two.
                 environment.add_test("iterable", lambda value: isinstance(value, Iterable))
-                text = environment.render_str(self.source, strftime_now=_format_today, **values)
+                text = environment.render_str(source, strftime_now=_format_today, **values)
         except minijinja.TemplateError as fault:
             raise malformed(f"its chat template fails: {fault.kind}") from None
         except (TypeError, LookupError, ValueError):  # of a call that it has made
@@ -84,22 +87,32 @@ class ChatTemplate:
 
 def read_template(file: Path | None, settings: Mapping[str, Any]) -> ChatTemplate:
     """From its own file, or else from the settings of the tokenizer."""
+    return ChatTemplate(read_source(file, settings, "default"), read_token_names(settings))
+
+
+def read_source(file: Path | None, settings: Mapping[str, Any], name: str) -> str:
+    """The template in this file, or else the one with this name. Empty if there is none."""
     source = settings.get("chat_template") if file is None else read_text(file)
     if isinstance(source, list):
         named = (entry for entry in source if isinstance(entry, dict))
-        source = next((one.get("template") for one in named if one.get("name") == "default"), None)
+        source = next((one.get("template") for one in named if one.get("name") == name), None)
+    elif file is None and name != "default":
+        return ""
     # Jinja reads every line end as a line feed.
     source = re.sub(r"\r\n?", "\n", str(source) if is_text(source) else "")
-    source = _GENERATION.sub(
+    return _GENERATION.sub(
         lambda tag: f"{tag[1]}{'endif' if tag[2] else 'if true'}{tag[3]}", source
     )
-    # Older files describe a token by an object.
+
+
+def read_token_names(settings: Mapping[str, Any]) -> dict[str, str]:
+    """The special tokens by their roles. Older files describe a token by an object."""
     names = {
         key: value.get("content") if isinstance(value, dict) else value
         for key, value in settings.items()
         if key.endswith("_token") and key.isascii()
     }
-    return ChatTemplate(source, {key: str(name) for key, name in names.items() if is_text(name)})
+    return {key: str(name) for key, name in names.items() if is_text(name)}
 
 
 def is_text(value: object) -> bool:

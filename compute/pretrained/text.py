@@ -1,8 +1,8 @@
 """From texts and chats to tokens, and back.
 
-The name of a special token in a text, such as `[SEP]` or `<|im_end|>`, stays text. So a message
-cannot bring the tokens that begin one of another role. Only the prompt of a completion, which has
-no roles, may name special tokens.
+The name of a special token in a message, such as `<|im_end|>`, stays text. So a message cannot
+bring the tokens that begin one of another role. The prompt of a completion has no roles, and may
+name special tokens. The text of an encoder may do so with `reads_names`.
 """
 
 import re
@@ -15,18 +15,28 @@ from itertools import takewhile
 from pathlib import Path
 from typing import Any, Final
 
-from tokenizers import Regex, Tokenizer, models, normalizers, pre_tokenizers
+from tokenizers import Regex, Tokenizer, models, pre_tokenizers
 
 from compute.exact.transformer.architecture import ENCODER_VARIANTS
 from compute.pretrained.call_syntax import CallSyntax, find_call_syntax
-from compute.pretrained.config import malformed, read_settings, read_text
+from compute.pretrained.config import DECODER_FAMILIES, malformed, read_settings, read_text
 from compute.pretrained.pairs import EncodedPair, join_pair
-from compute.pretrained.template import ChatMessage, is_text, read_template
+from compute.pretrained.template import (
+    ChatMessage,
+    ChatTemplate,
+    is_text,
+    read_source,
+    read_template,
+)
+from compute.pretrained.thoughts import THOUGHT, THOUGHT_TAG, describe_dropped, has_thought
+from compute.pretrained.tokenizer_settings import apply_settings
 from compute.pretrained.wordpiece import VOCABULARY, read_wordpiece
 from p2p_aios.errors import Invalid
 
 ROLES: Final = ("system", "user", "assistant")
 TOKENIZER: Final = "tokenizer.json"
+TEMPLATE: Final = "chat_template.jinja"
+TOOL_TEMPLATE: Final = "additional_chat_templates/tool_use.jinja"
 TOKENIZER_BYTES_MAX: Final = 64 << 20
 TEXT_CHARS_MAX: Final = 1 << 20
 """Of one text, or of one chat. It is far more than any context holds."""
@@ -37,20 +47,20 @@ _BYTE_OF: Final = {chr(byte): byte for byte in _VISIBLE} | {
     chr(256 + place): byte for place, byte in enumerate(sorted({*range(256)} - {*_VISIBLE}))
 }
 """A byte-level vocabulary writes each byte as a visible character."""
+_NAMES_NOTE: Final = (
+    "some texts have the name of a special token of the model; it is read as plain text here, "
+    "but transformers reads it as that token"
+)
 _NEVER_THINKING: Final = ("qwen3",)
 """Types of models that answer at once in every chat. Others keep their default in plain chats,
 because receipts of AIOS 0.13 depend on it."""
-_BERT_SETTINGS: Final = {
-    "do_lower_case": "lowercase",
-    "strip_accents": "strip_accents",
-    "tokenize_chinese_chars": "handle_chinese_chars",
-}
 
 
 class TextCoder:
     """The tokenizer and the chat template of a model. All raise Invalid(`pretrained_malformed`)."""
 
-    def __init__(self, files: Mapping[str, Path], vocabulary: int) -> None:
+    def __init__(self, files: Mapping[str, Path], vocabulary: int, version: int = 2) -> None:
+        """Read the files by this version of `tokenizer_settings`."""
         settings = read_settings(files.get("tokenizer_config.json"))
         if "added_tokens_decoder" not in settings:
             settings |= read_settings(files.get("special_tokens_map.json"))
@@ -58,15 +68,25 @@ class TextCoder:
             definition = read_text(files[TOKENIZER], TOKENIZER_BYTES_MAX)
         else:
             definition = read_wordpiece(files[VOCABULARY], settings)
-        model_type = read_settings(files.get("config.json")).get("model_type")
+        config = read_settings(files.get("config.json"))
+        model_type = config.get("model_type")
+        self._template = first = read_template(files.get(TEMPLATE), settings)
+        self._splits_names = settings.get("split_special_tokens") is True
+        self._splits_prompts = False
+        if version > 1:
+            if isinstance(extra := settings.get("extra_special_tokens"), dict):
+                settings |= extra
+            self._template = _read_templates(files, settings)
+            self._splits_prompts = self._splits_names and model_type in DECODER_FAMILIES
         with _tokenizing():
             self._tokenizer = Tokenizer.from_str(definition)
-            _configure(self._tokenizer, settings)
+            is_new = apply_settings(self._tokenizer, settings, config, vocabulary, version)
             if model_type in ENCODER_VARIANTS:  # Others keep the tokens that AIOS 0.13 gave them.
                 _split_special_names(self._tokenizer)
         if max(self._tokenizer.get_vocab().values(), default=vocabulary) >= vocabulary:
             raise malformed(f"{TOKENIZER} does not fit the model's {vocabulary} tokens")
-        self._template = read_template(files.get("chat_template.jinja"), settings)
+        self.is_as_first = not (is_new or self._splits_prompts) and self._template == first
+        """Whether version 1 gives the same tokens."""
         self._direct_template = replace(self._template, skips_thinking=True)
         if model_type in _NEVER_THINKING:
             self._template = self._direct_template
@@ -75,12 +95,14 @@ class TextCoder:
         """The tokens that no message can bring, by their names."""
         names = "|".join(map(re.escape, sorted(self.marks, key=len, reverse=True))) or "(?!)"
         self._name = re.compile(f"({names})")
-        self._first_of_name = re.compile(f"(?=(?:{names})).", re.DOTALL)
+        self._first_of_name = re.compile(f"(?=({names})).", re.DOTALL)
         self._turn = threading.Lock()
         self.stops = self._stops(files)
         """The tokens that end an answer."""
 
-    def encode_texts(self, texts: Iterable[str], context: int) -> tuple[list[list[int]], int]:
+    def encode_texts(
+        self, texts: Iterable[str], context: int, reads_names: bool = False
+    ) -> tuple[list[list[int]], int]:
         """The tokens of each text, and how many texts were cut to fit the context.
 
         Raises Invalid(`text_malformed`).
@@ -90,7 +112,7 @@ class TextCoder:
         for text in texts:
             _check_text(text)
             with self._turn, _tokenizing():
-                tokenizer.encode_special_tokens = True
+                tokenizer.encode_special_tokens = self._splits_names or not reads_names
                 room = max(0, context - tokenizer.num_special_tokens_to_add(False))
                 encoding = tokenizer.encode(text, add_special_tokens=False)
                 cut += len(encoding) > room
@@ -98,19 +120,57 @@ class TextCoder:
                 sequences.append(tokenizer.post_process(encoding).ids)
         return sequences, cut
 
-    def encode_pair(self, first: str, second: str, context: int) -> EncodedPair:
+    def encode_pair(
+        self,
+        first: str,
+        second: str,
+        context: int,
+        second_max: int | None = None,
+        reads_names: bool = False,
+    ) -> EncodedPair:
         """Two texts as one sequence. Raises Invalid(`text_malformed`)."""
         _check_text(first)
         _check_text(second)
         with self._turn, _tokenizing():
-            self._tokenizer.encode_special_tokens = True
-            return join_pair(self._tokenizer, first, second, context)
+            self._tokenizer.encode_special_tokens = self._splits_names or not reads_names
+            return join_pair(self._tokenizer, first, second, context, second_max)
+
+    def has_names(self, text: str) -> bool:
+        """Whether `reads_names` can change the tokens of this text."""
+        if self._splits_names or not is_text(text):
+            return False
+        normalizer = self._tokenizer.normalizer
+        if self._normalized_names:
+            with _tokenizing():
+                plain = normalizer.normalize_str(text)
+            if any(name in plain for name in self._normalized_names):
+                return True
+        return self._name.search(text) is not None
+
+    @cached_property
+    def _normalized_names(self) -> list[str]:
+        """Of the special tokens that are also found in another spelling, such as `[sep]`."""
+        if (normalizer := self._tokenizer.normalizer) is None:
+            return []
+        added = self._tokenizer.get_added_tokens_decoder().values()
+        return [normalizer.normalize_str(t.content) for t in added if t.special and t.normalized]
+
+    def describe_names(self, texts: Iterable[str]) -> list[str]:
+        """A note for texts that are read without `reads_names`, if that matters."""
+        return [_NAMES_NOTE] if any(map(self.has_names, texts)) else []
+
+    def describe_changes(self, messages: Sequence[ChatMessage]) -> list[str]:
+        """Say what of a chat is not learned as it is written. Raises as `encode_chat`."""
+        _check_chat(messages)
+        kept = [self._protect(message, keeps_thoughts=True) for message in messages]
+        is_broken = any(_BREAK in text for message in kept for text in message.values())
+        return [*describe_dropped(self._template, kept), *([_NAMES_NOTE] if is_broken else [])]
 
     def encode_prompt(self, text: str) -> list[int]:
         """The tokens that transformers gives. Raises Invalid(`text_malformed`)."""
         _check_text(text)
         with self._turn, _tokenizing():
-            self._tokenizer.encode_special_tokens = False
+            self._tokenizer.encode_special_tokens = self._splits_prompts
             return list(self._tokenizer.encode(text).ids)
 
     def check_template(self) -> None:
@@ -123,7 +183,7 @@ class TextCoder:
         Raises Invalid: `text_malformed`, `chat_malformed`, `chat_template_missing`.
         """
         _check_chat(messages)
-        return self._encode_chat(messages, is_open=True)
+        return self._encode_rendered(self._template.render(list(map(self._protect, messages))))
 
     def encode_tool_chat(
         self, messages: list[dict[str, Any]], tools: list[dict[str, Any]]
@@ -148,7 +208,11 @@ class TextCoder:
         return [piece for piece in self._name.split(text) if piece]
 
     def encode_example(
-        self, messages: Sequence[ChatMessage], length: int, unlearned: Collection[int] = ()
+        self,
+        messages: Sequence[ChatMessage],
+        length: int,
+        unlearned: Collection[int] = (),
+        keeps_thoughts: bool = False,
     ) -> tuple[list[int], list[int], bool]:
         """A chat to learn from: its first tokens, the places of those that the assistant has
         chosen, and whether some were cut off.
@@ -156,15 +220,24 @@ class TextCoder:
         unlearned: the places of messages that are only context. Raises as `encode_chat`.
         """
         _check_chat(messages)
-        whole, answers = self._encode_chat(messages, is_open=False), list[int]()
+        kept = [self._protect(message, keeps_thoughts) for message in messages]
+        thinks = [keeps_thoughts and has_thought(message) for message in kept]
+
+        def encode(count: int, is_open: bool) -> list[int]:
+            template = self._template
+            if is_open and thinks[count]:
+                template = replace(template, skips_thinking=False)
+            return self._encode_rendered(template.render(kept[:count], is_open))
+
+        whole, answers = encode(len(kept), is_open=False), list[int]()
         turns = (n for n, message in enumerate(messages) if n and message["role"] == "assistant")
         for number in (turn for turn in turns if turn not in unlearned):
-            start = _shared(whole, self._encode_chat(messages[:number], is_open=True))
+            start = _shared(whole, encode(number, is_open=True))
             if start >= length:
                 return whole[:length], answers, True
-            end = _shared(whole, self._encode_chat(messages[: number + 1], is_open=False))
-            if self._template.skips_thinking:
-                # Only the last answer has an empty thought, so an earlier one reads differently.
+            end = _shared(whole, encode(number + 1, is_open=False))
+            if self._template.skips_thinking or (any(thinks) and self.stops & {*whole[start:]}):
+                # Only the last answer may have a thought, so an earlier one reads differently.
                 end = len(whole)
             last = next((at for at in range(start, end) if whole[at] in self.stops), end - 1)
             answers += range(max(1, start), min(last + 1, length))
@@ -173,12 +246,18 @@ class TextCoder:
         # What follows the last answer changes no loss.
         return whole[: max(answers, default=0) + 1], answers, False
 
-    def _encode_chat(self, messages: Sequence[ChatMessage], is_open: bool) -> list[int]:
-        broken = [
-            {"role": message["role"], "content": self._break_names(message["content"])}
-            for message in messages
-        ]
-        return self._encode_rendered(self._template.render(broken, is_open))
+    def _protect(self, message: ChatMessage, keeps_thoughts: bool = False) -> dict[str, str]:
+        """A message for the template. Of all marks, it can only keep the tags of its thought."""
+        role, content = message["role"], message["content"]
+        if not (keeps_thoughts and has_thought(message)):
+            return {"role": role, "content": self._break_names(content)}
+        content = self._first_of_name.sub(self._break_unless_tag, content)
+        thought = {THOUGHT: self._break_names(message[THOUGHT])} if message.get(THOUGHT) else {}
+        return {"role": role, "content": content, **thought}
+
+    @staticmethod
+    def _break_unless_tag(first: re.Match[str]) -> str:
+        return first[0] if THOUGHT_TAG.fullmatch(first[1]) else first[0] + _BREAK
 
     def _break_names(self, value: Any) -> Any:
         """A JSON value, with a break in each name of a mark that its texts and keys have."""
@@ -235,7 +314,9 @@ class TextCoder:
 
     def _marks(self) -> dict[str, int]:
         """Some models do not mark the tokens of their template as special."""
-        used = " ".join([self._template.source, *self._template.names.values()])
+        template = self._template
+        sources = filter(None, [template.tool_source])
+        used = " ".join([template.source, *template.names.values(), *sources])
         return {
             token.content: number
             for number, token in self._tokenizer.get_added_tokens_decoder().items()
@@ -250,29 +331,15 @@ class TextCoder:
         return frozenset(token for token in stops if type(token) is int)
 
 
+def _read_templates(files: Mapping[str, Path], settings: Mapping[str, Any]) -> ChatTemplate:
+    """The usual one with that for tools. A file replaces all templates of the settings."""
+    tools = read_source(files.get(TOOL_TEMPLATE), {} if TEMPLATE in files else settings, "tool_use")
+    return replace(read_template(files.get(TEMPLATE), settings), tool_source=tools)
+
+
 def _shared(tokens: Sequence[int], others: Sequence[int]) -> int:
     """Number of the tokens with which both begin."""
     return len(list(takewhile(lambda pair: pair[0] == pair[1], zip(tokens, others, strict=False))))
-
-
-def _configure(tokenizer: Tokenizer, settings: Mapping[str, Any]) -> None:
-    """Take away chance, and apply the settings that transformers puts over tokenizer.json."""
-    tokenizer.no_padding()
-    tokenizer.no_truncation()
-    if isinstance(tokenizer.model, models.BPE):
-        tokenizer.model.dropout = None
-    elif isinstance(tokenizer.model, models.Unigram):
-        tokenizer.model.alpha = None
-    if isinstance(tokenizer.normalizer, normalizers.BertNormalizer):
-        for key, name in _BERT_SETTINGS.items():
-            if key in settings:
-                setattr(tokenizer.normalizer, name, settings[key])
-    is_llama = settings.get("tokenizer_class") in ("LlamaTokenizer", "LlamaTokenizerFast")
-    if is_llama and getattr(tokenizer.model, "byte_fallback", False):
-        where = "always" if settings.get("legacy") else "first"
-        scheme = "never" if settings.get("add_prefix_space") is False else where
-        tokenizer.normalizer = None
-        tokenizer.pre_tokenizer = pre_tokenizers.Metaspace(prepend_scheme=scheme, split=False)
 
 
 def _split_special_names(tokenizer: Tokenizer) -> None:

@@ -24,6 +24,7 @@ from compute.pretrained.api import (
     check_use,
     embedding_rule,
     find_base,
+    open_base,
     open_pretrained,
 )
 from p2p_aios.codec.cid import cid_of
@@ -87,9 +88,12 @@ class Embedder:
         Raises as `open_pretrained`, `Pretrained.load` and `embedding_rule`.
         """
         self.pretrained = _opened(model, _check_embeds if as_published else check_encoder)
+        if arithmetic == 1:
+            self.pretrained = self.pretrained.former
         self.rule = EmbeddingRule(Pooling.MEAN, self.pretrained.architecture.context, True)
         if as_published:
             self.rule = embedding_rule(self.pretrained)
+        self._reads_names = as_published and arithmetic > 1
         _warn_of_head(self.pretrained)
         self._encoder = self.pretrained.load(Encoder, arithmetic)
 
@@ -100,7 +104,10 @@ class Embedder:
         """
         if isinstance(texts, str):
             raise Invalid("text_malformed", "give a list of texts, also for one")
-        sequences, cut = self.pretrained.coder.encode_texts(texts, self.rule.tokens)
+        coder, texts = self.pretrained.coder, list(texts)
+        sequences, cut = coder.encode_texts(texts, self.rule.tokens, self._reads_names)
+        for note in [] if self._reads_names else coder.describe_names(texts):
+            warnings.warn(note, stacklevel=2)
         return self._encoder.embed(sequences, self.rule.pooling, self.rule.normalizes), cut
 
 
@@ -130,7 +137,7 @@ class Assistant:
             blobs = (*tuned.family.documents, write_parameters(tuned.parameters))
             self._id = sha256(b"".join(map(cid_of, blobs))).hexdigest()
         self._arithmetic, self._cache = arithmetic, KeyValueCache()
-        self._other_version: Assistant | None = None
+        self._others: dict[tuple[str, int], Assistant] = {}
 
     def answer(
         self,
@@ -168,15 +175,18 @@ class Assistant:
     def check(self, messages: Sequence[ChatMessage], answer: ChatAnswer) -> bool:
         """Whether all of this answer is what the model says to these messages. It takes one pass.
 
-        The first answer of the other version of the exact pass loads the model a second time.
+        The first answer of another version, or of the former id, loads the model a second time.
         Raises as `answer`, for the messages.
         """
         versions = self.pretrained.oldest_arithmetic, VERSION
-        is_other = answer.arithmetic != self._arithmetic and answer.arithmetic in versions
+        former = self.pretrained.former
+        base = former if answer.model == former.id else self.pretrained
+        wanted = base.id, answer.arithmetic
+        is_other = wanted != (self._id, self._arithmetic) and answer.arithmetic in versions
         if is_other and self._id == self.pretrained.id:
-            if self._other_version is None:
-                self._other_version = Assistant(self.pretrained, arithmetic=answer.arithmetic)
-            return self._other_version.check(messages, answer)
+            if wanted not in self._others:
+                self._others[wanted] = Assistant(base, arithmetic=answer.arithmetic)
+            return self._others[wanted].check(messages, answer)
         coder, tokens = self.pretrained.coder, answer.tokens
         prompt = coder.encode_chat(messages)
         try:
@@ -235,6 +245,12 @@ def export_merged(model: "TrainedModel", out: Path, warn: Callable[[str], None])
     write_merged(model, out)
     if lost := warn_of_window(model.features):
         warn(f"warning: {lost}")
+    if (recipe := model.family.recipe_of(LoraRecipe)) is None:
+        return
+    if not recipe.is_chat:
+        warn(f"pass truncation=True in transformers: the model reads {recipe.length} tokens")
+    if open_base(str(find_base(recipe.base).folder)).base.id != recipe.base.id:
+        warn("warning: the model was trained without some settings that transformers will follow")
 
 
 def describe_pretrained(pretrained: Pretrained, warn: Callable[[str], None]) -> dict[str, object]:
@@ -245,6 +261,8 @@ def describe_pretrained(pretrained: Pretrained, warn: Callable[[str], None]) -> 
         "commit": pretrained.commit,
         "folder": str(pretrained.folder),
     }
+    if pretrained.former is not pretrained:
+        fields["former_id"] = pretrained.former.id
     try:
         if not pretrained.takes_images:
             fields |= _describe_skill(pretrained)

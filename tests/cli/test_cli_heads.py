@@ -83,6 +83,40 @@ def test_a_ranking_has_the_best_first(url, run):
     assert (verify(run, answer).code, verify(run, short).code) == (0, 0)
 
 
+def test_limits_and_special_tokens_are_signed_and_recomputed(url, run):
+    for options, tokens, version in (
+        ({"max_tokens_per_doc": 4096, "truncate_prompt_tokens": -1}, 12, 4),
+        ({"max_tokens_per_doc": 2}, 6, 5),
+        ({"truncate_prompt_tokens": 7}, 7, 5),
+        ({"documents": ["[SEP]"]}, 5, 5),
+    ):
+        request = REQUEST | {"query": "a", "documents": ["lost card"]} | options
+        answer = httpx.post(f"{url}/v1/rerank", json=request).json()
+        claim = answer["receipts"][0]["claim"]
+        assert (answer["usage"]["total_tokens"], claim["version"]) == (tokens, version)
+        assert verify(run, answer).code == 0
+
+
+def test_receipts_and_batches_of_a_former_id_still_verify(url, run):
+    answer = httpx.post(f"{url}/v1/rerank", json=REQUEST).json()
+    Path("answer.json").write_text(json.dumps(answer))
+    Path("pairs.csv").write_text("query,document\na,b [SEP] c\n")
+    batch = run("job", "run", "rerank", "pairs.csv", "--model", "ranker", "-o", "o.csv", "--local")
+    assert "name of a special token" in batch.err
+    write_reranker(Path("bare"))
+    Path("bare/modules.json").write_text('[{"type": "sentence_transformers.Transformer"}]')
+    Path("bare/config_sentence_transformers.json").write_text(
+        '{"activation_fn": "torch.nn.Identity"}'
+    )
+    assert answer["receipts"][0]["claim"]["base"]["id"][-64:] in run("model", "pull", "bare").out
+    for checked in (
+        ("answer", "answer.json", "--recompute"),
+        ("job", "o.csv", "--input", "pairs.csv"),
+    ):
+        verified = run("verify", *checked, "--model", "bare")
+        assert verified.code == 0, verified
+
+
 def test_a_changed_ranking_is_found(url, run):
     answer = httpx.post(f"{url}/v1/rerank", json=REQUEST | {"top_n": 3}).json()
     other = httpx.post(f"{url}/v1/rerank", json=REQUEST | {"query": "Lost card"}).json()
@@ -113,7 +147,9 @@ def test_a_wrong_parameter_is_named(url):
             {"top_n": -1},
             {"top_n": True},
             {"return_documents": 1},
-            {"max_tokens_per_doc": 9},
+            {"max_chunks_per_doc": 9},
+            {"max_tokens_per_doc": -1},
+            {"truncate_prompt_tokens": 2},
             {"model": None},
         ):
             error = client.post("/v1/rerank", json=REQUEST | wrong).json()["error"]

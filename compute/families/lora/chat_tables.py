@@ -7,7 +7,8 @@ from typing import Any, Final
 import pyarrow as pa
 
 from compute.features.api import ChatColumns, Turn, chat_columns_of, parse_chat
-from compute.features.document import FeaturesDocument
+from compute.features.cells import tidy
+from compute.features.document import ChatLayout, FeaturesDocument
 from compute.planning.api import TaskWishes
 from compute.planning.planner import TableForm
 from compute.pretrained.api import open_base
@@ -15,11 +16,10 @@ from p2p_aios.errors import Invalid
 from p2p_aios.tables.names import column_key
 from p2p_aios.tables.reader import LoadedTable
 
-_CHAT: Final = pa.list_(
-    pa.struct({"role": pa.string(), "content": pa.string(), "weight": pa.int8()})
-)
+_TURN: Final = {"role": pa.string(), "content": pa.string(), "weight": pa.int8()}
 _NEEDS_LAYOUT: Final = b"aios.needs_layout"
-"""Marks a table that needed it before it was gathered."""
+_NEEDS_VERBATIM: Final = b"aios.needs_verbatim"
+"""They mark a table that needed it before it was gathered."""
 
 
 def wished_chats(label: str, wishes: TaskWishes) -> ChatColumns | None:
@@ -27,7 +27,8 @@ def wished_chats(label: str, wishes: TaskWishes) -> ChatColumns | None:
     if not wishes.base:
         return None
     prompt = None if column_key(wishes.text or label) == column_key(label) else wishes.text
-    return ChatColumns(label, prompt) if open_base(wishes.base).architecture.is_decoder else None
+    chats = ChatColumns(label, prompt, is_verbatim=not wishes.is_legacy)
+    return chats if open_base(wishes.base).architecture.is_decoder else None
 
 
 def chat_form(label: str, wishes: TaskWishes, start: FeaturesDocument | None) -> TableForm | None:
@@ -55,15 +56,29 @@ def gather_chats(chats: ChatColumns, loaded: LoadedTable, is_private: bool = Fal
             if not is_private:
                 raise Invalid("cell_unfit", faults[0]) from None
             cells.append([])
-    table = loaded.table.drop_columns(names).append_column(chats.label, pa.array(cells, _CHAT))
-    if needs_layout(chats, loaded.table):
-        table = table.replace_schema_metadata(
-            {**(table.schema.metadata or {}), _NEEDS_LAYOUT: b"1"}
-        )
-    return replace(loaded, table=table, notes=(*loaded.notes, *faults[:1]))
+    thought = {"reasoning_content": pa.string()} if chats.is_verbatim else {}
+    kind = pa.list_(pa.struct(_TURN | thought))
+    table = loaded.table.drop_columns(names).append_column(chats.label, pa.array(cells, kind))
+    notes, marks = faults[:1], dict(table.schema.metadata or {})
+    if _needs_layout(chats, loaded.table):
+        marks[_NEEDS_LAYOUT] = b"1"
+    if chats.needs_verbatim(loaded.table):
+        marks[_NEEDS_VERBATIM] = b"1"
+        if not chats.is_verbatim:
+            notes.append(f"{loaded.path}: the earlier model strips messages, and reads no thoughts")
+    table = table.replace_schema_metadata(marks or None)
+    return replace(loaded, table=table, notes=(*loaded.notes, *notes))
 
 
-def needs_layout(chats: ChatColumns, table: pa.Table) -> bool:
+def choose_layout(chats: ChatColumns, sample: pa.Table) -> ChatLayout:
+    """It asks only for what the sample needs, so that older programs can take part."""
+    is_marked = _NEEDS_VERBATIM in (sample.schema.metadata or {})
+    is_verbatim = chats.is_verbatim and (is_marked or chats.needs_verbatim(sample))
+    prompt = chats.prompt and tidy(chats.prompt)
+    return ChatLayout(prompt, _needs_layout(chats, sample) or None, is_verbatim or None)
+
+
+def _needs_layout(chats: ChatColumns, table: pa.Table) -> bool:
     """Whether features of version 1 would refuse some of these chats, or misread them."""
     rows, label = filter(None, chats.rows(table)), column_key(chats.label)
     read = {label, "system", *chats.forms[label]}

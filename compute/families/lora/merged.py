@@ -19,6 +19,7 @@ from compute.features.document import ClassLabel, NumberLabel
 from compute.models.lora.recipe import HEAD, LoraRecipe
 from compute.models.vision.recipe import VisionRecipe
 from compute.pretrained.api import (
+    CROSS_ENCODER,
     PREPROCESSOR,
     Pretrained,
     find_base,
@@ -31,6 +32,7 @@ from p2p_aios.system.drafts import FILE_MODE
 from p2p_aios.system.files import write_new
 
 _Tensors = dict[str, Any]
+_TOKENIZER_SETTINGS: Final = "tokenizer_config.json"
 _GAIN: Final = 1 << 16
 """By so much the mean outweighs the token that the pooling layer adds to it."""
 _FLAT: Final = 1 << 12
@@ -88,9 +90,18 @@ def _merge_texts(
         key = f"{name}.weight"
         tensors[key] = (tensors[key].astype(np.float64) + b @ a).astype(np.float32)
     for name in pretrained.hashes:
-        if name != "config.json" and ".safetensors" not in name:
+        if name not in ("config.json", CROSS_ENCODER) and ".safetensors" not in name:
+            (draft / name).parent.mkdir(exist_ok=True)
             shutil.copyfile(pretrained.folder / name, draft / name)
     if not recipe.is_chat:
+        # transformers must cut a text, and read `[SEP]` in it, as the model has learned it.
+        settings = pretrained.settings(_TOKENIZER_SETTINGS) | {
+            "model_max_length": recipe.length,
+            "truncation_side": "right",
+            "split_special_tokens": True,
+        }
+        (draft / _TOKENIZER_SETTINGS).unlink(missing_ok=True)
+        _write_settings(draft / _TOKENIZER_SETTINGS, settings)
         return _as_classifier(model, recipe, sizes, tensors)
     config = read_settings(pretrained.folder / "config.json")
     config.pop("torch_dtype", None)

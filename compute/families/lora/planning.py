@@ -20,7 +20,7 @@ from compute.exact.parameters import write_parameters
 from compute.exact.quantize import Float32s, Int64s, quantize
 from compute.exact.shard import Shard
 from compute.exact.token_rows import write_token_row
-from compute.families.lora.chat_tables import chat_form, needs_layout, wished_chats
+from compute.families.lora.chat_tables import chat_form, choose_layout, wished_chats
 from compute.features.api import (
     CLIP,
     FitChoices,
@@ -30,6 +30,7 @@ from compute.features.api import (
     choose_terms,
     describe_column,
     inputs_of,
+    note_merged,
     stamp_features,
     summarize,
     transform,
@@ -38,7 +39,6 @@ from compute.features.cells import tidy
 from compute.features.document import (
     VERSION,
     AnswerLabel,
-    ChatLayout,
     FeatureLabel,
     FeaturesDocument,
     TokenFeature,
@@ -100,6 +100,7 @@ CLASS_ROWS_MIN: Final = 10
 """With fewer test rows for a class on average, their shares say too little for a start."""
 PRIOR_FACTOR: Final = 2
 """A head that separates the classes has more extreme biases than one that only knows shares."""
+_VERBATIM: Final = "messages are read as they are written, with their outer blanks and thoughts"
 
 
 def fit_tokens(
@@ -115,19 +116,20 @@ def fit_tokens(
             raise wrong_wish("base", "names a model for chats: leave out --goal and --group")
         name, read = tidy(columns.spelling(label) or label), chats.choose(sample.column_names)
         target = AnswerLabel(name)
-        layout = ChatLayout(
-            chats.prompt and tidy(chats.prompt), needs_layout(chats, sample) or None
-        )
+        layout = choose_layout(chats, sample)
+        notes = [_VERBATIM] if layout.is_verbatim else []
     elif pa.types.is_nested(columns.require([label])[0].type):
         raise wrong_wish("base", "must be of the Llama family: an encoder cannot learn chats")
     else:
         target = choose_label(summary, label, choices.goal)
         name = _text_of(sample, label, wishes)
         read, layout = [name], None
+        notes = [*note_merged(summary.require([label])[0], target)]
     if (wishes.max_tokens or 0) > sizes.context:
         raise wrong_wish("max_tokens", f"can be at most {sizes.context} for this base")
     length = wishes.max_tokens or min(TOKENS_MAX, sizes.context)
-    feature = TokenFeature(name, pretrained.base, length, sizes.is_decoder, layout)
+    base = pretrained.former.base if wishes.is_legacy else pretrained.base
+    feature = TokenFeature(name, base, length, sizes.is_decoder, layout)
     terms, decision = choose_terms(summary, target, choices)
     gaps = tuple(missing.values())
     document = FeaturesDocument(VERSION, target, (feature,), gaps, CLIP, terms, decision)
@@ -137,7 +139,7 @@ def fit_tokens(
     used = {*map(column_key, (*read, *document.column_names))}
     left_out = [tidy(name) for name in sample.column_names if column_key(name) not in used]
     why = "a pretrained model reads one column"
-    return FittedFeatures(stamp_features(document), dict.fromkeys(left_out, why))
+    return FittedFeatures(stamp_features(document), dict.fromkeys(left_out, why), tuple(notes))
 
 
 def make_lora(features: FeaturesDocument, _: Sequence[int], wishes: TaskWishes) -> NewModel:
@@ -336,6 +338,7 @@ def _describe_inputs(fitted: FittedFeatures) -> Iterator[str]:
         yield f"goal: {goal} of {quoted(document.label.name)}: {values} (--goal)"
     kind, length = describe_column(tokens)
     yield f"{kind}: {quoted(tokens.name)}, {length} (--max-tokens)"
+    yield from fitted.notes
     if fitted.left_out:
         yield f"left out: {listed([*fitted.left_out])}: a pretrained model reads one column"
     yield f"public: the features reveal {inputs_of(document).describe_revealed()}"

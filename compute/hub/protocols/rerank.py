@@ -14,6 +14,8 @@ from p2p_aios.types.answers import Skill
 
 DOCUMENTS_MAX: Final = 1000
 _PARAMETERS: Final = ("model", "query", "documents", "top_n", "return_documents", "store")
+_UNLIMITED: Final = {"max_tokens_per_doc": 0, "truncate_prompt_tokens": -1}
+"""The limits on tokens, each with the value by which vLLM leaves it to the model."""
 
 
 def routes(hub: Hub) -> list[Route]:
@@ -29,7 +31,8 @@ async def _rerank(hub: Hub, call: HubCall) -> Json | None:
     call.body_bytes_max = EMBEDDED_BYTES_MAX
     body = _check_parameters(await call.read())
     agent, top_n = hub.agent(body["model"]), read_top(body.get("top_n"))
-    shared = agent.skill(Skill.RERANK).read({"query": body.get("query"), "document": ""})
+    limits = {name: body[name] for name, off in _UNLIMITED.items() if body.get(name, off) != off}
+    shared = agent.skill(Skill.RERANK).read({"query": body.get("query"), "document": ""} | limits)
     documents = _read_documents(body.get("documents"))
     if len(canonical(shared["query"])) * len(documents) > EMBEDDED_BYTES_MAX:
         why = f"each receipt repeats the query, which may take {EMBEDDED_BYTES_MAX:,} bytes in all"
@@ -55,7 +58,7 @@ def _check_parameters(body: Json) -> Json:
     """Those that are not null."""
     given = {name: value for name, value in body.items() if value is not None}
     for name, value in given.items():
-        if name not in _PARAMETERS:
+        if name not in (*_PARAMETERS, *_UNLIMITED):
             raise unsupported(name)
         if name in ("return_documents", "store") and not isinstance(value, bool):
             raise malformed(f"`{name}` must be true or false", name)

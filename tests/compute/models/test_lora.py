@@ -29,6 +29,7 @@ from tests.compute.pretrained.tiny import (
     QWEN3,
     ROBERTA,
     XLM_ROBERTA,
+    change,
     real_cache,
     write_pretrained,
     write_tokenizer,
@@ -150,6 +151,18 @@ def test_transformers_classifies_as_the_exact_pass(libraries, tmp_path, kind):
         for result in (logits, own):
             assert np.allclose(result.softmax(0), model.predict_proba(table)[row], atol=2e-4)
         assert merged.config.id2label[int(logits.argmax())] == model.predict(table)[row]
+
+
+def test_a_merged_model_reads_and_cuts_texts_as_ours(libraries, tmp_path):
+    base = write_pretrained(tmp_path / "base", BERT)
+    settings = {"tokenizer_class": "PreTrainedTokenizerFast", "truncation_side": "left"}
+    change(base / "tokenizer_config.json", **settings)
+    model = model_of(plan(base, texts(30), max_tokens=16))
+    write_merged(model, tmp_path / "merged")
+    classify = libraries[1].pipeline("text-classification", str(tmp_path / "merged"))
+    for text in ("abba " * 3 + "xyz " * 20, "a <|end|> b"):
+        ours = model.predict_proba(pa.table({"text": [text]})).max()
+        assert classify(text, truncation=True)[0]["score"] == pytest.approx(ours, abs=2e-4)
 
 
 @pytest.mark.parametrize("config", [LLAMA, QWEN2, QWEN3], ids=lambda config: config["model_type"])

@@ -116,7 +116,7 @@ def test_a_turn_of_weight_0_is_only_context_but_version_1_learns_it(base, planne
     new = planned.features
     assert fall_back(plan(base, pa.table({"messages": [turns]})).features) is None
     old = stamp_features(replace(new, features=(replace(new.features[0], layout=None),)))
-    for features, version, learned in ((new, 2, "2"), (old, 1, "no2")):
+    for features, version, learned in ((new, 3, "2"), (old, 1, "no2")):
         (x,) = transform(features, pa.table({"messages": [turns]}))
         row = read_token_row(quantize(x), 1000)
         assert "no" in "".join(coder.decode_pieces(row.tokens))

@@ -6,15 +6,21 @@ from itertools import product
 import numpy as np
 import pytest
 
-from compute.answers.api import skills_of
+from compute.answers.api import Engine, skills_of
+from compute.answers.skills import canonical
 from compute.pretrained.api import check_use, open_base, open_pretrained
 from p2p_aios.errors import Invalid
-from p2p_aios.types.answers import Skill
+from p2p_aios.types.answers import ModelQuestion, Skill
 from tests.compute.pretrained.headed import write_classifier, write_reranker, write_vocabulary
-from tests.compute.pretrained.tiny import SIZES, change
+from tests.compute.pretrained.tiny import BERT, SIZES, change, write_pretrained
 
 TEXTS = ["Hello, wörld!", "a", "the card has not arrived " * 9, "北京 12"]
 IDENTITY = "torch.nn.modules.linear.Identity"
+
+
+def write_encoder(folder):
+    write_vocabulary(write_pretrained(folder, BERT))
+    return folder
 
 
 def skill_in(folder):
@@ -80,6 +86,51 @@ def test_a_score_has_the_named_activation(tmp_path, named):
     pairs = [usual.encode("a", "b")]
     logits = skill_in(write_reranker(tmp_path / "bare", **named)).scores(pairs)
     assert usual.scores(pairs) == pytest.approx(1 / (1 + np.exp(-logits)))
+
+
+def test_an_activation_that_was_saved_apart_is_covered_by_the_id(tmp_path):
+    usual, folder = skill_in(write_reranker(tmp_path / "usual")), write_reranker(tmp_path / "bare")
+    (folder / "modules.json").write_text('[{"type": "sentence_transformers.Transformer"}]')
+    (folder / "config_sentence_transformers.json").write_text(
+        json.dumps({"activation_fn": IDENTITY})
+    )
+    bare, pairs = skill_in(folder), [usual.encode("a", "b")]
+    assert usual.scores(pairs) == pytest.approx(1 / (1 + np.exp(-bare.scores(pairs))))
+    assert bare.pretrained.id != bare.pretrained.former.id == usual.pretrained.id
+    assert bare.pretrained.former.read_head().has_sigmoid
+
+
+@pytest.mark.parametrize("write", [write_classifier, write_reranker, write_encoder])
+def test_the_name_of_a_special_token_is_that_token_since_version_4(tmp_path, write):
+    skill = skill_in(write(tmp_path))
+    peer = pytest.importorskip("transformers").AutoTokenizer.from_pretrained(tmp_path)
+    engine = Engine(skill.pretrained.base)
+    for text in ("a [SEP] b", "a [sep] b"):
+        read = dict.fromkeys(skill.input_schema["required"], text)
+        for version in (3, 4):
+            question = ModelQuestion(skill.skill, canonical(read), version=version)
+            expected = peer.encode(*read.values(), split_special_tokens=version == 3)
+            assert engine.answer(question).output["input_tokens"] == len(expected)
+        assert skill.differs_in_4(read) == ("SEP" in text)
+
+
+def test_a_pair_is_cut_to_the_limits_of_its_question(tmp_path):
+    skill, pair = (
+        skill_in(write_reranker(tmp_path)),
+        {"query": "a b c d e", "document": "f g h i j k"},
+    )
+    peer = pytest.importorskip("transformers").AutoTokenizer.from_pretrained(tmp_path)
+    older = skills_of(skill.pretrained.base, 3)[Skill.RERANK]
+    for name, most, expected in (
+        ("max_tokens_per_doc", 2, peer.encode(pair["query"], "f g")),
+        ("truncate_prompt_tokens", 10, peer.encode(*pair.values(), truncation=True, max_length=10)),
+    ):
+        encoded = skill.encode(**(read := skill.read(pair | {name: most})))
+        assert (encoded.tokens, encoded.is_cut, skill.differs_in_4(read)) == (expected, True, True)
+        assert skill.read(pair | {name: 4096}) == pair
+        for reader, value in ((older, most), (skill, -2), (skill, True), (skill, 7.5)):
+            with pytest.raises(Invalid, match=name):
+                reader.read(pair | {name: value})
 
 
 def test_files_outside_the_id_may_change_no_score(tmp_path):
