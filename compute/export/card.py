@@ -193,7 +193,11 @@ def describe_use(model: TrainedModel, has_onnx: bool, *, with_code: bool = True)
     formats = _ONNX.format(probabilities=probabilities) if has_onnx else _NO_ONNX
     use = model.traits.use or USUAL_USE.format(allow="", more="", formats=formats)
     has_words = any(isinstance(f, CategoryFeature | TextFeature) for f in features.features)
-    return use + (_PREPARE if has_onnx and has_words and with_code else "")
+    if not (has_onnx and has_words and with_code):
+        return use
+    literal = [f.name for f in features.features if isinstance(f, CategoryFeature) and f.is_literal]
+    exception = f"\n\nDo not use it for {plain(', '.join(literal))}: give such codes as written."
+    return use + _PREPARE + (exception if literal else "")
 
 
 def _describe_training(review: ModelReview) -> TrainingWords:

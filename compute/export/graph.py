@@ -6,6 +6,7 @@ between two classes can get the other one. onnx is imported where it is used, be
 
 import json
 from collections.abc import Iterator
+from dataclasses import replace
 from itertools import count
 from typing import Any, Final
 
@@ -180,7 +181,7 @@ def _add_feature(
         case NumberFeature() | DateFeature():
             yield from _add_number(graph, feature, name, document)
         case CategoryFeature():
-            add_places = _add_matching if has_patterns else _add_lookup
+            add_places = _add_matching if has_patterns and not feature.is_literal else _add_lookup
             numbers = add_places(graph, feature, name, document)
             yield _add_one_hot(graph, _add_axis(graph, numbers), width_of(feature))
         case TextFeature() | VectorFeature():
@@ -256,6 +257,10 @@ def _known_texts(feature: CategoryFeature, document: FeaturesDocument) -> list[t
 
 def _spellings(feature: CategoryFeature, document: FeaturesDocument) -> dict[str, int]:
     """A lookup compares bytes. So each value is listed in the spellings that are likely."""
+    if feature.is_literal:
+        gaps = _spellings(replace(feature, categories=(), is_literal=None), document)
+        places = dict.fromkeys(gaps, len(feature.categories) + feature.marks_missing)
+        return places | {text: place for place, text in enumerate(feature.categories)}
     return {
         spelling: place
         for text, place in _known_texts(feature, document)

@@ -284,7 +284,7 @@ class TrainedModel:
     def _tables(self, rows: Any, folder: Path, notes: list[str]) -> Iterator[pa.Table]:
         """The whole table, or the pixels of a few images at a time."""
         if (feature := image_of(self.features)) is None:
-            yield as_table(rows, self.features)
+            yield as_table(rows, self.features, notes)
             return
         from compute.export.image_rows import named_images, table_images  # They load Pillow.
 
@@ -445,10 +445,12 @@ def read_folder_features(folder: Path, manifest: ModelManifest) -> FeaturesDocum
     return features
 
 
-def as_table(rows: Any, features: FeaturesDocument | None = None) -> pa.Table:
+def as_table(
+    rows: Any, features: FeaturesDocument | None = None, notes: list[str] | None = None
+) -> pa.Table:
     """What `TrainedModel` takes as rows. A file is read as these features need it.
 
-    Raises Invalid(`rows_unfit`).
+    notes: gets those of the reader. Raises Invalid(`rows_unfit`).
     """
     if isinstance(rows, pa.Table):
         return rows
@@ -456,7 +458,10 @@ def as_table(rows: Any, features: FeaturesDocument | None = None) -> pa.Table:
         from p2p_aios.tables.reader import ANY_PURPOSE, load_table
 
         purpose = ANY_PURPOSE if features is None else inputs_of(features).purpose
-        return load_table(Path(rows), purpose=purpose).table
+        loaded = load_table(Path(rows), purpose=purpose)
+        if notes is not None:
+            notes += loaded.notes
+        return loaded.table
     try:
         if isinstance(rows, np.ndarray) and rows.ndim == 2:
             rows = {str(number): column for number, column in enumerate(rows.T)}

@@ -18,8 +18,16 @@ import numpy.typing as npt
 import pyarrow as pa
 
 from compute.exact.quantize import Float64s
-from compute.features.api import LISTED_MAX, TableColumns, read_values
-from compute.features.cells import read_texts, value_key
+from compute.features.api import (
+    LISTED_MAX,
+    NO_LEVEL,
+    UNKNOWN_LEVEL,
+    NotationDoubts,
+    TableColumns,
+    number_levels,
+    read_values,
+)
+from compute.features.cells import value_key
 from compute.features.document import CategoryFeature, DateFeature, FeaturesDocument, NumberFeature
 from p2p_aios.tables.names import quoted
 
@@ -87,10 +95,12 @@ class OddValueTally:
     def __init__(self, document: FeaturesDocument, ignores_tails: bool) -> None:
         self._document, self._ignores_tails, self._rows = document, ignores_tails, 0
         self._found: dict[str, tuple[int, int, bool]] = {}
+        self._doubts = NotationDoubts(document)
 
     def add(self, part: pa.Table, places: npt.NDArray[np.intp]) -> None:
         """places: of its rows in the table, from 0."""
         self._rows += len(part)
+        self._doubts.add(part)
         for odd in find_odd_values(self._document, part):
             what = f"{quoted(odd.feature.name)} are {_explain(odd)}"
             unseen = (0, int(places[odd.rows.argmax()]), self._ignores_tails)
@@ -103,7 +113,7 @@ class OddValueTally:
             f"{count:,} of {self._rows:,} values of {what} (first in row {first + 1})"
             for what, (count, first, is_tail) in self._found.items()
             if not is_tail or count / self._rows > TAIL_SHARE_MAX
-        ]
+        ] + self._doubts.describe()
 
 
 def describe_typical(feature: NumberFeature) -> str:
@@ -161,11 +171,8 @@ def _has_usual_extremes(numbers: Float64s, center: float, scale: float) -> bool:
 def _among_categories(
     feature: CategoryFeature, column: pa.ChunkedArray, missing: set[str]
 ) -> dict[OddProblem, Rows]:
-    known, distinct = {*map(value_key, feature.categories)}, read_texts(column)
-    keys = [*map(value_key, distinct.texts)]
-    is_new = np.array([key not in known for key in keys], np.bool_)[distinct.indices]
-    is_gap = np.array([not key or key in missing for key in keys], np.bool_)[distinct.indices]
-    return {OddProblem.UNKNOWN: is_new & ~is_gap, OddProblem.MISSING: is_new & is_gap}
+    places = number_levels(feature, column, missing)
+    return {OddProblem.UNKNOWN: places == UNKNOWN_LEVEL, OddProblem.MISSING: places == NO_LEVEL}
 
 
 def _explain(odd: OddColumn) -> str:

@@ -10,9 +10,10 @@ import re
 from collections.abc import Sequence
 from typing import Final
 
-from compute.features.cells import class_key, is_number, tidy, value_key
+from compute.features.cells import is_number, tidy, value_key
 from compute.features.columns import TableColumns
 from compute.features.document import AnswerLabel, ClassLabel, FeatureLabel
+from compute.features.levels import level_key
 from compute.features.summary import ordered
 from p2p_aios.errors import Invalid
 from p2p_aios.tables.names import column_key, listed, quoted
@@ -68,8 +69,9 @@ def choose_positive(label: FeatureLabel, wish: str | None) -> str:
         return label.center if wish is None else value_key(wish)
     if wish is None and len(label.classes) == 2:
         return label.classes[1]
+    key_of = level_key(label)
     for name in label.classes:
-        if wish is not None and class_key(name) == class_key(wish):
+        if wish is not None and key_of(name) == key_of(wish):
             return name
     why = (
         "name the class whose rates are compared" if wish is None else f"{quoted(wish)} is no class"

@@ -11,6 +11,7 @@ import numpy as np
 
 from compute.features.api import (
     RowHashes,
+    TableColumns,
     count_common,
     find_identifiers,
     has_copies,
@@ -130,6 +131,9 @@ def count_rows(
     """
     wishes, counts = request.wishes, []
     if request.is_sample:
+        columns, label = TableColumns(parts[0].table), features.label.name
+        if columns.spelling(label) and (gaps := columns.require([label])[0].null_count):
+            warn(f"{parts[0].path}: rows without a label are left out: {gaps:,}")
         if request.rows is None and wishes.shares_noise:
             warn("name the rows of a contributor with --rows: those beyond it do not add weight")
         return [request.rows or parts[0].table.num_rows] * (request.contributors or 1)

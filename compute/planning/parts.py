@@ -31,9 +31,11 @@ def write_features(
     """Choose features from a sample, and save them."""
     from compute.features.api import format_features
     from compute.planning.steps import fit_sample
+    from p2p_aios.tables.reader import TablePurpose
 
     tables.refuse_overwriting(out, sample)
-    loaded = tables.read_noted(sample, reading, warn)
+    loaded = tables.load_rows(sample, reading, purpose=TablePurpose(label=label))
+    tables.warn_of_reading(loaded, warn)
     fitted = fit_sample(loaded, label, wishes)
     tables.warn_of_text(fitted.document, loaded, warn)
     for note in fitted.notes:

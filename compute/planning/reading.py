@@ -1,7 +1,7 @@
 """Reads the tables of a request, and divides their rows among the contributors and the test."""
 
 import re
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Mapping, Sequence
 from contextlib import suppress
 from dataclasses import dataclass, replace
 from pathlib import Path
@@ -11,6 +11,8 @@ import numpy as np
 import pyarrow as pa
 import pyarrow.compute as pc
 
+from compute.features.api import inputs_of
+from compute.features.document import FeaturesDocument
 from compute.planning.persons import guess_person
 from compute.planning.planner import TableForm
 from compute.planning.request import TaskRequest
@@ -27,9 +29,11 @@ from compute.planning.tables import OnWarning, load_rows, warn_of_reading
 from compute.planning.wishes import TaskWishes
 from compute.studies.training.doubts import say_repeats
 from p2p_aios.errors import Invalid
-from p2p_aios.tables.habits import inherit_habits
+from p2p_aios.tables.habits import find_kept, inherit_habits
+from p2p_aios.tables.merging import has_long_integers
 from p2p_aios.tables.names import column_key, listed, quoted
-from p2p_aios.tables.reader import LoadedTable
+from p2p_aios.tables.options import TableOptions
+from p2p_aios.tables.reader import LoadedTable, TablePurpose
 
 _TEST: Final = "the test table"
 
@@ -46,10 +50,14 @@ class DividedRows:
 
 
 def read_tables(
-    request: TaskRequest, form: TableForm | None, warn: OnWarning
+    request: TaskRequest,
+    form: TableForm | None,
+    warn: OnWarning,
+    earlier: FeaturesDocument | None = None,
 ) -> tuple[list[LoadedTable], list[LoadedTable]]:
     """The tables as they are trained on, and as they are compared. A test table is the last.
 
+    earlier: the features of the model that the training continues.
     Raises Invalid: `wish_malformed`, and as `load_table`.
     """
     wishes, sites = request.wishes, len(request.tables)
@@ -63,15 +71,16 @@ def read_tables(
             "with --masked or --epsilon, name a table that may become public with --test: the test "
             "rows and the features come only from it",
         )
-    texts = form.texts if form else ()
+    purpose = TablePurpose(texts=frozenset(form.texts if form else ()), label=request.label)
+    if earlier is not None:
+        known = inputs_of(earlier).purpose
+        purpose = replace(purpose, codes=known.codes, levels=known.levels)
     if wishes.has_guarantee and not request.is_sample:
         from compute.planning.written import read_strictly
 
-        tables, compared = read_strictly(sources, request.reading, texts)
+        tables, compared = read_strictly(sources, request.reading, purpose)
     else:
-        tables = compared = [
-            load_rows(rows, request.reading, name, texts=texts) for name, rows in sources.items()
-        ]
+        tables = compared = _read_alike(sources, request.reading, purpose, wishes.is_private)
     if form is not None:
         private = sites if wishes.is_private and not request.is_sample else 0
         tables = compared = [form.gather(own, n < private) for n, own in enumerate(tables)]
@@ -87,6 +96,23 @@ def read_tables(
         if others := [own for own in loaded.table.column_names if column_key(own) not in known]:
             warn(f"{loaded.path}: left out, because not in {chosen.path}: {listed(others)}")
     return tables, compared
+
+
+def _read_alike(
+    sources: Mapping[str, Any], options: TableOptions, purpose: TablePurpose, is_private: bool
+) -> list[LoadedTable]:
+    """Read the same columns as codes everywhere: a table with only 1.10 seems to have numbers."""
+    tables = {
+        name: load_rows(rows, options, name, purpose=purpose) for name, rows in sources.items()
+    }
+    codes = find_kept(
+        [own.table for name, own in tables.items() if name == _TEST or not is_private]
+    )
+    purpose = replace(purpose, codes=purpose.codes | codes)
+    for name, loaded in tables.items():
+        if codes - find_kept([loaded.table]):
+            tables[name] = load_rows(sources[name], options, name, purpose=purpose)
+    return [*tables.values()]
 
 
 def divide_rows(request: TaskRequest, tables: list[LoadedTable], keeps_order: bool) -> DividedRows:
@@ -149,6 +175,7 @@ def _join_column(name: str, pieces: Sequence[pa.ChunkedArray]) -> pa.ChunkedArra
     """Files can give a column different types. As numbers or as text, its cells mean the same."""
     kinds = {piece.type for piece in pieces if piece.null_count < len(piece)}
     is_numeric = all(pa.types.is_integer(kind) or pa.types.is_floating(kind) for kind in kinds)
+    is_numeric = is_numeric and not any(map(has_long_integers, pieces))
     kind = kinds.pop() if len(kinds) == 1 else pa.float64() if is_numeric else pa.string()
     chunks = []
     for piece in pieces:

@@ -23,6 +23,7 @@ from compute.features.api import (
 from compute.features.cells import (
     CellUnfit,
     class_key,
+    literal_key,
     number_users,
     read_numbers,
     read_texts,
@@ -30,6 +31,7 @@ from compute.features.cells import (
 )
 from compute.planning.wishes import wrong_wish
 from p2p_aios.errors import Invalid
+from p2p_aios.tables.habits import find_kept
 from p2p_aios.tables.names import column_key
 from p2p_aios.tables.reader import LoadedTable
 
@@ -233,10 +235,12 @@ def _strata_of(table: pa.Table | LoadedTable, label: str) -> Float64s:
         (column,) = TableColumns(cells).require([label])
         if pa.types.is_nested(column.type):
             return np.where(column.is_valid().to_numpy(), 0.0, np.nan)
-        with suppress(CellUnfit):
-            return read_numbers(column, MISSING_KEYS)
+        has_codes = column_key(label) in find_kept([cells])
+        if not has_codes:
+            with suppress(CellUnfit):
+                return read_numbers(column, MISSING_KEYS)
         distinct = read_texts(column)
-    keys = [class_key(text) for text in distinct.texts]
+    keys = [*map(literal_key if has_codes else class_key, distinct.texts)]
     ranks = {key: rank for rank, key in enumerate(sorted(set(keys) - MISSING_KEYS))}
     return np.array([ranks.get(key, np.nan) for key in keys], np.float64)[distinct.indices]
 

@@ -55,8 +55,9 @@ def plan_request(request: TaskRequest, warn: OnWarning) -> tuple[TaskPlan, Divid
         request = _without_strangers(request, warn)
     label, wishes = request.label, request.wishes
 
-    form = planner.table_form(label, wishes, start.features if start else None)
-    tables, compared = read_tables(request, form, warn)
+    earlier = start.features if start else None
+    form = planner.table_form(label, wishes, earlier)
+    tables, compared = read_tables(request, form, warn, earlier)
     check_copies(request, compared, warn)
     divided = divide_rows(request, tables, planner.keeps_order)
 

@@ -5,7 +5,7 @@ Numpy and Arrow are imported where they are used: a task of blobs needs neither.
 
 import logging
 import os
-from collections.abc import Callable, Collection, Iterator
+from collections.abc import Callable, Iterator
 from contextlib import contextmanager, suppress
 from pathlib import Path
 from typing import TYPE_CHECKING, Any, Final
@@ -16,7 +16,7 @@ from p2p_aios.tables.options import TableOptions
 
 if TYPE_CHECKING:
     from compute.features.document import FeaturesDocument
-    from p2p_aios.tables.reader import LoadedTable
+    from p2p_aios.tables.reader import LoadedTable, TablePurpose
 
 OnWarning = Callable[[str], None]
 """Gets sentences for people about what is allowed, but may not be meant."""
@@ -31,18 +31,17 @@ def load_rows(
     options: TableOptions,
     name: str = "the table",
     features: "FeaturesDocument | None" = None,
-    texts: Collection[str] = (),
+    purpose: "TablePurpose | None" = None,
 ) -> "LoadedTable":
     """rows: a path, or what `as_table` takes. That is read like a Parquet file with this name.
 
-    features: of the model that is to predict these rows (its `purpose`). texts: without them,
-    `TablePurpose.texts`.
+    features: of the model that is to predict these rows. purpose: for rows without a model.
     """
     from compute.features.api import inputs_of
     from p2p_aios.tables.loading import TableCells
-    from p2p_aios.tables.reader import TablePurpose, load_table, type_cells
+    from p2p_aios.tables.reader import ANY_PURPOSE, load_table, type_cells
 
-    purpose = inputs_of(features).purpose if features else TablePurpose(texts=frozenset(texts))
+    purpose = inputs_of(features).purpose if features else purpose or ANY_PURPOSE
     if isinstance(rows, str | os.PathLike):
         return load_table(Path(rows), options, purpose)
     from compute.export.api import as_table

@@ -5,7 +5,7 @@ public table and the user's options decide that.
 """
 
 import os
-from collections.abc import Collection, Mapping
+from collections.abc import Mapping
 from contextlib import ExitStack
 from dataclasses import replace
 from itertools import product
@@ -18,6 +18,7 @@ from compute.export.api import as_table
 from p2p_aios.errors import Invalid
 from p2p_aios.system.steady import watch_file
 from p2p_aios.tables.faults import LOADED_BYTES_MAX
+from p2p_aios.tables.habits import find_kept
 from p2p_aios.tables.loading import TableCells, load_cells
 from p2p_aios.tables.names import column_key, listed
 from p2p_aios.tables.opening import open_file
@@ -26,18 +27,20 @@ from p2p_aios.tables.reader import LoadedTable, TablePurpose, type_cells
 
 
 def read_strictly(
-    sources: Mapping[str, Any], options: TableOptions, texts: Collection[str]
+    sources: Mapping[str, Any], options: TableOptions, purpose: TablePurpose
 ) -> tuple[list[LoadedTable], list[LoadedTable]]:
     """The tables in the notation of the last, which is public, and each in its own notation: a copy
-    is still one when it is saved with decimal commas. texts: as for `load_rows`."""
+    is still one when it is saved with decimal commas."""
     *sites, last = sources.items()
-    written, public = _read_both(*last, options, texts)
+    written, public = _read_both(*last, options, purpose)
     if isinstance(public, Invalid):
         raise public
-    spelling = replace(_find_spelling(written, public, options), is_for_notations=not texts)
+    texts, codes = purpose.texts, purpose.codes | find_kept([public.table])
+    spelling = _find_spelling(written, public, options)
+    spelling = replace(spelling, is_for_notations=not texts, texts=texts, codes=codes)
     tables, compared = [], []
     for name, rows in sites:
-        written, usual = _read_both(name, rows, options, texts)
+        written, usual = _read_both(name, rows, options, purpose)
         written, loaded, notes = written.spelled(spelling), written.loaded, written.loaded.notes
         if isinstance(usual, LoadedTable) and (names := written.find_misread(usual)):
             notes += (
@@ -62,7 +65,7 @@ def _find_spelling(
 
 
 def _read_both(
-    name: str, rows: Any, options: TableOptions, texts: Collection[str]
+    name: str, rows: Any, options: TableOptions, purpose: TablePurpose
 ) -> tuple[WrittenTable, LoadedTable | Invalid]:
     """The strict and the usual reading of one open file. They can differ in their rows."""
     notes: list[str] = []
@@ -77,7 +80,6 @@ def _read_both(
         written = as_written(path, cells, TableUse(), options, strict_notes)
         try:
             cells = cells if file is None else load_cells(file, form, options, notes)
-            purpose = TablePurpose(texts=frozenset(texts))
             return written, type_cells(path, cells, options, notes, purpose)
         except Invalid as fault:  # A table alone may leave open what the public one decides.
             return written, fault

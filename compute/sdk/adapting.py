@@ -36,6 +36,7 @@ from compute.studies.training.counting import SiteTable
 from compute.studies.training.doubts import doubt_loss, doubt_table, doubt_tested, say_repeats
 from compute.studies.training.importances import find_importances
 from compute.studies.training.own_rows import code_own_rows
+from compute.studies.training.own_spellings import note_merged_cells
 from compute.studies.training.settings import TrainSettings
 from compute.studies.training.shortcuts import has_shortcut
 from compute.studies.training.summing import at_home
@@ -107,7 +108,8 @@ def adapt_model(
         doubts += _doubt_rows(features, table, settings)
     if joint.goal is TableGoal.POISSON and coded.labels.min() < 0:
         raise Invalid("label_unfit", "this model predicts counts or costs; a label is negative")
-    for note in describe_odd_values(features, table, model.traits.ignores_tails):
+    odd = describe_odd_values(features, table, model.traits.ignores_tails)
+    for note in (*odd, *note_merged_cells(features, table)):
         on_warning(note)
     if lost := len(table) - len(coded.labels):
         why = "they lack the label, person or time, or have a class that the model lacks"
@@ -188,9 +190,9 @@ def _select(table: pa.Table, cohort: Cohort, on_warning: OnWarning) -> pa.Table:
         return table
     tested = pa.table(TableColumns(table).require(names := [*cohort.columns]), names)
     source = UntypedTable(Path("the table"), [tested].__iter__, DEFAULT_OPTIONS)
-    cells = StudyCells(scanned := ScannedTable(source, lambda _: True), names)
+    cells = StudyCells(ScannedTable(source, lambda _: True), names)
     cells.check(cohort)
-    chosen = table.filter(cells.select(cohort, cells.normalise(next(scanned.parts(names)))))
+    chosen = table.filter(cells.select(cohort, next(cells.parts())[1]))
     where = f"in the study's cohort, where {describe_cohort(cohort)}"
     if not len(chosen):
         raise Invalid("cohort_too_small", f"no row is {where}")

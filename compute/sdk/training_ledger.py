@@ -35,7 +35,10 @@ TRAINING_SUFFIX: Final = ".training"
 _REMEDIES: Final = {
     "no_worker": "it found no two workers; see `aios worker list`",
     "deadline_missed": "too many of its workers were late or wrong; see `aios worker list`",
-    "audit_undecided": "the validators could not decide a part; their logs say why",
+    "audit_undecided": (
+        "the validators could not repeat a part, and their logs say why; if that happens again, "
+        "begin anew with another --attempt, or use --local"
+    ),
 }
 
 

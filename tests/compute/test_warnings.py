@@ -21,7 +21,7 @@ from testnet.trials.api import LocalSites, study_tables
 from testnet.trials.preparation import prepare_training
 from testnet.trials.request import TrainingRequest
 
-ROWS = 1020
+ROWS = 600
 OF_ROWS = {
     "repeats": ("faulty", "identifier 'patient_id' repeats"),
     "leak": ("faulty", "Column 'drug' alone nearly gives away the label 'y'"),
@@ -35,7 +35,8 @@ OF_ROWS = {
 OF_FILES = {
     "stray spelling": ("faulty", "Column 'city' also has 'Oslo' with other punctuation"),
     "reader": ("faulty", "column 'born': this looks like a date serial"),
-    "no label": ("faulty", "without a label|lack the label|lack a value|missing value"),
+    "merged": ("faulty", "in 'city', 'Lyon', 'lyon' count as one value"),
+    "no label": ("faulty", "without a label|lack the label|Left out for missing"),
 }
 
 
@@ -54,8 +55,9 @@ def make_table(name):
         table["sold"] = random.randint(44_000, 45_000, ROWS)
         table["born"] = random.randint(15_000, 30_000, ROWS)
         table["ward"] = random.choice(["North-East", "North East", "South"], ROWS)
+        table.loc[9, "city"] = "lyon"
         table.loc[7, "city"] = "Oslo."
-        table.loc[row % 150 == 1, "y"] = "odd"
+        table.loc[row % 75 == 1, "y"] = "odd"
         table.loc[row % 50 == 2, "y"] = None
     return table
 
@@ -70,7 +72,8 @@ def by_study(folder):
     sites, told = LocalSites(sorted(folder.glob("site-*.csv"))), []
     order = order_study("train", label="y", model="linear")
     saved = study_tables(sites, order, folder / "study", None, told.append)
-    return [*(news.text for news in told), *saved.result.warnings], read_card(folder / "study")
+    said = [saved.summary, *saved.result.warnings]
+    return [*(news.text for news in told), *said], read_card(folder / "study")
 
 
 def by_adapting(folder):

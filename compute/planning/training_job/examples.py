@@ -51,7 +51,7 @@ from compute.studies.training.doubts import doubt_table, say_repeats
 from compute.studies.training.table import CLASSES_MAX
 from p2p_aios.errors import Invalid
 from p2p_aios.tables.names import column_key, default_name, listed, quoted
-from p2p_aios.tables.reader import LoadedTable
+from p2p_aios.tables.reader import LoadedTable, TablePurpose
 
 CODED: Final = (LearnerKind.TREES, LearnerKind.LINEAR)
 _BLOCK_ROWS: Final = 1024
@@ -91,7 +91,10 @@ def prepare_examples(
     )
     with locating(loaded) as table:
         _check_finite(features, table)
-        x, labels = _code_rows(features, table) if kind in CODED else _fill(features, table, warn)
+        if kind in CODED:
+            x, labels = _code_rows(features, table)
+        else:
+            x, labels = _fill(features, table, doubts.append)
     if unlabelled := len(table) - len(labels):
         warn(f"{inputs_of(features).unlabelled} are left out: {unlabelled:,}")
     _check_enough(len(labels))
@@ -102,7 +105,9 @@ def prepare_examples(
     shuffled = shuffle_rows(x, labels, has_classes, options.seed, doubts.append, persons)
     x, labels = x[shuffled.order], labels[shuffled.order]
     rows = PreparedRows(features, x, labels, shuffled.groups, shuffled.split, documents)
-    notes = [*_describe(fitted)]
+    for text in _describe_reading(fitted):
+        warn(text)
+    notes = [*_describe(features)]
     if person:
         notes.append(f"person: {quoted(person)} divides the rows, and is left out (--person)")
     return TrainingExamples(kind, rows, tuple(notes), person, tuple(doubts))
@@ -143,7 +148,9 @@ def _read_table(
     form = planner_for(wishes).table_form(label, wishes, None)
     if not (form or options.label):
         raise wrong_wish("label", "must name the column that the model predicts")
-    loaded = load_rows(source, options.reading, texts=form.texts if form else ())
+    texts = frozenset(form.texts if form else ())
+    purpose = TablePurpose(texts=texts, label=label, keeps_apart=not wishes.is_legacy)
+    loaded = load_rows(source, options.reading, purpose=purpose)
     ignored = loaded.find(*options.ignore)
     if options.base:  # They must not become a part of a chat, but one may name the persons.
         person = column_key(options.person or "")
@@ -284,13 +291,15 @@ def _check_label(
             raise Invalid("label_unfit", f"the label {name} looks like {identifier.why}; {advice}")
 
 
-def _describe(fitted: FittedFeatures) -> Iterator[str]:
-    """Say what was chosen. A job has no --kind, and `_choose_person` tells of repeats."""
-    document = fitted.document
+def _describe(document: FeaturesDocument) -> Iterator[str]:
     if isinstance(document.label, ClassLabel | NumberLabel):
         goal, values = inputs_of(document).describe_label()
         yield f"goal: {goal} of {quoted(document.label.name)}: {values} (--goal)"
         yield f"columns: {listed([feature.name for feature in document.features])}"
+
+
+def _describe_reading(fitted: FittedFeatures) -> Iterator[str]:
+    """Say how columns are read. A job has no --kind, and `_choose_person` tells of repeats."""
     yield from (note.removesuffix(" (--kind)") for note in fitted.notes)
     for why in dict.fromkeys(fitted.left_out.values()):
         names = [name for name, reason in fitted.left_out.items() if reason == why]

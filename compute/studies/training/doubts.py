@@ -25,6 +25,7 @@ from compute.features.api import (
     TableColumns,
     code_table,
     inputs_of,
+    names_amount,
     read_labels,
     scale_numbers,
 )
@@ -38,7 +39,6 @@ from compute.features.document import (
     NumberLabel,
     outputs_of,
 )
-from compute.features.identifiers import names_amount
 from compute.studies.result import in_quotes, list_names
 from compute.studies.training.leaks import find_leaks
 from p2p_aios.errors import Invalid
@@ -62,8 +62,7 @@ _PUNCTUATION: Final = re.compile(r"(?<=[a-z])[ ._'-]+(?=[a-z])|[ .,;:!]+$")
 
 def doubt_table(features: FeaturesDocument, table: pa.Table, has_goal: bool) -> list[str]:
     """Apply all rules to rows that are here. has_goal: whether the user has given --goal."""
-    doubts = doubt_inputs(features, table)
-    label = features.label
+    doubts, label = doubt_inputs(features, table), features.label
     if not (isinstance(label, ClassLabel | NumberLabel) and inputs_of(features).is_by_row):
         return doubts
     with suppress(Invalid):  # Preparing the rows reports it, with its line.
@@ -82,7 +81,7 @@ def doubt_inputs(features: FeaturesDocument, table: pa.Table) -> list[str]:
     """Apply the rules for which a part of the rows is enough."""
     doubts, columns = [*doubt_features(features)], TableColumns(table, features)
     with suppress(Invalid):  # as above
-        doubts += _doubt_leaks(features, table)
+        doubts += inputs_of(features).describe_changes(table) + _doubt_leaks(features, table)
         for feature in features.features:
             if isinstance(feature, CategoryFeature):
                 cells = read_texts(*columns.require([feature.name]))
