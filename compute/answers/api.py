@@ -27,6 +27,8 @@ from compute.answers.openai_chat import (
     schema_argument,
     unsupported,
     usage_of,
+    usual_message,
+    with_usual_messages,
 )
 from compute.answers.openai_tools import (
     call_items,
@@ -42,6 +44,7 @@ from compute.answers.receipts import AnswerReceipt
 from compute.answers.selection import FieldSelection
 from compute.answers.skills import FIRST_RULE
 from compute.answers.steps import (
+    DEFAULT_OPTIONS,
     DEPTH_HEADER,
     DEPTH_KEY,
     DEPTH_MAX,

@@ -5,8 +5,9 @@ from copy import copy
 from typing import Any, Final
 
 from compute.answers import tools
-from compute.answers.grammar import TokenGrammar, check_grammar, json_rule
+from compute.answers.grammar import TokenGrammar, check_grammar, json_rule, list_narrowings
 from compute.answers.json_schemas import read_schema
+from compute.answers.narrowings import describe_narrowings
 from compute.answers.skills import (
     COUNT,
     NUMBER_MAX,
@@ -173,10 +174,19 @@ class ChatSkill(WritingSkill):
         answer = self._follow(encode_question(coder, read), asked, "chat")
         if "tools" in read:
             form = CallingForm(coder, read)
-            answer.grammar, answer.part = TokenGrammar(coder, vocabulary, form.lark()), form.part
+            answer.grammar = TokenGrammar(coder, vocabulary, form.lark(self.version))
+            answer.part = form.part
         elif "schema" in read:
-            answer.grammar = TokenGrammar(coder, vocabulary, f"start: {json_rule(read['schema'])}")
+            rule = json_rule(read["schema"], self.version)
+            answer.grammar = TokenGrammar(coder, vocabulary, f"start: {rule}")
         return answer
+
+    def describe_narrowings(self, version: int, *chats: Json) -> str:
+        """The remark `schema_narrowed` on what `read` has given. It is as slow as that."""
+        texts = [tool["parameters"] for read in chats for tool in tools.callable_tools(read)]
+        texts += [read["schema"] for read in chats if "schema" in read]
+        found = {own for text in texts for own in list_narrowings(text, version)}
+        return describe_narrowings(found)
 
     def _read_message(self, message: Any) -> Json:
         if "tools" in self.input_schema["properties"] and tools.is_about_tools(message):
@@ -194,7 +204,7 @@ class ChatSkill(WritingSkill):
             offered = read | tools.read_offer(arguments)
             encode_input(offered | {"seed": NUMBER_MAX})  # A row of a batch also holds its seed.
             room = min(sizes.context, LONG_CHAT_TOKENS_MAX) - len(encode_question(coder, offered))
-            check_grammar(CallingForm(coder, offered).lark())
+            check_grammar(CallingForm(coder, offered).lark(self.version))
         except Invalid:
             return read
         return offered if room >= min(read["max_tokens"], CALL_ROOM_MIN) else read

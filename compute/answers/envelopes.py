@@ -30,7 +30,7 @@ from p2p_aios.tables.names import quoted
 from p2p_aios.types.answers import Skill
 from p2p_aios.types.learning import METRIC_ONE
 
-REMARKS: Final = ("fairness", "odd_values", "tools_unused")
+REMARKS: Final = ("fairness", "odd_values", "tools_unused", "schema_narrowed")
 """They stand beside an output, and are not signed. The first two follow from what is proven."""
 DIFFERENCES_MAX: Final = 10
 _GAPS: Final = ("parity_difference", "equalized_odds_difference", "error_difference")

@@ -9,6 +9,8 @@ Syntax: https://github.com/guidance-ai/llguidance/blob/main/docs/syntax.md
 
 import codecs
 import json
+from contextlib import suppress
+from functools import lru_cache
 from types import SimpleNamespace
 from typing import Final
 from weakref import WeakKeyDictionary
@@ -18,11 +20,15 @@ from llguidance import LLMatcher, LLParserLimits, LLTokenizer, TokenizerWrapper
 from numpy.typing import NDArray
 
 from compute.answers.json_schemas import narrow_schema
-from compute.answers.schema_values import unsupported
+from compute.answers.narrowings import Narrowing
+from compute.answers.schema_rules import SPACE, write_rules
+from compute.answers.schema_values import WIDE_VERSION, unsupported
+from compute.answers.skills import Json
 from compute.pretrained.api import TextCoder
 from p2p_aios.errors import Invalid
 
 _REASON_CHARS_MAX: Final = 200
+_KEPT_RULES_MAX: Final = 128
 _LIMITS: Final = LLParserLimits(
     max_items_in_row=10_000,
     initial_lexer_fuel=1_000_000,
@@ -36,7 +42,7 @@ _LIMITS: Final = LLParserLimits(
 _OPTIONS: Final = '%llguidance {"no_forcing": true}\n'
 """The model chooses how a fixed text is cut into tokens, so llguidance never encodes a text."""
 _LAYOUT: Final = {
-    "whitespace_pattern": r" |\n {0,16}",
+    "whitespace_pattern": SPACE,
     # With \u, a further property could spell the name of a listed one, and replace its value.
     "json_allowed_escapes": 'nrbtf\\"',
 }
@@ -45,10 +51,44 @@ _SPECIAL_MARK: Final = b"\xff"
 _TOKENIZERS: Final = WeakKeyDictionary[TextCoder, LLTokenizer]()
 
 
-def json_rule(schema_text: str) -> str:
-    """The right side of a rule in Lark, for a text from `read_schema`."""
-    narrowed = narrow_schema(json.loads(schema_text))
+def json_rule(schema_text: str, version: int) -> str:
+    """The right side of a rule in Lark, for a text from `read_schema` and a version of answers."""
+    return _translate(schema_text, version)[0]
+
+
+def list_narrowings(schema_text: str, version: int) -> frozenset[Narrowing]:
+    """What `json_rule` leaves out of the schema."""
+    return _translate(schema_text, version)[1]
+
+
+@lru_cache(_KEPT_RULES_MAX)
+def _translate(schema_text: str, version: int) -> tuple[str, frozenset[Narrowing]]:
+    """A schema that is too much for `write_rules` keeps the grammar of version 3."""
+    schema = json.loads(schema_text)
+    if version >= WIDE_VERSION:
+        with suppress(Invalid):
+            narrowed, narrowings = narrow_schema(schema, version)
+            # This bounds the work for all values together, and refuses patterns that overlap.
+            check_grammar(f"start: {_ordered_rule(narrowed)}")
+            rule = write_rules(narrowed, _has_value)
+            check_grammar(f"start: {rule}")
+            return rule, narrowings
+    narrowed, narrowings = narrow_schema(schema)
+    return _ordered_rule(narrowed), narrowings
+
+
+def _ordered_rule(narrowed: Json) -> str:
     return "%json " + json.dumps(narrowed | {"x-guidance": _LAYOUT})
+
+
+def _has_value(rule: str) -> bool:
+    try:
+        check_grammar(f"start: {rule}")
+    except Invalid as fault:
+        if "Unsatisfiable schema" not in fault.message:
+            raise
+        return False
+    return True
 
 
 def check_grammar(lark_text: str) -> None:

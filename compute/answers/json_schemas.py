@@ -11,7 +11,9 @@ from itertools import combinations
 from typing import Any, Final
 from urllib.parse import unquote
 
+from compute.answers.narrowings import Narrowing, find_narrowings
 from compute.answers.schema_values import (
+    WIDE_VERSION,
     allow_short_numbers,
     constants_of,
     measure_constant,
@@ -22,7 +24,7 @@ from compute.answers.schema_values import (
     types_of,
     unsupported,
 )
-from compute.answers.skills import Json
+from compute.answers.skills import Json, canonical
 from p2p_aios.documents import FileMalformed, parse_json
 from p2p_aios.errors import Invalid
 from p2p_aios.tables.names import quoted
@@ -62,7 +64,7 @@ _KEYWORDS: Final[dict[str, tuple[type, ...]]] = {
 _JOINING: Final = ("$ref", "allOf", "anyOf", "oneOf")
 _ALL_BUT_ARRAYS: Final = ("null", "boolean", "number", "string", "object")
 _OPENING: Final = {"additionalProperties", "minProperties"}
-_DEFINED: Final = "#/$defs/"
+DEFINED: Final = "#/$defs/"
 
 
 def read_schema(value: Any, param: str) -> str:
@@ -78,12 +80,17 @@ def read_schema(value: Any, param: str) -> str:
     return text
 
 
-def narrow_schema(schema: Json) -> Json:
-    """Raises Invalid(`schema_unsupported`)."""
-    narrowing = _SchemaNarrowing(schema)
+def narrow_schema(schema: Json, version: int = 3) -> tuple[Json, frozenset[Narrowing]]:
+    """The schema for a version of answers, and what it lacks. Raises as `read_schema`."""
+    narrowing = _SchemaNarrowing(schema, version)
     narrowed = narrowing.narrow(schema, is_alone=True)
     narrowing.check_ending(narrowed)
-    return {"allOf": [narrowed], "$defs": narrowing.definitions}
+    return {"allOf": [narrowed], "$defs": narrowing.definitions}, frozenset(narrowing.found)
+
+
+def set_values(narrowed: Json) -> list[Any]:
+    """The items among which a narrowed array chooses, if it is a set."""
+    return list(narrowed["anyOf"][0]["enum"][-1]) if "anyOf" in narrowed else []
 
 
 def count_parts(schema_text: str) -> int:
@@ -117,9 +124,10 @@ def _compact(value: Any) -> str:
 class _SchemaNarrowing:
     """`is_alone` says that no other schema applies to the same value."""
 
-    def __init__(self, root: Json) -> None:
+    def __init__(self, root: Json, version: int = 3) -> None:
         self.definitions: Json = {}
-        self._root = root
+        self.found: set[Narrowing] = set()
+        self._root, self._version = root, version
         self._names: dict[tuple[str, tuple[str, ...]], str] = {}
         self._parts = self._expressions = self._depth = 0
         self._joined_steps: set[float] = set()
@@ -227,7 +235,7 @@ class _SchemaNarrowing:
         if (value, tags) not in self._names:
             name = self._names[value, tags] = str(len(self._names))
             self.definitions[name] = self.narrow(self._look_up(value), is_alone, tags)
-        return {"$ref": _DEFINED + self._names[value, tags]}
+        return {"$ref": DEFINED + self._names[value, tags]}
 
     def _find_tags(self, options: list[Any]) -> set[str]:
         """With these properties required, no value fits two options: `oneOf` is then `anyOf`."""
@@ -269,7 +277,7 @@ class _SchemaNarrowing:
         if "integer" in types or "number" in types:
             narrowed |= narrow_number(schema)
         if "string" in types:
-            narrowed |= narrow_string(schema)
+            narrowed |= narrow_string(schema, self._version)
         if "multipleOf" in narrowed and not is_alone:
             self._joined_steps.add(narrowed["multipleOf"])
             if len(self._joined_steps) > 1:  # Their common multiple may overflow in llguidance.
@@ -283,14 +291,20 @@ class _SchemaNarrowing:
             narrowed |= self._narrow_array(schema, is_alone and not constants)
         if "object" in types:
             narrowed |= self._narrow_object(schema, is_alone and not constants, tags)
+        self.found.update(find_narrowings(schema, self._version))
         if constants:
             size = sum(map(measure_constant, constants.values())) + len(json.dumps(constants)) // 64
             self._count(size * max(1, self._parts - before))
             return narrowed | constants
-        return allow_short_numbers(narrowed)
+        return allow_short_numbers(narrowed, self._version)
+
+    def _narrow_counts(self, schema: Json, what: str) -> Json:
+        if schema.get(f"max{what}", 0) > MEMBERS_MAX:
+            self.found.add(Narrowing.SIZE)
+        return narrow_counts(schema, what, MEMBERS_MAX)
 
     def _narrow_array(self, schema: Json, is_alone: bool) -> Json:
-        narrowed = narrow_counts(schema, "Items", MEMBERS_MAX)
+        narrowed = self._narrow_counts(schema, "Items")
         self._count(max(narrowed.values(), default=0) // 8)
         first, rest = schema.get("prefixItems", []), schema.get("items", True)
         if isinstance(rest, list) and not first:
@@ -302,7 +316,10 @@ class _SchemaNarrowing:
         if rest is not True:
             narrowed["items"] = self.narrow(rest, is_alone and not is_set)
         if is_set:
-            subsets = _list_subsets(None if first else constants_of(self._resolve(rest)))
+            values = None if first else constants_of(self._resolve(rest))
+            subsets = _list_subsets(values, self._version)
+            if self._version < WIDE_VERSION:
+                self.found.add(Narrowing.SET_ORDER)
             self._count(len(subsets) * (self._parts - before))
             narrowed["anyOf"] = [{"enum": subsets}, {"type": _ALL_BUT_ARRAYS}]
         return narrowed
@@ -323,11 +340,18 @@ class _SchemaNarrowing:
         elif is_alone and not unlisted and not schema.keys() & _OPENING:
             # A small model would go on to invent properties.
             further = not schema.keys() & {"properties", "patternProperties"}
-        narrowed = narrow_counts(schema, "Properties", MEMBERS_MAX)
+            if not further:
+                self.found.add(Narrowing.UNLISTED)
+        if set(required) != set(schema.get("required", ())):
+            self.found.add(Narrowing.TAG)
+        listed, is_open = len(named) + len(unlisted), bool(patterns) or further is not False
+        if self._version < WIDE_VERSION and listed + is_open > 1:
+            self.found.add(Narrowing.PROPERTY_ORDER)
+        narrowed = self._narrow_counts(schema, "Properties")
         if narrowed.get("minProperties", 0) > len(set(required)) + 1:
             # A name that the model chooses may come twice.
             raise unsupported("`minProperties` may be at most one more than the required ones")
-        if len(named) + len(unlisted) > MEMBERS_MAX or len(patterns) > NAME_PATTERNS_MAX:
+        if listed > MEMBERS_MAX or len(patterns) > NAME_PATTERNS_MAX:
             most = f"{MEMBERS_MAX} properties and {NAME_PATTERNS_MAX} `patternProperties`"
             raise unsupported(f"an object may list {most}")
         self._count(len(json.dumps([*named, *required, *patterns])) // 64)
@@ -347,12 +371,13 @@ class _SchemaNarrowing:
         return narrowed | {"required": required}
 
 
-def _list_subsets(values: list[Any] | None) -> list[list[Any]]:
-    """A grammar cannot remember which items it has written, so it gets all sets spelled out."""
+def _list_subsets(values: list[Any] | None, version: int) -> list[list[Any]]:
+    """llguidance's compiler knows no `uniqueItems`, so it gets all sets. The last is the whole."""
     if values is None or len(values) > UNIQUE_VALUES_MAX:
         why = f"needs items from an `enum` of at most {UNIQUE_VALUES_MAX} values"
         raise unsupported(f"`uniqueItems` {why}; ask for a list instead of a set")
-    distinct = [value for place, value in enumerate(values) if value not in values[:place]]
+    keys = values if version < WIDE_VERSION else list(map(canonical, values))  # True == 1
+    distinct = [value for place, value in enumerate(values) if keys[place] not in keys[:place]]
     sizes = range(len(distinct) + 1)
     return [list(subset) for size in sizes for subset in combinations(distinct, size)]
 
@@ -372,7 +397,7 @@ def _can_end(narrowed: Json | bool, ending: set[str]) -> bool:
     if isinstance(narrowed, bool):
         return narrowed
     if "$ref" in narrowed:
-        return narrowed["$ref"].removeprefix(_DEFINED) in ending
+        return narrowed["$ref"].removeprefix(DEFINED) in ending
     if "anyOf" in narrowed:
         return any(_can_end(option, ending) for option in narrowed["anyOf"])
     needed = narrowed.get("allOf", [])

@@ -170,6 +170,40 @@ def read_sampling(given: Json) -> Json:
     return arguments | ({"stop": stops} if stops else {})
 
 
+def with_usual_messages(body: Json) -> Json:
+    """The body of a chat completion, with `usual_message` for each of its messages."""
+    if not isinstance(messages := body.get("messages"), list):
+        return body
+    return body | {"messages": list(map(usual_message, messages))}
+
+
+def usual_message(message: Any) -> Any:
+    """For `read_message`: a refusal as text, and a legacy `function_call` as that of a tool."""
+    match message:
+        case {"role": "function", "name": str(name)}:
+            return {"role": "tool", "tool_call_id": name, "content": message.get("content") or ""}
+        case {"role": "assistant"}:
+            usual, content = dict(message), message.get("content")
+            if isinstance(content, list) and content:
+                usual["content"] = list(map(_usual_part, content))
+            elif content in (None, "", []):
+                usual["content"] = message.get("refusal") or ""
+            if (
+                isinstance(call := usual.get("function_call"), dict)
+                and call
+                and not usual.get("tool_calls")
+            ):
+                usual["tool_calls"] = [{"id": call.get("name"), "function": call}]
+                del usual["function_call"]
+            return usual
+    return message
+
+
+def _usual_part(part: Any) -> Any:
+    is_refusal = isinstance(part, dict) and part.get("type") == "refusal"
+    return {"type": "text", "text": part.get("refusal")} if is_refusal else part
+
+
 def read_message(message: Any, param: str) -> Json:
     """For `match_results`. Raises Invalid: `question_malformed`, `unsupported_parameter`."""
     if not isinstance(message, dict):

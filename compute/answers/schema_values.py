@@ -9,6 +9,8 @@ from compute.answers.skills import NUMBER_MAX, Json, is_exact_number
 from p2p_aios.errors import Invalid
 from p2p_aios.tables.names import quoted
 
+WIDE_VERSION: Final = 4
+"""From this version of answers on, formats are whole, and members come in any order."""
 PATTERN_CHARS_MAX: Final = 1024
 LENGTH_MAX: Final = 1 << 16
 """Of a text with `minLength` or `maxLength`."""
@@ -47,6 +49,45 @@ _WITHOUT_LOOKAHEAD: Final = {
     r"(T(?=\d)(\d+H)?(\d+M)?(\d+([.,]\d+)?S)?)?)$": f"^{_DURATION}$",
 }
 """What pydantic writes for a decimal, and zod for an e-mail address and a duration."""
+
+# From `WIDE_VERSION` on: RFC 3339 with its appendix A, RFC 5321, and RFC 3986.
+_WIDE_DATE: Final = _DATE.replace(
+    r"[1-9]\d{3}", r"([1-9]\d{3}|0[1-9]\d\d|00[1-9]\d|000[1-9])"
+).replace(r"[1-9]\d(0[48]", r"0[48]00|\d\d(0[48]")
+_WIDE_TIME: Final = _TIME.replace("{1,9}", "+")
+_WIDE_DAY_PART: Final = _DAY_PART.replace("{1,4}", "+")
+_ATOM: Final = r"[\w!#$%&'*+/=?^`{|}~-]+"
+_LABEL_END: Final = r"[A-Za-z0-9-]*[A-Za-z0-9]"
+_HEX: Final = r"[0-9A-Fa-f]{1,4}"
+_OCTET: Final = r"(25[0-5]|2[0-4]\d|1\d\d|[1-9]?\d)"
+_LAST_32: Final = rf"({_HEX}:{_HEX}|{_OCTET}(\.{_OCTET}){{3}})"
+_IPV6_ENDS: Final = (*(f"({_HEX}:){{{count}}}{_LAST_32}" for count in range(4, -1, -1)), _HEX, "")
+_IPV6: Final = f"({_HEX}:|::)({_HEX}:){{5}}{_LAST_32}|" + "|".join(
+    f"(({_HEX}:){{0,{count}}}{_HEX})?::{end}" for count, end in enumerate(_IPV6_ENDS)
+)
+_URI_CHAR: Final = r"[\w.~!$&'()*+,;=-]|%[0-9A-Fa-f]{2}"
+_URI_HOST: Final = rf"\[({_IPV6}|[vV][0-9A-Fa-f]+\.[\w.~!$&'()*+,;=:-]+)\]|({_URI_CHAR})*"
+_URI_PATH: Final = f"({_URI_CHAR}|[:@/])*"
+_WIDE_FORMATS: Final = {
+    "date": _WIDE_DATE,
+    "time": _WIDE_TIME,
+    "date-time": f"{_WIDE_DATE}T{_WIDE_TIME}",
+    "duration": rf"P(\d+W|(\d+Y(\d+M(\d+D)?)?|\d+M(\d+D)?|\d+D)({_WIDE_DAY_PART})?"
+    f"|{_WIDE_DAY_PART})",
+    "email": rf"{_ATOM}(\.{_ATOM})*@([A-Za-z0-9]({_LABEL_END})?\.)+[A-Za-z]{_LABEL_END}",
+    "ipv6": f"({_IPV6})",
+    "uri": rf"[A-Za-z][A-Za-z0-9+.-]*:(//(({_URI_CHAR}|:)*@)?({_URI_HOST})(:\d*)?(/{_URI_PATH})?"
+    rf"|/?(({_URI_CHAR}|[:@]){_URI_PATH})?)(\?({_URI_CHAR}|[:@/?])*)?(#({_URI_CHAR}|[:@/?])*)?",
+    "uuid4": _FORMATS["uuid4"].replace("a-f", "a-fA-F").replace("ab]", "abAB]"),
+}
+_SECONDS: Final = r"(\d+([.,]\d+)?S)"
+_ISO_DAY_PART: Final = rf"(T(\d+H(\d+M)?{_SECONDS}?|\d+M{_SECONDS}?|{_SECONDS}))"
+_EQUIVALENTS: Final = (
+    r"^[+-]?(\d+(\.\d*)?|\.\d+)$",
+    r"^([\w'+-]+\.)*[\w'+-]*[\w+-]@([A-Za-z0-9][A-Za-z0-9-]*\.)+[A-Za-z]{2,}$",
+    rf"^P(\d+W|(\d+Y(\d+M)?(\d+D)?|\d+M(\d+D)?|\d+D){_ISO_DAY_PART}?|{_ISO_DAY_PART})$",
+)
+_WIDE_PATTERNS: Final = dict(zip(_WITHOUT_LOOKAHEAD, _EQUIVALENTS, strict=True))
 
 
 def unsupported(why: str) -> Invalid:
@@ -106,14 +147,27 @@ def narrow_number(schema: Json) -> Json:
     return narrowed
 
 
-def allow_short_numbers(narrowed: Json) -> Json:
+def allow_short_numbers(narrowed: Json, version: int) -> Json:
     """Below a bound of 0.95, llguidance allows 0.90 but not 0.9. So such numbers are listed."""
     limits = {name: narrowed[name] for name in _NUMBER_LIMITS if name in narrowed}
     bounds = [limits[name] for name in ("minimum", "maximum") if limits.get(name, 0) % 1]
     if not bounds or "number" not in narrowed["type"]:
         return narrowed
     short = {math.trunc(bound * unit) / unit for bound in bounds for unit in (1, 10, 100, 1000)}
+    if version >= WIDE_VERSION:
+        units = [10**decimals for decimals in range(_DIGITS)]
+        short = {math.trunc(Fraction(str(own)) * unit) / unit for own in bounds for unit in units}
     return {"anyOf": [narrowed, {"type": "number", **limits, "enum": sorted(short)}]}
+
+
+def list_steps(step: float) -> list[Json]:
+    """Options for `multipleOf`. With 0.25, llguidance allows 1.50 but not 1.5, so 0.5 is added."""
+    exact = Fraction(str(step))
+    steps = {(exact * 10**decimals).numerator / 10**decimals for decimals in range(1, 7)}
+    return [
+        {"multipleOf": step},
+        *({"type": "number", "multipleOf": own} for own in sorted(steps - {step})),
+    ]
 
 
 def _is_small_step(step: float, decimals: int) -> bool:
@@ -130,15 +184,23 @@ def _just_below(bound: float) -> float:
     return float(Fraction(str(bound)) - Fraction(1, 10**decimals))
 
 
-def narrow_string(schema: Json) -> Json:
+def is_rewritten(format: str | None, pattern: str) -> bool:
+    """Whether `WIDE_VERSION` allows more texts for one of them."""
+    return format in _WIDE_FORMATS or pattern in _WIDE_PATTERNS
+
+
+def narrow_string(schema: Json, version: int) -> Json:
     narrowed, name = narrow_counts(schema, "Length", LENGTH_MAX), schema.get("format")
-    if "pattern" in schema:
-        narrowed["pattern"] = translate_pattern(schema["pattern"], may_narrow=True)
+    is_wide = version >= WIDE_VERSION
+    formats = _WIDE_FORMATS if is_wide else _FORMATS
+    if (pattern := schema.get("pattern")) is not None:
+        pattern = (_WIDE_PATTERNS if is_wide else _WITHOUT_LOOKAHEAD).get(pattern, pattern)
+        narrowed["pattern"] = translate_pattern(pattern, may_narrow=True)
     # zod has many formats of its own, and spells each out in patterns.
     parts = [schema, *schema.get("allOf", ())]
     has_pattern = any(isinstance(part, dict) and "pattern" in part for part in parts)
-    if name in _FORMATS:
-        narrowed["allOf"] = [{"pattern": f"^{_FORMATS[name]}$"}]
+    if name in formats:
+        narrowed["allOf"] = [{"pattern": f"^{formats[name]}$"}]
     elif name in _LIBRARY_FORMATS:
         narrowed["format"] = name
     elif not (name is None or name in _FREE_FORMATS or has_pattern):
@@ -153,8 +215,6 @@ def translate_pattern(pattern: str, may_narrow: bool) -> str:
     """
     if len(pattern) > PATTERN_CHARS_MAX:
         raise unsupported(f"a `pattern` may have {PATTERN_CHARS_MAX:,} characters")
-    if may_narrow:
-        pattern = _WITHOUT_LOOKAHEAD.get(pattern, pattern)
     pieces, opening = list[str](), ""
     for piece in re.findall(r"\\.|\[\^|.", pattern, re.DOTALL):
         is_operator = piece[0] in "[&~" or (piece == "-" and pieces[-1:] == ["-"])

@@ -24,7 +24,7 @@ class CallingForm:
         self._syntax = coder.call_syntax or PLAIN_SYNTAX
         self._answer_head = self._syntax.opening + ANSWER_TOOL + self._syntax.middle
 
-    def lark(self) -> str:
+    def lark(self, version: int) -> str:
         """Each schema has a rule of its own, so that a `$ref` means what it means alone."""
         syntax, tools = self._syntax, callable_tools(self._read)
         rules = {
@@ -35,9 +35,9 @@ class CallingForm:
         for number, tool in enumerate(tools):
             head = self._fixed(tool["name"] + syntax.middle)
             rules[f"call_{number}"] = f"{head} arguments_{number}"
-            rules[f"arguments_{number}"] = json_rule(tool["parameters"])
+            rules[f"arguments_{number}"] = json_rule(tool["parameters"], version)
         if "schema" in self._read:
-            rules["answer"] = json_rule(self._read["schema"])
+            rules["answer"] = json_rule(self._read["schema"], version)
         return "".join(f"{name}: {rule}\n" for name, rule in rules.items())
 
     def part(self, tokens: Sequence[int], is_end: bool) -> tuple[str, list[Json]]:

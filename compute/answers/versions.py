@@ -36,7 +36,8 @@ def limit_question(question: ModelQuestion, input: Json, version: int) -> ModelQ
 
 
 def _differs_in_4(question: ModelQuestion, input: Json, skill: ModelSkill | None) -> bool:
-    if question.skill is Skill.CHAT and input.keys() & {"schema", "tools"}:
+    # Also with only results of tools, since all steps of an agent have one version.
+    if _added_in_3(question, input):
         return True
     differs = getattr(skill, "differs_in_4", None)
     return differs is not None and differs(input)

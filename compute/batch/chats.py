@@ -8,7 +8,13 @@ from operator import index
 from pathlib import Path
 from typing import Final, TypeVar, cast
 
-from compute.answers.api import chat_arguments, chat_completion, skills_of, tools_remark
+from compute.answers.api import (
+    chat_arguments,
+    chat_completion,
+    skills_of,
+    tools_remark,
+    with_usual_messages,
+)
 from compute.answers.chat import ChatSkill
 from compute.answers.skills import (
     Json,
@@ -19,6 +25,7 @@ from compute.answers.skills import (
     parse_object,
 )
 from compute.batch.models import ChosenModel
+from compute.batch.record import RequestReader
 from compute.batch.table_parts import open_plain
 from p2p_aios.errors import Invalid
 from p2p_aios.tables import faults
@@ -41,6 +48,8 @@ class ChatRow:
     """What a worker gets."""
     tools_unused: str
     """A sentence, if the request offers tools that the model does not get."""
+    schema_narrowed: str
+    """A sentence, if the model cannot write all that a schema allows."""
 
 
 class ChatReader:
@@ -48,6 +57,7 @@ class ChatReader:
 
     def __init__(self, chosen: ChosenModel) -> None:
         self._version = chosen.model.answers
+        self._is_first = chosen.request_reader is RequestReader.FIRST
         self._skills = {
             version: cast(ChatSkill, skills_of(chosen.source, version)[Skill.CHAT])
             for version in (self._version, NEWEST_ANSWERS)
@@ -56,6 +66,7 @@ class ChatReader:
     def read(self, request: Json) -> ChatRow:
         """Raises Invalid if a hub of that version would refuse the request."""
         body = read_body(request, URL)
+        body = body if self._is_first else with_usual_messages(body)
         try:
             return self._read(body, self._version)
         except Invalid as fault:
@@ -79,7 +90,18 @@ class ChatReader:
         remark = tools_remark(body, takes_functions="tools" in read).get("tools_unused", "")
         if remark and version == FIRST_ANSWERS:
             remark = _NO_TOOLS_YET
-        return ChatRow(question, remark)
+        return ChatRow(question, remark, skill.describe_narrowings(version, read))
+
+
+def needs_second_reader(path: Path, options: TableOptions) -> bool:
+    """Whether a request has a schema, tools, or a message that the first reader misreads."""
+
+    def is_new(request: Json) -> bool:
+        body = read_body(request, URL)
+        has_grammar = body.get("tools") or body.get("response_format")
+        return bool(has_grammar) or with_usual_messages(body) != body
+
+    return any(found is True for found, _ in read_requests(path, is_new, options, []))
 
 
 def read_requests(

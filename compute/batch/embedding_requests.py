@@ -10,7 +10,7 @@ from typing import Any, Final
 
 from compute.answers.receipts import EMBEDDED_MAX
 from compute.answers.skills import Json, canonical, malformed, parse_object
-from compute.batch.chats import list_lines, read_body
+from compute.batch.chats import list_lines, needs_second_reader, read_body
 from compute.batch.models import ChosenModel
 from compute.batch.record import ReadingOptions, RequestReader
 from compute.batch.table_parts import open_plain
@@ -43,6 +43,8 @@ def choose_request_reader(
     path: Path, chosen: ChosenModel, options: ReadingOptions
 ) -> RequestReader:
     """The oldest rules that read this file rightly, so that older programs can check the batch."""
+    if chosen.model.task is BatchTask.CHAT and needs_second_reader(path, options.table):
+        return RequestReader.SECOND
     if has_requests(path, chosen, options):
         for texts in _list_inputs(path, options):
             if len(texts) != 1 or _as_cell(texts[0]) not in (texts[0], ""):

@@ -26,13 +26,14 @@ from compute.export.api import OddValueTally, TrainedModel
 from compute.export.image_rows import FILE_COLUMN, ImageReader, find_paths, named_images
 from compute.features.api import TableColumns, inputs_of, naming_cell
 from compute.features.cells import as_text
+from compute.pretrained.api import find_coder
 from p2p_aios.errors import Invalid, require
 from p2p_aios.tables import faults
 from p2p_aios.tables.names import column_key, listed, quoted
 from p2p_aios.tables.s3 import local_copy
 from p2p_aios.tables.scanning import ScannedTable, UntypedTable
 from p2p_aios.tables.texts import cell_texts, is_text
-from p2p_aios.types.batches import BatchTask
+from p2p_aios.types.batches import NEWEST_ANSWERS, BatchTask
 
 ROW_BYTES_MAX: Final = 1 << 20
 CELLS_AT_ONCE: Final = 1 << 17
@@ -54,7 +55,7 @@ class InputRow:
     error: RowError | None = None
     kept: tuple[Any, ...] = ()
     """The cells of `ReadingOptions.keep` as scalars of pyarrow, after the path of an image; or the
-    `custom_id` of a chat, and its `ChatRow.tools_unused`."""
+    `custom_id` of a chat, and the remarks of its `ChatRow`."""
 
     @property
     def needs_upgrade(self) -> bool:
@@ -88,13 +89,18 @@ def read_rows(
     Raises Invalid(`column_missing`), and as `load_table` and `local_copy`.
     """
     notes: list[str] = []
+    named: list[str] = []
+    base = None if chosen.image or chosen.model.task is BatchTask.CHAT else chosen.model.pretrained
+    coder = find_coder(base) if base else None
     with local_copy(source) as path:
         for number, (asked, kept) in enumerate(_read(path, chosen, options, notes), 1):
             if isinstance(asked, RowError):
                 yield InputRow(number, None, asked, kept)
             else:
+                if coder and not named:
+                    named = coder.describe_names(json.loads(asked).values())
                 yield InputRow(number, asked, None, kept)
-    for note in notes:
+    for note in (*notes, *named):
         on_note(note.replace(str(path), str(source)))
 
 
@@ -131,14 +137,20 @@ def _read(path: Path, chosen: ChosenModel, options: ReadingOptions, notes: list[
 def _read_chats(
     path: Path, chosen: ChosenModel, options: ReadingOptions, notes: list[str]
 ) -> _Questions:
-    remarks = Counter[str]()
+    remarks, narrowed = Counter[str](), Counter[str]()
     for chat, name in read_requests(path, ChatReader(chosen).read, options.table, notes):
         if isinstance(chat, Invalid):
-            yield RowError(chat.code, chat.message), (name, "")
+            yield RowError(chat.code, chat.message), (name, "", "")
         else:
             remarks[chat.tools_unused] += 1
-            yield chat.question, (name, chat.tools_unused)
+            narrowed[chat.schema_narrowed] += 1
+            yield chat.question, (name, chat.tools_unused, chat.schema_narrowed)
     notes += [f"rows with unused tools: {rows:,}. {why}" for why, rows in remarks.items() if why]
+    del narrowed[""]
+    if narrowed:
+        wider = " --local allows more." if chosen.model.answers <= NEWEST_ANSWERS else ""
+        ((why, _),) = narrowed.most_common(1)
+        notes.append(f"rows with a narrowed schema: {narrowed.total():,}. {why}{wider}")
 
 
 def _read_requested_texts(

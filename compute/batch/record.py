@@ -32,7 +32,8 @@ class RequestReader(IntEnum):
     FIRST = 1
     """A line has one text to embed, which is stripped and normalised like a cell of a table."""
     SECOND = 2
-    """A line has up to 2,048 texts, which stay as they are."""
+    """A line has up to 2,048 texts, which stay as they are. A chat may have refusals and legacy
+    calls, and its answer has the remark `schema_narrowed`."""
 
 
 @dataclass(frozen=True, slots=True)

@@ -18,7 +18,7 @@ from compute.batch.columns import columns_of
 from compute.batch.models import ChosenModel
 from compute.batch.parts import RowResult
 from compute.batch.reading import InputRow, RowError
-from compute.batch.record import ReadingOptions
+from compute.batch.record import ReadingOptions, RequestReader
 from compute.export.api import kept_cells
 from compute.export.image_rows import FILE_COLUMN
 from p2p_aios.errors import Invalid, require
@@ -111,10 +111,12 @@ def _chat_lines(
         id = sha256(b"%d %s" % (row.number, row.question or b"")).hexdigest()[:32]
         response = None if result.error else write_response(result.value, id, title)
         error = written.count(row, result, response is not None)
-        custom_id, tools_unused = row.kept
+        custom_id, tools_unused, narrowed = row.kept
         # An output of release 0.13.0 has no remark, and must still be verified.
         if response and tools_unused and chosen.model.answers > FIRST_ANSWERS:
             response["body"]["tools_unused"] = tools_unused
+        if response and narrowed and chosen.request_reader > RequestReader.FIRST:
+            response["body"]["schema_narrowed"] = narrowed
         line = {"id": f"batch_req_{id}", "custom_id": custom_id, "response": response}
         yield json.dumps(line | {"error": error and asdict(error)}).encode() + b"\n"
 

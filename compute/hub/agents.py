@@ -145,6 +145,7 @@ class HubAnswer:
     fairness: Json | None
     odd_values: tuple[Json, ...] = ()
     has_unused_tools: bool = False
+    schema_narrowed: str = ""
 
     @property
     def remarks(self) -> Json:
@@ -152,6 +153,7 @@ class HubAnswer:
             "fairness": self.fairness,
             "odd_values": list(self.odd_values),
             "tools_unused": tools.UNUSED if self.has_unused_tools else None,
+            "schema_narrowed": self.schema_narrowed,
         }
         return {name: remark for name, remark in remarks.items() if remark}
 
@@ -186,6 +188,8 @@ class CallPayment:
     """Through how many agents the call has come, each using the next as a tool."""
     is_covered: bool = False
     """Whether another agent of this hub makes it, whose caller has paid."""
+    answers: int = ANSWER_VERSION
+    """The newest version of answers that the caller can check."""
 
 
 @dataclass(eq=False)
@@ -280,7 +284,7 @@ class HubAgent:
                         read.append(await self._read_chat(own, given, payment))
                     else:
                         read.append(own.read(given))
-                    questions.append(self._question(served, skill, given, read[-1]))
+                    questions.append(self._question(served, skill, given, read[-1], payment))
                 if len(read) % INPUTS_AT_ONCE == 0:
                     await trio.lowlevel.checkpoint()
 
@@ -295,7 +299,8 @@ class HubAgent:
                 for given, input, asked, step in zip(inputs, read, questions, steps, strict=True):
                     receipt = self._sign(served, height, payment.arithmetic, asked, input, step)
                     is_unused = skill is Skill.CHAT and tools.are_unused(given, input)
-                    remarks = served.fairness, step.odd_values, is_unused
+                    narrowed = await self._describe_narrowings(own, [receipt])
+                    remarks = served.fairness, step.odd_values, is_unused, narrowed
                     answers.append(HubAnswer(receipt.output, receipt.to_json(), *remarks))
                     payment.check_answer(answers[-1])
                     if len(answers) % INPUTS_AT_ONCE == 0:
@@ -345,11 +350,11 @@ class HubAgent:
         refuse_callers_tools(given)
         _check_arithmetic(payment, "tools")
         chat = await self.read(own, without_offer(given))
-        seeded = {"seed": self._question(served, Skill.CHAT, given, chat).seed}
+        seeded = {"seed": self._question(served, Skill.CHAT, given, chat, payment).seed}
 
         async def ask_model(arguments: Json, on_piece: OnPiece | None) -> AnswerReceipt:
             read = await self.read(own, arguments)
-            question = self._question(served, Skill.CHAT, seeded, read)
+            question = self._question(served, Skill.CHAT, seeded, read, payment)
             (step,) = await batcher.answer([question], on_piece, payment.caller)
             return self._sign(served, height, payment.arithmetic, question, read, step)
 
@@ -369,7 +374,9 @@ class HubAgent:
         signed = sign_claim(self.key, served.chain, replace(last.claim, steps=hash_steps(steps)))
         receipt = replace(last, signed=signed, steps=steps)
         is_unused = not steps and "tools" not in receipt.input
-        answer = HubAnswer(receipt.output, receipt.to_json(), served.fairness, (), is_unused)
+        narrowed = await self._describe_narrowings(own, [last, *(it.receipt for it in loop.steps)])
+        remarks = served.fairness, (), is_unused, narrowed
+        answer = HubAnswer(receipt.output, receipt.to_json(), *remarks)
         if payment.on_answers is not None:
             payment.on_answers(payment, [answer])
         return answer
@@ -382,6 +389,13 @@ class HubAgent:
         async with self.cashier.charging(payment.payload, questions) as payment.response:
             yield
 
+    async def _describe_narrowings(self, skill: ModelSkill, receipts: list[AnswerReceipt]) -> str:
+        chats = [own.input for own in receipts if own.input.keys() & {"schema", "tools"}]
+        if skill.skill is not Skill.CHAT or not chats:
+            return ""
+        describe, version = cast("ChatSkill", skill).describe_narrowings, receipts[0].claim.rules
+        return await trio.to_thread.run_sync(describe, version, *chats, limiter=self._readers)
+
     async def _read_chat(self, skill: ModelSkill, given: Json, payment: CallPayment) -> Json:
         """Where version 3 cannot be used, tools that the model need not call are left out."""
         is_optional = given.get("tool_choice") in (None, "auto", "none")
@@ -393,7 +407,7 @@ class HubAgent:
         return read
 
     def _question(
-        self, served: ServedModel, skill: Skill, given: Json, read: Json
+        self, served: ServedModel, skill: Skill, given: Json, read: Json, payment: CallPayment
     ) -> ModelQuestion:
         seed = threshold = 0
         if skill in WRITING and (seed := read_number(given, "seed", SEED)) is None:
@@ -402,7 +416,8 @@ class HubAgent:
             threshold = round(self.threshold * METRIC_ONE)
         rule = served.embedding if skill is Skill.EMBED else None
         input = encode_input(read, self.input_bytes_max)
-        question = ModelQuestion(skill, input, seed, threshold, ANSWER_VERSION, rule)
+        version = TOOLS_VERSION if payment.arithmetic == 1 else payment.answers
+        question = ModelQuestion(skill, input, seed, threshold, version, rule)
         if self.entry and self.entry.bond:
             return limit_question(question, read, self.disputable)
         return question
@@ -417,7 +432,8 @@ class HubAgent:
         step: EngineStep,
     ) -> AnswerReceipt:
         manifest, output = served.manifest, require(step.output, "a last step has an output")
-        question = oldest_question(question, input, output, served.base is not None)
+        skill = served.skills[question.skill]
+        question = oldest_question(question, input, output, served.base is not None, skill)
         claim = AnswerClaim(
             version=1,
             name=self.name,

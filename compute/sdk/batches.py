@@ -68,6 +68,7 @@ from p2p_aios.system.files import flush_path, sync_folder
 from p2p_aios.system.paths import with_folders
 from p2p_aios.system.steady import changed
 from p2p_aios.tables.s3 import exists, local_copy
+from p2p_aios.types.answers import ANSWER_VERSION
 from p2p_aios.types.batches import FIRST_ANSWERS, BatchModel, BatchTask
 from p2p_aios.units import Address, Amount, Hash
 
@@ -196,7 +197,8 @@ class FileBatch:
         return self._journal.cost()
 
     def run_here(self, on_rows: OnBatchRows = lambda *_: None) -> BatchSummary:
-        """Calculate on this machine. The output has the same bytes as that of `run`."""
+        """Calculate on this machine. The output has the same bytes as that of `run`, except
+        for chats with a schema or tools: no chain has batches with their newest grammars."""
 
         def calculate() -> Iterator[RowResult]:
             done, model, blobs = 0, self.chosen.model, self.chosen.blobs
@@ -206,6 +208,9 @@ class FileBatch:
                 done += part.rows
 
         self._require_place()
+        model = self.chosen.model
+        if model.task is BatchTask.CHAT and self.chosen.request_reader > RequestReader.FIRST:
+            self._use(replace(model, answers=ANSWER_VERSION))
         self._read()
         self._warn(*self._reading_notes)
         return self._summarize(self._write(self._record, calculate()), [])

@@ -14,6 +14,7 @@ from urllib.parse import quote
 import httpx
 
 from compute.answers.api import (
+    DEFAULT_OPTIONS,
     DEPTH_HEADER,
     OFFERING,
     asked_input,
@@ -24,6 +25,7 @@ from compute.answers.api import (
 )
 from compute.answers.envelopes import compare_envelope
 from compute.answers.receipts import (
+    ANSWERS_HEADER,
     ARITHMETIC_HEADER,
     RECEIPT_BYTES_MAX,
     AnswerReceipt,
@@ -44,7 +46,7 @@ from p2p_aios.codec.cid import format_cid
 from p2p_aios.codec.url import check_token, parse_url
 from p2p_aios.errors import Invalid, Trait, Unavailable
 from p2p_aios.sdk.outbound import blame_proxy, httpx_options
-from p2p_aios.types.answers import Skill
+from p2p_aios.types.answers import ANSWER_VERSION, Skill
 
 CONNECT_S_MAX: Final = 10
 _JSON: Final = {"content-type": "application/json"}
@@ -68,6 +70,8 @@ class HubReply:
     """As the hub tells them: each has a `feature` and its `problem`."""
     tools_unused: bool = False
     """Whether the model was not shown the tools that it was free to call."""
+    schema_narrowed: str = ""
+    """As the hub tells it: what a schema allows, but the model could not write."""
 
 
 class HubClient:
@@ -159,7 +163,7 @@ class HubClient:
             "POST", "v1/receipts", content=_encode(asked), headers=_JSON
         ) as response:
             receipt = _signed_in(_parse(await self._read(response)))
-        _check_question(receipt, name, asked)
+        _check_question(receipt, name, asked | {"arguments": (arguments or {}) | {"seed": None}})
         return receipt
 
     async def ask(
@@ -224,6 +228,7 @@ class HubClient:
                 on_text(piece)
 
         headers = headers | _JSON | {ARITHMETIC_HEADER: str(transformer.VERSION)}
+        headers[ANSWERS_HEADER] = str(ANSWER_VERSION)
         async with self._open("POST", _path_of(name), content=body, headers=headers) as response:
             last = await self._read(response, None if on_text is None else tell)
         result = _parse(last)
@@ -236,7 +241,8 @@ class HubClient:
         fairness, odd = result.get("fairness"), result.get("odd_values")
         fairness = fairness if type(fairness) is dict else None
         odd = tuple(odd) if type(odd) is list else ()
-        return HubReply(receipt.output, fairness, receipt, odd, "tools_unused" in result)
+        narrowed = str(result.get("schema_narrowed", ""))
+        return HubReply(receipt.output, fairness, receipt, odd, "tools_unused" in result, narrowed)
 
     @asynccontextmanager
     async def _open(self, method: str, path: str, **more: Any) -> AsyncIterator[httpx.Response]:
@@ -322,6 +328,9 @@ def _is_about(receipt: AnswerReceipt, asked: Json) -> bool:
             return False
     if skill in (Skill.CHAT, Skill.COMPLETE, Skill.EMBED):
         input, given = _ABSENT | input, _ABSENT | given
+    given = DEFAULT_OPTIONS.get(skill, {}) | given
+    if skill in (Skill.CHAT, Skill.COMPLETE):
+        input = input | {"seed": receipt.claim.seed}
     is_skill = asked["skill"] in (None, skill.name.lower())
     return is_skill and all(input.get(name, value) == value for name, value in given.items())
 

@@ -27,7 +27,7 @@ from compute.batch.api import (
     identify_batch,
     read_entries,
     read_record,
-    read_record_and_reader,
+    read_record_and_readers,
     read_rows,
     rebuild_results,
     without_message,
@@ -36,6 +36,7 @@ from compute.batch.api import (
 from compute.batch.calculating import answer_rows
 from compute.batch.parts import RowResult, decode_results, encode_results, encode_rows
 from compute.exact import transformer
+from compute.pretrained.api import find_base
 from p2p_aios.codec.cid import format_cid, matches
 from p2p_aios.crypto.keys import format_address
 from p2p_aios.errors import Invalid, Unavailable, require
@@ -46,7 +47,8 @@ from p2p_aios.sdk import Client
 from p2p_aios.sdk.node_jobs import fetch_job_files
 from p2p_aios.tables.options import DEFAULT_OPTIONS
 from p2p_aios.tables.s3 import exists, local_copy
-from p2p_aios.types.batches import NEWEST_ANSWERS, PART_BYTES_MAX
+from p2p_aios.types.answers import ANSWER_VERSION
+from p2p_aios.types.batches import PART_BYTES_MAX
 from p2p_aios.types.compute import JobKind
 from p2p_aios.types.node_jobs import INPUT, OUTPUT
 from p2p_aios.units import Cid, Hash
@@ -118,7 +120,7 @@ async def verify_job(
     """
 
     def run() -> JobVerification:
-        record, reader = read_record_and_reader(output)
+        record, reader, requests = read_record_and_readers(output)
         is_local = record.chain is None
         if not is_local and (not client or trio.from_thread.run(client.chain)[0] != record.chain):
             why = f"this batch ran on chain {(record.chain or b'').hex()}; ask one of its nodes"
@@ -128,7 +130,8 @@ async def verify_job(
         with local_copy(given) as rows, local_copy(output) as written:
             if not written.is_file():
                 raise Invalid("data_file_missing", f"there is no file {output}")
-            chosen = replace(_open_model(record, model or record.model_name), reader=reader)
+            chosen = _open_model(record, model or record.model_name)
+            chosen = replace(chosen, reader=reader, request_reader=requests)
             assumed, named = _list_assumed(record.options), _name_model(chosen)
             outcome = JobVerification(is_local, len(record.parts), assumed, *named)
             check = _OutputCheck(client, record, chosen, rows, written, outcome, on_progress)
@@ -159,13 +162,14 @@ def is_local_run(output: str | Path) -> bool:
 
 
 def _open_model(record: BatchRecord, name: str | Path) -> ChosenModel:
-    if record.model.arithmetic > transformer.VERSION or record.model.answers > NEWEST_ANSWERS:
+    if record.model.arithmetic > transformer.VERSION or record.model.answers > ANSWER_VERSION:
         raise Invalid("job_record_unfit", "a newer AIOS has calculated this batch; update this one")
     chosen = choose_model(record.model.task, name, stated=record.model.embedding)
     own, base = replace(chosen.model, answers=record.model.answers), record.model.pretrained
-    if base and own.pretrained and own.pretrained.id == base.id:
+    if base and own.pretrained and find_base(own.pretrained).with_id(base.id):
         # The same files may have several names, and run in each version of the exact pass.
         own = replace(own, pretrained=base, arithmetic=record.model.arithmetic)
+        chosen = replace(chosen, source=base)
     if own != record.model:
         wanted = (base and base.name) or "FOLDER"
         raise Invalid("job_record_unfit", f"{name} is not the recorded model; use --model {wanted}")

@@ -105,7 +105,7 @@ def test_each_end_token_ends_and_no_special_or_unnamed_one_is_text(tmp_path):
     config = LLAMA | {"vocab_size": 300, "eos_token_id": [END, 70, 290, 999]}
     coder = open_base(str(write_pretrained(tmp_path, config))).coder
     for schema, text, expected in ((TEXT, '"', []), ({"type": "integer"}, "1", [70, END, 290])):
-        grammar = TokenGrammar(coder, 300, "start: " + json_rule(json.dumps(schema)))
+        grammar = TokenGrammar(coder, 300, "start: " + json_rule(json.dumps(schema), 3))
         grammar.take(coder.encode_prompt(text)[1])
         assert [token for token in (70, *range(START, 300)) if grammar.allowed[token]] == expected
 

@@ -22,13 +22,13 @@ def model(tmp_path_factory):
     return open_base(str(write_pretrained(tmp_path_factory.mktemp("decoder"))))
 
 
-def compiled(model, schema):
-    rule = json_rule(read_schema(schema, "schema"))
+def compiled(model, schema, version=4):
+    rule = json_rule(read_schema(schema, "schema"), version)
     return TokenGrammar(model.coder, LLAMA["vocab_size"], f"start: {rule}")
 
 
-def is_allowed(model, schema, text):
-    grammar = compiled(model, schema)
+def is_allowed(model, schema, text, version=4):
+    grammar = compiled(model, schema, version)
     for token in model.coder.encode_prompt(text)[1:-1]:
         if not grammar.allowed[token]:
             return False
@@ -119,7 +119,7 @@ def test_a_schema_is_refused_before_the_first_token(model, schema, why):
         (TEXT, '"<|end|"', '"<|start|>"'),
         (array(FLAG), "[\n  true, false\n]", "[\n\n]"),
         (array(FLAG) | {"maxItems": 10**9}, "[true]", json.dumps(513 * [True])),
-        (record({"z": DIGIT, "a": DIGIT}), '{"z":1,"a":1}', '{"a":1,"z":1}'),
+        (record({"z": DIGIT, "a": DIGIT}), '{"z":1,"a":1}', '{"z":1,"z":1}'),
         (record({"a": DIGIT}), '{"a":1}', '{"a":1,"b":2}'),
         (
             record({"a": DIGIT}) | {"additionalProperties": True},
@@ -129,10 +129,11 @@ def test_a_schema_is_refused_before_the_first_token(model, schema, why):
     ],
     ids=lambda value: str(value)[:20],
 )
-def test_only_what_every_reader_accepts_can_be_written(model, schema, allowed, forbidden):
+@pytest.mark.parametrize("version", [3, 4])
+def test_only_what_every_reader_accepts_can_be_written(model, schema, allowed, forbidden, version):
     validate(allowed, schema)
-    assert is_allowed(model, schema, allowed)
-    assert not is_allowed(model, schema, forbidden)
+    assert is_allowed(model, schema, allowed, version)
+    assert not is_allowed(model, schema, forbidden, version)
 
 
 def test_the_schemas_of_skills_are_supported(model):

@@ -193,12 +193,13 @@ async def _send_message(hub: Hub, call: HubCall, agent: HubAgent, params: Json) 
         modes.append(JSON_TYPE)
     text = output["text"] if skill.skill is Skill.CHAT else answer.json_text
     contents: dict[str, Json] = {MODES[0]: {"text": text}, MODES[1]: {"data": output}}
+    narrowed = {"schema_narrowed": answer.schema_narrowed} if answer.schema_narrowed else {}
     return {
         "messageId": call.id,
         "contextId": context,
         "role": "ROLE_AGENT",
         "parts": [contents[mode] | {"mediaType": mode} for mode in modes],
-        "metadata": {RECEIPT_KEY: answer.receipt},
+        "metadata": {RECEIPT_KEY: answer.receipt} | ({} if JSON_TYPE in modes else narrowed),
     }
 
 

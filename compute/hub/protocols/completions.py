@@ -18,6 +18,7 @@ from compute.answers.api import (
     tools_remark,
     unsupported,
     usage_of,
+    with_usual_messages,
 )
 from compute.answers.receipts import EMBEDDED_MAX
 from compute.answers.skills import Json, malformed
@@ -76,7 +77,9 @@ async def _chat(hub: Hub, call: HubCall) -> Json | None:
         await call.emit(head | {"choices": [choice], **more})
 
     on_text = (lambda text: tell({"content": text})) if body.get("stream") else None
-    said = await reply_to_chat(hub, call, agent, body, read_chat(body), on_text)
+    said = await reply_to_chat(
+        hub, call, agent, body, read_chat(with_usual_messages(body)), on_text
+    )
     whole = chat_completion(said.output, head["id"], agent.name, head["created"])
     if on_text is None:
         return whole | said.extras

@@ -13,7 +13,7 @@ from starlette.requests import Request
 from starlette.responses import Response
 from starlette.types import Message, Receive, Scope, Send
 
-from compute.answers.receipts import ARITHMETIC_HEADER
+from compute.answers.receipts import ANSWERS_HEADER, ARITHMETIC_HEADER
 from compute.answers.skills import Json, parse_object
 from compute.hub.agents import CallPayment, HubAnswer
 from compute.hub.hub import Hub
@@ -61,6 +61,8 @@ class HubCall:
         self.payment = CallPayment(None if header is None else vouchers.decode_header(header))
         if request.headers.get(ARITHMETIC_HEADER) == "1":
             self.payment.arithmetic = 1
+        if request.headers.get(ANSWERS_HEADER) == "3":
+            self.payment.answers = 3
         request.scope["aios.payment"] = self.payment
         self.id, self.caller = secrets.token_hex(16), HubCaller()
         self.body_bytes_max = BODY_BYTES_MAX

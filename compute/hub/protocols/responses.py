@@ -15,6 +15,7 @@ from compute.answers.api import (
     read_chat_options,
     read_message,
     unsupported,
+    usual_message,
 )
 from compute.answers.skills import Json, canonical, malformed
 from compute.hub.hub import Hub
@@ -118,6 +119,8 @@ def _read_turns(hub: Hub, call: HubCall, body: Json) -> list[Json]:
             case {"id": str(id)} if "role" not in item and item.get("type") in _REFERENCES:
                 if (added := hub.kept.find(call.caller, f"turns {id}")) is None:
                     raise malformed(_GONE, "previous_response_id" if id == previous else "input")
+            case {"type": "reasoning"}:  # Of another model. No chat shows earlier thoughts.
+                added = []
             case _:
                 added = [_read_item(item)]
         turns += added
@@ -136,7 +139,7 @@ def _read_item(item: Any) -> Json:
             result = {"tool_call_id": item.get("call_id"), "content": item.get("output")}
             message = {"role": "tool", **result}
         case _:
-            message = item
+            message = usual_message(item)
     return read_message(message, "input")
 
 

@@ -234,13 +234,16 @@ def _show(
         warn(f"the model does not use {listed(unused)}")
     if current().is_json:
         receipt = replace(answer.receipt, proofs=None).to_json()
-        odd = {"odd_values": list(answer.odd_values)} if answer.odd_values else {}
-        emit_json({"output": answer.output, "fairness": answer.fairness, "receipt": receipt} | odd)
+        remarks = {"odd_values": list(answer.odd_values), "schema_narrowed": answer.schema_narrowed}
+        whole = {"output": answer.output, "fairness": answer.fairness, "receipt": receipt}
+        emit_json(whole | {name: remark for name, remark in remarks.items() if remark})
     elif "text" in answer.output:
         if calls := call_fields(answer.output):
             emit_fields(calls)
         if answer.output.get("finish_reason") == "length":
             warn("the answer was cut: see --set max_tokens=N")
+        if answer.schema_narrowed:
+            warn(answer.schema_narrowed)
     else:
         fields = answer_fields(answer.output, answer.fairness)
         if "decision" in fields:
