@@ -23,10 +23,11 @@ import trio
 from compute.sdk.sites import find_older_sites
 from compute.sdk.study_columns import check_columns, fit_cohort
 from compute.studies.algorithm import Algorithm
+from compute.studies.cohort import read_cohort
 from compute.studies.derived.ordering import Definitions, order_cohort
 from compute.studies.options import check_given
 from compute.studies.protocol import message_bytes_needed, steps_needed
-from compute.studies.registry import find_algorithm, find_kind, read_asked
+from compute.studies.registry import find_algorithm, find_kind, keeps_apart, read_asked
 from compute.studies.rows import RowNeeds
 from compute.studies.sealing import SHARED_REASON, box_key, open_reason, result_secret, seal_box
 from compute.studies.settings import read_settings, write_settings
@@ -273,6 +274,10 @@ async def _fit_version(
         return order
     kind = replace(order.kind, version=min(behind.values()))
     why = f"version {order.kind.version} of {kind.name} needs an upgrade at {listed([*behind])}"
+    steps = (step for column in read_cohort(order.cohort).derived for step in column.steps)
+    if ("as.Date",) in steps:
+        advice = "leave it out if the dates have no times of day"
+        raise Invalid("study_malformed", f"{why}, and so does as.Date(); {advice}")
     try:
         earlier = _make_order(
             find_algorithm(kind), order.cohort, order.purpose, order.table, order.options
@@ -280,6 +285,11 @@ async def _fit_version(
     except Invalid as fault:
         raise Invalid(fault.code, f"{fault.message}; {why}") from None
     risk = "which can give a wrong result without a warning; the changelog lists the cases"
+    if not keeps_apart(kind):
+        risk += (
+            ". It merges identifiers of 16 digits or more and codes with the same label, and "
+            "ignores the codes behind labels, also in as.numeric()"
+        )
     tell(ProgressEvent("note", f"warning: {why}. This study uses version {kind.version}, {risk}"))
     # The options only show what that version refuses and lacks: since the order was made, its
     # settings may have been replaced, or the lists and files that the options name.

@@ -35,7 +35,7 @@ from compute.studies.ring import SumLayout, layout_values
 from compute.studies.rows import CellKind, RowNeeds, SiteRows
 from compute.studies.rules import DisclosureRules
 from p2p_aios.errors import Invalid
-from p2p_aios.tables.names import listed, quoted
+from p2p_aios.tables.names import column_key, listed, quoted
 from p2p_aios.types.studies import LARGE_MESSAGE_BYTES_MAX, MESSAGE_BYTES_MAX, StudyKind
 
 TAG_BYTES: Final = 16
@@ -96,6 +96,9 @@ class StudyFacts:
     """The levels of derived columns that have an order, such as bands. Some may have no rows."""
     derived: frozenset[str] = frozenset()
     """The `column_key` of each derived column."""
+    coded: frozenset[str] = frozenset()
+    respelled: frozenset[str] = frozenset()
+    """Those of the columns that some site has in its `SiteRows.codebooks`, or as `respelled`."""
 
     def sites_with(self, column: str, *kinds: CellKind) -> list[str]:
         pairs = zip(self.sites, self.kinds[column], strict=True)
@@ -109,10 +112,13 @@ class StudyFacts:
     def require_numbers(self, column: str) -> None:
         """Raises Invalid(`study_column_unfit`)."""
         if sites := self.sites_with(column, "text", "date"):
+            advice = "replace words, dates or value labels by numbers in these tables"
+            if column_key(column) in self.coded:
+                advice = "as.numeric() gives the codes of its labels, in a formula or in --derive"
             raise Invalid(
                 "study_column_unfit",
                 f"column {quoted(column)} needs numbers, but has other cells at {listed(sites)}; "
-                "replace words, dates or value labels by numbers in these tables",
+                + advice,
             )
 
 

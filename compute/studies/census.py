@@ -2,19 +2,22 @@
 
 import json
 from collections.abc import Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from typing import Final, get_args
 
 from compute.studies.algorithm import COUNT_BITS, Asking, StudyFacts, in_slot
+from compute.studies.derived.codes import codebook_of
 from compute.studies.ring import SumLayout
 from compute.studies.rows import CellKind, RowNeeds, SiteRows, distinct_columns
 from compute.studies.rules import DisclosureRules, strictest
 from p2p_aios.crypto.hashing import sha256
 from p2p_aios.errors import Invalid
-from p2p_aios.tables.names import listed, quoted
+from p2p_aios.tables.names import column_key, listed, quoted
 
 CENSUS_STEPS_MAX: Final = 3
 _KINDS: Final[tuple[CellKind, ...]] = get_args(CellKind)
+_CODED, _RESPELLED = 8, 16
+"""Bits that a site adds to the number of a column's kind, if it has `RowNeeds.keeps_apart`."""
 
 
 def take_census(
@@ -36,12 +39,17 @@ def take_census(
     counted = (*columns, *checked)
     rows, incomplete, filled, *codes = yield CountRows(counted, count)
     kinds = {
-        name: tuple(_KINDS[code] for code in codes[place :: len(counted)])
+        name: tuple(_KINDS[code % _CODED] for code in codes[place :: len(counted)])
         for place, name in enumerate(counted)
     }
     study = StudyFacts(
         sites, site_rules, rules, salt, rows, incomplete, kinds, count - filled, version=version
     )
+    marked = [*zip(map(column_key, counted * count), codes, strict=True)]
+    coded, respelled = (
+        frozenset(key for key, code in marked if code & bit) for bit in (_CODED, _RESPELLED)
+    )
+    study = replace(study, coded=coded, respelled=respelled)
     for name in columns:
         lacking = study.sites_with(name, "absent")
         if len(lacking) == count or (lacking and name in needs.complete):
@@ -75,8 +83,14 @@ class CountRows:
         return ((3, COUNT_BITS), (self.sites * len(self.columns), 16))
 
     def measure(self, rows: SiteRows) -> list[int]:
-        kinds = [_KINDS.index(rows.kind_of(name)) for name in self.columns]
+        kinds = [_mark_kind(name, rows) for name in self.columns]
         return [rows.count, rows.incomplete, rows.count > 0, *in_slot(kinds, rows.site, self.sites)]
+
+
+def _mark_kind(column: str, rows: SiteRows) -> int:
+    coded = _CODED if codebook_of(column, rows.codebooks).codes else 0
+    respelled = _RESPELLED if column_key(column) in map(column_key, rows.respelled) else 0
+    return _KINDS.index(rows.kind_of(column)) + coded + respelled
 
 
 def _find_columns(sites: int) -> Asking[tuple[str, ...]]:

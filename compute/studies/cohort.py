@@ -158,6 +158,11 @@ def as_date(value: str) -> str | None:
     return None
 
 
+def as_day(value: str) -> str | None:
+    """The calendar day of a date, as 2024-03-31."""
+    return value[: len("2024-03-31")] if as_date(value) else None
+
+
 def _describe_test(term: CohortTerm) -> str:
     name = spell_column(term.column)
     is_bare = term.is_numeric and None not in map(as_number, term.values)

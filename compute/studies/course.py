@@ -9,24 +9,27 @@ from typing import Any, Final
 
 import numpy as np
 
-from compute.studies.algorithm import Algorithm, Asking, SumQuestion
+from compute.studies.algorithm import Algorithm, Asking, SumQuestion, together
 from compute.studies.census import CENSUS_STEPS_MAX, take_census
 from compute.studies.cohort import Cohort
 from compute.studies.derived.conducting import (
     annotate_result,
     find_checked,
+    find_numbered,
     guard_follow_up,
     guard_label,
     narrow_study,
 )
 from compute.studies.derived.lineage import may_choose_gaps
+from compute.studies.descriptive.codes import compare_codebooks
 from compute.studies.quality.checking import with_checks
-from compute.studies.result import Figure, StudyResult
+from compute.studies.result import Figure, StudyResult, in_quotes
 from compute.studies.ring import add_vectors, layout_bytes, pack_vector, unpack_vector
 from compute.studies.rows import SiteRows
 from compute.studies.rules import DisclosureRules
 from p2p_aios.crypto.hashing import sha256
 from p2p_aios.errors import Invalid, require
+from p2p_aios.tables.names import column_key
 from p2p_aios.units import Hash
 
 DECIMALS: Final = decimal.Context(
@@ -136,7 +139,16 @@ def _conduct(
         if checks.columns is not None:
             checks = replace(checks, columns=(*checks.columns, *checked))
         conducting = with_checks(conducting, checks, study, algorithm.vector_bytes_max)
-    result = yield from conducting
+    numbered = find_numbered(cohort.derived, needs)
+    if coded := [name for name in numbered if column_key(name) in study.coded]:
+        result, *_ = yield from together(conducting, *(compare_codebooks(n, study) for n in coded))
+    else:
+        result = yield from conducting
+    if label and column_key(label) in study.respelled:
+        study.warnings.append(
+            f"The label {in_quotes(label)} has one number in several spellings, such as 1.1 and "
+            "1.10, which count as one. If they are different classes, rename them with --recode."
+        )
     counts = {"rows": study.rows, "rows_incomplete": study.incomplete}
     counts |= {"empty_sites": study.empty_sites} if study.empty_sites else {}
     warnings = [*sorted(set(study.warnings)), *result.warnings]  # Their order depends on the salt.

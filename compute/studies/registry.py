@@ -31,7 +31,7 @@ class Kind:
     newest: int = 1
     """New studies get this version. Sites also serve all earlier ones."""
     merging: int = 0
-    """The versions up to this one read tables as `RowNeeds.is_merging` says."""
+    """The versions up to this one read tables without `RowNeeds.keeps_apart`."""
     variant_of: str = ""
     """The kind whose command it shares. Its module `options` then has a `VARIANT`."""
     is_private: bool = False
@@ -133,9 +133,9 @@ def discloses_more(kind: StudyKind) -> bool:
     return kind.version == 1 and is_superseded(kind) and not find_kind(kind.name).is_private
 
 
-def is_merging(kind: StudyKind) -> bool:
-    """Whether its sites must read their tables as release 0.13.1 did. Raises as `find_kind`."""
-    return kind.version <= find_kind(kind.name).merging
+def keeps_apart(kind: StudyKind) -> bool:
+    """Tell `RowNeeds.keeps_apart` for this version. Raises as `find_kind`."""
+    return kind.version > find_kind(kind.name).merging
 
 
 def read_asked(spec: SubmitStudy) -> Any:

@@ -15,6 +15,7 @@ from compute.privacy.discrete import RandomBytes
 from compute.privacy.study_noise import StudyPrivacy
 from compute.studies.spelling import place_labels
 from p2p_aios.codec.limits import Size
+from p2p_aios.tables.codebooks import Codebooks
 from p2p_aios.tables.names import column_key
 from p2p_aios.types.pretrained import NONE_ALLOWED, AllowedBases, PretrainedBase
 
@@ -58,6 +59,13 @@ class RowNeeds:
     modules: tuple[str, ...] = ()
     base: PretrainedBase | None = None
     """What it runs on the rows. A site whose owner has not allowed it declines before it joins."""
+    keeps_apart: bool = True
+    """False: the cells are those of release 0.13.1, whose sites may add to the same sums. It rounds
+    long integers, merges codes with one label, has no codebooks, and ignores the next two."""
+    categories: tuple[str, ...] = ()
+    """Columns of levels or persons. They are text where a table has both 1.1 and 1.10."""
+    numeric: tuple[str, ...] = ()
+    """Columns that give their codes in place of their value labels."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -167,6 +175,9 @@ class SiteRows:
     arrays. The same number gives the same answer."""
     repeated: RepeatedIdentifier | None = None
     """Of the offered identifiers, the one that repeats most among these rows."""
+    codebooks: Codebooks = field(default_factory=dict)
+    respelled: Collection[str] = ()
+    """The columns in which the table writes one number in several ways, such as 1.1 and 1.10."""
 
     def kind_of(self, column: str) -> CellKind:
         return self.kinds.get(match_column(column, self.kinds), "absent")

@@ -28,7 +28,7 @@ from p2p_aios.crypto.hashing import sha256
 from p2p_aios.crypto.keys import KeyPair
 from p2p_aios.progress import ProgressListener
 from p2p_aios.tables.options import TableOptions
-from p2p_aios.tables.reader import read_table
+from p2p_aios.tables.reader import load_table
 from p2p_aios.types.pretrained import AllowedBases
 
 
@@ -57,10 +57,10 @@ class _OwnFile:
 
     def read(self) -> pa.Table:
         if self.use.mapping:
-            table = load_usually(self.path, self.use, self.reading)[0].table
+            loaded = load_usually(self.path, self.use, self.reading)[0]
         else:
-            table = read_table(self.path, self.reading)
-        return derive_typed(read_cohort(self.order.cohort).derived, table)
+            loaded = load_table(self.path, self.reading)
+        return derive_typed(read_cohort(self.order.cohort).derived, loaded.table, loaded.codebooks)
 
     def read_written(self) -> pa.Table:
         table = read_written_file(self.path, self.use, self.reading)

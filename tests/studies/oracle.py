@@ -1,7 +1,7 @@
 """The values that R gives on the pooled rows, stored so that the tests need no R.
 
 AIOS_WRITE_VECTORS=1 calculates them again. That needs R with jsonlite, survival, lme4, metafor,
-sandwich and cmprsk, which Debian has as r-cran-NAME.
+sandwich, cmprsk, dplyr, forcats and lubridate, which Debian has as r-cran-NAME.
 """
 
 import hashlib

@@ -1,5 +1,6 @@
 """Snapshots of a file, in folders beside it."""
 
+from dataclasses import replace
 from pathlib import Path
 from tempfile import mkdtemp
 
@@ -9,11 +10,14 @@ from compute.contributor.data.origin import DataOrigin
 from compute.contributor.data.tables import TableUse
 from compute.contributor.studies.snapshot import take_snapshot
 from compute.contributor.studies.used_rows import UsedRows
+from compute.sdk.studies import order_study
 from compute.studies.cohort import read_cohort
 from compute.studies.derived.ordering import order_cohort
+from compute.studies.registry import find_algorithm, keeps_apart
 from compute.studies.rows import RowNeeds
 from p2p_aios.crypto.keystore import generate_key
 from p2p_aios.tables.options import TableOptions
+from tests.studies.local import begin
 
 KEY = generate_key()
 ALL = RowNeeds(None)
@@ -24,6 +28,20 @@ def snap(path, where="", needs=ALL, left_out=(), folder=None, derive=None, **opt
     folder = folder or Path(mkdtemp(dir=path.parent))
     cohort = read_cohort(order_cohort(where, derive, needs, {}))
     return take_snapshot(folder, origin, KEY, needs, cohort, UsedRows(path.parent / "used"))
+
+
+def run_on_files(paths, name, version=None, **options):
+    """The result of a study with one site for each file."""
+    order, sites = order_study(name, **options), []
+    kind = replace(order.kind, version=version or order.kind.version)
+    needs, cohort = replace(order.needs, keeps_apart=keeps_apart(kind)), read_cohort(order.cohort)
+    for path in paths:
+        folder, origin = Path(mkdtemp(dir=path.parent)), DataOrigin(path, TableUse(), "")
+        snapshot = take_snapshot(folder, origin, KEY, needs, cohort, UsedRows(path.parent / "used"))
+        sites.append(replace(snapshot.rows(), attachment=order.attachment))
+    course = begin(find_algorithm(kind), order.asked, len(paths), cohort=cohort)
+    list(course.run_locally(sites))
+    return course.result
 
 
 def cells_of(snapshot):

@@ -8,9 +8,11 @@ from compute.studies.kinds.regress.algorithm import ALGORITHM
 from compute.studies.kinds.regress.report import present
 from compute.studies.meta.own_fit import Omission
 from compute.studies.meta.steps import CountOmissions
+from compute.studies.registry import find_algorithm
 from compute.studies.reports.blocks import ForestPlot
 from compute.studies.rules import DisclosureRules
 from p2p_aios.errors import Invalid
+from p2p_aios.types.studies import StudyKind
 from tests.studies.centres import invent_centres
 from tests.studies.local import OPEN, check_golden, frame_of, run, trace
 from tests.studies.oracle import from_r
@@ -119,6 +121,19 @@ def test_one_of_four_sites_can_work_out_the_others_and_the_request_says_so():
     found = [least_squares(misfit, start.ravel(), method="lm").x for start in starts]
     assert any(np.allclose(sorted(x.reshape(3, 2).tolist()), sorted(others)) for x in found)
     assert "three or four sites" in ALGORITHM.discloses(settings, USUAL)
+
+
+@pytest.mark.parametrize("version", [2, 3])
+@pytest.mark.parametrize(("named", "fitting"), [(3, 3), (4, 3), (4, 4), (5, 4), (6, 3), (6, 5)])
+def test_few_estimates_are_added_only_after_a_concern(version, named, fitting):
+    algorithm = find_algorithm(StudyKind("regress", version))
+    settings = algorithm.make("score ~ 1", meta=True)
+    frames = [*CENTRES[:fitting], *[ODD[:5]] * (named - fitting)]
+    _, steps = trace(algorithm, settings, frames, rules=USUAL)
+    is_asked = bool(algorithm.concerns(settings, USUAL, named))
+    assert is_asked == (named < 5 or version == 2)
+    assert isinstance(steps[-1][0], CountOmissions) == (fitting < 5 and not is_asked)
+    assert not algorithm.concerns(settings, OPEN, named)
 
 
 def test_reml_needs_consent():

@@ -105,7 +105,7 @@ def test_a_fault_of_this_program_is_not_blamed_on_the_sites(folder, monkeypatch)
 
 
 async def test_a_site_of_the_last_release_gets_its_version_with_a_warning():
-    kinds, told, columns = (StudyKind("describe", 1), StudyKind("describe", 2)), [], ["x"]
+    kinds, told, columns = tuple(StudyKind("describe", n) for n in (1, 2, 3)), [], ["x"]
     offer = replace(OFFER, kinds=kinds, submitters=(ALICE.address,))
     order, named = order_study("describe", columns=columns), request(ALICE, SITES).sites
     columns.append("for the next study")
@@ -120,15 +120,20 @@ async def test_a_site_of_the_last_release_gets_its_version_with_a_warning():
             id = await submit_study(client, ALICE, order, named, tell=tell)
             spec = (await fetch_study(client, id)).agreement.spec
             assert read_asked(spec).columns == ("x",)
-            assert ("numeric" in spec.settings) == (spec.kind.version == 2)
+            assert ("numeric" in spec.settings) == (spec.kind.version > 1)
             return spec.kind
 
         await served.backend.act(*((ALICE, Transfer(site.address, AIOS)) for site in SITES))
         await served.backend.act(*((site, offer) for site in SITES))
+        assert await submit() == kinds[2]
+        await served.backend.act((BOB, replace(offer, kinds=kinds[:2])))
         assert await submit() == kinds[1]
+        with pytest.raises(Invalid, match=r"needs an upgrade.*as\.Date"):
+            await submit_study(client, ALICE, order_study("describe", derive="d=as.Date(x)"), named)
         await served.backend.act((BOB, replace(offer, kinds=kinds[:1])))
         assert await submit() == kinds[0]
-    (note,) = (news.text for news in told if news.event == "note")
+    merging, note = (news.text for news in told if news.event == "note")
+    assert "merges identifiers" in merging
     assert f"needs an upgrade at '{named[0].name}'. This study uses version 1" in note
 
 

@@ -1,6 +1,6 @@
 """Gives a value one spelling at all sites, whatever their files are, and applies a cohort."""
 
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Iterator, Sequence
 from functools import partial
 from pathlib import Path
 from typing import Final
@@ -9,11 +9,18 @@ import pyarrow as pa
 import pyarrow.compute as pc
 
 from compute.studies.cohort import ORDERINGS, Cohort, CohortTerm, as_date, as_number
-from compute.studies.derived.evaluation import add_derived
+from compute.studies.derived.codes import (
+    attach_codebooks,
+    codebook_of,
+    extend_codebooks,
+    spell_shared,
+)
+from compute.studies.derived.evaluation import add_derived, merge_labels
 from compute.studies.derived.expression import DerivedColumn
 from compute.studies.derived.fitting import KindChecker, fit_header
-from compute.studies.rows import CellKind, match_column
+from compute.studies.rows import CellKind, RowNeeds, match_column
 from p2p_aios.errors import Invalid
+from p2p_aios.tables.codebooks import Codebook, Codebooks
 from p2p_aios.tables.columns import MISSING_WORDS, clean_texts
 from p2p_aios.tables.grammar import WHOLE
 from p2p_aios.tables.habits import Habit
@@ -31,6 +38,7 @@ _SPELLINGS: Final = {rf"^(-?{WHOLE})[.,]00?$": r"\1", "(?i)^true$": "1", "(?i)^f
 _JOINTS: Final = {"and": "and_kleene", "or": "or_kleene", "not": "invert"}
 _MIDNIGHT: Final = " 00:00:00"
 _COMPACT_DATE: Final = r"^(19|20)\d\d(0[1-9]|1[0-2])[0-3]\d$"
+_ANY_STUDY: Final = RowNeeds(None)
 _ADVICE: Final = {
     "number": "numbers: compare it with a number",
     "date": "dates: compare it with a date such as 2024-12-31",
@@ -42,21 +50,58 @@ class StudyCells:
     """The offered columns of a table, and those that a study derives from them."""
 
     def __init__(
-        self, table: ScannedTable, offered: list[str], derived: Sequence[DerivedColumn] = ()
+        self,
+        table: ScannedTable,
+        offered: list[str],
+        derived: Sequence[DerivedColumn] = (),
+        needs: RowNeeds = _ANY_STUDY,
     ) -> None:
-        """Raises Invalid as `fit_header` and `KindChecker.check`."""
+        """Raises Invalid as `fit_header`, `extend_codebooks` and `KindChecker.check`."""
         self._table, self._offered = table, offered
+        self._keeps_apart = needs.keeps_apart
+        numbers = {name for name in offered if is_number(table.types[name])}
+        self.respelled = numbers.intersection(table.respelled if needs.keeps_apart else ())
+        self._written = self.respelled & {match_column(name, offered) for name in needs.categories}
+        self._spelled = self._written | table.long_integers if needs.keeps_apart else set()
+        """Numbers that are read as text, since floats would make one value of two."""
         self.kinds = {name: self._find_kind(name) for name in offered}
         """They follow from all rows, so that they tell nothing about a small cohort."""
         self.derived = fit_header(derived, offered)
         checker = KindChecker(self.kinds, self._may_have_codes, self._has_compact_dates)
         for column in self.derived:
             self.kinds[column.name] = checker.check(column)
+        books = {name: self._spell_codebook(name) for name in offered if name in table.codebooks}
+        self.codebooks = extend_codebooks(books, self.derived) if needs.keeps_apart else {}
 
-    def normalise(self, part: pa.Table) -> pa.Table:
-        """All these columns, with numbers as float64, all else as text, and gaps as null."""
-        rows = pa.table({name: self._normalise(name, part[name]) for name in self._offered})
-        return add_derived(self.derived, rows)
+    def parts(self, *more: str) -> Iterator[tuple[pa.Table, pa.Table]]:
+        """Each part with the reader's types, and normalised: numbers as float64, all else as text,
+        and gaps as null. more: further columns of the former."""
+        written = self._table.source.read() if self._written else None
+        for typed in self._table.parts([*self._offered, *more]):
+            cells = next(written) if written else typed
+            columns = {}
+            for name in self._offered:
+                column = columns[name] = self._normalise(name, typed[name])
+                if name in self._spelled:
+                    is_written = name in self._written and name in cells.column_names
+                    texts = cell_texts((cells if is_written else typed)[name]).cast(pa.string())
+                    columns[name] = pc.if_else(column.is_valid(), self._levels(name, texts), None)
+            rows = pa.table(columns)
+            rows = attach_codebooks(rows, self.codebooks) if self._keeps_apart else rows
+            yield typed, add_derived(self.derived, rows)
+
+    def merge(self, typed: pa.Table, rows: pa.Table) -> pa.Table:
+        """The offered columns of a part as they are without `RowNeeds.keeps_apart`.
+
+        The memory of used rows must recognise a row, however a study reads it.
+        """
+        columns = {name: rows[name] for name in self._offered}
+        for name in self._offered:
+            if shared := codebook_of(name, self._table.codebooks).shared:
+                columns[name] = self._normalise(name, merge_labels(typed[name], shared))
+            elif name in self._spelled or (self._keeps_apart and _has_times(typed[name])):
+                columns[name] = self._normalise(name, typed[name], cuts_toward_1970=True)
+        return pa.table(columns)
 
     def check(self, cohort: Cohort) -> None:
         """Raises Invalid: `unknown_column`, `study_column_unfit`."""
@@ -73,12 +118,18 @@ class StudyCells:
         """For each of these normalised rows, whether it is in the cohort."""
         return select_rows(cohort, rows.num_rows, partial(self.test, rows))
 
+    def _spell_codebook(self, name: str) -> Codebook:
+        book = self._table.codebooks[name]
+        texts = self._levels(name, pa.chunked_array([[*book.codes]], pa.string())).to_pylist()
+        codes = zip(texts, book.codes.values(), strict=True)
+        return Codebook({text: code for text, code in codes if text}, book.shared)
+
     def _find_kind(self, name: str) -> CellKind:
         kind = self._table.types[name]
         if pa.types.is_date(kind) or pa.types.is_timestamp(kind):
             return "date"
         if is_number(kind):
-            return "number"
+            return "text" if name in self._spelled else "number"
         sample = self._sample(name)
         is_empty = kind == pa.null() or (sample is not None and sample.null_count == len(sample))
         return "empty" if is_empty else "text"
@@ -87,12 +138,16 @@ class StudyCells:
         reading = self._table.readings.get(name)
         return reading and self._levels(name, reading.values.cast(pa.string()))
 
-    def _normalise(self, name: str, column: pa.ChunkedArray) -> pa.ChunkedArray:
+    def _normalise(
+        self, name: str, column: pa.ChunkedArray, *, cuts_toward_1970: bool = False
+    ) -> pa.ChunkedArray:
         kind, options = self.kinds[name], self._table.options
         if kind == "empty":
             return pa.chunked_array([pa.nulls(len(column), pa.float64())])
-        if kind == "text":
+        if kind == "text" and not is_number(column.type):
             return map_distinct(cell_texts(column).cast(pa.string()), partial(self._levels, name))
+        if self._keeps_apart and _has_times(column) and not cuts_toward_1970:
+            column = pc.floor_temporal(column.cast(pa.timestamp(column.type.unit)), unit="second")
         if kind == "date":
             return map_distinct(column, lambda dates: clean_texts(_spell_dates(dates), options))
         if column.type == pa.float32() or pa.types.is_decimal(column.type):
@@ -123,7 +178,8 @@ class StudyCells:
             return dates if len(dates) == len(term.values) else []
         if term.operator in ORDERINGS or (term.is_numeric and not self._has_codes(name)):
             return []
-        texts = self._levels(name, pa.chunked_array([term.values], pa.string()))
+        values = (*term.values, *spell_shared(term.values, codebook_of(name, self.codebooks)))
+        texts = self._levels(name, pa.chunked_array([values], pa.string()))
         return list(texts.drop_null().to_pylist())
 
     def _has_compact_dates(self, name: str) -> bool:
@@ -139,6 +195,8 @@ class StudyCells:
             if column.name == name:
                 levels = column.expression.levels
                 return not levels or any(as_number(level) is not None for level in levels)
+        if name in self._spelled:
+            return True
         sample = self._sample(name)
         return sample is not None and bool(pc.any(matches(sample, r"^-?\d")).as_py())
 
@@ -165,17 +223,19 @@ class StudyCells:
         return pc.if_else(column.is_valid(), is_listed, None)
 
 
-def derive_typed(derived: Sequence[DerivedColumn], table: pa.Table) -> pa.Table:
+def derive_typed(
+    derived: Sequence[DerivedColumn], table: pa.Table, codebooks: Codebooks
+) -> pa.Table:
     """Add derived columns to a table in memory. Raises as `StudyCells`."""
     if not derived:
         return table
     source, names = (
-        UntypedTable(Path("the table"), [table].__iter__, DEFAULT_OPTIONS),
+        UntypedTable(Path("the table"), [table].__iter__, DEFAULT_OPTIONS, codebooks=codebooks),
         table.column_names,
     )
     scanned = ScannedTable(source, lambda _: False)
     cells = StudyCells(scanned, names, derived)
-    rows = pa.concat_tables(map(cells.normalise, scanned.parts(names)))
+    rows = pa.concat_tables(part for _, part in cells.parts())
     for column in cells.derived:
         table = table.append_column(column.name, rows[column.name])
     return table
@@ -195,6 +255,10 @@ def join_tests(joint: str, parts: list[pa.ChunkedArray]) -> pa.ChunkedArray:
 
 def _fold_texts(texts: pa.ChunkedArray) -> pa.ChunkedArray:
     return pa.chunked_array([list(map(column_key, texts.to_pylist()))], pa.string())
+
+
+def _has_times(column: pa.ChunkedArray) -> bool:
+    return bool(pa.types.is_timestamp(column.type))
 
 
 def _spell_dates(dates: pa.ChunkedArray) -> pa.ChunkedArray:

@@ -38,8 +38,9 @@ from compute.contributor.studies.used_rows import RowSketcher, RowUse, UsedRows
 from compute.contributor.studies.written import derive_written, judge_cells, read_written_cells
 from compute.features.api import TableColumns
 from compute.studies.cohort import Cohort
+from compute.studies.derived.codes import decode_codebooks, encode_codebooks
 from compute.studies.derived.conducting import find_checked
-from compute.studies.derived.evaluation import find_undefined
+from compute.studies.derived.evaluation import as_codes, find_undefined
 from compute.studies.derived.fitting import fit_header
 from compute.studies.derived.lineage import find_lineage, find_sources
 from compute.studies.derived.wording import word_undefined
@@ -83,6 +84,8 @@ class SnapshotManifest:
     """Its columns include those that only choose the rows."""
     cohort: Annotated[CohortCounts | None, Since(4)] = None
     repeated: Annotated[RepeatedIdentifier | None, Since(4)] = None
+    codebooks: Annotated[Annotated[str, Size(1, 1 << 28)] | None, Since(5)] = None
+    respelled: Annotated[DataTexts, Since(5)] = ()
 
 
 @dataclass(frozen=True, slots=True)
@@ -119,6 +122,8 @@ class RowSnapshot:
             manifest.incomplete,
             runner=runner,
             repeated=manifest.repeated,
+            codebooks=decode_codebooks(manifest.codebooks or "{}"),
+            respelled=manifest.respelled,
         )
 
 
@@ -158,7 +163,8 @@ def _copy_written(
 ) -> SnapshotManifest:
     """The owner is told the size of the whole table, so that no approval depends on a cell."""
     with _hiding_cause(origin, stamp_place(origin.place)):
-        table, version = read_written_cells(origin, reader, folder), hash_version(origin)
+        table = read_written_cells(origin, reader, folder, keeps_apart=needs.keeps_apart)
+        version = hash_version(origin)
     wanted, offered = needs.columns or (), table.column_names
     derived = fit_header(cohort.derived, offered)
     table = derive_written(derived, table)
@@ -166,7 +172,7 @@ def _copy_written(
     names = _match_columns(RowNeeds((*wanted, *cohort.columns), verbatim=True), known)
     if absent := [name for name, own in names.items() if own not in known]:
         raise Invalid("unknown_column", f"column {listed(absent)} is not offered")
-    chosen = select_rows(cohort, len(table), lambda t: judge_cells(table[names[t.column]], t))
+    chosen = select_rows(cohort, len(table), lambda t: judge_cells(table, names[t.column], t))
     rows = pa.table({name: table[names[name]] for name in wanted}).filter(chosen)
     digests = _write_chunks(folder, iter([rows]), wanted)
     use = RowUse(len(rows), ZERO_HASH, (RowSketcher(()).finish(),))
@@ -191,8 +197,8 @@ def _copy_typed(
     stamp = stamp_place(origin.place)
     with ExitStack() as stack:
         with _hiding_cause(origin, stamp):
-            source = stack.enter_context(open_source(origin, reader, folder))
-            table = _scan(source, origin, needs, cohort)
+            source = open_source(origin, reader, folder, keeps_apart=needs.keeps_apart)
+            table = _scan(stack.enter_context(source), origin, needs, cohort)
             offered = list_offered(origin, table)
         for note in table.notes:
             on_note(note)
@@ -279,7 +285,7 @@ class _RowSelection:
         """Raises as `StudyCells` and its `check`."""
         self._origin, self._needs, self._cohort = origin, needs, cohort
         self._table, self._offered = table, offered
-        self.cells = StudyCells(table, offered, cohort.derived)
+        self.cells = StudyCells(table, offered, cohort.derived, needs)
         self.cells.check(cohort)
         self._names = _match_columns(needs, [*self.cells.kinds])
         if self._names.get(needs.images or "") in [column.name for column in self.cells.derived]:
@@ -290,6 +296,13 @@ class _RowSelection:
         self.kinds = {
             name: self.cells.kinds.get(own, "absent") for name, own in self._names.items()
         }
+        books, numeric = self.cells.codebooks, {*map(column_key, needs.numeric)}
+        self._books = {name: books[own] for name, own in self._names.items() if own in books}
+        self._numeric = [
+            n for n in self._books if self._books[n].codes and column_key(n) in numeric
+        ]
+        for name in self._numeric:
+            self.kinds[name] = "number"
         self._count = self._incomplete = 0
         self.undefined = Counter[str]()
         """For each derived column, the table's rows in which it fails. Only the owner is told."""
@@ -324,8 +337,10 @@ class _RowSelection:
         name, version, images = self._origin.name, hash_version(self._origin), self._images
         told = UsedData(name, version, used, self._count, images.folder, images.classes)
         counts, repeated = self._counter.finish(), self.repeats.find_most(self._offered)
+        books = encode_codebooks(self._books) if self._books else None
+        twice = tuple(name for name, own in self._names.items() if own in self.cells.respelled)
         return SnapshotManifest(
-            digests, columns, kinds, self._incomplete, use, told, counts, repeated
+            digests, columns, kinds, self._incomplete, use, told, counts, repeated, books, twice
         )
 
     def rehearse(self) -> RepeatedIdentifier | None:
@@ -334,9 +349,8 @@ class _RowSelection:
         if not (repeats.columns or self.cells.derived):
             return None
         names = self._list_read(*repeats.columns)
-        cells = StudyCells(self._table, names, self.cells.derived)
-        for typed in self._table.parts(names):
-            rows = cells.normalise(typed)
+        cells = StudyCells(self._table, names, self.cells.derived, self._needs)
+        for typed, rows in cells.parts():
             self._count_undefined(rows)
             is_complete = self._find_complete(self._choose_cells(typed, rows))
             repeats.add(typed, cells.select(self._cohort, rows).to_numpy() & is_complete)
@@ -369,22 +383,24 @@ class _RowSelection:
         of_derived: list[DerivedSketcher],
     ) -> Iterator[pa.Table]:
         label = self._find_label()
-        for typed in self._table.parts([*self._offered, *self.hidden]):
-            rows = self.cells.normalise(typed)
+        for typed, rows in self.cells.parts(*self.hidden):
             source = self._choose_cells(typed, rows)
             self._count_undefined(rows)
             columns = {
                 name: pa.nulls(len(rows)) if self.kinds[name] == "absent" else source[own]
                 for name, own in self._names.items()
             }
+            for name in self._numeric:
+                columns[name] = as_codes(columns[name].combine_chunks(), self._books[name].codes)
             is_complete = self._find_complete(source)
             is_selected = self._counter.select(rows, is_complete)
             is_used = is_selected & is_complete
             self._count += int(is_used.sum())
             self._incomplete += int(is_selected.sum() - is_used.sum())
             self.repeats.add(typed, is_used)
+            merged = self.cells.merge(typed, rows)
             for used, cohort, derived in zip(of_used, of_cohort, of_derived, strict=True):
-                hashes = used.hash_rows(rows.select(self._offered))
+                hashes = used.hash_rows(merged)
                 used.add(hashes, is_used)
                 cohort.add(hashes, is_selected)
                 derived.add(rows, hashes, is_used)

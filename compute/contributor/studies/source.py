@@ -37,19 +37,24 @@ LINE_BYTES_MAX: Final = 128 << 20
 
 
 @contextmanager
-def open_source(origin: DataOrigin, reader: KeyPair, scratch: Path) -> Iterator[UntypedTable]:
+def open_source(
+    origin: DataOrigin, reader: KeyPair, scratch: Path, *, keeps_apart: bool = True
+) -> Iterator[UntypedTable]:
     """scratch: a folder for a file without a name. Raises as `open_untyped` and `run_reader`."""
     options = origin.reading
     if has_images(origin.place):
         yield map_table(open_folder(origin.place, options), origin.use.mapping)
     elif path := _file_of(origin):
-        with open_untyped(path, replace(options, sheet=origin.use.table or options.sheet)) as table:
+        options = replace(options, sheet=origin.use.table or options.sheet)
+        with open_untyped(path, options, keeps_apart=keeps_apart) as table:
             yield map_table(table, origin.use.mapping)
     else:
         with TemporaryFile(dir=scratch) as spool:
             trio.run(_spool_dataset, origin, reader, spool)
             options = TableOptions(text=options.text, missing=options.missing)
-            yield UntypedTable(Path("the dataset"), partial(_read_spool, spool), options)
+            yield UntypedTable(
+                Path("the dataset"), partial(_read_spool, spool), options, keeps_apart=keeps_apart
+            )
 
 
 def list_offered(origin: DataOrigin, table: ScannedTable) -> list[str]:
@@ -88,12 +93,14 @@ def name_file(path: Path, origin: DataOrigin) -> DataNames:
 
 
 def _name_reading(path: Path, options: TableOptions, mapping: TableMapping) -> DataNames:
-    with open_untyped(path, options) as untyped:
+    with open_untyped(path, options, keeps_apart=False) as untyped:
         table = ScannedTable(map_table(untyped, mapping), lambda _: True)
         return name_parts(table.parts(list(table.types)))
 
 
 def map_table(table: UntypedTable, mapping: TableMapping) -> UntypedTable:
+    mapping, codebooks = mapping.fit_codebooks(table.codebooks)
+
     def read() -> Iterator[pa.Table]:
         names: dict[str, None] = {}
         for part in table.read():
@@ -101,7 +108,7 @@ def map_table(table: UntypedTable, mapping: TableMapping) -> UntypedTable:
             yield mapping.apply(part)
         mapping.check(list(names), table.path)
 
-    return replace(table, read=read, records=None) if mapping else table
+    return replace(table, read=read, records=None, codebooks=codebooks) if mapping else table
 
 
 async def order_cells(origin: DataOrigin, reader: KeyPair) -> ReadingOrder:

@@ -1,6 +1,7 @@
 """A site's table as the `StudyInput` of one study."""
 
 import shutil
+from dataclasses import replace
 from pathlib import Path
 
 from compute.contributor.approval.request import UsedData
@@ -12,7 +13,7 @@ from compute.contributor.studies.journal import StudyJournal, state_lost
 from compute.contributor.studies.snapshot import RowSnapshot, open_snapshot, take_snapshot
 from compute.privacy.budget import PrivacyCharge
 from compute.studies.cohort import read_cohort
-from compute.studies.registry import find_algorithm, read_asked
+from compute.studies.registry import find_algorithm, keeps_apart, read_asked
 from p2p_aios.errors import Invalid
 from p2p_aios.tables.dataset import DataTexts
 from p2p_aios.types.studies import SubmitStudy
@@ -49,7 +50,8 @@ class TableInput:
             shutil.rmtree(self._folder)
         algorithm, cohort = find_algorithm(spec.kind), read_cohort(spec.cohort)
         asked = read_asked(spec)
-        needs, terms = algorithm.needs(asked), algorithm.terms(asked)
+        needs = replace(algorithm.needs(asked), keeps_apart=keeps_apart(spec.kind))
+        terms = algorithm.terms(asked)
         try:
             # Before the snapshot, because its refusals tell something about the rows.
             charge = admit(site.charge_for_submitter(spec.table))

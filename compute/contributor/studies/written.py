@@ -4,6 +4,7 @@ import operator
 import re
 from collections.abc import Sequence
 from dataclasses import replace
+from decimal import Decimal
 from pathlib import Path
 from typing import Final
 
@@ -16,8 +17,15 @@ from compute.contributor.data.tables import TableUse
 from compute.contributor.studies.cells import LEVEL_WORDS
 from compute.contributor.studies.source import open_source
 from compute.features.api import MISSING_KEYS
-from compute.features.cells import TEXT_CHARS_MAX, as_text, map_cells, value_key
+from compute.features.cells import TEXT_CHARS_MAX, as_text, map_cells, reads_as_moment, value_key
 from compute.studies.cohort import CohortTerm, as_date, as_number
+from compute.studies.derived.codes import (
+    attach_codebooks,
+    attached_codebooks,
+    codebook_of,
+    extend_codebooks,
+    spell_shared,
+)
 from compute.studies.derived.evaluation import add_derived, as_texts, map_values
 from compute.studies.derived.expression import DerivedColumn
 from compute.studies.derived.fitting import fit_header
@@ -31,18 +39,26 @@ _TESTS: Final = {"<": operator.lt, "<=": operator.le, ">": operator.gt, ">=": op
 _TIME_ENDING: Final = re.compile(r"([T ]\d\d:\d\d:\d\d)(\.\d+)?Z?$")
 
 
-def read_written_cells(origin: DataOrigin, reader: KeyPair, scratch: Path) -> pa.Table:
-    """The offered columns as text. Raises as `load_strictly` and `open_source`."""
+def read_written_cells(
+    origin: DataOrigin, reader: KeyPair, scratch: Path, *, keeps_apart: bool = True
+) -> pa.Table:
+    """The offered columns as text, with codebooks. Raises as `load_strictly` and `open_source`."""
     if isinstance(origin.place, Path) and not origin.place.is_dir():
-        return read_written_file(origin.place, origin.use, origin.reading)
+        return read_written_file(origin.place, origin.use, origin.reading, keeps_apart=keeps_apart)
     with open_source(origin, reader, scratch) as source:
-        return _as_texts(pa.concat_tables(source.read(), promote_options="default"))
+        table = _as_texts(pa.concat_tables(source.read(), promote_options="default"))
+    return attach_codebooks(table, {}) if keeps_apart else table
 
 
-def read_written_file(path: Path, use: TableUse, reading: TableOptions) -> pa.Table:
-    written = load_strictly(path, replace(use, label=""), reading)
+def read_written_file(
+    path: Path, use: TableUse, reading: TableOptions, *, keeps_apart: bool = True
+) -> pa.Table:
+    written = load_strictly(path, replace(use, label=""), reading, keeps_apart=keeps_apart)
     spelling = replace(written.spelling, is_for_notations=True)
-    return _as_texts(written.spelled(spelling).select(written.features))
+    table = _as_texts(written.spelled(spelling).select(written.features))
+    books = written.loaded.codebooks
+    offered = {name: books[name] for name in written.features if name in books}
+    return attach_codebooks(table, offered) if keeps_apart else table
 
 
 def derive_written(derived: Sequence[DerivedColumn], table: pa.Table) -> pa.Table:
@@ -51,8 +67,14 @@ def derive_written(derived: Sequence[DerivedColumn], table: pa.Table) -> pa.Tabl
     derived = fit_header(derived, offered)
     names = [column.name for column in derived]
     sources = {match_column(name, offered) for name in find_sources(derived, names)}
-    cleaned = {own: map_values(table[own].combine_chunks(), _clean, pa.string()) for own in sources}
-    rows = add_derived(derived, pa.table(cleaned))
+    codebooks = attached_codebooks(table)
+    clean = _clean if codebooks is None else _clean_in_utc
+    rows = pa.table(
+        {own: map_values(table[own].combine_chunks(), clean, pa.string()) for own in sources}
+    )
+    if codebooks is not None:
+        rows = attach_codebooks(rows, extend_codebooks(codebooks, derived))
+    rows = add_derived(derived, rows)
     for name in names:
         cells = rows[name].combine_chunks()
         table = table.append_column(name, map_values(as_texts(cells), spell_number, pa.string()))
@@ -65,10 +87,17 @@ def _clean(text: str) -> str | None:
     return _TIME_ENDING.sub(r"\1", text.strip())
 
 
-def judge_cells(cells: pa.ChunkedArray, term: CohortTerm) -> pa.ChunkedArray:
+def _clean_in_utc(text: str) -> str | None:
+    return _clean(value_key(text) if ":" in text and reads_as_moment(text) else text)
+
+
+def judge_cells(table: pa.Table, column: str, term: CohortTerm) -> pa.ChunkedArray:
     """A test of `--where`. Its values say whether numbers, dates or texts are compared."""
     test = _TESTS.get(term.operator, operator.eq)
-    values = [(as_number(text), as_date(text), value_key(text)) for text in term.values]
+    codebooks = attached_codebooks(table)
+    book = codebook_of(column, codebooks or {})
+    texts = (*term.values, *spell_shared(term.values, book))
+    values = [(as_number(text), as_date(text), value_key(text)) for text in texts]
 
     def judge(text: str) -> int:
         if (key := value_key(text)) in MISSING_KEYS or term.operator == "missing":
@@ -76,14 +105,17 @@ def judge_cells(cells: pa.ChunkedArray, term: CohortTerm) -> pa.ChunkedArray:
         answers, own_number, own_date = [-1], as_number(key), as_date(key)
         for number, date, word in values:
             if number is not None and own_number is not None:
-                answers.append(test(own_number, number))
+                is_long = codebooks is not None and min(abs(number), abs(own_number)) >= 2**53
+                answers.append(
+                    test(Decimal(key), Decimal(word)) if is_long else test(own_number, number)
+                )
             elif date and own_date:
                 answers.append(test(own_date[: len(date)], date))
             elif term.operator == "in":
                 answers.append(key == word)
         return max(answers)
 
-    answers = map_cells(cells, judge)
+    answers = map_cells(table[column], judge)
     return pa.chunked_array([pa.array(answers > 0, mask=answers < 0)])
 
 

@@ -5,6 +5,7 @@ from dataclasses import replace
 from functools import reduce
 from typing import Final
 
+from compute.studies.cohort import as_day
 from compute.studies.derived.expression import CHOICES, FUNCTIONS, CutBands, RowExpression
 from compute.studies.unsupported import refuse_unsupported
 from p2p_aios.errors import Invalid
@@ -25,6 +26,7 @@ _PARAMETERS: Final[dict[str, tuple[str, ...]]] = {
     "cut": ("x", "breaks", "labels", "include.lowest", "right"),
 }
 _NAMES: Final = sorted([*_PARAMETERS, *CHOICES, "fct_collapse"], key=str.lower)
+_FALSE: Final = RowExpression("number", values=("0",))
 _OF_ALL_ROWS: Final = ("mean", "median", "sd", "scale", "quantile", "rank", "sum", "min", "max")
 
 
@@ -54,12 +56,17 @@ def build_call(name: str, arguments: _Written) -> RowExpression:
             raise _malformed("difftime() gives days; divide them, as in (end - start) / 7")
         return RowExpression("-", (_operand(given, "time1"), _operand(given, "time2")))
     inner = _operand(given, "x")
-    if name in ("I", "as.Date") or (name == "as.numeric" and inner.operator == "-"):
+    if name == "I" or (name == "as.numeric" and inner.operator == "-"):
         return inner
+    if name == "as.Date" and inner.operator == "text":
+        if (day := as_day(inner.values[0])) is None:
+            raise _malformed("as.Date() needs a date such as '2024-12-31'")
+        return RowExpression("text", values=(day,))
     if name == "round":
         return RowExpression(name, (inner,), _constants(given, "digits") or ("0",))
     if name == "cut":
-        return RowExpression(name, (inner,), _read_bands(given).values)
+        bands = RowExpression(name, (inner,), _read_bands(given).values)
+        return RowExpression("as.numeric", (bands,)) if given.get("labels") == _FALSE else bands
     if name in ("factor", "ordered"):
         return RowExpression("factor", (inner,), _pair_levels(given))
     return RowExpression(name, (inner,))
@@ -67,6 +74,8 @@ def build_call(name: str, arguments: _Written) -> RowExpression:
 
 def _bind(function: str, arguments: _Written) -> _Given:
     parameters = _PARAMETERS[function]
+    if function in ("factor", "ordered") and sum(not name for name, _ in arguments) > 3:
+        raise _malformed(f"{function}() has no `exclude`; list only the levels to keep")
     given = {name: argument for name, argument in arguments if name}
     free = (name for name in parameters if name not in given)
     given |= dict(zip(free, (argument for name, argument in arguments if not name), strict=False))
@@ -101,6 +110,8 @@ def _read_bands(given: _Given) -> CutBands:
     breaks, labels = _constants(given, "breaks"), _constants(given, "labels")
     if len(breaks) < 2:
         raise _malformed("cut() needs all its breaks, as in cut(age, c(-Inf, 50, 65, Inf))")
+    if given.get("labels") == _FALSE:
+        labels = tuple(map(str, range(1, len(breaks))))
     if labels and len(labels) != len(breaks) - 1:
         raise _malformed(f"{len(breaks)} breaks need {len(breaks) - 1} labels")
     is_right = "right" not in given or _is_true(given, "right")

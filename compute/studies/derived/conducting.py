@@ -24,6 +24,13 @@ def find_checked(derived: Sequence[DerivedColumn], needs: RowNeeds) -> tuple[str
     return tuple(own for own in find_sources(derived, needs.columns) if column_key(own) not in keys)
 
 
+def find_numbered(derived: Sequence[DerivedColumn], needs: RowNeeds) -> tuple[str, ...]:
+    """The table's columns whose codes a study can take for numbers."""
+    parts = (part for column in derived for part in column.expression.walk())
+    named = (name for part in parts if part.operator == "as.numeric" for name in part.columns)
+    return find_sources(derived, [*needs.numeric, *named])
+
+
 def narrow_study(
     study: StudyFacts, derived: Sequence[DerivedColumn], hidden: Collection[str]
 ) -> StudyFacts:

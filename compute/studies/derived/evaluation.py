@@ -5,7 +5,7 @@ value is null. `fitting` refuses the wrong types beforehand, where a study may k
 """
 
 import re
-from collections.abc import Callable, Iterator, Sequence
+from collections.abc import Callable, Iterator, Mapping, Sequence
 from datetime import datetime, timedelta
 from typing import Any, Final
 
@@ -15,7 +15,8 @@ import pyarrow as pa
 import pyarrow.compute as pc
 
 from compute.exact.quantize import Float64s
-from compute.studies.cohort import as_date, as_number
+from compute.studies.cohort import as_date, as_day, as_number
+from compute.studies.derived.codes import attached_codebooks, find_codes
 from compute.studies.derived.expression import (
     COMPARISONS,
     CONDITIONS,
@@ -25,6 +26,7 @@ from compute.studies.derived.expression import (
 )
 from compute.studies.rows import match_column, spell_level
 from compute.studies.spelling import level_key
+from p2p_aios.tables.variables import means_missing
 
 _DAY_S: Final = 86_400
 _OF_NUMBERS: Final[dict[str, Callable[..., Any]]] = {
@@ -87,6 +89,20 @@ def as_texts(cells: pa.Array) -> pa.Array:
     return cells if cells.type == pa.string() else map_values(cells, spell_level, pa.string())
 
 
+def as_codes(cells: pa.Array, codes: Mapping[str, float]) -> pa.Array:
+    """The number behind each cell. A label such as "Don't know" has none."""
+    if not codes:
+        return _as_cells(_numbers(cells))
+    known = {_key(text): code for text, code in codes.items() if not means_missing(text)}
+    return map_values(as_texts(cells), lambda text: known.get(_key(text)), pa.float64())
+
+
+def merge_labels(cells: pa.ChunkedArray, shared: Mapping[str, str]) -> pa.ChunkedArray:
+    """Make `.. (2)` and `.. (3)` one level again. shared: as in `Codebook`."""
+    texts = map_values(cells.combine_chunks(), lambda text: shared.get(text, text), pa.string())
+    return pa.chunked_array([texts])
+
+
 def _apply(part: RowExpression, operands: list[pa.Array], rows: pa.Table) -> pa.Array:
     match part.operator:
         case "column":
@@ -108,6 +124,10 @@ def _apply(part: RowExpression, operands: list[pa.Array], rows: pa.Table) -> pa.
             return _subtract(*operands)
         case "year":
             return map_values(as_texts(operands[0]), _read_year, pa.float64())
+        case "as.Date":
+            return map_values(as_texts(operands[0]), as_day, pa.string())
+        case "as.numeric" if (codebooks := attached_codebooks(rows)) is not None:
+            return as_codes(operands[0], find_codes(part.operands[0], codebooks))
         case "cut":
             return _cut(_numbers(operands[0]), CutBands.read(part.values))
         case "factor" | "fct_collapse":

@@ -30,7 +30,7 @@ GROUPINGS: Final = ("cut", "factor", "fct_collapse")
 OPERANDS: Final = {
     **dict.fromkeys(("column", "number", "text", "NA"), 0),
     **dict.fromkeys((*FUNCTIONS, *GROUPINGS, "negate", "round", "year", "as.numeric"), 1),
-    **dict.fromkeys(("not", "in", "is.na"), 1),
+    **dict.fromkeys(("not", "in", "is.na", "as.Date"), 1),
     **dict.fromkeys((*ARITHMETIC, *COMPARISONS, *CHOICES, "and", "or"), 2),
     "ifelse": 3,
 }

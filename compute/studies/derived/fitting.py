@@ -73,6 +73,8 @@ class KindChecker:
                 return self._shared(part.operands, "number", "date", "text")
             case "pmin" | "pmax":
                 return self._shared(part.operands, "number", "date")
+            case "as.Date":
+                return self._shared(part.operands, "date")
             case "cut":
                 self._shared(part.operands, "number")
                 return "text"

@@ -25,7 +25,6 @@ _SYNONYMS: Final = {
     "|": "or",
     "||": "or",
     "!": "not",
-    "%in%": "in",
     "<>": "!=",
     "**": "^",
     "true": "1",
@@ -106,7 +105,7 @@ class _ExpressionParser:
             test = RowExpression("is.na", (left,))
         elif sign in ("not", "in"):
             is_negated = self._accept("not")
-            self._expect("`in`", "in")
+            self._expect("`in`", "in", "%in%")
             test = RowExpression("in", (left,), self._list())
         else:
             return left
@@ -116,7 +115,7 @@ class _ExpressionParser:
         return self._chain(self._remainder, "*", "/")
 
     def _remainder(self) -> RowExpression:
-        return self._chain(self._signed, "%%", "%/%")
+        return self._chain(self._signed, "%%", "%/%", "%in%")
 
     def _signed(self) -> RowExpression:
         if self._accept("-"):
@@ -199,6 +198,9 @@ class _ExpressionParser:
         left = operand()
         while (sign := self._word) in signs:
             self._take()
+            if sign == "%in%":
+                left = RowExpression("in", (left,), self._list())
+                continue
             right = operand()
             is_zero = right.operator == "number" and not float(right.values[0])
             if is_zero and sign in ("/", "%%", "%/%"):

@@ -48,6 +48,7 @@ _WORDS: Final = {
     "floor": "{} rounded down",
     "ceiling": "{} rounded up",
     "year": "the year of {}",
+    "as.Date": "the calendar day of {}",
     "as.numeric": "{} as a number",
     "pmin": "the lesser of {} and {}",
     "pmax": "the greater of {} and {}",

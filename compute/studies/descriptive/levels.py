@@ -17,6 +17,7 @@ import numpy as np
 import pyarrow.compute as pc
 
 from compute.studies.algorithm import COUNT_BITS, Asking, StudyFacts
+from compute.studies.descriptive.codes import order_by_codes
 from compute.studies.result import in_quotes
 from compute.studies.ring import SumLayout
 from compute.studies.rows import RowChunk, SiteRows, match_column
@@ -45,6 +46,8 @@ class Levels:
     """The number of rows with other values. It may be too small to be shown."""
     has_too_many: bool = False
     """If so, the other fields are empty."""
+    is_coded: bool = False
+    """Whether they are in the order of the codes behind their labels, not in the natural one."""
 
 
 class LevelSource(Protocol):
@@ -72,12 +75,30 @@ def find_levels(column: str, study: StudyFacts, most: int | None = None) -> Aski
             f"Column {in_quotes(column)} has levels that differ only in case or blanks, and that "
             "are counted apart. If they mean the same, all sites must spell them alike."
         )
+    if levels.names and column_key(column) in study.respelled:
+        study.warnings.append(_word_respelled(column, study))
+    is_labelled = column_key(column) in study.coded and "text" in study.kinds.get(column, ["text"])
+    if is_labelled and levels.names[1:] and not given_order(column, study):
+        order = yield from order_by_codes(column, levels.names, study)
+        return replace(_put_in_order(levels, order), is_coded=bool(order))
     return levels
+
+
+def _word_respelled(column: str, study: StudyFacts) -> str:
+    kinds = study.kinds[match_column(column, study.kinds)]
+    said = f"Column {in_quotes(column)} has one number in several spellings, such as 1.1 and 1.10."
+    if "number" not in kinds:
+        return f"{said} They are counted apart."
+    where = "at the sites that have only one of them" if "text" in kinds else "here"
+    return f"{said} They count as one level {where}. If they differ, all sites must give --text."
 
 
 def order_levels(levels: Levels, column: str, study: StudyFacts) -> Levels:
     """Put the levels in the order that the submitter gave the column. Others follow them."""
-    order = given_order(column, study)
+    return _put_in_order(levels, given_order(column, study))
+
+
+def _put_in_order(levels: Levels, order: Sequence[str]) -> Levels:
     places = place_labels(levels.names, [FoldedLevel(name) for name in order], len(order))
     moved = sorted(range(len(places)), key=lambda n: places[n])
     names, counts = [levels.names[n] for n in moved], [levels.counts[n] for n in moved]

@@ -60,6 +60,8 @@ def find_categories(factor: Factor, study: StudyFacts) -> Asking[tuple[str, ...]
         )
     if study.version == 1 or factor.form in WITH_REFERENCE:
         return levels.names
+    if levels.is_coded and not known_positive(levels.names):
+        return levels.names
     return _put_reference_first(column, levels.names, study)
 
 

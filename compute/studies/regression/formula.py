@@ -101,7 +101,8 @@ def parse_formula(text: str) -> ModelFormula:
     reader = _FormulaReader(text)
     outcome = reader.factor()
     reader.expect("~", "'~' between the outcome and the terms")
-    return ModelFormula(outcome, reader.rest(), reader.has_intercept, tuple(reader.offsets))
+    terms = reader.rest()
+    return ModelFormula(outcome, terms, reader.has_intercept, tuple(dict.fromkeys(reader.offsets)))
 
 
 def parse_terms(text: str) -> ModelTerms:

@@ -13,6 +13,7 @@ from compute.studies.rows import spell_level
 from compute.studies.spelling import match_level
 from p2p_aios.errors import Invalid
 from p2p_aios.tables.names import listed, quoted
+from p2p_aios.tables.variables import means_missing
 
 
 @dataclass(frozen=True, slots=True)
@@ -50,9 +51,14 @@ def find_positive(
     if event is None:
         other, later = levels
         chances, turned = ("odds", "inverse ratios") if is_logistic else ("risks", "other value")
+        cause = (
+            "it has the higher code"
+            if found.is_coded and not means_missing(later)
+            else "it sorts last"
+        )
         study.warnings.append(
             f"The {chances} of {in_quotes(later)} in column {in_quotes(column)} are modelled, only "
-            f"because it sorts last. For the {turned}, give --positive {in_quotes(other)}."
+            f"because {cause}. For the {turned}, give --positive {in_quotes(other)}."
         )
         return ModelledValue(later, rows[later], other)
     if is_yes(event) and names_censoring(column):

@@ -101,6 +101,13 @@ def columns_of(terms: Sequence[ModelTerm]) -> tuple[str, ...]:
     return tuple(dict.fromkeys(factor.column for factor in factors))
 
 
+def categories_of(terms: Sequence[ModelTerm]) -> tuple[str, ...]:
+    """The columns that are written as categories, and in no other form."""
+    factors = [factor for term in terms for factor in term]
+    others = {f.column for f in factors if f.form not in (CATEGORY, *WITH_REFERENCE)}
+    return tuple(factor.column for factor in factors if factor.column not in others)
+
+
 def check_width(count: int) -> None:
     """Raises Invalid(`study_too_large`)."""
     if count > TERMS_MAX:

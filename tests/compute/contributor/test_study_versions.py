@@ -1,10 +1,11 @@
-"""Small counts of incomplete rows, and requests for the version that still shows them."""
+"""What the versions of a study disclose and read at a site, and when its owner is asked."""
 
 from dataclasses import replace
 
 import pytest
 
 from compute.studies.registry import Kind
+from compute.studies.rules import DisclosureRules
 from p2p_aios.types.studies import StudyKind
 from tests.compute.contributor.clinics import ALL, NAMES, UNLIMITED, ask, open_sites, patients
 
@@ -43,3 +44,28 @@ def test_only_an_unlimited_rule_approves_an_old_version(tmp_path, monkeypatch, l
     attempt = ask(sites, "regress", formula="bmi ~ 1")
     assert tuple(attempt.concerns) == (NAMES if limits else ())
     assert "the old version 1" in sites[0].desk.latest(attempt.id).request.leaves
+
+
+@pytest.mark.parametrize(("version", "persons"), [(2, 63), (3, 120)])
+def test_a_site_reads_as_the_version_demands(tmp_path, monkeypatch, version, persons):
+    frames = [patients(seed, 40).assign(mrn=range(2**53, 2**53 + 40)) for seed in range(3)]
+    sites = open_sites(tmp_path, frames, rule=replace(UNLIMITED, uses_max=9))
+    monkeypatch.setattr(Kind, "versions", [StudyKind("regress", version)])
+    assert ask(sites, "regress", formula="bmi ~ 1", person="mrn").result.facts["persons"] == persons
+
+
+@pytest.mark.parametrize(
+    ("kind", "options"),
+    [
+        ("regress", {"formula": "bmi ~ age"}),
+        ("survival", {"time": "cd4", "event": "hiv", "adjust": "age"}),
+    ],
+)
+def test_a_meta_analysis_of_three_sites_waits_for_their_owners(tmp_path, kind, options):
+    frames = [patients(seed, 40) for seed in range(3)]
+    sites = open_sites(tmp_path, frames, needs_approval=False)
+    consent = replace(ALL, rules=DisclosureRules(allows_site_figures=True))
+    sites[0] = open_sites(tmp_path, frames, studies=consent)[0]
+    concerns = ask(sites, kind, meta=True, **options).concerns
+    assert tuple(concerns) == NAMES[1:]
+    assert "work out your own estimates" in concerns[NAMES[1]]

@@ -56,6 +56,7 @@ from compute.studies.rules import DisclosureRules
 from p2p_aios.codec.limits import Size
 from p2p_aios.errors import Invalid
 from p2p_aios.tables.names import column_key, find_columns, listed, quoted
+from p2p_aios.tables.variables import means_missing
 from p2p_aios.types.studies import StudyKind
 
 COLUMNS_MAX: Final = 300
@@ -140,7 +141,8 @@ def needs(settings: DescribeSettings) -> RowNeeds:
         why = "cannot also be in --by, --categorical or --reference"
         raise Invalid("study_malformed", f"column {listed(both)} of --numeric {why}")
     _check_size(len(names), 1)
-    return RowNeeds(names) if settings.columns else RowNeeds(None, named=names)
+    read = RowNeeds(names) if settings.columns else RowNeeds(None, named=names)
+    return replace(read, categories=tuple(settings.counted), numeric=settings.measured)
 
 
 def conduct(settings: DescribeSettings, study: StudyFacts) -> Asking[StudyResult]:
@@ -198,7 +200,8 @@ def _to_compare(
     is_coded = column_key(column) in map(column_key, settings.categorical)
     has_mean = rows["summary"][0].get("mean") is not None
     is_score = has_mean and len(levels.names) > 2 and not is_coded
-    is_ordered = bool(given_order(column, study))
+    is_scale = levels.is_coded and not is_coded and not any(map(means_missing, levels.names))
+    is_ordered = is_scale or bool(given_order(column, study))
     categories = rows.get("categories", [])
     return ShownColumn(column, levels, rows["summary"], categories, is_score, is_ordered)
 

@@ -59,7 +59,7 @@ class ShownColumn:
     is_score: bool
     """Whether its categories are three or more numbers that are not known to be codes."""
     is_ordered: bool
-    """Whether the submitter has put its categories in order."""
+    """Whether the submitter, or the codes of their labels, put its categories in order."""
 
     @property
     def groups(self) -> dict[int, Mapping[str, Any]]:

@@ -10,7 +10,14 @@ from compute.studies.mixed import api as mixed
 from compute.studies.propensity.weights import parse_propensity, propensity_columns
 from compute.studies.regression.formula import ModelFormula, parse_factor, parse_formula
 from compute.studies.regression.irls import RegressSettings
-from compute.studies.regression.terms import PLAIN, TRANSFORMS, ModelTerms, check_width, columns_of
+from compute.studies.regression.terms import (
+    PLAIN,
+    TRANSFORMS,
+    ModelTerms,
+    categories_of,
+    check_width,
+    columns_of,
+)
 from compute.studies.rows import RowNeeds
 from p2p_aios.codec.limits import Size
 from p2p_aios.errors import Invalid
@@ -90,7 +97,8 @@ def needs(settings: RegressSettingsV2) -> RowNeeds:
             raise Invalid("study_malformed", "the column of --person cannot be in a formula, too")
         columns += (settings.person,)
     columns = tuple(dict.fromkeys(columns))
-    return RowNeeds(columns, columns)
+    categories = (*categories_of(settings.all_terms), *filter(None, [settings.person]))
+    return RowNeeds(columns, columns, categories=categories)
 
 
 def model_columns(settings: RegressSettings) -> tuple[str, ...]:

@@ -37,6 +37,7 @@ from compute.studies.regression.terms import (
     WITH_REFERENCE,
     Factor,
     ModelTerms,
+    categories_of,
     check_width,
     columns_of,
 )
@@ -128,7 +129,9 @@ def needs(settings: SurvivalSettingsV2) -> RowNeeds:
                 why = f"{option} cannot use column {quoted(name)}, which has another part"
                 raise Invalid("study_malformed", why)
         columns += names
-    return RowNeeds(distinct_columns(columns), distinct_columns(columns), common.descending)
+    read = distinct_columns(columns)
+    levels = (*categories_of(_all_terms(settings)), *settings.strata, *as_tuple(settings.person))
+    return RowNeeds(read, read, common.descending, categories=levels)
 
 
 def _check_options(settings: SurvivalSettingsV2) -> None:

@@ -1,0 +1,164 @@
+"""Long identifiers, levels such as 1.10, and labelled codes, from the files to the result."""
+
+from decimal import Decimal
+
+import numpy as np
+import pandas as pd
+import pytest
+from scipy.stats import mannwhitneyu
+
+from compute.studies.rows import RowNeeds
+from p2p_aios.errors import Invalid
+from tests.studies.local import frame_of
+from tests.studies.snapshots import cells_of, run_on_files, snap
+from tests.studies.test_derived import PRIVACY
+
+HEALTH = ["Poor", "Fair", "Good", "Very good", "Excellent"]
+LABELS = {
+    "trust": {1: "Not at all", **dict.fromkeys(range(2, 7), ".."), 7: "Fully"},
+    "health": dict(enumerate(HEALTH, 1)),
+    "smoking": {0: "Never", 1: "Former", 2: "Current"},
+    "outcome": {0: "Remission", 1: "Relapse"},
+    "insured": {1: "Yes", 2: "No"},
+    "mood": {-1: "Refused", 1: "Low", 2: "Even", 3: "High"},
+}
+_DRAW = np.random.default_rng(0)
+ROWS = pd.DataFrame({name: _DRAW.choice([*codes], 240) for name, codes in LABELS.items()})
+ROWS = ROWS.assign(arm=np.arange(240) // 2 % 2, y=_DRAW.normal(size=240).round(2))
+TWO_SPELLINGS = ROWS.assign(section=["1.1", "1.10", "1.2"] * 80)
+
+
+def write_sites(folder, frame, suffix="csv"):
+    paths = [folder / f"{site}.{suffix}" for site in "ab"]
+    for path, part in zip(paths, (frame[:120], frame[120:]), strict=True):
+        getattr(part, f"to_{suffix}")(path, index=False)
+    return paths
+
+
+def write_survey(path, rows, **labels):
+    pyreadstat = pytest.importorskip("pyreadstat")
+    write = getattr(pyreadstat, f"write_{path.suffix[1:]}")
+    write(rows, path, variable_value_labels=LABELS | labels)
+    return path
+
+
+@pytest.fixture
+def surveys(tmp_path):
+    return [
+        write_survey(tmp_path / "a.sav", ROWS[:120]),
+        write_survey(tmp_path / "b.dta", ROWS[120:]),
+    ]
+
+
+def levels_of(result, column):
+    cells = frame_of(result, "categories")
+    return [*cells.level[cells.column == column].unique()]
+
+
+def rank_tests(result):
+    tests = frame_of(result, "tests").query("test == 'mann_whitney'")
+    return dict(zip(tests.column, tests.p_value, strict=True))
+
+
+@pytest.mark.parametrize(
+    ("spell", "suffix"),
+    [
+        (lambda n: 2**53 - 70 + n, "csv"),
+        (lambda n: 10**17 + n, "csv"),
+        (lambda n: 10**22 + n, "csv"),
+        (lambda n: 2**63 + n, "parquet"),
+        (lambda n: Decimal(10**22 + n), "parquet"),
+        (lambda n: f"{n // 20}.{n % 20 + 1}", "csv"),
+    ],
+)
+def test_persons_stay_apart(tmp_path, spell, suffix):
+    def fit(spell):
+        rows = ROWS.assign(patient=[spell(n // 2) for n in range(240)])
+        files = write_sites(tmp_path, rows, suffix)
+        return run_on_files(files, "regress", formula="y ~ arm", person="patient")
+
+    long, short = fit(spell), fit(int)
+    assert (long.facts["persons"], long.warnings) == (120, short.warnings)
+    pd.testing.assert_frame_equal(frame_of(long, "coefficients"), frame_of(short, "coefficients"))
+
+
+def test_long_numbers_are_levels_of_their_own_except_in_version_2(tmp_path):
+    wards = [10**17 + n for n in range(3)]
+    files = write_sites(tmp_path, ROWS.assign(ward=wards * 80))
+    assert levels_of(run_on_files(files, "describe"), "ward") == [*map(str, wards)]
+    assert levels_of(run_on_files(files, "describe", version=2), "ward") == ["1e+17"]
+    for privacy in (None, PRIVACY):
+        needs = RowNeeds(("ward",), privacy=privacy)
+        cells = cells_of(snap(files[0], f"ward == {wards[1]}", needs))
+        assert cells == {"ward": [str(wards[1])] * 40}
+
+
+def test_two_spellings_of_a_number_are_two_levels_or_get_a_warning(tmp_path):
+    files = write_sites(tmp_path, TWO_SPELLINGS)
+    named = run_on_files(files, "describe", categorical=["section"])
+    assert levels_of(named, "section") == ["1.1", "1.10", "1.2"]
+    fitted = run_on_files(files, "regress", formula="y ~ factor(section)")
+    assert len(fitted.tables["coefficients"].rows) == 3
+    assert "count as one level" in str(run_on_files(files, "describe").warnings)
+
+
+def test_codes_order_tables_and_rank_tests(surveys):
+    result = run_on_files(surveys, "describe", by="arm", tests=True, categorical=["smoking"])
+    assert levels_of(result, "trust") == ["Not at all", *(f".. ({n})" for n in "23456"), "Fully"]
+    assert levels_of(result, "health") == HEALTH
+    assert levels_of(result, "mood") == ["Low", "Even", "High", "Refused"]
+    assert rank_tests(result).keys() == {"trust", "health", "y"}
+    for name in ("trust", "health"):
+        expected = mannwhitneyu(*(codes for _, codes in ROWS.groupby("arm")[name]))
+        assert rank_tests(result)[name] == pytest.approx(expected.pvalue)
+
+
+def test_version_2_reads_labels_as_its_other_sites_do(surveys):
+    result = run_on_files(surveys, "describe", version=2, derive="n = as.numeric(health)")
+    assert levels_of(result, "trust") == ["..", "Fully", "Not at all"]
+    assert (levels_of(result, "health"), levels_of(result, "n")) == (sorted(HEALTH), [])
+
+
+def test_codes_choose_reference_and_outcome_unless_the_words_do(surveys, tmp_path):
+    model = {"formula": "outcome ~ C(smoking) + C(insured) + as.numeric(health)"}
+    plain = write_sites(tmp_path, ROWS.assign(insured=2 - ROWS.insured))
+    labelled, coded = (
+        frame_of(run_on_files(files, "regress", family="logistic", **model), "coefficients")
+        for files in (surveys, plain)
+    )
+    np.testing.assert_allclose(labelled.estimate, coded.estimate)
+
+
+def test_numeric_gives_the_codes_of_answers(surveys):
+    names = ["trust", "mood"]
+    result = run_on_files(surveys, "describe", columns=names, numeric=names)
+    np.testing.assert_allclose(frame_of(result, "summary")["mean"], ROWS[ROWS > 0][names].mean())
+    assert not result.warnings
+
+
+@pytest.mark.parametrize("privacy", [None, PRIVACY])
+def test_a_shared_label_selects_all_its_codes(surveys, privacy):
+    needs = RowNeeds(("n",), privacy=privacy)
+    cells = cells_of(snap(surveys[0], "trust == '..'", needs, derive="n = as.numeric(trust)"))
+    assert [*map(float, cells["n"])] == [code for code in ROWS.trust[:120] if 1 < code < 7]
+    with pytest.raises(Invalid, match="several codes"):
+        snap(surveys[0], needs=needs, derive="n = trust == '..'")
+
+
+def test_sites_with_opposite_codes_are_noticed(surveys):
+    turned = ROWS[120:].assign(health=6 - ROWS.health)
+    write_survey(surveys[1], turned, health=dict(enumerate(HEALTH[::-1], 1)))
+    result = run_on_files(surveys, "describe", columns=["health"], by="arm", tests=True)
+    assert (levels_of(result, "health"), rank_tests(result)) == (sorted(HEALTH), {})
+    assert "different codes" in str(result.warnings)
+    fitted = run_on_files(surveys, "regress", formula="y ~ as.numeric(health)")
+    assert "label them differently" in str(fitted.warnings)
+
+
+def test_the_memory_of_used_rows_knows_a_row_in_every_reading(surveys, tmp_path):
+    rows = TWO_SPELLINGS.assign(ward=10**17 + ROWS.index, born="1960-01-01 10:00:00.5")
+    apart = RowNeeds(None, categories=("section",), numeric=("health",))
+    for path in (surveys[0], write_sites(tmp_path, rows)[0]):
+        assert (
+            snap(path, needs=apart).use == snap(path, needs=RowNeeds(None, keeps_apart=False)).use
+        )
