@@ -9,7 +9,7 @@ from pathlib import Path
 
 from compute.cluster.environment import check_token, claim_folder, read_token
 from compute.cluster.head import cores_text
-from compute.cluster.ports import check_own_address
+from compute.cluster.ports import check_own_address, describe_exposure
 from compute.cluster.raylet import (
     HeadContact,
     Raylet,
@@ -20,6 +20,7 @@ from compute.cluster.raylet import (
 )
 from p2p_aios.progress import ProgressEvent, ProgressListener
 from p2p_aios.system.support import require_linux
+from p2p_aios.system.terminal import join_lines
 
 log = logging.getLogger(__name__)
 
@@ -41,7 +42,7 @@ async def run_attached(config: RayletConfig, address: str, tell: ProgressListene
         seconds, cores = time.monotonic() - begun_s, cores_text(config.cpus)
         text = f"joined {address} as {config.node_ip} after {seconds:.1f} s, with {cores}"
         figures = {"address": address, "cpus": config.cpus, "seconds": round(seconds, 3)}
-        tell(ProgressEvent("joined", text, figures))
+        tell(ProgressEvent("joined", join_lines(text, describe_exposure()), figures))
 
     try:
         _protect_copy(config.token_file)

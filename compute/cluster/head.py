@@ -22,6 +22,7 @@ from compute.cluster.ports import (
     can_listen,
     check_head_port,
     check_own_address,
+    describe_exposure,
     free_ports,
 )
 from compute.cluster.raylet import (
@@ -110,11 +111,12 @@ def describe_head(head: HeadConfig, seconds: float, event: str, host_option: str
     dashboard = f"http://127.0.0.1:{head.dashboard_port}" if head.dashboard_port else None
     lines = [
         f"Ray head is up at {address} after {seconds:.1f} s, with {cores_text(head.cpus)}",
+        describe_exposure(),
         f"to add a machine, copy {token} to it, and run there:",
         f"  aios worker attach {address} --token-file {shlex.quote(token.name)}",
     ]
     if address.startswith("127."):
-        lines += [f"  (only this host reaches that address; {host_option} sets another)"]
+        lines += [f"  (no other machine can join at that address; {host_option} sets another)"]
     lines += [
         "for `ray status`, and ray.init() in your own programs:",
         f"  export RAY_ADDRESS={address} RAY_AUTH_MODE=token "

@@ -5,6 +5,7 @@ import socket
 from collections.abc import Iterable, Iterator
 from typing import Final
 
+from compute.cluster.environment import is_closed_start
 from p2p_aios.errors import Invalid, Unavailable
 
 MACHINE_PORTS: Final = range(10002, 20000)
@@ -24,6 +25,16 @@ _SERVERS: Final = (
     "dashboard-agent-grpc",
     "dashboard-agent-listen",
 )
+
+
+def describe_exposure() -> str:
+    """Say who can reach the Ray that this process starts. Its address does not limit that."""
+    if is_closed_start():
+        return "Ray listens only on loopback"
+    return (
+        "Ray's ports are open on all network interfaces, and only its token keeps others from "
+        "running code here: use a firewall"
+    )
 
 
 def port_arguments() -> list[str]:

@@ -22,7 +22,7 @@ from compute.cluster.environment import (
     is_raylet_up,
     short_folder,
 )
-from compute.cluster.ports import check_own_address
+from compute.cluster.ports import check_own_address, describe_exposure
 from compute.cluster.raylet import (
     PAUSE_S,
     PAUSE_S_MAX,
@@ -56,6 +56,7 @@ from p2p_aios.sdk.client import Client
 from p2p_aios.system.children import python_command
 from p2p_aios.system.cores import count_cores
 from p2p_aios.system.support import require_linux
+from p2p_aios.system.terminal import join_lines
 
 JOINING_SECONDS_MAX: Final = 90.0
 SOCKET: Final = "agent.sock"
@@ -112,7 +113,7 @@ async def _run(site: RunningSite, machine: RayletConfig, address: str) -> None:
         seconds = time.monotonic() - begun_s
         text = f"joined {address} as {machine.node_ip} after {seconds:.1f} s"
         figures = {"address": site.name, "seconds": round(seconds, 3)}
-        site.tell(ProgressEvent("joined", text, figures))
+        site.tell(ProgressEvent("joined", join_lines(text, describe_exposure()), figures))
 
     async with trio.open_nursery() as nursery:
         if site.origins:
