@@ -5,6 +5,7 @@ It ends at once when its standard input does: all that it has promised is on dis
 
 import logging
 import os
+import signal
 from contextlib import suppress
 from pathlib import Path
 
@@ -23,7 +24,14 @@ from p2p_aios.node.config import LogSection
 from p2p_aios.node.logs import configure_logging
 from p2p_aios.node.streams import FrameReader
 from p2p_aios.sdk import Client
-from p2p_aios.types.node_jobs import JOB_FRAME_BYTES_MAX, JobCall, JobFault, JobReply, JobSettings
+from p2p_aios.types.node_jobs import (
+    JOB_FRAME_BYTES_MAX,
+    JOBS_STOPPED,
+    JobCall,
+    JobFault,
+    JobReply,
+    JobSettings,
+)
 
 log = logging.getLogger("compute.service")
 
@@ -34,6 +42,7 @@ async def serve_jobs() -> None:
     os.dup2(2, 1)  # What a library prints must not get between the frames.
     settings = schema.decode(JobSettings, await anext(frames))
     configure_logging(LogSection(settings.log_level, settings.log_format))
+    signal.signal(signal.SIGTERM, lambda *_: _stop(Path(settings.folder)))
 
     async def send(frame: bytes) -> None:
         async with writing:
@@ -51,6 +60,13 @@ async def serve_jobs() -> None:
         async for frame in frames:
             nursery.start_soon(reply, desk, schema.decode(JobCall, frame, JOB_FRAME_BYTES_MAX))
         os._exit(0)
+
+
+def _stop(root: Path) -> None:
+    """End cleanly if all processes get the signal at once, as when the machine shuts down."""
+    with suppress(OSError):
+        (root / JOBS_STOPPED).touch()
+    os._exit(0)
 
 
 def _open_desk(settings: JobSettings, client: Client, nursery: trio.Nursery) -> BatchApi | JobFault:

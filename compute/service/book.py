@@ -19,6 +19,8 @@ from p2p_aios.errors import Invalid
 from p2p_aios.types.batch_api import KeyName, SpendingKeys
 from p2p_aios.types.node_jobs import (
     ENDED,
+    JOBS_LOCK,
+    JOBS_STOPPED,
     JobFault,
     JobNotes,
     JobProgress,
@@ -50,7 +52,7 @@ class BookedJob:
     """While the job is open, it is at least what all its signed orders can cost."""
     error: JobFault | None = None
     readings: Natural = 0
-    """How often the service has begun to read its rows."""
+    """How often the service has begun to read its rows since it last survived that."""
     is_inline: bool = False
     """Whether the rows came in the call, and not as a file."""
     options: FitOptions | None = None
@@ -65,7 +67,7 @@ class JobBook:
         """It waits until an earlier process has let go of the folder."""
         self.root, self._limit = root, limit
         self._key_limits = {key.name: key.limit for key in keys}
-        fcntl.flock(os.open(root / "jobs.lock", os.O_RDWR | os.O_CREAT, 0o600), fcntl.LOCK_EX)
+        fcntl.flock(os.open(root / JOBS_LOCK, os.O_RDWR | os.O_CREAT, 0o600), fcntl.LOCK_EX)
         self.database = sqlite3.connect(root / "jobs.sqlite")
         self.database.execute("PRAGMA journal_mode = WAL")
         self.database.execute("PRAGMA synchronous = FULL")
@@ -98,7 +100,12 @@ class JobBook:
             elif not job.state.is_open:
                 (folder / ENDED).touch()
         rows = self.database.execute("SELECT id FROM job WHERE open ORDER BY rowid")
-        return [id for (id,) in rows]
+        ids = [id for (id,) in rows]
+        if (stopped := self.root / JOBS_STOPPED).exists():
+            for id in ids:
+                self.note(id, readings=0)
+            stopped.unlink()
+        return ids
 
     def add(self, job: BookedJob) -> None:
         with self.database:

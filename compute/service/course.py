@@ -4,10 +4,10 @@ import json
 import logging
 import math
 from collections.abc import Awaitable, Callable
-from contextlib import ExitStack
+from contextlib import AsyncExitStack, ExitStack
 from dataclasses import dataclass, replace
 from functools import partial
-from typing import TYPE_CHECKING, Any, Final
+from typing import TYPE_CHECKING, Any, Final, TypeVar
 
 import trio
 
@@ -19,6 +19,7 @@ from compute.sdk.training_ledger import cancel_training, training_journal_place
 from compute.sdk.training_prices import TrainingTerms
 from compute.service.book import BookedJob, JobBook
 from compute.service.models import ServedModels
+from compute.service.readings import JobReadings
 from compute.service.rows import check_format, check_input, index_output
 from compute.service.trainings import name_options, pack_model
 from p2p_aios.crypto.keys import KeyPair
@@ -46,8 +47,7 @@ if TYPE_CHECKING:
 PATIENCE_S: Final = 600.0
 """How long a job that has begun waits for the network, as after a restart."""
 RETRY_S: Final = 2.0
-READINGS_MAX: Final = 3
-"""A file that ends the process, as by lack of memory, must not do so for ever."""
+_T = TypeVar("_T")
 
 log = logging.getLogger(__name__)
 
@@ -61,6 +61,7 @@ class JobMeans:
     book: JobBook
     models: ServedModels
     turns: trio.CapacityLimiter
+    readings: JobReadings
 
 
 class ServedJob:
@@ -70,6 +71,8 @@ class ServedJob:
         self._folder = means.book.folder(id)
         self._is_resumed = is_resumed
         self._buying = trio.CancelScope()
+        self._reading = AsyncExitStack()
+        """Holds its turn of `JobReadings` until it has its price."""
         self._given_up_s = math.inf
 
     @property
@@ -85,7 +88,9 @@ class ServedJob:
         if self._job.state is not NodeJobState.CANCELLING:
             try:
                 with self._buying:
-                    async with self._means.turns:
+                    async with self._means.turns, self._reading:
+                        turn = self._means.readings.counted(self._id)
+                        await self._reading.enter_async_context(turn)
                         options = self._job.options
                         await (self._run_training(options) if options else self._run_batch())
             except Exception as error:  # noqa: BLE001
@@ -98,9 +103,8 @@ class ServedJob:
     async def _run_batch(self) -> None:
         job, source = self._job, self._folder / INPUT
         task, options = BatchTask(job.task), ReadingOptions(text=job.text)
-        name, chosen = await self._means.models.open(task, job.model)
+        name, chosen = await self._keep_trying(partial(self._means.models.open, task, job.model))
         if job.state is NodeJobState.PREPARING:
-            self._count_reading()
             check = trio.from_thread.check_cancelled
             await trio.to_thread.run_sync(check_input, source, chosen, options, check)
         out = self._folder / OUTPUT
@@ -115,9 +119,8 @@ class ServedJob:
 
         source = self._folder / INPUT
         if options.base:
-            await self._means.models.fetch_base(options.base)
+            await self._keep_trying(partial(self._means.models.fetch_base, options.base))
         if self._job.state is NodeJobState.PREPARING:
-            self._count_reading()
             await trio.to_thread.run_sync(check_format, source)
         with ExitStack() as stack:
             opening = open_training(source, self._folder / MODEL, options, overwrite=True)
@@ -125,15 +128,10 @@ class ServedJob:
             self._tell(*training.notes)
             await self._keep_trying(partial(self._buy_training, training))
 
-    def _count_reading(self) -> None:
-        if self._job.readings >= READINGS_MAX:
-            raise Invalid("job_too_large", "reading its rows has ended the job service")
-        self._book.note(self._id, readings=self._job.readings + 1)
-
-    async def _keep_trying(self, buy: Callable[[], Awaitable[None]]) -> None:
+    async def _keep_trying(self, step: Callable[[], Awaitable[_T]]) -> _T:
         while True:
             try:
-                return await buy()
+                return await step()
             except Unavailable as fault:
                 has_begun = self._is_resumed or self._job.state is NodeJobState.RUNNING
                 self._given_up_s = min(self._given_up_s, trio.current_time() + PATIENCE_S)
@@ -158,6 +156,7 @@ class ServedJob:
             batch.notes.clear()
 
         quote = await batch.quote(client, key.address)
+        await self._reading.aclose()
         # The whole price at once: otherwise two jobs could both run out of coins halfway.
         approve(quote.payment, quote.fees)
         if self._job.state is NodeJobState.PREPARING:
@@ -166,6 +165,11 @@ class ServedJob:
         summary = await batch.run(client, key, on_rows=count, approve=approve)
         await trio.to_thread.run_sync(index_output, self._folder)
         self._tell(*batch.notes)
+        if summary.unaudited_parts:
+            self._tell(
+                f"{summary.unaudited_parts:,} of {summary.parts:,} parts were paid without a "
+                "verdict of the validators; `aios verify job --all` checks them"
+            )
         progress, cost = JobProgress(summary.rows, summary.rows), summary.paid + summary.fees
         self._book.note(self._id, state=NodeJobState.DONE, progress=progress, cost=cost)
 
@@ -174,6 +178,7 @@ class ServedJob:
         # Two jobs with the same rows must not share a training, which either could cancel.
         terms = TrainingTerms(attempt=int.from_bytes(self._id[:4]))
         quote = await training.quote(client, key, terms)
+        await self._reading.aclose()
         self._book.reserve(self._id, quote.spent + quote.payment + quote.fees)
         if self._job.state is NodeJobState.PREPARING:
             progress, trials = JobProgress(0, quote.parts), tuple(map(JobTrial, quote.trainings))

@@ -10,6 +10,7 @@ import trio
 from compute.service.book import BookedJob, JobBook
 from compute.service.course import JobMeans, ServedJob, describe_fault
 from compute.service.models import ServedModels
+from compute.service.readings import JobReadings
 from compute.service.rows import INPUT_BYTES_MAX, read_page, reword_inline, spell_rows
 from compute.service.trainings import read_options
 from p2p_aios.codec import schema
@@ -51,7 +52,8 @@ class JobDesk:
         """The open jobs of the book go on in `nursery`."""
         self._client, self._book, self._nursery = client, book, nursery
         models = ServedModels(client, allowed, book.root)
-        self.means = JobMeans(client, key, book, models, trio.CapacityLimiter(RUNNING_JOBS_MAX))
+        turns = trio.CapacityLimiter(RUNNING_JOBS_MAX)
+        self.means = JobMeans(client, key, book, models, turns, JobReadings(book))
         self.taking = trio.Lock()
         """Held from `require_room` to `add`."""
         self._open: dict[Hash, ServedJob] = {}

@@ -33,6 +33,10 @@ MODEL: Final = "model"
 MODEL_ARCHIVE: Final = f"{MODEL}.zip"
 """The folder `MODEL` of a training. It is served, too."""
 ENDED: Final = "ended"
+JOBS_LOCK: Final = "jobs.lock"
+"""Beside the folders of the jobs. The service holds it while it lives."""
+JOBS_STOPPED: Final = "stopped"
+"""Beside them too. It tells the next service that the last one did not crash."""
 
 JsonValue = NewType("JsonValue", Annotated[str, Size(1, 8 << 20)])
 """In JSON it is any value. Here it is the text of that value."""

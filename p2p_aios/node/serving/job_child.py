@@ -3,8 +3,10 @@
 The child starts with the first call, or at once if jobs are unfinished. Only it opens the wallet.
 """
 
+import fcntl
 import itertools
 import logging
+import math
 import shutil
 import subprocess
 import time
@@ -24,6 +26,8 @@ from p2p_aios.system.process import ONE_THREAD
 from p2p_aios.types.node_jobs import (
     ENDED,
     JOB_FRAME_BYTES_MAX,
+    JOBS_LOCK,
+    JOBS_STOPPED,
     KEPT_DAYS,
     JobAnswer,
     JobCall,
@@ -112,6 +116,7 @@ class JobChild:
                     self._sent.pop(reply.number).send_nowait(reply.answer)
                 nursery.cancel_scope.cancel()
         finally:
+            note_clean_stop(self.folder)
             while self._sent:
                 self._sent.popitem()[1].close()
 
@@ -120,6 +125,20 @@ class JobChild:
             async for number, call, reply in self._unsent:
                 self._sent[number] = reply
                 await pipe.send_all(encode_frame(call))
+
+
+def note_clean_stop(root: Path) -> None:
+    """If this task is cancelled while the job service lives, note that its end is no crash.
+
+    The service cannot do that itself, because it may be killed at once.
+    """
+    if trio.current_effective_deadline() != -math.inf:
+        return
+    with suppress(OSError), (root / JOBS_LOCK).open("rb") as lock:
+        try:
+            fcntl.flock(lock, fcntl.LOCK_SH | fcntl.LOCK_NB)
+        except BlockingIOError:
+            (root / JOBS_STOPPED).touch()
 
 
 def sweep_jobs(root: Path) -> bool:

@@ -16,6 +16,7 @@ from p2p_aios.node.metrics import Metrics
 from p2p_aios.node.parts import Parts
 from p2p_aios.node.program import NodeProgram
 from p2p_aios.node.serving.child_link import ChildLink
+from p2p_aios.node.serving.job_child import note_clean_stop
 from p2p_aios.node.serving.messages import Begin, NodeFrame
 from p2p_aios.node.serving.running import LocalNode
 from p2p_aios.node.serving.settings import job_settings_of, rpc_config_of
@@ -131,6 +132,7 @@ class RpcProcess:
             log.error("the RPC process broke the protocol: %s", faults.exceptions[0])
         finally:
             self._link = None
+            note_clean_stop(self._config.node.data / "jobs")
 
     def _clean_up(self) -> None:
         """Remove what the previous child has left: its reader slots in LMDB, and partial blobs."""
