@@ -48,7 +48,7 @@ class Trait(IntEnum):
     UNSERVED = 13
     """No peer serves the blob."""
     UNFIT = 14
-    """A learning task's own blobs are at fault: nobody can score it."""
+    """A learning task's or job's own blobs are at fault: nobody can calculate it."""
     FULL = 15
     """No place is left for it there. Another choice may still have one."""
     ABSENT = 16

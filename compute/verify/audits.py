@@ -14,7 +14,7 @@ from compute.features.api import (
     number_groups,
     read_labels,
 )
-from compute.models.recipe import under_learning
+from compute.models.recipe import decode_recipe, under_learning
 from compute.verify.rounds import differing
 from p2p_aios.errors import Invalid
 from p2p_aios.ledger.environment import epoch_of
@@ -78,7 +78,8 @@ def answer_audit(asked: CountGroups, inputs: Sequence[bytes]) -> Answered[Groups
 async def verify_audit(client: Client, model: int, standard: int) -> AuditVerification:
     """Calculate the latest audit of a model under a standard again, with data from any node.
 
-    Raises Invalid: `unknown_audit`, `audit_unsettled`; Unavailable(`blob_unavailable`).
+    Raises Invalid: `unknown_audit`, `audit_unsettled`; Unavailable(`blob_unavailable`); and as
+    `decode_recipe` if this machine lacks the model's family.
     """
     verdict = await client.read(get_verdict, GetVerdict(model, standard))
     if verdict.finding is None:
@@ -90,6 +91,10 @@ async def verify_audit(client: Client, model: int, standard: int) -> AuditVerifi
         blobs = [await client.get_blob(cid) for cid in asked.blobs]
         if (own := answer_audit(asked, blobs).answer.finding) == verdict.finding:
             break
+    if own.unfit in ("recipe_too_new", "plugin_broken"):
+        # What this machine cannot open neither confirms nor refutes a finding.
+        for cid in model_documents(record.model):
+            decode_recipe(blobs[asked.blobs.index(cid)])
     differences = differing(
         ("unfit", verdict.finding.unfit, own.unfit),
         ("tallies", verdict.finding.tallies, own.tallies),

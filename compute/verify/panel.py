@@ -14,7 +14,7 @@ from compute.models.permission import allowing
 from compute.models.recipe import ARITHMETIC_LEARNING, under_learning
 from compute.verify.judge import inspect, judge
 from p2p_aios.codec.cid import cid_of
-from p2p_aios.errors import Invalid
+from p2p_aios.errors import Invalid, Trait, marking
 from p2p_aios.types.audit import AUDITED_KINDS
 from p2p_aios.types.gateway import Answered
 from p2p_aios.types.job_work import JobRepeated, RepeatJob
@@ -71,7 +71,8 @@ def repeat_job(asked: RepeatJob, inputs: Sequence[bytes]) -> Answered[JobRepeate
     def watch(found: Int32s) -> None:
         trail.update(found.astype("<i4").tobytes())
 
-    output = run_job(asked, inputs, None, watch)
+    with marking(Trait.UNFIT):
+        output = run_job(asked, inputs, None, watch)
     return Answered(JobRepeated(cid_of(output.blob), Hash(trail.digest())))
 
 

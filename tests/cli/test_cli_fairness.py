@@ -22,11 +22,12 @@ from p2p_aios.ledger.fairness.records import (
 )
 from p2p_aios.ledger.jury import answer_seal
 from p2p_aios.ledger.state import State
-from p2p_aios.types.standards import ReportAudit, SealAudit
+from p2p_aios.types.standards import OrderAudit, ReportAudit, SealAudit
 from p2p_aios.units import ZERO_HASH
 from tests.compute.export.training import play_round, register_worker
 from tests.compute.fairness.loans import TEST, TRAIN, rows_for
 from tests.compute.lesson import blob_of
+from tests.rpc.world import ALICE
 
 ODD = "=1|<b>$x^$"
 """In place of `female`: a text that tables, Markdown and plots could take for something else."""
@@ -84,7 +85,7 @@ async def answer_open_audit(solo, change=lambda finding: finding):
 def test_the_report_of_a_task_is_in_its_rounds_its_record_and_its_folder(aios):
     assert aios(f"learn rounds {aios.task}").out.count("parity gap 0.") == 2
     assert "fairness report" in aios(f"verify round --task {aios.task} --round 1").out
-    aios(f"verify model --task {aios.task}")
+    assert aios(f"verify model --task {aios.task} --json").json["replayable"]
     aios("model export loans -o model --with-rounds")
     aios("verify model model")
     counted = aios("model fairness loans --json").json
@@ -145,6 +146,10 @@ def test_validators_hold_a_model_to_a_standard_and_anybody_repeats_it(aios, node
     balance = aios("account show alice --json").json["balance"]
     assert "no column 'income'" in aios("fairness audit loans --standard 4 --key alice", 1).err
     assert aios("account show alice --json").json["balance"] == balance
+    with node.paused():
+        node.call(node.backend.act, (ALICE, OrderAudit(1, 4)))
+        node.call(answer_open_audit, node.backend)
+    assert "unfit, and nothing can be counted" in aios("verify fairness loans --standard 4").out
 
 
 @pytest.mark.usefixtures("keys", "node")

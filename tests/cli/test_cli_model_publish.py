@@ -3,6 +3,7 @@
 import json
 from dataclasses import replace
 from pathlib import Path
+from unittest.mock import patch
 
 import numpy as np
 import pandas as pd
@@ -16,6 +17,7 @@ from compute.features.encoding import encode_features
 from compute.features.fallback import fall_back
 from compute.hub.agents import HubAgent
 from compute.hub.following import open_served_folder
+from compute.models.registry import FAMILIES, numbered_family
 from compute.sdk.agents import HubClient, recompute_answer
 from compute.sdk.models import fetch_model
 from compute.sdk.publishing import draft_publishing
@@ -141,6 +143,9 @@ async def test_audits_the_dao_agents_and_disputes_work_with_it(options, kind, tm
         assert [tally.rows for tally in counted.tallies] == [150, 150, 0]
         await audit(solo, 2, 1, counted)
         assert (await verify_audit(client, 2, 1)).differences == ()
+        numbered_family.cache_clear()
+        with patch.dict(FAMILIES, clear=True), pytest.raises(Invalid, match="recipe_too_new"):
+            await verify_audit(client, 2, 1)  # A machine without the family gives no verdict.
         await chain.enact(
             replace(OPEN, gate=replace(OPEN.gate, limits=standard.limits)), promote(2)
         )

@@ -12,6 +12,7 @@ import pytest
 
 from p2p_aios.codec import schema
 from p2p_aios.codec.cid import cid_of, format_cid
+from p2p_aios.errors import Invalid, Unavailable
 from p2p_aios.provenance.card import BalanceCard, make_card
 from p2p_aios.provenance.commitment import commit_dataset
 from p2p_aios.provenance.counting import CountingOrder, count_again
@@ -19,6 +20,7 @@ from p2p_aios.provenance.order import CheckingOrder
 from p2p_aios.provenance.recount import compare_cards
 from p2p_aios.sdk import Client
 from p2p_aios.sdk.datasets.checker import check_card
+from p2p_aios.sdk.storage.node_store import NodeStore
 from p2p_aios.storage.objects.decoding import read_label
 from p2p_aios.storage.objects.keys import OwnerKeys
 from p2p_aios.tables.dataset import (
@@ -117,7 +119,9 @@ def test_a_card_counts_the_rows_that_are_there(tmp_path: Path) -> None:
     assert honest.rows == 3
 
 
-async def test_a_checker_tells_false_cards_from_other_data(tmp_path: Path) -> None:
+async def test_a_checker_tells_false_cards_from_other_data(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
     folder = make_dataset(tmp_path)
     card, damaged = card_of(folder, "c"), damage(folder)
     more = replace(card.columns[0], present=card.columns[0].present + 1)
@@ -144,3 +148,11 @@ async def test_a_checker_tells_false_cards_from_other_data(tmp_path: Path) -> No
         assert await check(right, folder, damaged) is CardFinding.OTHER_DATA
         broken = await register(served.backend, damaged, (card,))
         assert await check(broken, damaged, damaged) is CardFinding.OTHER_DATA
+
+        async def refuse(*_: object) -> None:
+            raise Invalid("unauthorized", "the token has expired")
+
+        for method in ("get_into", "get"):
+            monkeypatch.setattr(NodeStore, method, refuse)
+        with pytest.raises(Unavailable, match="unauthorized"):
+            await check(right, folder, folder)

@@ -40,19 +40,18 @@ from p2p_aios.ledger.learning.records import ROW_OFFERS, RoundPhase
 from p2p_aios.ledger.money.records import ACCOUNTS
 from p2p_aios.ledger.signing import choose_terms, lifetime
 from p2p_aios.node.work.worker_duties import (
-    INPUT_BYTES_MAX,
     ExamineDuty,
     JobDuty,
     MaskDuty,
     RevealDuty,
     TrainDuty,
+    gather_inputs,
     order_job,
     order_mask_step,
     order_training,
     training_inputs,
 )
 from p2p_aios.params import Params
-from p2p_aios.sdk.blobs import BLOB_BYTES_MAX
 from p2p_aios.sdk.client import Client
 from p2p_aios.types.action import Action
 from p2p_aios.types.compute import JobKind
@@ -201,9 +200,7 @@ class DutyPerformer:
                     self._agent.outcomes.expect(job)
                 self.log.note_submitter(duty.job, await self._find_submitter(duty, job))
                 order = partial(order_job, duty, job.order)
-                for cid in job.order.inputs:
-                    room = INPUT_BYTES_MAX - sum(map(len, self._progress[duty].inputs.values()))
-                    inputs.append(await self._fetch(client, duty, cid, min(room, BLOB_BYTES_MAX)))
+                inputs = await self._fetch_inputs(client, duty, job.order.inputs)
                 if job.order.kind is JobKind.BATCH:
                     self._model = dict(zip(job.order.inputs[1:], inputs[1:], strict=True))
             case ServeDuty():
@@ -269,6 +266,18 @@ class DutyPerformer:
             return duty.worker
         with self._contact.patiently():
             return await self._orders.confirm_submitter(duty.job, job.submitter, job.order)
+
+    async def _fetch_inputs(
+        self, client: Client, duty: JobDuty, cids: Sequence[Cid]
+    ) -> list[bytes]:
+        blobs: dict[Cid, bytes] = {}
+
+        async def hold(cid: Cid, bytes_max: int) -> int:
+            blobs[cid] = await self._fetch(client, duty, cid, bytes_max)
+            return len(blobs[cid])
+
+        await gather_inputs(cids, hold)
+        return [blobs[cid] for cid in cids]
 
     async def _fetch(self, client: Client, duty: OwnDuty, cid: Cid, bytes_max: int) -> bytes:
         held = self._progress[duty].inputs

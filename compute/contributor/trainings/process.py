@@ -7,6 +7,7 @@ caller is cancelled, as it is with each change of the node. Only `keep` stops on
 from collections.abc import Awaitable, Callable, Collection
 from contextlib import suppress
 from dataclasses import dataclass
+from functools import partial
 from pathlib import Path
 from typing import Final
 
@@ -18,8 +19,8 @@ from compute.contributor.trainings.store import TrainingStore
 from p2p_aios.codec import schema
 from p2p_aios.errors import AiosError
 from p2p_aios.node.keyed_locks import KeyedLocks
-from p2p_aios.node.work.worker_duties import INPUT_BYTES_MAX
-from p2p_aios.types.gateway import BLOB_BYTES_MAX, Failure, error_of
+from p2p_aios.node.work.worker_duties import gather_inputs
+from p2p_aios.types.gateway import Failure, error_of
 from p2p_aios.types.job_work import TrainingPart
 from p2p_aios.types.trainings import STATE_BYTES_MAX, PartOutcome
 from p2p_aios.units import Cid
@@ -95,9 +96,7 @@ class TrainingProcess:
             self.store.show_running(())
 
     async def _fetch_blobs(self, part: TrainingPart, fetch: FetchBlob) -> None:
-        room = INPUT_BYTES_MAX
-        for cid in dict.fromkeys(part.work.blobs):
-            room -= await self._hold(cid, min(max(room, 0), BLOB_BYTES_MAX), fetch)
+        await gather_inputs(part.work.blobs, partial(self._hold, fetch=fetch))
         if part.state is not None:
             await self._hold(part.state, STATE_BYTES_MAX, fetch)
 

@@ -115,17 +115,26 @@ def verify_model(
         return
     if folder is not None or task is None:
         raise typer.BadParameter("give either a model folder or --task")
+    _verify_task(Hash(task))
+
+
+def _verify_task(task: Hash) -> None:
     from compute.verify.api import draw_trace, trace_model
     from p2p_aios.cli.shell.console import TextConsole
+    from p2p_aios.types.model import is_exact
 
     # The committee that the node names now cannot prove earlier blocks.
     trusted = current().read_trusted()
     with open_progress("calculating the rounds") as report:
-        found = ask(lambda client: trace_model(client, Hash(task), report), checked=trusted)
+        found = ask(lambda client: trace_model(client, task, report), checked=trusted)
     if not current().is_json:
         TextConsole().print(draw_trace(found, {}), soft_wrap=True)
-    result = {"verified": not found.differences, **schema.to_json(found)}
-    tell_verdict(result, "every step follows from the one below it", found.differences)
+    model = ask(lambda client: client.task(task), checked=trusted).specification.model
+    good = "every step follows from the one below it"
+    if not is_exact(model):
+        good += "; the scores and the values of the updates are not replayable, and not checked"
+    result = {"verified": not found.differences, "replayable": is_exact(model)}
+    tell_verdict(result | schema.to_json(found), good, found.differences)
 
 
 def _verify_folder(folder: Path) -> None:
@@ -312,10 +321,11 @@ def verify_fairness(model: RecordArgument, standard: StandardOption) -> None:
     repeated = ask(run, checked=trust_node())
     verdict, differences = repeated.verdict, repeated.differences
     result = {"verified": not differences, "differences": list(differences)}
-    good = (
-        f"model {verdict.model} under standard {standard}: {verdict.status.name.lower()}, and the "
-        "counts are as on the chain"
-    )
+    confirmed = "the counts are as on the chain"
+    if verdict.finding and verdict.finding.unfit:
+        confirmed = f"nothing can be counted here either ({verdict.finding.unfit})"
+    status = verdict.status.name.lower()
+    good = f"model {verdict.model} under standard {standard}: {status}, and {confirmed}"
     tell_verdict(result | {"verdict": schema.to_json(verdict)}, good, differences)
 
 

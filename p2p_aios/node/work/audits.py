@@ -4,7 +4,7 @@ from collections.abc import Iterable, Iterator
 from dataclasses import dataclass
 from typing import ClassVar, Final
 
-from p2p_aios.errors import Invalid, Unavailable
+from p2p_aios.errors import Invalid, Trait, Unavailable
 from p2p_aios.ledger.compute.audits import AUDIT_INDEX, AUDITS, JobAudit
 from p2p_aios.ledger.compute.reports import panel_of
 from p2p_aios.ledger.lookup import read_job
@@ -12,7 +12,7 @@ from p2p_aios.ledger.state import State, StateReader
 from p2p_aios.node.peers.blobs import JOBS_QUARTERS
 from p2p_aios.node.work.gateway import Inputs
 from p2p_aios.node.work.kinds import DutyKind, Seen, Source, Tools, seal_salt
-from p2p_aios.node.work.worker_duties import INPUT_BYTES_MAX
+from p2p_aios.node.work.worker_duties import gather_inputs
 from p2p_aios.types.audit import ReportOutput, SealOutput, output_seal
 from p2p_aios.types.compute import JobId
 from p2p_aios.types.job_work import JobRepeated, RepeatJob
@@ -93,17 +93,16 @@ async def _repeat(tools: Tools, id: JobId) -> JobRepeated | None:
         async with tools.slots.take(job.submitter, BYTE_WORK * size):
             inputs = Inputs(order.inputs, tools.blobs.fetch)
             repeated = await tools.calculator.ask(request, JobRepeated, inputs)
-    except Invalid:
+    except Invalid as fault:
+        if not fault.has(Trait.UNFIT):
+            raise  # Such as a gateway of another version. That must not cost the worker its bond.
         return None
     return repeated.answer
 
 
 async def hold_inputs(tools: Tools, inputs: Iterable[Cid]) -> int:
-    """Fetch the inputs of a job. Returns their size."""
-    size = 0
-    for cid in dict.fromkeys(inputs):
-        size += await tools.blobs.hold(cid, INPUT_BYTES_MAX - size, JOBS_QUARTERS)
-    return size
+    """Fetch the inputs of a job into the store, as `gather_inputs`."""
+    return await gather_inputs(inputs, lambda cid, room: tools.blobs.hold(cid, room, JOBS_QUARTERS))
 
 
 def _list_audits(reader: StateReader) -> Iterator[tuple[bytes, JobAudit]]:

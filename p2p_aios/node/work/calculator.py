@@ -15,6 +15,7 @@ import trio
 from p2p_aios.errors import Invalid, Trait, Unavailable
 from p2p_aios.node.work.gateway import CALL_S, Gateway, GatewayConfig, Inputs
 from p2p_aios.types.gateway import Answered, WorkAnswer, WorkRequest
+from p2p_aios.types.learning_work import JudgeRound
 
 A = TypeVar("A", bound=WorkAnswer)
 
@@ -73,7 +74,7 @@ class Calculator:
         try:
             return await self._ask_either(request, expected, inputs, timeout_s)
         except Invalid as refusal:
-            if refusal.has(Trait.UNFIT):
+            if _ends_task(request, refusal):
                 self.unscored.update([refusal.code])
             raise
 
@@ -97,9 +98,9 @@ class Calculator:
         try:
             return await self._ask_local(request, expected, inputs, timeout_s)
         except Invalid as refusal:
-            if not refusal.has(Trait.UNFIT):
+            if not _ends_task(request, refusal):
                 raise
-            # This verdict ends a task. But Ray may run in a Python that has the task's module.
+            # Ray may run in a Python that has the task's module.
             why = f"Ray does not work, and without it the task cannot be scored: {refusal}"
             log.warning("%s", why)
             raise Unavailable("gateway_down", why) from None
@@ -119,3 +120,7 @@ class Calculator:
         elif failure is None and self._is_ray_missed:
             log.info("Ray judges again")
         self._is_ray_missed = failure is not None
+
+
+def _ends_task(request: WorkRequest, refusal: Invalid) -> bool:
+    return isinstance(request, JudgeRound) and refusal.has(Trait.UNFIT)

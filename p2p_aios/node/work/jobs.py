@@ -11,9 +11,10 @@ from p2p_aios.ledger.compute.records import JOBS, ComputeJob
 from p2p_aios.ledger.lookup import list_open_jobs, read_job
 from p2p_aios.ledger.state import StateReader
 from p2p_aios.node.peers.blobs import JOBS_QUARTERS
+from p2p_aios.node.work.audits import hold_inputs
 from p2p_aios.node.work.gateway import CALL_S, Inputs
 from p2p_aios.node.work.kinds import DutyKind, Source, Tools
-from p2p_aios.node.work.worker_duties import INPUT_BYTES_MAX, JobDuty, find_job, order_job
+from p2p_aios.node.work.worker_duties import JobDuty, find_job, order_job
 from p2p_aios.types.compute import JobKind, SubmitJob
 from p2p_aios.units import Hash
 
@@ -28,9 +29,7 @@ def _read_order(tools: Tools, duty: JobDuty) -> SubmitJob:
 
 async def _run(tools: Tools, duty: JobDuty) -> Hash:
     order = _read_order(tools, duty)
-    room = INPUT_BYTES_MAX
-    for cid in dict.fromkeys(order.inputs):
-        room -= await tools.blobs.hold(cid, room, JOBS_QUARTERS)
+    await hold_inputs(tools, order.inputs)
     load = partial(tools.blobs.fetch, quarters=JOBS_QUARTERS)
     run = partial(order_job, duty, order)
     if order.kind is JobKind.STANDING:

@@ -63,14 +63,21 @@ async def _audit(tools: Tools, duty: TrainingAuditDuty) -> Hash | None:
         late = ReportPart(duty.training, duty.audit, None, is_repeated=False)
         return await tools.transactions.submit_own(tools.key, late, FREE)
     training, audit = opened
-    fetched = repeated = None
+    outcome, is_repeated = None, False
     with trio.move_on_after(time_to_check_s(tools, audit.deadline)):
         fetched = await _fetch_agreed(tools, training)
         if audit.must_repeat or fetched is None:
-            repeated = await _try_to_repeat(tools, duty, training)
+            # Never fall back on the workers' state. The chain would count that as a vote, and
+            # they can make a repetition too slow, as with subnormal weights in the state before.
+            outcome = await _try_to_repeat(tools, duty, training)
+            is_repeated = outcome is not None
+        else:
+            outcome = fetched
     if _read_open(tools, duty) is None:
         return None
-    report = ReportPart(duty.training, duty.audit, repeated or fetched, repeated is not None)
+    if outcome is None:
+        log.warning("training %s: no result here, so no state is confirmed", training.id.hex())
+    report = ReportPart(duty.training, duty.audit, outcome, is_repeated)
     return await tools.transactions.submit_own(tools.key, report, FREE)
 
 

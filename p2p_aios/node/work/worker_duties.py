@@ -4,15 +4,17 @@ A node does them for the contributors in its Ray cluster (`learning`, `jobs`). A
 such a cluster does its own. So this module imports nothing of a running node.
 """
 
+from collections.abc import Awaitable, Callable, Iterable
 from dataclasses import dataclass
 from typing import Final
 
+from p2p_aios.errors import Invalid
 from p2p_aios.ledger.compute.records import ComputeJob, JobStatus
 from p2p_aios.ledger.compute.trainings.records import TrainingJob
 from p2p_aios.ledger.learning.mask_groups import awaited_seats
 from p2p_aios.ledger.learning.records import LearningRound, RoundPhase
 from p2p_aios.types.compute import JobId, SubmitJob
-from p2p_aios.types.gateway import Terms
+from p2p_aios.types.gateway import BLOB_BYTES_MAX, Terms
 from p2p_aios.types.job_work import RunJob, TrainingPart
 from p2p_aios.types.learning import Round, SubmitTask, TaskId, is_plain_training, task_documents
 from p2p_aios.types.learning_work import MaskRound, TrainRound
@@ -113,6 +115,22 @@ def find_job(job: ComputeJob) -> list[JobDuty]:
 
 def current_part(training: TrainingJob) -> TrainingPart:
     return TrainingPart(training.id, training.order.work, training.part, training.state)
+
+
+async def gather_inputs(inputs: Iterable[Cid], hold: Callable[[Cid, int], Awaitable[int]]) -> int:
+    """Get the inputs of a job within `INPUT_BYTES_MAX`. Returns their size.
+
+    A blob is fetched once, but counts as often as it is named, since the calculation copies it.
+    hold: fetches one of at most so many bytes, unless it is here, and returns its size.
+    Raises Invalid(`job_too_large`), and as `hold`.
+    """
+    sizes, total = dict[Cid, int](), 0
+    for cid in inputs:
+        if cid not in sizes:
+            sizes[cid] = await hold(cid, min(INPUT_BYTES_MAX - total, BLOB_BYTES_MAX))
+        if (total := total + sizes[cid]) > INPUT_BYTES_MAX:
+            raise Invalid("job_too_large", f"its inputs exceed {INPUT_BYTES_MAX >> 20} MiB")
+    return total
 
 
 def training_inputs(spec: SubmitTask, base: Cid) -> list[tuple[Cid, int]]:

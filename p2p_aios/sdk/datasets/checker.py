@@ -8,13 +8,15 @@ memory only. It prints its finding, or an error, as JSON.
 
 import json
 import sys
+from collections.abc import Iterator
+from contextlib import contextmanager
 from typing import Final
 
 import trio
 
 from p2p_aios.codec import schema
 from p2p_aios.crypto.hashing import sha256
-from p2p_aios.errors import AiosError, Corrupt, Invalid
+from p2p_aios.errors import AiosError, Corrupt, Invalid, Unavailable
 from p2p_aios.ledger.datasets.queries import GetDataset, get_dataset
 from p2p_aios.provenance.card import DataCard
 from p2p_aios.provenance.commitment import content_digest
@@ -64,6 +66,26 @@ class ReadingTrail:
         return sha256(b"".join(self._digests[chunk] for chunk in chunks))
 
 
+class _OwnNodeStore(NodeStore):
+    """A refusal by the validator's node, as of its token, is no finding about the data."""
+
+    async def get(self, cid: Cid) -> bytes | None:
+        with _blaming_node():
+            return await super().get(cid)
+
+    async def get_into(self, cid: Cid, room: memoryview) -> memoryview | None:
+        with _blaming_node():
+            return await super().get_into(cid, room)
+
+
+@contextmanager
+def _blaming_node() -> Iterator[None]:
+    try:
+        yield
+    except (Invalid, Corrupt) as fault:
+        raise Unavailable(fault.code, fault.message) from None
+
+
 async def check_card(order: CheckingOrder) -> CardReading:
     """Count the rows again.
 
@@ -72,7 +94,7 @@ async def check_card(order: CheckingOrder) -> CardReading:
     async with Client(order.node, order.token) as client:
         record = await client.read(get_dataset, GetDataset(order.dataset))
         published = read_cards(await read_document(client, record))
-        store = NodeStore(client)
+        store = _OwnNodeStore(client)
         try:
             stored = await open_object(store, await fetch_map(store, order.file), order.key)
             dataset, read = await open_packed(stored)

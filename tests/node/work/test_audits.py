@@ -10,15 +10,17 @@ import trio
 
 from compute.jobs import run_job
 from compute.verify.panel import repeat_job
+from p2p_aios.codec import schema
 from p2p_aios.codec.cid import cid_of
 from p2p_aios.crypto.keys import KeyPair
+from p2p_aios.errors import Invalid
 from p2p_aios.ledger.compute.jobs import open_jobs
 from p2p_aios.ledger.state import State
 from p2p_aios.node.work.audits import AUDIT, REPORT, AuditDuty, ReportDuty
 from p2p_aios.node.work.fair_queue import FairSlots
 from p2p_aios.node.work.kinds import SealedResults
 from p2p_aios.types.audit import AuditPassed, ReportsOpened
-from p2p_aios.types.gateway import Answered
+from p2p_aios.types.gateway import Answered, Call, Handlers
 from p2p_aios.types.job_work import RepeatJob
 from p2p_aios.units import Amount, Hash
 from tests.ledger.compute.test_jobs import job_of, receipt_for
@@ -55,6 +57,15 @@ class Node:
         return sent.id
 
 
+class OutdatedNode(Node):
+    """Its gateway does not know the request."""
+
+    async def ask(self, request: RepeatJob, _: type, __: Any) -> Any:
+        return Handlers({}).find(
+            schema.decode(Call, schema.encode(Call(1, 1, None, (), request))).request
+        )
+
+
 def test_the_panel_agrees_with_an_honest_worker(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr("p2p_aios.ledger.compute.audits.STANDING_AUDITED_ONE_OF", 1)
     world = settled_world(WORKER_BOND)
@@ -64,6 +75,9 @@ def test_the_panel_agrees_with_an_honest_worker(monkeypatch: pytest.MonkeyPatch)
     answer = receipt_for(job_of(world, held[0].id), output=output)
     assert world.do((WORKERS[0], answer)) == ("ok",)
     world.block()
+    for key in VALIDATORS:  # They must not report that the job has no output.
+        with pytest.raises(Invalid, match="unknown_request"):
+            trio.run(AUDIT.perform, OutdatedNode(world, key).tools, AuditDuty(held[0].id))
     nodes = [Node(world, key) for key in VALIDATORS]
     for node in nodes:
         trio.run(AUDIT.perform, node.tools, AuditDuty(held[0].id))

@@ -87,6 +87,9 @@ async def test_without_ray_a_child_is_started_for_the_first_work(tmp_path: Path)
         job = RepeatJob(JobKind.EVALUATE, inputs, schema.encode(EvaluateArguments(SPEC)))
         repeated = await calculator.ask(job, JobRepeated, Inputs(inputs, LOAD))
         assert repeated == repeat_job(job, (BASE, SHARD))
+        with pytest.raises(Invalid, match="job_inputs") as caught:
+            await calculator.ask(job, JobRepeated, Inputs(inputs[:1], LOAD))
+        assert caught.value.has(Trait.UNFIT), "only this counts against a worker"
         pid = calculator.local.status().pid
         assert "/ray/" not in Path(f"/proc/{pid}/maps").read_text()
         with pytest.raises(Unavailable, match="worker_gone"):

@@ -1,13 +1,21 @@
 """Validators fetch or repeat a part of a real training, whatever its workers have done."""
 
+from contextlib import closing
+from dataclasses import replace
+
 import pytest
 
+from compute.contributor.batches.process import BatchConsent, BatchProcess
+from compute.contributor.trainings.process import TrainingProcess
 from compute.verify.training_audit import repeat_part
 from p2p_aios.codec import schema
 from p2p_aios.crypto.hashing import sha256
-from p2p_aios.errors import Unavailable
+from p2p_aios.errors import Invalid, Unavailable
 from p2p_aios.ledger.compute.trainings.records import PASSED_PARTS, part_key
 from p2p_aios.ledger.state import State
+from p2p_aios.node.work.audits import hold_inputs
+from p2p_aios.node.work.calculator import Calculator
+from p2p_aios.node.work.gateway import Gateway
 from p2p_aios.node.work.kinds import SealedResults, Seen
 from p2p_aios.node.work.training_audits import AUDIT_TRAINING
 from p2p_aios.node.work.worker_duties import current_part
@@ -15,6 +23,7 @@ from p2p_aios.types.job_work import RepeatPart
 from p2p_aios.types.pretrained import NONE_ALLOWED
 from tests.compute.contributor.planned_parts import (
     endless_plan,
+    fetch,
     first_part,
     right_states,
     small_plan,
@@ -65,7 +74,6 @@ async def test_a_part_is_repeated_if_it_is_drawn_disputed_or_withheld(tmp_path, 
         for seals, is_drawn, blobs, is_repeated, struck in (
             ((right, right), False, rows | state, False, 0),
             ((right, right), True, rows | state, True, 0),
-            ((right, right), True, state, False, 0),
             ((right, right), False, rows, True, 0),
             ((WRONG, right), False, rows, True, 1),
             ((WRONG, WRONG), False, rows, True, 2),
@@ -85,6 +93,62 @@ async def test_a_part_is_repeated_if_it_is_drawn_disputed_or_withheld(tmp_path, 
         for _ in range(3):
             await audit(played, state, calculator)
         assert (played.record.code, played.record.struck) == ("audit_undecided", ())
+
+
+@pytest.mark.parametrize("lack", ["time", "rows", "memory", "gateway"])
+async def test_a_drawn_part_that_was_not_repeated_does_not_pass(lack, tmp_path, monkeypatch):
+    monkeypatch.setattr("p2p_aios.node.work.training_audits.RETRY_S", 0)
+    monkeypatch.setattr("p2p_aios.node.work.training_audits.REPEAT_S_MAX", 0)
+    monkeypatch.setattr(f"{VERDICTS}.AUDITED_ONE_OF", 1)
+    if lack == "memory":
+        monkeypatch.setattr("p2p_aios.node.work.worker_duties.INPUT_BYTES_MAX", 1)
+    plan = endless_plan()
+    played = Played(training_world(), work=plan.trials[0].work)
+    played.deliver(WRONG, WRONG)
+    state, down = {WRONG.state: b"poisoned"}, Calculator(Gateway(None), Gateway(None))
+    async with open_beside(None, tmp_path) as (calculator, _):
+        blobs = state if lack == "rows" else plan.blobs | state
+        await audit(played, blobs, down if lack == "gateway" else calculator)
+    for _ in range(2):
+        await audit(played, state, down)
+    record = played.record
+    assert (record.code, record.state) == ("audit_undecided", None)
+    assert (record.paid, record.escrow, record.struck) == (0, 0, ())
+
+
+async def test_a_busy_validator_confirms_nothing_and_the_next_audit_passes(tmp_path, monkeypatch):
+    monkeypatch.setattr(f"{VERDICTS}.AUDITED_ONE_OF", 1)
+    plan, first = small_plan(), right_states()[0]
+    played = Played(training_world(), work=plan.trials[0].work)
+    played.deliver(first.outcome, first.outcome)
+    blobs = plan.blobs | {first.outcome.state: first.state}
+    async with open_beside(None, tmp_path) as (calculator, _):
+        with monkeypatch.context() as hurried:
+            hurried.setattr("p2p_aios.node.work.part_audits.CHECK_S_MAX", 0.01)
+            for key in VALIDATORS[:2]:
+                tools = StoringAuditor(played.world, key, blobs).tools
+                tools.calculator = calculator
+                async with tools.slots.take(key.address, 1, is_long=True):
+                    await AUDIT_TRAINING.perform(tools, *duties(played, key))
+        assert (played.audit.tries, played.record.part) == (2, 0)
+        await audit(played, blobs, calculator)
+    assert (played.record.state, played.record.struck) == (first.outcome.state, ())
+
+
+async def test_an_input_counts_as_often_as_it_is_named(tmp_path, monkeypatch):
+    """For a validator, and for a worker, also if it has the blob already."""
+    blobs, part = small_plan().blobs, first_part(small_plan())
+    size = sum(len(blobs[cid]) for cid in part.blobs)
+    monkeypatch.setattr("p2p_aios.node.work.worker_duties.INPUT_BYTES_MAX", size)
+    twice = replace(part, work=replace(part.work, inputs=part.work.inputs * 2))
+    tools = StoringAuditor(training_world(), VALIDATORS[0], blobs).tools
+    assert await hold_inputs(tools, part.blobs) == size
+    with pytest.raises(Invalid, match="job_too_large"):
+        await hold_inputs(tools, twice.blobs)
+    with closing(TrainingProcess(BatchProcess(BatchConsent(), tmp_path), tmp_path)) as process:
+        for _ in range(2):
+            with pytest.raises(Invalid, match="job_too_large"):
+                await process.calculate(twice, fetch)
 
 
 async def test_a_validator_reports_no_state_that_it_cannot_keep(tmp_path, monkeypatch, caplog):
