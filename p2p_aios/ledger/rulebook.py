@@ -124,6 +124,8 @@ class Rulebook:
             action: max(rule.priority for rule in rules.values())
             for action, rules in self._versions.items()
         }
+        self.urgent_tags = {action.TAG for action, times in self._priorities.items() if times > 1}
+        """Of the actions that have a `priority`."""
         events = {event for chapter in self.chapters for event in chapter.events}
         self.vocabulary = Vocabulary((*self._versions, *events))
         self._select = lru_cache(EDITIONS_REMEMBERED)(self._find)

@@ -17,7 +17,9 @@ from p2p_aios.ledger.money.queries import AccountView
 from p2p_aios.ledger.query import NoParameters
 from p2p_aios.ledger.rulebook import Rulebook
 from p2p_aios.ledger.signing import Tariff
+from p2p_aios.mempool.backlog import is_overload
 from p2p_aios.sdk.calls import Calls
+from p2p_aios.sdk.failover import PAUSE_S_FIRST, hint_s
 from p2p_aios.sdk.origin import Origin
 from p2p_aios.sdk.reading import ChainReader
 from p2p_aios.sdk.sender import Sender
@@ -37,6 +39,8 @@ SENT_MAX: Final = 4096
 """Number of submitted transactions that are kept. They are submitted again if a node has forgotten
 them."""
 FORGOTTEN_PAUSE_S: Final = 0.2
+OVERLOAD_S_MAX: Final = 30
+"""For how long a transaction is offered again to a node that is overloaded."""
 
 
 T = TypeVar("T")
@@ -78,14 +82,17 @@ class Transactions:
         nonce, unless `replaces` is the id of that one.
         """
         params = {"raw": raw.hex()} | ({} if replaces is None else {"replaces": replaces.hex()})
-        attempts = _Attempts()
-        try:
-            answer = await self._calls.nodes.ask(
-                lambda node: attempts.note(node.call(method, params))
-            )
-        except AiosError as refusal:
-            attempts.mark(refusal)
-            raise
+        attempts, begun_s = _Attempts(), trio.current_time()
+        while True:
+            try:
+                answer = await self._calls.nodes.ask(
+                    lambda node: attempts.note(node.call(method, params))
+                )
+                break
+            except AiosError as refusal:
+                if not await self._wait_for_room([refusal], begun_s):
+                    attempts.mark(refusal)
+                    raise
         id: Hash = self._calls.read(Hash, answer)
         self._remember(id, raw)
         return id
@@ -98,8 +105,24 @@ class Transactions:
     async def submit_all(self, raws: Sequence[bytes]) -> list[Hash | AiosError]:
         """Submit transactions in one batch. Returns the id or the error of each, in the same
         order."""
+        attempts, begun_s = _Attempts(), trio.current_time()
+        results = await self._submit_batch(raws, attempts)
+        while await self._wait_for_room(results, begun_s):
+            # Not only those with `overloaded`: the others may have missed their nonces.
+            refused = [at for at, result in enumerate(results) if isinstance(result, AiosError)]
+            try:
+                again = await self._submit_batch([raws[at] for at in refused], attempts)
+            except AiosError as fault:  # The caller must still learn which were accepted.
+                attempts.mark(fault)
+                again = [fault.again() for _ in refused]
+            for at, result in zip(refused, again, strict=True):
+                results[at] = result
+        return results
+
+    async def _submit_batch(
+        self, raws: Sequence[bytes], attempts: "_Attempts"
+    ) -> list[Hash | AiosError]:
         calls = [("tx.submit", {"raw": raw.hex()}) for raw in raws]
-        attempts = _Attempts()
         answers = await self._calls.nodes.ask(lambda node: attempts.note(node.batch(calls)))
         results: list[Hash | AiosError] = [
             each if isinstance(each, AiosError) else self._calls.read(Hash, each)
@@ -111,6 +134,19 @@ class Transactions:
             else:
                 self._remember(result, raw)
         return results
+
+    async def _wait_for_room(self, results: Sequence[Hash | AiosError], begun_s: float) -> bool:
+        """Pause if the node was overloaded. Returns whether to submit again.
+
+        A client with a single try never waits.
+        """
+        if self._calls.nodes.tries == 1 or trio.current_time() > begun_s + OVERLOAD_S_MAX:
+            return False
+        for result in results:
+            if isinstance(result, Unavailable) and is_overload(result):
+                await trio.sleep(max(PAUSE_S_FIRST, hint_s(result)))
+                return True
+        return False
 
     async def transaction(self, id: Hash) -> TransactionStatus:
         """State and receipt of a transaction."""

@@ -4,7 +4,7 @@ from collections.abc import Sequence
 from typing import Annotated, Final
 
 from p2p_aios import aliases
-from p2p_aios.codec import schema
+from p2p_aios.codec import cbor, schema
 from p2p_aios.codec.limits import Range, Size
 from p2p_aios.codec.tagged import Vocabulary
 from p2p_aios.crypto.hashing import sha256, signing_digest
@@ -51,6 +51,8 @@ _SIGNATURE_FIELD_BYTES: Final = 2 + _SIGNATURE_BYTES
 """Size of the last field of an encoded transaction: CBOR head and signature."""
 _SENDER: Final = slice(38, 38 + 33)
 """The sender's key follows the heads of two arrays, the chain id with its head, and its own."""
+_HEADS_BYTES_MAX: Final = 3 * 9 + 1 + 3
+"""Size of what follows it: nonce, fee, last height, and the action up to its tag."""
 BATCH_TRANSACTIONS_MAX: Final = 512
 TransactionBatch = Annotated[tuple[RawTransaction, ...], Size(1, BATCH_TRANSACTIONS_MAX)]
 """The transactions in one gossip message."""
@@ -141,6 +143,20 @@ def encoded_transaction_id(raw: bytes, chain_id: Hash) -> Hash:
 def encoded_sender(raw: bytes) -> Address:
     """The sender of a transaction that was once decoded."""
     return address_of(PublicKey(raw[_SENDER]))
+
+
+def encoded_fee_and_tag(raw: bytes) -> tuple[int, int]:
+    """The fee of a transaction and the tag of its action, without decoding it.
+
+    For malformed bytes, it returns any numbers, or raises IndexError.
+    """
+    # `read_count` trusts its input, so it gets no more than the heads of a sound transaction.
+    heads = raw[_SENDER.stop : _SENDER.stop + _HEADS_BYTES_MAX]
+    _nonce, at = cbor.read_count(heads, 0)
+    fee, at = cbor.read_count(heads, at)
+    _expires, at = cbor.read_count(heads, at)
+    tag, _ = cbor.read_count(heads, at + 1)  # after the head of the action's array
+    return fee, tag
 
 
 def raw_digest(raw: bytes) -> Hash:

@@ -2,6 +2,7 @@
 
 from collections.abc import Sequence
 from pathlib import Path
+from types import SimpleNamespace
 from typing import Any
 
 import pytest
@@ -11,6 +12,7 @@ from trio.testing import wait_all_tasks_blocked
 from p2p_aios.crypto.hashing import sha256
 from p2p_aios.errors import AiosError, Invalid, Unavailable
 from p2p_aios.ledger.chapters import RULEBOOK
+from p2p_aios.mempool import backlog
 from p2p_aios.rpc.chain import submissions as module
 from p2p_aios.rpc.chain.running import Submission
 from p2p_aios.rpc.chain.submissions import Submissions
@@ -88,3 +90,25 @@ async def test_only_one_bad_batch_reaches_the_node(tmp_path, leaves):
             with pytest.raises(Invalid, match="signature_invalid"):
                 await handed.submit(each)
         assert node.seen == [forged[0], Submission(pay.raw)]
+
+
+async def test_an_overloaded_node_is_spared_for_the_pause_that_it_asks_for(tmp_path, monkeypatch):
+    monkeypatch.setattr(backlog, "COUNT_MIN", 1)
+    monkeypatch.setattr(module, "trio", clock := SimpleNamespace(**vars(trio)))
+    clock.current_time = lambda: 0.0
+    founders = Founders()
+    async with founders.open_chain(tmp_path / "chain") as chain, open_transactions(chain) as pool:
+        node = GatedPool(pool)
+        node.gate.set()
+        handed = Submissions(chain.snapshot, chain.params, chain.chain_id, RULEBOOK, node)
+        pay = Transfer(BOB.address, Amount(7))
+        first, second = (founders.transaction(chain, ALICE, pay, nonce=n).raw for n in range(2))
+        await handed.submit(Submission(first))
+        # Its answer shows that nobody has spent time on its signature.
+        forged = Submission(second[:-1] + bytes([second[-1] ^ 1]))
+        for now_s, times_asked in ((0.0, 1), (0.001, 1), (1.0, 2)):
+            clock.current_time = lambda now_s=now_s: now_s
+            await handed.submit_ahead([forged])
+            with pytest.raises(Unavailable, match="overloaded"):
+                await handed.submit(forged)
+            assert node.seen.count(forged) == times_asked

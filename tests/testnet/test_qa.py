@@ -19,7 +19,7 @@ from testnet.lab.qa.logs import LoggedBlock, final_per_s, find_forks, read_block
 from testnet.lab.qa.plots import draw_plots
 from testnet.lab.qa.report import meets_target, write_page
 from testnet.lab.qa.results import TrialFindings
-from testnet.lab.qa.speed import saturation_of
+from testnet.lab.qa.speed import check_overload, saturation_of
 from testnet.lab.qa.story import score_predictions
 
 MACHINE = describe_machine() | {"day": "2026-01-31"}
@@ -80,6 +80,24 @@ def test_saturation_is_below_the_first_overload() -> None:
     assert saturation_of([step(250, 100)]) is None
 
 
+@pytest.mark.parametrize(
+    ("final", "refusal_ms", "codes", "violations"),
+    [
+        (800, 1000, [], []),
+        (1900, None, [], []),
+        (799, 100, [], ["799 of 1,000"]),
+        (0, None, [], ["0 of 1,000", "nothing was refused"]),
+        (900, 1001, [], ["refusals took 1,001 ms"]),
+        (900, 100, ["deadline_exceeded"], ["an answer was deadline_exceeded"]),
+    ],
+)
+def test_a_collapse_or_a_slow_refusal_fails_the_trial(final, refusal_ms, codes, violations):
+    result = TrialFindings("throughput", 5)
+    refusals = {"refusal_p50_ms": refusal_ms, "other_refusals": codes}
+    check_overload(result, step(2000, final) | refusals, best_per_s=1000)
+    assert [how.removeprefix("at 2,000/s, ") for how in result.checks.values() if how] == violations
+
+
 def test_the_target_is_three_delays_and_60_ms() -> None:
     for delay_ms, bound_ms in ((20, 120), (100, 360)):
         verdicts = [
@@ -131,8 +149,8 @@ def test_the_report_shows_figures_plots_and_failures() -> None:
         "**5 of 6 trials have passed.** Not run: finality-4, finality-7, loss-1,",
         "| throughput | passed | sustains 1,000 transfers/s; at most 1,100 |",
         "| 1,500 | 1,100 | no | 500 / 900 |",
-        "median finality 100 ms; target 120 ms met",
-        "median finality 400 ms; target 360 ms missed",
+        "median finality 100 ms |",
+        "median finality 400 ms |",
         "| the partition 2\\|2 | 2.5 |",
         "| story | **failed** |",
         "- **story** violates *it ends*: `a 'log' # <b>",

@@ -25,6 +25,7 @@ from p2p_aios.ledger.inclusion import check_fee
 from p2p_aios.ledger.lookup import read_account, read_validator
 from p2p_aios.ledger.signing import expiry, sign_action
 from p2p_aios.ledger.state import State, StateReader
+from p2p_aios.mempool.backlog import Backlog, is_ordinary
 from p2p_aios.mempool.checked import is_sound_unread
 from p2p_aios.mempool.mempool import AddStatus, Mempool
 from p2p_aios.mempool.outcomes import Outcomes, Renewals
@@ -78,6 +79,7 @@ class TransactionPool:
         self.early = EarlyTransactions()
         self.outcomes = Outcomes()
         self._renewals = Renewals()
+        self._backlog = Backlog(chain.params.block_interval_ms)
         self._refused: OrderedDict[Hash, Height] = OrderedDict()
         """Refused transactions from gossip. Up to the given height, they are ignored."""
         self._listeners: list[Callable[[CheckedTransaction], None]] = []
@@ -101,7 +103,18 @@ class TransactionPool:
             return self._take(state, transaction, replaces)
 
     async def submit_all(self, submissions: Sequence[Submission]) -> list[Hash | AiosError]:
-        """As `submit` for each transaction, in order. Returns the id or the refusal of each."""
+        """As `submit` for each transaction, in order. Returns the id or the refusal of each.
+
+        This is the way of clients, so it can refuse with `overloaded` (`mempool.backlog`).
+        """
+        overload, tags = self._backlog.overload(), self._chain.rulebook.urgent_tags
+        if overload is None:
+            return await self._take_all(submissions)
+        urgent = [each for each in submissions if not is_ordinary(each.raw, overload, tags)]
+        results = dict(zip(urgent, await self._take_all(urgent), strict=True))
+        return [results.get(each) or overload.again() for each in submissions]
+
+    async def _take_all(self, submissions: Sequence[Submission]) -> list[Hash | AiosError]:
         await self.check_ahead([each.raw for each in submissions])
         results: list[Hash | AiosError] = []
         for low in range(0, len(submissions), ADMISSIONS_MAX):
@@ -179,7 +192,9 @@ class TransactionPool:
         height = self._chain.tip.height
         for block in final:
             self.outcomes.settle(block.transactions)
+            self._backlog.note_block(block.block.header.timestamp_ms, block.transactions)
         self.mempool.forget_finalized(_nonces_after(final), height)
+        self._backlog.forget(height, self.mempool.contains)
         with self._chain.state() as state:
             for held in self.early.take():
                 if self._hear(state, held.transaction, held.until):
@@ -259,6 +274,7 @@ class TransactionPool:
         if not self.mempool.contains(transaction.id):
             self._admit(state, transaction, replaces=replaces)
             self._renewals.watch(transaction.id, self._chain.tip.height)
+            self._backlog.add(transaction, self._chain.tip.height)
             self._fresh.set()
         return transaction.id
 

@@ -2,6 +2,9 @@
 
 The node checks all that it gets, because a wrong transaction would make its next block invalid. So
 while clients send only good batches, one batch at a time goes to the node without a check here.
+
+If the node is overloaded, its refusal is repeated here for the pause that it has asked for. So most
+of a flood never reaches the node.
 """
 
 from collections.abc import Callable, Sequence
@@ -13,6 +16,7 @@ import trio
 from p2p_aios.errors import AiosError, Invalid, Trait, Unavailable
 from p2p_aios.ledger.admission import check_admission
 from p2p_aios.ledger.rulebook import Rulebook
+from p2p_aios.mempool.backlog import is_ordinary, is_overload
 from p2p_aios.mempool.checked import CheckedCache
 from p2p_aios.params import Params
 from p2p_aios.rpc.chain.running import RunningNode, Submission
@@ -32,7 +36,10 @@ EARLY_S_MAX: Final = 30.0
 """How long results are kept. Nobody asks for the results of a client that has left, and a refused
 transaction may be admissible later."""
 WARY_S: Final = 60.0
-"""After a batch of which anything was refused, all are checked here for this time."""
+"""After a batch with a bad transaction, all are checked here for this time."""
+CROWDED_S: Final = 5.0
+"""For this time after an overload, batches go to the node one after the other. Otherwise they would
+be checked here, only to be refused there."""
 
 
 class Submissions:
@@ -60,6 +67,10 @@ class Submissions:
         self._wary_until_s = -inf
         self._is_passing = False
         """Whether the node has a batch that was not checked here."""
+        self._overload: AiosError | None = None
+        """The node's last refusal for overload."""
+        self._overload_until_s = -inf
+        self._crowd = trio.Lock()
 
     async def check_ahead(self, raws: Sequence[bytes]) -> None:
         """Check transactions in one worker thread before they are submitted. Errors are raised
@@ -73,14 +84,33 @@ class Submissions:
     async def submit_ahead(self, submissions: Sequence[Submission]) -> None:
         """Pass transactions to the node together, in order. `submit` then returns the result of
         each."""
-        accepted = 0
+        self._forget_early()
+        if trio.current_time() >= self._overload_until_s + CROWDED_S:
+            await self._pass_warily(submissions)
+        elif passing := self._refuse_overload(submissions):
+            async with self._crowd:
+                if passing := self._refuse_overload(passing):
+                    await self._pass_warily(passing)
+
+    def _refuse_overload(self, submissions: Sequence[Submission]) -> list[Submission]:
+        """Keep the refusals for overload for `submit`. Returns the other transactions."""
+        passing = []
+        for submission in submissions:
+            if overload := self._find_overload(submission):
+                self._keep(submission, overload)
+            else:
+                passing.append(submission)
+        return passing
+
+    async def _pass_warily(self, submissions: Sequence[Submission]) -> None:
+        harmless = 0
         try:
             if self._is_passing or trio.current_time() < self._wary_until_s:
-                accepted = await self._pass_checked(submissions)
+                harmless = await self._pass_checked(submissions)
             else:
-                accepted = await self._pass_unchecked(submissions)
+                harmless = await self._pass_unchecked(submissions)
         finally:  # A client that leaves must not hide what it has sent.
-            if accepted < len(submissions):
+            if harmless < len(submissions):
                 self._wary_until_s = trio.current_time() + WARY_S
 
     async def _pass_checked(self, submissions: Sequence[Submission]) -> int:
@@ -96,14 +126,33 @@ class Submissions:
             self._is_passing = False
 
     async def _pass(self, submissions: Sequence[Submission]) -> int:
-        """Keep the node's results for `submit`. Returns how many it has accepted."""
-        results = await self._node.submit_all(submissions)
-        self._forget_early()
-        now_s = trio.current_time()
+        """Keep the node's results for `submit`. Returns how many it has not found bad."""
+        results = await self._ask_node(submissions)
         for submission, result in zip(submissions, results, strict=True):
-            self._early.pop(submission, None)
-            self._early[submission] = now_s, result
-        return sum(not isinstance(result, AiosError) for result in results)
+            self._keep(submission, result)
+        return sum(not isinstance(result, AiosError) or is_overload(result) for result in results)
+
+    def _keep(self, submission: Submission, result: Hash | AiosError) -> None:
+        self._early.pop(submission, None)
+        self._early[submission] = trio.current_time(), result
+
+    async def _ask_node(self, submissions: Sequence[Submission]) -> list[Hash | AiosError]:
+        results = await self._node.submit_all(submissions)
+        for result in results:
+            if isinstance(result, AiosError) and is_overload(result):
+                self._overload = result.again()
+                self._overload_until_s = trio.current_time() + result.details["retry_ms"] / 1000
+                break
+        return results
+
+    def _find_overload(self, submission: Submission) -> AiosError | None:
+        """The refusal for overload, if the node has just given it to a transaction like this."""
+        overload = self._overload
+        if overload is None or trio.current_time() >= self._overload_until_s:
+            return None
+        if is_ordinary(submission.raw, overload, self._rulebook.urgent_tags):
+            return overload.again()
+        return None
 
     async def submit(self, submission: Submission) -> Hash:
         """Submit a transaction and return its id.
@@ -112,9 +161,9 @@ class Submissions:
         """
         self._forget_early()
         _, early = self._early.pop(submission, (0.0, None))
-        result = early or self._find_faults([submission])[0]
+        result = early or self._find_overload(submission) or self._find_faults([submission])[0]
         if result is None:
-            (result,) = await self._node.submit_all([submission])
+            (result,) = await self._ask_node([submission])
         if not isinstance(result, AiosError):
             return result
         if result.has(Trait.PAST):

@@ -33,6 +33,8 @@ ANSWER_BYTES_MAX: Final = 16 << 20
 """Largest answer to one message. Calls that exceed it are refused."""
 TURN_S_MAX: Final = 0.002
 """How long the calls of a batch run before all other tasks get their turn, above all consensus."""
+SHARED_TURN_S_MAX: Final = 0.0005
+"""The same while another client waits. A change of turns costs more than a cheap call."""
 BYTES_PER_CALL: Final = 4096
 """Number of bytes in messages and answers that count as one call. The largest ones take tenths of a
 second."""
@@ -241,8 +243,9 @@ class _Turn:
         self._begun_s = time.perf_counter()
 
     async def pass_on(self) -> None:
-        """Let other tasks run if another client waits, or if the last pause was long ago."""
-        if self._is_awaited() or time.perf_counter() - self._begun_s > TURN_S_MAX:
+        """Let other tasks run if this turn is over."""
+        took_s = time.perf_counter() - self._begun_s
+        if took_s > TURN_S_MAX or (took_s > SHARED_TURN_S_MAX and self._is_awaited()):
             await self._take()
             self._begun_s = time.perf_counter()
 

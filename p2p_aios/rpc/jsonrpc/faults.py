@@ -7,7 +7,7 @@ traits (`errors.Trait`). Programs use the traits to decide what to do.
 
 from typing import Any, Final
 
-from p2p_aios.errors import AiosError, Unavailable
+from p2p_aios.errors import AiosError, Trait, Unavailable
 
 PARSE_ERROR: Final = -32700
 INVALID_REQUEST: Final = -32600
@@ -25,12 +25,13 @@ _NUMBERS: Final = {
     "internal_error": INTERNAL_ERROR,
 }
 """The codes of protocol errors, with their standard numbers."""
+_TRAIT_NAMES: Final = {trait: trait.name.lower() for trait in Trait}
 
 
 def error_object(fault: AiosError) -> dict[str, Any]:
     """The `error` member of a response."""
     otherwise = UNAVAILABLE if isinstance(fault, Unavailable) else REFUSED
-    traits = [trait.name.lower() for trait in sorted(fault.traits)]
+    traits = [_TRAIT_NAMES[trait] for trait in sorted(fault.traits)]
     data = {**fault.details, "code": fault.code, "kind": fault.kind, "traits": traits}
     return {"code": _NUMBERS.get(fault.code, otherwise), "message": fault.message, "data": data}
 

@@ -187,7 +187,7 @@ def read_parameters(kind: type[P], value: Any) -> P:
 
 
 def _with_defaults(kind: type, value: Any) -> dict[str, Any]:
-    known = {field.name: field.default for field in fields(kind)}
+    known = _defaults(kind)
     given = {} if value is None else value
     if isinstance(given, list):
         if len(given) > len(known):
@@ -201,6 +201,11 @@ def _with_defaults(kind: type, value: Any) -> dict[str, Any]:
         fault = f"unknown {unknown[0]!r}" if unknown else f"missing {missing[0]!r}"
         raise Invalid("params_invalid", f"{fault}; the parameters are {_signature(known)}")
     return _json_defaults(kind) | given
+
+
+@cache
+def _defaults(kind: type) -> dict[str, Any]:
+    return {field.name: field.default for field in fields(kind)}
 
 
 @cache

@@ -10,8 +10,8 @@ import time
 from collections import Counter, deque
 from collections.abc import AsyncIterator, Iterator, Sequence
 from contextlib import asynccontextmanager
-from dataclasses import dataclass
-from itertools import chain, count, islice
+from dataclasses import dataclass, field
+from itertools import count, islice
 from pathlib import Path
 from typing import Final
 
@@ -19,8 +19,9 @@ import trio
 
 from p2p_aios.crypto.keys import KeyPair
 from p2p_aios.crypto.keystore import generate_key
-from p2p_aios.errors import AiosError, Unavailable
+from p2p_aios.errors import AiosError, Trait, Unavailable
 from p2p_aios.ledger.signing import sign_action
+from p2p_aios.mempool.backlog import is_overload
 from p2p_aios.node.genesis import WORKING_BALANCE
 from p2p_aios.sdk import Client
 from p2p_aios.types.genesis import chain_id
@@ -47,10 +48,47 @@ RESEND_S: Final = 3.0
 class OfferedTransfer:
     id: Hash
     raw: bytes
+    account: int
     node: int
     """Index of the node to which its account sends."""
     due_s: float = math.inf
     """Seconds since 1970."""
+
+
+@dataclass(slots=True)
+class Offer:
+    """Transfers at one rate, and what the nodes have answered. Times are seconds since 1970."""
+
+    node_per_s: float
+    """The rate for each node."""
+    begun_s: float
+    ended_s: float = math.inf
+    taken: list[OfferedTransfer] = field(default_factory=list)
+    """All that were not refused for overload. They must become final."""
+    refusals: list[tuple[float, float]] = field(default_factory=list)
+    """For each of the others, when it was due and when it was refused."""
+    other_refusals: set[str] = field(default_factory=set)
+    """Codes of errors other than overload."""
+
+    def due(self) -> int:
+        """How many transfers have become due for each node."""
+        elapsed_s = min(time.time(), self.ended_s) - self.begun_s
+        return int(min(elapsed_s, OFFER_S_MAX) * self.node_per_s)
+
+
+class Payer:
+    """The transfers of one account that no node has taken yet."""
+
+    def __init__(self, signing: Iterator[OfferedTransfer], ahead: int) -> None:
+        self._signing = signing
+        self._signed = deque(islice(signing, ahead))
+
+    def next_transfer(self) -> OfferedTransfer:
+        return self._signed.popleft() if self._signed else next(self._signing)
+
+    def take_back(self, refused: OfferedTransfer) -> None:
+        """Let a refused transfer serve as the next one, because its nonce is still free."""
+        self._signed.appendleft(refused)
 
 
 class TransferLoad:
@@ -64,12 +102,10 @@ class TransferLoad:
         release: Path | None = None,
     ) -> None:
         self._testbed = testbed
-        # A multiple, so that the next transfer of an account goes to the same node.
-        self._keys: list[KeyPair] = [
-            generate_key() for _ in range(ACCOUNTS - ACCOUNTS % validators)
-        ]
+        self._keys: list[KeyPair] = [generate_key() for _ in range(ACCOUNTS)]
         funds = tuple((key.address, WORKING_BALANCE) for key in self._keys)
         self.fleet: Fleet = make_fleet(testbed, validators, funds, preset, release)
+        self._chain_id = chain_id(self.fleet.genesis)
         urls = self.fleet.urls
         self._clients = [
             Client((urls[first:] + urls[:first])[:4], self.fleet.token, tries=1)
@@ -83,42 +119,49 @@ class TransferLoad:
         """Height up to which blocks were read."""
 
     @asynccontextmanager
-    async def offer(self, per_s: float, ahead_s: float = 0) -> AsyncIterator[list[OfferedTransfer]]:
-        """Send the transfers that become due until the context ends. Then the list has them all.
+    async def offer(self, per_s: float, ahead_s: float = 0) -> AsyncIterator[Offer]:
+        """Send the transfers that become due until the context ends. Then the offer has them all.
 
         ahead_s: for how long they are signed in advance. Later ones are signed when they are due.
         """
         height = (await self._clients[0].status()).height
         lifetime = self.fleet.genesis.params.transaction_lifetime_blocks
-        signing = self._sign(len(self._offered), Height(height + lifetime - LAG_BLOCKS))
-        stream = chain(list(islice(signing, math.ceil(per_s * ahead_s))), signing)
-        transfers: list[OfferedTransfer] = []
-        queues = [deque[OfferedTransfer]() for _ in self._clients]
-        begun_s, ended = time.time(), trio.Event()
-
-        def queue_due() -> None:
-            due = int(min(time.time() - begun_s, OFFER_S_MAX) * per_s) - len(transfers)
-            for transfer in islice(stream, 0 if ended.is_set() else max(0, due)):
-                transfer.due_s = begun_s + len(transfers) / per_s
-                transfers.append(transfer)
-                queues[transfer.node].append(transfer)
-
-        async def send_due(node: int) -> None:
-            queue = queues[node]
-            await trio.sleep(GAP_S * node / len(queues))
-            while queue or not ended.is_set():
-                next_s = trio.current_time() + GAP_S
-                queue_due()
-                await self._send(node, [queue.popleft() for _ in range(min(len(queue), BATCH_MAX))])
-                await trio.sleep_until(0 if len(queue) >= BATCH_MAX else next_s)
-
+        nodes, expires = len(self._clients), Height(height + lifetime - LAG_BLOCKS)
+        nonces = Counter(transfer.account for transfer in self._offered)
+        ahead = math.ceil(per_s * ahead_s / ACCOUNTS)
+        payers = [Payer(self._sign(n, nonces[n], expires), ahead) for n in range(ACCOUNTS)]
+        offer = Offer(per_s / nodes, time.time())
         async with trio.open_nursery() as nursery:
-            for node in range(len(queues)):
-                nursery.start_soon(send_due, node)
-            yield transfers
-            queue_due()
-            ended.set()
-        self._offered += transfers
+            for node in range(nodes):
+                nursery.start_soon(self._send_due, offer, node, deque(payers[node::nodes]))
+            yield offer
+            offer.ended_s = time.time()
+        self._offered += offer.taken
+
+    async def _send_due(self, offer: Offer, node: int, idle: deque[Payer]) -> None:
+        """Send one node its share of an offer. idle: its accounts that wait for no answer."""
+
+        async def send(payers: list[Payer], first: int) -> None:
+            batch = [payer.next_transfer() for payer in payers]
+            overloaded = await self._send(node, batch, offer.other_refusals)
+            for number, (payer, transfer) in enumerate(zip(payers, batch, strict=True), first):
+                transfer.due_s = offer.begun_s + number / offer.node_per_s
+                if transfer.id in overloaded:
+                    offer.refusals.append((transfer.due_s, time.time()))
+                    payer.take_back(transfer)
+                else:
+                    offer.taken.append(transfer)
+            idle.extend(payers)
+
+        await trio.sleep(GAP_S * node / len(self._clients))
+        sent = 0
+        async with trio.open_nursery() as nursery:
+            while sent < offer.due() or time.time() < offer.ended_s:
+                size = min(offer.due() - sent, len(idle), BATCH_MAX)
+                nursery.start_soon(send, [idle.popleft() for _ in range(size)], sent)
+                sent += size
+                is_behind = idle and offer.due() - sent >= BATCH_MAX
+                await trio.sleep(0 if is_behind else GAP_S)
 
     async def settle(self) -> None:
         """Wait until all transfers are final. Like a real client, send again what was lost.
@@ -164,33 +207,48 @@ class TransferLoad:
             if (at_s := final_s[transfer.node].get(self._heights[transfer.id])) is not None
         ]
 
-    def _sign(self, first: int, expires: Height) -> Iterator[OfferedTransfer]:
-        """The accounts take turns. first: how many transfers they have sent together."""
-        keys, params, id = self._keys, self.fleet.genesis.params, chain_id(self.fleet.genesis)
-        for number in count(first):
-            nonce, account = divmod(number, len(keys))
-            pay = Transfer(keys[account - 1].address, AMOUNT)
-            signed = sign_action(keys[account], id, params, pay, nonce=nonce, expires=expires)
-            yield OfferedTransfer(signed.id, signed.raw, account % len(self._clients))
+    def _sign(self, account: int, first: int, expires: Height) -> Iterator[OfferedTransfer]:
+        """The transfers of an account, from the nonce `first` on."""
+        key, params = self._keys[account], self.fleet.genesis.params
+        pay = Transfer(self._keys[account - 1].address, AMOUNT)
+        for nonce in count(first):
+            signed = sign_action(key, self._chain_id, params, pay, nonce=nonce, expires=expires)
+            yield OfferedTransfer(signed.id, signed.raw, account, account % len(self._clients))
 
     async def _send_again(self, missing: list[OfferedTransfer]) -> None:
         for node in range(len(self._clients)):
             own = [transfer for transfer in missing if transfer.node == node]
             for low in range(0, len(own), BATCH_MAX):
-                await self._send(node, own[low : low + BATCH_MAX], tries=1)
+                await self._send(node, own[low : low + BATCH_MAX], set(), tries=1)
 
-    async def _send(self, node: int, batch: list[OfferedTransfer], tries: int = TRIES) -> None:
-        """What is still refused after the last try is left to `settle`."""
-        raws = [transfer.raw for transfer in batch]
+    async def _send(
+        self, node: int, batch: list[OfferedTransfer], codes: set[str], tries: int = TRIES
+    ) -> set[Hash]:
+        """Submit transfers. Returns those that were refused for overload, and that no node has.
+
+        codes: gets those of all other errors. What has one after the last try is left to `settle`.
+        """
+        overloaded: set[Hash] = set()
         for attempt in range(tries):
-            if not raws:
-                return
+            if not batch:
+                break
             await trio.sleep(attempt * GAP_S)
             try:
-                answers = await self._clients[node].submit_all(raws)
-            except AiosError:
+                answers = await self._clients[node].submit_all([each.raw for each in batch])
+            except AiosError as fault:
+                codes.add(fault.code)
                 continue
-            raws = [r for r, a in zip(raws, answers, strict=True) if isinstance(a, Unavailable)]
+            failed = []
+            for transfer, answer in zip(batch, answers, strict=True):
+                if not isinstance(answer, AiosError):
+                    continue
+                if is_overload(answer) and attempt == 0 and not answer.has(Trait.UNDECIDED):
+                    overloaded.add(transfer.id)
+                else:
+                    codes.add(answer.code)
+                    failed.append(transfer)
+            batch = failed
+        return overloaded
 
     async def _read_blocks(self) -> None:
         client = self._clients[0]

@@ -46,7 +46,9 @@ def _throughput(result: TrialFindings) -> Figure:
     offered = [step["offered_per_s"] for step in steps]
     rates.plot([0, offered[-1]], [0, offered[-1]], ":", color=GREY, label="all that is offered")
     rates.plot(offered, [step["final_per_s"] for step in steps], "o-", label="final")
-    rates.set_ylabel("final transfers per second")
+    refused = [step.get("refused_per_s", 0) for step in steps]
+    rates.plot(offered, refused, "o-", label="refused")
+    rates.set_ylabel("transfers per second")
     for key, label in (("latency_p50_ms", "median"), ("latency_p95_ms", "95th percentile")):
         waits.plot(offered, [step[key] and step[key] / 1000 for step in steps], "o-", label=label)
     waits.set_ylabel("from sending to finality, s")

@@ -31,19 +31,18 @@ The *finality* of a block is the time from its timestamp until a node has writte
 final. Each block counts once for each node. The timestamp is the leader's slot, and the leader does
 not propose before it. So a leader that is late makes this figure worse, never better.
 
-A trial passes if its invariants hold. Speed does not decide this."""
+A trial passes if its invariants hold. Speed decides this only under overload."""
 _INTRODUCTIONS: Final = {
     "throughput": f"""Four validators get more and more transfers. A rate is sustained if
-        {speed.SUSTAINED_SHARE:.0%} of it become final in the same time. The trial ends after
-        {speed.OVERLOADS} rates that are not. Before each rate, the backlog is emptied.""",
+        {speed.SUSTAINED_SHARE:.0%} of it become final in the same time. Then the trial offers
+        twice and four times the highest such rate. *Quickly* means a median of at most
+        {speed.REFUSAL_MS_MAX:,} ms. Before each rate, the backlog is emptied.""",
     "finality": f"""Links without delay, and {speed.LIGHT_PER_S} transfers a second. *Cores* is the
         processor time that all nodes use in each second.""",
     "delay": f"""Four validators, and {speed.LIGHT_PER_S} transfers a second. Finality takes three
-        messages in a row: the proposal, and two votes. The target for the median is
-        {speed.DELAYS_TO_FINALITY} one-way delays + {speed.MARGIN_MS} ms. `ping` measures the real
-        round trip: before the nodes start, and while they work.""",
-    "loss": """As with delay, but the router also drops packets by chance, in both directions. The
-        target does not apply here. The plot shows it for comparison.""",
+        messages in a row: the proposal, and two votes. So it needs at least three one-way delays.
+        `ping` measures the real round trip: before the nodes start, and while they work.""",
+    "loss": """As with delay, but the router also drops packets by chance, in both directions.""",
     "partition": f"""Four validators get {faults.LOAD_PER_S} transfers a second. The router drops
         all packets between two sides: first two against two, then three against one. *Recovery*
         lasts until every node has finalized a block that is dated after the end of the fault.""",
@@ -89,9 +88,7 @@ def summary_of(result: TrialFindings) -> str:
         sustained = _number(figures["sustained_per_s"] or 0)
         return f"sustains {sustained} transfers/s; at most {figures['final_max_per_s']:,}"
     if (ms := figures.get("finality_p50_ms")) is not None:
-        is_met, bound = meets_target(result), speed.bound_ms(figures["delay_ms"])
-        target = "" if is_met is None else f"; target {bound} ms {'met' if is_met else 'missed'}"
-        return f"median finality {ms:,} ms{target}"
+        return f"median finality {ms:,} ms"
     if recoveries := result.series.get("recoveries"):
         return f"recovers within {max(row['recovery_s'] for row in recoveries)} s"
     if "version_before" in figures:
@@ -185,6 +182,8 @@ def _throughput_table(steps: Sequence[dict[str, Any]]) -> str:
             "final/s": lambda step: _number(step["final_per_s"]),
             "sustained": lambda step: "yes" if speed.is_sustained(step) else "no",
             "latency, ms: median / 95 %": lambda step: _pair(step, "latency"),
+            "refused/s": lambda step: _number(step.get("refused_per_s")),
+            "refusal, ms": lambda step: _pair(step, "refusal"),
             "cores that the nodes use": lambda step: _number(step["cores"], 2),
             "largest node, MB": lambda step: _number(step["rss_mb"]),
         },
@@ -214,7 +213,7 @@ def _table(rows: Iterable[Any], columns: dict[str, Callable[[Any], str]]) -> str
 
 
 def _pair(figures: dict[str, Any], name: str, digits: int = 0) -> str:
-    return " / ".join(_number(figures[f"{name}_p{percent}_ms"], digits) for percent in (50, 95))
+    return " / ".join(_number(figures.get(f"{name}_p{percent}_ms"), digits) for percent in (50, 95))
 
 
 def _number(value: float | None, digits: int = 0) -> str:
