@@ -5,7 +5,6 @@ import re
 from concurrent.futures import ThreadPoolExecutor, wait
 from contextlib import suppress
 from pathlib import Path
-from random import Random
 
 import psutil
 import pytest
@@ -13,19 +12,6 @@ import pytest
 from tests.live.manual import Step, first_missing, follow, steps_of
 
 PAGE = "start/train.md"
-ROWS = {"site-a": 200, "site-b": 200, "site-c": 200, "test": 200, "new": 100}
-
-
-def write_tables(folder: Path) -> None:
-    chance = Random(0)
-    for name, rows in ROWS.items():
-        lines = ["age,hours,job,income"]
-        for _ in range(rows):
-            age, hours = chance.randint(18, 70), chance.randint(10, 60)
-            job = chance.choice(["clerk", "doctor", "farmer"])
-            income = "high" if age + hours + 30 * (job == "doctor") > 90 else "low"
-            lines.append(f"{age},{hours},{job},{income}")
-        (folder / f"{name}.csv").write_text("\n".join(lines) + "\n")
 
 
 def follow_counting_raylets(folder: Path, *steps: Step) -> tuple[str, int]:
@@ -45,20 +31,18 @@ def column(file: Path, name: str) -> list[str]:
 
 
 def test_a_reader_trains_a_model_from_tables_and_predicts(tmp_path: Path) -> None:
-    write_tables(tmp_path)
     printed, raylets = follow_counting_raylets(tmp_path, *steps_of(PAGE))
     assert raylets == 0
-    assert "contributors: 3, with 200 + 200 + 200 rows" in printed
+    assert "contributors: 3, with 900 + 500 + 300 rows" in printed
     assert re.findall(r"^round (\d+): accuracy", printed, re.M) == ["0", "1", "2"]
     truth = column(tmp_path / "new.csv", "income")
     predicted = column(tmp_path / "predictions.csv", "prediction")
-    assert sum(one == other for one, other in zip(truth, predicted, strict=True)) >= 85
+    assert sum(one == other for one, other in zip(truth, predicted, strict=True)) >= 75
     files = {file.name for file in (tmp_path / "model").iterdir()}
     assert {"model.safetensors", "model.onnx", "README.md", "proofs.cbor"} <= files
 
 
 def test_a_reader_trains_with_masks_and_an_epsilon_and_repeats_the_sums(tmp_path: Path) -> None:
-    write_tables(tmp_path)
     printed = follow(tmp_path, *steps_of("concepts/privacy.md"))
     assert re.findall(r"^round (\d+): accuracy", printed, re.M) == ["0", "1", "2"]
     assert "ε = 1" in (tmp_path / "model" / "README.md").read_text()

@@ -7,13 +7,12 @@ from pathlib import Path
 import pytest
 
 from tests.live.manual import steps_of
-from tests.live.test_first_training import follow_counting_raylets, write_tables
+from tests.live.test_first_training import follow_counting_raylets
 
 pytestmark = [pytest.mark.slow, pytest.mark.large]
 
 
 def test_each_contributor_is_a_machine_of_the_cluster(tmp_path: Path) -> None:
-    write_tables(tmp_path)
     steps = [
         replace(step, commands=step.commands.replace("testnet train", "testnet train --ray"))
         for step in steps_of("concepts/privacy.md")
