@@ -20,7 +20,6 @@ from compute.batch.record import (
     RequestReader,
     identify_batch,
     read_record,
-    read_record_and_reader,
     read_record_and_readers,
     write_record,
 )

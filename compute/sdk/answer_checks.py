@@ -261,7 +261,8 @@ def recompute_pretrained(
         pretrained = find_base(base, None, on_progress)
     else:
         pretrained = open_base(base.name, on_progress, check=check)
-    if replace(pretrained.base, name=base.name) != base:
+    reading = pretrained.with_id(base.id) or pretrained
+    if replace(reading.base, name=base.name) != base:
         why = f"{folder or base.name} has other files than the receipt names"
         return replace(verification, differences=(*verification.differences, why))
     check(pretrained)

@@ -5,11 +5,18 @@ so a true receipt can have an answer that the hub has dictated. Only its reader 
 """
 
 from collections.abc import Iterator
-from dataclasses import dataclass
+from dataclasses import dataclass, fields
 
-from compute.answers.api import OFFERING, WRITING, AnswerReceipt, ToolStep, asked_input, read_steps
+from compute.answers.api import (
+    DEFAULT_OPTIONS,
+    OFFERING,
+    WRITING,
+    AnswerReceipt,
+    ToolStep,
+    asked_input,
+    read_steps,
+)
 from compute.answers.skills import Json
-from compute.answers.steps import DEFAULT_OPTIONS
 from p2p_aios.codec.cid import format_cid
 from p2p_aios.crypto.keys import address_of, format_address
 from p2p_aios.tables.names import quoted
@@ -53,6 +60,14 @@ class AnswerOrigin:
     is_agent_proven: bool = False
     """Whether the chain shows that the signer is the registered agent."""
 
+    def to_json(self) -> Json:
+        """Not by `asdict`, for which a hub can nest a question too deeply."""
+        steps = [
+            _fields_of(step) | {"answer": step.answer.to_json() if step.answer else None}
+            for step in self.steps
+        ]
+        return _fields_of(self) | {"steps": steps}
+
 
 def read_origin(receipt: AnswerReceipt) -> AnswerOrigin:
     """Unfold a receipt whose steps follow from each other."""
@@ -79,6 +94,10 @@ def list_choices(receipt: AnswerReceipt) -> tuple[str, ...]:
     options = dict.fromkeys(option for own in receipt.batch for option in _list_options(own))
     asked = [f"unless the caller has asked for it, {', '.join(options)}"] if options else []
     return (*asked, *_list_step_choices(read_origin(receipt), ""))
+
+
+def _fields_of(origin: AnswerOrigin | StepOrigin) -> Json:
+    return {field.name: getattr(origin, field.name) for field in fields(origin)}
 
 
 def _read_step(step: ToolStep) -> StepOrigin:

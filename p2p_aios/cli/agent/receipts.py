@@ -1,6 +1,5 @@
 """`aios verify answer`, and `aios agent dispute`."""
 
-from dataclasses import asdict
 from pathlib import Path
 from typing import TYPE_CHECKING, Annotated, Any, Final
 
@@ -174,7 +173,7 @@ def _tell(receipt: "AnswerReceipt", checks: "AnswerVerification", disputable: Pa
         "unchecked": list(checks.unchecked),
         "on_trust": list(checks.on_trust),
         "chosen_by_hub": list(checks.chosen_by_hub),
-        "origins": [asdict(origin) for origin in checks.origins],
+        "origins": [origin.to_json() for origin in checks.origins],
         "odd_values": checks.odd_values,
         "recomputed": checks.is_recomputed,
         "trusts": checks.trusts or None,

@@ -14,6 +14,7 @@ from compute.hub.following import open_served_base
 from compute.sdk.agents import HubClient, verify_answer_offline
 from p2p_aios.cli.agent.answers import show_call
 from p2p_aios.cli.agent.origins import further_rows, print_rows
+from p2p_aios.errors import Unavailable
 from tests.compute.pretrained.tiny import LLAMA, write_pretrained
 from tests.hub.acting.acted import dictate, open_acting
 from tests.hub.serving import open_hub
@@ -100,6 +101,16 @@ def test_prompts_options_and_seeds_are_shown(chat, verify):
     both = verify_answer_offline(replace(plain, others=(steered,)))
     assert list(both.chosen_by_hub) == told["chosen_by_hub"]
     assert "seed 77" in dict(further_rows(both.origins))["further settings"]
+
+
+@pytest.mark.parametrize("option", [{"seed": 2}, {"temperature": 2}, {"top_p": 0}])
+async def test_the_client_refuses_sampling_that_it_has_not_asked_for(chat, option):
+    agent, asked = HubAgent("chat", ALICE, replace(chat)), {"seed": 1, "max_tokens": 1}
+    honest = agent.ask
+    agent.ask = lambda skill, inputs, *rest: honest(skill, [inputs[0] | option], *rest)
+    async with open_hub([agent]) as url, HubClient(url) as hub:
+        with pytest.raises(Unavailable, match="another question"):
+            await hub.ask("chat", "a", asked)
 
 
 def test_no_text_reaches_the_start_of_a_line_in_a_terminal(capsys, monkeypatch):
