@@ -8,16 +8,26 @@ from typing import Any, Final
 import pyarrow as pa
 import pyarrow.compute as pc
 
-from compute.features.api import TableColumns, check_literal, read_unscaled, read_values
+from compute.features.api import (
+    NO_LEVEL,
+    TableColumns,
+    check_literal,
+    fall_back,
+    number_levels,
+    read_unscaled,
+    read_values,
+)
 from compute.features.cells import CellUnfit, as_text, read_numbers, value_key
 from compute.features.document import (
     CategoryFeature,
+    ClassLabel,
     DateFeature,
     Feature,
     FeaturesDocument,
     NumberFeature,
     VectorFeature,
 )
+from p2p_aios.errors import require
 from p2p_aios.tables.columns import bare_values, guess_types
 from p2p_aios.tables.names import column_key
 from p2p_aios.tables.notations import TEXT, Notation, matches
@@ -38,6 +48,28 @@ def find_inputs(document: FeaturesDocument, header: pa.Table) -> list[tuple[str,
         for feature, named in zip(document.features, columns.of_features(document), strict=True)
         for place, (name, _) in enumerate(named)
     ]
+
+
+def features_for_workers(document: FeaturesDocument) -> FeaturesDocument:
+    """A document of version 1 or 2 that gives the same outputs, since workers read no later one.
+
+    Literal levels are named by their places, as `SentColumn.encode` sends them.
+    """
+    if document.version <= 2:
+        return document
+    label, features = document.label, list(document.features)
+    if isinstance(label, ClassLabel):
+        label = ClassLabel(label.name, tuple(map(_name_level, range(len(label.classes)))))
+    for place, use in enumerate(features):
+        if isinstance(use, CategoryFeature) and use.is_literal:
+            names = tuple(map(_name_level, range(len(use.categories))))
+            features[place] = CategoryFeature(use.name, names, use.marks_missing)
+    plain = replace(document, label=label, features=tuple(features), fairness=None, decision=None)
+    return require(fall_back(plain, 2), "no level is literal")[0]
+
+
+def _name_level(place: int) -> str:
+    return "" if place == NO_LEVEL else f"level {place}"
 
 
 class SentColumn:
@@ -65,6 +97,13 @@ class SentColumn:
         elif self._notation != TEXT:
             column = map_distinct(column, self._respell)
         return as_text(column)
+
+    def encode(self, spelled: pa.ChunkedArray) -> pa.ChunkedArray:
+        """The cells of `spell` as `features_for_workers` reads them."""
+        if not (isinstance(use := self._use, CategoryFeature) and use.is_literal):
+            return spelled
+        places = number_levels(use, spelled, self._missing).tolist()
+        return pa.chunked_array([[*map(_name_level, places)]], pa.string())
 
     def find_unfit(self, spelled: pa.ChunkedArray) -> dict[Any, str]:
         """The cells that the model would refuse, and why."""

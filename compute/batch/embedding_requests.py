@@ -13,7 +13,7 @@ from compute.answers.skills import Json, canonical, malformed, parse_object
 from compute.batch.chats import list_lines, needs_second_reader, read_body
 from compute.batch.models import ChosenModel
 from compute.batch.record import ReadingOptions, RequestReader
-from compute.batch.table_parts import open_plain
+from compute.batch.table_parts import needs_keeping_apart, open_plain
 from p2p_aios.errors import Invalid
 from p2p_aios.tables.names import column_key
 from p2p_aios.types.batches import BatchTask
@@ -48,6 +48,10 @@ def choose_request_reader(
     if has_requests(path, chosen, options):
         for texts in _list_inputs(path, options):
             if len(texts) != 1 or _as_cell(texts[0]) not in (texts[0], ""):
+                return RequestReader.SECOND
+    elif chosen.model.task is not BatchTask.CHAT and path.is_file():
+        with suppress(Invalid):  # It is an image, or reading its rows tells what is wrong.
+            if needs_keeping_apart(path, options.table):
                 return RequestReader.SECOND
     return RequestReader.FIRST
 

@@ -9,6 +9,7 @@ from typing import Any, Final
 
 from compute.answers.api import CALLS_MAX, skills_of
 from compute.answers.skills import FIRST_RULE
+from compute.batch.cells import features_for_workers
 from compute.batch.record import RequestReader
 from compute.exact import transformer
 from compute.exact.parameters import write_parameters
@@ -154,7 +155,8 @@ def _choose_trained(task: BatchTask, folder: Path, on_progress: OnStep) -> Chose
     if task is BatchTask.EMBED:
         rule = read_manifest(folder).embedding or FIRST_RULE
         width = require(pretrained, "only a transformer embeds").architecture.width
-    weights, features = write_parameters(source.parameters), encode_features(source.features)
+    weights = write_parameters(source.parameters)
+    features = encode_features(features_for_workers(source.features))
     trained = TrainedWeights(spec, cid_of(weights), cid_of(features))
     model = BatchModel(task, None, trained, rule, arithmetic_in(source.family.documents))
     blobs = (weights, features, *source.family.documents)

@@ -21,6 +21,7 @@ from compute.batch.chats import NEEDS_UPGRADE, ChatReader, read_requests
 from compute.batch.embedding_requests import has_requests, read_texts
 from compute.batch.models import ChosenModel
 from compute.batch.record import ReadingOptions as ReadingOptions
+from compute.batch.record import RequestReader
 from compute.batch.table_parts import BROKEN, open_marked
 from compute.export.api import OddValueTally, TrainedModel
 from compute.export.image_rows import FILE_COLUMN, ImageReader, find_paths, named_images
@@ -30,6 +31,7 @@ from compute.pretrained.api import find_coder
 from p2p_aios.errors import Invalid, require
 from p2p_aios.tables import faults
 from p2p_aios.tables.names import column_key, listed, quoted
+from p2p_aios.tables.reader import ANY_PURPOSE, TablePurpose
 from p2p_aios.tables.s3 import local_copy
 from p2p_aios.tables.scanning import ScannedTable, UntypedTable
 from p2p_aios.tables.texts import cell_texts, is_text
@@ -117,7 +119,7 @@ def _read(path: Path, chosen: ChosenModel, options: ReadingOptions, notes: list[
         yield from _with_kept(cells, _ask_images(chosen, images.reader, images.cells), kept)
         notes += images.notes
         return
-    with open_marked(path, options.table, notes) as table:
+    with open_marked(path, options.table, notes, _purpose_of(chosen)) as table:
         names = {name: () for part in table.read() for name in part.column_names if name != BROKEN}
         if not names:
             raise faults.malformed(path, _NO_OBJECTS if any(table.read()) else "it is empty")
@@ -126,12 +128,20 @@ def _read(path: Path, chosen: ChosenModel, options: ReadingOptions, notes: list[
         if chosen.image:
             yield from _read_paths(table, header, kept, chosen, notes)
         elif chosen.model.task is BatchTask.RERANK:
-            yield from _read_texts(table, kept, _find_pair(header, options))
+            yield from _read_texts(table, kept, _find_pair(header, options), notes)
         elif chosen.model.task is BatchTask.EMBED or chosen.model.uses_head:
             column = _find_text(header, chosen.model.task, options, notes)
-            yield from _read_texts(table, kept, {"text": column})
+            yield from _read_texts(table, kept, {"text": column}, notes)
         else:
             yield from _read_inputs(table, header, kept, cast(TrainedModel, chosen.source), notes)
+
+
+def _purpose_of(chosen: ChosenModel) -> TablePurpose:
+    source = chosen.source
+    purpose = (
+        inputs_of(source.features).purpose if isinstance(source, TrainedModel) else ANY_PURPOSE
+    )
+    return replace(purpose, keeps_apart=chosen.request_reader > RequestReader.FIRST)
 
 
 def _read_chats(
@@ -201,11 +211,13 @@ def _find_pair(header: pa.Table, options: ReadingOptions) -> dict[str, str]:
     return {"query": query, "document": document}
 
 
-def _read_texts(table: UntypedTable, kept: list[str], columns: dict[str, str]) -> _Questions:
+def _read_texts(
+    table: UntypedTable, kept: list[str], columns: dict[str, str], notes: list[str]
+) -> _Questions:
     """columns: the name of each in the table, by its key in a question."""
     names = list(columns.values())
     table = replace(table, options=replace(table.options, text=(*table.options.text, *names)))
-    for part in _slices(ScannedTable(table, lambda _: False), [*names, *kept]):
+    for part in _slices(ScannedTable(table, lambda _: False), [*names, *kept], notes):
         texts = {}
         for key, name in columns.items():
             with naming_cell(name):
@@ -218,27 +230,29 @@ def _read_texts(table: UntypedTable, kept: list[str], columns: dict[str, str]) -
 def _read_inputs(
     table: UntypedTable, header: pa.Table, kept: list[str], model: TrainedModel, notes: list[str]
 ) -> _Questions:
-    features, settled = model.features, inputs_of(model.features).purpose.settled
+    features, purpose = model.features, inputs_of(model.features).purpose
     inputs = find_inputs(features, header)
-    unsettled = {name for name, key, _ in inputs if column_key(key) not in settled}
-    scanned = ScannedTable(table, unsettled.__contains__)
+    unsettled = {name for name, key, _ in inputs if column_key(key) not in purpose.settled}
+    codes = [name for name, key, _ in inputs if column_key(key) in purpose.codes]
+    scanned = ScannedTable(table, unsettled.__contains__, codes)
     columns = [SentColumn(scanned, name, use, features.missing) for name, _, use in inputs]
     odd, start = OddValueTally(features, model.traits.ignores_tails), 0
-    for part in _slices(scanned, [*(name for name, _, _ in inputs), *kept]):
-        spelled = {}
+    for part in _slices(scanned, [*(name for name, _, _ in inputs), *kept], notes):
+        spelled, sent = {}, {}
         errors: dict[int, RowError] = {}
         for (name, key, _), column in zip(inputs, columns, strict=True):
             with naming_cell(name, start):
                 spelled[key] = column.spell(part[name])
+            sent[key] = column.encode(spelled[key])
             unfit = column.find_unfit(spelled[key])
             for row, cell in enumerate(spelled[key].to_pylist() if unfit else ()):
                 if cell in unfit and row not in errors:
                     errors[row] = RowError("cell_unfit", f"column {quoted(name)}: {unfit[cell]}")
-        sent = pa.table(spelled)
-        asked = [errors.get(row) or _encode(cells) for row, cells in enumerate(sent.to_pylist())]
+        records = pa.table(sent).to_pylist()
+        asked = [errors.get(row) or _encode(cells) for row, cells in enumerate(records)]
         asked = [*_without_broken(part, asked)]
         if len(good := np.flatnonzero([isinstance(question, bytes) for question in asked])):
-            odd.add(sent.take(good), start + good)
+            odd.add(pa.table(spelled).take(good), start + good)
         yield from _with_kept(part, asked, kept)
         start += len(part)
     notes += odd.describe()
@@ -251,7 +265,7 @@ def _read_paths(
     first = next(table.read(), header).select(header.column_names)
     name = find_paths(reader.feature, first, chosen.reader)
     table = replace(table, options=replace(table.options, text=(*table.options.text, name)))
-    for part in _slices(ScannedTable(table, lambda _: False), [name, *kept]):
+    for part in _slices(ScannedTable(table, lambda _: False), [name, *kept], notes):
         with naming_cell(name):
             asked = _ask_images(chosen, reader, as_text(part[name]).to_pylist())
         yield from _with_kept(part, _without_broken(part, asked), [name, *kept])
@@ -274,7 +288,8 @@ def _find_columns(header: pa.Table, *names: str) -> list[str]:
     return [columns.spelling(name) or name for name in names]
 
 
-def _slices(table: ScannedTable, names: list[str]) -> Iterator[pa.Table]:
+def _slices(table: ScannedTable, names: list[str], notes: list[str]) -> Iterator[pa.Table]:
+    notes += (note for name, note in table.doubts.items() if name in names)
     step = 1 + CELLS_AT_ONCE // (len(names) + 16)
     for part in table.parts([*names, BROKEN]):
         yield from (part.slice(start, step) for start in range(0, len(part), step))

@@ -27,13 +27,13 @@ _REQUEST_READER: Final = "request_reader"
 
 
 class RequestReader(IntEnum):
-    """The rules by which a batch file of OpenAI becomes rows. Workers do not know of them."""
+    """The rules by which requests or a table become rows. Workers do not know of them."""
 
     FIRST = 1
     """A line has one text to embed, which is stripped and normalised like a cell of a table."""
     SECOND = 2
     """A line has up to 2,048 texts, which stay as they are. A chat may have refusals and legacy
-    calls, and its answer has the remark `schema_narrowed`."""
+    calls, and its answer has the remark `schema_narrowed`. Tables are read with `keeps_apart`."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -96,10 +96,6 @@ def write_record(
 def read_record(out: str | Path) -> BatchRecord:
     """Raises Invalid(`job_record_unfit`), and as `local_copy`."""
     return read_record_and_readers(out)[0]
-
-
-def read_record_and_reader(out: str | Path) -> tuple[BatchRecord, ReaderVersion]:
-    return read_record_and_readers(out)[:2]
 
 
 def read_record_and_readers(out: str | Path) -> tuple[BatchRecord, ReaderVersion, RequestReader]:

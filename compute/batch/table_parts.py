@@ -20,6 +20,7 @@ from p2p_aios.tables.json_format import JsonLines, spell_records
 from p2p_aios.tables.layout import name_columns
 from p2p_aios.tables.lines import LineFile, open_csv, open_json
 from p2p_aios.tables.loading import load_cells, load_dataset, parse_json
+from p2p_aios.tables.merging import has_long_digits
 from p2p_aios.tables.opening import open_file
 from p2p_aios.tables.options import TableOptions
 from p2p_aios.tables.parquet import ParquetParts
@@ -31,7 +32,6 @@ from p2p_aios.tables.unpacking import PlainFile
 BROKEN: Final = ""
 """An added column, which is true in broken rows. No column of a file has this name."""
 GAP_ROWS_MAX: Final = 1 << 16
-_FIRST_READING: Final = TablePurpose(keeps_apart=False)
 _MarkedParts = Iterator[tuple[pa.Table, list[int]]]
 """Each with the places of its broken rows, which are empty."""
 
@@ -49,7 +49,7 @@ def open_plain(
 
 @contextmanager
 def open_marked(
-    path: Path, options: TableOptions, notes: list[str], purpose: TablePurpose = _FIRST_READING
+    path: Path, options: TableOptions, notes: list[str], purpose: TablePurpose
 ) -> Iterator[UntypedTable]:
     """Only CSV, JSON and Parquet are read in parts. Raises as `load_table`."""
     keeps_apart = purpose.keeps_apart
@@ -80,6 +80,18 @@ def open_marked(
             )
             whole = merge_unknown(cells.table, cells.codebooks, purpose.levels, notes)
             yield table(lambda: iter([(whole, [])]), cells.is_written)
+
+
+def needs_keeping_apart(path: Path, options: TableOptions) -> bool:
+    """Whether release 0.13.1 may give other rows. Raises as `load_table`."""
+    old, new = list[str](), list[str]()
+    with open_marked(path, options, new, TablePurpose()) as table:
+        if any(map(has_long_digits, table.read())):
+            return True
+    if not new:  # Shared labels and a row of units get a note.
+        return False
+    with open_marked(path, options, old, TablePurpose(keeps_apart=False)):
+        return old != new
 
 
 def _mend_csv(records: LineFile[CsvFormat]) -> _MarkedParts:

@@ -21,11 +21,12 @@ from compute.features.document import (
     NumberLabel,
 )
 from compute.features.levels import ListedColumn, level_key, levels_of
-from compute.features.notation import CellNotation, ScaledColumn, spell_plainly
+from compute.features.notation import CellNotation, ScaledColumn, read_values, spell_plainly
 from compute.features.summary import ColumnSummary
 from p2p_aios.tables.faults import as_argument
-from p2p_aios.tables.merging import EXACT_MAX, has_twin_codes
+from p2p_aios.tables.merging import EXACT_MAX, find_merged
 from p2p_aios.tables.names import listed, quoted
+from p2p_aios.tables.notations import matches
 from p2p_aios.tables.texts import is_text
 
 
@@ -35,8 +36,8 @@ def note_merged(column: ColumnSummary, use: Feature | FeatureLabel) -> Iterator[
     if isinstance(use, NumberFeature | NumberLabel):
         if has_rounded_twins(column):
             yield f"values: {name} has numbers of over 15 digits, of which some count as one"
-        elif is_text(column.values.type) and has_twin_codes(column.values):
-            yield f"values: {name} is read as numbers, so cells such as 1.1 and 1.10 count as one"
+        elif _has_respelled_numbers(column, use):
+            yield f"values: {name} is read as numbers, so 01 and 1, or 1.10 and 1.1, count as one"
     if not isinstance(use, ListedColumn):
         return
     if use.is_literal:
@@ -120,6 +121,15 @@ class NotationDoubts:
             for name, (stored, _) in self._open.items()
             if name in self._differing
         ]
+
+
+def _has_respelled_numbers(column: ColumnSummary, use: ScaledColumn) -> bool:
+    """Bounds and currencies do not count, since the note on the notation tells of them."""
+    if not is_text(column.values.type):
+        return False
+    texts = column.values.filter(matches(column.values, r"^[-+\d.,eE]+$"))
+    numbers = pa.array(read_values(use, texts, column.missing), from_pandas=True)
+    return find_merged(texts.cast(pa.string()), pa.chunked_array([numbers])) is not None
 
 
 def _opposite(notation: CellNotation) -> CellNotation | None:

@@ -72,6 +72,12 @@ def has_long_integers(column: pa.ChunkedArray) -> bool:
     return bool((pc.max(pc.abs(column.cast(pa.float64(), safe=False))).as_py() or 0) >= EXACT_MAX)
 
 
+def has_long_digits(table: pa.Table) -> bool:
+    """Whether a text is a number that release 0.13.1 may have rounded."""
+    texts = (column for column in table.columns if column.type == pa.string())
+    return any(pc.any(matches(column, r"^\s*-?\d{16}")).as_py() for column in texts)
+
+
 def seems_rounded(column: pa.ChunkedArray) -> bool:
     """Whether it has floats that are as long as identifiers, and too long for their last digit."""
     if column.type != pa.float64():

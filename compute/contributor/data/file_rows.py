@@ -26,6 +26,7 @@ from p2p_aios.tables.faults import LOADED_BYTES_MAX, as_argument, malformed
 from p2p_aios.tables.grammar import LIKE_THOUSANDS, YEAR_LAST_DATE
 from p2p_aios.tables.layout import name_columns
 from p2p_aios.tables.loading import TableCells, load_cells
+from p2p_aios.tables.merging import has_long_digits
 from p2p_aios.tables.names import column_key, default_name, listed
 from p2p_aios.tables.notations import grouped_number, matches, plain_numbers
 from p2p_aios.tables.opening import open_file
@@ -195,10 +196,9 @@ def _load_mapped(
 def name_loaded(loaded: LoadedTable, use: TableUse, options: TableOptions) -> DataNames:
     """As `name_rows`, also for the cells of release 0.13.1, by which its accounts are found."""
     names = name_rows(loaded.table)
-    texts = (column for column in loaded.table.columns if column.type == pa.string())
     is_recoded = any(column.codes for column in use.mapping.columns)
     is_shared = any(book.shared for book in loaded.codebooks.values())
-    if is_recoded or is_shared or any(pc.any(matches(own, r"^-?\d{16}")).as_py() for own in texts):
+    if is_recoded or is_shared or has_long_digits(loaded.table):
         with suppress(Invalid):
             names |= name_rows(load_usually(loaded.path, use, options, keeps_apart=False)[0].table)
     return names
