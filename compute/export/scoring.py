@@ -117,7 +117,7 @@ def score_table(
     step = max(1, PART_WORK // (evaluation_work(spec, 1) + frozen_work(spec, 1)))
     step = min(step, TRANSFORMER_OUTPUTS_MAX // spec.layers[-1])
     parts = [shard.select(slice(at, at + step)) for at in range(0, len(shard.labels), step)]
-    notes = inputs.describe_cut(labelled.x)
+    notes = inputs.describe_cut(labelled.x) + inputs.describe_changes(table)
     notes += describe_odd_values(features, table, model.traits.ignores_tails)
     with model.family.allowed():
         if inputs.is_by_row:

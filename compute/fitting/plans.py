@@ -7,6 +7,7 @@ import numpy as np
 
 from compute.exact.quantize import ONE
 from compute.export.api import AllowedFamily, TrainedModel
+from compute.export.manifest import TRAINING_VERSION
 from compute.features.api import check_features_fit
 from compute.features.document import FeaturesDocument
 from compute.fitting.formats import FailureCause, FitResult, LossPoint, TrainingRecipe, read_state
@@ -42,6 +43,8 @@ class FitPlan:
     warnings: tuple[str, ...]
     doubts: tuple[str, ...] = ()
     """Those of the warnings that the card repeats."""
+    version: int = TRAINING_VERSION
+    """Of its folder. It tells how the rows were read and divided."""
 
     @property
     def data(self) -> Hash:

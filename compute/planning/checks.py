@@ -108,7 +108,7 @@ def doubt_task(request: TaskRequest, features: FeaturesDocument, divided: Divide
     wishes = request.wishes
     has_goal = bool(wishes.goal or request.start_from)
     doubts = [*divided.doubts, *doubt_table(features, divided.sample.table, has_goal)]
-    if not wishes.is_private:
+    if request.test is None:  # `check_copies` has compared a given table.
         tested, learned = hash_contents([divided.test, divided.sample], request.label, wishes)
         doubts += doubt_copies(count_common(tested, learned), len(tested))
     return doubt_test_rows(features, divided.test, doubts)

@@ -6,8 +6,8 @@ with open_training("houses.csv", "model", FitOptions(label="price")) as training
 """
 
 import shutil
-from collections.abc import Iterator
-from contextlib import contextmanager
+from collections.abc import Callable, Iterator
+from contextlib import contextmanager, suppress
 from dataclasses import dataclass, replace
 from functools import partial
 from pathlib import Path
@@ -16,6 +16,7 @@ from typing import Final
 import trio
 
 from compute.export.api import check_place
+from compute.export.manifest import FIRST_TRAINING_VERSION
 from compute.fitting.api import (
     PART_MS,
     FinishedFit,
@@ -63,6 +64,10 @@ from p2p_aios.units import Address, Amount, Cid, Hash
 __all__ = ["FitOptions", "TrainingTerms", "cancel_training", "open_training"]
 
 _USUAL_TERMS: Final = TrainingTerms()
+_BEGUN_EARLIER: Final = (
+    "AIOS 0.13.1 has ordered this training, so it goes on with the rows as they were read and "
+    "divided then, not by persons. For a new training, choose another --out"
+)
 _NOTHING: Final = Amount(0)
 
 
@@ -133,7 +138,10 @@ def open_training(
     check_place(Path(out), may_replace=overwrite)
     with open_part_journal(training_journal_place(out)) as journal, local_copy(source) as file:
         plan = plan_training(file, options, on_progress, part_ms)
-        yield FileTraining(plan, file, Path(out).resolve(), overwrite, journal)
+        legacy = partial(
+            plan_training, file, options, quietly, part_ms, repeats=FIRST_TRAINING_VERSION
+        )
+        yield FileTraining(plan, file, Path(out).resolve(), overwrite, journal, legacy)
 
 
 @dataclass
@@ -145,6 +153,7 @@ class FileTraining:
     _out: Path
     _may_overwrite: bool
     _journal: PartJournal
+    _plan_legacy: Callable[[], FitPlan] | None = None
 
     def __post_init__(self) -> None:
         self.notes = list(self.plan.warnings)
@@ -246,7 +255,8 @@ class FileTraining:
 
     async def _find_trials(self, client: Client, account: Address, terms: TrainingTerms) -> None:
         """Find out how far earlier runs have come."""
-        ids = [training_id(account, trial.work, terms.attempt) for trial in self.plan.trials]
+        await self._resume_legacy(client, account, terms)
+        ids = _list_ids(self.plan, account, terms)
         await self._claim_journal(client, account, ids)
         self._trials = []
         for number, (planned, id) in enumerate(zip(self.plan.trials, ids, strict=True)):
@@ -259,6 +269,26 @@ class FileTraining:
                     )
                 self._journal.note(number, job=id)
             self._trials.append(BoughtTrial(number, planned, id, training))
+
+    async def _resume_legacy(self, client: Client, account: Address, terms: TrainingTerms) -> None:
+        """Take the plan of AIOS 0.13.1, if the journal has paid for it and its model is missing."""
+        journal, (chain, _) = self._journal, await client.chain()
+
+        def is_noted(plan: FitPlan) -> bool:
+            return journal.read("fact", "identity") == sha256(
+                b"".join(_list_ids(plan, account, terms))
+            )
+
+        if not self._plan_legacy or journal.read("fact", "chain") != chain or is_noted(self.plan):
+            return
+        earlier = (await find_trials(client, journal)).values()
+        is_open = any(entry.signed for entry in journal.parts) or any(map(goes_on, earlier))
+        if not (is_open or (earlier and not self._out.exists())):
+            return
+        with suppress(Invalid):  # That release would have refused these rows.
+            if is_noted(plan := await trio.to_thread.run_sync(self._plan_legacy)):
+                self.plan = replace(plan, warnings=(*plan.warnings, _BEGUN_EARLIER))
+                self.notes.append(_BEGUN_EARLIER)
 
     async def _claim_journal(self, client: Client, account: Address, ids: list[Hash]) -> None:
         """Begin it anew if it is that of another training, which must have ended."""
@@ -316,6 +346,10 @@ class FileTraining:
             parts=sum(len(trial.states) for trial in finished.trials),
             warnings=(*self.plan.warnings, *weaknesses),
         )
+
+
+def _list_ids(plan: FitPlan, account: Address, terms: TrainingTerms) -> list[Hash]:
+    return [training_id(account, trial.work, terms.attempt) for trial in plan.trials]
 
 
 async def require_trainings(client: Client) -> None:

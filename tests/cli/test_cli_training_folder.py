@@ -166,7 +166,7 @@ def test_other_data_is_named(run):
 
 def test_only_retraining_finds_a_consistent_forgery(run, trained):
     last = forge_scores(trained)
-    assert "does not beat the baseline" in run(*VERIFY).err
+    assert "not clearly better than a constant" in run(*VERIFY).err
     assert run(*RETRAIN, "--part", "1").code == 0
     for more in ((), ("--part", str(last))):
         assert f"part {last} of trial" in difference(run(*RETRAIN, *more))

@@ -17,9 +17,13 @@ from compute.sdk.studies import order_study
 from compute.sdk.trainings import open_training
 from compute.service.trainings import read_options
 from compute.studies.training.doubts import doubt_amount, doubt_spellings
+from compute.verify.api import verify_folder
 from testnet.trials.api import LocalSites, study_tables
 from testnet.trials.preparation import prepare_training
 from testnet.trials.request import TrainingRequest
+from tests.compute.export.training import export
+
+pytestmark = pytest.mark.slow
 
 ROWS = 600
 OF_ROWS = {
@@ -87,8 +91,8 @@ def by_adapting(folder):
 
 def by_task(folder):
     told = []
-    write_task(folder / "task.toml", folder / "all.csv", "y", on_warning=told.append)
-    return told, "\n".join(read_task(folder / "task.toml").warnings)
+    written = write_task(folder / "task.toml", folder / "all.csv", "y", on_warning=told.append)
+    return [*told, *written.choices], "\n".join(read_task(folder / "task.toml").warnings)
 
 
 def by_testnet(folder):
@@ -134,9 +138,18 @@ def test_each_way_gives_each_warning_where_it_is_due(warning, way, folders):
 
 @pytest.mark.parametrize("way", [by_job, by_study, by_adapting])
 def test_a_model_that_has_learned_nothing_says_so(way, folders):
-    """A task needs a network for its scores; the tests of its card have this case."""
     assert all("not clearly better" in text for text in train(way, folders["numbered"]))
     assert "not clearly better" not in train(way, folders["sound"])[0]
+
+
+def test_the_card_of_a_task_has_the_warnings_of_its_rows_and_its_scores(folders, tmp_path):
+    warnings = train(by_task, folders["faulty"])[1].splitlines()
+    export(tmp_path / "model", warnings=warnings, is_wrong=True)
+    card, verified = read_card(tmp_path / "model"), verify_folder(tmp_path / "model")
+    assert all(f"> **Warning:** {text}\n" in card for text in warnings)
+    assert re.search("does not beat|may be chance", card)
+    assert not verified.differences
+    assert "warnings about the rows" in str(verified.unchecked)
 
 
 def test_signs_and_counts_get_no_warning():

@@ -9,6 +9,7 @@ import signal
 import subprocess
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import ExitStack, suppress
+from functools import partial
 from pathlib import Path
 
 import pytest
@@ -49,9 +50,9 @@ def houses(net):
 def three_parts(monkeypatch):
     plan_training = trainings.plan_training
 
-    def plan_short_parts(source, options, on_step, _part_ms):
+    def plan_short_parts(source, options, on_step, _part_ms, **more):
         whole_ms = plan_training(source, options).trials[0].part_ms
-        return plan_training(source, options, on_step, whole_ms * 2 // 5)
+        return plan_training(source, options, on_step, whole_ms * 2 // 5, **more)
 
     monkeypatch.setattr(trainings, "plan_training", plan_short_parts)
 
@@ -203,6 +204,19 @@ def test_a_node_adapts_its_base_to_the_rows_of_a_call(node):
     assert job["error"] is None
     predicted = node.end(node.start(task="predict", model=job["id"], rows=rows[:1]))
     assert predicted["rows"][0]["prediction"] in ("card", "loan")
+
+
+def test_a_training_of_the_last_release_goes_on_with_its_own_split(aios, monkeypatch):
+    head, *lines = Path("houses.csv").read_text().splitlines()
+    owned = [f"customer_id,{head}", *(f"{n // 4},{line}" for n, line in enumerate(lines))]
+    Path("owned.csv").write_text("\n".join(owned))
+    line = (*TRAIN[:3], "owned.csv", *TRAIN[4:], "--seed", "7", "--yes", "-o", "owned")
+    with monkeypatch.context() as patch, interrupted(lambda entry: entry.signed):
+        patch.setattr(trainings, "plan_training", partial(trainings.plan_training, repeats=3))
+        refusal(aios, *line)
+    assert "not by persons" in str(events_of(aios, *line)[-1]["warnings"])
+    assert aios.run("verify", "model", "owned", "--retrain", "owned.csv")[0] == 0
+    assert "'customer_id' repeats" in str(events_of(aios, *line, "--overwrite")[-1]["warnings"])
 
 
 def test_a_diverged_training_says_what_to_do_and_what_it_has_cost(aios):

@@ -99,8 +99,9 @@ def prove_fit(fit: FinishedFit) -> SavedFit:
         loss = None if trial.validation_loss is None else round(trial.validation_loss * ONE)
         trials.append(TrialProof(planned.recipe, trial.states, loss, trial.failure))
     proof = TrainingProof(options, work.base, work.inputs, tuple(trials))
-    warnings = files.limit_warnings(fit.plan.doubts)
-    return SavedFit(proof, fit.trials[fit.best].curve, fit.result, fit.model, warnings)
+    version, curve = fit.plan.version, fit.trials[fit.best].curve
+    doubts = () if version == files.FIRST_TRAINING_VERSION else fit.plan.doubts
+    return SavedFit(proof, curve, fit.result, fit.model, files.limit_warnings(doubts), version)
 
 
 def format_proof(proof: TrainingProof) -> bytes:

@@ -4,6 +4,7 @@ from contextlib import suppress
 from dataclasses import replace
 from typing import Any, Final
 
+from compute.export.manifest import TRAINING_VERSION
 from compute.features.document import NumberLabel, tokens_of
 from compute.fitting.api import (
     PART_MS,
@@ -81,9 +82,8 @@ def plan_training(
     blobs |= {trial.work.recipe: schema.encode(trial.recipe) for trial in trials}
     on_step("preparing the rows", 1)
     notes = (*examples.notes, *_describe(trials))
-    return FitPlan(
-        options, examples.rows.features, trials, blobs, notes, tuple(warnings), examples.doubts
-    )
+    features, version = examples.rows.features, repeats or TRAINING_VERSION
+    return FitPlan(options, features, trials, blobs, notes, (*warnings,), examples.doubts, version)
 
 
 def _check_learns_chats(pretrained: Pretrained) -> None:

@@ -13,7 +13,7 @@ import pyarrow as pa
 
 from compute.exact.quantize import Float64s, Int64s
 from compute.features import cells
-from compute.features.api import MISSING_KEYS, ScaledColumn, read_values
+from compute.features.api import MISSING_KEYS, ScaledColumn, number_levels, read_values
 from compute.features.document import ClassLabel, NumberLabel
 from compute.studies.algorithm import Asking, JointQuestion, SumQuestion, relay
 from compute.studies.ring import SumLayout, layout_bytes
@@ -63,6 +63,9 @@ class SiteTable:
         """NaN for a gap, and for a class that is not listed."""
         if isinstance(label, NumberLabel):
             return self.values(label)
+        if label.is_literal:  # From the public rows of a training with an ε.
+            levels = number_levels(label, cells.as_text(self.column(label.name)), MISSING_KEYS)
+            return np.where(levels < 0, np.nan, levels)
         places = {cells.class_key(name): place for place, name in enumerate(label.classes)}
         numbers = self.map(label.name, lambda text: places.get(cells.class_key(text), -1))
         return np.where(numbers < 0, np.nan, numbers)

@@ -57,7 +57,9 @@ def note_merged_cells(features: FeaturesDocument, table: pa.Table) -> Iterator[s
 def _note_merged(use: ClassLabel | CategoryFeature, cells: pa.ChunkedArray) -> Iterator[str]:
     """In a study, --text does not keep them apart."""
     for note in note_merged(summarize(pa.table([cells], [use.name])).column(0), use):
-        yield note.partition("say --text")[0] + "use other names in the tables"
+        said, advice, _ = note.partition("say --text")
+        if advice:
+            yield f"{said}use other names in the tables"
 
 
 def _is_used(name: str, settings: TrainSettings) -> bool:

@@ -267,7 +267,7 @@ def test_half_a_file_does_not_load(folder, name):
 
 
 def test_a_newer_folder_says_so(folder):
-    (folder / "model.json").write_text(json.dumps({"version": 4}))
+    (folder / "model.json").write_text(json.dumps({"version": 6}))
     with pytest.raises(Invalid, match="model_folder_too_new"):
         load_model(folder)
 

@@ -89,7 +89,9 @@ async def train_on_chain(solo, spec=SPEC, features=FEATURES, is_wrong=False, **t
     return id
 
 
-def export(folder, spec=SPEC, modules=frozenset(), features=FEATURES, documents=(), **terms):
+def export(
+    folder, spec=SPEC, modules=frozenset(), features=FEATURES, documents=(), warnings=(), **terms
+):
     """A folder with its rounds, from the third epoch. Returns a checkpoint."""
 
     async def run():
@@ -99,7 +101,9 @@ def export(folder, spec=SPEC, modules=frozenset(), features=FEATURES, documents=
                 served.backend.blobs.put(document)
             id = await train_on_chain(served.backend, spec, features, **terms)
             await make_blocks(served.backend, 70)
-            await export_model(client, id, folder, allow_modules=modules, with_rounds=True)
+            await export_model(
+                client, id, folder, allow_modules=modules, with_rounds=True, warnings=warnings
+            )
             return await client.checkpoint()
 
     return trio.run(run)

@@ -37,7 +37,7 @@ from compute.studies.quality.checking import word_differences
 from compute.studies.quality.differences import compare_columns
 from compute.studies.rows import CellKind, RowChunk, SiteRows
 from compute.studies.rules import DisclosureRules
-from compute.studies.training.doubts import doubt_inputs
+from compute.studies.training.doubts import doubt_features
 from compute.studies.training.own_rows import OneChunk
 from compute.studies.training.shortcuts import judge_shortcuts
 from compute.studies.training.summing import answer_all
@@ -58,7 +58,7 @@ def check(study: OwnStudy[PrivateSettings]) -> None:
     features = decode_features(start.features)
     reader = PrivateReader(study.settings, features, logs_misfits=False)
     notes = [*_check_declared(features, option, study.tables), *_check_positive(features)]
-    notes += dict.fromkeys(_doubt_files(features, study.tables))
+    notes += doubt_features(features)
     for note in [*notes, *_compare_files(reader, study.tables)]:
         study.tell(ProgressEvent("note", note))
     if (public := study.options.get("public")) is not None:
@@ -66,12 +66,6 @@ def check(study: OwnStudy[PrivateSettings]) -> None:
             _check_public(
                 as_table(public), table.site, table.read(), needs(study.settings).complete
             )
-
-
-def _doubt_files(features: d.FeaturesDocument, files: Sequence[OwnTable]) -> Iterator[str]:
-    """The result cannot warn of these, since that would spend ε."""
-    for file in files:
-        yield from doubt_inputs(features, file.read_written())
 
 
 def _check_public(public: pa.Table, site: str, own: pa.Table, used: Sequence[str]) -> None:
