@@ -11,6 +11,13 @@ import pyarrow as pa
 import pytest
 import trio
 
+from compute.batch.api import (
+    ReadingOptions,
+    RequestReader,
+    choose_model,
+    choose_request_reader,
+    read_rows,
+)
 from compute.contributor.data.origin import DataOrigin
 from compute.contributor.data.own_rows import open_rows
 from compute.contributor.data.tables import TableUse
@@ -18,6 +25,9 @@ from compute.export.api import load_model
 from compute.export.scoring import score_table
 from compute.features import api as features
 from compute.features.document import AmountNotation, DateFeature, DateNotation, NumberFeature
+from compute.planning.request import TaskRequest
+from compute.planning.steps import plan_request
+from compute.planning.wishes import TaskWishes
 from compute.sdk.batches import open_batch
 from compute.sdk.retraining import verify_training
 from compute.sdk.trainings import FitOptions, open_training
@@ -164,3 +174,24 @@ def test_predictions_scores_and_batches_tell_the_stored_order_of_dates(tmp_path)
     assert len(rows.values) == len(predicted) == 2
     for notes in told, score_table(model, new).notes, batch_notes:
         assert any("01/02 is 1 February: say --day-first" in note for note in notes)
+
+
+def test_a_task_reads_the_codes_of_all_tables_alike(tmp_path):
+    whole = write_table(tmp_path / "a.csv", SECTIONS)
+    part = write_table(tmp_path / "b.csv", {name: [own[1]] * 30 for name, own in SECTIONS.items()})
+    _, rows = plan_request(TaskRequest([whole, part], "section", TaskWishes()), lambda _: None)
+    assert rows.parts[1].table.to_pylist()[0] == {"section": "1.10", "dx": "250.10"}
+
+
+def test_a_new_batch_keeps_long_identifiers_and_an_earlier_one_its_rows(tmp_path):
+    train(tmp_path, {"x": [0, 1, 5] * 30, "y": ["a", "a", "b"] * 30}, "y")
+    path = write_table(tmp_path / "new.jsonl", {"id": [10**30, 10**30 + 1], "x": [0, 5]})
+    chosen, options = (
+        choose_model(BatchTask.PREDICT, tmp_path / "model"),
+        ReadingOptions(keep=("id",)),
+    )
+    assert choose_request_reader(path, chosen, options) is RequestReader.SECOND
+    assert choose_request_reader(tmp_path / "train.csv", chosen, options) is RequestReader.FIRST
+    for reader, last in (RequestReader.FIRST, 1e30), (RequestReader.SECOND, str(10**30 + 1)):
+        *_, row = read_rows(path, replace(chosen, request_reader=reader), options)
+        assert row.kept[0].as_py() == last
