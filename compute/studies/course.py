@@ -3,13 +3,13 @@
 import decimal
 import json
 from collections.abc import Iterator, Sequence
-from dataclasses import fields, replace
+from dataclasses import Field, fields, replace
 from itertools import repeat
-from typing import Any, Final
+from typing import Any, Final, get_args
 
 import numpy as np
 
-from compute.studies.algorithm import Algorithm, Asking, SumQuestion, together
+from compute.studies.algorithm import Algorithm, Asking, StudyFacts, SumQuestion, together
 from compute.studies.census import CENSUS_STEPS_MAX, take_census
 from compute.studies.cohort import Cohort
 from compute.studies.derived.conducting import (
@@ -23,10 +23,11 @@ from compute.studies.derived.conducting import (
 from compute.studies.derived.lineage import may_choose_gaps
 from compute.studies.descriptive.codes import compare_codebooks
 from compute.studies.quality.checking import with_checks
-from compute.studies.result import Figure, StudyResult, in_quotes
+from compute.studies.result import Figure, StudyResult, list_names
 from compute.studies.ring import add_vectors, layout_bytes, pack_vector, unpack_vector
 from compute.studies.rows import SiteRows
 from compute.studies.rules import DisclosureRules
+from p2p_aios.codec.versions import Since
 from p2p_aios.crypto.hashing import sha256
 from p2p_aios.errors import Invalid, require
 from p2p_aios.tables.names import column_key
@@ -41,6 +42,8 @@ DECIMALS: Final = decimal.Context(
 )
 """In force while an algorithm runs. Its arithmetic, `sqrt`, `exp` and `ln` round correctly, so
 every machine gets the same digits. That is not so for a power whose exponent is no integer."""
+_HASHED_SCHEMA: Final = 4
+"""Fields up to this version of the schema are hashed even while they have their defaults."""
 
 
 class StudyCourse:
@@ -144,11 +147,8 @@ def _conduct(
         result, *_ = yield from together(conducting, *(compare_codebooks(n, study) for n in coded))
     else:
         result = yield from conducting
-    if label and column_key(label) in study.respelled:
-        study.warnings.append(
-            f"The label {in_quotes(label)} has one number in several spellings, such as 1.1 and "
-            "1.10, which count as one. If they are different classes, rename them with --recode."
-        )
+    if needs.verbatim and checks:
+        _warn_of_spellings(seen, (*checks.ignored, checks.person or ""))
     counts = {"rows": study.rows, "rows_incomplete": study.incomplete}
     counts |= {"empty_sites": study.empty_sites} if study.empty_sites else {}
     warnings = [*sorted(set(study.warnings)), *result.warnings]  # Their order depends on the salt.
@@ -157,6 +157,16 @@ def _conduct(
         is_chosen = bool(needs.complete and (cohort.terms or may_choose_gaps(cohort.derived)))
         facts |= _hide_incomplete(facts["rows_incomplete"], study.rules.cell_min, is_chosen)
     return annotate_result(replace(result, facts=facts, warnings=warnings), cohort, needs)
+
+
+def _warn_of_spellings(study: StudyFacts, ignored: Sequence[str]) -> None:
+    """The models that studies train know a number only by its value."""
+    used = study.respelled - {*map(column_key, (*ignored, *study.unused))}
+    if names := [name for name in study.kinds if column_key(name) in used]:
+        study.warnings.append(
+            f"In {list_names(names)}, several spellings of a number, such as 1.1 and 1.10, count "
+            "as one value. If they are different classes or categories, rename them with --recode."
+        )
 
 
 def _hide_incomplete(count: Figure, cell_min: int, is_chosen: bool) -> dict[str, Figure]:
@@ -172,7 +182,16 @@ def _plain(value: Any) -> object:
         return value.hex()
     if isinstance(value, np.ndarray):
         return [value.shape, sha256(value.astype(value.dtype.newbyteorder("<")).tobytes())]
-    return {tag_of(type(value)): [getattr(value, f.name) for f in fields(value) if f.compare]}
+    hashed = [(own, getattr(value, own.name)) for own in fields(value) if own.compare]
+    while hashed and _is_unused_addition(*hashed[-1]):
+        hashed.pop()
+    return {tag_of(type(value)): [part for _, part in hashed]}
+
+
+def _is_unused_addition(field: Field[Any], value: object) -> bool:
+    """A field that a class gains must not change the hashes of released questions."""
+    marks = (mark for mark in get_args(field.type) if isinstance(mark, Since))
+    return any(mark.version > _HASHED_SCHEMA for mark in marks) and value == field.default
 
 
 def tag_of(kind: type) -> str:
