@@ -7,9 +7,10 @@ The skills of a `transformer` are `embedding`, `chat` and `completion`; the last
 and its `caches`. `opening` makes a model of blobs, and `versions` chooses the rules of a claim.
 `openai_chat` and `selection` translate requests, and `envelopes` compares answers with receipts.
 
-A chat follows a `grammar` if it has a schema (`json_schemas`, `schema_values`) or `tools`
-(`tool_prompts`, `tool_calls`, `openai_tools`). `steps` chains the answers of an agent that runs its
-own tools. Pretrained heads have `classification` and `reranking`, whose scores `rankings` orders.
+A chat follows a `grammar` if it has a schema (`json_schemas`, `schema_values`, `schema_rules`) or
+`tools` (`tool_prompts`, `tool_calls`, `openai_tools`), and `narrowings` tells what that leaves out.
+`steps` chains the answers of an agent that runs its own tools.
+Pretrained heads have `classification` and `reranking`, whose scores `rankings` orders.
 
 Validators hold agents to these outputs, byte for byte. So a change of any output is a new
 `types.answers.ANSWER_VERSION`.

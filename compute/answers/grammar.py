@@ -94,7 +94,12 @@ def _has_value(rule: str) -> bool:
 def check_grammar(lark_text: str) -> None:
     """Compiles it without a tokenizer. Raises Invalid(`schema_unsupported`)."""
     grammar = LLMatcher.grammar_from_lark(_OPTIONS + lark_text)
-    is_error, messages = LLMatcher.validate_grammar_with_warnings(grammar, limits=_LIMITS)
+    try:
+        is_error, messages = LLMatcher.validate_grammar_with_warnings(grammar, limits=_LIMITS)
+    except BaseException as fault:
+        if type(fault).__name__ != "PanicException":  # It is no Exception, and has no module.
+            raise
+        raise _refusal("llguidance fails on it, as it does on some equal options") from None
     if is_error:
         raise _refusal(messages[0])
 

@@ -20,6 +20,8 @@ _BITS: Final = 63
 _COUNTER_START: Final = 53
 """The bits from here on count the unlisted properties, if their number has a bound."""
 _WORK_MAX: Final = 8 * PARTS_MAX
+_SCALAR_WORK: Final = 32
+"""llguidance compiles each distinct text or number on its own."""
 _SCALARS: Final = ("null", "boolean", "number", "string")
 _SCALAR_KEYWORDS: Final = frozenset(
     {"type", "const", "enum", "minimum", "maximum", "multipleOf"}
@@ -117,6 +119,7 @@ class _RuleWriter:
                 part["type"] = [name for name in part["type"] if name != "integer"]
         schema = {"allOf": [{"type": _SCALARS}, *own], "x-guidance": _SCALAR_LAYOUT}
         if (rule := f"%json {json.dumps(schema)}") not in self._known:
+            self._count(_SCALAR_WORK)
             self._known[rule] = self._add(rule) if self._has_value(rule) else None
         return self._known[rule]
 

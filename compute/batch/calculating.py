@@ -36,8 +36,8 @@ from compute.models.overtime import check_overtime
 from compute.models.recipe import ARITHMETIC_LEARNING, require_arithmetic
 from p2p_aios.codec.cid import matches
 from p2p_aios.errors import Invalid
-from p2p_aios.types.answers import ANSWER_VERSION, ModelQuestion, Skill
-from p2p_aios.types.batches import FIRST_ANSWERS, BatchModel, BatchTask
+from p2p_aios.types.answers import ModelQuestion, Skill
+from p2p_aios.types.batches import FIRST_ANSWERS, NEWEST_ANSWERS, BatchModel, BatchTask
 from p2p_aios.types.model import is_exact
 from p2p_aios.types.pretrained import AllowedBases, EmbeddingRule, PretrainedBase
 
@@ -81,7 +81,7 @@ def _load(model: BatchModel, blobs: tuple[bytes, ...]) -> _Answering:
     if len(blobs) != len(model.blobs) or not all(map(matches, model.blobs, blobs)):
         raise Invalid("blob_mismatch", "these are not the files of the job's model")
     require_arithmetic(arithmetic := model.arithmetic)
-    if model.answers > ANSWER_VERSION:
+    if model.answers > NEWEST_ANSWERS:
         raise Invalid("job_inputs", "this batch needs a newer AIOS; update this one")
     if model.uses_head and model.pretrained and model.answers > FIRST_ANSWERS:
         return partial(_in_slices, _load_head(model, model.pretrained), TEXTS_TOGETHER)
@@ -90,7 +90,7 @@ def _load(model: BatchModel, blobs: tuple[bytes, ...]) -> _Answering:
         if not is_exact(model.trained.spec):
             raise Invalid("model_inexact", "a batch cannot run a PyTorch module")
         # A part of version 1 may reach older programs, so all refuse the recipes that these do.
-        learning = max(_LEARNING if model.answers < 4 else 5, ARITHMETIC_LEARNING[arithmetic])
+        learning = max(_LEARNING, ARITHMETIC_LEARNING[arithmetic])
         source = open_blobs(model.trained.spec, blobs[0], blobs[1], blobs[2:], learning)
     if model.task is BatchTask.PREDICT and isinstance(source, TrainedModel):
         source.check_predicts()

@@ -35,7 +35,7 @@ from p2p_aios.tables.reader import ANY_PURPOSE, TablePurpose
 from p2p_aios.tables.s3 import local_copy
 from p2p_aios.tables.scanning import ScannedTable, UntypedTable
 from p2p_aios.tables.texts import cell_texts, is_text
-from p2p_aios.types.batches import NEWEST_ANSWERS, BatchTask
+from p2p_aios.types.batches import BatchTask
 
 ROW_BYTES_MAX: Final = 1 << 20
 CELLS_AT_ONCE: Final = 1 << 17
@@ -158,9 +158,8 @@ def _read_chats(
     notes += [f"rows with unused tools: {rows:,}. {why}" for why, rows in remarks.items() if why]
     del narrowed[""]
     if narrowed:
-        wider = " --local allows more." if chosen.model.answers <= NEWEST_ANSWERS else ""
         ((why, _),) = narrowed.most_common(1)
-        notes.append(f"rows with a narrowed schema: {narrowed.total():,}. {why}{wider}")
+        notes.append(f"rows with a narrowed schema: {narrowed.total():,}. {why}")
 
 
 def _read_requested_texts(

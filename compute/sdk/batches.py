@@ -40,7 +40,7 @@ from compute.export.api import own_paths
 from compute.images.folders import endangered, is_image_folder, list_images
 from compute.images.formats import ReaderVersion, installed_version
 from compute.planning.api import refuse_overwriting
-from compute.pretrained.api import OnStep, quietly
+from compute.pretrained.api import OnStep, find_base, quietly
 from compute.sdk.batch_cancelling import Cancellation, cancel_batch, cancel_job
 from compute.sdk.batch_journal import (
     JOURNAL_SUFFIX,
@@ -68,7 +68,6 @@ from p2p_aios.system.files import flush_path, sync_folder
 from p2p_aios.system.paths import with_folders
 from p2p_aios.system.steady import changed
 from p2p_aios.tables.s3 import exists, local_copy
-from p2p_aios.types.answers import ANSWER_VERSION
 from p2p_aios.types.batches import FIRST_ANSWERS, BatchModel, BatchTask
 from p2p_aios.units import Address, Amount, Hash
 
@@ -197,8 +196,7 @@ class FileBatch:
         return self._journal.cost()
 
     def run_here(self, on_rows: OnBatchRows = lambda *_: None) -> BatchSummary:
-        """Calculate on this machine. The output has the same bytes as that of `run`, except
-        for chats with a schema or tools: no chain has batches with their newest grammars."""
+        """Calculate on this machine. The output has the same bytes as that of `run`."""
 
         def calculate() -> Iterator[RowResult]:
             done, model, blobs = 0, self.chosen.model, self.chosen.blobs
@@ -208,9 +206,6 @@ class FileBatch:
                 done += part.rows
 
         self._require_place()
-        model = self.chosen.model
-        if model.task is BatchTask.CHAT and self.chosen.request_reader > RequestReader.FIRST:
-            self._use(replace(model, answers=ANSWER_VERSION))
         self._read()
         self._warn(*self._reading_notes)
         return self._summarize(self._write(self._record, calculate()), [])
@@ -313,6 +308,12 @@ class FileBatch:
                     return True
         if journal.read("fact", "written") or journal.read("fact", "cancelled"):
             return False
+        if (base := self.chosen.model.pretrained) is not None:
+            former = replace(base, id=find_base(base).former.base.id)
+            if former != base:  # AIOS 0.13 may have begun it.
+                model = replace(self.chosen.model, pretrained=former)
+                self.chosen, self._digest = replace(self.chosen, model=model, source=former), b""
+                return await self._resume(chain)
         raise Invalid(
             "batch_differs",
             "the unfinished batch for this output has other rows, another model or another "

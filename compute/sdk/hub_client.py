@@ -84,14 +84,15 @@ class HubClient:
         *,
         depth: int = 0,
         bytes_max: int = RECEIPT_BYTES_MAX,
+        answers: int = ANSWER_VERSION,
     ) -> None:
         """depth: for a hub whose agent asks: through how many agents the question has come.
-        bytes_max: of an answer.
+        bytes_max: of an answer. answers: with 3, AIOS 0.13.1 can check the receipts.
 
         Raises Invalid: `url_malformed`, `token_malformed`; and as `httpx_options`.
         """
         self.url = parse_url(url).removesuffix("/v1")
-        self._bytes_max = bytes_max
+        self._bytes_max, self._answers = bytes_max, answers
         bearer = api_key and f"Bearer {check_token(api_key, 'the API key')}".encode()
         self._http = httpx.AsyncClient(
             headers={b"accept-encoding": b"identity"}
@@ -228,7 +229,7 @@ class HubClient:
                 on_text(piece)
 
         headers = headers | _JSON | {ARITHMETIC_HEADER: str(transformer.VERSION)}
-        headers[ANSWERS_HEADER] = str(ANSWER_VERSION)
+        headers[ANSWERS_HEADER] = str(self._answers)
         async with self._open("POST", _path_of(name), content=body, headers=headers) as response:
             last = await self._read(response, None if on_text is None else tell)
         result = _parse(last)
@@ -281,7 +282,7 @@ def _path_of(name: str) -> str:
 
 
 def _encode(question: Json) -> bytes:
-    """Unsorted, because a model keeps to the order of a schema. Raises as `canonical`."""
+    """Unsorted, because the order of a schema can change the answer. Raises as `canonical`."""
     canonical(question)
     return json.dumps(question, ensure_ascii=False, separators=(",", ":")).encode()
 

@@ -47,8 +47,7 @@ from p2p_aios.sdk import Client
 from p2p_aios.sdk.node_jobs import fetch_job_files
 from p2p_aios.tables.options import DEFAULT_OPTIONS
 from p2p_aios.tables.s3 import exists, local_copy
-from p2p_aios.types.answers import ANSWER_VERSION
-from p2p_aios.types.batches import PART_BYTES_MAX
+from p2p_aios.types.batches import NEWEST_ANSWERS, PART_BYTES_MAX
 from p2p_aios.types.compute import JobKind
 from p2p_aios.types.node_jobs import INPUT, OUTPUT
 from p2p_aios.units import Cid, Hash
@@ -162,7 +161,7 @@ def is_local_run(output: str | Path) -> bool:
 
 
 def _open_model(record: BatchRecord, name: str | Path) -> ChosenModel:
-    if record.model.arithmetic > transformer.VERSION or record.model.answers > ANSWER_VERSION:
+    if record.model.arithmetic > transformer.VERSION or record.model.answers > NEWEST_ANSWERS:
         raise Invalid("job_record_unfit", "a newer AIOS has calculated this batch; update this one")
     chosen = choose_model(record.model.task, name, stated=record.model.embedding)
     own, base = replace(chosen.model, answers=record.model.answers), record.model.pretrained

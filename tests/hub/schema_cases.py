@@ -83,17 +83,19 @@ class PetVisit(BaseModel):
     paid: dict[Literal["cash", "card"], int]
 
 
-def asking(schema, seed=1, **arguments):
+def asking(schema, seed=1, version=3, **arguments):
     messages = [{"role": "user", "content": f"Give example {seed} in JSON."}]
     given = {"messages": messages, "schema": json.dumps(schema), "max_tokens": 64} | arguments
-    return ModelQuestion(Skill.CHAT, canonical(given), seed, version=3)
+    return ModelQuestion(Skill.CHAT, canonical(given), seed, version=version)
 
 
-def varied_questions():
+def varied_questions(version=3):
     """With their schemas. Each schema is answered greedily once, and by chance four times."""
     ways = [{}, {"temperature": 0.7}, {"temperature": 1, "top_p": 0.9}, *2 * [{"temperature": 2}]]
     pairs = [(schema, way) for way in ways for schema in SCHEMAS]
-    return [(schema, asking(schema, seed, **way)) for seed, (schema, way) in enumerate(pairs)]
+    return [
+        (schema, asking(schema, seed, version, **way)) for seed, (schema, way) in enumerate(pairs)
+    ]
 
 
 def validate(text, schema):

@@ -27,6 +27,7 @@ from tests.compute.pretrained.tuning import chat
 from tests.hub.chain import CHAPTERS, open_chain
 from tests.hub.serving import ROW, agents_of, checked_output, open_hub
 from tests.hub.test_following import signed_again, verify
+from tests.hub.test_whole_schemas import LINES
 from tests.rpc.world import ALICE
 
 
@@ -174,3 +175,19 @@ async def test_with_a_bond_a_schema_waits_for_version_3(models):
         assert "cannot judge" in (await verify(chain, evading)).differences[0]
         with pytest.raises(Invalid, match="version 3 of agents"):
             await quote_dispute(chain.client, evading)
+
+
+async def test_with_a_bond_the_narrower_grammar_stays_until_version_4(models):
+    released = (replace(own, version=3) if own.chapter == "agents" else own for own in CHAPTERS)
+    async with open_chain(tuple(released)) as chain:
+        agent = await chain.register(bond=AIOS)
+        chatting = replace(agent, name="assistant", served=replace(models["assistant"]))
+        async with open_hub([chatting]) as url, HubClient(url) as hub:
+            before = await hub.ask("assistant", "a", {"schema": LINES, "max_tokens": 8})
+            chatting.disputable = 4
+            after = await hub.ask("assistant", "a", {"schema": LINES, "max_tokens": 8})
+    assert (before.receipt.chapter_version, after.receipt.chapter_version) == (3, 4)
+    assert "optional ones may be missing" in before.schema_narrowed
+    assert after.schema_narrowed == ""
+    for reply in (before, after):
+        checked_output(reply.receipt.to_json(), models["assistant"])

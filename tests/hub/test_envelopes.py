@@ -19,7 +19,7 @@ from tests.releases.trained.hub import call
 ODD_ROW = ROW | {"age": 70 * 365, "joined": None}
 ODD = [{"feature": "age", "problem": "out_of_range"}, {"feature": "joined", "problem": "missing"}]
 UNSIGNED = {"id", "object", "created", "created_at", "completed_at", "messageId", "contextId"}
-UNSIGNED |= {"input_tokens_details", "output_tokens_details", "resultType"}
+UNSIGNED |= {"input_tokens_details", "output_tokens_details", "resultType", "schema_narrowed"}
 SETTINGS = {"frequency_penalty", "presence_penalty", "top_logprobs", "background", "store", "text"}
 SETTINGS |= {"service_tier", "truncation", "parallel_tool_calls", "temperature", "tool_choice"}
 SETTINGS |= {"top_p", "max_output_tokens", "tools"}

@@ -20,6 +20,8 @@ from tests.hub.test_written_answers import run, spelled
 
 ANSWERS_HASH = "c64d02817813e2683c2ff402cdf7493a4f88940ebf8678c754549ad83d517e8a"
 """Version 3 of answers binds it. If a new llguidance changes it, old receipts would be refuted."""
+WIDE_HASH = "715671f27c4f53faab3d873c1f71d8a883589bb2747b221d16f712b55e80e13b"
+"""The same for version 4."""
 CONFIG = LLAMA | {"max_position_embeddings": 1024}
 
 
@@ -45,14 +47,17 @@ def with_pieces(folder, pieces):
     return Engine(open_base(str(folder)).base)
 
 
-def test_200_answers_are_valid_and_keep_their_hash(outputs):
+@pytest.mark.parametrize(("version", "pinned"), [(3, ANSWERS_HASH), (4, WIDE_HASH)], ids=["3", "4"])
+def test_200_answers_are_valid_and_keep_their_hash(base, outputs, version, pinned):
+    if version > 3:
+        outputs = run(Engine(base), *(question for _, question in varied_questions(version)))
     pairs = zip(outputs, varied_questions(), strict=True)
     ended = [(own["text"], schema) for own, (schema, _) in pairs if own["finish_reason"] == "stop"]
     for text, schema in ended:
         validate(text, schema)
     assert len(outputs) == 200
     assert len(ended) >= 150
-    assert sha256(canonical(outputs)).hex() == ANSWERS_HASH
+    assert sha256(canonical(outputs)).hex() == pinned
 
 
 def test_other_batches_in_another_order_change_no_answer(base, outputs):

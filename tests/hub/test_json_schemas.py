@@ -97,6 +97,7 @@ def test_a_schema_is_refused_before_it_is_compiled(schema, why):
     [
         (DIGIT | {"minimum": 10}, "cannot be followed"),
         ({"allOf": [TEXT, FLAG]}, "cannot be followed"),
+        ({"enum": [-40, -40.0]}, "cannot be followed"),
         (TEXT | {"pattern": "(a"}, "`pattern`.*unclosed group"),
     ],
 )

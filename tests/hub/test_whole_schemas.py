@@ -62,7 +62,7 @@ def find_silent_differences(model, seed, version):
     try:
         allows = checker(model, schema, version)
     except Invalid:
-        with pytest.raises(Invalid):
+        with pytest.raises(Invalid, match="schema_unsupported"):
             compiled(model, schema, 3)
         return
     validator, told = jsonschema.Draft202012Validator(schema), narrowings(schema, version)

@@ -26,8 +26,9 @@ class AgentOfHub:
     async def list_tools(self) -> list[SourcedTool]:
         return [_as_tool(self.hub.agent(self.listed.name).describe(), self.listed)[1]]
 
-    async def call(self, name: str, arguments: Json, depth: int) -> AnswerReceipt:
-        agent, payment = self.hub.agent(name), CallPayment(depth=depth, is_covered=True)
+    async def call(self, name: str, arguments: Json, depth: int, answers: int) -> AnswerReceipt:
+        agent = self.hub.agent(name)
+        payment = CallPayment(depth=depth, is_covered=True, answers=answers)
         skill = agent.skill().skill
         with _stating_faults():
             (answer,) = await self.hub.ask(agent, skill, [question_for(skill, arguments)], payment)
@@ -52,10 +53,12 @@ class AgentAtUrl:
             raise ToolFailure("its hub describes the agent wrongly") from None
         return [tool]
 
-    async def call(self, name: str, arguments: Json, depth: int) -> AnswerReceipt:
+    async def call(self, name: str, arguments: Json, depth: int, answers: int) -> AnswerReceipt:
         question = question_for(self._skill, arguments)
         with _stating_faults():
-            client = HubClient(self.url, self.listed.key, depth=depth, bytes_max=REPLY_BYTES_MAX)
+            client = HubClient(
+                self.url, self.listed.key, depth=depth, bytes_max=REPLY_BYTES_MAX, answers=answers
+            )
             async with client:
                 return (await client.ask(name, arguments=question)).receipt
 

@@ -91,7 +91,8 @@ class Toolbox:
         if depth >= DEPTH_MAX:
             raise ToolFailure("too many agents have asked each other, so the tool was not called")
         arguments = parse_object(step.arguments, "the arguments")
-        reply = await self._routes[step.tool].call(step.tool, arguments, depth + 1)
+        version = step.receipt.claim.rules
+        reply = await self._routes[step.tool].call(step.tool, arguments, depth + 1, version)
         if isinstance(reply, str):
             return replace(step, result=self._hide(reply))
         answer = replace(reply, proofs=None)

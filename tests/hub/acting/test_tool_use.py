@@ -189,7 +189,7 @@ async def test_the_client_takes_answers_to_its_own_tools_and_schema(chat):
         assert forced.output["tool_calls"][0]["name"] == "a"
         schema |= {"required": ["z", "a"], "additionalProperties": False}
         reply = await client.ask("chat", "Hi", {"schema": schema})
-        assert list(json.loads(reply.output["text"])) == ["z", "a"]
+        assert json.loads(reply.output["text"]) == {"z": 1, "a": 2}
 
 
 @pytest.mark.parametrize(

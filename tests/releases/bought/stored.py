@@ -19,6 +19,7 @@ The search and the open jobs of the service are ordered, and no worker has seen 
 
 import json
 import os
+import re
 import sqlite3
 import time
 from collections.abc import Iterator
@@ -75,9 +76,11 @@ def move_files(old: Path, new: Path) -> None:
 
 
 def read_output(file: str):
-    """Read a batch's output for a comparison. The bytes of Parquet name the library's version."""
-    is_parquet = file.endswith(".parquet")
-    return pyarrow.parquet.read_table(file) if is_parquet else Path(file).read_bytes()
+    """Read a batch's output for a comparison. The bytes of Parquet name the library's version, and
+    chats have gained a remark since 0.13.1."""
+    if file.endswith(".parquet"):
+        return pyarrow.parquet.read_table(file)
+    return re.sub(rb', "schema_narrowed": "[^"]*"', b"", Path(file).read_bytes())
 
 
 def _move_node(old: str, new: str) -> None:
