@@ -122,9 +122,9 @@ def _add_tokens(tokenizer: Tokenizer, settings: Mapping[str, Any], vocabulary: i
     known = {token.content for token in tokenizer.get_added_tokens_decoder().values()}
     extra = settings.get("extra_special_tokens") or settings.get("additional_special_tokens")
     for given in (*named, *(extra if isinstance(extra, list) else ())):
-        name = given.get("content") if isinstance(given, dict) else given
-        if is_text(name) and name not in known:
-            tokens.setdefault(name, AddedToken(name, special=True, normalized=False))
+        text: Any = given.get("content") if isinstance(given, dict) else given
+        if is_text(text) and text not in known:
+            tokens.setdefault(text, AddedToken(text, special=True, normalized=False))
     new = [name for name in tokens if tokenizer.token_to_id(name) is None]
     if new:
         for name in new[vocabulary - 1 - max(tokenizer.get_vocab().values(), default=0) :]:

@@ -1,6 +1,7 @@
 """`aios job run` with tiny models: results, costs, interruptions, and workers that fail or lie."""
 
 import re
+import shutil
 import subprocess
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import ExitStack
@@ -310,3 +311,16 @@ def test_a_liars_earlier_parts_are_done_again(net, aios, worker):
     assert int(summary["repeated_cost"]) == summary["repeated_parts"] * each
     check_run(net, aios, PREDICT, summary, before)
     aios("verify", "job", "f.csv", "--all")
+
+
+def test_a_batch_that_began_under_a_former_id_goes_on(aios):
+    line = (*RERANK, "-o", "former.csv", "--yes")
+    with interrupted(lambda part: part.signed):
+        refusal(aios, *line)
+    bare = shutil.copytree("reranker", Path("bare"))
+    (bare / "modules.json").write_text('[{"type": "sentence_transformers.Transformer"}]')
+    saved = '{"activation_fn": "torch.nn.Identity"}'
+    (bare / "config_sentence_transformers.json").write_text(saved)
+    aios(*("bare" if word == "reranker" else word for word in line))
+    aios(*RERANK, "-o", "usual.csv", "--local")
+    assert Path("former.csv").read_text() == Path("usual.csv").read_text()

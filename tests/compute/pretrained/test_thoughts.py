@@ -8,6 +8,7 @@ from compute.exact.quantize import quantize
 from compute.exact.token_rows import read_token_row
 from compute.features.transform import inputs_of, transform
 from compute.fitting.api import FitOptions
+from compute.planning.training_job import plan_training
 from compute.planning.training_job.examples import prepare_examples
 from compute.pretrained.api import open_base
 from p2p_aios.errors import Invalid
@@ -98,11 +99,14 @@ def test_version_2_of_the_features_keeps_its_tokens_and_says_so(tmp_path):
 
 
 def test_a_training_job_keeps_thoughts_and_indents(tmp_path):
-    base, warnings = write_base(tmp_path / "base"), []
+    base = write_base(tmp_path / "base")
     rows = [[*chat(str(n)), BESIDE[1] | {"content": INDENTED}] for n in range(40)]
     file = write_lines(tmp_path / "chats.jsonl", pa.table({"messages": rows}))
-    prepared = prepare_examples(file, FitOptions(base=str(base)), warnings.append).rows
+    options = FitOptions(base=str(base))
+    prepared = prepare_examples(file, options, lambda _: None).rows
     row = read_token_row(prepared.x[0], 260)
     text = "".join(open_base(str(base)).coder.decode_pieces(row.tokens[row.answers]))
     assert text == THOUGHT[:-1] + INDENTED
-    assert any("thinking turned off" in warning for warning in warnings)
+    assert any(
+        "thinking turned off" in warning for warning in plan_training(file, options).warnings
+    )
