@@ -61,9 +61,11 @@ class RowNeeds:
     """What it runs on the rows. A site whose owner has not allowed it declines before it joins."""
     keeps_apart: bool = True
     """False: the cells are those of release 0.13.1, whose sites may add to the same sums. It rounds
-    long integers, merges codes with one label, has no codebooks, and ignores the next two."""
+    long integers, merges codes with one label, has no codebooks, and ignores the rest."""
     categories: tuple[str, ...] = ()
     """Columns of levels or persons. They are text where a table has both 1.1 and 1.10."""
+    literal: tuple[str, ...] = ()
+    """With `verbatim`: columns whose numbers are always given as they are written."""
     numeric: tuple[str, ...] = ()
     """Columns that give their codes in place of their value labels."""
 

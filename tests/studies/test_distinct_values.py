@@ -1,5 +1,6 @@
 """Long identifiers, levels such as 1.10, and labelled codes, from the files to the result."""
 
+from dataclasses import replace
 from decimal import Decimal
 
 import numpy as np
@@ -7,11 +8,19 @@ import pandas as pd
 import pytest
 from scipy.stats import mannwhitneyu
 
+from compute.features.api import decode_features, stamp_features
+from compute.features.document import ClassLabel
+from compute.studies.kinds.train_private.reading import PrivateReader
+from compute.studies.kinds.train_private.settings import AttachedStart
+from compute.studies.registry import find_algorithm
 from compute.studies.rows import RowNeeds
+from p2p_aios.codec import schema
 from p2p_aios.errors import Invalid
+from p2p_aios.types.studies import StudyKind
 from tests.studies.local import frame_of
 from tests.studies.snapshots import cells_of, run_on_files, snap
 from tests.studies.test_derived import PRIVACY
+from tests.studies.test_score import line
 
 HEALTH = ["Poor", "Fair", "Good", "Very good", "Excellent"]
 LABELS = {
@@ -162,3 +171,48 @@ def test_the_memory_of_used_rows_knows_a_row_in_every_reading(surveys, tmp_path)
         assert (
             snap(path, needs=apart).use == snap(path, needs=RowNeeds(None, keeps_apart=False)).use
         )
+
+
+@pytest.fixture
+def score(monkeypatch):
+    def count_classes(files, label, version):
+        model = line(len(label.classes))
+        model = replace(model, features=stamp_features(replace(model.features, label=label)))
+        monkeypatch.setattr(
+            "compute.studies.kinds.score.algorithm.load_model", lambda *_, **__: model
+        )
+        find_algorithm(StudyKind("score", version)).make("m")
+        result = run_on_files(files, "score", model="m", derive="x = y + 1")
+        return [*frame_of(result, "confusion").rows]
+
+    return count_classes
+
+
+def test_a_model_is_scored_on_the_classes_that_it_has_learned(surveys, tmp_path, score):
+    merged = ClassLabel("trust", ("..", "Fully", "Not at all"))
+    assert score(surveys, merged, 2)[0] == ROWS.trust.between(2, 6).sum()
+    literal = ClassLabel("section", ("1.1", "1.10"), is_literal=True)
+    files = write_sites(tmp_path, ROWS.assign(section=["1.1"] * 100 + ["1.10"] * 140))
+    assert score(files, literal, 3) == [100, 140]
+    with pytest.raises(Invalid, match="version 3 of the features"):
+        score(files, literal, 2)
+
+
+def test_a_training_holds_back_long_identifiers_and_warns_of_merged_numbers(tmp_path):
+    rows = TWO_SPELLINGS.assign(patient=10**18 + ROWS.index // 2)
+    options = {"label": "outcome", "person": "patient", "model": "linear"}
+    result = run_on_files(write_sites(tmp_path, rows), "train", **options)
+    assert "several spellings" in str(result.warnings)
+
+
+def test_a_private_training_keeps_long_identifiers_apart(tmp_path):
+    path, _ = write_sites(tmp_path, ROWS.assign(patient=10**18 + ROWS.index // 2))
+    options = {"label": "outcome", "person": "patient", "public": path, "epsilon": 1}
+    algorithm = find_algorithm(StudyKind("train-private", 2))
+    settings, start = algorithm.make(**options)
+    features = decode_features(schema.decode(AttachedStart, start, len(start)).features)
+    rows = PrivateReader(settings, features).read(
+        snap(path, needs=algorithm.needs(settings)).rows()
+    )
+    assert len({*rows.folds}) == 5
+    assert [*rows.folds[::2]] == [*rows.folds[1::2]]

@@ -59,10 +59,13 @@ class StudyCells:
         """Raises Invalid as `fit_header`, `extend_codebooks` and `KindChecker.check`."""
         self._table, self._offered = table, offered
         self._keeps_apart = needs.keeps_apart
-        numbers = {name for name in offered if is_number(table.types[name])}
-        self.respelled = numbers.intersection(table.respelled if needs.keeps_apart else ())
+        numbers = {name for name in offered if needs.keeps_apart and is_number(table.types[name])}
+        literal = (match_column(name, offered) for name in needs.literal)
+        self.literal = numbers.intersection(literal, table.readings)
+        self.respelled = numbers.intersection(table.respelled) - self.literal
         self._written = self.respelled & {match_column(name, offered) for name in needs.categories}
-        self._spelled = self._written | table.long_integers if needs.keeps_apart else set()
+        self._written |= self.literal
+        self._spelled = self._written | (numbers & table.long_integers)
         """Numbers that are read as text, since floats would make one value of two."""
         self.kinds = {name: self._find_kind(name) for name in offered}
         """They follow from all rows, so that they tell nothing about a small cohort."""
@@ -160,7 +163,7 @@ class StudyCells:
         """Codes among words are spelled as at a site that has only numbers in this column."""
         if name not in self._offered:  # A derived column may have the name of a withheld one.
             return texts
-        if name in self._table.options.text:
+        if name in self._table.options.text or name in self.literal:
             return clean_texts(texts, DEFAULT_OPTIONS)
         texts = clean_texts(texts, _GAPS)
         if (reading := self._table.readings.get(name)) and reading.habit == Habit.COMMA:

@@ -367,7 +367,7 @@ class _RowSelection:
         """The normalised rows, or for a model the table's own cells beside the derived ones."""
         if not self._needs.verbatim:
             return rows
-        made = {column.name for column in self.cells.derived}
+        made = {column.name for column in self.cells.derived} | self.cells.literal
         return pa.table(
             {name: (rows if name in made else typed)[name] for name in rows.column_names}
         )

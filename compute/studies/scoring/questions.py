@@ -12,8 +12,8 @@ from compute.exact.forward import cross_entropy
 from compute.exact.quantize import ONE, Float64s, Int32s
 from compute.export.api import TrainedModel
 from compute.fairness.tally import Decisions, decide, positive_of
-from compute.features.api import TableColumns, number_groups, read_labels
-from compute.features.document import FeatureText
+from compute.features.api import TableColumns, inputs_of, number_groups, read_labels
+from compute.features.document import COLUMNS_MAX, FeatureText
 from compute.models.decision import softmax
 from compute.models.metrics import log_odds
 from compute.studies.algorithm import COUNT_BITS
@@ -23,8 +23,10 @@ from compute.studies.rules import LEVELS_MAX
 from compute.studies.scoring.attachment import ModelOutline, unpack_model
 from compute.studies.scoring.cells import CELLS, cell_of
 from p2p_aios.codec.limits import Size
+from p2p_aios.codec.versions import Since
 from p2p_aios.errors import Invalid
-from p2p_aios.tables.names import quoted
+from p2p_aios.tables.codebooks import merge_unknown
+from p2p_aios.tables.names import column_key, quoted
 from p2p_aios.types.fairness import SENSITIVE_MAX, FairnessTerms, SensitiveColumns, count_groups
 
 UNIT: Final = 1 << 128
@@ -76,6 +78,24 @@ class ScoreSettings:
         """The place of the class whose calibration is shown."""
         classes = self.model.classes
         return classes.index(self.positive) if self.positive in classes else LIKELIEST
+
+    @property
+    def literal_columns(self) -> tuple[str, ...]:
+        """Those in which the model tells 1.10 from 1.1."""
+        return ()
+
+
+@dataclass(frozen=True, slots=True)
+class ScoreSettingsV3(ScoreSettings):
+    TAG = ScoreSettings.TAG
+
+    literal: Annotated[tuple[FeatureText, ...], Size(0, COLUMNS_MAX + 1), Since(5)] = field(
+        default=(), compare=False
+    )
+
+    @property
+    def literal_columns(self) -> tuple[str, ...]:
+        return self.literal
 
 
 @dataclass(frozen=True, slots=True)
@@ -263,16 +283,20 @@ def _add_labelled(
     add: Callable[[TrainedModel, pa.Table, Decisions], Iterator[list[int]]],
 ) -> list[int]:
     packed = (settings.model, rows.attachment, rows.modules, rows.bases)
+    codebooks = rows.codebooks
 
     def add_chunk(chunk: RowChunk) -> list[int]:
         model, total = unpack_model(*packed), np.zeros(size, object)
         label = replace(model.features.label, name=settings.label)
         name = TableColumns(chunk.table).spelling(label.name)
+        levels = inputs_of(model.features).purpose.levels
+        learned = {**levels, column_key(label.name): settings.model.classes}
+        cells = merge_unknown(chunk.table, codebooks, learned, [])
         try:
-            truth, is_labelled = read_labels(label, chunk.table[name], settings.model.missing)
+            truth, is_labelled = read_labels(label, cells[name], settings.model.missing)
             if (np.abs(truth) > LABEL_MAX * float(settings.model.scale)).any():
                 raise Invalid("cell_unfit", "a label is too large", column=label.name)
-            table = chunk.table.drop_columns([name]).filter(is_labelled)
+            table = cells.drop_columns([name]).filter(is_labelled)
             for vector in add(model, table, truth[is_labelled]):
                 total += np.array(vector, object)
         except Invalid as fault:

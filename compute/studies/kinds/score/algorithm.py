@@ -9,7 +9,7 @@ from itertools import islice
 from typing import Any, Final
 
 from compute.export.api import load_model
-from compute.features.api import choose_positive, split_listing
+from compute.features.api import choose_positive, inputs_of, split_listing
 from compute.features.cells import tidy, value_key
 from compute.features.document import ClassLabel, image_of
 from compute.studies.algorithm import (
@@ -48,6 +48,7 @@ from compute.studies.scoring.questions import (
     CountLabelled,
     GroupWish,
     ScoreSettings,
+    ScoreSettingsV3,
 )
 from compute.studies.sealing import ATTACHMENT_BYTES_MAX
 from p2p_aios.codec import schema
@@ -77,7 +78,10 @@ def make_request(options: ScoreOptions) -> tuple[ScoreSettings, bytes]:
         named = known_positive(outline.classes)
     if named or groups or len(outline.classes) <= 2:
         named = choose_positive(features.label, named)
-    needs(settings := ScoreSettings(outline, label, named, groups, bool(image_of(features))))
+    inputs = {column_key(name): name for name in outline.columns}
+    literal = tuple(inputs.get(key, label) for key in sorted(inputs_of(features).purpose.codes))
+    settings = ScoreSettingsV3(outline, label, named, groups, bool(image_of(features)), literal)
+    needs(settings)
     return settings, attachment
 
 
@@ -114,7 +118,8 @@ def needs(settings: ScoreSettings) -> RowNeeds:
     images = model.columns[0] if settings.images else None
     complete = (label, images) if images else (label,)
     shown = label if images else None
-    return RowNeeds(columns, complete, verbatim=True, settled=settled, images=images, label=shown)
+    read = RowNeeds(columns, complete, verbatim=True, settled=settled, images=images, label=shown)
+    return replace(read, literal=settings.literal_columns)
 
 
 def conduct(settings: ScoreSettings, study: StudyFacts) -> Asking[StudyResult]:
@@ -278,9 +283,9 @@ def _repeats(_settings: ScoreSettings, attachment: bytes) -> Repeatability:
     return Repeatability.ALWAYS if is_exact(spec) else Repeatability.NEVER
 
 
-ALGORITHM: Final = Algorithm(
+ALGORITHM: Final[Algorithm[ScoreSettings]] = Algorithm(
     StudyKind("score", 3),
-    ScoreSettings,
+    ScoreSettingsV3,
     make_request,
     needs,
     conduct,

@@ -4,7 +4,7 @@ from dataclasses import replace
 from typing import Final
 
 from compute.models.recipe import arithmetic_in
-from compute.studies.kinds.score import algorithm
+from compute.studies.kinds.score import algorithm_v2
 from compute.studies.kinds.score.options import ScoreOptions
 from compute.studies.scoring.attachment import AttachedModel
 from compute.studies.scoring.questions import ScoreSettings
@@ -21,14 +21,14 @@ _DISCLOSES: Final = (
 
 
 def _settle(options: ScoreOptions) -> tuple[ScoreSettings, bytes]:
-    settings, attachment = algorithm.make_request(options)
+    settings, attachment = algorithm_v2.make_request(options)
     if arithmetic_in(schema.decode(AttachedModel, attachment, ATTACHMENT_BYTES_MAX).recipes) > 1:
         raise Invalid("study_model_unfit", "this model needs version 2 of the exact pass")
     return settings, attachment
 
 
 ALGORITHM: Final = replace(
-    algorithm.ALGORITHM,
+    algorithm_v2.ALGORITHM,
     kind=StudyKind("score", 1),
     settle=_settle,
     discloses=lambda _settings, _rules: _DISCLOSES,
