@@ -2,8 +2,8 @@
 
 Its canonical bytes are CBOR, and give its CID. `features.json` is the same document for people. It
 contains no floats: scales are decimal texts. The names of the classes and fields here are the
-format, and so are the rules of `cells`, `notation` and `inputs`. A change of any of them is a new
-VERSION.
+format, and so are the rules of `cells`, `notation`, `levels` and `inputs`. A change of any of them
+is a new VERSION.
 
 A document has the lowest version that expresses it (`stamp_features`), so that older programs can
 take part in its task. An added field is None by default, and `features.json` then lacks it.
