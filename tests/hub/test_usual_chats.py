@@ -24,21 +24,21 @@ def post(url, path, **body):
 
 
 def test_each_protocol_says_that_a_schema_is_narrowed(url):
-    released, _, _, *answers = ask_all(url, "assistant", ARGUMENTS, "a")
+    native, _, _, mcp, a2a = ask_all(url, "assistant", ARGUMENTS, "a")
     form, named = {"type": "json_schema", "schema": SCHEMA}, {"model": "assistant"}
     message = {"messageId": "1", "role": "ROLE_USER", "parts": [{"data": ARGUMENTS}]}
     only_text = {"message": message, "configuration": {"acceptedOutputModes": ["text/plain"]}}
-    answers += [
+    answers = [
         post(url, "/agents/assistant", arguments=ARGUMENTS),
         post(url, "/v1/chat/completions", **named, messages=chat("a"), response_format=form),
         post(url, "/v1/responses", **named, input="a", text={"format": form}),
         post(url, "/a2a/assistant", jsonrpc="2.0", id=1, method="SendMessage", params=only_text),
     ]
-    for answer in (released, *answers):
+    for answer in (native, mcp, a2a, *answers):
         assert Narrowing.INTEGER in json.dumps(answer)
         assert compare_envelope(receipt := parse_receipt(answer), {})[0] == ()
         # A caller with the headers of 0.13.1 gets a receipt that it can read.
-        assert receipt.claim.rules == (3 if answer is released else 4)
+        assert receipt.claim.rules == (4 if answer in answers else 3)
 
 
 @pytest.mark.parametrize(

@@ -10,7 +10,7 @@ from prometheus_client import CONTENT_TYPE_LATEST, generate_latest
 from starlette.routing import Route
 
 from compute.answers.api import DEPTH_HEADER, has_results, read_depth, tools
-from compute.answers.receipts import ANSWERS_HEADER, ARITHMETIC_HEADER
+from compute.answers.receipts import ARITHMETIC_HEADER
 from compute.answers.skills import Json, ModelSkill, check_names, encode_input, malformed
 from compute.hub.agents import HubAgent
 from compute.hub.hub import Hub
@@ -53,8 +53,6 @@ async def _ask(hub: Hub, call: HubCall) -> Json | None:
     if ARITHMETIC_HEADER not in call.request.headers and not (is_new and skill.skill is Skill.CHAT):
         # The clients of 0.13.0 ask here, and refuse an answer whose receipt they cannot read.
         call.payment.arithmetic = 1
-    if ARITHMETIC_HEADER in call.request.headers and ANSWERS_HEADER not in call.request.headers:
-        call.payment.answers = 3  # So do those of 0.13.1.
 
     async def tell(piece: str) -> None:
         await call.emit({"piece": piece})
