@@ -193,7 +193,7 @@ def narrow_string(schema: Json, version: int) -> Json:
     narrowed, name = narrow_counts(schema, "Length", LENGTH_MAX), schema.get("format")
     is_wide = version >= WIDE_VERSION
     formats = _WIDE_FORMATS if is_wide else _FORMATS
-    if (pattern := schema.get("pattern")) is not None:
+    if isinstance(pattern := schema.get("pattern"), str):
         pattern = (_WIDE_PATTERNS if is_wide else _WITHOUT_LOOKAHEAD).get(pattern, pattern)
         narrowed["pattern"] = translate_pattern(pattern, may_narrow=True)
     # zod has many formats of its own, and spells each out in patterns.
