@@ -126,7 +126,7 @@ def check_score_at_other_sites(folder, farms, base):
     (farms[0] / "blue" / "torn.png").write_bytes(b"")
     order = order_study("score", model=folder)
     sites = [site_rows(farm, order, bases=AllowedBases((str(base),))) for farm in farms]
-    course = begin(score.ALGORITHM, read_settings(score.ScoreSettings, order.settings), 3)
+    course = begin(score.ALGORITHM, read_settings(score.ALGORITHM.settings, order.settings), 3)
     list(course.run_locally([replace(rows, attachment=order.attachment) for rows in sites]))
     metrics = {row[0]: row[1] for row in course.result.tables["metrics"].rows}
     assert metrics["accuracy"] == pytest.approx(hits.mean())
