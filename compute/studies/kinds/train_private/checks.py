@@ -39,6 +39,7 @@ from compute.studies.rows import CellKind, RowChunk, SiteRows
 from compute.studies.rules import DisclosureRules
 from compute.studies.training.doubts import doubt_features
 from compute.studies.training.own_rows import OneChunk
+from compute.studies.training.own_spellings import note_merged_cells
 from compute.studies.training.shortcuts import judge_shortcuts
 from compute.studies.training.summing import answer_all
 from compute.studies.training.table import CodedRows, PooledTable
@@ -59,6 +60,9 @@ def check(study: OwnStudy[PrivateSettings]) -> None:
     reader = PrivateReader(study.settings, features, logs_misfits=False)
     notes = [*_check_declared(features, option, study.tables), *_check_positive(features)]
     notes += doubt_features(features)
+    for file in study.tables:
+        merged = note_merged_cells(features, file.read_written())
+        notes += (f"{file.site}: {note}" for note in merged)
     for note in [*notes, *_compare_files(reader, study.tables)]:
         study.tell(ProgressEvent("note", note))
     if (public := study.options.get("public")) is not None:
