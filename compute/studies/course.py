@@ -143,7 +143,8 @@ def _conduct(
             checks = replace(checks, columns=(*checks.columns, *checked))
         conducting = with_checks(conducting, checks, study, algorithm.vector_bytes_max)
     numbered = find_numbered(cohort.derived, needs)
-    if coded := [name for name in numbered if column_key(name) in study.coded]:
+    plain = {*map(column_key, study.kinds)} - study.coded  # The census skips those of a cohort.
+    if study.version > 2 and (coded := [n for n in numbered if column_key(n) not in plain]):
         result, *_ = yield from together(conducting, *(compare_codebooks(n, study) for n in coded))
     else:
         result = yield from conducting

@@ -162,6 +162,9 @@ def test_sites_with_opposite_codes_are_noticed(surveys):
     assert "different codes" in str(result.warnings)
     fitted = run_on_files(surveys, "regress", formula="y ~ as.numeric(health)")
     assert "label them differently" in str(fitted.warnings)
+    cohort = {"where": "n > 1", "derive": "n = as.numeric(health)"}
+    chosen = run_on_files(surveys, "regress", formula="y ~ 1", **cohort)
+    assert "label them differently" in str(chosen.warnings)
 
 
 def test_the_memory_of_used_rows_knows_a_row_in_every_reading(surveys, tmp_path):

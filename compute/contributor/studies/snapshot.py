@@ -297,7 +297,10 @@ class _RowSelection:
             name: self.cells.kinds.get(own, "absent") for name, own in self._names.items()
         }
         books, numeric = self.cells.codebooks, {*map(column_key, needs.numeric)}
-        self._books = {name: books[own] for name, own in self._names.items() if own in books}
+        read = {
+            own: own for own in self._list_read() if own not in self._names.values()
+        } | self._names
+        self._books = {name: books[own] for name, own in read.items() if own in books}
         self._numeric = [
             n for n in self._books if self._books[n].codes and column_key(n) in numeric
         ]

@@ -39,7 +39,8 @@ def order_by_codes(column: str, levels: Sequence[str], study: StudyFacts) -> Ask
 
 def compare_codebooks(column: str, study: StudyFacts) -> Asking[None]:
     """Warn if the codes of a column, which count as numbers, may mean different things."""
-    if _read_common(*(yield MarkCodebook(column))) is None:
+    sites, *sums = yield MarkCodebook(column)
+    if sites and _read_common(sites, *sums) is None:
         study.warnings.append(
             f"The codes of column {in_quotes(column)} are used as numbers, but the sites label "
             "them differently. Unless each code means the same everywhere, the result is wrong."

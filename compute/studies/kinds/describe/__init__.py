@@ -1,1 +1,4 @@
-"""Descriptive statistics: the cohort table, with `summaries`, `numerals` and a `population`."""
+"""Descriptive statistics: the cohort table.
+
+Read in this order: `algorithm`, `summaries`, `comparisons`, `numerals`, `population`, `report`.
+"""

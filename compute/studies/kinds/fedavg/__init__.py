@@ -1,1 +1,1 @@
-"""A neural network by federated averaging: `settings`, `inputs`, `planned`, `network`."""
+"""A neural network by federated averaging: `settings`, `inputs`, `planned`, `network`, `report`."""
