@@ -120,7 +120,8 @@ def test_the_a2a_sdk_checks_the_card_and_chats(url):
 
 
 def test_the_page_names_the_versions_that_ci_installs():
-    rows = [line.split("|") for line in PAGE.splitlines() if "CI runs the example" in line]
+    with_examples = ("| LangChain", "| LlamaIndex", "| Vercel AI", "| A2A SDK")
+    rows = [line.split("|") for line in PAGE.splitlines() if line.startswith(with_examples)]
     pinned = re.findall(r"(?:==|@)([\d.]+)", (ROOT / ".ci/install").read_text())
     assert len(rows) == 4
     assert {version for row in rows for version in row[2].strip().split(", ")} <= set(pinned)
