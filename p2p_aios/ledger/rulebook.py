@@ -116,7 +116,7 @@ class Rulebook:
             table.prefix: table for chapter in self.chapters for table in chapter.tables
         }
         """Tables by prefix. A prefix has the same record type in all versions."""
-        self._versions: dict[type, dict[tuple[str, int], Rule[Any]]] = {}
+        self._versions: dict[type[Action], dict[tuple[str, int], Rule[Any]]] = {}
         for edition, chapter in self._known.items():
             for rule in chapter.rules:
                 self._versions.setdefault(rule.action, {})[edition] = rule

@@ -10,7 +10,7 @@ node is overloaded. It then refuses ordinary transactions before it checks their
 Transactions from gossip do not count: they are in the backlog of the node that has taken them.
 
 A flood must not lock others out. So an overloaded node still takes what pays more than the flood,
-what is free or prepaid, and results of work that are lost if they are late.
+what is free or prepaid, and what is lost if it is late, such as the results of work.
 """
 
 from collections import deque
@@ -76,15 +76,17 @@ class Backlog:
             "the chain gets more transactions than it can finalize; "
             f"try again later, or offer a fee of {format_amount(least)} AIOS",
             Trait.AGAIN,
-            Trait.FULL,
             least=least,
             retry_ms=self._interval_ms // 2,
         )
 
 
 def is_overload(error: AiosError) -> bool:
-    """Whether this is the refusal of `Backlog.overload`."""
-    return error.traits >= {Trait.AGAIN, Trait.FULL}
+    """Whether this is the refusal of `Backlog.overload`.
+
+    It must not get the trait FULL, to which clients answer with a longer and dearer storage deal.
+    """
+    return error.has(Trait.AGAIN) and "least" in error.details
 
 
 def is_ordinary(raw: bytes, overload: AiosError, urgent_tags: Container[int]) -> bool:

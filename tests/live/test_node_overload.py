@@ -26,7 +26,7 @@ async def test_the_rest_is_refused_and_a_patient_client_loses_nothing(tmp_path, 
             assert [each.code for each in await hasty.submit_all(raws[3:])] == ["overloaded"] * 3
             with pytest.raises(Unavailable, match="try again later") as refusal:
                 await hasty.submit(raws[3])
-            assert refusal.value.has(Trait.AGAIN)
+            assert refusal.value.traits == {Trait.AGAIN}
             gift = Transfer(ALICE.address, 1)
             dear = sign(chain, BOB, gift, fee=refusal.value.details["least"])
             assert await hasty.submit(dear.raw) == dear.id

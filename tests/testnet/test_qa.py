@@ -72,6 +72,7 @@ def test_a_rate_counts_whole_blocks_and_a_stall() -> None:
     blocks = [LoggedBlock(height, "", 50, height / 2, 0) for height in range(20)]
     assert final_per_s(blocks, 1, 4) == final_per_s(blocks, 1.1, 4.4) == 100
     assert final_per_s(blocks[:3], 0, 10) == 15
+    assert final_per_s(blocks[:13], 0, 11) == 60
     assert final_per_s([], 0, 10) == 0
 
 

@@ -42,7 +42,12 @@ AGENT_CHAPTER: Final = Chapter(
             stores=lambda _, __: weights.RECORD,
             weight=weights.always(weights.INDEX),
         ),
-        Rule(agents.RenewAgent, registry.renew_agent, check=on_state(registry.check_renewal)),
+        Rule(
+            agents.RenewAgent,
+            registry.renew_agent,
+            check=on_state(registry.check_renewal),
+            priority=2,
+        ),
         Rule(agents.RetireAgent, registry.retire_agent, check=on_state(registry.check_retirement)),
         Rule(
             agents.WithdrawAgentBond,
@@ -66,6 +71,7 @@ AGENT_CHAPTER: Final = Chapter(
             agents.CollectVoucher,
             deposits.collect_voucher,
             check=on_chain(deposits.check_collection),
+            priority=2,
             weight=weights.always(weights.RECORD),
         ),
         Rule(
@@ -73,6 +79,7 @@ AGENT_CHAPTER: Final = Chapter(
             disputes.dispute_answer,
             check=_price,
             spends=_price,
+            priority=2,
             stores=lambda _, action: DISPUTE_BYTES + len(action.input + action.rest),
             weight=weights.always(weights.INDEX + weights.LARGE_RECORD),
         ),

@@ -261,6 +261,7 @@ COMPUTE_4: Final = replace(
             check=on_state(check_reporter),
             weight=weights.always(2 * weights.INDEX),
             senders=("site",),
+            priority=2,
         ),
         *TRAINING_RULES,
     ),

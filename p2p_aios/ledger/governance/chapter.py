@@ -189,6 +189,7 @@ GOVERNANCE: Final = Chapter(
             check=in_next_block(check_vote),
             stores=lambda _, vote: 128 + len(vote.reason.encode()),
             weight=weights.always(weights.RECORD),
+            priority=2,
         ),
         Rule(
             DelegateVotes,

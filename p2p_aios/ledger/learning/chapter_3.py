@@ -73,6 +73,7 @@ _DECISION: Final = Rule(
     check=on_state(check_decision),
     stores=lambda _, __: DECISION_BYTES,
     weight=weights.always(2 * weights.LARGE_RECORD + 2 * weights.INDEX),
+    priority=2,
 )
 LEARNING_3: Final = replace(
     LEARNING_2,

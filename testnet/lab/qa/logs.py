@@ -16,6 +16,8 @@ _BLOCK: Final = re.compile(
     re.MULTILINE,
 )
 _ECHO: Final = re.compile(r"icmp_seq=(\d+) .*time=([\d.]+) ms")
+EDGES_S_MAX: Final = 1.0
+"""Time before the first block and after the last that a rate leaves out: an interval each."""
 VOTED_TWICE: Final = "voted twice in one view"
 """What a validator logs when it finds evidence, before it submits it."""
 
@@ -84,11 +86,11 @@ def find_lines(logs: Mapping[str, str], words: str) -> list[str]:
 def final_per_s(blocks: Sequence[LoggedBlock], from_s: float, to_s: float) -> float:
     """Transactions per second, between the first and the last block that became final in this time.
 
-    With whole blocks, the rate does not depend on where between two blocks the time ends.
+    With whole blocks, the rate does not depend on where between two blocks the time ends. But a
+    stall at either end counts.
     """
     inside = [block for block in blocks if from_s <= block.final_s <= to_s]
     if len(inside) < 2 or inside[-1].final_s - inside[0].final_s < (to_s - from_s) / 2:
         return sum(block.transactions for block in inside) / (to_s - from_s)
-    return sum(block.transactions for block in inside[1:]) / (
-        inside[-1].final_s - inside[0].final_s
-    )
+    took_s = max(inside[-1].final_s - inside[0].final_s, to_s - from_s - EDGES_S_MAX)
+    return sum(block.transactions for block in inside[1:]) / took_s

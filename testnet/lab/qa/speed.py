@@ -64,14 +64,14 @@ async def measure_throughput(testbed: Testbed) -> None:
         if not is_sustained(steps[-1]):
             break
     sustained = saturation_of(steps)
-    overloads = [factor * (sustained or RATES_PER_S[0]) for factor in OVERLOADS]
-    for rate in overloads:
+    for factor in OVERLOADS:
+        rate = factor * (sustained or RATES_PER_S[0])
         if rate > steps[-1]["offered_per_s"]:
             steps.append(await _step(testbed, load, rate))
     best = max(step["final_per_s"] for step in steps)
     testbed.result.figures |= {"sustained_per_s": sustained, "final_max_per_s": best}
     for step in steps:
-        if step["offered_per_s"] in overloads:
+        if step["offered_per_s"] > (sustained or 0):
             check_overload(testbed.result, step, best)
     await load.conclude()
 
@@ -79,7 +79,7 @@ async def measure_throughput(testbed: Testbed) -> None:
 def check_overload(result: TrialFindings, step: Mapping[str, Any], best_per_s: int) -> None:
     """Record whether the chain has gone on working in a step, and has refused the rest quickly."""
     at, final = f"at {step['offered_per_s']:,}/s", step["final_per_s"]
-    is_kept = final > 0 and final >= KEPT_SHARE * best_per_s
+    is_kept = final > 0 and final >= KEPT_SHARE * min(best_per_s, step["offered_per_s"])
     result.check(
         f"under overload, the chain finalizes {KEPT_SHARE} of its best rate",
         [] if is_kept else [f"{at}, {final:,} of {best_per_s:,}"],
