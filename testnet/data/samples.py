@@ -2,6 +2,7 @@
 
 import io
 import json
+from collections.abc import Callable
 from datetime import date, timedelta
 from itertools import product
 from pathlib import Path
@@ -16,6 +17,8 @@ from p2p_aios.errors import Invalid
 from p2p_aios.system.files import replace_file
 from testnet.data.census import invent_census
 
+NEEDED: Final = ("texts.csv", "site-a.csv", "site-b.csv", "site-c.csv")
+"""The README's next commands send these, and must not get the user's own rows instead."""
 SITE_ROWS: Final = {"a": slice(900), "b": slice(900, 1400), "c": slice(1400, 1700)}
 COLUMNS: Final = ("age", "education", "hours", "sex", "income")
 CLINICS: Final = (("north", 400, -1), ("south", 250, 0), ("west", 150, 0.5))
@@ -30,16 +33,22 @@ REMARKS: Final = (
 )
 
 
-def write_samples(folder: Path) -> dict[Path, int]:
+def write_samples(
+    folder: Path, on_kept: Callable[[Path], None] = lambda _: None
+) -> dict[Path, int]:
     """Write all samples, and return the number of rows in each file.
 
-    Raises Invalid(`file_exists`) before it writes anything, if a file of the user has such a name.
+    A file of the user is never replaced. Its sample is left out, and `on_kept` gets its path.
+    Raises Invalid(`file_exists`) before it writes anything, if that would be one of `NEEDED`.
     """
     tables = {folder / name: table for name, table in _invent().items()}
     contents = {path: _encode(table, path.suffix) for path, table in tables.items()}
-    for path, content in contents.items():
+    for path, content in list(contents.items()):
         if path.exists() and (path.stat().st_size != len(content) or path.read_bytes() != content):
-            raise Invalid("file_exists", f"{path} exists already; use an empty folder")
+            if path.name in NEEDED:
+                raise Invalid("file_exists", f"{path} exists already; use an empty folder")
+            on_kept(path)
+            del tables[path], contents[path]
     for path, content in contents.items():
         replace_file(path, content, 0o644)
     return {path: table.num_rows for path, table in tables.items()}

@@ -88,3 +88,7 @@ def test_samples_replace_no_file_of_the_user(tmp_path: Path) -> None:
     assert [*tmp_path.iterdir()] == [own]
     own.unlink()
     assert write_samples(tmp_path) == write_samples(tmp_path)
+    (own := tmp_path / "test.csv").write_text("mine")
+    kept = []
+    assert own not in write_samples(tmp_path, kept.append)
+    assert (kept, own.read_text()) == ([own], "mine")

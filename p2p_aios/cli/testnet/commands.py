@@ -25,7 +25,7 @@ from p2p_aios.cli.testnet.processes import Folder, kill, logs
 from p2p_aios.cli.testnet.qa import qa
 from p2p_aios.cli.testnet.train import train
 from p2p_aios.params import PRESETS
-from p2p_aios.system.terminal import escape, say
+from p2p_aios.system.terminal import escape, say, warn
 from testnet.folder.layout import DEFAULT_ROOT, Layout, invite, layout_at, read_plan, variables
 
 PIPE_COLUMNS: Final = 160
@@ -104,6 +104,7 @@ def up(
     aios testnet up --bitcoin ~/.bitcoin/regtest
     aios testnet up --allow-module nets.small:Net
     """
+    from compute.cluster.ports import describe_exposure
     from testnet.starting import check_start, prepare_start
 
     layout = layout_at(root)
@@ -126,6 +127,8 @@ def up(
     )
     if opened:
         guests.warn_of_opening(opened.url, opened.certificate)
+    elif read_plan(layout).ray is not None:
+        warn(describe_exposure())
     _start(layout, is_detached=detach)
 
 
@@ -248,7 +251,8 @@ def samples(_json: JsonOption = False) -> None:
     """
     from testnet.data.samples import write_samples
 
-    rows = {str(path): count for path, count in write_samples(Path()).items()}
+    written = write_samples(Path(), lambda path: warn(f"{path} is your own file, and no sample"))
+    rows = {str(path): count for path, count in written.items()}
     emit_either({"rows": rows}, *(f"{name}: {count} invented rows" for name, count in rows.items()))
 
 
