@@ -51,6 +51,7 @@ from p2p_aios.ledger.learning.queries import RoundView, TaskView
 from p2p_aios.ledger.learning.records import LearningTask, TaskStatus
 from p2p_aios.sdk import Client, Trusted
 from p2p_aios.types.learning import TaskId
+from p2p_aios.types.model import is_exact
 from p2p_aios.types.model_records import StatedResults
 from p2p_aios.types.request import BLOB_BYTES_MAX
 from p2p_aios.types.studies import SITES_MAX, StudyId, StudySite
@@ -287,6 +288,8 @@ def _repeat(
     rounds, differences = _finish(repeat_rounds(source, source.view, on_progress))
     with findings.checking("the results of the settled rounds, against their inputs"):
         findings.differences.extend(differences)
+    if not is_exact(task.spec.model):
+        findings.unchecked.append("the scores and the values of updates: they are not replayable")
     shard = counted_shard(task.spec)
     counts = count_rows(best, task.spec, _finish(source.get_blob(shard))) if shard else None
     # An export goes without the start's score if the node no longer has these weights.
