@@ -12,6 +12,7 @@ from compute.answers.engine import (
     skills_of,
 )
 from compute.answers.json_schemas import read_schema
+from compute.answers.narrowings import Narrowing, describe_narrowings
 from compute.answers.openai_chat import (
     CHAT_PARAMETERS,
     SAMPLING,

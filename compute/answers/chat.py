@@ -7,7 +7,7 @@ from typing import Any, Final
 from compute.answers import tools
 from compute.answers.grammar import TokenGrammar, check_grammar, json_rule, list_narrowings
 from compute.answers.json_schemas import read_schema
-from compute.answers.narrowings import describe_narrowings
+from compute.answers.narrowings import Narrowing
 from compute.answers.skills import (
     COUNT,
     NUMBER_MAX,
@@ -181,12 +181,11 @@ class ChatSkill(WritingSkill):
             answer.grammar = TokenGrammar(coder, vocabulary, f"start: {rule}")
         return answer
 
-    def describe_narrowings(self, version: int, *chats: Json) -> str:
-        """The remark `schema_narrowed` on what `read` has given. It is as slow as that."""
+    def list_narrowings(self, version: int, *chats: Json) -> frozenset[Narrowing]:
+        """Those of the grammars for what `read` has given. It is as slow as that."""
         texts = [tool["parameters"] for read in chats for tool in tools.callable_tools(read)]
         texts += [read["schema"] for read in chats if "schema" in read]
-        found = {own for text in texts for own in list_narrowings(text, version)}
-        return describe_narrowings(found)
+        return frozenset(own for text in texts for own in list_narrowings(text, version))
 
     def _read_message(self, message: Any) -> Json:
         if "tools" in self.input_schema["properties"] and tools.is_about_tools(message):

@@ -340,12 +340,13 @@ class _SchemaNarrowing:
         elif is_alone and not unlisted and not schema.keys() & _OPENING:
             # A small model would go on to invent properties.
             further = not schema.keys() & {"properties", "patternProperties"}
-            if not further:
+            if not (further or named or patterns or self._depth == 1):
                 self.found.add(Narrowing.UNLISTED)
         if set(required) != set(schema.get("required", ())):
             self.found.add(Narrowing.TAG)
         listed, is_open = len(named) + len(unlisted), bool(patterns) or further is not False
-        if self._version < WIDE_VERSION and listed + is_open > 1:
+        has_optional = is_open or listed > len(set(required))
+        if self._version < WIDE_VERSION and has_optional and listed + is_open > 1:
             self.found.add(Narrowing.PROPERTY_ORDER)
         narrowed = self._narrow_counts(schema, "Properties")
         if narrowed.get("minProperties", 0) > len(set(required)) + 1:

@@ -1,11 +1,15 @@
 """What a grammar leaves out of its schema, for the remark `schema_narrowed`.
 
+What loses nothing that the schema asks for gets no remark: the order of required properties, and
+the lack of invented ones beside those that are listed.
+
 The outputs of batches hold these words, and are verified by writing them again.
 """
 
 import re
 from collections.abc import Collection, Iterator
 from enum import StrEnum
+from typing import Final
 
 from compute.answers.schema_values import (
     LENGTH_MAX,
@@ -26,7 +30,7 @@ class Narrowing(StrEnum):
     FORMAT = "a `format` or `pattern` allows only its most usual forms"
     DECIMALS = "a number near a bound, or with `multipleOf`, may need further decimals"
     ESCAPES = "texts have no `\\u` escapes"
-    UNLISTED = "an object without `additionalProperties` has only its listed properties"
+    UNLISTED = "an object with empty `properties` stays empty without `additionalProperties`"
     TAG = "the property that tells the options of `oneOf` apart is always written"
     SIZE = "`maxItems` and `maxProperties` count as at most 512, and `maxLength` as 65,536"
     INTEGER = "integers stay between -2^53 and 2^53"
@@ -35,18 +39,24 @@ class Narrowing(StrEnum):
     CLASSES = "in a `pattern`, letters and digits beyond ASCII fit neither a class nor its opposite"
 
 
-def describe_narrowings(narrowings: Collection[Narrowing]) -> str:
-    """One sentence, or an empty text."""
-    listed = "; ".join(narrowing for narrowing in Narrowing if narrowing in narrowings)
+_TRACES: Final = {Narrowing.INTEGER: r"(?<![\d.])\d{15}", Narrowing.ESCAPES: r"\\"}
+"""Nearly every schema has these, but they stop a model only after it has written such a text."""
+
+
+def describe_narrowings(narrowings: Collection[Narrowing], *outputs: Json) -> str:
+    """One sentence on those that may have changed these outputs of a chat, or an empty text."""
+    calls = [call["arguments"] for output in outputs for call in output.get("tool_calls", ())]
+    written = " ".join([*(output["text"] for output in outputs), *calls])
+    listed = "; ".join(
+        own for own in Narrowing if own in narrowings and re.search(_TRACES.get(own, ""), written)
+    )
     return listed and f"The model cannot write all that the schema allows: {listed}."
 
 
 def find_narrowings(schema: Json, version: int) -> Iterator[Narrowing]:
     """Those of the numbers, texts and constants of one subschema."""
     types, is_early = types_of(schema), version < WIDE_VERSION
-    if (constants := constants_of(schema)) is not None:
-        if is_early and _has_order(constants):
-            yield Narrowing.PROPERTY_ORDER
+    if constants_of(schema) is not None:
         return
     bounds = [
         schema.get(name, schema.get(f"exclusive{name.title()}")) for name in ("minimum", "maximum")
@@ -78,9 +88,3 @@ def _find_in_text(schema: Json, is_early: bool) -> Iterator[Narrowing]:
 
 def _has_class(pattern: str) -> bool:
     return re.search(r"\\[wWD]|\[\^[^]]*\\d", pattern) is not None
-
-
-def _has_order(value: object) -> bool:
-    if isinstance(value, dict):
-        return len(value) > 1 or _has_order(list(value.values()))
-    return isinstance(value, list) and any(map(_has_order, value))

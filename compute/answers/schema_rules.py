@@ -1,8 +1,9 @@
-"""Writes a narrowed schema as rules in Lark, with properties and a set's items in any order.
+"""Writes a narrowed schema as rules in Lark, with optional members in any order.
 
 llguidance's own compiler keeps the schema's order, so a model that begins with a later property
 loses the earlier ones. Here it gets only the texts and numbers. The rule of an object or a set has
-a parameter, with one bit for each member that has been written.
+a parameter, with one bit for each member that has been written. Required properties cannot get
+lost, so they keep the schema's order, as OpenAI promises.
 
 https://github.com/guidance-ai/llguidance/blob/main/docs/parametric.md
 """
@@ -154,7 +155,8 @@ class _RuleWriter:
 
     def _object(self, parts: list[Json]) -> str | None:
         required = dict.fromkeys(name for part in parts for name in part["required"])
-        names = list(required | {name: None for part in parts for name in part["properties"]})
+        listed = {name: None for part in parts for name in part["properties"]} | required
+        names = sorted(listed, key=lambda name: name not in required)
         further = self._further(parts, names)
         members = []
         for name in names:
@@ -192,7 +194,7 @@ class _RuleWriter:
         least: int,
         most: int | None,
     ) -> str | None:
-        """Each listed member comes at most once. least, most: of all members together."""
+        """Each listed member comes at most once, the needed ones in order. least, most: of all."""
         opening, closing = map(json.dumps, brackets)
         first, count = len(needed), len(needed) + len(optional)
         is_counted = bool(further) and (least > first or most is not None)
@@ -217,7 +219,8 @@ class _RuleWriter:
         has_room, has_needed = has_fewer(most), f"is_ones([0:{first}])" if first else "true"
         rules = []
         for bit, rule in enumerate([*needed, *optional]):
-            may_come = f"and(bit_clear({bit}), {'true' if bit < first else has_room})"
+            is_next = f"bit_set({bit - 1})" if bit else "true"
+            may_come = f"and(bit_clear({bit}), {is_next if bit < first else has_room})"
             rules.append(f"{self._add(f'{rule} space')} {after}::set_bit({bit}) %if {may_come}")
         if further:
             step = f"incr({counter})" if is_counted else "_"

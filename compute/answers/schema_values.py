@@ -10,7 +10,7 @@ from p2p_aios.errors import Invalid
 from p2p_aios.tables.names import quoted
 
 WIDE_VERSION: Final = 4
-"""From this version of answers on, formats are whole, and members come in any order."""
+"""From this version of answers on, formats are whole, and optional members have no order."""
 PATTERN_CHARS_MAX: Final = 1024
 LENGTH_MAX: Final = 1 << 16
 """Of a text with `minLength` or `maxLength`."""
@@ -163,7 +163,8 @@ def allow_short_numbers(narrowed: Json, version: int) -> Json:
 def list_steps(step: float) -> list[Json]:
     """Options for `multipleOf`. With 0.25, llguidance allows 1.50 but not 1.5, so 0.5 is added."""
     exact = Fraction(str(step))
-    steps = {(exact * 10**decimals).numerator / 10**decimals for decimals in range(1, 7)}
+    units: list[int] = [10**decimals for decimals in range(1, 7)]
+    steps = {(exact * unit).numerator / unit for unit in units}
     return [
         {"multipleOf": step},
         *({"type": "number", "multipleOf": own} for own in sorted(steps - {step})),

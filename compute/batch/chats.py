@@ -9,6 +9,7 @@ from pathlib import Path
 from typing import Final, TypeVar, cast
 
 from compute.answers.api import (
+    Narrowing,
     chat_arguments,
     chat_completion,
     skills_of,
@@ -48,8 +49,8 @@ class ChatRow:
     """What a worker gets."""
     tools_unused: str
     """A sentence, if the request offers tools that the model does not get."""
-    schema_narrowed: str
-    """A sentence, if the model cannot write all that a schema allows."""
+    narrowings: frozenset[Narrowing]
+    """What its schemas allow, but the model cannot write."""
 
 
 class ChatReader:
@@ -90,7 +91,7 @@ class ChatReader:
         remark = tools_remark(body, takes_functions="tools" in read).get("tools_unused", "")
         if remark and version == FIRST_ANSWERS:
             remark = _NO_TOOLS_YET
-        return ChatRow(question, remark, skill.describe_narrowings(version, read))
+        return ChatRow(question, remark, skill.list_narrowings(version, read))
 
 
 def needs_second_reader(path: Path, options: TableOptions) -> bool:

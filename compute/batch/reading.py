@@ -15,6 +15,7 @@ from typing import Any, Final, cast
 import numpy as np
 import pyarrow as pa
 
+from compute.answers.api import describe_narrowings
 from compute.answers.skills import PIXELS
 from compute.batch.cells import SentColumn, find_inputs
 from compute.batch.chats import NEEDS_UPGRADE, ChatReader, read_requests
@@ -150,11 +151,11 @@ def _read_chats(
     remarks, narrowed = Counter[str](), Counter[str]()
     for chat, name in read_requests(path, ChatReader(chosen).read, options.table, notes):
         if isinstance(chat, Invalid):
-            yield RowError(chat.code, chat.message), (name, "", "")
+            yield RowError(chat.code, chat.message), (name, "", ())
         else:
             remarks[chat.tools_unused] += 1
-            narrowed[chat.schema_narrowed] += 1
-            yield chat.question, (name, chat.tools_unused, chat.schema_narrowed)
+            narrowed[describe_narrowings(chat.narrowings)] += 1
+            yield chat.question, (name, chat.tools_unused, chat.narrowings)
     notes += [f"rows with unused tools: {rows:,}. {why}" for why, rows in remarks.items() if why]
     del narrowed[""]
     if narrowed:

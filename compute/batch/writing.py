@@ -13,6 +13,7 @@ import numpy as np
 import pyarrow as pa
 import pyarrow.parquet as pq
 
+from compute.answers.api import describe_narrowings
 from compute.batch.chats import write_response
 from compute.batch.columns import columns_of
 from compute.batch.models import ChosenModel
@@ -111,10 +112,11 @@ def _chat_lines(
         id = sha256(b"%d %s" % (row.number, row.question or b"")).hexdigest()[:32]
         response = None if result.error else write_response(result.value, id, title)
         error = written.count(row, result, response is not None)
-        custom_id, tools_unused, narrowed = row.kept
+        custom_id, tools_unused, narrowings = row.kept
         # An output of release 0.13.0 has no remark, and must still be verified.
         if response and tools_unused and chosen.model.answers > FIRST_ANSWERS:
             response["body"]["tools_unused"] = tools_unused
+        narrowed = response and describe_narrowings(narrowings, json.loads(result.value))
         if response and narrowed and chosen.request_reader > RequestReader.FIRST:
             response["body"]["schema_narrowed"] = narrowed
         line = {"id": f"batch_req_{id}", "custom_id": custom_id, "response": response}

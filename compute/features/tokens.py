@@ -56,7 +56,7 @@ class TextInputs(ColumnInputs):
             distinct = read_texts(column)
         coded, most = np.zeros((len(distinct.texts), length), np.float32), TOKEN_CHARS_MAX * length
         for row, text in zip(coded, distinct.texts, strict=True):
-            (tokens,), cut = coder.encode_texts([text.strip()[:most]], length)
+            (tokens,), cut = coder.encode_texts([text.strip()[:most]], length, side="right")
             write_token_row(row, tokens[:length], (), bool(cut) or len(text) > most)
         x[:] = coded[distinct.indices]
 

@@ -13,6 +13,7 @@ from compute.answers.api import (
     WRITING,
     EngineStep,
     PictureSkill,
+    describe_narrowings,
     kind_of,
     limit_question,
     oldest_question,
@@ -393,8 +394,9 @@ class HubAgent:
         chats = [own.input for own in receipts if own.input.keys() & {"schema", "tools"}]
         if skill.skill is not Skill.CHAT or not chats:
             return ""
-        describe, version = cast("ChatSkill", skill).describe_narrowings, receipts[0].claim.rules
-        return await trio.to_thread.run_sync(describe, version, *chats, limiter=self._readers)
+        find, version = cast("ChatSkill", skill).list_narrowings, receipts[0].claim.rules
+        narrowings = await trio.to_thread.run_sync(find, version, *chats, limiter=self._readers)
+        return describe_narrowings(narrowings, *(own.output for own in receipts))
 
     async def _read_chat(self, skill: ModelSkill, given: Json, payment: CallPayment) -> Json:
         """Where version 3 cannot be used, tools that the model need not call are left out."""

@@ -35,7 +35,7 @@ from compute.pretrained.heads import (
     has_one_output,
     read_head,
 )
-from compute.pretrained.text import TEMPLATE, TOKENIZER, TOOL_TEMPLATE, TextCoder
+from compute.pretrained.text import ADDED_TOKENS, TEMPLATE, TOKENIZER, TOOL_TEMPLATE, TextCoder
 from compute.pretrained.weights import head_among, open_tensors, tensor_names
 from compute.pretrained.wordpiece import VOCABULARY, is_wordpiece
 from p2p_aios.documents import FileMalformed, parse_json
@@ -92,7 +92,7 @@ class Pretrained:
         """The model as AIOS 0.13 reads it. If that ignores a setting, it has another id."""
         if self.first_coder is None:
             return self
-        added = (TOOL_TEMPLATE, CROSS_ENCODER)
+        added = (TOOL_TEMPLATE, CROSS_ENCODER, ADDED_TOKENS)
         hashes = {name: digest for name, digest in self.hashes.items() if name not in added}
         return replace(self, hashes=hashes, coder=self.first_coder, first_coder=None)
 
@@ -300,6 +300,11 @@ def _read(folder: Path, fetch: FindFile, parameters_max: int | None) -> Pretrain
         files |= _fetch_tokenizer(fetch, settings)
         added = _fetch_added(fetch, files, settings)
         coder = TextCoder(files | added, architecture.vocabulary)
+        with suppress(Unavailable, Invalid):  # as in `_fetch_added`
+            if coder.may_lack_tokens and (path := fetch(ADDED_TOKENS)):
+                fuller = TextCoder(files | added | {ADDED_TOKENS: path}, architecture.vocabulary)
+                if fuller.added_tokens != coder.added_tokens:
+                    coder, added[ADDED_TOKENS] = fuller, path
         is_same = coder.is_as_first and not added
         first = None if is_same else TextCoder(files, architecture.vocabulary, version=1)
     return Pretrained(
@@ -368,7 +373,7 @@ def _fetch_tokenizer(fetch: FindFile, config: Mapping[str, Any]) -> dict[str, Pa
     if TOKENIZER in files:
         return files
     is_plain = is_wordpiece(config, read_settings(files.get("tokenizer_config.json")))
-    if is_plain and not read_settings(fetch("added_tokens.json")) and (path := fetch(VOCABULARY)):
+    if is_plain and not read_settings(fetch(ADDED_TOKENS)) and (path := fetch(VOCABULARY)):
         return files | {VOCABULARY: path}
     raise _lacking(TOKENIZER, "AutoTokenizer")
 

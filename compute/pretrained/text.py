@@ -29,12 +29,13 @@ from compute.pretrained.template import (
     read_template,
 )
 from compute.pretrained.thoughts import THOUGHT, THOUGHT_TAG, describe_dropped, has_thought
-from compute.pretrained.tokenizer_settings import apply_settings
+from compute.pretrained.tokenizer_settings import apply_settings, read_cut_side, with_added_tokens
 from compute.pretrained.wordpiece import VOCABULARY, read_wordpiece
 from p2p_aios.errors import Invalid
 
 ROLES: Final = ("system", "user", "assistant")
 TOKENIZER: Final = "tokenizer.json"
+ADDED_TOKENS: Final = "added_tokens.json"
 TEMPLATE: Final = "chat_template.jinja"
 TOOL_TEMPLATE: Final = "additional_chat_templates/tool_use.jinja"
 TOKENIZER_BYTES_MAX: Final = 64 << 20
@@ -80,7 +81,15 @@ class TextCoder:
             self._splits_prompts = self._splits_names and model_type in DECODER_FAMILIES
         with _tokenizing():
             self._tokenizer = Tokenizer.from_str(definition)
+            has_room = self._tokenizer.get_vocab_size() < vocabulary
+            self.may_lack_tokens = has_room and "added_tokens_decoder" not in settings
+            """Whether `ADDED_TOKENS` could have an effect."""
+            can_cut = version > 1 and model_type not in DECODER_FAMILIES
+            self._cut_side = read_cut_side(self._tokenizer, settings) if can_cut else "right"
+            if added := read_settings(files.get(ADDED_TOKENS)):
+                settings = with_added_tokens(self._tokenizer, settings, added)
             is_new = apply_settings(self._tokenizer, settings, config, vocabulary, version)
+            is_new |= self._cut_side != "right"
             if model_type in ENCODER_VARIANTS:  # Others keep the tokens that AIOS 0.13 gave them.
                 _split_special_names(self._tokenizer)
         if max(self._tokenizer.get_vocab().values(), default=vocabulary) >= vocabulary:
@@ -100,12 +109,17 @@ class TextCoder:
         self.stops = self._stops(files)
         """The tokens that end an answer."""
 
+    @property
+    def added_tokens(self) -> dict[int, str]:
+        added = self._tokenizer.get_added_tokens_decoder()
+        return {number: token.content for number, token in added.items()}
+
     def encode_texts(
-        self, texts: Iterable[str], context: int, reads_names: bool = False
+        self, texts: Iterable[str], context: int, reads_names: bool = False, side: str = ""
     ) -> tuple[list[list[int]], int]:
         """The tokens of each text, and how many texts were cut to fit the context.
 
-        Raises Invalid(`text_malformed`).
+        side: where to cut, if not where the model does. Raises Invalid(`text_malformed`).
         """
         tokenizer = self._tokenizer
         sequences, cut = [], 0
@@ -116,7 +130,7 @@ class TextCoder:
                 room = max(0, context - tokenizer.num_special_tokens_to_add(False))
                 encoding = tokenizer.encode(text, add_special_tokens=False)
                 cut += len(encoding) > room
-                encoding.truncate(room)
+                encoding.truncate(room, direction=side or self._cut_side)
                 sequences.append(tokenizer.post_process(encoding).ids)
         return sequences, cut
 
@@ -133,7 +147,7 @@ class TextCoder:
         _check_text(second)
         with self._turn, _tokenizing():
             self._tokenizer.encode_special_tokens = self._splits_names or not reads_names
-            return join_pair(self._tokenizer, first, second, context, second_max)
+            return join_pair(self._tokenizer, first, second, context, second_max, self._cut_side)
 
     def has_names(self, text: str) -> bool:
         """Whether `reads_names` can change the tokens of this text."""

@@ -62,6 +62,25 @@ def apply_settings(
     return _describe(tokenizer) != first
 
 
+def read_cut_side(tokenizer: Tokenizer, settings: Mapping[str, Any]) -> str:
+    """Where tokenizer.json cuts a long text, unless the settings overrule it (`read_length`)."""
+    own = None if "truncation_side" in settings else tokenizer.truncation
+    return str(own["direction"]) if own else "right"
+
+
+def with_added_tokens(
+    tokenizer: Tokenizer, settings: Mapping[str, Any], numbers: Mapping[str, Any]
+) -> dict[str, Any]:
+    """The settings, with the new tokens of an older model's added_tokens.json."""
+    special = [*read_token_names(settings).values(), *_extra_names(settings)]
+    described = {
+        str(number): {"content": name, "special": name in special}
+        for name, number in numbers.items()
+        if is_text(name) and tokenizer.token_to_id(name) is None
+    }
+    return {"added_tokens_decoder": described, **settings}
+
+
 def _apply_first(tokenizer: Tokenizer, settings: Mapping[str, Any]) -> None:
     """Take away chance, and apply the settings of version 1."""
     tokenizer.no_padding()
@@ -120,9 +139,7 @@ def _add_tokens(tokenizer: Tokenizer, settings: Mapping[str, Any], vocabulary: i
     for name in tokens.keys() & named:
         tokens[name].special = True
     known = {token.content for token in tokenizer.get_added_tokens_decoder().values()}
-    extra = settings.get("extra_special_tokens") or settings.get("additional_special_tokens")
-    for given in (*named, *(extra if isinstance(extra, list) else ())):
-        text: Any = given.get("content") if isinstance(given, dict) else given
+    for text in (*named, *_extra_names(settings)):
         if is_text(text) and text not in known:
             tokens.setdefault(text, AddedToken(text, special=True, normalized=False))
     new = [name for name in tokens if tokenizer.token_to_id(name) is None]
@@ -130,6 +147,12 @@ def _add_tokens(tokenizer: Tokenizer, settings: Mapping[str, Any], vocabulary: i
         for name in new[vocabulary - 1 - max(tokenizer.get_vocab().values(), default=0) :]:
             del tokens[name]
     tokenizer.add_tokens(list(tokens.values()))
+
+
+def _extra_names(settings: Mapping[str, Any]) -> Iterator[Any]:
+    extra = settings.get("extra_special_tokens") or settings.get("additional_special_tokens")
+    for given in extra if isinstance(extra, list) else ():
+        yield given.get("content") if isinstance(given, dict) else given
 
 
 def _described_tokens(settings: Mapping[str, Any]) -> Iterator[AddedToken]:

@@ -20,7 +20,7 @@ from tests.hub.test_written_answers import run, spelled
 
 ANSWERS_HASH = "c64d02817813e2683c2ff402cdf7493a4f88940ebf8678c754549ad83d517e8a"
 """Version 3 of answers binds it. If a new llguidance changes it, old receipts would be refuted."""
-WIDE_HASH = "715671f27c4f53faab3d873c1f71d8a883589bb2747b221d16f712b55e80e13b"
+WIDE_HASH = "cacc71da6ef006f1bc930e42124e8b9b3efbbb572569275d3de5660d08058e97"
 """The same for version 4."""
 CONFIG = LLAMA | {"max_position_embeddings": 1024}
 

@@ -121,6 +121,8 @@ def test_a_schema_is_refused_before_the_first_token(model, schema, why):
         (array(FLAG), "[\n  true, false\n]", "[\n\n]"),
         (array(FLAG) | {"maxItems": 10**9}, "[true]", json.dumps(513 * [True])),
         (record({"z": DIGIT, "a": DIGIT}), '{"z":1,"a":1}', '{"z":1,"z":1}'),
+        (record({"z": DIGIT, "a": DIGIT}, ["a", "z"]), '{"z":1,"a":1}', '{"a":1,"z":1}'),
+        (record(dict.fromkeys("zoa", DIGIT), ["a", "z"]), '{"z":1,"a":1}', '{"a":1,"z":1}'),
         (record({"a": DIGIT}), '{"a":1}', '{"a":1,"b":2}'),
         (
             record({"a": DIGIT}) | {"additionalProperties": True},

@@ -56,7 +56,7 @@ def test_answers_are_parsed_to_a_schema(client):
     whole = client.chat.completions.parse(**CHAT, response_format=Trip)
     response = client.responses.parse(**RESPONSE, text_format=Trip)
     assert whole.choices[0].message.parsed == response.output_parsed == TRIP
-    assert json.loads(response.output_text).keys() == {"to", "by"}
+    assert list(json.loads(response.output_text)) == ["to", "by"]
     check_saved(whole)
     check_saved(response)
     with client.responses.stream(**RESPONSE, text_format=Trip) as stream:

@@ -12,8 +12,8 @@ from compute.answers.receipts import parse_receipt
 from tests.compute.pretrained.tuning import chat
 from tests.hub.test_envelopes import ask_all
 
-SCHEMA = {"type": "integer"}
-ARGUMENTS = {"messages": chat("a"), "schema": SCHEMA, "max_tokens": 2}
+SCHEMA = {"type": "integer", "minimum": 10**15}
+ARGUMENTS = {"messages": chat("a"), "schema": SCHEMA, "max_tokens": 20}
 CALL = {"name": "f", "arguments": "{}"}
 
 

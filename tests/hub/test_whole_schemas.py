@@ -2,13 +2,15 @@
 
 import json
 import re
+from itertools import permutations, product
 from random import Random
 
 import jsonschema
 import pytest
+from pydantic import BaseModel
 
 from compute.answers.grammar import list_narrowings
-from compute.answers.narrowings import Narrowing
+from compute.answers.narrowings import Narrowing, describe_narrowings
 from compute.answers.schema_values import _WITHOUT_LOOKAHEAD
 from compute.answers.skills import TEXT, array, record
 from compute.pretrained.bases import open_base
@@ -56,6 +58,32 @@ def checker(model, schema, version=4):
     return allows
 
 
+def spell(value):
+    return json.dumps(value, ensure_ascii=False).replace("\x7f", r"\u007f")
+
+
+def reorder(value):
+    """The same value, with its properties in each order."""
+    if isinstance(value, list):
+        yield from map(list, product(*map(reorder, value)))
+    elif isinstance(value, dict):
+        for names in permutations(value):
+            for values in reorder([value[name] for name in names]):
+                yield dict(zip(names, values, strict=True))
+    else:
+        yield value
+
+
+def closed(schema):
+    """Without properties beside the listed ones, unless it says what those are."""
+    if isinstance(schema, list):
+        return list(map(closed, schema))
+    if not isinstance(schema, dict):
+        return schema
+    inner = {name: closed(own) for name, own in schema.items()}
+    return CLOSED | inner if schema.keys() >= {"type", "properties"} else inner
+
+
 def find_silent_differences(model, seed, version):
     chance = Random(seed)
     schema = draw_schema(chance, seed % 3)
@@ -68,10 +96,15 @@ def find_silent_differences(model, seed, version):
     validator, told = jsonschema.Draft202012Validator(schema), narrowings(schema, version)
     for _ in range(30):
         value = draw_value(chance, schema)
-        text = json.dumps(value, ensure_ascii=False).replace("\x7f", r"\u007f")
-        is_valid = validator.is_valid(value)
-        is_excused = is_valid and any(re.search(SIGNS[own], text) for own in told)
-        if allows(text) != is_valid and not is_excused:
+        text, is_valid = spell(value), validator.is_valid(value)
+        if allows(text) == is_valid:
+            continue
+        is_excused = is_valid and (
+            any(re.search(SIGNS[own], text) for own in told)
+            or not jsonschema.Draft202012Validator(closed(schema)).is_valid(value)
+            or any(allows(spell(other)) for other in reorder(value))
+        )
+        if not is_excused:
             yield seed, schema, text, is_valid
 
 
@@ -87,10 +120,9 @@ def test_a_grammar_agrees_with_jsonschema_or_says_why_not(model, version):
         (COLOURS, '["blue", "red"]'),
         (array({"enum": [1, True]}) | {"uniqueItems": True}, "[1, true]"),
         (LINES, '{"start_line": 1, "end_line": 2}'),
-        (LINES | {"required": ["end_line", "start_line"]}, '{"start_line": 1, "end_line": 2}'),
+        (LINES | {"required": ["end_line"]}, '{"start_line": 1, "end_line": 2}'),
         (LINES | {"additionalProperties": True}, '{"file": "a", "end_line": 2}'),
         (record({f"p{n}": FLAG for n in range(63)}, []) | CLOSED, '{"p62": true, "p0": true}'),
-        ({"const": {"a": 1, "b": 2}}, '{"b": 2, "a": 1}'),
         (TEXT, r'"caf\u00e9 \u001b"'),
         (TEXT | {"format": "duration"}, '"P1Y6M"'),
         (TEXT | {"format": "duration"}, '"P1Y2M3DT4H5M6S"'),
@@ -117,7 +149,7 @@ def test_version_4_allows_what_version_3_reports(model, schema, text):
 @pytest.mark.parametrize(
     ("schema", "value", "narrowing"),
     [
-        (record({"a": FLAG}, []), {"b": 1}, Narrowing.UNLISTED),
+        (record({"a": record({})}), {"a": {"b": 1}}, Narrowing.UNLISTED),
         (
             {"oneOf": [record({"k": {"const": n}, n: FLAG}, [n]) | CLOSED for n in "ab"]},
             {"a": True},
@@ -185,6 +217,30 @@ def test_a_number_between_its_bounds_can_be_written(model):
                 text = f"{round(near, digits) + 0:.{digits}f}"
                 text = text.rstrip("0").rstrip(".") if digits else text
                 assert allows(text) == validator.is_valid(json.loads(text)), (schema, text)
+
+
+class Order(BaseModel):
+    reasoning: str
+    count: int
+    price: float
+    is_paid: bool
+    sizes: list[int]
+    note: str | None
+
+
+class LooseOrder(Order):
+    shop: int | None = None
+
+
+@pytest.mark.parametrize(("form", "version"), [(Order, 3), (Order, 4), (LooseOrder, 4)])
+def test_an_ordinary_model_gets_a_remark_only_where_its_answer_meets_a_limit(form, version):
+    found = narrowings(form.model_json_schema(), version)
+    order = form(reasoning="a", count=3, price=1 / 3, is_paid=True, sizes=[10**12], note=None)
+    assert describe_narrowings(found, {"text": order.model_dump_json()}) == ""
+    cut = '{"count": 987654321098765}'
+    for output in ({"text": cut}, {"text": "", "tool_calls": [{"arguments": cut}]}):
+        assert Narrowing.INTEGER in describe_narrowings(found, output)
+    assert bool(describe_narrowings(found, {"text": r'"caf\t"'})) == (version == 3)
 
 
 def test_usual_schemas_get_the_grammar_of_version_4():

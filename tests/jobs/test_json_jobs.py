@@ -15,6 +15,7 @@ from openai.types.chat import ChatCompletion
 from trio_websocket import open_websocket_url
 
 from p2p_aios.codec.cid import cid_of, format_cid
+from p2p_aios.errors import Invalid
 from p2p_aios.types.node_jobs import ENDED
 from p2p_aios.units import AIOS, format_amount
 from testnet.folder.creation import JOBS_LIMIT
@@ -49,6 +50,17 @@ def test_the_node_buys_scores_classes_and_calls(node):
     response = buy("chat", "qwen", json.loads(ACTING["forced"]))["response"]
     (called,) = response["body"]["choices"][0]["message"]["tool_calls"]
     assert [*json.loads(called["function"]["arguments"])] == ["z", "a"]
+
+
+def test_a_part_that_was_paid_without_a_verdict_gets_a_note(node, monkeypatch):
+    async def refuse(*_):
+        raise Invalid("base_not_allowed", "the validator no longer has this model")
+
+    assert "verdict" not in str(node.end(node.start(rows=["audited"]))["notes"])
+    monkeypatch.setattr("p2p_aios.node.work.part_audits._check", refuse)
+    job = node.end(node.start(rows=["not audited"]))
+    assert job["state"] == "done"
+    assert job["notes"][-1].startswith("1 of 1 parts were paid without a verdict")
 
 
 @pytest.mark.usefixtures("table_model")

@@ -65,7 +65,8 @@ def test_workers_answer_as_the_release_does_and_the_output_says_what_that_costs(
     remarks = {name: body.pop("schema_narrowed", "") for name, body in bodies.items()}
     assert bodies.pop("refusal")
     assert bodies == bodies_in(folder / "old.jsonl")
-    assert "in the schema's order" in remarks["forced"]
+    assert any("in the schema's order" in remark for remark in remarks.values())
+    assert remarks["forced"] == ""
     assert "rows with a narrowed schema" in notes[-1]
 
 
@@ -80,6 +81,6 @@ async def test_a_new_output_is_verified_with_its_remarks(folder):
     with open_batch(BatchTask.CHAT, folder / "chats.jsonl", folder / "decoder", out) as batch:
         batch.run_here()
     assert read_record(out).model.answers == 3
-    assert "schema_narrowed" in bodies_in(out)["forced"]
+    assert any("schema_narrowed" in body for body in bodies_in(out).values())
     checked = await verify_job(None, out)
     assert (checked.differences, checked.bad_rows) == ((), 1)

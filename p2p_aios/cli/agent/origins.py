@@ -8,6 +8,7 @@ from typing import Any, Final
 
 from rich.cells import chop_cells
 
+from compute.answers.receipts import ARITHMETIC_RECEIPT
 from compute.answers.skills import Json, parse_object
 from compute.sdk.answer_origins import AnswerOrigin
 from p2p_aios.cli.agent.answers import show_call, show_value
@@ -83,7 +84,9 @@ def _describe_settings(claim: Json) -> str:
         settings.append(f"rule {show_value(rule)}")
     if claim.get("base"):
         settings.append(f"exact pass {claim.get('arithmetic', 1)}")
-    return ", ".join([*settings, f"version {claim['version']}"])
+    version = int(claim["version"])
+    rules = version if version < ARITHMETIC_RECEIPT else version - 1
+    return ", ".join([*settings, f"version {rules} of answers"])
 
 
 def _offer_rows(label: str, offer: Json, before: Json) -> _Rows:

@@ -80,6 +80,36 @@ def test_settings_and_their_defaults_overrule_a_saved_file(tmp_path, load, confi
     check_followed(tmp_path, load)
 
 
+@pytest.mark.parametrize("settings", [{}, {"additional_special_tokens": ["<new>"]}])
+def test_an_older_list_of_added_tokens_counts_if_it_adds_one(tmp_path, load, settings):
+    before = open_pretrained(write(tmp_path, ROOMY, **settings))
+    for idle in ('{"<|end|>": 257}', "["):
+        (tmp_path / "added_tokens.json").write_text(idle)
+        assert open_pretrained(tmp_path).id == before.id
+    (tmp_path / "added_tokens.json").write_text('{"<new>": 259, "Hi": 258}')
+    after = open_pretrained(tmp_path)
+    assert after.coder.encode_prompt(TEXT) == load(tmp_path).encode(TEXT)
+    assert {258, 259} < set(after.coder.encode_prompt(TEXT))
+    assert after.coder.marks.keys() == before.coder.marks.keys()
+    assert "added_tokens.json" in after.hashes
+    assert after.former.id == before.former.id
+
+
+@pytest.mark.parametrize("settings", [{}, {"truncation_side": "right"}])
+def test_a_text_is_cut_at_the_side_that_its_tokenizer_has_saved(tmp_path, load, settings):
+    write(tmp_path, tiny.BERT, tokenizer_class="PreTrainedTokenizerFast", **settings)
+    words, right = ("abcdefghijk", "lmnopqrstuvw"), open_pretrained(tmp_path).coder
+    tokenizer = Tokenizer.from_file(file := str(tmp_path / "tokenizer.json"))
+    tokenizer.enable_truncation(20, direction="left")
+    tokenizer.save(file)
+    pretrained, peer = open_pretrained(tmp_path), load(tmp_path)
+    coder, cut = pretrained.coder, {"truncation": True, "max_length": 8}
+    assert coder.encode_texts(words, 8)[0] == [peer.encode(word, **cut) for word in words]
+    assert coder.encode_pair(*words, 8).tokens == peer.encode(*words, **cut)
+    assert pretrained.former.coder.encode_texts(words, 8) == right.encode_texts(words, 8)
+    assert (pretrained.former is pretrained) == bool(settings)
+
+
 def test_the_plain_class_follows_only_its_file(tmp_path, load):
     write(tmp_path, tiny.BERT, tokenizer_class="PreTrainedTokenizerFast", do_lower_case=True)
     tokenizer = Tokenizer.from_file(file := str(tmp_path / "tokenizer.json"))
