@@ -70,7 +70,7 @@ def open_marked(
             records = open_csv(file, options, notes, keeps_apart=keeps_apart)
             yield table(partial(_mend_csv, records), True, records.form.separator)
         elif form == "jsonl":
-            yield table(partial(_mend_json, open_json(file, options), options, keeps_apart))
+            yield table(partial(_mend_json, open_json(file, options, notes), options, keeps_apart))
         elif form == "parquet":
             yield table(lambda: ((part, []) for part in ParquetParts(file).stream()))
         else:

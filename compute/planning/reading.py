@@ -73,8 +73,8 @@ def read_tables(
         )
     purpose = TablePurpose(texts=frozenset(form.texts if form else ()), label=request.label)
     if earlier is not None:
-        known = inputs_of(earlier).purpose
-        purpose = replace(purpose, codes=known.codes, levels=known.levels)
+        learned = inputs_of(earlier).purpose
+        purpose = replace(purpose, codes=learned.codes, levels=learned.levels)
     if wishes.has_guarantee and not request.is_sample:
         from compute.planning.written import read_strictly
 

@@ -32,6 +32,7 @@ from compute.features.cells import (
 from compute.planning.wishes import wrong_wish
 from p2p_aios.errors import Invalid
 from p2p_aios.tables.habits import find_kept
+from p2p_aios.tables.merging import has_long_digits, has_long_integers
 from p2p_aios.tables.names import column_key
 from p2p_aios.tables.reader import LoadedTable
 
@@ -162,7 +163,12 @@ def find_person(table: pa.Table, used: Collection[str]) -> tuple[str, int] | Non
     for name, cells in zip(table.column_names, table.columns, strict=True):
         is_named = may_number_persons(name)
         # As floats, long numbers can look like a constant.
-        is_meant = is_named and (names_persons(name) or pa.types.is_integer(cells.type))
+        is_meant = is_named and (
+            names_persons(name)
+            or pa.types.is_integer(cells.type)
+            or has_long_integers(cells)
+            or has_long_digits(pa.table({name: cells}))
+        )
         if column_key(name) not in unused or not (name in identifiers or is_meant):
             continue
         with suppress(Invalid, pa.ArrowException):  # Lists and records name nobody.

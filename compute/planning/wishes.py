@@ -137,6 +137,8 @@ class TaskWishes:
     threshold: Annotated[
         float | None, WishFlag("X", "Predict --positive from this probability on.")
     ] = None
+    is_legacy: bool = False
+    """Whether to plan as AIOS 0.13.1 did, in order to repeat one of its training jobs."""
 
     @property
     def stated_protection(self) -> str:
@@ -176,9 +178,6 @@ class TaskWishes:
     @property
     def shares_noise(self) -> bool:
         return self.masked and self.has_guarantee
-
-    is_legacy: bool = False
-    """Whether to plan as AIOS 0.13.1 did, in order to repeat one of its training jobs."""
 
     def __post_init__(self) -> None:
         self._check_values()

@@ -19,6 +19,7 @@ from compute.privacy.accounts import (
     DataNames,
     open_account,
     read_account,
+    sum_accounts,
     take_over,
 )
 from p2p_aios.codec.limits import Size
@@ -149,6 +150,13 @@ class PrivacyBudget:
                     "updates without noise were made from this data, so no budget can hold for it; "
                     "`--epsilon inf` starts without one",
                 )
+        is_dataset = any(name.startswith("cid:") for name in names)
+        if is_dataset and not account.cost and sum_accounts(self._path):
+            log.warning(
+                "this dataset has spent no privacy budget, but other data here has. A dataset is "
+                "recognized only by its path and its chunks, which can change when it is pumped "
+                "again. If it has the rows of earlier data, stop, and offer it under the old path"
+            )
         if limit is not None and not self._is_stated:
             log.warning("the data keeps its budget of ε = %g", limit.epsilon / FIXED_ONE)
         if limit is not None and account.cost:

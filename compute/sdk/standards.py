@@ -15,6 +15,7 @@ from compute.features.api import (
     TableColumns,
     choose_label,
     find_identifiers,
+    find_twins,
     fit_terms,
     number_groups,
     summarize,
@@ -82,6 +83,8 @@ def draft_standard(
     with locating(decisions) as cells:
         summary = summarize(cells, missing=missing)
         target = choose_label(summary, label, LearningGoal(goal) if goal else None)
+    if isinstance(target, ClassLabel) and (twins := find_twins(summary.column(0), target)):
+        on_warning(f"in {quoted(label)}, {twins}; if they differ, give them other names")
     objective = Objective.CLASSIFICATION if isinstance(target, ClassLabel) else Objective.REGRESSION
     _check_limits(limits, objective)
     wanted, is_given = read_ideal(target, decisions, missing, on_warning)

@@ -114,7 +114,10 @@ class StudyFacts:
         if sites := self.sites_with(column, "text", "date"):
             advice = "replace words, dates or value labels by numbers in these tables"
             if column_key(column) in self.coded:
-                advice = "as.numeric() gives the codes of its labels, in a formula or in --derive"
+                advice = (
+                    "as.numeric() gives the codes of its labels, in a formula or in --derive, but "
+                    "only in files of SPSS, Stata and SAS"
+                )
             raise Invalid(
                 "study_column_unfit",
                 f"column {quoted(column)} needs numbers, but has other cells at {listed(sites)}; "

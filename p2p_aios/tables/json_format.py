@@ -7,7 +7,8 @@ import io
 import json
 import math
 import re
-from collections.abc import Callable, Collection, Iterator
+from collections.abc import Callable, Collection, Iterable, Iterator
+from contextlib import suppress
 from dataclasses import dataclass
 from typing import Any, Final
 
@@ -19,7 +20,7 @@ import pyarrow.json
 from p2p_aios.tables.csv_format import Positions
 from p2p_aios.tables.faults import TableFault
 from p2p_aios.tables.json_shape import check_shape
-from p2p_aios.tables.merging import EXACT_MAX
+from p2p_aios.tables.merging import COMPARED_CELLS_MAX, EXACT_MAX
 from p2p_aios.tables.names import quoted
 from p2p_aios.tables.notations import has_lost_digits, loses_digits
 from p2p_aios.tables.texts import NOT_FINITE
@@ -29,6 +30,7 @@ _LONG_FRACTION: Final = re.compile(
 )
 """Has so many digits, or such a power, that a float may not hold it. It may be part of a text."""
 _ANY_LONG: Final = r"[\d.]{16}|\d[eE][-+]?\d{3}"
+_IDLE_DIGITS: Final = r'"\s*:\s*-?(\d+\.\d+0|[0.]*[1-9][\d.]{18,})\s*[,}]'
 _WORDS: Final = frozenset(NOT_FINITE.values())
 _KeyPath = tuple[str, ...]
 _MISFIT: Final = re.compile(r"Column\(/([^)/]+).*\) changed from")
@@ -145,6 +147,27 @@ def find_long_integers(table: pa.Table, data: bytes) -> set[str]:
         for name in large
         if isinstance(value := row.get(name), int) and abs(value) > EXACT_MAX
     }
+
+
+def has_idle_digits(data: bytes) -> bool:
+    """Whether a number may have a last zero, or more digits than programs write for a float."""
+    return bool(pc.match_substring_regex(pa.scalar(data, pa.large_binary()), _IDLE_DIGITS).as_py())
+
+
+def find_twin_fractions(parts: Iterable[bytes]) -> list[str]:
+    """Name the columns in which two fractions, such as 1.1 and 1.10, are the same float."""
+    spellings: dict[tuple[str, float], str] = {}
+    names = set()
+    for line in (line for data in parts for line in data.splitlines()):
+        with suppress(TableFault):  # Reading the rows tells of it.
+            for name, value in next(_rows(line), {}).items():
+                if isinstance(value, _Fraction) and (number := float(value.written)):
+                    first = spellings.setdefault((name, number), value.written)
+                    if first != value.written:
+                        names.add(name)
+        if len(spellings) > COMPARED_CELLS_MAX:
+            break
+    return sorted(names)
 
 
 def _has_long_loss(data: bytes) -> bool:

@@ -5,6 +5,7 @@ import re
 from collections.abc import Iterator
 from contextlib import contextmanager
 from dataclasses import dataclass, replace
+from itertools import starmap
 from typing import Final, Generic, TypeVar
 
 from p2p_aios.tables.csv_format import (
@@ -25,8 +26,9 @@ from p2p_aios.tables.faults import (
     place,
     too_large,
 )
-from p2p_aios.tables.json_format import JsonLines
+from p2p_aios.tables.json_format import JsonLines, find_twin_fractions, has_idle_digits
 from p2p_aios.tables.layout import find_layout
+from p2p_aios.tables.names import listed
 from p2p_aios.tables.options import TableOptions
 from p2p_aios.tables.unpacking import PlainFile, count_lines
 
@@ -113,8 +115,19 @@ class LineFile(Generic[Form]):
         return place(self.file.path, line, column)
 
 
-def open_json(file: PlainFile, options: TableOptions) -> LineFile[JsonLines]:
-    return LineFile(file, JsonLines(), *_bounds(file, options))
+def open_json(
+    file: PlainFile, options: TableOptions, notes: list[str] | None = None
+) -> LineFile[JsonLines]:
+    """Find the records. With `notes`, also tell which of their numbers become one float."""
+    records = LineFile(file, JsonLines(), *_bounds(file, options))
+    if notes is None or not any(map(has_idle_digits, starmap(file.read, records.ranges()))):
+        return records
+    if names := find_twin_fractions(starmap(file.read, records.ranges())):
+        notes.append(
+            f"{file.path}: in {listed(names)}, different numbers are read as one value, as 1.10 "
+            "and 1.1 are; if they are codes, put them in quotes, and name the column with --text"
+        )
+    return records
 
 
 def open_csv(

@@ -91,7 +91,7 @@ def load_cells(
         return TableCells(table, codebooks=codebooks)
     check_loaded(file.path, 0, 0, file.size)
     if form == "jsonl":
-        records = open_json(file, options)
+        records = open_json(file, options, None if is_strict or options.exact else notes)
         if is_strict:
             return _load_json_strictly(records)
         # Digits are lost in a float before its column could become text.

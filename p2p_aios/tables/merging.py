@@ -17,6 +17,8 @@ EXACT_MAX: Final = 2**53
 """A float holds every integer up to this one."""
 IDENTIFIER_MAX: Final = 1e22
 """Larger floats are taken for quantities."""
+COMPARED_CELLS_MAX: Final = 1 << 19
+"""So many different cells of all columns are remembered, to find 1.10 in a later part than 1.1."""
 ROUNDED_NOTE: Final = (
     "these numbers are floats, which hold only 15 digits; if they are identifiers, several may "
     "have become one, so store them as text"

@@ -69,6 +69,8 @@ class OpenedTable:
     """What the reader has assumed, for the user."""
     origins: Mapping[str, str]
     """`FILE_NUMBER` or `NUMBER_TEXT`, for the columns that are such."""
+    has_shared_labels: bool = False
+    """If so, release 0.13.1 has read other cells from this file."""
 
 
 def open_parts(path: Path, options: TableOptions, kinds: ColumnKinds | None = None) -> OpenedTable:
@@ -80,6 +82,7 @@ def open_parts(path: Path, options: TableOptions, kinds: ColumnKinds | None = No
     options = replace(options, exact=True)
     file, form = open_file(path, options, notes, UNPACKED_BYTES_MAX, lines.FIRST_BYTES)
     parts: TableParts
+    has_shared_labels = False
     try:
         if form == "parquet":
             parts = _parquet_parts(file, notes)
@@ -90,6 +93,7 @@ def open_parts(path: Path, options: TableOptions, kinds: ColumnKinds | None = No
         else:
             cells = load_cells(file, form, options, notes)
             parts = MemoryParts(type_cells(path, cells, options, notes).table)
+            has_shared_labels = any(book.shared for book in cells.codebooks.values())
     except BaseException:
         file.close()
         raise
@@ -97,7 +101,7 @@ def open_parts(path: Path, options: TableOptions, kinds: ColumnKinds | None = No
     if form != "parquet":
         decimals = (field.name for field in parts.schema if pa.types.is_decimal(field.type))
         origins |= dict.fromkeys(decimals, FILE_NUMBER)
-    return OpenedTable(parts, file, form, tuple(notes), origins)
+    return OpenedTable(parts, file, form, tuple(notes), origins, has_shared_labels)
 
 
 @dataclass(frozen=True, slots=True)

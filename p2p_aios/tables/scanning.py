@@ -26,6 +26,7 @@ from p2p_aios.tables.layout import name_columns
 from p2p_aios.tables.lines import LineFile, open_csv, open_json
 from p2p_aios.tables.loading import load_cells, parse_json
 from p2p_aios.tables.merging import (
+    COMPARED_CELLS_MAX,
     ROUNDED_NOTE,
     find_merged,
     has_long_integers,
@@ -44,8 +45,6 @@ from p2p_aios.tables.texts import cell_texts
 
 LATER_CELLS: Final = 4
 """Of each later part, so many cells join a column's sample, to settle what was ambiguous."""
-COMPARED_CELLS_MAX: Final = 1 << 19
-"""So many different cells of all columns are remembered, to find 1.10 in a later part than 1.1."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -99,7 +98,7 @@ def open_untyped(
                 read = partial(_csv_parts, records)
                 separator, is_written = records.form.separator, True
             elif form == "jsonl":
-                read = partial(_json_parts, open_json(file, options), options, keeps_apart)
+                read = partial(_json_parts, open_json(file, options, notes), options, keeps_apart)
             elif form == "parquet":
                 read = ParquetParts(file).stream
             else:

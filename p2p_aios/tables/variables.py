@@ -49,7 +49,10 @@ _NO_ANSWER: Final = re.compile(
     r"|not (known|applicable|available|answered|asked|assessed|done|measured|recorded|stated)"
     r"|fehlend|unbekannt|keine angabe|inconnu|manquant|desconocido|onbekend"
 )
-_LABELS: Final = "the value labels are read, so options must name a label and not its code"
+_LABELS: Final = (
+    "the value labels are read, so options must name a label and not its code; for the codes, use "
+    "as.numeric() in a study of this file, or else save the column without labels"
+)
 _STRAYS: Final = "some codes have no label, and are categories of their own"
 _SHARED: Final = "several codes have the same label, so each is read as `label (code)`"
 _MERGED: Final = "several codes have the same label, and are read as one value"

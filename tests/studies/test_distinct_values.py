@@ -167,6 +167,17 @@ def test_sites_with_opposite_codes_are_noticed(surveys):
     assert "label them differently" in str(chosen.warnings)
 
 
+def test_a_site_with_labels_but_no_codes_is_noticed(surveys, tmp_path):
+    _, words = write_sites(tmp_path, ROWS.assign(health=ROWS.health.map(LABELS["health"])))
+    bare, listed = (
+        run_on_files([surveys[0], words], "describe", columns=["n"], derive=f"n = as.numeric({of})")
+        for of in ("health", f"factor(health, levels = c{tuple(HEALTH)})")
+    )
+    assert "only words there" in str(bare.warnings)
+    assert not listed.warnings
+    assert frame_of(listed, "summary")["mean"][0] == pytest.approx(ROWS.health.mean())
+
+
 def test_the_memory_of_used_rows_knows_a_row_in_every_reading(surveys, tmp_path):
     rows = TWO_SPELLINGS.assign(ward=10**17 + ROWS.index, born="1960-01-01 10:00:00.5")
     apart = RowNeeds(None, categories=("section",), numeric=("health",))

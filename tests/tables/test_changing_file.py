@@ -11,9 +11,9 @@ def test_rows_that_arrive_meanwhile_are_noticed(tmp_path, monkeypatch, added):
     path, load_cells = tmp_path / "log.csv", reader.load_cells
     path.write_text("a,b\n1,2\n")
 
-    def change_and_load(*arguments):
+    def change_and_load(*arguments, **named):
         path.write_text(path.read_text() + added)
-        return load_cells(*arguments)
+        return load_cells(*arguments, **named)
 
     monkeypatch.setattr(reader, "load_cells", change_and_load)
     with pytest.raises(Invalid, match="file_changed"):

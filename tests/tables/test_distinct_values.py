@@ -234,6 +234,17 @@ def test_identifiers_that_a_program_has_rounded_get_a_note(tmp_path):
         assert "column 'id': these numbers are floats" in note
 
 
+@pytest.mark.parametrize("twin", ["1.10", "1.1000000000000000001"])
+def test_fractions_of_json_that_are_one_float_get_a_note(tmp_path, monkeypatch, twin):
+    monkeypatch.setattr(lines, "FIRST_BYTES", 256)
+    path, cells = tmp_path / "t.jsonl", ["1.1", *["1.2"] * ROWS, twin]
+    path.write_text("".join(f'{{"price": 2.50, "section": {cell}}}\n' for cell in cells))
+    scan(open_marked(path, DEFAULT_OPTIONS, of_batch := [], ANY_PURPOSE))
+    for (note,) in load_table(path).notes, scan(open_untyped(path, DEFAULT_OPTIONS))[1], of_batch:
+        assert "in 'section', different numbers are read as one value" in note
+    assert not load_strictly(path, TableUse(), DEFAULT_OPTIONS).loaded.notes
+
+
 def test_usual_spellings_of_one_number_get_no_note(tmp_path):
     columns = {"x": ["1", "1.0", " 1", "-0.0", "0", "NA", "?", "2.5"], "y": ["1.50", "1.25"] * 4}
     assert not load_table(write_table(tmp_path / "t.csv", columns)).notes

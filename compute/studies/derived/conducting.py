@@ -27,8 +27,11 @@ def find_checked(derived: Sequence[DerivedColumn], needs: RowNeeds) -> tuple[str
 def find_numbered(derived: Sequence[DerivedColumn], needs: RowNeeds) -> tuple[str, ...]:
     """The table's columns whose codes a study can take for numbers."""
     parts = (part for column in derived for part in column.expression.walk())
-    named = (name for part in parts if part.operator == "as.numeric" for name in part.columns)
-    return find_sources(derived, [*needs.numeric, *named])
+    numbered = (part.operands[0] for part in parts if part.operator == "as.numeric")
+    # Listed levels are numbered by their positions, whatever their codes are.
+    named = [*needs.numeric, *(name for own in numbered if not own.levels for name in own.columns)]
+    listed = {column_key(column.name) for column in derived if column.expression.levels}
+    return find_sources(derived, [name for name in named if column_key(name) not in listed])
 
 
 def narrow_study(

@@ -81,8 +81,8 @@ def word_undefined(counts: Mapping[str, int]) -> list[str]:
     """Tell the owner of a table in how many rows each derived column fails."""
     return [
         f"the derived column {quoted(name)} cannot be calculated in {count:,} of the table's rows, "
-        "and is missing there: look for a division by zero, the logarithm of 0, an overflow, or a "
-        "value outside the bands or levels"
+        "and is missing there: look for a division by zero, the logarithm of 0, an overflow, a "
+        "value outside the bands or levels, or words without codes (list them with factor())"
         for name, count in counts.items()
         if count
     ]

@@ -13,7 +13,7 @@ from compute.studies.algorithm import Asking, StudyFacts
 from compute.studies.derived.codes import codebook_of
 from compute.studies.result import in_quotes
 from compute.studies.ring import SumLayout
-from compute.studies.rows import SiteRows, spell_level
+from compute.studies.rows import SiteRows, match_column, spell_level
 from compute.studies.spelling import level_key
 from p2p_aios.crypto.hashing import sha256
 from p2p_aios.tables.variables import means_missing
@@ -38,12 +38,18 @@ def order_by_codes(column: str, levels: Sequence[str], study: StudyFacts) -> Ask
 
 
 def compare_codebooks(column: str, study: StudyFacts) -> Asking[None]:
-    """Warn if the codes of a column, which count as numbers, may mean different things."""
+    """Warn if the codes of a column, which count as numbers, may differ or be absent at a site."""
     sites, *sums = yield MarkCodebook(column)
     if sites and _read_common(sites, *sums) is None:
         study.warnings.append(
             f"The codes of column {in_quotes(column)} are used as numbers, but the sites label "
             "them differently. Unless each code means the same everywhere, the result is wrong."
+        )
+    if 0 < sites < study.kinds.get(match_column(column, study.kinds), ()).count("text"):
+        study.warnings.append(
+            f"The codes of column {in_quotes(column)} are used as numbers, but some sites have "
+            "only words there, which count as missing. To number the words at all sites, use "
+            "as.numeric(factor(COLUMN, levels = c(…)))."
         )
 
 

@@ -36,11 +36,11 @@ class FileSource:
         self.readers = readers
         # Other processes may have another working folder.
         self._path = path.absolute()
-        self.state = fingerprint(path)
+        self._fingerprint = fingerprint(path)
         earlier = [column for table in known for column in table.columns]
         opened = open_parts(path, options, {column.name: column.kind for column in earlier})
         self._parts, self._file = opened.parts, opened.file
-        self.dialect = opened.form
+        self.dialect, self._has_shared_labels = opened.form, opened.has_shared_labels
         origins = {**opened.origins, **{column.name: column.origin for column in earlier}}
         self.tables = (file_table(unpacked_name(path.name), self._parts.schema, origins),)
         is_typed = self.dialect == "parquet" and options != TableOptions(sheet=options.sheet)
@@ -52,6 +52,11 @@ class FileSource:
             )
         for note in opened.notes:
             log.warning("%s", note)
+        if opened.has_shared_labels:
+            log.warning(
+                "release 0.13.1 made other chunks of codes with the same label; if such a dataset "
+                "has a privacy budget, this one keeps it only under the same path"
+            )
 
     def __getstate__(self) -> object:
         """For other machines. Raises Invalid(`pump_option_unfit`)."""
@@ -64,8 +69,13 @@ class FileSource:
         return self.__dict__
 
     @property
+    def state(self) -> str:
+        """A pump that began with merged labels must read its file again."""
+        return f"{self._fingerprint} with codes" if self._has_shared_labels else self._fingerprint
+
+    @property
     def is_protected(self) -> bool:
-        return fingerprint(self._path) == self.state
+        return fingerprint(self._path) == self._fingerprint
 
     def keeps_keys(self, _number: int) -> bool:
         return False
@@ -103,7 +113,7 @@ class S3Source(FileSource):
             super().__init__(path, options, readers, known)
             stack.callback(super().close)
             with path.open("rb") as file:
-                self.state = hashlib.file_digest(file, "sha256").hexdigest()
+                self._fingerprint = hashlib.file_digest(file, "sha256").hexdigest()
             self._opened = stack.pop_all()
 
     def __getstate__(self) -> object:

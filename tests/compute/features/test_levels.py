@@ -30,6 +30,7 @@ from compute.planning.steps import plan_request
 from compute.planning.wishes import TaskWishes
 from compute.sdk.batches import open_batch
 from compute.sdk.retraining import verify_training
+from compute.sdk.standards import GateLimits, draft_standard
 from compute.sdk.trainings import FitOptions, open_training
 from compute.verify.batch import verify_job
 from p2p_aios.errors import Invalid
@@ -96,6 +97,13 @@ def test_three_sections_through_training_prediction_scoring_and_onnx(tmp_path):
     assert graph.run(None, inputs)[0].tolist() == SECTIONS["section"]
     with pytest.raises(Invalid, match=r"cell_unfit.*stored as text"):
         model.predict(pd.read_csv(new))
+
+
+def test_a_standard_tells_of_classes_that_it_merges_despite_text():
+    rows, told = SECTIONS | {"sex": ["f", "m"] * 90}, []
+    options = {"positive": "1.2", "reading": TableOptions(text=("section",))}
+    draft_standard("s", rows, "section", ["sex"], GateLimits(), on_warning=told.append, **options)
+    assert "'1.1', '1.10' count as one value" in told[0]
 
 
 def test_only_literal_levels_need_version_3(tmp_path):

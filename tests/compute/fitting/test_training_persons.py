@@ -36,6 +36,7 @@ def visits(column="patient_id", name="P-{:04}".format, persons=110):
         (visits(persons=6), {}),
         (visits("patient", lambda n: 9 * 10**17 + n), {}),
         (visits("mrn", lambda n: str(10**24 + n)), {}),
+        (visits("patient", lambda n: str(10**22 + n)), {}),
         (visits("cage", int), {"person": "Cage"}),
     ],
 )

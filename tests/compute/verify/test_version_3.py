@@ -1,5 +1,6 @@
 """What the panel does differently under version 3 of `learning`, and what clients say before it."""
 
+from contextlib import asynccontextmanager
 from dataclasses import replace
 from types import SimpleNamespace
 
@@ -50,6 +51,19 @@ BLOBS = {cid_of(blob): blob for blob in (BASE, *BETTER, *WORSE, ROWS, FEATURES)}
 @pytest.fixture
 def task(make_task):
     return replace(make_task(SPEC, BASE, ROWS), aggregation=DEFAULT_AGGREGATION, test_rows=len(X))
+
+
+@asynccontextmanager
+async def open_learning(version):
+    editions = (
+        replace(e, version=version) if e.chapter == "learning" else e for e in GENESIS.chapters
+    )
+    async with (
+        open_solo(replace(GENESIS, chapters=tuple(editions)), VALIDATOR) as solo,
+        serving(backend=solo) as served,
+        Client(served.url) as client,
+    ):
+        yield client
 
 
 def request(task, updates, version=3, earlier=None):
@@ -105,20 +119,13 @@ def test_audits_and_disputes_refuse_them_too():
 
 @pytest.mark.parametrize("version", [2, 3])
 async def test_a_submitter_is_told_before_it_pays(task, version):
-    editions = (
-        replace(e, version=version) if e.chapter == "learning" else e for e in GENESIS.chapters
-    )
     named = (NamedContributor(ALICE.address, 53), NamedContributor(BOB.address, 47))
     old, new = (
         TaskDraft(replace(task, features=cid_of(blob)), (blob,))
         for blob in (encode_features(PLAIN), FEATURES)
     )
     warnings = []
-    async with (
-        open_solo(replace(GENESIS, chapters=tuple(editions)), VALIDATOR) as solo,
-        serving(backend=solo) as served,
-        Client(served.url) as client,
-    ):
+    async with open_learning(version) as client:
         await check_draft(client, old)
         await warn_of_old_rules(client, task, warnings.append)
         await warn_of_old_rules(client, replace(task, contributors=named), warnings.append)
