@@ -128,6 +128,8 @@ class ScannedTable:
         self._guesses: dict[str, Notation] = {}
         self._spellings: dict[str, pa.ChunkedArray] = {}
         self._long: set[str] = set()
+        self.with_na: set[str] = set()
+        """Columns with a cell `NA`, unless the user has declared that missing."""
         types: dict[str, set[pa.DataType]] = {}
         for part in table.read():
             for name, column in self._columns(part).items():
@@ -211,6 +213,8 @@ class ScannedTable:
     def _sample(self, name: str, column: pa.ChunkedArray, compared_max: int) -> None:
         options = self.source.options
         texts = clean_texts(pa.chunked_array([pc.unique(column)]), options).drop_null()
+        if pc.index(texts, "NA").as_py() >= 0:
+            self.with_na.add(name)
         sample = self._samples.get(name, texts[:0])
         if name in self._guesses or len(bare_values(sample, options).drop_null()):
             texts = bare_values(texts, options).drop_null()

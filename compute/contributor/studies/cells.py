@@ -24,7 +24,7 @@ from p2p_aios.tables.codebooks import Codebook, Codebooks
 from p2p_aios.tables.columns import MISSING_WORDS, clean_texts
 from p2p_aios.tables.grammar import WHOLE
 from p2p_aios.tables.habits import Habit
-from p2p_aios.tables.names import column_key, quoted
+from p2p_aios.tables.names import column_key, listed, quoted
 from p2p_aios.tables.notations import matches
 from p2p_aios.tables.options import DEFAULT_OPTIONS, TableOptions
 from p2p_aios.tables.reader import is_number
@@ -58,7 +58,7 @@ class StudyCells:
     ) -> None:
         """Raises Invalid as `fit_header`, `extend_codebooks` and `KindChecker.check`."""
         self._table, self._offered = table, offered
-        self._keeps_apart = needs.keeps_apart
+        self._needs, self._keeps_apart = needs, needs.keeps_apart
         numbers = {name for name in offered if needs.keeps_apart and is_number(table.types[name])}
         literal = (match_column(name, offered) for name in needs.literal)
         self.literal = numbers.intersection(literal, table.readings)
@@ -120,6 +120,15 @@ class StudyCells:
     def select(self, cohort: Cohort, rows: pa.Table) -> pa.ChunkedArray:
         """For each of these normalised rows, whether it is in the cohort."""
         return select_rows(cohort, rows.num_rows, partial(self.test, rows))
+
+    def note_lost_na(self, read: Sequence[str]) -> Iterator[str]:
+        """Tell the owner in which of these columns `NA` may be a name, but counts as a gap."""
+        table, needs = self._table, self._needs
+        is_for_model = bool(needs.verbatim or needs.privacy)
+        kept = {*map(column_key, needs.literal if is_for_model else table.options.text)}
+        texts = (name for name in read if table.types[name] == pa.string())
+        lost = [name for name in texts if name in table.with_na and column_key(name) not in kept]
+        return word_lost_na(lost, is_for_model=is_for_model)
 
     def _spell_codebook(self, name: str) -> Codebook:
         book = self._table.codebooks[name]
@@ -224,6 +233,15 @@ class StudyCells:
             return pc.call_function(ORDERINGS[term.operator], [cells, pa.scalar(values[0])])
         is_listed = pc.or_(*(pc.is_in(cells, pa.array(values)) for cells in (column, days)))
         return pc.if_else(column.is_valid(), is_listed, None)
+
+
+def word_lost_na(columns: Sequence[str], *, is_for_model: bool) -> Iterator[str]:
+    if columns:
+        remedy = "--recode COLUMN:NA=NAME" if is_for_model else "--text COLUMN"
+        yield (
+            f"in {listed(columns)}, 'NA' counts as missing; if it is a name, say {remedy}, "
+            "and else --missing NA"
+        )
 
 
 def derive_typed(

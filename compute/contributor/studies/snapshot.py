@@ -35,7 +35,12 @@ from compute.contributor.studies.images import ImageSummary, fix_files, open_fol
 from compute.contributor.studies.singling import CohortCounter, CohortCounts, find_singling
 from compute.contributor.studies.source import list_offered, map_table, open_source
 from compute.contributor.studies.used_rows import RowSketcher, RowUse, UsedRows
-from compute.contributor.studies.written import derive_written, judge_cells, read_written_cells
+from compute.contributor.studies.written import (
+    derive_written,
+    judge_cells,
+    note_written_na,
+    read_written_cells,
+)
 from compute.features.api import TableColumns
 from compute.studies.cohort import Cohort
 from compute.studies.derived.codes import decode_codebooks, encode_codebooks
@@ -147,7 +152,7 @@ def take_snapshot(
     rmtree(folder, ignore_errors=True)
     folder.mkdir(0o700, parents=True)
     if needs.privacy:
-        manifest = _copy_written(folder, origin, reader, needs, cohort)
+        manifest = _copy_written(folder, origin, reader, needs, cohort, on_note)
         if manifest.repeated:
             on_note(word_untold(manifest.repeated))
     else:
@@ -159,7 +164,12 @@ def take_snapshot(
 
 
 def _copy_written(
-    folder: Path, origin: DataOrigin, reader: KeyPair, needs: RowNeeds, cohort: Cohort
+    folder: Path,
+    origin: DataOrigin,
+    reader: KeyPair,
+    needs: RowNeeds,
+    cohort: Cohort,
+    on_note: Callable[[str], None],
 ) -> SnapshotManifest:
     """The owner is told the size of the whole table, so that no approval depends on a cell."""
     with _hiding_cause(origin, stamp_place(origin.place)):
@@ -178,6 +188,8 @@ def _copy_written(
     use = RowUse(len(rows), ZERO_HASH, (RowSketcher(()).finish(),))
     sources = find_sources(derived, [*names.values(), *(column.name for column in derived)])
     read = tuple(match_column(name, offered) for name in sources)
+    for note in note_written_na(table.select([name for name in offered if name in read])):
+        on_note(note)
     told = UsedData(origin.name, version, read, len(table))
     repeats, kinds = RepeatCounter(offered), ("text",) * len(wanted)
     repeats.add(table, chosen.to_numpy())
@@ -210,7 +222,7 @@ def _copy_typed(
             raise
         with _hiding_cause(origin, stamp), stack.pop_all():
             manifest = selection.write(folder, memory, terms)
-    for note in word_undefined(selection.undefined):
+    for note in selection.list_notes():
         on_note(note)
     if manifest.repeated:
         on_note(word_repeated(manifest.repeated))
@@ -249,7 +261,7 @@ def check_table(
             raise Invalid(fault.code, "; ".join([f"{path}: {fault.message}", *notes])) from None
         if (repeated := selection.rehearse()) and not needs.privacy:
             notes.append(f"{path}: {word_repeated(repeated)}")
-        notes += (f"{path}: {text}" for text in word_undefined(selection.undefined))
+        notes += (f"{path}: {text}" for text in selection.list_notes())
     return selection.kinds, notes
 
 
@@ -358,6 +370,10 @@ class _RowSelection:
             is_complete = self._find_complete(self._choose_cells(typed, rows))
             repeats.add(typed, cells.select(self._cohort, rows).to_numpy() & is_complete)
         return repeats.find_most(names)
+
+    def list_notes(self) -> list[str]:
+        """What only the owner is told, after `write` or `rehearse`."""
+        return [*word_undefined(self.undefined), *self.cells.note_lost_na(self._list_read())]
 
     def _list_read(self, *more: str) -> list[str]:
         """The offered columns that the study reads, for any purpose."""

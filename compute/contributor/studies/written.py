@@ -2,7 +2,7 @@
 
 import operator
 import re
-from collections.abc import Sequence
+from collections.abc import Iterator, Sequence
 from dataclasses import replace
 from decimal import Decimal
 from pathlib import Path
@@ -14,7 +14,7 @@ import pyarrow.compute as pc
 from compute.contributor.data.file_rows import load_strictly
 from compute.contributor.data.origin import DataOrigin
 from compute.contributor.data.tables import TableUse
-from compute.contributor.studies.cells import LEVEL_WORDS
+from compute.contributor.studies.cells import LEVEL_WORDS, word_lost_na
 from compute.contributor.studies.source import open_source
 from compute.features.api import MISSING_KEYS
 from compute.features.cells import TEXT_CHARS_MAX, as_text, map_cells, reads_as_moment, value_key
@@ -79,6 +79,16 @@ def derive_written(derived: Sequence[DerivedColumn], table: pa.Table) -> pa.Tabl
         cells = rows[name].combine_chunks()
         table = table.append_column(name, map_values(as_texts(cells), spell_number, pa.string()))
     return table
+
+
+def note_written_na(table: pa.Table) -> Iterator[str]:
+    """Tell the owner of the columns that have `NA`, and no number."""
+    lost = []
+    for name in table.column_names:
+        texts = {text.strip() for text in table[name].unique().drop_null().to_pylist()}
+        if "NA" in texts and all(as_number(text) is None for text in texts):
+            lost.append(name)
+    return word_lost_na(lost, is_for_model=True)
 
 
 def _clean(text: str) -> str | None:
