@@ -111,6 +111,22 @@ def test_two_spellings_of_a_number_are_two_levels_or_get_a_warning(tmp_path):
     assert "count as one level" in str(run_on_files(files, "describe").warnings)
 
 
+def test_fractions_that_only_different_sites_spell_apart_get_a_warning(tmp_path):
+    files = write_sites(tmp_path, ROWS.assign(section=["1.1", "1.2"] * 60 + ["1.10", "1.2"] * 60))
+    private = {"label": "section", "goal": "classification", "public": files[0], "epsilon": 1}
+    for name, earlier, options in (
+        ("describe", 2, {}),
+        ("regress", 2, {"formula": "y ~ factor(section)"}),
+        ("train", 2, {"label": "section", "goal": "classification", "model": "linear"}),
+        ("train", 2, {"label": "outcome", "categorical": ["section"], "model": "linear"}),
+        ("train-private", 1, private),
+    ):
+        new, old = (run_on_files(files, name, own, **options).warnings for own in (None, earlier))
+        (warning,) = (text for text in new if "compared as numbers" in text)
+        assert "section" in warning
+        assert warning not in old
+
+
 def test_codes_order_tables_and_rank_tests(surveys):
     result = run_on_files(surveys, "describe", by="arm", tests=True, categorical=["smoking"])
     assert levels_of(result, "trust") == ["Not at all", *(f".. ({n})" for n in "23456"), "Fully"]

@@ -66,6 +66,7 @@ def find_levels(column: str, study: StudyFacts, most: int | None = None) -> Aski
 
     most: a limit on the levels, in place of `levels_allowed`.
     """
+    may_be_measured = most is not None
     most = levels_allowed(study) if most is None else most
     levels = yield from _search(HashedColumn, column, study, most)
     if study.version > 1 and "text" in study.kinds.get(column, ["text"]):
@@ -77,11 +78,27 @@ def find_levels(column: str, study: StudyFacts, most: int | None = None) -> Aski
         )
     if levels.names and column_key(column) in study.respelled:
         study.warnings.append(_word_respelled(column, study))
+    elif study.version > 2 and "number" in study.kinds.get(column, ()):
+        is_category = not may_be_measured or levels.rare < sum(levels.counts)
+        if is_category and has_fractions(levels.names):
+            study.warnings.append(word_fractions(column, "all sites must give --text"))
     is_labelled = column_key(column) in study.coded and "text" in study.kinds.get(column, ["text"])
     if is_labelled and levels.names[1:] and not given_order(column, study):
         order = yield from order_by_codes(column, levels.names, study)
         return replace(_put_in_order(levels, order), is_coded=bool(order))
     return levels
+
+
+def has_fractions(names: Sequence[str]) -> bool:
+    return any(re.fullmatch(r"[0-9]+\.[0-9]*[1-9]0*", name) for name in names)
+
+
+def word_fractions(column: str, remedy: str) -> str:
+    """No site knows how the others spell a number, so this follows from the levels alone."""
+    return (
+        f"The levels of {in_quotes(column)} are compared as numbers, so 1.1 and 1.10 would count "
+        f"as one. If such codes differ, {remedy}."
+    )
 
 
 def _word_respelled(column: str, study: StudyFacts) -> str:

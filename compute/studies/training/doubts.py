@@ -39,6 +39,7 @@ from compute.features.document import (
     NumberLabel,
     outputs_of,
 )
+from compute.studies.descriptive.levels import has_fractions, word_fractions
 from compute.studies.result import in_quotes, list_names
 from compute.studies.training.leaks import find_leaks
 from p2p_aios.errors import Invalid
@@ -100,6 +101,15 @@ def doubt_features(features: FeaturesDocument) -> Iterator[str]:
                 "2020-01-01. They are learned as plain numbers, so the model would refuse real "
                 "dates. If so, format the column as dates in the spreadsheet."
             )
+
+
+def doubt_fractions(*uses: object) -> Iterator[str]:
+    """Warn of classes and categories that a study may have merged without seeing it."""
+    for use in uses:
+        if isinstance(use, ClassLabel | CategoryFeature) and not use.is_literal:
+            names = use.classes if isinstance(use, ClassLabel) else use.categories
+            if has_fractions(names):
+                yield word_fractions(use.name, "rename them with --recode")
 
 
 def doubt_spellings(

@@ -20,7 +20,7 @@ from compute.studies.result import in_quotes
 from compute.studies.training.binning import find_grid
 from compute.studies.training.categories import find_values, limit_values
 from compute.studies.training.counting import RowScope
-from compute.studies.training.doubts import doubt_amount, doubt_classes
+from compute.studies.training.doubts import doubt_amount, doubt_classes, doubt_fractions
 from compute.studies.training.profiles import ColumnProfile, profile_column
 from compute.studies.training.table import CLASSES_MAX, LABEL_MAX
 from p2p_aios.errors import Invalid
@@ -66,6 +66,7 @@ def find_label(
     label = ClassLabel(name, classes)
     if study.version > 2:
         study.warnings.extend(doubt_classes(label, summary.counts(class_key)))
+        study.warnings.extend(doubt_fractions(label))
     return label, profile, summary
 
 

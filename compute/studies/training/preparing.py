@@ -36,7 +36,7 @@ from compute.studies.training.binning import join_cells
 from compute.studies.training.categories import SEARCHED_MAX, find_values, summary_of
 from compute.studies.training.choosing import choose_reading, fit_feature
 from compute.studies.training.counting import RowScope, SiteTable, in_portions
-from compute.studies.training.doubts import doubt_features
+from compute.studies.training.doubts import doubt_features, doubt_fractions
 from compute.studies.training.folds import FoldRule, code_site, find_latest, plan_folds
 from compute.studies.training.labels import default_positive, find_label, scale_label
 from compute.studies.training.profiles import ColumnProfile, profile_column
@@ -146,6 +146,7 @@ def settle_features(
     features = d.FeaturesDocument(1, label, inputs, MISSING, CLIP, *terms)
     if study.version > 2:
         study.warnings.extend(doubt_features(features))
+        study.warnings.extend(doubt_fractions(*inputs))
     return stamp_features(sort_classes(features))
 
 

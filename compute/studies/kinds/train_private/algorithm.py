@@ -28,6 +28,7 @@ from compute.studies.result import Figure, StudyResult
 from compute.studies.ring import SumLayout
 from compute.studies.rows import SiteRows
 from compute.studies.training.comparison import keep_comparison
+from compute.studies.training.doubts import doubt_fractions
 from compute.studies.training.outcome import pack_outcome
 from compute.studies.training.settings import TrainSettings
 from compute.studies.training.table import FOLDS
@@ -81,6 +82,8 @@ def conduct(settings: PrivateSettings, study: StudyFacts) -> Asking[StudyResult]
         "folds": 1,
     }
     warnings = [*_CAVEATS, _FEW_ROWS] if counted < 10 * noise else [*_CAVEATS]
+    if study.version > 1:
+        warnings += doubt_fractions(features.label, *features.features)
     documents = pack_outcome(rows.reader.features, model)
     return StudyResult({"metrics": metrics}, facts, warnings, documents)
 
