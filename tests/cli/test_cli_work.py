@@ -252,6 +252,18 @@ def test_the_example_names_every_field_and_the_defaults(run: Run, blobs: Path) -
 
 
 @pytest.mark.usefixtures("keys")
+@pytest.mark.parametrize("options", [(), ("--no-wait",)])
+def test_the_json_of_a_task_has_its_warnings(run: Run, node: Node, blobs: Path, options) -> None:
+    write_task(blobs)
+    file = blobs / "task.toml"
+    file.write_text(f'warnings = ["A column leaks."]\n{file.read_text()}')
+    node.call(register_worker, node.backend)
+    sent = run("learn", "submit", "task.toml", "--key", "alice", "--json", *options)
+    assert sent.json["warnings"][0] == "A column leaks."
+    assert all(text in sent.err for text in sent.json["warnings"])
+
+
+@pytest.mark.usefixtures("keys")
 def test_learning(run: Run, node: Node, blobs: Path) -> None:
     write_task(blobs)
     node.call(register_worker, node.backend)

@@ -85,16 +85,22 @@ def submit_task(
         with_request,
     )
 
-    def find(name: str) -> ParentModel:
-        return ask(lambda client: find_parent(client, name, own_keys(signing.address), warn))
+    warnings: list[str] = []
 
-    written = read_task(file, find, warn)
+    def tell(text: str) -> None:
+        warnings.append(text)
+        warn(text)
+
+    def find(name: str) -> ParentModel:
+        return ask(lambda client: find_parent(client, name, own_keys(signing.address), tell))
+
+    written = read_task(file, find, tell)
     written = replace(written, task=with_request(written.task, purpose, site_table))
     if save is not None:
         from compute.export.api import check_place
 
         check_place(save)
-    draft = ask(lambda client: prepare_task(client, written, warn))
+    draft = ask(lambda client: prepare_task(client, written, tell))
     is_private = ask(ask_private)
     if not current().is_json:
         submitter = signing.address
@@ -104,8 +110,8 @@ def submit_task(
             draft.task, ask(lambda client: preview_task(client, submitter, draft)), is_private
         )
     elif draft.task.test_shard is not None:
-        warn(MEMBERS_ROWS if is_private else PUBLIC_ROWS)
-    id = submit(signing, draft.task, draft.uploads, shows_fee=not is_private)
+        tell(MEMBERS_ROWS if is_private else PUBLIC_ROWS)
+    id = submit(signing, draft.task, draft.uploads, shows_fee=not is_private, warnings=warnings)
     if is_followed or save is not None:
         _follow(id)
         # There is no place beside a pipe, or beside a link such as /dev/stdin.

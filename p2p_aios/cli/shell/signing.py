@@ -14,7 +14,7 @@ from p2p_aios.cli.shell.arguments import (
     signing_name,
     unlock,
 )
-from p2p_aios.cli.shell.display import emit, emit_fields, text_of
+from p2p_aios.cli.shell.display import emit_fields, json_version, text_of
 from p2p_aios.cli.shell.session import ask, current
 from p2p_aios.codec import schema
 from p2p_aios.crypto.keys import KeyPair
@@ -69,12 +69,14 @@ def submit(
     replaces: Hash | None = None,
     key: KeyPair | None = None,
     shows_fee: bool = True,
+    warnings: Sequence[str] | None = None,
 ) -> Hash:
     """Sign and send an action, and print the result. Returns the id of the transaction.
 
     uploads: blobs that the action names. They are uploaded first.
     replaces: a waiting transaction that this one replaces.
     key: the signing key, if the caller has unlocked it already.
+    warnings: what the user was told before. The JSON repeats them.
     """
     # Imported here: help and completion of this group need no client.
     from p2p_aios.sdk.client import require_success
@@ -93,10 +95,11 @@ def submit(
         return id, status
 
     id, status = ask(run)
-    if status is None or not (shows_fee or current().is_json):
+    if current().is_json:
+        sent = {"id": id.hex()} if status is None else schema.to_json(status, None, json_version())
+        emit_fields(sent if warnings is None or json_version() else sent | {"warnings": warnings})
+    elif status is None or not shows_fee:
         emit_fields({"id": id.hex()})
-    elif current().is_json:
-        emit(status)
     else:
         _print_final(status)
     return id
