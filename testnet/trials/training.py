@@ -15,7 +15,7 @@ from typing import Any, Final
 
 import trio
 
-from compute.cluster.ports import describe_exposure
+from compute.cluster.api import describe_exposure
 from compute.contributor.refusals import LOGGED, NEUTRAL
 from compute.export.api import TrainedModel
 from compute.export.chain_api import describe_outcome, outcome_figures

@@ -104,7 +104,7 @@ def up(
     aios testnet up --bitcoin ~/.bitcoin/regtest
     aios testnet up --allow-module nets.small:Net
     """
-    from compute.cluster.ports import describe_exposure
+    from compute.cluster.api import describe_exposure
     from testnet.starting import check_start, prepare_start
 
     layout = layout_at(root)
