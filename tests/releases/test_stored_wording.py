@@ -57,6 +57,8 @@ def _texts(node: ast.AST) -> Iterator[str]:
             | ast.AnnAssign(ast.Name(name))
         ) if PASSING.fullmatch(name):
             return
+        case ast.Constant(str(text)) if re.fullmatch(r"_\w+", text):  # a type's name in quotes
+            return
         case ast.Constant(str(text)) if re.search("[A-Z][a-z]|[a-z] | [a-z]", text):
             yield text.strip()
     for child in ast.iter_child_nodes(node):

@@ -147,11 +147,10 @@ def _word_repeats(repeats: Repeats, checks: DataChecks) -> str:
     if repeats.columns:
         said = f"At {sites}, the identifier {list_names(repeats.columns)} repeats."
     if checks.holds_back:
-        from compute.studies.training.doubts import (
-            PERSONS_PARTED,  # Other studies load no features.
+        return (
+            f"{said} A person's rows can be both learned and held back, which makes the scores too "
+            "good. Name the column with --person."
         )
-
-        return f"{said} {PERSONS_PARTED} Name the column with --person."
     advice = "Choose one row for each person, as with --where."
     if checks.can_cluster:
         advice += " Or name the identifier with --person, for errors that allow for several rows."

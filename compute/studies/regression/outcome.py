@@ -51,14 +51,14 @@ def find_positive(
     if event is None:
         other, later = levels
         chances, turned = ("odds", "inverse ratios") if is_logistic else ("risks", "other value")
-        cause = (
-            "it has the higher code"
+        said = (
+            "are modelled, only because it has the higher code. For the"
             if found.is_coded and not means_missing(later)
-            else "it sorts last"
+            else "are modelled, only because it sorts last. For the"
         )
         study.warnings.append(
-            f"The {chances} of {in_quotes(later)} in column {in_quotes(column)} are modelled, only "
-            f"because {cause}. For the {turned}, give --positive {in_quotes(other)}."
+            f"The {chances} of {in_quotes(later)} in column {in_quotes(column)} {said} "
+            f"{turned}, give --positive {in_quotes(other)}."
         )
         return ModelledValue(later, rows[later], other)
     if is_yes(event) and names_censoring(column):

@@ -15,7 +15,6 @@ from compute.studies.result import in_quotes
 from compute.studies.training import counting
 from compute.studies.training.binning import find_grid
 from compute.studies.training.counting import RowScope, SiteTable, mix_bits
-from compute.studies.training.doubts import EQUAL_ROWS
 from compute.studies.training.profiles import ColumnProfile, ScaledFeature
 from compute.studies.training.table import FOLDS, LABEL_MAX
 from p2p_aios.errors import Invalid
@@ -102,7 +101,8 @@ def plan_folds(
         counts = yield from scope.count(FOLDS, _count_folds, rule)
         study.warnings.append(
             "Many rows are equal, so each site has dealt its equal rows to the folds in turn. "
-            f"Another division of the rows may give a slightly different model. {EQUAL_ROWS}"
+            "Another division of the rows may give a slightly different model. If equal rows are "
+            "copies of one case, the scores are too good."
         )
     if rule.person and rule.latest:
         study.warnings.append(
