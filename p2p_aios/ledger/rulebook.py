@@ -213,7 +213,7 @@ class Rulebook:
         the fee is enough for every version that this program contains.
         """
         params = self.current_params(params, editions) if editions else params
-        versions = self._versions.get(type(action), {})
+        versions = {} if action is None else self._versions.get(type(action), {})
         named = [(edition.chapter, edition.version) for edition in editions]
         rules = [versions[name] for name in named if name in versions] or versions.values()
         more = max((rule.paid_bytes(params, action) for rule in rules), default=0)

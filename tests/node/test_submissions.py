@@ -108,7 +108,8 @@ async def test_an_overloaded_node_is_spared_for_the_pause_that_it_asks_for(tmp_p
         forged = Submission(second[:-1] + bytes([second[-1] ^ 1]))
         for now_s, times_asked in ((0.0, 1), (0.001, 1), (1.0, 2)):
             clock.current_time = lambda now_s=now_s: now_s
-            await handed.submit_ahead([forged])
+            refusal = await handed.submit_ahead([forged])
+            assert (refusal is not None) == (now_s == 0.001)
             with pytest.raises(Unavailable, match="overloaded"):
                 await handed.submit(forged)
             assert node.seen.count(forged) == times_asked

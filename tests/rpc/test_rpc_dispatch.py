@@ -111,6 +111,18 @@ async def test_a_failed_preparation_changes_no_answer(
     assert len(backend.waiting) == 2
 
 
+async def test_a_refused_preparation_refuses_only_its_own_calls(backend, monkeypatch):
+    async def refuse(_):
+        return Unavailable("overloaded", "later")
+
+    monkeypatch.setattr(backend, "submit_ahead", refuse)
+    other = {"jsonrpc": "2.0", "id": 9, "method": "node.status"}
+    got = await answers(dispatcher(backend), *map(submission, pays(backend, 2)), other)
+    codes = [each.get("error", {}).get("data", {}).get("code") for each in got]
+    assert codes == ["overloaded", "overloaded", None]
+    assert not backend.waiting
+
+
 async def test_a_disk_that_lies_while_preparing_is_not_passed_over(
     backend: Solo, monkeypatch: pytest.MonkeyPatch
 ) -> None:

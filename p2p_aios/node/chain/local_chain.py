@@ -144,6 +144,11 @@ class Chain:
             snapshot.read_node,
         )
 
+    async def until_executed(self) -> None:
+        """Wait for the blocks that are being built or executed now, but not for later ones."""
+        async with self._executing:
+            pass
+
     async def build(
         self, ancestry: Ancestry, slot: Slot, waiting: Sequence[CheckedTransaction]
     ) -> tuple[Candidate, tuple[tuple[CheckedTransaction, Invalid], ...]]:

@@ -115,6 +115,7 @@ class TransactionPool:
         return [results.get(each) or overload.again() for each in submissions]
 
     async def _take_all(self, submissions: Sequence[Submission]) -> list[Hash | AiosError]:
+        await self._give_way(len(submissions))
         await self.check_ahead([each.raw for each in submissions])
         results: list[Hash | AiosError] = []
         for low in range(0, len(submissions), ADMISSIONS_MAX):
@@ -236,6 +237,7 @@ class TransactionPool:
         raws: Sequence[bytes] = ()
         try:
             raws = schema.decode_as(TransactionBatch, message.data)
+            await self._give_way(len(raws))
             transactions = await self.check(raws, self._gossip_checks)
         except Invalid as error:
             log.debug("transactions refused code=%s", error.code)
@@ -257,6 +259,11 @@ class TransactionPool:
             self.mempool.announce(id)
             self._fresh.set()
         return ValidationResult.IGNORE
+
+    async def _give_way(self, count: int) -> None:
+        """Let a block go before many new transactions. If it is late, all work on it is lost."""
+        if count >= BUSY_COUNT:
+            await self._chain.until_executed()
 
     async def _blame(self, raws: Sequence[bytes]) -> ValidationResult:
         """The verdict on a batch that did not decode or has a bad transaction. Nodes that do not

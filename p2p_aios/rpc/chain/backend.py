@@ -10,6 +10,7 @@ from collections.abc import Sequence
 from pathlib import Path
 from typing import BinaryIO, Protocol, TypeVar
 
+from p2p_aios.errors import AiosError
 from p2p_aios.ledger.compute.queries import JobView
 from p2p_aios.ledger.query import Query
 from p2p_aios.rpc.chain.running import Submission
@@ -70,10 +71,11 @@ class Backend(Protocol):
         """
         ...
 
-    async def submit_ahead(self, submissions: tuple[Submission, ...]) -> None:
+    async def submit_ahead(self, submissions: tuple[Submission, ...]) -> AiosError | None:
         """Submit several transactions together. `submit` then returns the result of each.
 
-        A backend for which this is not faster only checks them.
+        A backend for which this is not faster only checks them. Returns the refusal if all of
+        them meet an overload, so that `submit` need not be called.
         """
         ...
 

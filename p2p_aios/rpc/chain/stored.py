@@ -11,7 +11,7 @@ from typing import BinaryIO, Final, Generic, TypeVar, cast
 import trio
 
 from p2p_aios.codec import schema
-from p2p_aios.errors import Corrupt, Trait, Unavailable
+from p2p_aios.errors import AiosError, Corrupt, Trait, Unavailable
 from p2p_aios.ledger.chapters import RULEBOOK
 from p2p_aios.ledger.compute.queries import JobView, view_job
 from p2p_aios.ledger.compute.records import JOBS
@@ -131,8 +131,8 @@ class StoredBackend:
     async def submit(self, raw: bytes, replaces: Hash | None = None) -> Hash:
         return await self._submissions.submit(Submission(raw, replaces))
 
-    async def submit_ahead(self, submissions: tuple[Submission, ...]) -> None:
-        await self._submissions.submit_ahead(submissions)
+    async def submit_ahead(self, submissions: tuple[Submission, ...]) -> AiosError | None:
+        return await self._submissions.submit_ahead(submissions)
 
     async def check_ahead(self, raws: tuple[bytes, ...]) -> None:
         await self._submissions.check_ahead(raws)

@@ -8,6 +8,7 @@ of a flood never reaches the node.
 """
 
 from collections.abc import Callable, Sequence
+from contextlib import nullcontext
 from math import inf
 from typing import Final
 
@@ -81,26 +82,17 @@ class Submissions:
         )
         self._checked.remember_all(unknown, found)
 
-    async def submit_ahead(self, submissions: Sequence[Submission]) -> None:
+    async def submit_ahead(self, submissions: Sequence[Submission]) -> AiosError | None:
         """Pass transactions to the node together, in order. `submit` then returns the result of
-        each."""
-        self._forget_early()
-        if trio.current_time() >= self._overload_until_s + CROWDED_S:
+        each. But if all of them meet an overload, this only returns its refusal."""
+        if overload := self._find_overload(submissions):
+            return overload
+        is_crowded = trio.current_time() < self._overload_until_s + CROWDED_S
+        async with self._crowd if is_crowded else nullcontext():
+            if overload := self._find_overload(submissions):
+                return overload
             await self._pass_warily(submissions)
-        elif passing := self._refuse_overload(submissions):
-            async with self._crowd:
-                if passing := self._refuse_overload(passing):
-                    await self._pass_warily(passing)
-
-    def _refuse_overload(self, submissions: Sequence[Submission]) -> list[Submission]:
-        """Keep the refusals for overload for `submit`. Returns the other transactions."""
-        passing = []
-        for submission in submissions:
-            if overload := self._find_overload(submission):
-                self._keep(submission, overload)
-            else:
-                passing.append(submission)
-        return passing
+        return None
 
     async def _pass_warily(self, submissions: Sequence[Submission]) -> None:
         harmless = 0
@@ -128,13 +120,12 @@ class Submissions:
     async def _pass(self, submissions: Sequence[Submission]) -> int:
         """Keep the node's results for `submit`. Returns how many it has not found bad."""
         results = await self._ask_node(submissions)
+        self._forget_early()
+        now_s = trio.current_time()
         for submission, result in zip(submissions, results, strict=True):
-            self._keep(submission, result)
+            self._early.pop(submission, None)
+            self._early[submission] = now_s, result
         return sum(not isinstance(result, AiosError) or is_overload(result) for result in results)
-
-    def _keep(self, submission: Submission, result: Hash | AiosError) -> None:
-        self._early.pop(submission, None)
-        self._early[submission] = trio.current_time(), result
 
     async def _ask_node(self, submissions: Sequence[Submission]) -> list[Hash | AiosError]:
         results = await self._node.submit_all(submissions)
@@ -145,12 +136,12 @@ class Submissions:
                 break
         return results
 
-    def _find_overload(self, submission: Submission) -> AiosError | None:
-        """The refusal for overload, if the node has just given it to a transaction like this."""
+    def _find_overload(self, submissions: Sequence[Submission]) -> AiosError | None:
+        """The refusal for overload, if the node has just given it to transactions like these."""
         overload = self._overload
         if overload is None or trio.current_time() >= self._overload_until_s:
             return None
-        if is_ordinary(submission.raw, overload, self._rulebook.urgent_tags):
+        if all(is_ordinary(each.raw, overload, self._rulebook.urgent_tags) for each in submissions):
             return overload.again()
         return None
 
@@ -161,7 +152,7 @@ class Submissions:
         """
         self._forget_early()
         _, early = self._early.pop(submission, (0.0, None))
-        result = early or self._find_overload(submission) or self._find_faults([submission])[0]
+        result = early or self._find_overload([submission]) or self._find_faults([submission])[0]
         if result is None:
             (result,) = await self._ask_node([submission])
         if not isinstance(result, AiosError):

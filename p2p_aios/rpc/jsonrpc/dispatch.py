@@ -76,6 +76,8 @@ class ParsedCall:
     """None if there is no method with this name, or if the call is malformed."""
     asked: Any
     """Its parameters, or the Invalid with which it is refused."""
+    prepare: Prepare | None = None
+    """That of its method, unless it is refused."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -143,9 +145,12 @@ class CallDispatcher:
         answers: list[bytes | None] = []
         room = ANSWER_BYTES_MAX
         with trio.move_on_at(deadline):
-            await self._prepare(calls)
+            refusals = await self._prepare(calls)
             for call in calls:
-                answer = await self._answer_call(call, room)
+                if call.prepare and (refusal := refusals.get(call.prepare)):
+                    answer = self._refuse(call, refusal)
+                else:
+                    answer = await self._answer_call(call, room)
                 answers.append(answer)
                 room -= len(answer or b"")
                 await turn.pass_on()
@@ -164,25 +169,29 @@ class CallDispatcher:
                 self.service.require_jobs()
             if method.needs_token and not self.is_authorized:
                 _require_guest(method, self.service.caller)
-            return ParsedCall(id, method, read_parameters(method.parameters, params))
+            return ParsedCall(
+                id, method, read_parameters(method.parameters, params), method.prepare
+            )
         except Invalid as fault:
             return ParsedCall(id, method, fault)
 
-    async def _prepare(self, calls: Sequence[ParsedCall]) -> None:
+    async def _prepare(self, calls: Sequence[ParsedCall]) -> dict[Prepare, AiosError | None]:
+        refusals: dict[Prepare, AiosError | None] = {}
         together: dict[Prepare, list[Any]] = {}
         for call in calls:
-            if call.method and call.method.prepare and not isinstance(call.asked, Invalid):
-                together.setdefault(call.method.prepare, []).append(call.asked)
+            if call.prepare:
+                together.setdefault(call.prepare, []).append(call.asked)
         for prepare, asked in together.items():
             if len(asked) == 1:
                 continue
             try:
-                await prepare(self.service, asked)
+                refusals[prepare] = await prepare(self.service, asked)
             except Corrupt:
                 raise
             except Exception:
                 # Boundary: if this fails, each call still does the same work for itself.
                 log.exception("rpc preparation of %d calls failed", len(asked))
+        return refusals
 
     async def _answer_call(self, call: ParsedCall, room: int) -> bytes | None:
         if call.method is None or isinstance(call.asked, Invalid):

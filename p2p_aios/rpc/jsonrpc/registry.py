@@ -21,7 +21,7 @@ from typing import Annotated, Any, Final, Protocol, TypeVar, cast
 
 from p2p_aios.codec import schema
 from p2p_aios.codec.versions import FIRST_SCHEMA, SCHEMA_VERSION, Since, record_fields
-from p2p_aios.errors import Invalid, require
+from p2p_aios.errors import AiosError, Invalid, require
 from p2p_aios.ledger.chapters import RULEBOOK
 from p2p_aios.ledger.query import Query
 from p2p_aios.ledger.rulebook import Rulebook
@@ -109,8 +109,9 @@ def read_schema(query: Mapping[str, str], default: int) -> int:
 
 
 Handler = Callable[[Service, Any], Awaitable[Any]]
-Prepare = Callable[[Service, Sequence[Any]], Awaitable[None]]
-"""Does work for several calls at once, before they run. Gets the parameters of each."""
+Prepare = Callable[[Service, Sequence[Any]], Awaitable[AiosError | None]]
+"""Does work for several calls at once, before they run. Gets the parameters of each.
+If it returns an error, all of them are refused with it, and none runs."""
 JSON: Final = object()
 """The result of a method that returns JSON itself, in a form that no annotation describes."""
 
@@ -128,8 +129,8 @@ class Method:
     is_on_socket: bool = False
     """Whether it needs a WebSocket."""
     prepare: Prepare | None = None
-    """Runs once for all calls in a message whose methods share it. It never changes an answer, even
-    if it fails."""
+    """Runs once for all calls in a message whose methods share it. If it fails, that changes no
+    answer."""
     is_for_guests: bool = False
     """Whether an account that has signed in may call it, although it needs a token."""
     uses_wallet: bool = False
@@ -149,7 +150,7 @@ def method(
     is_for_guests: bool = False,
     is_on_socket: bool = False,
     uses_wallet: bool = False,
-    prepare: Callable[[Service, Sequence[P]], Awaitable[None]] | None = None,
+    prepare: Callable[[Service, Sequence[P]], Awaitable[AiosError | None]] | None = None,
 ) -> Callable[[Callable[[Service, P], Awaitable[Any]]], Method]:
     """Make a method from a handler. The first line of its docstring is the summary."""
 

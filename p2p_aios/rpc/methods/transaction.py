@@ -7,7 +7,7 @@ from typing import Annotated, Any, Final
 import trio
 
 from p2p_aios.codec.limits import Range
-from p2p_aios.errors import Invalid, Trait
+from p2p_aios.errors import AiosError, Invalid, Trait
 from p2p_aios.rpc.chain.projection import decode_transaction
 from p2p_aios.rpc.chain.running import Submission
 from p2p_aios.rpc.jsonrpc.registry import Method, Service, method
@@ -43,10 +43,10 @@ async def check_ahead(service: Service, asked: Sequence[SubmitTransaction]) -> N
     await service.backend.check_ahead(tuple(each.raw for each in asked))
 
 
-async def submit_ahead(service: Service, asked: Sequence[SubmitTransaction]) -> None:
+async def submit_ahead(service: Service, asked: Sequence[SubmitTransaction]) -> AiosError | None:
     """Pass all transactions of a message to the node together. One by one takes much longer."""
     submissions = tuple(Submission(each.raw, each.replaces) for each in asked)
-    await service.backend.submit_ahead(submissions)
+    return await service.backend.submit_ahead(submissions)
 
 
 @method(

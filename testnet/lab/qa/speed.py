@@ -79,7 +79,7 @@ async def measure_throughput(testbed: Testbed) -> None:
 def check_overload(result: TrialFindings, step: Mapping[str, Any], best_per_s: int) -> None:
     """Record whether the chain has gone on working in a step, and has refused the rest quickly."""
     at, final = f"at {step['offered_per_s']:,}/s", step["final_per_s"]
-    is_kept = final > 0 and final >= KEPT_SHARE * min(best_per_s, step["offered_per_s"])
+    is_kept = final > 0 and final >= KEPT_SHARE * best_per_s
     result.check(
         f"under overload, the chain finalizes {KEPT_SHARE} of its best rate",
         [] if is_kept else [f"{at}, {final:,} of {best_per_s:,}"],
