@@ -75,7 +75,6 @@ def submit_task(
     aios learn example > digits.toml
     aios learn submit digits.toml --key alice --follow
     """
-    from compute.sdk.following import list_sites
     from compute.sdk.learning import (
         ParentModel,
         find_parent,
@@ -118,9 +117,15 @@ def submit_task(
         beside = file.parent if file.is_file() and not file.is_symlink() else Path()
         _save(id, save or beside / f"model-{id.hex()[:8]}", save is not None, written.warnings)
     elif not signing.no_wait:
-        task = ask(lambda client: client.task(id))
-        for line in describe_sites(ask(lambda client: list_sites(client, task))):
-            warn(line)
+        _warn_of_sites(id)
+
+
+def _warn_of_sites(id: Hash) -> None:
+    from compute.sdk.following import list_sites
+
+    task = ask(lambda client: client.task(id))
+    for line in describe_sites(ask(lambda client: list_sites(client, task))):
+        warn(line)
 
 
 @spread
