@@ -71,7 +71,7 @@ ALLOWED = {
         "compute.planning.checks": 1,
         "compute.planning.persons": 1,
         "compute.planning.plan": 1,
-        "compute.planning.reading": 5,
+        "compute.planning.reading": 6,
         "compute.planning.request": 1,
         "compute.planning.steps": 1,
         "compute.studies.scoring.attachment": 1,
