@@ -62,6 +62,7 @@ ALLOWED = {
         "compute.planning.defaults": 1,
         "compute.sdk.adopted": 1,
     },
+    "they provide for earlier versions of the features": {"compute.features.fallback": 1},
     "the start and the steps of dense models under a guarantee": {
         "compute.planning.defaults": 1,
         "compute.planning.public_start": 2,

@@ -79,9 +79,7 @@ def make_request(options: ScoreOptions) -> tuple[ScoreSettings, bytes]:
     if named or groups or len(outline.classes) <= 2:
         named = choose_positive(features.label, named)
     inputs = {column_key(name): name for name in outline.columns}
-    read = inputs_of(features)
-    codes = read.purpose.codes - read.texts  # Paths of images are text in every version.
-    literal = tuple(inputs.get(key, label) for key in sorted(codes))
+    literal = tuple(inputs.get(key, label) for key in sorted(inputs_of(features).codes))
     settings = ScoreSettingsV3(outline, label, named, groups, bool(image_of(features)), literal)
     needs(settings)
     return settings, attachment
