@@ -158,7 +158,7 @@ LINEAR = {"formula": "cd4 ~ sex"}
     ("kind", "options", "said", "is_approved"),
     [
         ("describe", {"columns": ["cd4"], "by": "sex", "tests": True}, "between the groups", True),
-        ("regress", {**LINEAR, "meta": True}, "each site's own fit: yes", True),
+        ("regress", {**LINEAR, "meta": True}, "each site's own fit: yes", False),  # too few sites
         ("regress", {"formula": "cd4 ~ sex + (1 | site)"}, "intercept for each site", True),
         ("regress", {**LINEAR, "propensity": "sex ~ age"}, "model: sex ~ age", False),
         ("regress", {**LINEAR, "propensity": "sex ~ I(hiv / 2)"}, "sex ~ I(hiv", False),
