@@ -177,7 +177,7 @@ class DataStory:
         self.view.doing("calculating all rounds again")
         home = self.owner.folder / "home"
         (found,) = await run_aios(home, url, [("verify", "model", "--task", task)])
-        del found["verified"]
+        del found["verified"], found["replayable"]
         trace = schema.from_json(ModelTrace, found)
         self.figures.problems += trace.differences
         wrong = len(trace.differences)
