@@ -12,6 +12,7 @@ from p2p_aios.lazy_dataclass import dataclass
 from p2p_aios.types.action import Action
 from p2p_aios.types.aggregation import Aggregation
 from p2p_aios.types.batches import BatchArguments
+from p2p_aios.types.engines import ListedEngines
 from p2p_aios.types.event import Code, Event, Payment
 from p2p_aios.types.model import ModelSpec, TrainingPlan
 from p2p_aios.types.pretrained import BASES_MAX, AcceptedBases, PretrainedBase
@@ -99,6 +100,10 @@ class RegisterWorker(Action, tag=16):
     """Of these machines together."""
     arithmetic: Annotated[int, Range(1, 255), Since(4)] = 1
     """The newest version of the exact pass that it has."""
+    engines: Annotated[ListedEngines, Since(5)] = ()
+    """Those with which it calculates parts of batches."""
+    price_min: Annotated[Amount, Since(5)] = _NOTHING
+    """The lowest payment for which it calculates a part of a batch or of a training."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -136,6 +141,27 @@ class CancelJob(Action, tag=22, since=4):
     """End a job of the sender. It is refunded, unless the worker that has it delivers in time."""
 
     job: JobId
+
+
+class DeclineReason(IntEnum):
+    """Why a worker hands work back, as it says."""
+
+    INPUTS_MISSING = 1
+    """It cannot fetch the rows or the model."""
+    PRICE_TOO_LOW = 2
+    """The payment is below its fees, or its lowest price."""
+    CANNOT_RUN = 3
+    """The inputs or the settings are unfit."""
+
+
+@dataclass(frozen=True, slots=True)
+class DeclineJob(Action, tag=29, since=5):
+    """The sender, a worker, hands back a job, or its seat in a training. That is no miss."""
+
+    job: JobId
+    assignment: Annotated[int, Range(0, 2**32)]
+    """As `JobReceipt.nonce`. Of a training, the number of its current part."""
+    reason: DeclineReason
 
 
 @dataclass(frozen=True, slots=True)
@@ -289,6 +315,15 @@ class JobDelivered(Event, tag=27, since=3):
     job: JobId
     worker: Address
     output: Cid
+
+
+@dataclass(frozen=True, slots=True)
+class JobDeclined(Event, tag=28, since=5):
+    """A worker has handed back a job, or its seat in a training."""
+
+    job: JobId
+    worker: Address
+    reason: DeclineReason
 
 
 @dataclass(frozen=True, slots=True)

@@ -6,6 +6,7 @@ from p2p_aios.codec.limits import Range, Size
 from p2p_aios.lazy_dataclass import dataclass
 from p2p_aios.types.batches import BatchArguments
 from p2p_aios.types.compute import JobId, JobKind
+from p2p_aios.types.engines import EnginePart
 from p2p_aios.types.gateway import Terms, WorkAnswer, WorkRequest
 from p2p_aios.types.pretrained import AllowedBases
 from p2p_aios.types.trainings import PartNumber, TrainingWork
@@ -46,10 +47,21 @@ class JobRepeated(WorkAnswer, tag=16):
 
 @dataclass(frozen=True, slots=True)
 class CheckPart(WorkRequest, tag=18, since=3):
+    """`AuditPart` as AIOS 0.13 sends it."""
+
+    part: BatchArguments
+    output: Cid
+    seed: Hash | None
+    bases: AllowedBases
+    time_s: Annotated[int, Range(0, 2**32)]
+
+
+@dataclass(frozen=True, slots=True)
+class AuditPart(WorkRequest, tag=20, since=5):
     """Audit a part of a batch. Inputs: those of its job, and with a seed also the worker's output.
     Answer: `PartChecked`; without a seed also the output as a blob, if it is right."""
 
-    part: BatchArguments
+    part: EnginePart
     output: Cid
     seed: Hash | None
     """Of the rows to repeat. None: all, because the output cannot be fetched."""
