@@ -41,8 +41,8 @@ from compute.images.folders import endangered, is_image_folder, list_images
 from compute.images.formats import ReaderVersion, installed_version
 from compute.planning.api import refuse_overwriting
 from compute.pretrained.api import OnStep, find_base, quietly
-from compute.sdk.batch_cancelling import Cancellation, cancel_batch, cancel_job
-from compute.sdk.batch_journal import (
+from compute.sdk.buying.cancelling import Cancellation, cancel_batch, cancel_job
+from compute.sdk.buying.journal import (
     JOURNAL_SUFFIX,
     BatchCost,
     PartEntry,
@@ -51,10 +51,10 @@ from compute.sdk.batch_journal import (
     journal_place,
     open_part_journal,
 )
-from compute.sdk.batch_orders import ORDERS_MAX as ORDERS_MAX
-from compute.sdk.batch_orders import PartOrders
-from compute.sdk.batch_prices import BatchTerms, OnOrder, approve_all, read_tariff, require_funds
-from compute.sdk.batch_rows import RowSpool, usual_part_s
+from compute.sdk.buying.parts import ORDERS_MAX as ORDERS_MAX
+from compute.sdk.buying.parts import PartOrders
+from compute.sdk.buying.prices import BatchTerms, OnOrder, approve_all, read_tariff, require_funds
+from compute.sdk.buying.rows import RowSpool, usual_part_s
 from p2p_aios.codec import schema
 from p2p_aios.codec.cid import cid_of
 from p2p_aios.crypto.hashing import sha256

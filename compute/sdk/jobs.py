@@ -4,7 +4,7 @@ from typing import Final
 
 import trio
 
-from compute.sdk.batch_prices import read_tariff
+from compute.sdk.buying.prices import read_tariff
 from p2p_aios.codec import schema
 from p2p_aios.errors import Invalid, Trait, Unavailable
 from p2p_aios.ledger.compute.escrow import WAIT_BLOCKS_MAX

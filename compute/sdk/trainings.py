@@ -35,9 +35,9 @@ from compute.fitting.folder.api import (
 )
 from compute.planning.training_job import plan_training
 from compute.pretrained.api import OnStep, quietly
-from compute.sdk.batch_journal import BatchCost, PartEntry, PartJournal, open_part_journal
-from compute.sdk.batch_prices import JobTariff, read_tariff, require_funds
-from compute.sdk.training_ledger import (
+from compute.sdk.buying.journal import BatchCost, PartEntry, PartJournal, open_part_journal
+from compute.sdk.buying.prices import JobTariff, read_tariff, require_funds
+from compute.sdk.buying.training_ledger import (
     cancel_training,
     count_fees,
     find_training,
@@ -45,8 +45,8 @@ from compute.sdk.training_ledger import (
     goes_on,
     training_journal_place,
 )
-from compute.sdk.training_orders import BoughtTrial, TrialOrders
-from compute.sdk.training_prices import TrainingTerms, find_trainers, write_training_order
+from compute.sdk.buying.training_orders import BoughtTrial, TrialOrders
+from compute.sdk.buying.training_prices import TrainingTerms, find_trainers, write_training_order
 from p2p_aios.crypto.hashing import sha256
 from p2p_aios.crypto.keys import KeyPair
 from p2p_aios.errors import Invalid, require

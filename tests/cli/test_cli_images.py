@@ -24,8 +24,8 @@ from compute.images.formats import ReaderVersion
 from compute.models.vision.family import embed_pixels
 from compute.planning.planner import planner_in_file
 from compute.pretrained.bases import open_base
-from compute.sdk.batch_journal import PartEntry, journal_place, open_part_journal
 from compute.sdk.batches import open_batch
+from compute.sdk.buying.journal import PartEntry, journal_place, open_part_journal
 from compute.verify.judge import _read_features
 from p2p_aios.errors import Invalid
 from p2p_aios.types.batches import BatchTask

@@ -8,7 +8,7 @@ from pathlib import Path
 import pytest
 import trio
 
-from compute.sdk.batch_journal import PartJournal
+from compute.sdk.buying.journal import PartJournal
 from p2p_aios.crypto.keystore import load_keystore
 
 WAIT_S_MAX = 240

@@ -16,8 +16,8 @@ import trio
 
 from compute.batch.record import RequestReader, read_record
 from compute.contributor.standalone.performing import DutyPerformer
-from compute.sdk import batch_orders
 from compute.sdk.batches import BatchTask, BatchTerms, open_batch
+from compute.sdk.buying import parts as batch_orders
 from p2p_aios.errors import Invalid, Unavailable
 from p2p_aios.ledger.lookup import read_job
 from p2p_aios.sdk.blobs import Blobs

@@ -11,8 +11,8 @@ from compute.batch.api import ChosenModel, choose_model
 from compute.batch.calculating import answer_rows
 from compute.batch.parts import encode_results
 from compute.pretrained.api import open_base
-from compute.sdk.batch_journal import journal_place, open_part_journal
 from compute.sdk.batches import open_batch
+from compute.sdk.buying.journal import journal_place, open_part_journal
 from compute.verify.batch import verify_job
 from p2p_aios.codec import schema
 from p2p_aios.errors import Invalid

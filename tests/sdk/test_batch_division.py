@@ -8,8 +8,8 @@ import pytest
 
 from compute.batch.models import ChosenModel
 from compute.batch.parts import encode_rows
-from compute.sdk.batch_journal import open_part_journal
-from compute.sdk.batch_rows import RowSpool, usual_part_s
+from compute.sdk.buying.journal import open_part_journal
+from compute.sdk.buying.rows import RowSpool, usual_part_s
 from p2p_aios.errors import Corrupt
 from p2p_aios.ledger.compute.queries import BatchOffer
 from p2p_aios.types.batches import PART_BYTES_MAX, BatchModel, BatchTask

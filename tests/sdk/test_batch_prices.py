@@ -10,10 +10,10 @@ import pytest
 
 from compute.batch.models import ChosenModel
 from compute.contributor.offering import BATCH_CAPACITY
-from compute.sdk.batch_journal import open_part_journal
-from compute.sdk.batch_orders import PartOrders
-from compute.sdk.batch_prices import BatchTerms, JobTariff
-from compute.sdk.batch_rows import RowSpool
+from compute.sdk.buying.journal import open_part_journal
+from compute.sdk.buying.parts import PartOrders
+from compute.sdk.buying.prices import BatchTerms, JobTariff
+from compute.sdk.buying.rows import RowSpool
 from p2p_aios.cli.job.order import JobTerms
 from p2p_aios.ledger.chapters import FIRST_EDITIONS, RULEBOOK
 from p2p_aios.ledger.compute.audits import AUDITS

@@ -14,7 +14,7 @@ from p2p_aios.system.terminal import warn
 from p2p_aios.units import Hash, format_amount
 
 if TYPE_CHECKING:
-    from compute.sdk.batch_cancelling import Cancellation
+    from compute.sdk.buying.cancelling import Cancellation
     from p2p_aios.sdk.client import Client
 
 
@@ -38,8 +38,8 @@ def cancel(
     aios job cancel model
     aios job cancel 3f9c...
     """
-    from compute.sdk.batch_cancelling import cancel_batch, cancel_job
-    from compute.sdk.training_ledger import (
+    from compute.sdk.buying.cancelling import cancel_batch, cancel_job
+    from compute.sdk.buying.training_ledger import (
         cancel_training,
         cancel_trial,
         find_training,

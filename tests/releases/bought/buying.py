@@ -11,7 +11,7 @@ from unittest.mock import patch
 
 import tomlkit
 
-from compute.sdk import batch_orders
+from compute.sdk.buying import parts as batch_orders
 from compute.sdk.trainings import FitOptions, open_training
 from p2p_aios.codec.cid import format_cid
 from testnet.folder.ports import choose_ports

@@ -9,8 +9,8 @@ from itertools import islice
 from typing import BinaryIO, Final
 
 from compute.batch.api import ROW_WORK_PER_S, ChosenModel, image_work, result_bytes, row_work
-from compute.sdk.batch_journal import PartEntry
-from compute.sdk.batch_prices import PRICE_PER_S
+from compute.sdk.buying.journal import PartEntry
+from compute.sdk.buying.prices import PRICE_PER_S
 from p2p_aios.errors import Invalid
 from p2p_aios.ledger.compute.parts import CHATS_MAX
 from p2p_aios.ledger.compute.queries import BatchOffer

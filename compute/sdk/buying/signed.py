@@ -1,6 +1,6 @@
 """Finds out what became of the order that the journal has for a part."""
 
-from compute.sdk.batch_journal import PartEntry
+from compute.sdk.buying.journal import PartEntry
 from p2p_aios.crypto.keys import address_of
 from p2p_aios.errors import Invalid, Trait, require
 from p2p_aios.ledger.compute.queries import JobView

@@ -12,8 +12,8 @@ from typing import Final
 
 import trio
 
-from compute.sdk.batch_cancelling import STOPPING_S, Cancellation, require_submitter, take_journal
-from compute.sdk.batch_journal import PartJournal
+from compute.sdk.buying.cancelling import STOPPING_S, Cancellation, require_submitter, take_journal
+from compute.sdk.buying.journal import PartJournal
 from compute.sdk.jobs import POLL_S
 from p2p_aios.crypto.keys import KeyPair, address_of
 from p2p_aios.errors import Invalid, Trait, Unavailable

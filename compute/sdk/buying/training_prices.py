@@ -6,7 +6,7 @@ from statistics import median_low
 from typing import Final
 
 from compute.fitting.api import PART_MS, FitPlan, PlannedTrial
-from compute.sdk.batch_prices import (
+from compute.sdk.buying.prices import (
     PAY_PER_FEE,
     PRICE_PER_S,
     BatchTerms,

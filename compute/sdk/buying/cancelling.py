@@ -13,15 +13,15 @@ from typing import Final
 
 import trio
 
-from compute.sdk.batch_journal import (
+from compute.sdk.buying.journal import (
     PartEntry,
     PartJournal,
     cancel_request,
     journal_place,
     open_part_journal,
 )
-from compute.sdk.batch_ledger import find_job, is_void
-from compute.sdk.batch_prices import JobTariff, OnOrder, approve_all, read_tariff
+from compute.sdk.buying.prices import JobTariff, OnOrder, approve_all, read_tariff
+from compute.sdk.buying.signed import find_job, is_void
 from p2p_aios.crypto.keys import KeyPair, address_of, format_address
 from p2p_aios.errors import Invalid, Trait, Unavailable
 from p2p_aios.ledger.compute.queries import JobView

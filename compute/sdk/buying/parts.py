@@ -14,10 +14,10 @@ import trio
 
 from compute.batch.api import ChosenModel
 from compute.batch.parts import decode_results, encode_rows
-from compute.sdk.batch_journal import PartEntry, PartJournal, cancel_request
-from compute.sdk.batch_ledger import find_job, is_void
-from compute.sdk.batch_prices import BatchTerms, JobTariff, OnOrder, require_audits
-from compute.sdk.batch_rows import RowSpool
+from compute.sdk.buying.journal import PartEntry, PartJournal, cancel_request
+from compute.sdk.buying.prices import BatchTerms, JobTariff, OnOrder, require_audits
+from compute.sdk.buying.rows import RowSpool
+from compute.sdk.buying.signed import find_job, is_void
 from p2p_aios.codec import schema
 from p2p_aios.codec.cid import cid_of
 from p2p_aios.crypto.keys import KeyPair, format_address

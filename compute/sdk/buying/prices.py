@@ -5,7 +5,7 @@ from collections.abc import Callable
 from dataclasses import dataclass
 from typing import Final
 
-from compute.sdk.batch_journal import PartEntry
+from compute.sdk.buying.journal import PartEntry
 from p2p_aios.codec import schema
 from p2p_aios.errors import Invalid
 from p2p_aios.ledger.activation.queries import list_chapters

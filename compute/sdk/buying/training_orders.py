@@ -10,9 +10,9 @@ from typing import Any, Final
 import trio
 
 from compute.fitting.api import FitPlan, PlannedTrial, read_state
-from compute.sdk.batch_journal import PartJournal, cancel_request
-from compute.sdk.batch_orders import OPEN_MAX, PATIENCE_S, RESENDING_BLOCKS
-from compute.sdk.training_ledger import (
+from compute.sdk.buying.journal import PartJournal, cancel_request
+from compute.sdk.buying.parts import OPEN_MAX, PATIENCE_S, RESENDING_BLOCKS
+from compute.sdk.buying.training_ledger import (
     count_fees,
     explain_refund,
     find_training,

@@ -1,0 +1,1 @@
+"""The buyer of batches and trainings."""
