@@ -13,21 +13,22 @@ from typing import Final
 import trio
 
 from compute.batch.api import ChosenModel
-from compute.batch.parts import decode_results, encode_rows
+from compute.batch.parts import PartCodec
 from compute.sdk.buying.journal import PartEntry, PartJournal, cancel_request
+from compute.sdk.buying.offers import explain_engine, needed_version
 from compute.sdk.buying.prices import BatchTerms, JobTariff, OnOrder, require_audits
 from compute.sdk.buying.rows import RowSpool
 from compute.sdk.buying.signed import find_job, is_void
-from p2p_aios.codec import schema
 from p2p_aios.codec.cid import cid_of
 from p2p_aios.crypto.keys import KeyPair, format_address
 from p2p_aios.errors import Invalid, Unavailable
-from p2p_aios.ledger.compute.queries import BatchOffer, GetOffers, JobView, get_offers
+from p2p_aios.ledger.compute.parts import encode_part
+from p2p_aios.ledger.compute.queries import BatchOffer, BatchOffers, GetOffers, JobView, get_offers
 from p2p_aios.ledger.compute.records import JobStatus
-from p2p_aios.sdk.chapters import ADOPTING
 from p2p_aios.sdk.client import Client
-from p2p_aios.types.batches import AVOIDED_MAX, BatchArguments
+from p2p_aios.types.batches import AVOIDED_MAX
 from p2p_aios.types.compute import JobKind, SubmitJob, WorkerCondition
+from p2p_aios.types.engines import EnginePart
 from p2p_aios.types.pretrained import TABLES_ONLY
 from p2p_aios.types.transaction import CheckedTransaction
 from p2p_aios.units import Address, Amount, Cid, Hash, format_amount
@@ -42,8 +43,6 @@ AVOIDING_S: Final = 600.0
 LOOKS_PER_BLOCK: Final = 4
 """At the last part of a batch. With more parts the looks become rarer, down to one in a block."""
 RESENDING_BLOCKS: Final = 4
-_V1_SLOWNESS: Final = 2
-"""An upgraded worker calculates version 1 of the exact pass with numpy alone."""
 
 
 class PartOrders:
@@ -71,33 +70,30 @@ class PartOrders:
         self._unserved_s: dict[Hash, float] = {}
         self._struck = {worker for part in journal.parts for worker in part.struck}
         self._doublings, self._tell = 0, tell
+        self._offers: BatchOffers | None = None
 
     def open_parts(self) -> list[int]:
         return [n for n, part in enumerate(self._journal.parts) if part.job and not part.is_fetched]
 
     async def find_workers(self, payment: int = 0) -> list[BatchOffer]:
         """Those that fit. Raises Invalid: `no_worker`, `base_not_accepted`."""
-        base = self._chosen.model.base
-        offers = await self._client.read(get_offers, GetOffers(base))
+        spec, title = self._chosen.spec, self._chosen.title
+        self._offers = offers = await self._client.read(get_offers, GetOffers(spec.base))
         workers = [offer for offer in offers.workers if offer.address not in self._struck]
-        arithmetic = self._chosen.model.worker_arithmetic
-        is_chain_too_old = arithmetic > 1 and self.tariff.version < 4
-        if not workers and not is_chain_too_old:
+        if not workers and self.tariff.version >= needed_version(spec):
             others = ", except those that have cheated" if self._struck else ""
             raise Invalid(
                 "no_worker",
-                f"no worker takes batches of {self._chosen.title}{others}; start one with "
-                f"`aios worker join --allow-batch {'MODEL' if base else TABLES_ONLY}`, "
+                f"no worker takes batches of {title}{others}; start one with "
+                f"`aios worker join --allow-batch {'MODEL' if spec.base else TABLES_ONLY}`, "
                 "or calculate here with --local",
             )
-        workers = [offer for offer in workers if offer.arithmetic >= arithmetic]
-        if not workers:
-            raise Invalid(
-                "no_worker",
-                f"this batch needs version {arithmetic} of the exact pass, which only --local "
-                f"gives now: {self.explain_old_workers()}",
-            )
-        require_audits(offers, self._chosen.title)
+        only_here = "this batch runs only with --local now"
+        if not (workers := [offer for offer in workers if offer.runs(spec)]):
+            raise Invalid("no_worker", f"{only_here}: {self.explain_old_workers()}")
+        require_audits(offers, title)
+        if not offers.audits(spec):
+            raise Invalid("base_not_accepted", f"{only_here}: {self.explain_old_workers()}")
         if (cover := max(offer.cover for offer in workers)) < payment:
             raise Invalid(
                 "no_worker",
@@ -107,10 +103,9 @@ class PartOrders:
         return [offer for offer in workers if offer.cover >= payment]
 
     def explain_old_workers(self) -> str:
-        """Why no worker offers the newest version of the exact pass."""
-        if self.tariff.version < 4:
-            return f"this chain has not adopted version 4 of compute. {ADOPTING}"
-        return f"no running worker for {self._chosen.title} has been upgraded"
+        """Say who lacks the engine of this batch, as of the last `find_workers`."""
+        chosen = self._chosen
+        return explain_engine(chosen.spec, chosen.title, self.tariff.version, self._offers)
 
     def present(self, workers: Sequence[BatchOffer]) -> list[BatchOffer]:
         """Those that are not off, and have not just missed."""
@@ -124,24 +119,25 @@ class PartOrders:
 
     def write_order(self, number: int, rows: Cid, workers: Sequence[BatchOffer]) -> SubmitJob:
         """workers: those that fit."""
-        part, model = self._journal.parts[number], self._chosen.model
-        batch = Hash(self._journal.read("fact", "identity"))
-        arguments = BatchArguments(model, part.rows, batch, number + 1)
-        inputs, payment = (rows, *model.blobs), self._terms.payment(part)
+        part, arguments = self._journal.parts[number], self._arguments(number)
+        inputs, payment = (rows, *arguments.spec.blobs), self._terms.payment(part)
         window = self._window(part, 0)
-        first = SubmitJob(JobKind.BATCH, inputs, schema.encode(arguments), payment, window)
+        first = SubmitJob(JobKind.BATCH, inputs, encode_part(arguments), payment, window)
         # The price follows from a first attempt, so that it stays as it was quoted.
         if self._terms.price is None:
             cover = max(offer.cover for offer in self.present(workers) or workers)
             payment = self.tariff.usual_payment(first, cover)
-        encoded = schema.encode(replace(arguments, avoided=self._avoided(workers)))
+        encoded = encode_part(replace(arguments, avoided=self._avoided(workers)))
         window = self._window(part, self._doublings)
         return SubmitJob(JobKind.BATCH, inputs, encoded, payment, window)
 
+    def _arguments(self, number: int) -> EnginePart:
+        batch = Hash(self._journal.read("fact", "identity"))
+        return EnginePart(self._chosen.spec, self._journal.parts[number].rows, batch, number + 1)
+
     def _window(self, part: PartEntry, doublings: int) -> int:
-        model = self._chosen.model
-        slowness = _V1_SLOWNESS if model.base and model.arithmetic == 1 else 1
-        usual = self.tariff.usual_window(model.base, slowness * part.work_ms)
+        chosen = self._chosen
+        usual = self.tariff.usual_window(chosen.spec.base, chosen.slowness * part.work_ms)
         longest = self.tariff.params.window_blocks_max
         return self._terms.window_blocks or min(usual << doublings, longest)
 
@@ -233,11 +229,11 @@ class PartOrders:
         self._sent_s[number] = trio.current_time()
 
     async def _upload(self, number: int) -> Cid:
-        for cid, blob in zip(self._chosen.model.blobs, self._chosen.blobs, strict=True):
+        for cid, blob in zip(self._chosen.spec.blobs, self._chosen.blobs, strict=True):
             if not await self._client.has_blob(cid):
                 await self._client.blobs.put(blob, cid)
         rows = self._spool.rows(self._journal.parts[number])
-        return await self._client.put_blob(encode_rows(rows))
+        return await self._client.put_blob(PartCodec(self._arguments(number)).encode_rows(rows))
 
     async def _follow(self, number: int, job: JobView) -> None:
         for late in set(job.missed) - self._late:
@@ -271,7 +267,7 @@ class PartOrders:
                 self._discard(number, "the node cannot get its paid output")
             return
         try:
-            decode_results(blob, self._journal.parts[number].rows)
+            PartCodec(self._arguments(number)).decode_results(blob)
         except Invalid:
             self._distrust(number, worker)
         else:
