@@ -18,7 +18,7 @@ from compute.receipts import make_receipt
 from p2p_aios.codec import schema
 from p2p_aios.codec.cid import cid_of
 from p2p_aios.errors import Invalid
-from p2p_aios.types.batches import BatchArguments
+from p2p_aios.ledger.compute.parts import decode_part
 from p2p_aios.types.compute import JobKind, SubmitReceipt
 from p2p_aios.types.gateway import Answered, Signed
 from p2p_aios.types.job_work import RunJob
@@ -71,7 +71,7 @@ class AssignedJobs:
 
     async def _rank_part(self, asked: RunJob) -> tuple[int, int]:
         """The height of its assignment, and its number. Raises as `Orders`."""
-        agent, number = self._agent, schema.decode(BatchArguments, asked.arguments).part
+        agent, number = self._agent, decode_part(asked.arguments).part
         if agent.orders is None:
             return 0, number
         job = await agent.orders.assigned_job(asked)
@@ -124,8 +124,8 @@ class AssignedJobs:
         if asked.kind is JobKind.STANDING:
             return run_job(asked, blobs, trainer)
         if asked.kind is JobKind.BATCH:
-            arguments = schema.decode(BatchArguments, asked.arguments)
-            if not blobs or asked.inputs[1:] != arguments.model.blobs:
+            arguments = decode_part(asked.arguments)
+            if not blobs or asked.inputs[1:] != arguments.spec.blobs:
                 raise Invalid("job_inputs", "a part needs its rows, then the files of its model")
             return JobOutput(self._agent.batches.answer(arguments, blobs), arguments.rows)
         return trainer.runner(partial(run_job, asked, blobs, None))

@@ -15,7 +15,7 @@ from queue import Empty, Queue
 from threading import Event, Thread
 from typing import TYPE_CHECKING, Any, Final
 
-from compute.batch.parts import RowResult, decode_rows, encode_results
+from compute.batch.parts import PartCodec, RowResult
 from compute.cluster.joining import join_cluster
 from compute.contributor.batches.activity import ActivityWriter, RunningPart
 from compute.contributor.batches.process import BatchConsent, JoinedMachine
@@ -24,7 +24,7 @@ from compute.models.overtime import dropping_when
 from p2p_aios.codec import schema
 from p2p_aios.errors import AiosError
 from p2p_aios.system.terminal import log_to_stderr
-from p2p_aios.types.batches import BatchArguments
+from p2p_aios.types.engines import EnginePart
 from p2p_aios.types.gateway import failure_of
 from p2p_aios.units import Millis
 
@@ -48,14 +48,17 @@ class _PartCalculator:
         self._activity = ActivityWriter(folder)
         self.actors: RowActors | None = None
 
-    def answer(self, part: BatchArguments, inputs: Sequence[bytes]) -> bytes:
-        rows = decode_rows(inputs[0], part.rows)
-        work = ModelWork(part.model, tuple(inputs[1:]), self._consent.bases)
-        title = part.model.base.title if part.model.base else ""
+    def answer(self, part: EnginePart, inputs: Sequence[bytes]) -> bytes:
+        from compute.batch.calculating import check_rows
+
+        rows = PartCodec(part).decode_rows(inputs[0])
+        check_rows(part.spec, inputs[1:], part.rows, self._consent.bases)
+        work = ModelWork(part.spec, tuple(inputs[1:]), self._consent.bases)
+        title = part.spec.base.title if part.spec.base else ""
         now_ms = Millis(time.time_ns() // 10**6)
         self._activity.show_part(RunningPart(part.batch, part.part, part.rows, title, now_ms))
         try:
-            return encode_results(self._calculate(work, rows))
+            return PartCodec(part).encode_results(self._calculate(work, rows))
         finally:
             self._activity.show_part(None)
 

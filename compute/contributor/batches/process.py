@@ -17,7 +17,8 @@ from compute.contributor.batches.row_actor import THREAD_VARIABLES
 from compute.contributor.piped_child import PipedChild
 from p2p_aios.codec import schema
 from p2p_aios.errors import Unavailable
-from p2p_aios.types.batches import PART_BYTES_MAX, BatchArguments
+from p2p_aios.types.batches import PART_BYTES_MAX
+from p2p_aios.types.engines import EnginePart
 from p2p_aios.types.gateway import Failure, error_of
 from p2p_aios.types.pretrained import NONE_ALLOWED, AllowedBases
 
@@ -59,7 +60,7 @@ class BatchProcess:
         self._dropped_s: float | None = None
         """When it dropped a part whose answer is still to be read."""
 
-    def answer(self, arguments: BatchArguments, inputs: Sequence[bytes]) -> bytes:
+    def answer(self, arguments: EnginePart, inputs: Sequence[bytes]) -> bytes:
         """The output of a part. Raises Unavailable: `job_failed`, `head_unreachable`; and as
         `answer_rows`, `decode_rows`, `encode_results`, `join_cluster` and `RowActors.share`."""
         child = self._find_child() or self._start()

@@ -17,7 +17,7 @@ from p2p_aios.system.process import ONE_THREAD
 
 if TYPE_CHECKING:
     from compute.batch.parts import RowResult
-    from p2p_aios.types.batches import BatchModel
+    from p2p_aios.types.engines import EngineSpec
     from p2p_aios.types.pretrained import AllowedBases
 
 THREAD_VARIABLES: Final = (*ONE_THREAD, "NUMBA_NUM_THREADS")
@@ -30,14 +30,14 @@ RowWork = Callable[[Sequence[bytes]], "list[RowResult]"]
 class ModelWork:
     """The `RowWork` of a batch. Only a process that calls it imports the models."""
 
-    model: "BatchModel"
+    spec: "EngineSpec"
     blobs: tuple[bytes, ...]
     allowed: "AllowedBases"
 
     def __call__(self, rows: Sequence[bytes]) -> "list[RowResult]":
         from compute.batch.calculating import answer_rows
 
-        return answer_rows(self.model, self.blobs, rows, self.allowed)
+        return answer_rows(self.spec, self.blobs, rows, self.allowed)
 
 
 class RowActor:

@@ -7,9 +7,9 @@ from contextlib import AbstractContextManager
 from functools import partial
 from unittest.mock import patch
 
-from compute.batch.parts import RowResult, decode_results, encode_results
+from compute.batch.parts import PartCodec, RowResult
 from compute.contributor.batches.process import BatchProcess
-from p2p_aios.types.batches import BatchArguments
+from p2p_aios.types.engines import EnginePart
 
 
 def faking_rows(share: float, only: BatchProcess | None = None) -> AbstractContextManager[object]:
@@ -19,12 +19,12 @@ def faking_rows(share: float, only: BatchProcess | None = None) -> AbstractConte
     """
     honest = BatchProcess.answer
 
-    def answer(process: BatchProcess, arguments: BatchArguments, inputs: Sequence[bytes]) -> bytes:
-        true = decode_results(honest(process, arguments, inputs), arguments.rows)
+    def answer(process: BatchProcess, arguments: EnginePart, inputs: Sequence[bytes]) -> bytes:
+        true = PartCodec(arguments).decode_results(honest(process, arguments, inputs))
         told, fakes = list(true), [*dict.fromkeys(true), RowResult(b"fake")]
         for row in random.Random(inputs[0]).sample(range(len(true)), math.ceil(share * len(true))):
             told[row] = next(fake for fake in fakes if fake != true[row])
-        return encode_results(told)
+        return PartCodec(arguments).encode_results(told)
 
     if only is not None:
         return patch.object(only, "answer", partial(answer, only))
