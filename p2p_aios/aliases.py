@@ -1,14 +1,18 @@
-"""What release 0.1.0a1 offered, where today's code has another name or form for it.
+"""What earlier releases offered, where today's code has another name or form for it.
 
 A module that has lost names ends with `aliases.attach(globals())`. The aliases are found when a
 program asks for them, so this module imports nothing of AIOS, and type checkers do not offer them
 to new code. docs/operators/upgrades.md lists what has no alias, and why.
+A package that has lost modules calls `attach_modules`.
 """
 
 import dataclasses
+import sys
 from collections.abc import Callable, Mapping
 from functools import partial, wraps
 from importlib import import_module
+from importlib.machinery import ModuleSpec
+from types import ModuleType
 from typing import Any, Final, NamedTuple, TypeVar
 
 T = TypeVar("T")
@@ -259,6 +263,40 @@ def attach(namespace: dict[str, Any]) -> None:
                 setattr(defined, field, property(former.derive))
         if name in _CALLS:
             defined.__init__ = _adapted(defined.__init__, _CALLS[name])  # type: ignore[misc, method-assign]
+
+
+def attach_modules(package: str, **homes: str) -> None:
+    """Let programs import the former modules of a package.
+
+    homes: for each, the modules below this package that have its names today, with spaces between.
+    """
+    sys.meta_path.append(_FormerModules(package, homes))
+
+
+class _FormerModules:
+    """A finder and loader for `import`, which asks it only for modules that have no file."""
+
+    def __init__(self, package: str, homes: Mapping[str, str]) -> None:
+        self._homes = {
+            f"{package}.{former}": [f"{package}.{home}" for home in names.split()]
+            for former, names in homes.items()
+        }
+
+    def find_spec(self, name: str, _path: object, _target: object = None, /) -> ModuleSpec | None:
+        # The base class of loaders would cost each command the import of `importlib.resources`.
+        return ModuleSpec(name, self) if name in self._homes else None  # type: ignore[arg-type]
+
+    def create_module(self, _spec: ModuleSpec) -> None:
+        return None
+
+    def exec_module(self, former: ModuleType) -> None:
+        homes = [import_module(home) for home in self._homes[former.__name__]]
+        if len(homes) == 1:
+            sys.modules[former.__name__] = homes[0]
+            return
+        for home in homes:
+            public = {name: value for name, value in vars(home).items() if name[0] != "_"}
+            vars(former).update(public)
 
 
 def _adapted(function: Callable[..., Any], adapt: _Adapter) -> Callable[..., Any]:

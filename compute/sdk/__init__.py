@@ -4,10 +4,25 @@
 `fairness` measures and audits these, and `verify` repeats what the chain has calculated.
 `pretrained` runs transformers, without a chain. `agents` asks agents, and checks their answers.
 `contributing` runs a contributor or an examiner. `studies` submits and follows studies, and
-`study_folder` saves their results. `batches` runs a model on a file, with its parts `batch_*`.
-`trainings` fits a model to a file, with its parts `training_*`.
+`study_folder` saves their results. `batches` runs a model on a file, and `trainings` fits one to a
+file. Both pay workers through the package `buying`.
 docs/developers/sdk.md names what is public. `naming` is a part of `models`, and `measuring`
 and `standards` are parts of `fairness`. `hub_client`, `vouchers` and `answer_checks` are parts of
 `agents`. For the commands, `predicting` applies a model to a file, and `jobs` follows single jobs.
 `retraining` repeats a training job from its data.
 """
+
+from p2p_aios import aliases
+
+aliases.attach_modules(
+    __name__,
+    batch_cancelling="buying.cancelling",
+    batch_journal="buying.journal",
+    batch_ledger="buying.signed",
+    batch_orders="buying.parts",
+    batch_prices="buying.prices buying.offers",
+    batch_rows="buying.rows",
+    training_ledger="buying.outcomes buying.signed buying.cancelling buying.journal",
+    training_orders="buying.trials",
+    training_prices="buying.trial_prices",
+)

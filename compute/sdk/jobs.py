@@ -1,9 +1,8 @@
 """Single jobs: waits for one, and reads its output."""
 
-from typing import Final
-
 import trio
 
+from compute.sdk.buying.outcomes import POLL_S
 from compute.sdk.buying.prices import read_tariff
 from p2p_aios.codec import schema
 from p2p_aios.errors import Invalid, Trait, Unavailable
@@ -16,9 +15,6 @@ from p2p_aios.types.learning import Score
 from p2p_aios.units import Hash
 
 __all__: list[str] = []
-
-POLL_S: Final = 0.5
-"""The interval between blocks: a job cannot change faster."""
 
 
 async def wait_for_output(client: Client, id: Hash, timeout_s: float) -> tuple[JobView, bytes]:

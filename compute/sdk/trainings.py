@@ -35,18 +35,19 @@ from compute.fitting.folder.api import (
 )
 from compute.planning.training_job import plan_training
 from compute.pretrained.api import OnStep, quietly
-from compute.sdk.buying.journal import BatchCost, PartEntry, PartJournal, open_part_journal
-from compute.sdk.buying.prices import JobTariff, read_tariff, require_funds
-from compute.sdk.buying.training_ledger import (
-    cancel_training,
-    count_fees,
-    find_training,
-    find_trials,
-    goes_on,
+from compute.sdk.buying.cancelling import cancel_training
+from compute.sdk.buying.journal import (
+    BatchCost,
+    PartEntry,
+    PartJournal,
+    open_part_journal,
     training_journal_place,
 )
-from compute.sdk.buying.training_orders import BoughtTrial, TrialOrders
-from compute.sdk.buying.training_prices import TrainingTerms, find_trainers, write_training_order
+from compute.sdk.buying.outcomes import find_training, goes_on
+from compute.sdk.buying.prices import JobTariff, read_tariff, require_funds
+from compute.sdk.buying.signed import count_fees, find_trials
+from compute.sdk.buying.trial_prices import TrainingTerms, find_trainers, write_training_order
+from compute.sdk.buying.trials import BoughtTrial, TrialOrders
 from p2p_aios.crypto.hashing import sha256
 from p2p_aios.crypto.keys import KeyPair
 from p2p_aios.errors import Invalid, require
@@ -73,7 +74,7 @@ _NOTHING: Final = Amount(0)
 
 @dataclass(frozen=True, slots=True)
 class TrainingQuote:
-    """`payment` and `fees` are the most that a run adds to `spent`."""
+    """The price of a run: `payment` and `fees` are the most that it adds to `spent`."""
 
     trainings: tuple[Hash, ...]
     """The id that each trial has or gets on the chain."""
@@ -94,7 +95,7 @@ class TrainingQuote:
 
 @dataclass(frozen=True, slots=True)
 class TrainingSummary:
-    """Of all runs that the training took."""
+    """The result and the cost of a training, over all runs that it took."""
 
     out: str
     trials: int
@@ -353,5 +354,5 @@ def _list_ids(plan: FitPlan, account: Address, terms: TrainingTerms) -> list[Has
 
 
 async def require_trainings(client: Client) -> None:
-    """Raises Invalid(`unknown_action`)."""
+    """Refuse a chain that has no trainings. Raises Invalid(`unknown_action`)."""
     await require_chapter(client, "compute", 4, "a training")

@@ -14,9 +14,9 @@ import trio
 from compute.batch.api import ReadingOptions
 from compute.fitting.api import FitOptions
 from compute.sdk.batches import FileBatch, cancel_batch, open_batch
-from compute.sdk.buying.journal import journal_place
-from compute.sdk.buying.training_ledger import cancel_training, training_journal_place
-from compute.sdk.buying.training_prices import TrainingTerms
+from compute.sdk.buying.cancelling import cancel_training
+from compute.sdk.buying.journal import journal_place, training_journal_place
+from compute.sdk.buying.trial_prices import TrainingTerms
 from compute.service.book import BookedJob, JobBook
 from compute.service.models import ServedModels
 from compute.service.readings import JobReadings

@@ -1,4 +1,4 @@
-"""Ends a batch or a single job, and returns what is not yet earned.
+"""Ends a batch, a training or a single job, and returns what is not yet earned.
 
 A job that waits is refunded at once. One that a worker holds stays with it until its deadline, and
 goes to no other: its receipt shows the output before it is in a block, so a submitter could
@@ -6,7 +6,7 @@ otherwise read the result and then cancel.
 """
 
 from collections.abc import AsyncIterator, Callable, Sequence
-from contextlib import ExitStack, asynccontextmanager, suppress
+from contextlib import ExitStack, asynccontextmanager
 from dataclasses import dataclass
 from pathlib import Path
 from typing import Final
@@ -19,16 +19,29 @@ from compute.sdk.buying.journal import (
     cancel_request,
     journal_place,
     open_part_journal,
+    training_journal_place,
 )
+from compute.sdk.buying.outcomes import POLL_S, await_ends, goes_on, read_again
 from compute.sdk.buying.prices import JobTariff, OnOrder, approve_all, read_tariff
-from compute.sdk.buying.signed import find_job, is_void
+from compute.sdk.buying.signed import (
+    count_fees,
+    find_job,
+    find_trials,
+    is_void,
+    resend,
+    send_again,
+    send_noted,
+)
 from p2p_aios.crypto.keys import KeyPair, address_of, format_address
 from p2p_aios.errors import Invalid, Trait, Unavailable
-from p2p_aios.ledger.compute.queries import JobView
-from p2p_aios.ledger.compute.records import JOB_CANCELLED, JobStatus
+from p2p_aios.ledger.compute.queries import GetJob, JobView
+from p2p_aios.ledger.compute.records import JobStatus
+from p2p_aios.ledger.compute.trainings.queries import get_training
+from p2p_aios.ledger.compute.trainings.records import TrainingJob
 from p2p_aios.sdk.chapters import require_chapter
 from p2p_aios.sdk.client import Client
 from p2p_aios.types.compute import CancelJob
+from p2p_aios.types.trainings import TRAINING_SEATS
 from p2p_aios.units import Address, Amount, Hash
 
 STOPPING_S: Final = 30.0
@@ -38,6 +51,8 @@ _LOCK_POLL_S: Final = 0.1
 
 @dataclass(frozen=True, slots=True)
 class Cancellation:
+    """Where the coins of cancelled work are."""
+
     paid: Amount
     """For delivered work."""
     returned: Amount
@@ -60,7 +75,7 @@ async def cancel_job(
         await require_chapter(client, "compute", 4, "cancelling a job")
     fees: list[int] = []
     await _send_cancellations(client, key, tariff, [job], approve_all, fees.append)
-    return _add_up(await _await_ends(client, tariff, [job], timeout_s), 0, 0, sum(fees))
+    return _add_up_jobs(await await_ends(client, [job], timeout_s), 0, 0, sum(fees))
 
 
 async def cancel_batch(
@@ -93,11 +108,54 @@ async def cancel_batch(
         ids = {job.id for job in jobs}
         unspent = sum(part.read_signed().fee for part in uncounted if part.job not in ids)
         cost = journal.cost()
-    ended = await _await_ends(client, tariff, jobs, timeout_s)
-    return _add_up(ended, cost.paid, sum(part.locked for part in pending), cost.fees - unspent)
+    ended = await await_ends(client, jobs, timeout_s)
+    return _add_up_jobs(ended, cost.paid, sum(part.locked for part in pending), cost.fees - unspent)
+
+
+async def cancel_training(
+    client: Client, key: KeyPair, out: str | Path, timeout_s: float = 600
+) -> Cancellation:
+    """Stop the run for this output, cancel all trials, and wait up to `timeout_s` for their ends.
+
+    Passed parts stay, so the training can go on later. Raises Invalid: `unknown_job`,
+    `not_submitter`, `training_differs`; Unavailable: `account_busy`, `transaction_pending`.
+    """
+    chain, _ = await client.chain()
+    if not (place := training_journal_place(out)).is_file():
+        raise Invalid("unknown_job", f"no training is ordered for the output {out}")
+    async with take_journal(place, key.address) as journal:
+        if journal.has_orders:
+            if journal.read("fact", "chain") != chain:
+                raise Invalid("training_differs", "this training is on another chain; see --rpc")
+            require_submitter(key, Address(journal.read("fact", "submitter")))
+        await _await_transactions(client, journal)
+        trials = await find_trials(client, journal)
+        for number, training in trials.items():
+            try:
+                if goes_on(training):
+                    action = CancelJob(training.id)
+                    await send_noted(client, key, journal, number, training.id, action)
+            except Invalid:
+                if goes_on(await read_again(client, training)):
+                    raise
+        await _await_transactions(client, journal)
+        fees = journal.cost().fees
+    return _add_up_trainings(await await_ends(client, [*trials.values()], timeout_s), fees)
+
+
+async def cancel_trial(client: Client, key: KeyPair, id: Hash, timeout_s: float) -> Cancellation:
+    """Cancel one training of the chain. Raises Invalid(`not_submitter`), and as `Client.send`."""
+    training = await client.read(get_training, GetJob(id))
+    require_submitter(key, training.submitter)
+    fee = Amount(0)
+    if goes_on(training):
+        sent = await client.send(key, CancelJob(training.id))
+        fee = (await client.wait(sent)).transaction.body.fee
+    return _add_up_trainings(await await_ends(client, [training], timeout_s), fee)
 
 
 def require_submitter(key: KeyPair, submitter: Address) -> None:
+    """Refuse to cancel the work of another account. Raises Invalid(`not_submitter`)."""
     if submitter != key.address:
         why = f"only its submitter {format_address(submitter)} can cancel it; use that --key"
         raise Invalid("not_submitter", why)
@@ -131,7 +189,7 @@ async def take_journal(place: Path, account: Address) -> AsyncIterator[PartJourn
 async def _find_jobs(
     client: Client, tariff: JobTariff, parts: Sequence[PartEntry]
 ) -> tuple[list[JobView], list[PartEntry]]:
-    """Their jobs, and the parts whose order may still become one.
+    """Find the jobs of parts, and the parts whose order may still become one.
 
     Some node may have an order that the chain lacks. It is sent again, so that it can be cancelled.
     """
@@ -143,8 +201,7 @@ async def _find_jobs(
                 jobs.append(job)
             elif not await is_void(client, part):
                 pending.append(part)
-                with suppress(Invalid):
-                    await client.submit(part.signed)
+                await resend(client, part)
         if not pending or trio.current_time() >= deadline_s:
             return jobs, pending
         parts = pending
@@ -159,9 +216,9 @@ async def _send_cancellations(
     approve: OnOrder,
     add_fee: Callable[[int], None],
 ) -> None:
-    """Until they are final. Each fee is counted in advance, and corrected when it is known."""
+    """Cancel jobs, and wait until that is final. A fee is counted in advance, then corrected."""
     sent: dict[Hash, Amount] = {}
-    for job in filter(_needs_cancelling, jobs):
+    for job in filter(goes_on, jobs):
         fee = tariff.fee(CancelJob(job.id))
         approve(Amount(0), fee)
         add_fee(fee)
@@ -169,29 +226,14 @@ async def _send_cancellations(
             sent[await client.send(key, CancelJob(job.id))] = fee
         except Invalid:
             add_fee(-fee)
-            if _needs_cancelling(await client.job(job.id)):
+            if goes_on(await client.job(job.id)):
                 raise
     for id, fee in sent.items():
         # It fails in its block only if the job has just ended.
         add_fee((await client.wait(id)).transaction.body.fee - fee)
 
 
-def _needs_cancelling(job: JobView) -> bool:
-    return job.state.is_open and job.code != JOB_CANCELLED
-
-
-async def _await_ends(
-    client: Client, tariff: JobTariff, jobs: Sequence[JobView], timeout_s: float
-) -> Sequence[JobView]:
-    deadline_s = trio.current_time() + timeout_s
-    while True:
-        jobs = [await client.job(job.id) if job.state.is_open else job for job in jobs]
-        if not any(job.state.is_open for job in jobs) or trio.current_time() >= deadline_s:
-            return jobs
-        await trio.sleep(tariff.params.block_interval_ms / 1000)
-
-
-def _add_up(jobs: Sequence[JobView], paid: int, locked: int, fees: int) -> Cancellation:
+def _add_up_jobs(jobs: Sequence[JobView], paid: int, locked: int, fees: int) -> Cancellation:
     returned = 0
     for job in jobs:
         escrow = job.specification.payment + job.specification.surcharge
@@ -202,3 +244,25 @@ def _add_up(jobs: Sequence[JobView], paid: int, locked: int, fees: int) -> Cance
         else:
             locked += escrow
     return Cancellation(Amount(paid), Amount(returned), Amount(locked), Amount(fees))
+
+
+async def _await_transactions(client: Client, journal: PartJournal) -> None:
+    deadline_s = trio.current_time() + STOPPING_S
+    while any(entry.signed for entry in journal.parts):
+        if trio.current_time() >= deadline_s:
+            why = "a transaction of this training is not final yet; cancel it again later"
+            raise Unavailable("transaction_pending", why)
+        await send_again(client, journal)
+        await trio.sleep(POLL_S)
+        await count_fees(client, journal)
+
+
+def _add_up_trainings(trainings: Sequence[TrainingJob], fees: Amount) -> Cancellation:
+    paid = sum(training.paid for training in trainings)
+    locked = sum(training.escrow for training in trainings)
+    returned = sum(
+        (training.order.work.parts - training.part) * TRAINING_SEATS * training.order.payment
+        for training in trainings
+        if not training.status.is_open
+    )
+    return Cancellation(Amount(paid), Amount(returned), Amount(locked), fees)

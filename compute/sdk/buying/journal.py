@@ -1,6 +1,8 @@
-"""The write-ahead journal of a batch: an order is on disk before a node gets it.
+"""The write-ahead journal of a batch or a training: an order is on disk before a node gets it.
 
-It is one SQLite file, which also holds the results until the output is written.
+It is one SQLite file, which also holds the results until the output is written. A batch has an
+entry for each part, and a training one for each trial. The chain refuses a second order of a
+training, so there the journal only finds the trials of an output, and counts their fees.
 """
 
 import os
@@ -25,6 +27,7 @@ from p2p_aios.types.views import Natural
 from p2p_aios.units import Address, Amount, Cid, Hash
 
 JOURNAL_SUFFIX: Final = ".parts"
+TRAINING_SUFFIX: Final = ".training"
 _TABLES: Final = ("part", "results", "fact")
 _APPLICATION: Final = int.from_bytes(b"AIOS")
 _NOTHING: Final = Amount(0)
@@ -32,6 +35,8 @@ _NOTHING: Final = Amount(0)
 
 @dataclass(frozen=True, slots=True)
 class PartEntry:
+    """What the buyer knows of a part of a batch, or of a trial."""
+
     offset: Natural
     """Of its first row in the `RowSpool`."""
     rows: Natural
@@ -53,6 +58,7 @@ class PartEntry:
     """What of `paid` went to results that were thrown away."""
 
     def read_signed(self) -> TransactionBody:
+        """Decode its signed transaction."""
         return schema.decode(Transaction, self.signed, vocabulary=RULEBOOK.vocabulary).body
 
     @property
@@ -64,7 +70,7 @@ class PartEntry:
 
 @dataclass(frozen=True, slots=True)
 class BatchCost:
-    """Of all runs of a batch, as far as they have seen. Their sum is the most that is spent."""
+    """What all runs have spent, as far as they have seen. The sum is an upper bound."""
 
     paid: Amount
     fees: Amount
@@ -73,6 +79,8 @@ class BatchCost:
 
 
 class PartJournal:
+    """An open journal. Each change is on disk when its method returns."""
+
     def __init__(self, path: Path, database: sqlite3.Connection) -> None:
         self.path, self._database = path, database
         self._other_fees = int(self.read("fact", "fees") or 0)
@@ -84,24 +92,28 @@ class PartJournal:
 
     @property
     def has_orders(self) -> bool:
+        """Whether anything was ordered, so that the journal must stay."""
         return any(part.job or part.fees for part in self.parts)
 
     def cost(self) -> BatchCost:
+        """Add up the payments and the fees of all runs."""
         parts = self.parts
         fees = sum(part.fees + (part.read_signed().fee if part.signed else 0) for part in parts)
         paid, locked = sum(part.paid for part in parts), sum(part.locked for part in parts)
         return BatchCost(Amount(paid), Amount(fees + self._other_fees), Amount(locked))
 
     def add_fee(self, fee: int) -> None:
-        """Of a transaction that orders no part."""
+        """Count the fee of a transaction that orders no part."""
         self._other_fees += fee
         self.note_fact("fees", b"%d" % self._other_fees)
 
     def read(self, table: str, key: int | str) -> bytes:
+        """Read a `fact`, or the `results` of a part. Empty if there is none."""
         stored = self._database.execute(f"SELECT value FROM {table} WHERE key = ?", (key,))
         return b"".join(value for (value,) in stored)
 
     def begin(self, identity: bytes, parts: list[PartEntry]) -> None:
+        """Forget everything, and start the work that has this identity."""
         with self._database:
             for table in _TABLES:
                 self._database.execute(f"DELETE FROM {table}")
@@ -111,6 +123,7 @@ class PartJournal:
         self.parts, self._other_fees = parts, 0
 
     def note(self, number: int, results: bytes = b"", **changes: Any) -> None:
+        """Change fields of an entry, and replace its results."""
         part = replace(self.parts[number], is_fetched=bool(results), **changes)
         with self._database:
             self._put("part", number, schema.encode(part))
@@ -118,6 +131,7 @@ class PartJournal:
         self.parts[number] = part
 
     def note_fact(self, name: str, value: bytes) -> None:
+        """Store a value that concerns the whole work."""
         with self._database:
             self._put("fact", name, value)
 
@@ -146,10 +160,12 @@ class PartJournal:
 
 
 def full_name(name: str | Path) -> str:
+    """Name a file or an object of S3 independently of the working folder."""
     return f"s3://{object_key(name)}" if is_s3(name) else str(Path(name).absolute())
 
 
 def journal_place(out: str | Path) -> Path:
+    """Name the journal of the batch with this output."""
     name = full_name(out)
     if not is_s3(name):
         return Path(name + JOURNAL_SUFFIX)
@@ -157,14 +173,19 @@ def journal_place(out: str | Path) -> Path:
     return home / "batches" / (sha256(os.fsencode(name)).hex()[:32] + JOURNAL_SUFFIX)
 
 
+def training_journal_place(out: str | Path) -> Path:
+    """Name the journal of the training with this output."""
+    return Path(f"{Path(out).resolve()}{TRAINING_SUFFIX}")
+
+
 def cancel_request(journal: Path, account: Address) -> Path:
-    """An empty file that asks the run of this account to stop, and so to unlock the journal."""
+    """Name the empty file that asks the run of this account to stop, and unlock the journal."""
     return journal.with_name(f".cancel-{sha256(os.fsencode(journal.name) + account).hex()[:32]}")
 
 
 @contextmanager
 def open_part_journal(path: Path) -> Iterator[PartJournal]:
-    """Locked. Raises Unavailable: `account_busy`, `file_unwritable`; Corrupt."""
+    """Open and lock a journal. Raises Unavailable: `account_busy`, `file_unwritable`; Corrupt."""
     make_parents(path)
     with os.fdopen(os.open(path, os.O_RDWR | os.O_CREAT, 0o600), "rb") as lock:
         # Without links, another run has removed it just now.

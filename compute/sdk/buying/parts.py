@@ -6,7 +6,6 @@ never be included. Until that is known, only the same bytes are sent again.
 
 from collections import Counter
 from collections.abc import Callable, Sequence
-from contextlib import suppress
 from dataclasses import replace
 from typing import Final
 
@@ -18,7 +17,14 @@ from compute.sdk.buying.journal import PartEntry, PartJournal, cancel_request
 from compute.sdk.buying.offers import explain_engine, needed_version
 from compute.sdk.buying.prices import BatchTerms, JobTariff, OnOrder, require_audits
 from compute.sdk.buying.rows import RowSpool
-from compute.sdk.buying.signed import find_job, is_void
+from compute.sdk.buying.signed import (
+    OPEN_MAX,
+    PATIENCE_S,
+    RESENDING_BLOCKS,
+    find_job,
+    is_void,
+    resend,
+)
 from p2p_aios.codec.cid import cid_of
 from p2p_aios.crypto.keys import KeyPair, format_address
 from p2p_aios.errors import Invalid, Unavailable
@@ -33,19 +39,16 @@ from p2p_aios.types.pretrained import TABLES_ONLY
 from p2p_aios.types.transaction import CheckedTransaction
 from p2p_aios.units import Address, Amount, Cid, Hash, format_amount
 
-OPEN_MAX: Final = 60
-"""A node accepts 64 waiting transactions of an account."""
 ORDERS_MAX: Final = 3
 """Of one part in one run."""
-PATIENCE_S: Final = 60.0
-"""With a silent node, and with a paid output that nobody serves."""
 AVOIDING_S: Final = 600.0
 LOOKS_PER_BLOCK: Final = 4
 """At the last part of a batch. With more parts the looks become rarer, down to one in a block."""
-RESENDING_BLOCKS: Final = 4
 
 
 class PartOrders:
+    """One run of a batch on the network."""
+
     def __init__(
         self,
         client: Client,
@@ -73,6 +76,7 @@ class PartOrders:
         self._offers: BatchOffers | None = None
 
     def open_parts(self) -> list[int]:
+        """List the parts that are ordered, and whose results are still missing."""
         return [n for n, part in enumerate(self._journal.parts) if part.job and not part.is_fetched]
 
     async def find_workers(self, payment: int = 0) -> list[BatchOffer]:
@@ -108,7 +112,7 @@ class PartOrders:
         return explain_engine(chosen.spec, chosen.title, self.tariff.version, self._offers)
 
     def present(self, workers: Sequence[BatchOffer]) -> list[BatchOffer]:
-        """Those that are not off, and have not just missed."""
+        """Keep the workers that are not off, and have not just missed."""
         since_s = trio.current_time() - AVOIDING_S
         return [
             offer
@@ -152,7 +156,10 @@ class PartOrders:
     async def run(
         self, key: KeyPair, on_rows: Callable[[int, int], None], approve: OnOrder
     ) -> None:
-        """Until the journal has all results. Raises Invalid: `job_refunded`, `job_cancelled`."""
+        """Order and collect until the journal has all results.
+
+        Raises Invalid: `job_refunded`, `job_cancelled`; and as `quote`.
+        """
         parts, answered_s = self._journal.parts, trio.current_time()
         request = cancel_request(self._journal.path, key.address)
         if request.exists():  # It may be left over. Whoever still waits asks again.
@@ -191,11 +198,10 @@ class PartOrders:
     async def _send_again(self, lacking: Sequence[int]) -> None:
         due_s = trio.current_time() - RESENDING_BLOCKS * self._block_s
         for number in lacking:
-            signed = self._journal.parts[number].signed
-            if signed and self._sent_s.get(number, due_s) <= due_s:
+            part = self._journal.parts[number]
+            if part.signed and self._sent_s.get(number, due_s) <= due_s:
                 await self._upload(number)
-                with suppress(Invalid):  # A refusal decides nothing: another node may have it.
-                    await self._client.submit(signed)
+                await resend(self._client, part)
                 self._sent_s[number] = trio.current_time()
 
     async def _order_more(self, key: KeyPair, approve: OnOrder) -> None:

@@ -1,4 +1,4 @@
-"""What a part of a batch pays, and which fees it causes."""
+"""What a part pays, which fees it causes, and how long it may take."""
 
 import math
 from collections.abc import Callable
@@ -40,7 +40,7 @@ by raising Invalid."""
 
 @dataclass(frozen=True, slots=True)
 class BatchTerms:
-    """What is None follows from the estimated work."""
+    """How a batch is ordered. What is None follows from the estimated work."""
 
     price: Amount | None = None
     """For 1,000 rows."""
@@ -48,7 +48,7 @@ class BatchTerms:
     window_blocks: int | None = None
 
     def check(self, params: Params) -> None:
-        """Raises Invalid(`arguments_malformed`)."""
+        """Refuse terms that the chain forbids. Raises Invalid(`arguments_malformed`)."""
         for name, value, least, most in (
             ("--part-rows", self.part_rows, 1, PART_ROWS_MAX),
             ("--window", self.window_blocks, params.reveal_blocks_min, params.window_blocks_max),
@@ -57,7 +57,7 @@ class BatchTerms:
                 raise Invalid("arguments_malformed", f"{name} must be from {least} to {most}")
 
     def payment(self, part: PartEntry) -> Amount:
-        """Without a `price`, this is only for the work: `JobTariff.usual_payment` adds to it."""
+        """Price a part. Without a `price`, `JobTariff.usual_payment` adds to this."""
         if self.price is None:
             return Amount(max(PAYMENT_MIN, PRICE_PER_S * part.work_ms // 1000))
         return Amount(-(-self.price * part.rows // 1000))
@@ -72,7 +72,7 @@ class JobTariff:
 
     @property
     def version(self) -> int:
-        """Of the chapter `compute`."""
+        """The version of the chapter `compute`."""
         return next(edition.version for edition in self.editions if edition.chapter == "compute")
 
     @property
@@ -81,24 +81,24 @@ class JobTariff:
         return Amount(RULEBOOK.fee_min(self.params, UNWRITTEN_BYTES))
 
     def fee(self, action: Action) -> Amount:
-        """A close upper bound."""
+        """Estimate the fee of an action, as a close upper bound."""
         size = len(schema.encode(action)) + _ENVELOPE_BYTES
         return Amount(RULEBOOK.fee_min(self.params, size, action, self.editions))
 
     def usual_payment(self, order: SubmitJob, cover: Amount) -> Amount:
-        """For an order that pays only for its work. cover: the most that a worker's bond allows."""
+        """Add the pay for fees to an order that pays only for its work, up to a bond's `cover`."""
         wanted = order.payment + PAY_PER_FEE * (self.fee(order) + self.receipt_fee)
         return Amount(max(order.payment, min(wanted, cover)))
 
     def usual_window(self, base: PretrainedBase | None, work_ms: int, fetching_s: int = 0) -> int:
-        """The blocks that a slow worker needs for a part, if it must download the base first."""
+        """Count the blocks that a slow worker needs for a part, with the download of its base."""
         download_s = base.parameters / _DOWNLOADED_PARAMETERS_PER_S if base else 0
         window_ms = 1000 * (_START_S + download_s + fetching_s) + _SLACK * work_ms
         blocks = math.ceil(window_ms / self.params.block_interval_ms)
         return min(max(self.params.reveal_blocks_min, blocks), self.params.window_blocks_max)
 
     def describe_loss(self, payment: Amount) -> str:
-        """Empty if the worker gains."""
+        """Say that a payment does not exceed its worker's fee. Empty if the worker gains."""
         if payment > self.receipt_fee:
             return ""
         return (
@@ -108,7 +108,7 @@ class JobTariff:
 
 
 def approve_all(_payment: Amount, _fee: Amount) -> None:
-    pass
+    """Agree to every transaction: the default `OnOrder`."""
 
 
 def require_audits(offers: BatchOffers, title: str) -> None:
@@ -132,6 +132,7 @@ async def require_funds(client: Client, account: Address, cost: int, what: str) 
 
 
 async def read_tariff(client: Client) -> JobTariff:
+    """Read the rules by which a chain charges for jobs now."""
     _, genesis = await client.chain()
     chapters = await client.read(list_chapters, NoParameters())
     editions = tuple(dated.edition for dated in chapters.active)

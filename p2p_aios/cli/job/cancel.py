@@ -38,13 +38,14 @@ def cancel(
     aios job cancel model
     aios job cancel 3f9c...
     """
-    from compute.sdk.buying.cancelling import cancel_batch, cancel_job
-    from compute.sdk.buying.training_ledger import (
+    from compute.sdk.buying.cancelling import (
+        cancel_batch,
+        cancel_job,
         cancel_training,
         cancel_trial,
-        find_training,
-        training_journal_place,
     )
+    from compute.sdk.buying.journal import training_journal_place
+    from compute.sdk.buying.outcomes import find_training
     from p2p_aios.sdk.node_jobs import cancel_node_job
 
     id = Hash(checked(parse_id)(job)) if re.fullmatch("(0x)?[0-9a-fA-F]{64}", job) else None

@@ -30,7 +30,7 @@ def show(id: IdArgument) -> None:
     \b
     aios job show 3f9c...
     """
-    from compute.sdk.buying.training_ledger import find_training
+    from compute.sdk.buying.outcomes import find_training
 
     if training := ask(lambda client: find_training(client, Hash(id))):
         emit(training)
@@ -51,7 +51,7 @@ def wait(
     \b
     aios job wait 3f9c...
     """
-    from compute.sdk.buying.training_ledger import find_training, wait_for_training
+    from compute.sdk.buying.outcomes import find_training, wait_for_training
     from compute.sdk.jobs import wait_for_output
 
     if training := ask(lambda client: find_training(client, Hash(id))):
@@ -99,7 +99,7 @@ def list_all(
     aios job list
     aios job list --closed --json
     """
-    from compute.sdk.buying.training_ledger import find_open_trainings
+    from compute.sdk.buying.outcomes import find_open_trainings
     from p2p_aios.ledger.api import Jobs, TrainingJobs
 
     if is_closed and only_trainings:

@@ -6,7 +6,7 @@ from random import Random
 
 import pytest
 
-from compute.sdk.buying.training_ledger import explain_refund
+from compute.sdk.buying.outcomes import explain_refund
 from p2p_aios.errors import Invalid
 from p2p_aios.ledger.compute.trainings.queries import ListPassedParts, list_passed_parts
 from p2p_aios.ledger.compute.trainings.records import TrainingStatus, open_trainings

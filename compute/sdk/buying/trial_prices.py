@@ -41,7 +41,7 @@ class TrainingTerms:
     """Another number orders the same training anew, and pays it again."""
 
     def check(self, params: Params) -> None:
-        """Raises Invalid(`arguments_malformed`)."""
+        """Refuse terms that the chain forbids. Raises Invalid(`arguments_malformed`)."""
         BatchTerms(window_blocks=self.window_blocks).check(params)
         if not 0 <= self.attempt < 2**32:
             raise Invalid("arguments_malformed", f"--attempt must be from 0 to {2**32 - 1}")

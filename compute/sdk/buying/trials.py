@@ -11,11 +11,12 @@ import trio
 
 from compute.fitting.api import FitPlan, PlannedTrial, read_state
 from compute.sdk.buying.journal import PartJournal, cancel_request
-from compute.sdk.buying.parts import OPEN_MAX, PATIENCE_S, RESENDING_BLOCKS
-from compute.sdk.buying.training_ledger import (
+from compute.sdk.buying.outcomes import describe_wait, explain_refund, find_training
+from compute.sdk.buying.signed import (
+    OPEN_MAX,
+    PATIENCE_S,
+    RESENDING_BLOCKS,
     count_fees,
-    explain_refund,
-    find_training,
     send_again,
     send_noted,
 )
@@ -27,7 +28,7 @@ from p2p_aios.ledger.compute.trainings.records import PassedPart, TrainingJob, T
 from p2p_aios.progress import ProgressEvent, ProgressListener
 from p2p_aios.sdk.client import Client
 from p2p_aios.sdk.transactions import require_success
-from p2p_aios.types.trainings import STATE_BYTES_MAX, TRAINING_SEATS, SubmitTraining
+from p2p_aios.types.trainings import STATE_BYTES_MAX, SubmitTraining
 from p2p_aios.units import Cid, Hash
 
 QUIET_S: Final = 20.0
@@ -71,7 +72,7 @@ class BoughtTrial:
 
     @property
     def parts(self) -> int:
-        """Fewer than planned, if it has stopped early."""
+        """The number of its parts. Fewer than planned, if it has stopped early."""
         return self.paid_parts if self.has_passed else self.planned.work.parts
 
 
@@ -159,7 +160,7 @@ class TrialOrders:
         self._tell_of_workers(trial, before, training)
         if len(trial.passed) < training.part:
             await self._collect(trial)
-        self._tell_wait(trial, _describe_wait(training))
+        self._tell_wait(trial, describe_wait(training))
 
     async def _collect(self, trial: BoughtTrial) -> None:
         asked = ListPassedParts(trial.id, len(trial.passed))
@@ -224,22 +225,3 @@ class TrialOrders:
             text = f"trial {trial.number + 1} of {len(self._trials)}: {text}"
         named = {"trial": trial.number + 1, "trials": len(self._trials), "id": trial.id.hex()}
         self._on_progress(ProgressEvent(event, text, named | figures))
-
-
-def _describe_wait(training: TrainingJob) -> str:
-    """Empty while both workers calculate, and after the end."""
-    start = f"part {training.part + 1} waits for"
-    unsealed = [seat for seat in training.seats if seat.seal is None]
-    if not training.status.is_open:
-        return ""
-    if training.status is TrainingStatus.SEALED:
-        return f"{start} its workers to upload the state"
-    if training.status is not TrainingStatus.CALCULATING:
-        return f"{start} the validators to {'repeat' if training.is_disputed else 'check'} it"
-    if len(training.seats) < TRAINING_SEATS:
-        return f"{start} a worker that fits; see `aios worker list`"
-    if any(seat.deadline is None for seat in unsealed):
-        return f"{start} a busy worker"
-    if len(unsealed) == 1:
-        return f"{start} {format_address(unsealed[0].worker)}, until block {unsealed[0].deadline}"
-    return ""

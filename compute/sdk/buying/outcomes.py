@@ -1,0 +1,118 @@
+"""Follows ordered work on the chain, and says why it waits or has ended early."""
+
+from collections.abc import Sequence
+from typing import Final, TypeVar
+
+import trio
+
+from p2p_aios.crypto.keys import format_address
+from p2p_aios.errors import Invalid, Trait, Unavailable
+from p2p_aios.ledger.compute.queries import GetJob, JobView, ListJobs
+from p2p_aios.ledger.compute.records import JOB_CANCELLED
+from p2p_aios.ledger.compute.trainings.queries import get_training, list_trainings
+from p2p_aios.ledger.compute.trainings.records import TrainingJob, TrainingStatus
+from p2p_aios.params import Params
+from p2p_aios.sdk.chapters import follows_chapter
+from p2p_aios.sdk.client import Client
+from p2p_aios.types.trainings import TRAINING_SEATS
+from p2p_aios.units import Hash
+
+POLL_S: Final = 0.5
+"""The interval between blocks: a job cannot change faster."""
+_REMEDIES: Final = {
+    "no_worker": "it found no two workers; see `aios worker list`",
+    "deadline_missed": "too many of its workers were late or wrong; see `aios worker list`",
+    "audit_undecided": (
+        "the validators could not repeat a part, and their logs say why; if that happens again, "
+        "begin anew with another --attempt, or use --local"
+    ),
+}
+_Work = TypeVar("_Work", JobView, TrainingJob)
+
+
+async def find_training(client: Client, id: Hash) -> TrainingJob | None:
+    """Read a training, or None if the chain has none with this id."""
+    try:
+        return await client.read(get_training, GetJob(id))
+    except Invalid as fault:
+        if fault.has(Trait.ABSENT) or not await follows_chapter(client, "compute", 4):
+            return None
+        raise
+
+
+async def find_open_trainings(client: Client, after: Hash | None) -> Sequence[TrainingJob]:
+    """Read a page of the open trainings, by id."""
+    if not await follows_chapter(client, "compute", 4):
+        return ()
+    return await client.read(list_trainings, ListJobs(after))
+
+
+def is_open(work: JobView | TrainingJob) -> bool:
+    """Tell whether a job or a training has not ended yet."""
+    return (work.state if isinstance(work, JobView) else work.status).is_open
+
+
+def goes_on(work: JobView | TrainingJob) -> bool:
+    """Tell whether a job or a training is open, and not cancelled."""
+    return is_open(work) and work.code != JOB_CANCELLED
+
+
+async def read_again(client: Client, work: _Work) -> _Work:
+    """Read the newest state of a job or a training."""
+    if isinstance(work, JobView):
+        return await client.job(work.id)
+    return await client.read(get_training, GetJob(work.id))
+
+
+async def await_ends(client: Client, ordered: Sequence[_Work], timeout_s: float) -> Sequence[_Work]:
+    """Read jobs or trainings again until all have ended, or the time is over."""
+    deadline_s = trio.current_time() + timeout_s
+    while True:
+        ordered = [await read_again(client, work) if is_open(work) else work for work in ordered]
+        if not any(map(is_open, ordered)) or trio.current_time() >= deadline_s:
+            return ordered
+        await trio.sleep(POLL_S)
+
+
+async def wait_for_training(client: Client, training: TrainingJob, timeout_s: float) -> TrainingJob:
+    """Wait until it has passed. Raises Unavailable(`job_pending`), and as `explain_refund`."""
+    (training,) = await await_ends(client, [training], timeout_s)
+    if training.status.is_open:
+        raise Unavailable("job_pending", f"the training still runs after {timeout_s:g} s")
+    if training.status is TrainingStatus.REFUNDED:
+        raise explain_refund(training, "the training", await client.params())
+    return training
+
+
+def explain_refund(training: TrainingJob, name: str, params: Params) -> Invalid:
+    """Say why it has ended early, and what helps: `job_cancelled` or `job_refunded`."""
+    if training.code == JOB_CANCELLED:
+        return Invalid("job_cancelled", f"{name} was cancelled")
+    remedy = _REMEDIES.get(training.code or "", f"{training.code}")
+    longest = params.window_blocks_max
+    if training.code == "deadline_missed" and training.order.window_blocks < longest:
+        remedy += f", or use a longer --window, up to {longest}"
+    return Invalid(
+        "job_refunded",
+        f"{name} ended after {training.part} of {training.order.work.parts} parts, and the payment "
+        f"for the others came back: {remedy}",
+    )
+
+
+def describe_wait(training: TrainingJob) -> str:
+    """Say for what a training waits. Empty while both workers calculate, and after the end."""
+    start = f"part {training.part + 1} waits for"
+    unsealed = [seat for seat in training.seats if seat.seal is None]
+    if not training.status.is_open:
+        return ""
+    if training.status is TrainingStatus.SEALED:
+        return f"{start} its workers to upload the state"
+    if training.status is not TrainingStatus.CALCULATING:
+        return f"{start} the validators to {'repeat' if training.is_disputed else 'check'} it"
+    if len(training.seats) < TRAINING_SEATS:
+        return f"{start} a worker that fits; see `aios worker list`"
+    if any(seat.deadline is None for seat in unsealed):
+        return f"{start} a busy worker"
+    if len(unsealed) == 1:
+        return f"{start} {format_address(unsealed[0].worker)}, until block {unsealed[0].deadline}"
+    return ""
