@@ -11,7 +11,7 @@ from p2p_aios.ledger.agents.chapter import (
     AGENT_CHAPTER_3,
     AGENT_CHAPTER_4,
 )
-from p2p_aios.ledger.compute.chapter import COMPUTE, COMPUTE_2, COMPUTE_3, COMPUTE_4
+from p2p_aios.ledger.compute.chapter import COMPUTE, COMPUTE_2, COMPUTE_3, COMPUTE_4, COMPUTE_5
 from p2p_aios.ledger.contracts.chapter import CONTRACT_CHAPTER, CONTRACT_CHAPTER_2
 from p2p_aios.ledger.datasets.chapter import PROVENANCE
 from p2p_aios.ledger.fairness.chapter import FAIRNESS
@@ -40,6 +40,7 @@ CHAPTERS: Final = (
     COMPUTE_2,
     COMPUTE_3,
     COMPUTE_4,
+    COMPUTE_5,
     PROVENANCE,
     LEARNING,
     LEARNING_2,

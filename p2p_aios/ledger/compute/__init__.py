@@ -2,5 +2,6 @@
 
 Read in this order: `chapter`, `records`, `workers`, then the life of a job: `jobs`, `escrow`,
 `assignment`, `audits`, `reports`. `standing` has the jobs that the chain itself gives. Batches add
-`parts`, `fitting`, `verdicts` and `blobs`. `trainings` builds on them. Clients use `queries`.
+`parts`, `engines`, `fitting`, `verdicts` and `blobs`; `legacy_parts` has their form of AIOS 0.13.
+`trainings` builds on them, and `declines` hands back work of both. Clients use `queries`.
 """

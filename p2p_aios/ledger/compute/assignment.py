@@ -22,6 +22,7 @@ from p2p_aios.ledger.compute.records import (
     ComputeJob,
     JobStatus,
     Worker,
+    decliners_of,
 )
 from p2p_aios.ledger.compute.workers import (
     change_duties,
@@ -99,7 +100,7 @@ def _assign(env: Environment, waiting: Sequence[Due]) -> bool:
     ]
     free, assigned = _free_places(running), 0
     trainers = _trainers(env, free.get(JobKind.TRAIN, ()))
-    fitting = FittingWorkers(running if JobKind.BATCH in free else (), conditions)
+    fitting = FittingWorkers(env.state, running if JobKind.BATCH in free else (), conditions)
     covered: dict[JobKind, int] = {}
     for due in waiting:
         # Reading many large jobs takes long. So stop when no worker is free.
@@ -114,12 +115,14 @@ def _assign(env: Environment, waiting: Sequence[Due]) -> bool:
             candidates = [each for each in trainers.get(job.submitter, ()) if each in places]
         elif kind is JobKind.BATCH:
             is_queued = job.status is JobStatus.QUEUED
-            candidates = fitting.candidates(env.state, job) if is_queued else []
+            candidates = fitting.candidates(job) if is_queued else []
         elif value > covered.get(kind, value):
             # Do not ask all workers again for each of a thousand jobs that are too valuable.
             continue
         else:
             candidates, covered[kind] = _covering(env, free.get(kind, ()), value)
+        if declined := decliners_of(env.state, job):
+            candidates = [address for address in candidates if address not in declined]
         if not candidates:
             continue
         # A submitter can make a worker miss a part. That must not steer jobs that earn Pash.

@@ -17,6 +17,8 @@ from p2p_aios.ledger.chapter import (
 from p2p_aios.ledger.compute.assignment import advance_jobs
 from p2p_aios.ledger.compute.audits import AUDIT_INDEX, AUDITS, AuditIndex, advance_audits
 from p2p_aios.ledger.compute.blobs import PART_KEEPER, TRAINING_KEEPER, list_part_uploaders
+from p2p_aios.ledger.compute.declines import check_decline, decline_job, refund_unwanted
+from p2p_aios.ledger.compute.engines import VALIDATOR_ENGINES, check_listing, record_listing
 from p2p_aios.ledger.compute.jobs import (
     cancel_job,
     check_cancel,
@@ -35,14 +37,17 @@ from p2p_aios.ledger.compute.presence import (
 from p2p_aios.ledger.compute.queries import QUERIES, get_offers
 from p2p_aios.ledger.compute.records import (
     ABSENCES,
+    DECLINES,
     JOB_INDEX,
     JOBS,
     MISSED_BEFORE,
     STANDING_TURN,
     WORKER_CLAIMS,
     WORKER_INDEX,
+    WORKER_TERMS,
     WORKERS,
     AbsentWorkers,
+    ComputeJob,
     ComputeParameters,
     JobIndex,
     JobStatus,
@@ -55,13 +60,16 @@ from p2p_aios.ledger.compute.reports import (
     seal_output,
 )
 from p2p_aios.ledger.compute.standing import give_standing_work
+from p2p_aios.ledger.compute.trainings.progress import get_training_progress
 from p2p_aios.ledger.compute.trainings.queries import TRAINING_QUERIES
+from p2p_aios.ledger.compute.trainings.records import TRAININGS
 from p2p_aios.ledger.compute.trainings.rules import (
     TRAINING_EVENTS,
     TRAINING_RULES,
     TRAINING_TABLES,
     advance_trainings,
 )
+from p2p_aios.ledger.compute.trainings.struck import mark_struck_seats
 from p2p_aios.ledger.compute.workers import check_offer, register_worker, retire_worker
 from p2p_aios.ledger.environment import Environment
 from p2p_aios.ledger.membership.guards import only_members
@@ -77,8 +85,11 @@ from p2p_aios.types.audit import (
 )
 from p2p_aios.types.compute import (
     CancelJob,
+    DeclineJob,
     JobAssigned,
+    JobDeclined,
     JobDelivered,
+    JobId,
     JobKind,
     JobRefunded,
     JobSettled,
@@ -92,6 +103,7 @@ from p2p_aios.types.compute import (
     WorkerRegistered,
     WorkerRetired,
 )
+from p2p_aios.types.engines import ListEngines
 from p2p_aios.units import Address
 
 HOLD_BYTES: Final = 100
@@ -122,6 +134,11 @@ def _begin_block_4(env: Environment) -> None:
     advance_trainings(env)
 
 
+def _begin_block_5(env: Environment) -> None:
+    refund_unwanted(env)
+    _begin_block_4(env)
+
+
 def _stored_bytes(params: Params, job: SubmitJob) -> int:
     """The payment of a job is returned if no worker delivers a result. So the fee pays for the time
     in which the job can occupy a worker."""
@@ -140,19 +157,33 @@ def _bond_to_add(here: Situation, sender: Address, offer: RegisterWorker) -> int
 
 
 def _check_receipt(here: Situation, sender: Address, action: SubmitReceipt) -> None:
-    if here.state.get(WORKERS, sender) is None:
+    receipt = action.receipt
+    check_receipt(
+        _await_assignment(here.state, sender, receipt.job, receipt.nonce), sender, receipt
+    )
+
+
+def _check_decline(here: Situation, sender: Address, action: DeclineJob) -> None:
+    if here.state.get(TRAININGS, action.job) is None:
+        _await_assignment(here.state, sender, action.job, action.assignment)
+    check_decline(here.state, sender, action)
+
+
+def _await_assignment(state: State, sender: Address, id: JobId, nonce: int) -> ComputeJob:
+    """Raises Unavailable if this node may just be behind the one that the worker has asked."""
+    if state.get(WORKERS, sender) is None:
         raise Invalid("receipt_wrong_worker", "the sender is not a worker")
-    job, receipt = here.state.get(JOBS, action.receipt.job), action.receipt
+    job = state.get(JOBS, id)
     if job is None:
         raise Unavailable("unknown_job", "the job does not exist at this height", Trait.EARLY)
     is_open = job.status in (JobStatus.QUEUED, JobStatus.ASSIGNED)
-    if is_open and (receipt.nonce > job.nonce or job.status is JobStatus.QUEUED):
-        if receipt.nonce < job.nonce:
+    if is_open and (nonce > job.nonce or job.status is JobStatus.QUEUED):
+        if nonce < job.nonce:
             raise Invalid("receipt_late", "the deadline of that assignment has passed")
         raise Unavailable(
-            "assignment_not_yet", f"assignment {receipt.nonce} does not exist yet", Trait.EARLY
+            "assignment_not_yet", f"assignment {nonce} does not exist yet", Trait.EARLY
         )
-    check_receipt(job, sender, receipt)
+    return job
 
 
 COMPUTE: Final = Chapter(
@@ -275,3 +306,34 @@ COMPUTE_4: Final = replace(
     end_epoch=forget_misses,
 )
 """Trainings, cancelling, absent workers, the names of their models, and lower fees for parts."""
+COMPUTE_5: Final = replace(
+    COMPUTE_4,
+    version=5,
+    schema=5,
+    rules=(
+        *COMPUTE_4.rules,
+        Rule(
+            DeclineJob,
+            decline_job,
+            check=_check_decline,
+            is_free=free_if(on_state(check_decline)),
+            is_prepaid=True,
+            priority=16,
+            weight=weights.always(2 * weights.INDEX),
+            senders=("site",),
+        ),
+        Rule(
+            ListEngines,
+            record_listing,
+            check=on_state(check_listing),
+            is_free=free_if(on_state(check_listing)),
+            senders=("validator",),
+        ),
+    ),
+    events=(*COMPUTE_4.events, JobDeclined),
+    tables=(*COMPUTE_4.tables, WORKER_TERMS, DECLINES, VALIDATOR_ENGINES),
+    queries=(*COMPUTE_4.queries, get_training_progress),
+    begin_block=_begin_block_5,
+    upgrade=mark_struck_seats,
+)
+"""Engines, lowest prices, work that is handed back, and stricter rules for seats in trainings."""

@@ -6,24 +6,32 @@ workers is a bit mask, and such a part costs a few operations on masks.
 
 from bisect import bisect_right
 from collections import defaultdict
-from collections.abc import Callable, Iterable, Sequence
+from collections.abc import Callable, Iterable
+from functools import cached_property
 from itertools import accumulate
 
 from p2p_aios.ledger.compute.audits import cover_of
-from p2p_aios.ledger.compute.parts import part_of
-from p2p_aios.ledger.compute.records import ComputeJob, Worker
-from p2p_aios.ledger.compute.workers import arithmetic_of
+from p2p_aios.ledger.compute.parts import needs_of
+from p2p_aios.ledger.compute.records import ComputeJob, Worker, WorkerTerms, decliners_of
+from p2p_aios.ledger.compute.workers import arithmetic_of, terms_of
 from p2p_aios.ledger.state import State
 from p2p_aios.types.compute import JobKind
+from p2p_aios.types.engines import EngineId
 from p2p_aios.types.pretrained import NO_BASES, PretrainedBase
 from p2p_aios.types.trainings import SubmitTraining
-from p2p_aios.units import Address
+from p2p_aios.units import Address, Amount
+
+_MaskFrom = Callable[[int], int]
+"""Gives the mask of the workers whose value reaches a bound."""
 
 
 class FittingWorkers:
     """The workers that accept batches, during the assignments of one block."""
 
-    def __init__(self, workers: Iterable[Worker], absent: Iterable[Address] = ()) -> None:
+    def __init__(
+        self, state: State, workers: Iterable[Worker], absent: Iterable[Address] = ()
+    ) -> None:
+        self._state = state
         self._workers = [worker for worker in workers if JobKind.BATCH in worker.kinds]
         self._bits = {worker.address: 1 << at for at, worker in enumerate(self._workers)}
         self._free = self._mask(worker.address for worker in self._workers if worker.has_room)
@@ -37,21 +45,23 @@ class FittingWorkers:
                 self._named[id] |= 1 << at
             for owner in bases.owners:
                 self._named[owner] |= 1 << at
-        self._large_enough = _at_least([bases.parameters_max for bases in accepted])
-        self._covering = _at_least([cover_of(worker) for worker in self._workers])
+        self._large_enough = _at_least(enumerate(bases.parameters_max for bases in accepted))
+        self._covering = _at_least(enumerate(map(cover_of, self._workers)))
         self._by_arithmetic = {1: -1}
+        self._by_versions: dict[str, tuple[_MaskFrom, _MaskFrom]] = {}
 
     def accepting(self, base: PretrainedBase | None) -> list[Worker]:
         return self._members(self._accepting(base))
 
-    def candidates(self, state: State, job: ComputeJob) -> list[Address]:
+    def fit(self, job: ComputeJob) -> bool:
+        """Tell whether any of them, even a busy one, could get this part."""
+        return bool(self._fitting(job))
+
+    def candidates(self, job: ComputeJob) -> list[Address]:
         """The free workers that fit a part, and among these hold the fewest jobs."""
         if not self._free:
             return []
-        part = part_of(job.order)
-        fitting = self._accepting(part.model.base) & self._covering(job.escrow)
-        fitting &= self._having(state, part.model.worker_arithmetic)
-        fitting &= ~self._mask((*part.avoided, *job.struck))
+        fitting = self._fitting(job)
         # A worker that is off always has room. So the part rather waits for a busy one.
         fitting = fitting & ~self._absent or fitting
         preferred = fitting & ~self._mask(job.missed) or fitting
@@ -63,7 +73,7 @@ class FittingWorkers:
         self, order: SubmitTraining, without: Iterable[Address], needed: int
     ) -> list[Worker]:
         """The workers that fit a training, also busy ones. None if they are too few."""
-        fitting = self._accepting(order.work.base) & self._covering(order.payment)
+        fitting = self._accepting(order.work.base) & self._taking(order.payment)
         fitting &= ~self._mask(without)
         return self._members(fitting) if fitting.bit_count() >= needed else []
 
@@ -73,6 +83,44 @@ class FittingWorkers:
         if not worker.has_room:
             self._free &= ~self._mask((worker.address,))
 
+    def _fitting(self, job: ComputeJob) -> int:
+        needs = needs_of(job.order)
+        able = self._running(needs.engine) if needs.engine else self._having(needs.arithmetic)
+        barred = self._mask((*needs.avoided, *job.struck, *decliners_of(self._state, job)))
+        return able & self._accepting(needs.base) & self._taking(job.escrow) & ~barred
+
+    def _taking(self, payment: Amount) -> int:
+        """Those whose bond covers the payment, and who ask for no more."""
+        return self._covering(payment) & ~self._asking(payment + 1)
+
+    def _running(self, wanted: EngineId) -> int:
+        """As `EngineId.covers`."""
+        if wanted.name not in self._by_versions:
+            listed = self._listed[wanted.name]
+            self._by_versions[wanted.name] = (
+                _at_least((at, engine.task_version) for at, engine in listed),
+                _at_least((at, engine.format_version) for at, engine in listed),
+            )
+        by_task, by_format = self._by_versions[wanted.name]
+        return by_task(wanted.task_version) & by_format(wanted.format_version)
+
+    @cached_property
+    def _terms(self) -> list[WorkerTerms]:
+        return [terms_of(self._state, worker.address) for worker in self._workers]
+
+    @cached_property
+    def _asking(self) -> _MaskFrom:
+        return _at_least(enumerate(terms.price_min for terms in self._terms))
+
+    @cached_property
+    def _listed(self) -> dict[str, list[tuple[int, EngineId]]]:
+        """By the name of an engine: the position of each worker that lists it, and its entry."""
+        listed = defaultdict(list)
+        for at, terms in enumerate(self._terms):
+            for engine in terms.engines:
+                listed[engine.name].append((at, engine))
+        return listed
+
     def _accepting(self, base: PretrainedBase | None) -> int:
         """As `AcceptedBases.covers`. All bits of -1 are set."""
         if base is None:
@@ -80,11 +128,13 @@ class FittingWorkers:
         by_owner = self._named[base.name.partition("/")[0]] & self._large_enough(base.parameters)
         return self._named[base.id] | by_owner
 
-    def _having(self, state: State, arithmetic: int) -> int:
+    def _having(self, arithmetic: int) -> int:
         """Those with this version of the exact pass. The state is read once, and only if needed."""
         if arithmetic not in self._by_arithmetic:
             self._by_arithmetic[arithmetic] = self._mask(
-                address for address in self._bits if arithmetic_of(state, address) >= arithmetic
+                address
+                for address in self._bits
+                if arithmetic_of(self._state, address) >= arithmetic
             )
         return self._by_arithmetic[arithmetic]
 
@@ -95,8 +145,8 @@ class FittingWorkers:
         return [worker for at, worker in enumerate(self._workers) if mask >> at & 1] if mask else []
 
 
-def _at_least(values: Sequence[int]) -> Callable[[int], int]:
-    """A function that gives the mask of the values that reach a bound."""
-    descending = sorted(range(len(values)), key=lambda at: -values[at])
-    masks = [0, *accumulate(1 << at for at in descending)]
-    return lambda bound: masks[bisect_right(descending, -bound, key=lambda at: -values[at])]
+def _at_least(values: Iterable[tuple[int, int]]) -> _MaskFrom:
+    """Index pairs of a worker's position and its value."""
+    descending = sorted(values, key=lambda pair: -pair[1])
+    masks = [0, *accumulate(1 << at for at, _ in descending)]
+    return lambda bound: masks[bisect_right(descending, -bound, key=lambda pair: -pair[1])]

@@ -153,22 +153,31 @@ def cancel_job(env: Environment, sender: Address, action: CancelJob) -> None:
         env.state.put(JOBS, job.id, replace(job, code=JOB_CANCELLED))
 
 
-def check_receipt(job: ComputeJob | None, sender: Address, receipt: JobReceipt) -> ComputeJob:
-    """Check a receipt, and return its job.
+def check_assignment(job: ComputeJob | None, sender: Address, nonce: int) -> ComputeJob:
+    """Check that the sender has this assignment of the job now, and return the job.
 
     Raises Invalid: `unknown_job`, `job_closed`, `receipt_late` (for an earlier assignment),
-    `receipt_wrong_nonce`, `receipt_wrong_worker`, `receipt_wrong_input`, `cid_malformed`.
+    `receipt_wrong_nonce`, `receipt_wrong_worker`.
     """
     if job is None:
         raise Invalid("unknown_job", "the job does not exist at this height")
     if job.status not in (JobStatus.QUEUED, JobStatus.ASSIGNED):
         raise Invalid("job_closed", "the job is already delivered, settled or refunded")
-    if receipt.nonce < job.nonce:
+    if nonce < job.nonce:
         raise Invalid("receipt_late", "the deadline of that assignment has passed")
-    if job.status is JobStatus.QUEUED or receipt.nonce > job.nonce:
-        raise Invalid("receipt_wrong_nonce", f"assignment {receipt.nonce} has not been made")
+    if job.status is JobStatus.QUEUED or nonce > job.nonce:
+        raise Invalid("receipt_wrong_nonce", f"assignment {nonce} has not been made")
     if sender != job.worker:
         raise Invalid("receipt_wrong_worker", "the job is assigned to another worker")
+    return job
+
+
+def check_receipt(job: ComputeJob | None, sender: Address, receipt: JobReceipt) -> ComputeJob:
+    """Check a receipt, and return its job.
+
+    Raises Invalid: `receipt_wrong_input`, `cid_malformed`, and as `check_assignment`.
+    """
+    job = check_assignment(job, sender, receipt.nonce)
     if receipt.input != input_digest(job.order.inputs, job.order.arguments):
         raise Invalid("receipt_wrong_input", "the input digest does not match the job")
     if not is_cid(receipt.output):

@@ -6,6 +6,8 @@ from typing import Final
 from p2p_aios.codec import schema
 from p2p_aios.errors import Invalid
 from p2p_aios.ledger.activation.records import active_version
+from p2p_aios.ledger.compute import legacy_parts
+from p2p_aios.ledger.compute.engines import check_engines
 from p2p_aios.ledger.compute.escrow import close_job, queue_again, refund_job
 from p2p_aios.ledger.compute.records import (
     JOB_INDEX,
@@ -15,38 +17,50 @@ from p2p_aios.ledger.compute.records import (
     WORKERS,
     ComputeJob,
     JobStatus,
+    PartNeeds,
 )
 from p2p_aios.ledger.compute.workers import change_duties
 from p2p_aios.ledger.draw import draw_distinct
 from p2p_aios.ledger.environment import Environment
 from p2p_aios.ledger.money.accounts import credit
 from p2p_aios.ledger.state import State
-from p2p_aios.types.batches import (
-    FIRST_ANSWERS,
-    NEWEST_ANSWERS,
-    BatchArguments,
-    BatchModel,
-    BatchTask,
-    audited_rows,
-)
+from p2p_aios.types.batches import audited_rows
 from p2p_aios.types.compute import JobSettled, SubmitJob
-from p2p_aios.types.model import check_model, is_exact
+from p2p_aios.types.engines import EnginePart
 from p2p_aios.types.pretrained import check_pretrained
-from p2p_aios.types.workload import check_evaluation
 from p2p_aios.units import Address, Amount, Hash
 
-CHATS_MAX: Final = 1024
-"""Of one part."""
+CHATS_MAX: Final = legacy_parts.CHATS_MAX
 NOT_AUDITED: Final = "not_audited"
 """The code of a part that was paid without a verdict."""
 
 
-def part_of(order: SubmitJob) -> BatchArguments:
-    """Raises Invalid(`arguments_malformed`)."""
+def encode_part(part: EnginePart) -> bytes:
+    """Encode the arguments of a part: in the released form, if AIOS 0.13.1 can run it."""
+    return legacy_parts.encode_part(part) or schema.encode(part)
+
+
+def decode_part(arguments: bytes) -> EnginePart:
+    """Decode the arguments of a part, in either form. Raises Invalid(`arguments_malformed`)."""
+    if not _names_engine(arguments):
+        return legacy_parts.decode_part(arguments)
     try:
-        return schema.decode(BatchArguments, order.arguments)
+        return schema.decode(EnginePart, arguments)
     except Invalid as fault:
         raise Invalid("arguments_malformed", fault.message) from None
+
+
+def part_of(order: SubmitJob) -> EnginePart:
+    """Read the part that a BATCH job orders. Raises as `decode_part`."""
+    return decode_part(order.arguments)
+
+
+def needs_of(order: SubmitJob) -> PartNeeds:
+    """Read what a part asks of its worker. Raises as `decode_part`."""
+    if not _names_engine(order.arguments):
+        return legacy_parts.needs_of(order.arguments)
+    part = part_of(order)
+    return PartNeeds(part.spec.base, part.avoided, part.spec.engine)
 
 
 def drawn_rows(seed: Hash, rows: int) -> tuple[int, ...]:
@@ -55,61 +69,26 @@ def drawn_rows(seed: Hash, rows: int) -> tuple[int, ...]:
 
 
 def check_part(state: State, order: SubmitJob) -> None:
-    """Raises Invalid: `arguments_malformed`, `model_malformed`, `model_too_large`, `job_inputs`,
-    `part_too_large`."""
-    part = part_of(order)
-    model = part.model
-    _check_versions(state, model)
-    _check_model(model)
-    if not order.inputs or order.inputs[1:] != model.blobs:
+    """Check the form of a part. Only its engine can tell whether the settings make sense.
+
+    Raises Invalid: `arguments_malformed`, `engine_malformed`, `model_malformed`, `job_inputs`, and
+    as `legacy_parts.check_part`.
+    """
+    if (active_version(state, "compute") or 1) < 5 or not _names_engine(order.arguments):
+        legacy_parts.check_part(state, order)
+        return
+    spec = part_of(order).spec
+    check_engines((spec.engine,))
+    if spec.base is not None:
+        check_pretrained(spec.base)
+    if not order.inputs or order.inputs[1:] != spec.blobs:
         raise Invalid("job_inputs", "a part needs its rows, and then the blobs of its model")
-    if model.task is BatchTask.CHAT and part.rows > CHATS_MAX:
-        raise Invalid("part_too_large", f"a part may have at most {CHATS_MAX} chats")
-    if model.trained is not None:
-        try:
-            check_evaluation(model.trained.spec, part.rows)
-        except Invalid:
-            why = f"{part.rows} rows of this model are too much work for one part"
-            raise Invalid("part_too_large", why) from None
 
 
-def _check_versions(state: State, model: BatchModel) -> None:
-    """Arguments are bytes, so no schema keeps additions out. Older programs cannot decode them,
-    and their receipts have this code."""
-    has_additions = (active_version(state, "compute") or 1) >= 4
-    if model.arithmetic > (2 if has_additions else 1):
-        why = f"this chain has no batches with version {model.arithmetic} of the exact pass"
-    elif model.answers > (NEWEST_ANSWERS if has_additions else FIRST_ANSWERS):
-        why = f"this chain has no batches with version {model.answers} of answers"
-    elif model.task is BatchTask.RERANK and model.answers == FIRST_ANSWERS:
-        why = "reranking needs version 3 of answers"
-    else:
-        return
-    raise Invalid("arguments_malformed", why)
-
-
-def _check_model(model: BatchModel) -> None:
-    if model.trained is not None:
-        check_model(model.trained.spec)
-    if model.pretrained is not None:
-        check_pretrained(model.pretrained)
-    if (model.pretrained is None) == (model.trained is None):
-        why = "a batch has either a pretrained or a trained model"
-    elif (model.embedding is None) == (model.task is BatchTask.EMBED):
-        why = "embeddings need a rule for pooling, and other tasks have none"
-    elif model.uses_head and model.answers == FIRST_ANSWERS:
-        why = "predictions need a trained model, or version 3 of answers"
-    elif model.task is not BatchTask.PREDICT and model.base is None:
-        why = "only predictions need no pretrained base"
-    elif model.task is BatchTask.RERANK and model.trained is not None:
-        why = "reranking needs a pretrained model"
-    elif model.pretrained is not None and model.arithmetic < model.worker_arithmetic:
-        why = "a pretrained model has version 3 of answers only in version 2 of the exact pass"
-    elif model.trained is not None and not is_exact(model.trained.spec):
-        why = "a batch needs a model whose outputs have the same bits on every machine"
-    else:
-        return
-    raise Invalid("model_malformed", why)
+def _names_engine(arguments: bytes) -> bool:
+    """Both forms begin with two short CBOR arrays. A third is an `EngineId`; the released form has
+    a number there."""
+    return b"\x80" <= arguments[2:3] <= b"\x97"
 
 
 def pay_part(env: Environment, job: ComputeJob, code: str | None = None) -> None:

@@ -8,11 +8,14 @@ from p2p_aios.codec.versions import Since
 from p2p_aios.errors import Invalid
 from p2p_aios.lazy_dataclass import dataclass
 from p2p_aios.ledger.compute.audits import cover_of, undecided_jobs
+from p2p_aios.ledger.compute.engines import audited_engines
 from p2p_aios.ledger.compute.fitting import FittingWorkers
+from p2p_aios.ledger.compute.legacy_parts import arithmetic_for
 from p2p_aios.ledger.compute.records import (
     ABSENCES,
     JOB_INDEX,
     JOBS,
+    NO_TERMS,
     REASSIGNMENTS_MAX,
     STRUCK_MAX,
     WORKER_CLAIMS,
@@ -21,11 +24,14 @@ from p2p_aios.ledger.compute.records import (
     WORKERS_MAX,
     AbsentWorkers,
     ComputeJob,
+    Declined,
     JobStatus,
     Worker,
     WorkerClaims,
+    WorkerTerms,
+    declines_of,
 )
-from p2p_aios.ledger.compute.workers import arithmetic_of, registered_workers
+from p2p_aios.ledger.compute.workers import registered_workers, terms_of
 from p2p_aios.ledger.learning.bases import list_bases
 from p2p_aios.ledger.query import NoParameters, page, query
 from p2p_aios.ledger.state import State
@@ -40,10 +46,12 @@ from p2p_aios.types.compute import (
     Submitters,
     WorkerCondition,
 )
+from p2p_aios.types.engines import ENGINES_MAX, EngineId, EngineSpec, ListedEngines
 from p2p_aios.types.event import Code
 from p2p_aios.types.pretrained import AcceptedBases, PretrainedBase
 from p2p_aios.types.protection import Protection
 from p2p_aios.types.views import LISTING_MAX, PAGE_MAX, Natural
+from p2p_aios.types.vote import SEATS_MAX
 from p2p_aios.units import Address, Amount, Height
 
 
@@ -85,6 +93,10 @@ class WorkerView:
     """Of these machines together."""
     arithmetic: Annotated[Natural, Since(4)] = 1
     """The newest version of the exact pass that it has stated."""
+    engines: Annotated[ListedEngines, Since(5)] = ()
+    """Those with which it calculates parts of batches."""
+    price_min: Annotated[Amount, Since(5)] = NO_TERMS.price_min
+    """The lowest payment for which it calculates a part of a batch or of a training."""
 
 
 Workers = Annotated[tuple[WorkerView, ...], Size(0, LISTING_MAX)]
@@ -103,12 +115,15 @@ class JobView:
     """Last height at which the receipt can be included."""
     receipt: JobReceipt | None
     code: Code | None
-    """Why it was refunded: `no_worker`, `deadline_missed`, `job_displaced`, or `job_cancelled`,
-    which an open job can have too. `not_audited` for a part that was paid without a verdict."""
+    """Why it was refunded: `no_worker`, `deadline_missed`, `job_displaced`, `job_declined`, or
+    `job_cancelled`, which an open job can have too. `not_audited` for a part that was paid without
+    a verdict."""
     missed: Annotated[tuple[Address, ...], Size(0, REASSIGNMENTS_MAX), Since(3)] = ()
     """Workers that had it before and did not deliver."""
     struck: Annotated[tuple[Address, ...], Size(0, STRUCK_MAX), Since(3)] = ()
     """Workers that lost their bond while they had this part of a batch."""
+    declined: Annotated[Declined, Since(5)] = ()
+    """Workers that have handed it back, with their reasons."""
 
 
 Jobs = Annotated[tuple[JobView, ...], Size(0, PAGE_MAX)]
@@ -158,6 +173,16 @@ class BatchOffer:
     """Of all its machines, as the worker says. 0 if it has not said."""
     arithmetic: Annotated[Natural, Since(4)] = 1
     """The newest version of the exact pass that it has stated."""
+    engines: Annotated[ListedEngines, Since(5)] = ()
+    """Those with which it calculates parts of batches."""
+    price_min: Annotated[Amount, Since(5)] = NO_TERMS.price_min
+    """The lowest payment for which it calculates a part of a batch or of a training."""
+
+    def runs(self, spec: EngineSpec) -> bool:
+        """Tell whether it has the program for such parts, as `encode_part` writes them."""
+        if (arithmetic := arithmetic_for(spec)) is not None:
+            return self.arithmetic >= arithmetic
+        return any(engine.covers(spec.engine) for engine in self.engines)
 
 
 @dataclass(frozen=True, slots=True)
@@ -165,6 +190,13 @@ class BatchOffers:
     workers: Annotated[tuple[BatchOffer, ...], Size(0, WORKERS_MAX)]
     is_audited: bool
     """Whether validators with more than 2/3 of the weight accept the base."""
+    engines: Annotated[tuple[EngineId, ...], Size(0, ENGINES_MAX * SEATS_MAX), Since(5)] = ()
+    """The newest engines that validators with more than 2/3 of the weight run with the base."""
+
+    def audits(self, spec: EngineSpec) -> bool:
+        """Tell whether enough validators audit such parts. Released work needs no listed engine."""
+        is_listed = any(engine.covers(spec.engine) for engine in self.engines)
+        return self.is_audited and (is_listed or arithmetic_for(spec) is not None)
 
 
 def no_job(asked: GetJob) -> Invalid:
@@ -177,14 +209,14 @@ def list_workers(state: State, _: Params, asked: ListWorkers) -> tuple[WorkerVie
     addresses = [place.address for place in state.require(WORKER_INDEX).places]
     workers = [state.require(WORKERS, address) for address in page(addresses, asked)]
     absences = state.get(ABSENCES)
-    return tuple(view_worker(worker, absences, _read_claims(state, worker)) for worker in workers)
+    return tuple(_read_worker(state, worker, absences) for worker in workers)
 
 
 @query("job.get", GetJob, JobView, absent=no_job)
 def get_job(state: State, _: Params, asked: GetJob) -> JobView | None:
     """A job, its worker and its result."""
     job = state.get(JOBS, asked.id)
-    return None if job is None else view_job(job)
+    return None if job is None else read_job(state, job)
 
 
 @query("job.list", ListJobs, Jobs)
@@ -192,36 +224,47 @@ def list_jobs(state: State, _: Params, asked: ListJobs) -> tuple[JobView, ...]:
     """Waiting, assigned and delivered jobs, by id."""
     ids = sorted([*(due.id for due in state.require(JOB_INDEX).open), *undecided_jobs(state)])
     jobs = (state.require(JOBS, id) for id in ids if id > (asked.after or b""))
-    return tuple(islice((view_job(job) for job in jobs if job.status.is_open), asked.limit))
+    return tuple(islice((read_job(state, job) for job in jobs if job.status.is_open), asked.limit))
 
 
 @query("batch.offers", GetOffers, BatchOffers)
 def get_offers(state: State, params: Params, asked: GetOffers) -> BatchOffers:
     """The workers that run batches with a model, and whether validators audit them."""
     base, members = asked.base, list_bases.project(state, params, NoParameters()) or ()
-    weight = sum(member.weight for member in members if base is None or member.bases.covers(base))
+    total = sum(member.weight for member in members)
+    accepting = [member for member in members if base is None or member.bases.covers(base)]
     absences = state.get(ABSENCES)
-    offers = tuple(
-        BatchOffer(
-            worker.address,
-            worker.home,
-            worker.capacity,
-            worker.held + worker.audits,
-            worker.speed,
-            Amount(cover_of(worker)),
-            worker.missed,
-            _find_condition(worker, absences)[0],
-            (_read_claims(state, worker) or WorkerClaims()).cores,
-            arithmetic_of(state, worker.address),
-        )
-        for worker in FittingWorkers(registered_workers(state)).accepting(base)
+    workers = FittingWorkers(state, registered_workers(state)).accepting(base)
+    return BatchOffers(
+        tuple(_offer_of(worker, _read_worker(state, worker, absences)) for worker in workers),
+        is_quorum(sum(member.weight for member in accepting), total),
+        audited_engines(((member.engines, member.weight) for member in accepting), total),
     )
-    return BatchOffers(offers, is_quorum(weight, sum(member.weight for member in members)))
 
 
-def _read_claims(state: State, worker: Worker) -> WorkerClaims | None:
-    has_claims = worker.bases or JobKind.BATCH in worker.kinds
-    return state.get(WORKER_CLAIMS, worker.address) if has_claims else None
+def _offer_of(worker: Worker, view: WorkerView) -> BatchOffer:
+    return BatchOffer(
+        worker.address,
+        worker.home,
+        worker.capacity,
+        worker.held + worker.audits,
+        worker.speed,
+        Amount(cover_of(worker)),
+        worker.missed,
+        view.condition,
+        view.cores,
+        view.arithmetic,
+        view.engines,
+        view.price_min,
+    )
+
+
+def _read_worker(state: State, worker: Worker, absences: AbsentWorkers | None) -> WorkerView:
+    """Each record that is read costs a checking client one more proof."""
+    has_batches = JobKind.BATCH in worker.kinds
+    claims = state.get(WORKER_CLAIMS, worker.address) if worker.bases or has_batches else None
+    terms = terms_of(state, worker.address) if has_batches else None
+    return view_worker(worker, absences, claims, terms)
 
 
 def _find_condition(
@@ -237,10 +280,14 @@ def _find_condition(
 
 
 def view_worker(
-    worker: Worker, absences: AbsentWorkers | None = None, claims: WorkerClaims | None = None
+    worker: Worker,
+    absences: AbsentWorkers | None = None,
+    claims: WorkerClaims | None = None,
+    terms: WorkerTerms | None = None,
 ) -> WorkerView:
+    """Join the records of one worker, each of which a client can prove."""
     condition, since = _find_condition(worker, absences)
-    claims = claims or WorkerClaims()
+    claims, terms = claims or WorkerClaims(), terms or NO_TERMS
     return WorkerView(
         address=worker.address,
         home=worker.home,
@@ -261,10 +308,19 @@ def view_worker(
         machines=claims.machines,
         cores=claims.cores,
         arithmetic=claims.arithmetic,
+        engines=terms.engines,
+        price_min=terms.price_min,
     )
 
 
-def view_job(job: ComputeJob) -> JobView:
+def read_job(state: State, job: ComputeJob) -> JobView:
+    """Show a job with its declines. Most jobs can have none, and need no further proof."""
+    may_be_declined = job.nonce or job.status is JobStatus.REFUNDED
+    return view_job(job, declines_of(state, job.id) if may_be_declined else ())
+
+
+def view_job(job: ComputeJob, declined: Declined = ()) -> JobView:
+    """Show a job to clients."""
     is_assigned = job.status is JobStatus.ASSIGNED
     return JobView(
         id=job.id,
@@ -278,6 +334,7 @@ def view_job(job: ComputeJob) -> JobView:
         code=job.code,
         missed=job.missed,
         struck=job.struck,
+        declined=declined,
     )
 
 

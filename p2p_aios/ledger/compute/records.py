@@ -1,7 +1,7 @@
 """The records of workers and jobs."""
 
 from enum import IntEnum
-from typing import Annotated, Final
+from typing import Annotated, Final, NamedTuple
 
 from p2p_aios.codec.limits import Range, Size
 from p2p_aios.codec.versions import Since, members_since
@@ -9,9 +9,11 @@ from p2p_aios.lazy_dataclass import dataclass
 from p2p_aios.ledger.marks import Marks
 from p2p_aios.ledger.rotation import LastTurn
 from p2p_aios.ledger.schedule import Due, without_due
+from p2p_aios.ledger.state import State
 from p2p_aios.ledger.table import Count, table
 from p2p_aios.types.compute import (
     ClaimedCount,
+    DeclineReason,
     JobId,
     JobKind,
     JobReceipt,
@@ -21,8 +23,9 @@ from p2p_aios.types.compute import (
     Submitters,
     WorkerCondition,
 )
+from p2p_aios.types.engines import EngineId, ListedEngines
 from p2p_aios.types.event import Code
-from p2p_aios.types.pretrained import AcceptedBases
+from p2p_aios.types.pretrained import AcceptedBases, PretrainedBase
 from p2p_aios.types.protection import Protection
 from p2p_aios.units import Address, Amount, Height
 
@@ -38,6 +41,10 @@ MISSED_MAX: Final = 16
 """So many missed standing jobs lower the chance of a worker."""
 JOB_CANCELLED: Final = "job_cancelled"
 """The code of a job that its submitter has cancelled, also while a worker may still deliver it."""
+DECLINES_MAX: Final = 3
+"""A part of a batch is refunded when so many workers have handed it back."""
+JOB_DECLINED: Final = "job_declined"
+"""The code of work that was refunded because workers have handed it back."""
 OfferedKinds = Annotated[tuple[JobKind, ...], Size(0, 8)]
 
 
@@ -131,6 +138,42 @@ class WorkerClaims:
     machines: ClaimedCount = 0
     cores: ClaimedCount = 0
     arithmetic: Count = 1
+
+
+@dataclass(frozen=True, slots=True)
+class WorkerTerms:
+    """From `RegisterWorker`. They decide which parts the worker gets."""
+
+    engines: ListedEngines
+    price_min: Amount
+
+
+NO_TERMS: Final = WorkerTerms((), Amount(0))
+
+
+class PartNeeds(NamedTuple):
+    """What a part of a batch asks of its worker."""
+
+    base: PretrainedBase | None
+    avoided: tuple[Address, ...]
+    engine: EngineId | None = None
+    """None for a part in the released form, which asks for `arithmetic` instead."""
+    arithmetic: int = 1
+
+
+@dataclass(frozen=True, slots=True)
+class JobDecline:
+    worker: Address
+    reason: DeclineReason
+
+
+Declined = Annotated[tuple[JobDecline, ...], Size(0, 16)]
+"""Who has handed a job or a training back, oldest first."""
+
+
+@dataclass(frozen=True, slots=True)
+class JobDeclines:
+    declined: Declined
 
 
 @members_since(3, DELIVERED="ASSIGNED")
@@ -233,3 +276,19 @@ ABSENCES: Final = table(b"\x38", AbsentWorkers, remembered=4)
 """Since version 4. It is no part of `Worker`, so that programs of 0.13.0 can still read that."""
 WORKER_CLAIMS: Final = table(b"\x39", WorkerClaims)
 """By address, for the active workers that have made any."""
+WORKER_TERMS: Final = table(b"\x52", WorkerTerms, remembered=2 * WORKERS_MAX)
+"""By address, for the active workers that have any. Programs of 0.13.1 could not read them as
+fields of `WorkerClaims`."""
+DECLINES: Final = table(b"\x53", JobDeclines)
+"""By the id of a job or a training, if any worker has handed it back."""
+
+
+def declines_of(state: State, id: JobId) -> Declined:
+    """Read who has handed back a job or a training, and why."""
+    declines = state.get(DECLINES, id)
+    return () if declines is None else declines.declined
+
+
+def decliners_of(state: State, job: ComputeJob) -> list[Address]:
+    """List the workers to which a waiting job does not return."""
+    return [decline.worker for decline in declines_of(state, job.id)] if job.nonce else []

@@ -4,6 +4,7 @@ from collections import Counter
 from collections.abc import Mapping
 from dataclasses import replace
 
+from p2p_aios.ledger.activation.records import active_version
 from p2p_aios.ledger.compute.audits import (
     AUDIT_INDEX,
     AUDITS,
@@ -13,6 +14,7 @@ from p2p_aios.ledger.compute.audits import (
 )
 from p2p_aios.ledger.compute.parts import pay_part, take_back_part
 from p2p_aios.ledger.compute.records import JOBS, WORKERS
+from p2p_aios.ledger.compute.trainings.struck import mark_struck_seats
 from p2p_aios.ledger.compute.workers import strike_worker
 from p2p_aios.ledger.environment import Environment
 from p2p_aios.ledger.scores.scoring import forfeit_reputation
@@ -58,6 +60,8 @@ def punish_worker(env: Environment, job: JobId, worker: Address) -> None:
     they go to others."""
     state = env.state
     lost = strike_worker(env, worker)
+    if (active_version(state, "compute") or 1) >= 5:
+        mark_struck_seats(env)
     for kind in (Kind.COMPUTE, Kind.STANDING):
         forfeit_reputation(state, worker, kind)
     env.events.append(WorkerStruck(job, worker, lost))

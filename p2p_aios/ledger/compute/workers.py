@@ -9,11 +9,14 @@ from bisect import insort
 from dataclasses import replace
 
 from p2p_aios.errors import Invalid, Trait
+from p2p_aios.ledger.compute.engines import check_engines
 from p2p_aios.ledger.compute.records import (
     ABSENCES,
     MISSED_BEFORE,
+    NO_TERMS,
     WORKER_CLAIMS,
     WORKER_INDEX,
+    WORKER_TERMS,
     WORKERS,
     WORKERS_MAX,
     AbsentWorkers,
@@ -21,6 +24,7 @@ from p2p_aios.ledger.compute.records import (
     Worker,
     WorkerClaims,
     WorkerIndex,
+    WorkerTerms,
 )
 from p2p_aios.ledger.environment import Environment
 from p2p_aios.ledger.marks import keep_marks, take_marks
@@ -28,6 +32,7 @@ from p2p_aios.ledger.money.accounts import credit, debit
 from p2p_aios.ledger.money.supply import add
 from p2p_aios.ledger.registry.records import CHAIN, VALIDATORS
 from p2p_aios.ledger.state import State
+from p2p_aios.ledger.table import Record, Table
 from p2p_aios.params import Params
 from p2p_aios.types.compute import (
     JobKind,
@@ -52,14 +57,23 @@ def arithmetic_of(state: State, address: Address) -> int:
     return (state.get(WORKER_CLAIMS, address) or WorkerClaims()).arithmetic
 
 
+def terms_of(state: State, address: Address) -> WorkerTerms:
+    """Read the engines and the lowest price of an active worker."""
+    return state.get(WORKER_TERMS, address) or NO_TERMS
+
+
 def trains_for(worker: Worker) -> tuple[Address, ...]:
     """Accounts whose TRAIN jobs the worker accepts."""
     return (worker.address, *(worker.submitters or ()))
 
 
 def check_offer(state: State, params: Params, sender: Address, action: RegisterWorker) -> None:
-    """Raises Invalid: `kinds_malformed`, `submitters_malformed`, `bond_too_low`,
-    `bond_in_use`, `unknown_validator`, `too_many_workers`, `protection_malformed`."""
+    """Check a worker's registration.
+
+    Raises Invalid: `engine_malformed`, `kinds_malformed`, `submitters_malformed`, `bond_too_low`,
+    `bond_in_use`, `unknown_validator`, `too_many_workers`, `protection_malformed`.
+    """
+    check_engines(action.engines)
     check_protection(action.protection)
     if list(action.kinds) != sorted(set(action.kinds)):
         raise Invalid("kinds_malformed", "list each job kind once, in ascending order")
@@ -119,9 +133,8 @@ def register_worker(env: Environment, sender: Address, action: RegisterWorker) -
         parts=() if known is None else known.parts,
     )
     state.put(WORKERS, sender, worker)
-    _keep_claims(
-        state, sender, WorkerClaims(action.models, action.machines, action.cores, action.arithmetic)
-    )
+    claims = WorkerClaims(action.models, action.machines, action.cores, action.arithmetic)
+    _keep_stated(state, sender, claims, WorkerTerms(action.engines, action.price_min))
     end_absence(state, sender)
     hire(state)
     _index(env, action, sender)
@@ -191,11 +204,17 @@ def strike_worker(env: Environment, address: Address) -> Amount:
     return worker.bond
 
 
-def _keep_claims(state: State, address: Address, claims: WorkerClaims) -> None:
-    if claims != WorkerClaims():
-        state.put(WORKER_CLAIMS, address, claims)
-    elif state.get(WORKER_CLAIMS, address) is not None:
-        state.put(WORKER_CLAIMS, address, None)
+def _keep_stated(state: State, address: Address, claims: WorkerClaims, terms: WorkerTerms) -> None:
+    """Defaults are not stored, so a chain has no such records before the version that adds them."""
+
+    def keep(table: Table[Record], record: Record, default: Record) -> None:
+        if record != default:
+            state.put(table, address, record)
+        elif state.get(table, address) is not None:
+            state.put(table, address, None)
+
+    keep(WORKER_CLAIMS, claims, WorkerClaims())
+    keep(WORKER_TERMS, terms, NO_TERMS)
 
 
 def _keeps_cover(known: Worker, offer: RegisterWorker) -> bool:
@@ -208,7 +227,7 @@ def _withdraw(env: Environment, worker: Worker) -> None:
     index = env.state.require(WORKER_INDEX)
     left = tuple(place for place in index.places if place.address != worker.address)
     env.state.put(WORKER_INDEX, b"", WorkerIndex(left))
-    _keep_claims(env.state, worker.address, WorkerClaims())
+    _keep_stated(env.state, worker.address, WorkerClaims(), NO_TERMS)
     end_absence(env.state, worker.address)
     if env.state.get(ABSENCES) is not None:
         hire(env.state)  # A part may have waited for this worker.

@@ -6,8 +6,10 @@ A statement binds nobody, and no rule depends on it.
 from typing import Annotated, Final
 
 from p2p_aios.codec.limits import Size
+from p2p_aios.codec.versions import Since
 from p2p_aios.errors import Invalid, Trait
 from p2p_aios.lazy_dataclass import dataclass
+from p2p_aios.ledger.compute.engines import engines_of_validator
 from p2p_aios.ledger.environment import Environment, epoch_of
 from p2p_aios.ledger.query import NoParameters, query
 from p2p_aios.ledger.registry.records import (
@@ -20,6 +22,7 @@ from p2p_aios.ledger.registry.records import (
 from p2p_aios.ledger.state import State
 from p2p_aios.ledger.table import table
 from p2p_aios.params import Params
+from p2p_aios.types.engines import ListedEngines
 from p2p_aios.types.pretrained import NO_BASES, AcceptBases, AcceptedBases
 from p2p_aios.types.views import Natural
 from p2p_aios.units import Address, Height
@@ -39,6 +42,8 @@ class ValidatorBases:
     validator: Address
     weight: Natural
     bases: AcceptedBases
+    engines: Annotated[ListedEngines, Since(5)] = ()
+    """Those with which it audits parts of batches."""
 
 
 STATEMENTS: Final = table(b"\x37", BasesStatement)
@@ -78,6 +83,11 @@ def list_bases(state: State, params: Params, _: NoParameters) -> tuple[Validator
     """The pretrained models that each member of the committee accepts."""
     epoch = epoch_of(state.require(CHAIN).height, params)
     return tuple(
-        ValidatorBases(member.address, member.weight, bases_of(state, member.address))
+        ValidatorBases(
+            member.address,
+            member.weight,
+            bases_of(state, member.address),
+            engines_of_validator(state, member.address),
+        )
         for member in state.require(COMMITTEES, epoch_key(epoch)).members
     )

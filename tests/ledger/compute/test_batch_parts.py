@@ -210,7 +210,7 @@ def test_the_masks_find_the_workers_that_a_plain_search_finds():
         bond, address = 2 * PRICE + pick([-1, 0, 2]), bytes([number]) * 20
         workers.append(Worker(address, FIRST, 1, (JobKind.BATCH,), 0, 0, bond, batches=bases))
     wanted = [w.address for w in workers if w.batches.covers(BASE) and cover_of(w) >= PRICE]
-    assert FittingWorkers(workers).candidates(State(world.state), job) == wanted != []
+    assert FittingWorkers(State(world.state), workers).candidates(job) == wanted != []
 
 
 @pytest.mark.parametrize("seed", range(2))
