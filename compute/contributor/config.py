@@ -10,6 +10,7 @@ from typing import Annotated, Final
 
 from compute.contributor.batches.process import BatchConsent
 from compute.contributor.offering import (
+    ANY_PRICE,
     BATCH_CAPACITY,
     CAPACITY,
     CAPACITY_MAX,
@@ -128,6 +129,8 @@ class SiteConfig:
     page: Annotated[int, Range(0, 65535)] | None = None
     """The port of its page on loopback; 0 takes a free one."""
     invited: InvitedSite | None = None
+    price_min: Amount = ANY_PRICE
+    """The lowest payment for a part or a single job. It needs `batches`."""
 
     @property
     def checks_orders(self) -> bool:
@@ -154,7 +157,9 @@ class SiteConfig:
         return tuple(sorted(kinds | {JobKind.BATCH} if self.batches else kinds))
 
     def find_conflict(self) -> str | None:
-        """Why these settings do not work in the cluster of an operator, if it joins one."""
+        """Why these settings do not work together, if so."""
+        if self.price_min and not (self.batches and self.is_registered):
+            return "--min-price needs --allow-batch, and does not go with --no-register"
         if not isinstance(self.cluster, OperatorCluster):
             return None
         if len(self.nodes) != 1:

@@ -6,7 +6,7 @@ from typing import Final
 from p2p_aios.types.compute import JobKind
 from p2p_aios.types.pretrained import TABLES_ONLY, AllowedBases
 from p2p_aios.types.protection import Protection
-from p2p_aios.units import AIOS, FIXED_ONE
+from p2p_aios.units import AIOS, FIXED_ONE, Amount
 
 USUAL_KINDS: Final = (JobKind.TRAIN, JobKind.EVALUATE, JobKind.AGGREGATE, JobKind.STANDING)
 BATCH_OWNERS: Final = ("sentence-transformers/*", "HuggingFaceTB/*")
@@ -18,6 +18,8 @@ BATCH_CAPACITY: Final = 3
 """One part is calculated, the next is fetched, and the last holds its place during its audit."""
 COVERED_MIN: Final = AIOS
 """More than a part of a training usually pays. The bond must cover that for each further place."""
+ANY_PRICE: Final = Amount(0)
+"""As a lowest price: whatever covers the worker's fees."""
 
 
 def protection_text(least: Protection | None) -> str:

@@ -9,7 +9,7 @@ import numpy as np
 import trio
 
 from compute.contributor.agent import Agent
-from compute.contributor.offering import CAPACITY_MAX, COVERED_MIN
+from compute.contributor.offering import ANY_PRICE, CAPACITY_MAX, COVERED_MIN
 from compute.exact import transformer
 from compute.exact.shard import Shard
 from compute.models.evaluate import evaluate
@@ -18,10 +18,10 @@ from p2p_aios.crypto.keys import format_address
 from p2p_aios.errors import AiosError, Invalid, Trait
 from p2p_aios.ledger.chapter import Chapter
 from p2p_aios.ledger.compute.audits import COVER
-from p2p_aios.ledger.compute.chapter import COMPUTE_2, COMPUTE_4
+from p2p_aios.ledger.compute.chapter import COMPUTE_2, COMPUTE_4, COMPUTE_5
 from p2p_aios.ledger.compute.presence import MISS_AVOIDED_BLOCKS
 from p2p_aios.ledger.compute.queries import WorkerView, view_worker
-from p2p_aios.ledger.compute.records import ABSENCES, WORKER_CLAIMS, WORKERS
+from p2p_aios.ledger.compute.records import ABSENCES, WORKER_CLAIMS, WORKER_TERMS, WORKERS
 from p2p_aios.ledger.membership.chapter import MEMBERSHIP
 from p2p_aios.ledger.membership.guards import not_admitted
 from p2p_aios.ledger.membership.queries import list_members
@@ -61,6 +61,10 @@ DISPLACED: Final = (
     "this worker is no longer registered: it was retired, or a higher bond took its place; to get a"
     " new place, start it again, perhaps with a higher --bond"
 )
+PRICE_IGNORED: Final = (
+    "--min-price has no effect yet: until this chain adopts version 5 of compute, a worker cannot "
+    "hand work back, and calculates it at any price"
+)
 
 log = logging.getLogger(__name__)
 MEASURE_S: Final = 0.1
@@ -86,6 +90,7 @@ class WorkerOffer:
     cores: int = 0
     may_grow: bool = False
     """Whether the capacity grows with the cores, because the owner has named none."""
+    price_min: Amount = ANY_PRICE
 
     def choose_capacity(self, bond: Amount) -> int:
         """A place for each core lets a search use them all, but lowers what the bond covers."""
@@ -135,12 +140,15 @@ async def try_register(
     if (models or offer.machines) and await _follows(client, COMPUTE_4):
         action = replace(action, models=models, machines=offer.machines, cores=offer.cores)
     action = await _state_arithmetic(client, action)
+    action = await _state_engines(client, action, offer.price_min)
     if listed is None:
         await _require_ready(agent, client, bond)
     if listed is None or not _is_same(listed, action):
         await _submit(agent, client, action)
     else:
-        await _report_return(agent, client, listed, is_start=is_start)
+        await report_return(agent, client, listed, is_start=is_start)
+    if is_start and action.price_min != offer.price_min:
+        log.warning(PRICE_IGNORED)
     return bond
 
 
@@ -152,6 +160,18 @@ async def _state_arithmetic(client: Client, offer: RegisterWorker) -> RegisterWo
     return offer
 
 
+async def _state_engines(
+    client: Client, offer: RegisterWorker, price_min: Amount
+) -> RegisterWorker:
+    """Add its engines and its lowest price, if it takes batches and the chain has these rules."""
+    if JobKind.BATCH not in offer.kinds:
+        return offer
+    from compute.engines import list_engines
+
+    stated = replace(offer, engines=list_engines(), price_min=price_min)
+    return stated if stated == offer or await _follows(client, COMPUTE_5) else offer
+
+
 def _name_models(offer: RegisterWorker) -> NamedBases:
     ids = {id for accepted in (offer.bases, offer.batches) if accepted for id in accepted.ids}
     if not ids:
@@ -161,7 +181,7 @@ def _name_models(offer: RegisterWorker) -> NamedBases:
     return named_bases(ids)
 
 
-async def _report_return(
+async def report_return(
     agent: Agent, client: Client, listed: WorkerView, *, is_start: bool
 ) -> None:
     """Say that it runs, if the chain thinks otherwise. After a miss it first lets others work."""
@@ -229,11 +249,13 @@ async def _is_retiring(agent: Agent, client: Client) -> bool:
     return (await client.prove_state(WORKERS.prefix + agent.address)).value is not None
 
 
-async def watch_place(agent: Agent, client: Client, bases: AcceptedBases | None = None) -> None:
+async def watch_place(
+    agent: Agent, client: Client, bases: AcceptedBases | None = None, price_min: Amount = ANY_PRICE
+) -> None:
     """Write a warning to the log when the agent is no longer registered.
 
-    Until then, state its least protection and its arithmetic as soon as the chain has adopted the
-    rules for this, and report that it runs whenever the chain takes it for absent.
+    Until then, state its least protection, arithmetic, engines and lowest price as soon as the
+    chain has the rules for this, and report that it runs whenever the chain takes it for absent.
     """
     while True:
         await trio.sleep(PLACE_S)
@@ -246,11 +268,12 @@ async def watch_place(agent: Agent, client: Client, bases: AcceptedBases | None 
             if listed.protection is None and await _takes_protection(client):
                 offer = replace(offer, protection=agent.protection, bases=bases)
             offer = await _state_arithmetic(client, offer)
+            offer = await _state_engines(client, offer, price_min)
             if not _is_same(listed, offer):
                 await _submit(agent, client, offer)
                 log.info("registered again, to state what the chain's new rules take")
             else:
-                await _report_return(agent, client, listed, is_start=False)
+                await report_return(agent, client, listed, is_start=False)
         except AiosError as error:
             log.info("cannot check or renew the registration: %s", error)
 
@@ -297,7 +320,9 @@ async def find_place(agent: Agent, client: Client) -> WorkerView | None:
             return None
         named = await client.record(WORKER_CLAIMS, agent.address)
         absences = await client.record(ABSENCES)
-        return view_worker(worker, absences, named)
+        has_terms = JobKind.BATCH in worker.kinds
+        terms = await client.record(WORKER_TERMS, agent.address) if has_terms else None
+        return view_worker(worker, absences, named, terms)
     return next((w for w in await client.workers() if w.address == agent.address), None)
 
 
@@ -321,6 +346,8 @@ def _offer_of(worker: WorkerView) -> RegisterWorker:
         worker.machines,
         worker.cores,
         worker.arithmetic,
+        worker.engines,
+        worker.price_min,
     )
 
 

@@ -100,7 +100,13 @@ def prepare_offer(config: SiteConfig) -> WorkerOffer:
     capacity = config.choose_capacity()
     may_grow = config.capacity is None and config.cluster is not None
     return WorkerOffer(
-        config.home, capacity, config.bond, bases=bases, batches=models, may_grow=may_grow
+        config.home,
+        capacity,
+        config.bond,
+        bases=bases,
+        batches=models,
+        may_grow=may_grow,
+        price_min=config.price_min,
     )
 
 

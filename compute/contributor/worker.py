@@ -181,6 +181,6 @@ async def _register(site: RunningSite, cores: int, has_joined: trio.Event) -> No
         site.tell_registered(await register(agent, client, offer))
         try:
             await withdraw_studies(agent, client)
-            await watch_place(agent, client, offer.bases)
+            await watch_place(agent, client, offer.bases, offer.price_min)
         finally:
             await report_stop(agent, client)

@@ -20,6 +20,7 @@ from compute.contributor.api import (
     run_site,
     settle_source,
 )
+from compute.contributor.offering import ANY_PRICE
 from compute.privacy.consent import Consent
 from compute.studies.rules import DisclosureRules
 from p2p_aios.codec.url import parse_url
@@ -65,6 +66,7 @@ async def contribute(
     needs_approval: bool = False,
     mappings: Mapping[str, Path] | None = None,
     batches: BatchConsent | None = None,
+    price_min: Amount = ANY_PRICE,
 ) -> None:
     """Register the account of `key` as a worker, and do its work with `data`.
 
@@ -76,6 +78,7 @@ async def contribute(
     data: one table, called `main`, or several by their names. mappings: files by these names.
     batches: only this allows batch and training jobs, and `data` may then be None. capacity: by
     default 2, or 3 with `batches`, and on Ray then one for each core with 2 AIOS of the bond.
+    price_min: with `batches`, the lowest payment for a part. It never works below its fees.
 
     Raises Invalid or Unavailable if it cannot start. After that, no node can end it.
     """
@@ -102,6 +105,7 @@ async def contribute(
         bond=bond,
         fee_max=fee_max,
         cluster=cluster,
+        price_min=price_min,
     )
     await run_site(config, key, tell)
 

@@ -5,7 +5,7 @@ from typing import Annotated
 from p2p_aios.codec.limits import Range, Size
 from p2p_aios.lazy_dataclass import dataclass
 from p2p_aios.types.batches import BatchArguments
-from p2p_aios.types.compute import JobId, JobKind
+from p2p_aios.types.compute import DeclineReason, JobId, JobKind
 from p2p_aios.types.engines import EnginePart
 from p2p_aios.types.gateway import Terms, WorkAnswer, WorkRequest
 from p2p_aios.types.pretrained import AllowedBases
@@ -26,6 +26,17 @@ class RunJob(WorkRequest, tag=16):
     kind: JobKind
     inputs: Annotated[tuple[Cid, ...], Size(0, 64)]
     arguments: Annotated[bytes, Size(0, 4096)]
+
+
+@dataclass(frozen=True, slots=True)
+class HandBackJob(WorkRequest, tag=21, since=5):
+    """Hand back an assigned job. Answer: the signed DeclineJob, which has no fee."""
+
+    worker: Address
+    terms: Terms
+    job: JobId
+    assignment: Annotated[int, Range(0, 2**32)]
+    reason: DeclineReason
 
 
 @dataclass(frozen=True, slots=True)

@@ -7,6 +7,7 @@ committee is named, and validators find the update by asking their peers.
 
 import logging
 from collections.abc import Callable
+from contextlib import suppress
 from dataclasses import replace
 from typing import Final
 
@@ -20,6 +21,7 @@ from compute.contributor.registration import (
     RETRY_S,
     WorkerOffer,
     find_place,
+    report_return,
     report_stop,
     try_register,
 )
@@ -31,6 +33,8 @@ from p2p_aios.units import Address, Amount
 
 SETTLED_S: Final = 60.0
 """The home moves after so long with another node. Each move costs a fee."""
+PRESENCE_CHECKS: Final = 3
+"""In that time. A worker that the chain takes for silent soon loses its seats in trainings."""
 REGISTERING_S: Final = 20.0
 
 log = logging.getLogger(__name__)
@@ -75,7 +79,7 @@ class PlaceKeeper:
                 self._contact.is_established = True
                 self._registered(bond)
         while not self._is_lost:
-            await trio.sleep(SETTLED_S)
+            await self._stay_present(client)
             counted = await self._count_machines(require(self._offer, "it is ready"))
             # It must not come back by itself after its owner has retired it.
             self._is_lost = await find_place(self._agent, client) is None
@@ -91,6 +95,14 @@ class PlaceKeeper:
         if trusted and self._offer and self._contact.is_established and not self._is_lost:
             async with await self._contact.open(trusted) as client:
                 await report_stop(self._agent, client)
+
+    async def _stay_present(self, client: Client) -> None:
+        """Wait for `SETTLED_S`. The registration that follows is the last of the checks."""
+        for left in reversed(range(PRESENCE_CHECKS)):
+            await trio.sleep(SETTLED_S / PRESENCE_CHECKS)
+            with suppress(Invalid, Unavailable), self._contact.patiently():
+                if left and self._batches and (listed := await find_place(self._agent, client)):
+                    await report_return(self._agent, client, listed, is_start=False)
 
     async def _count_machines(self, offer: WorkerOffer) -> WorkerOffer:
         """Only a worker for batches tells others. While Ray is down, the last numbers stay."""

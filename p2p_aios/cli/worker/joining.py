@@ -119,6 +119,7 @@ def join(
         is_registered=work.is_registered,
         cluster=cluster.choose(starts_ray=role.is_worker, is_trusted=consent.is_cluster_trusted),
         page=work.page,
+        price_min=checked(parse_amount)("0" if batching.min_price is None else batching.min_price),
     )
     config = role.accept(_prepare(config, app), chain, passphrase_file)
     given, keys = checked(consent.consent)(), unlock(role.key, passphrase_file)

@@ -131,6 +131,7 @@ def _batch_cells(worker: WorkerView) -> dict[str, str]:
         "machines": str(worker.machines or "-"),
         "cores": str(worker.cores or "-"),
         "batches": batches_text(worker),
+        "lowest price": text_of(worker.price_min, Amount) if worker.price_min else "-",
     }
 
 

@@ -151,6 +151,10 @@ def _describe_worker(found: "WorkerStatus") -> dict[str, str]:
         )
         if JobKind.BATCH in listed.kinds:
             fields["models"] = batches_text(listed)
+        if listed.engines:
+            fields["engines"] = ", ".join(engine.title for engine in listed.engines)
+            price = listed.price_min
+            fields["lowest price"] = text_of(price, Amount) if price else "its fees"
     if found.is_running:
         fields["Ray"] = found.ray or "not used"
         machines, cores = count_machines(found.machines)

@@ -99,6 +99,14 @@ class BatchConsentOptions:
             "together. Default: one for each core that your machines offer; 1 without Ray.",
         ),
     ] = None
+    min_price: Annotated[
+        str | None,
+        Option(
+            metavar="AIOS",
+            help="Lowest payment for a part, or for a single job. Default, and at least: your "
+            "fees for it.",
+        ),
+    ] = None
 
     def consent(self, parameters_max: int) -> "BatchConsent | None":
         """Raises typer.BadParameter."""
