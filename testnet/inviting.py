@@ -2,10 +2,10 @@
 
 from dataclasses import replace
 from pathlib import Path
+from typing import Final
 
 from p2p_aios.crypto.keystore import generate_key, load_keystore
 from p2p_aios.errors import Unavailable
-from p2p_aios.node.genesis import WORKING_BALANCE
 from p2p_aios.sdk import Client
 from p2p_aios.sdk.invitation import (
     WORKER_ROLE,
@@ -17,9 +17,14 @@ from p2p_aios.sdk.invitation import (
 )
 from p2p_aios.types.membership import MemberRole
 from p2p_aios.types.money import Transfer
+from p2p_aios.units import AIOS, Amount
 from testnet.ensemble.state import is_supervised
 from testnet.folder.layout import Layout, read_plan, read_token
 from testnet.folder.opening import find_open_rpc
+
+INVITATION_COINS: Final = Amount(50 * AIOS)
+"""The bond for 16 cores, the bonds of a contributor, and fees. More would buy most seats of
+trainings, which are drawn by bond, or the bond of a validator."""
 
 
 async def invite_worker(layout: Layout, out: Path) -> Invitation:
@@ -49,7 +54,7 @@ async def invite_worker(layout: Layout, out: Path) -> Invitation:
         )
         write_invitation(out, invitation)
         try:
-            await client.send_and_wait(treasury, Transfer(ticket.address, WORKING_BALANCE))
+            await client.send_and_wait(treasury, Transfer(ticket.address, INVITATION_COINS))
         except BaseException:
             out.unlink()
             raise

@@ -45,7 +45,7 @@ def test_of_guests_who_race_for_an_invitation_one_gets_the_coins(tmp_path, monke
         assert refusals == ["chain_differs", *4 * ["invitation_used"]]
         async with Client(url) as client:
             balances = [(await client.account(guest.address)).balance for guest in guests]
-            assert sorted(balance // AIOS for balance in balances) == [0, 0, 999]
+            assert sorted(balance // AIOS for balance in balances) == [0, 0, 49]
             assert (await client.account(invitation.ticket.address)).balance == 0
 
     monkeypatch.chdir(tmp_path)

@@ -13,6 +13,7 @@ from p2p_aios.cli.shell.display import emit_either
 from p2p_aios.cli.testnet.processes import Folder
 from p2p_aios.codec.url import is_loopback
 from p2p_aios.system.terminal import warn
+from p2p_aios.units import format_amount
 from testnet.folder.layout import DEFAULT_ROOT, layout_at, read_plan
 
 HostOption = Annotated[
@@ -33,10 +34,11 @@ def warn_of_opening(url: str, certificate: Path) -> None:
 
 
 def invite(out: OutOption, root: Folder = DEFAULT_ROOT, _json: JsonOption = False) -> None:
-    """Write a file with which one worker joins the running testnet, once.
+    """Write a file with which a worker joins the running testnet. It works once.
 
-    It has the node's address and certificate, and coins for the bond and fees. For a worker on
-    another machine, start the testnet with --host.
+    It has the node's address and certificate, and 50 AIOS for the bond and fees. The guest can also
+    order jobs with them, or bond several workers. For a worker on another machine, start the
+    testnet with --host.
 
     \b
     aios testnet invite -o box.invite
@@ -44,7 +46,7 @@ def invite(out: OutOption, root: Folder = DEFAULT_ROOT, _json: JsonOption = Fals
     import trio
 
     from compute.contributor.offering import BATCH_OWNERS, batch_options
-    from testnet.api import invite_worker
+    from testnet.api import INVITATION_COINS, invite_worker
 
     layout = layout_at(root)
     url, plan = trio.run(invite_worker, layout, out).nodes[0].url, read_plan(layout)
@@ -52,8 +54,12 @@ def invite(out: OutOption, root: Folder = DEFAULT_ROOT, _json: JsonOption = Fals
     command = shlex.join(["aios", "worker", "join", "--invite", out.name, *models])
     emit_either(
         {"file": str(out), "rpc": url, "command": command},
-        f"{out} lets one worker join {url}. Beside that file, run:",
+        f"{out} lets a worker join {url}. Beside that file, run:",
         f"  {command}",
+    )
+    warn(
+        f"its first user gets {format_amount(INVITATION_COINS)} AIOS, and may also order jobs with "
+        "them, or bond several workers that can get both seats of a training"
     )
     if is_loopback(urlsplit(url).hostname or ""):
         warn("it works only on this machine; for others, start the testnet with --host ADDRESS")
