@@ -30,14 +30,14 @@ from compute.contributor.approval.desk import RequestDesk
 from compute.contributor.approval.request import UsedData
 from compute.contributor.approval.task_gate import TaskGate
 from compute.contributor.batches.outcomes import PartOutcomes
-from compute.contributor.batches.process import BatchConsent, BatchProcess
 from compute.contributor.data.origin import DataOrigin, find_table
 from compute.contributor.log.store import SiteLog
 from compute.contributor.orders import Orders
 from compute.contributor.outbox import storing
+from compute.contributor.pool.process import BatchConsent, WorkPool
 from compute.contributor.studies.consent import StudyConsent
 from compute.contributor.training_table import TrainingTable
-from compute.contributor.trainings.process import TrainingProcess
+from compute.contributor.trainings.parts import TrainingParts
 from compute.models.local_data import LocalData
 from compute.models.overtime import stopping_when
 from compute.privacy.accounts import ACCOUNTS, find_accounts, name_place, open_account, sum_accounts
@@ -108,8 +108,9 @@ class Agent:
         self._policy = policy
         self.orders = orders
         self.folder = folder
-        self.batches = BatchProcess(policy.batches or BatchConsent(), folder)
-        self.trainings = TrainingProcess(self.batches, folder)
+        self.pool = WorkPool(policy.batches or BatchConsent(), folder)
+        self.trainings = TrainingParts(self.pool)
+        self.batches = self.pool
         self.outcomes = PartOutcomes(key.address)
         self.log = SiteLog(folder, key.address)
         self.desk, consent = RequestDesk(folder), policy.consent

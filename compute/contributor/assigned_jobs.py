@@ -2,9 +2,10 @@
 
 import logging
 from collections import OrderedDict
-from collections.abc import Sequence
+from collections.abc import Hashable, Sequence
 from dataclasses import replace
 from functools import partial
+from threading import Lock
 from typing import Final
 
 import trio
@@ -41,11 +42,12 @@ class AssignedJobs:
         self._agent = agent
         self._outbox = ResultOutbox(agent.folder, TRAINED, agent.budget)
         self._finished: OrderedDict[RunJob, JobOutput] = OrderedDict()
+        self._remembering = Lock()
         self._parts = PartTurns()
 
     async def run(self, asked: RunJob, blobs: Sequence[bytes]) -> Answered[Signed]:
         """Raises Invalid: as `Agent.admit` and `Agent.check_submitter`, `blob_mismatch`, and the
-        codes of `run_job` and `BatchProcess.answer`."""
+        codes of `run_job` and `WorkPool.answer`."""
         self._agent.admit(asked.worker, asked.terms, asked.kind)
         output = self._finished.get(without_terms(asked))
         if asked.kind is JobKind.TRAIN:
@@ -59,9 +61,9 @@ class AssignedJobs:
                 # It takes milliseconds, and must not be late because of a long training.
                 output = await trio.to_thread.run_sync(run)
             elif asked.kind is JobKind.BATCH:
-                rank = await self._rank_part(asked)
+                batch, rank = await self._rank_part(asked)
                 with self._agent.until_over(asked):
-                    output = await self._parts.run(rank, run)
+                    output = await self._parts.run(batch, rank, run)
                 if self._agent.orders is None:  # It cannot learn the outcome from the chain.
                     log.info("job %s: handed to the node", asked.job.hex()[:16])
             else:
@@ -69,16 +71,17 @@ class AssignedJobs:
         receipt = make_receipt(asked, cid_of(output.blob), output.units)
         return self._agent.sign(asked.terms, SubmitReceipt(receipt), output.blob)
 
-    async def _rank_part(self, asked: RunJob) -> tuple[int, int]:
-        """The height of its assignment, and its number. Raises as `Orders`."""
-        agent, number = self._agent, decode_part(asked.arguments).part
+    async def _rank_part(self, asked: RunJob) -> tuple[Hashable, tuple[int, int]]:
+        """Its batch, then the height of its assignment and its number. Raises as `Orders`."""
+        agent, part = self._agent, decode_part(asked.arguments)
         if agent.orders is None:
-            return 0, number
+            return part.batch, (0, part.part)
         job = await agent.orders.assigned_job(asked)
         agent.outcomes.expect(job)
         submitter = await agent.orders.confirm_submitter(asked.job, job.submitter, job.order)
         agent.log.note_submitter(asked.job, submitter)
-        return job.deadline - job.order.window_blocks, number
+        # Anybody can copy the id of a batch.
+        return (job.submitter, part.batch), (job.deadline - job.order.window_blocks, part.part)
 
     async def _train(self, asked: RunJob, blobs: Sequence[bytes]) -> JobOutput:
         agent, outbox = self._agent, self._outbox
@@ -114,10 +117,12 @@ class AssignedJobs:
 
     def _run(self, asked: RunJob, blobs: Sequence[bytes]) -> JobOutput:
         job = without_terms(asked)
-        if job not in self._finished:
+        if (output := self._finished.get(job)) is None:
             check_blobs(asked.inputs, blobs)
-            self._remember(job, self._agent.once(asked, partial(self._calculate, asked, blobs)))
-        return self._finished[job]
+            output = self._agent.once(asked, partial(self._calculate, asked, blobs))
+            with self._remembering:
+                self._remember(job, output)
+        return output
 
     def _calculate(self, asked: RunJob, blobs: Sequence[bytes]) -> JobOutput:
         trainer = self._agent.trainer
@@ -127,7 +132,7 @@ class AssignedJobs:
             arguments = decode_part(asked.arguments)
             if not blobs or asked.inputs[1:] != arguments.spec.blobs:
                 raise Invalid("job_inputs", "a part needs its rows, then the files of its model")
-            return JobOutput(self._agent.batches.answer(arguments, blobs), arguments.rows)
+            return JobOutput(self._agent.pool.answer(arguments, blobs), arguments.rows)
         return trainer.runner(partial(run_job, asked, blobs, None))
 
     def _remember(self, job: RunJob, output: JobOutput) -> None:

@@ -1,9 +1,9 @@
 """The configurations of a testnet's workers. Each lies in its worker's folder."""
 
-from compute.contributor.batches.process import BatchConsent
 from compute.contributor.config import OperatorCluster, SiteConfig, SiteData
 from compute.contributor.config_file import write_site_config
 from compute.contributor.offering import CAPACITY
+from compute.contributor.pool.process import BatchConsent
 from compute.privacy.consent import Consent
 from p2p_aios.crypto.keys import parse_address
 from p2p_aios.crypto.keystore import load_keystore

@@ -19,7 +19,6 @@ from compute.contributor import registration, running
 from compute.contributor.agent import Agent
 from compute.contributor.api import BatchConsent, SiteConfig
 from compute.contributor.standalone.performing import DutyPerformer
-from compute.contributor.trainings.process import CHILD
 from p2p_aios.crypto.keys import format_address
 from p2p_aios.crypto.keystore import generate_key, load_keystore, save_keystore
 from p2p_aios.ledger.lookup import read_worker
@@ -31,8 +30,8 @@ from p2p_aios.units import AIOS
 from testnet.folder.creation import Wish, create
 from testnet.folder.layout import layout_at
 from testnet.folder.sites import write_site
-from testnet.lab.attack import false_label
 from testnet.lab.attack.fake_rows import faking_rows
+from testnet.lab.attack.false_label import changing_a_label
 from testnet.one_process.running import InProcessNetwork, run_in_process
 from tests.jobs.buying import WAIT_S_MAX
 from tests.live.standing_testnet import QUICK_BLOCKS, Standing
@@ -185,17 +184,12 @@ class JobWorker:
     @contextmanager
     def lying(self, share=1):
         """Let it fake this share of the rows of each part, and one label of each training."""
-        batches, start_child = self.agent.batches, self.agent.batches.start_child
-
-        def start_liar(module):
-            return start_child(false_label.__name__ if module == CHILD else module)
-
         try:
-            with faking_rows(share, batches), patch.object(batches, "start_child", start_liar):
-                self._net.call(self._end_training_child)
+            with faking_rows(share, self.agent.pool), changing_a_label(self.agent.pool):
+                self._net.call(self._end_actors)
                 yield
         finally:
-            self._net.call(self._end_training_child)
+            self._net.call(self._end_actors)
 
-    async def _end_training_child(self):
-        self.agent.trainings.close()
+    async def _end_actors(self):
+        self.agent.pool.close()

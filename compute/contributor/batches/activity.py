@@ -1,6 +1,6 @@
 """What a worker's machines do for batches, in a file that `aios worker status` reads.
 
-The process that calculates writes the file, and holds a lock while it lives. So a file that a crash
+The child of the pool writes the file, and holds a lock while it lives. So a file that a crash
 has left shows no actors and no running part.
 """
 
@@ -56,6 +56,7 @@ class BatchActivity:
     machines: Annotated[tuple[MachineActivity, ...], Size(0, MACHINES_MAX)] = ()
     """Empty before the first part."""
     part: RunningPart | None = None
+    """Of several, the one that began first."""
 
 
 def read_activity(folder: Path) -> BatchActivity:
@@ -85,8 +86,9 @@ class ActivityWriter:
             fcntl.flock(lock, fcntl.LOCK_EX)
 
     def show_part(self, part: RunningPart | None) -> None:
-        self._part = part
-        self._write()
+        if part != self._part:
+            self._part = part
+            self._write()
 
     def show_actors(self, actors: Mapping[MachineName, int]) -> None:
         if actors != self._actors:
@@ -94,7 +96,7 @@ class ActivityWriter:
             self._write()
 
     def count_rows(self, machine: MachineName, rows: int) -> None:
-        """They are written with the end of the part."""
+        """Add rows, which are written with the next change."""
         self._rows[machine] = self._rows.get(machine, 0) + rows
 
     def _write(self) -> None:

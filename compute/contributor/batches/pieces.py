@@ -29,7 +29,8 @@ class PartPieces:
     """A late piece also goes to another machine. The first answer counts: all are the same."""
 
     def __init__(self, rows: Sequence[bytes], actors: int) -> None:
-        self._pieces = list(_cut(rows, actors))
+        """actors: of Ray. With 0, the rows stay in one piece."""
+        self._pieces = list(_cut(rows, actors)) if actors else [RowPiece(rows)]
         self._open = list(self._pieces)
         self._row_times_s: list[float] = []
 

@@ -1,32 +1,44 @@
-"""Calculates one part at a time, while others are fetched and delivered."""
+"""Calculates one part of each batch at a time, while others are fetched and delivered."""
 
-from collections.abc import Callable
+from collections.abc import Callable, Hashable
 from typing import TypeVar
+from weakref import WeakValueDictionary
 
 import trio
 
 T = TypeVar("T")
 
 
+class _BatchQueue:
+    def __init__(self) -> None:
+        self.ranks: list[tuple[int, int]] = []
+        self.turn = trio.Lock()
+        self.thread = trio.CapacityLimiter(1)
+
+    def calculate(self, work: Callable[[], T]) -> T:
+        """Keep this queue alive during the work, which can outlast its caller."""
+        return work()
+
+
 class PartTurns:
-    """Parts have a queue of their own, so that a stranger's batch cannot hold up a training."""
+    """Each batch has a queue of its own, so that it cannot hold up other work."""
 
     def __init__(self) -> None:
-        self._waiting: list[tuple[int, int]] = []
-        self._turn = trio.Lock()
-        self._thread = trio.CapacityLimiter(1)
+        self._queues = WeakValueDictionary[Hashable, _BatchQueue]()
 
-    async def run(self, rank: tuple[int, int], work: Callable[[], T]) -> T:
+    async def run(self, batch: Hashable, rank: tuple[int, int], work: Callable[[], T]) -> T:
         """Do it in a thread, the lowest rank first. Once begun, it goes on after a cancel."""
-        self._waiting.append(rank)
+        queue = self._queues.setdefault(batch, _BatchQueue())
+        queue.ranks.append(rank)
         try:
             while True:
-                async with self._turn:  # The lock is fair, so it goes round to the lowest rank.
-                    if rank == min(self._waiting):
+                async with queue.turn:  # The lock is fair, so it goes round to the lowest rank.
+                    if rank == min(queue.ranks):
                         return await trio.to_thread.run_sync(
+                            queue.calculate,
                             work,
-                            limiter=self._thread,
+                            limiter=queue.thread,
                             abandon_on_cancel=True,  # type: ignore[call-arg]  # as in `Agent`
                         )
         finally:
-            self._waiting.remove(rank)
+            queue.ranks.remove(rank)

@@ -1,10 +1,7 @@
 """A worker runs the batches that its owner allows, in a child process, the oldest part first."""
 
 import json
-import os
-import signal
 import threading
-from contextlib import closing
 from dataclasses import replace
 from functools import partial
 
@@ -12,28 +9,25 @@ import pytest
 import trio
 from trio.testing import wait_all_tasks_blocked
 
+from compute.batch.api import choose_model
 from compute.batch.calculating import answer_rows
-from compute.batch.models import choose_model
 from compute.batch.parts import decode_results, encode_results, encode_rows
 from compute.contributor.api import prepare_offer
-from compute.contributor.batches.activity import read_activity
 from compute.contributor.batches.pieces import PartPieces
-from compute.contributor.batches.process import BatchProcess
 from compute.contributor.batches.turns import PartTurns
 from compute.contributor.log.listing import read_entries
 from compute.contributor.log.store import SiteLog
-from compute.models.overtime import dropping_when
 from compute.receipts import batch_program, code_digest
 from compute.sdk.contributing import AllowedBases, BatchConsent, contribute
 from p2p_aios.cli.worker import joining
-from p2p_aios.codec import schema
 from p2p_aios.codec.cid import cid_of
 from p2p_aios.crypto.keys import format_address
-from p2p_aios.errors import Invalid, Unavailable
+from p2p_aios.errors import Invalid
 from p2p_aios.ledger.chapters import FIRST_EDITIONS
+from p2p_aios.ledger.compute.parts import encode_part
 from p2p_aios.ledger.lookup import read_job, read_worker
-from p2p_aios.types.batches import BatchArguments, BatchTask
 from p2p_aios.types.compute import JobKind, SubmitJob
+from p2p_aios.types.engines import EnginePart
 from p2p_aios.types.job_work import RunJob
 from p2p_aios.types.pretrained import AcceptedBases
 from p2p_aios.units import AIOS, ZERO_HASH, Amount
@@ -50,13 +44,13 @@ PART = encode_rows(ROWS)
 
 def make_part(folder):
     """Its arguments, and its right output."""
-    model = choose_model(BatchTask.EMBED, write_pretrained(folder, BERT)).model
-    output = encode_results(answer_rows(model, (), ROWS, None))
-    return BatchArguments(model, len(ROWS), ZERO_HASH, 0), output
+    spec = choose_model("embed", write_pretrained(folder, BERT)).spec
+    output = encode_results(answer_rows(spec, (), ROWS, None))
+    return EnginePart(spec, len(ROWS), ZERO_HASH, 0), output
 
 
 def order_part(arguments):
-    return SubmitJob(JobKind.BATCH, (cid_of(PART),), schema.encode(arguments), Amount(AIOS), 1000)
+    return SubmitJob(JobKind.BATCH, (cid_of(PART),), encode_part(arguments), Amount(AIOS), 1000)
 
 
 async def test_a_worker_without_data_delivers_and_a_liar_fakes_its_share(tmp_path, caplog):
@@ -101,44 +95,6 @@ async def test_a_cluster_gets_no_batch_without_consent(tmp_path, tiny_data):
             await call_agent(path, RunJob(KEY.address, TERMS, ZERO_HASH, 0, JobKind.BATCH, (), b""))
 
 
-def test_the_child_refuses_and_is_replaced_when_dead(tmp_path):
-    arguments, _ = make_part(tmp_path)
-    with closing(BatchProcess(BatchConsent(), tmp_path)) as process:
-        child = process._start()
-        child.pipe.send = lambda _: child.kill()
-        with pytest.raises(Unavailable, match="was killed, perhaps for lack of memory"):
-            process.answer(arguments, [PART])
-        process._start().kill()
-        with pytest.raises(Invalid, match="part_malformed"):
-            process.answer(arguments, [b"no rows"])
-        with pytest.raises(Invalid, match="base_not_allowed"):
-            process.answer(arguments, [PART])
-
-
-def test_a_missed_part_is_dropped_and_the_child_stays_unless_it_is_stuck(tmp_path, monkeypatch):
-    def miss():
-        os.kill(child.pid, signal.SIGSTOP)
-        with dropping_when(lambda: True), pytest.raises(Unavailable, match="too_slow"):
-            process.answer(replace(arguments, rows=1), [encode_rows(ROWS[:1])])
-
-    arguments, output = make_part(tmp_path / "bert")
-    consent = BatchConsent(AllowedBases((str(tmp_path / "bert"),)))
-    with closing(BatchProcess(consent, tmp_path)) as process:
-        child = process._start().process
-        miss()
-        miss()
-        os.kill(child.pid, signal.SIGCONT)
-        assert process.answer(arguments, [PART]) == output
-        assert child.poll() is None
-        assert [machine.rows for machine in read_activity(tmp_path).machines] == [len(ROWS)]
-
-        miss()
-        monkeypatch.setattr("compute.contributor.batches.process.DROPPING_S_MAX", 0)
-        with pytest.raises(Invalid, match="part_malformed"):
-            process.answer(arguments, [b"no rows"])
-        assert child.poll() == -signal.SIGKILL
-
-
 @pytest.mark.parametrize("actors", [1, 2, 3, 64])
 def test_pieces_hold_each_row_once_and_get_smaller(actors):
     for count in (*range(1, 600), 65_536):
@@ -159,19 +115,20 @@ def test_only_a_late_piece_goes_to_a_second_machine():
     assert (pieces.is_done, pieces.results()) == (True, ROWS)
 
 
-async def test_the_oldest_part_comes_first_and_a_cancelled_one_never():
+async def test_the_oldest_part_of_a_batch_comes_first_and_a_cancelled_one_never():
     turns, done, go = PartTurns(), [], threading.Event()
     async with trio.open_nursery() as nursery:
-        nursery.start_soon(turns.run, (9, 0), go.wait)
+        nursery.start_soon(turns.run, "slow", (9, 0), go.wait)
         for rank in ((7, 0), (5, 2), (5, 1)):
             await wait_all_tasks_blocked()
-            nursery.start_soon(turns.run, rank, partial(done.append, rank))
+            nursery.start_soon(turns.run, "slow", rank, partial(done.append, rank))
         async with trio.open_nursery() as lost:
-            lost.start_soon(turns.run, (1, 0), partial(done.append, "lost"))
+            lost.start_soon(turns.run, "slow", (1, 0), partial(done.append, "lost"))
             await wait_all_tasks_blocked()
             lost.cancel_scope.cancel()
+        await turns.run("other", (10, 0), partial(done.append, "other"))
         go.set()
-    assert done == [(5, 1), (5, 2), (7, 0)]
+    assert done == ["other", (5, 1), (5, 2), (7, 0)]
 
 
 def test_only_its_option_allows_batches(options, monkeypatch, tmp_path):  # noqa: F811

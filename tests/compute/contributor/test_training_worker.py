@@ -7,11 +7,11 @@ from functools import partial
 import pytest
 import trio
 
-from compute.contributor.batches.process import BatchConsent, BatchProcess
 from compute.contributor.log.listing import read_entries
 from compute.contributor.log.store import SiteLog
+from compute.contributor.pool.process import BatchConsent, WorkPool
 from compute.contributor.registration import WorkerOffer
-from compute.contributor.trainings.process import TrainingProcess
+from compute.contributor.trainings.parts import TrainingParts
 from compute.sdk.contributing import contribute
 from p2p_aios.codec.cid import format_cid
 from p2p_aios.errors import Unavailable
@@ -71,7 +71,7 @@ async def test_a_state_stays_until_both_have_sealed_and_survives_a_restart(
 
         seal = part_seal(solo.chain.chain_id, id, 0, WORKER.address, outcome)
         await solo.act((WORKER, SealPart(id, 0, seal)))
-        monkeypatch.setattr("compute.contributor.trainings.process.CHILD", "no_child")
+        monkeypatch.setattr("compute.contributor.pool.process.CHILD", "no_child")
         async with working():
             await rig.until(lambda: record().status is TrainingStatus.AUDITING)
             assert (record().agreed, solo.blobs.has(outcome.state)) == (outcome, True)
@@ -82,7 +82,7 @@ async def test_a_state_stays_until_both_have_sealed_and_survives_a_restart(
     assert (entries[1].cid, entries[1].cost) == (format_cid(outcome.state), 0)
 
 
-async def test_a_lost_part_stops_and_no_fault_of_the_machine_gives_an_outcome(
+async def test_a_slow_part_holds_up_none_a_lost_one_stops_and_no_fault_gives_an_outcome(
     tmp_path, monkeypatch
 ):
     async def begin_endless():
@@ -92,16 +92,18 @@ async def test_a_lost_part_stops_and_no_fault_of_the_machine_gives_an_outcome(
             nursery.cancel_scope.cancel()
 
     part, endless = first_part(small_plan()), first_part(endless_plan())
-    with closing(TrainingProcess(BatchProcess(BatchConsent(), tmp_path), tmp_path)) as process:
+    with closing(WorkPool(BatchConsent(), tmp_path)) as pool:
+        process = TrainingParts(pool)
         process.store.put(part.work.recipe, b"damaged")
         with pytest.raises(Unavailable, match="missing or damaged"):
             await process.calculate(part, fetch)
         await begin_endless()
-        process.keep([part])
         assert await process.calculate(part, fetch) == right_states()[0].outcome
+        process.keep([part])
+        await until_running(process)
         await begin_endless()
-        process._child.kill()
-        with pytest.raises(Unavailable, match="calculates trainings was killed"):
+        pool._calls.kill()
+        with pytest.raises(Unavailable, match="calculates was killed"):
             await process.calculate(endless, fetch)
     store = process.store
     assert (store.find_outcome(endless), store.read_running()) == (None, [])

@@ -1,0 +1,140 @@
+"""Shares the rows of a part among actors: on Ray one for each core, if no other batch runs.
+
+An actor gets rows only after it has loaded the model. So a machine that is slow, full or switched
+off keeps its own actors waiting, and no part.
+"""
+
+import logging
+import time
+from collections import Counter, defaultdict
+from collections.abc import Sequence
+from dataclasses import dataclass, field
+from typing import Final
+
+from compute.batch.parts import PartCodec, RowResult
+from compute.contributor.batches.activity import RunningPart
+from compute.contributor.batches.pieces import PartPieces, RowPiece
+from compute.contributor.pool.actors import (
+    ActorAnswer,
+    ActorPool,
+    PartRun,
+    PlacedActor,
+    PoolMachine,
+    WorkKind,
+)
+from p2p_aios.errors import AiosError, Unavailable
+from p2p_aios.types.engines import EnginePart, EngineSpec
+from p2p_aios.types.pretrained import AllowedBases
+from p2p_aios.units import Millis
+
+DEATHS_MAX: Final = 3
+"""Of actors, for each core and part. Its rows may be what ends them."""
+
+log = logging.getLogger(__name__)
+
+
+@dataclass(slots=True)
+class ModelWork:
+    """Answers rows in an actor. Only that imports the models."""
+
+    spec: EngineSpec
+    blobs: tuple[bytes, ...] = field(compare=False)
+    allowed: AllowedBases
+    checked_rows: int = field(default=0, compare=False)
+
+    def __call__(self, rows: Sequence[bytes], part_rows: int) -> list[RowResult]:
+        """Answer some rows of a part. Without any, it only loads the model."""
+        from compute.batch.calculating import answer_rows, check_rows
+
+        if part_rows > self.checked_rows:
+            check_rows(self.spec, self.blobs, part_rows, self.allowed)
+            self.checked_rows = part_rows
+        return answer_rows(self.spec, self.blobs, rows, self.allowed)
+
+
+def share_part(
+    pool: ActorPool, part: EnginePart, inputs: Sequence[bytes], allowed: AllowedBases
+) -> bytes:
+    """Calculate the output of a part.
+
+    Raises as `PartCodec` and `ActorPool.wait`, and as `ModelWork` if no machine succeeds.
+    """
+    codec, title = PartCodec(part), part.spec.base.title if part.spec.base else ""
+    shown = RunningPart(part.batch, part.part, part.rows, title, Millis(time.time_ns() // 10**6))
+    work = ModelWork(part.spec, tuple(inputs[1:]), allowed)
+    run = PartRun(WorkKind.BATCH, (part.batch, part.spec), work, shown)
+    return codec.encode_results(_SharedPart(pool, run, codec.decode_rows(inputs[0])).calculate())
+
+
+class _SharedPart:
+    def __init__(self, pool: ActorPool, run: PartRun, rows: Sequence[bytes]) -> None:
+        self._pool, self._run, self._rows = pool, run, len(rows)
+        self._pieces = PartPieces(rows, sum(pool.cores.values()) if pool.machines.is_ray else 0)
+        self._given: dict[object, RowPiece] = {}
+        """By call."""
+        self._deaths: Counter[PoolMachine] = Counter()
+        self._faults: defaultdict[PoolMachine, list[AiosError]] = defaultdict(list)
+        """Each takes one actor from the part's share of the machine."""
+
+    def calculate(self) -> list[RowResult]:
+        pool = self._pool
+        with pool.running(self._run):
+            pool.machines.is_giving_way(True)
+            while not self._pieces.is_done:
+                faults = [fault for machine in pool.cores for fault in self._faults[machine]]
+                if faults and not self._given and not any(map(self._count_share, pool.cores)):
+                    # The agent never tries again after an Invalid.
+                    raise max(faults, key=lambda fault: isinstance(fault, Unavailable))
+                if not pool.machines.is_giving_way(False):
+                    # The machine that has answered last is the most likely to be on.
+                    for machine in sorted(pool.cores, key=lambda own: -pool.useful_s.get(own, 0)):
+                        self._hand_out(machine)
+                for answer in pool.wait(self._run):
+                    self._take(answer)
+        return self._pieces.results()
+
+    def _count_share(self, machine: PoolMachine) -> int:
+        batches = sum(run.kind is WorkKind.BATCH for run in self._pool.runs)
+        actors = -(-self._pool.cores[machine] // batches) if self._pool.machines.is_ray else 1
+        return max(0, actors - len(self._faults[machine]))
+
+    def _hand_out(self, machine: PoolMachine) -> None:
+        pool, run = self._pool, self._run
+        busy = pool.busy(machine, run.kind)
+        others = [actor for actor in busy if not self._is_own(actor)]
+        for _ in range(len(busy) - len(others), self._count_share(machine)):
+            if (actor := pool.find_actor(run, machine)) is None:
+                return
+            # In Ray's queue, it would wait for the other batch.
+            actor.has_core = not any(other.has_core for other in others)
+            if actor.work != run.work:
+                pool.ask(actor, run, (), self._rows)
+            elif (piece := self._pieces.take(machine.id, time.monotonic())) is not None:
+                self._given[pool.ask(actor, run, piece.rows, self._rows)] = piece
+            else:
+                return
+
+    def _is_own(self, actor: PlacedActor) -> bool:
+        """Also if it has a call of an ended part, which a further actor would not make faster."""
+        if actor.run in self._pool.runs:
+            return actor.run is self._run
+        return actor.work == self._run.work if actor.is_loading else actor.run.job == self._run.job
+
+    def _take(self, answer: ActorAnswer) -> None:
+        pool, machine, now_s = self._pool, answer.actor.machine, time.monotonic()
+        if (piece := self._given.pop(answer.call, None)) is not None:
+            given_s = piece.given_s.pop(machine.id)
+            if not self._pieces.awaits(piece):
+                return
+        self._deaths[machine] += answer.has_died
+        if answer.has_died and self._deaths[machine] % DEATHS_MAX:
+            return
+        if isinstance(fault := answer.value, AiosError):
+            self._faults[machine].append(fault)
+            if pool.machines.is_ray and pool.told.get(machine) != str(fault):
+                log.warning("machine %s (%s) cannot calculate this batch: %s", *machine[1:], fault)
+            pool.told[machine] = str(fault)
+        elif piece is not None:
+            self._pieces.finish(piece, answer.value, now_s - given_s)
+            pool.useful_s[machine] = now_s
+            pool.activity.count_rows((machine.host, machine.ip), len(piece.rows))

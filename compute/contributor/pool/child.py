@@ -1,0 +1,66 @@
+"""The child of a `WorkPool`, and its only Ray driver. It calculates nothing by itself."""
+
+from collections.abc import Sequence
+from pathlib import Path
+from threading import Lock
+from typing import TYPE_CHECKING
+
+from compute.cluster.joining import join_cluster
+from compute.contributor.batches.activity import ActivityWriter
+from compute.contributor.batches.sharing import share_part
+from compute.contributor.pool.actors import ActorPool, PoolMachines
+from compute.contributor.pool.own_machine import OwnMachine
+from compute.contributor.pool.pipes import serve_calls
+from compute.contributor.pool.process import BatchConsent, JoinedMachine
+from compute.contributor.trainings.placing import TrainingPlacer
+from compute.contributor.trainings.store import TrainingStore
+from p2p_aios.types.engines import EnginePart
+from p2p_aios.types.job_work import TrainingPart
+
+if TYPE_CHECKING:
+    from compute.contributor.standalone.own_cluster import OwnCluster
+
+
+class PoolChild:
+    """Has a method for each kind of work. Each also raises as `join_cluster`."""
+
+    def __init__(
+        self,
+        consent: BatchConsent,
+        cluster: "OwnCluster | None",
+        machine: JoinedMachine | None,
+        folder: Path,
+        actor_module: str,
+    ) -> None:
+        self._consent, self._cluster, self._machine = consent, cluster, machine
+        self._activity, self._joining = ActivityWriter(folder), Lock()
+        self._trainings = TrainingPlacer(TrainingStore(folder), consent.bases)
+        self._actor_module = actor_module
+        self._pool: ActorPool | None = None
+
+    def answer(self, part: EnginePart, inputs: Sequence[bytes]) -> bytes:
+        return share_part(self._open_pool(), part, inputs, self._consent.bases)
+
+    def train(self, part: TrainingPart) -> None:
+        self._trainings.calculate(self._open_pool(), part)
+
+    def end_trainings(self) -> None:
+        self._trainings.rest(self._open_pool())
+
+    def _open_pool(self) -> ActorPool:
+        with self._joining:
+            self._pool = self._pool or ActorPool(self._find_machines(), self._activity)
+            return self._pool
+
+    def _find_machines(self) -> PoolMachines:
+        cluster, machine = self._cluster, self._machine
+        if cluster is None:
+            return OwnMachine(self._consent.threads or 1, self._actor_module)
+        join_cluster(cluster.address, cluster.token_file, machine.node_ip if machine else None)
+        from compute.contributor.pool.ray_machines import RayMachines
+
+        return RayMachines(self._consent.threads, machine.contributor if machine else None)
+
+
+if __name__ == "__main__":
+    serve_calls(PoolChild)

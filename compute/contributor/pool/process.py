@@ -1,0 +1,114 @@
+"""Has parts calculated by a child, so that the process with the key parses no rows and no model."""
+
+import signal
+import time
+from collections.abc import Sequence
+from concurrent.futures import Future, wait
+from dataclasses import dataclass
+from pathlib import Path
+from threading import Lock
+from typing import TYPE_CHECKING, Final
+
+from compute.cluster.environment import is_listening
+from compute.contributor.piped_child import POLL_S, PipedChild
+from compute.contributor.pool.pipes import PipedCalls, explain_exit
+from compute.contributor.trainings.store import TrainingStore
+from compute.models.overtime import check_overtime
+from p2p_aios.errors import Unavailable
+from p2p_aios.system.process import ONE_THREAD
+from p2p_aios.types.batches import PART_BYTES_MAX
+from p2p_aios.types.engines import EnginePart
+from p2p_aios.types.pretrained import NONE_ALLOWED, AllowedBases
+
+if TYPE_CHECKING:
+    from compute.contributor.standalone.own_cluster import OwnCluster
+
+CHILD: Final = "compute.contributor.pool.child"
+DROPPING_S_MAX: Final = 600.0
+"""A child or an actor that takes longer to drop a part is replaced."""
+
+
+@dataclass(frozen=True, slots=True)
+class BatchConsent:
+    """How an owner lets the batches and trainings of others run."""
+
+    bases: AllowedBases = NONE_ALLOWED
+    """Models without a pretrained base need no entry."""
+    threads: int | None = None
+    """For batches, and as many for trainings. By default one, and on Ray one for each CPU."""
+
+
+@dataclass(frozen=True, slots=True)
+class JoinedMachine:
+    """A contributor's machine in an operator's cluster. No other one calculates its parts."""
+
+    node_ip: str
+    contributor: str
+    """Its label."""
+
+
+class WorkPool:
+    """The worker's end of the pool, for any thread. The child starts with the first part."""
+
+    actor_module = "compute.contributor.pool.actor"
+    """The program of an actor without Ray."""
+
+    def __init__(self, consent: BatchConsent, folder: Path) -> None:
+        self._consent, self._folder = consent, folder
+        self.cluster: OwnCluster | None = None
+        self.machine: JoinedMachine | None = None
+        self.store = TrainingStore(folder)
+        self.store.show_running(())
+        self._lock = Lock()
+        self._calls: PipedCalls | None = None
+        self._dropped_s: dict[Future[bytes], float] = {}
+
+    def answer(self, part: EnginePart, inputs: Sequence[bytes]) -> bytes:
+        """Wait for the output of a batch's part. Raises as `begin` and `check_overtime`."""
+        call = self.begin("answer", part, inputs)
+        try:
+            while not wait([call], POLL_S).done:
+                check_overtime()
+        except BaseException:
+            self.drop(call)
+            raise
+        return call.result()
+
+    def begin(self, method: str, *arguments: object) -> Future[bytes]:
+        """Call a method of the `PoolChild`.
+
+        It fails as that does, or with Unavailable: `job_failed`, `ray_failed`, `head_unreachable`.
+        """
+        with self._lock:
+            self._dropped_s = {call: s for call, s in self._dropped_s.items() if not call.done()}
+            if any(time.monotonic() > s + DROPPING_S_MAX for s in self._dropped_s.values()):
+                self.close()
+            if self._calls is None or self._calls.child.process.poll() is not None:
+                setup = self._consent, self.cluster, self.machine, self._folder, self.actor_module
+                child = PipedChild(CHILD, **ONE_THREAD)
+                self._calls = PipedCalls(child, setup, PART_BYTES_MAX, self._explain_end)
+            return self._calls.call(method, *arguments)
+
+    def drop(self, call: Future[bytes]) -> None:
+        """Stop a calculation for which nobody waits. The child stays."""
+        with self._lock:
+            if self._calls is not None:
+                self._dropped_s[call] = time.monotonic()
+                self._calls.drop(call)
+
+    def close(self) -> None:
+        """End the child and its actors."""
+        self._dropped_s = {}
+        if self._calls is not None:
+            self._calls.kill()
+            self.store.show_running(())
+
+    def _explain_end(self, code: int | None) -> Unavailable:
+        if code != -signal.SIGKILL and (cluster := self.cluster) is not None:
+            head = f"the Ray head at {cluster.address}"
+            if not is_listening(cluster.address):
+                return Unavailable("head_unreachable", f"{head} has ended, or cannot be reached")
+            return Unavailable(
+                "ray_failed", f"the worker has lost {head}, or this machine's raylet"
+            )
+        return explain_exit(code)
