@@ -100,7 +100,8 @@ class ReportPart(Action, tag=27, since=4):
     outcome: PartOutcome | None
     """The sender holds its state. None if it could neither fetch nor calculate one."""
     is_repeated: bool
-    """Whether the sender has calculated it. If not, it must be the one that both workers sealed."""
+    """Whether the sender has calculated it. If not, it counts only for what both workers sealed,
+    and since version 5 only in an audit that asks for no repetition."""
 
 
 def training_id(submitter: Address, work: TrainingWork, attempt: int = 0) -> JobId:
@@ -111,8 +112,12 @@ def training_id(submitter: Address, work: TrainingWork, attempt: int = 0) -> Job
 def part_seal(
     chain_id: Hash, training: JobId, part: int, worker: Address, outcome: PartOutcome
 ) -> Hash:
-    """It has no secret salt, since only who has calculated the part knows the hash of its state.
-    So the right outcome tests every seal, also that of a worker who never reveals."""
+    """Make the hash with which a worker fixes its outcome.
+
+    It has no secret salt, since the hash of a state cannot be guessed. So the right outcome tests
+    every seal, also that of a worker who never reveals. A seal does not prove who has calculated:
+    another training of the same work has the same states.
+    """
     place = sha256(part.to_bytes(8) + bytes([outcome.is_last]))
     return output_seal(chain_id, training, worker, outcome.state, place, ZERO_HASH)
 

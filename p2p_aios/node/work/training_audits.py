@@ -67,8 +67,8 @@ async def _audit(tools: Tools, duty: TrainingAuditDuty) -> Hash | None:
     with trio.move_on_after(time_to_check_s(tools, audit.deadline)):
         fetched = await _fetch_agreed(tools, training)
         if audit.must_repeat or fetched is None:
-            # Never fall back on the workers' state. The chain would count that as a vote, and
-            # they can make a repetition too slow, as with subnormal weights in the state before.
+            # Never fall back on the workers' state. They can make a repetition too slow, as with
+            # subnormal weights in the state before, and version 4 would count that vote.
             outcome = await _try_to_repeat(tools, duty, training)
             is_repeated = outcome is not None
         else:

@@ -208,7 +208,7 @@ def act(played, chance, liar):
     """One step of a worker or validator. The last validator lies, too."""
     record = played.record
     truth = right(record.part)
-    if record.status is AUDITING:
+    if record.status is AUDITING and (played.audit.must_repeat or not record.has_struck_seat):
         validators = [n for n in range(4) if not played.audit.has_report(VALIDATORS[n].address)]
         number, must_repeat = chance.choice(validators), played.audit.must_repeat
         found = truth if must_repeat else record.agreed
@@ -221,11 +221,12 @@ def act(played, chance, liar):
         played.world.block()
 
 
+@pytest.mark.parametrize("version", [4, 5])
 @pytest.mark.parametrize("seed", range(8))
-def test_with_one_liar_no_wrong_state_passes_and_no_other_bond_is_lost(seed, monkeypatch):
+def test_with_one_liar_no_wrong_state_passes_and_no_other_bond_is_lost(seed, version, monkeypatch):
     monkeypatch.setattr("p2p_aios.ledger.compute.trainings.verdicts.LOADING_BLOCKS", 100)
     chance, liar = Random(seed), WORKERS[0].address
-    world = training_world(capacity=1 + seed % 2)
+    world = training_world(version=version, capacity=1 + seed % 2)
     trainings = [Played(world, attempt=n, window_blocks=12) for n in range(3)]
     while open_trainings(State(world.state)):
         played = chance.choice([it for it in trainings if it.record.status.is_open])

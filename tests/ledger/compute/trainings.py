@@ -3,6 +3,8 @@
 from dataclasses import replace
 
 from p2p_aios.ledger.chapters import FIRST_EDITIONS
+from p2p_aios.ledger.compute.queries import GetJob
+from p2p_aios.ledger.compute.trainings.progress import get_training_progress
 from p2p_aios.ledger.compute.trainings.records import TRAINING_AUDITS, TRAININGS
 from p2p_aios.ledger.state import State
 from p2p_aios.types.trainings import (
@@ -32,8 +34,11 @@ def trainer_offer(**changes):
     return replace(batch_offer(), **{"arithmetic": 2, **changes})
 
 
-def training_world(workers=3, **changes):
-    world = World(chapters=FIRST_EDITIONS)
+def training_world(workers=3, version=5, **changes):
+    chapters = (
+        replace(e, version=version) if e.chapter == "compute" else e for e in FIRST_EDITIONS
+    )
+    world = World(chapters=tuple(chapters))
     world.do(*((worker, trainer_offer(**changes)) for worker in WORKERS[:workers]))
     return world
 
@@ -52,6 +57,10 @@ class Played:
     @property
     def audit(self):
         return State(self.world.state).require(TRAINING_AUDITS, self.id)
+
+    @property
+    def progress(self):
+        return get_training_progress.answer(self.world.state, self.world.params, GetJob(self.id))
 
     @property
     def workers(self):

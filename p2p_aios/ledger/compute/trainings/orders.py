@@ -4,6 +4,7 @@ from dataclasses import replace
 
 from p2p_aios.codec.cid import is_cid
 from p2p_aios.errors import Invalid
+from p2p_aios.ledger.compute.records import DECLINES, declines_of
 from p2p_aios.ledger.compute.trainings.lineage import check_datasets, link_datasets
 from p2p_aios.ledger.compute.trainings.records import (
     TRAINING_INDEX,
@@ -57,7 +58,10 @@ def training_escrow(state: State, sender: Address, order: SubmitTraining) -> Amo
 
 
 def submit_training(env: Environment, sender: Address, order: SubmitTraining) -> None:
-    """The next block draws the workers. Raises as `check_training`, `check_datasets`, `debit`."""
+    """Open a training, whose workers the next block draws.
+
+    Raises as `check_training`, `check_datasets` and `debit`.
+    """
     state, height = env.state, env.context.height
     check_training(state, env.context.params, sender, order)
     check_datasets(state, sender, env.context.epoch, order)
@@ -76,6 +80,8 @@ def submit_training(env: Environment, sender: Address, order: SubmitTraining) ->
             trail=earlier.trail,
             is_disputed=earlier.is_disputed,
         )
+        if declines_of(state, id):  # The new order may pay more, or have its rows.
+            state.put(DECLINES, id, None)
     else:
         link_datasets(state, training)
     queue_part(env, training)

@@ -5,6 +5,7 @@ from typing import Annotated, Final
 
 from p2p_aios.codec.limits import Size
 from p2p_aios.lazy_dataclass import dataclass
+from p2p_aios.ledger.activation.records import active_version
 from p2p_aios.ledger.state import State
 from p2p_aios.ledger.table import Count, table
 from p2p_aios.types.compute import JobId
@@ -85,10 +86,15 @@ class TrainingJob:
     missed: _FormerWorkers = ()
     """Workers that were late or have left, and kept their bonds."""
     struck: _FormerWorkers = ()
-    """Workers that have lost their bonds."""
+    """Workers that have lost their bonds. One keeps its seat while its seal is audited."""
     code: Code | None = None
-    """Why it was refunded: `no_worker`, `deadline_missed`, `audit_undecided`, or `job_cancelled`,
-    which an open training can have too."""
+    """Why it was refunded: `no_worker`, `deadline_missed`, `job_declined`, `audit_undecided`, or
+    `job_cancelled`, which an open training can have too."""
+
+    @property
+    def has_struck_seat(self) -> bool:
+        """Whether a worker in a seat is marked as struck, which none is before version 5."""
+        return any(seat.worker in self.struck for seat in self.seats)
 
     def seat_of(self, worker: Address) -> TrainingSeat | None:
         return next((seat for seat in self.seats if seat.worker == worker), None)
@@ -144,6 +150,11 @@ TRAINING_AUDITS: Final = table(b"\x3c", TrainingAudit, remembered=2 * TRAININGS_
 """By `training_id`."""
 PASSED_PARTS: Final = table(b"\x3d", PassedPart)
 """By `part_key`."""
+
+
+def follows_version_5(state: State) -> bool:
+    """Tell whether version 5 of `compute` is active. It also rules trainings that began before."""
+    return (active_version(state, "compute") or 0) >= 5
 
 
 def part_key(training: JobId, part: int) -> bytes:

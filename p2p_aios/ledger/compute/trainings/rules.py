@@ -10,8 +10,9 @@ from p2p_aios.ledger.compute.trainings.orders import (
     submit_training,
     training_escrow,
 )
-from p2p_aios.ledger.compute.trainings.seats import TrainingSeating
+from p2p_aios.ledger.compute.trainings.seats import TrainingSeating, in_turns
 from p2p_aios.ledger.compute.trainings.verdicts import advance_audit, check_part_report, report_part
+from p2p_aios.ledger.compute.trainings.waiting import Patience
 from p2p_aios.ledger.environment import Environment, epoch_of
 from p2p_aios.ledger.learning.models import published_bytes
 from p2p_aios.ledger.registry.records import CHAIN
@@ -27,16 +28,17 @@ PASSED_PART_BYTES: Final = 128
 
 
 def advance_trainings(env: Environment) -> None:
-    """At the start of a block, after other jobs have taken their places: those cannot wait long."""
+    """Move all trainings on at the start of a block, after other jobs, which cannot wait long."""
     if not (ids := records.open_trainings(env.state)):
         return
-    seating = TrainingSeating(env)
-    for id in ids:
-        training = env.state.require(records.TRAININGS, id)
+    patience = Patience(env.state)
+    seating = TrainingSeating(env, patience)
+    queue = [env.state.require(records.TRAININGS, id) for id in ids]
+    for training in in_turns(queue) if records.follows_version_5(env.state) else queue:
         if training.status is records.TrainingStatus.CALCULATING:
             seating.advance(training)
         else:
-            advance_audit(env, training)
+            advance_audit(env, training, patience)
 
 
 def _check_order(here: Situation, sender: Address, order: trainings.SubmitTraining) -> None:

@@ -1,19 +1,25 @@
-"""Both workers seal the outcome of a part before either shows it, so that neither can copy."""
+"""Both workers seal the outcome of a part before either shows it, so neither sees the other's.
+
+A state depends on the work alone, so a worker can still learn it from a twin training.
+"""
 
 from dataclasses import replace
 
 from p2p_aios.codec.cid import is_cid
 from p2p_aios.errors import Invalid, Trait, Unavailable
+from p2p_aios.ledger.compute.presence import find_absent
 from p2p_aios.ledger.compute.trainings.orders import change_status
 from p2p_aios.ledger.compute.trainings.records import (
     TRAININGS,
     TrainingJob,
     TrainingSeat,
     TrainingStatus,
+    follows_version_5,
 )
-from p2p_aios.ledger.compute.workers import change_duties
+from p2p_aios.ledger.compute.workers import change_duties, end_absence
 from p2p_aios.ledger.environment import Environment
 from p2p_aios.ledger.state import State
+from p2p_aios.types.compute import JobId, WorkerCondition
 from p2p_aios.types.trainings import (
     TRAINING_SEATS,
     PartOutcome,
@@ -34,7 +40,7 @@ def check_part_seal(state: State, sender: Address, action: SealPart) -> Training
 
 
 def seal_part(env: Environment, sender: Address, action: SealPart) -> None:
-    """The worker has room again. Two trainings could otherwise wait for each other's workers."""
+    """Store a seal, and free the worker's place: two trainings could else wait for each other."""
     training = check_part_seal(env.state, sender, action)
     seats = tuple(
         replace(seat, seal=action.seal) if seat.worker == sender else seat
@@ -42,6 +48,9 @@ def seal_part(env: Environment, sender: Address, action: SealPart) -> None:
     )
     training = replace(training, seats=seats)
     change_duties(env, sender, jobs=-1)
+    absent = find_absent(env.state).get(sender) if follows_version_5(env.state) else None
+    if absent is not None and absent.condition is WorkerCondition.SILENT:
+        end_absence(env.state, sender)
     if sum(seat.seal is not None for seat in seats) == TRAINING_SEATS:
         change_status(env, training, TrainingStatus.SEALED)
     else:
@@ -88,16 +97,25 @@ def check_outcome(outcome: PartOutcome) -> None:
         raise Invalid("cid_malformed", "the state is not a raw or dag-cbor sha2-256 CIDv1")
 
 
+def find_open_part(state: State, id: JobId, part: int) -> TrainingJob:
+    """Find a training in which this part has not passed.
+
+    Raises Invalid(`job_closed`), and Unavailable(`unknown_job`).
+    """
+    training = state.get(TRAININGS, id)
+    if training is None:
+        raise Unavailable("unknown_job", "the training does not exist at this height", Trait.EARLY)
+    if not training.status.is_open or part < training.part:
+        raise Invalid("job_closed", "this part has passed, or the training has ended")
+    return training
+
+
 def _find_seat(
     state: State, sender: Address, action: SealPart | RevealPart
 ) -> tuple[TrainingJob, TrainingSeat]:
-    """Raises Invalid: `job_closed`, `receipt_wrong_worker`. Raises Unavailable: `unknown_job`,
-    `assignment_not_yet`."""
-    training = state.get(TRAININGS, action.training)
-    if training is None:
-        raise Unavailable("unknown_job", "the training does not exist at this height", Trait.EARLY)
-    if not training.status.is_open or action.part < training.part:
-        raise Invalid("job_closed", "this part has passed, or the training has ended")
+    """Raises as `find_open_part`, Invalid(`receipt_wrong_worker`), and
+    Unavailable(`assignment_not_yet`)."""
+    training = find_open_part(state, action.training, action.part)
     seat = training.seat_of(sender)
     if seat is None and len(training.seats) == TRAINING_SEATS:
         raise Invalid("receipt_wrong_worker", "the sender has no seat in this training")

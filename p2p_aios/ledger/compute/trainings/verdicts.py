@@ -22,10 +22,12 @@ from p2p_aios.ledger.compute.trainings.records import (
     TrainingAudit,
     TrainingJob,
     TrainingStatus,
+    follows_version_5,
     part_key,
 )
 from p2p_aios.ledger.compute.trainings.seals import check_outcome, sealers_of
 from p2p_aios.ledger.compute.trainings.seats import unseat
+from p2p_aios.ledger.compute.trainings.waiting import Patience
 from p2p_aios.ledger.compute.verdicts import punish_worker
 from p2p_aios.ledger.draw import draw_number, draw_seed
 from p2p_aios.ledger.environment import Environment
@@ -39,13 +41,15 @@ from p2p_aios.units import Address, Amount, Height
 AUDIT_TRIES_MAX: Final = 3
 
 
-def advance_audit(env: Environment, training: TrainingJob) -> None:
-    """At the start of a block, for a training whose part has both seals."""
+def advance_audit(env: Environment, training: TrainingJob, patience: Patience) -> None:
+    """Open or renew the audit of a part that has both seals, at the start of a block."""
     height = env.context.height
-    if training.status is TrainingStatus.REVEALED:
+    if _needs_new_audit(env.state, training):
+        _open_audit(env, _disputed(training))
+    elif training.status is TrainingStatus.REVEALED:
         _open_audit(env, training)
     elif training.status is TrainingStatus.SEALED:
-        if height > training.since + training.order.window_blocks:
+        if height > patience.for_reveal(training):
             _open_audit(env, _disputed(training))
     elif height > (audit := env.state.require(TRAINING_AUDITS, training.id)).deadline:
         _try_again(env, training, audit)
@@ -66,15 +70,23 @@ def check_part_report(state: State, sender: Address, action: ReportPart) -> Trai
 
 
 def report_part(env: Environment, sender: Address, action: ReportPart) -> None:
-    """Raises as `check_part_report`."""
+    """Count a member's report, which may end the audit. Raises as `check_part_report`."""
     audit = check_part_report(env.state, sender, action)
     training = env.state.require(TRAININGS, action.training)
     counts = action.is_repeated or action.outcome == training.agreed
     report = PartReport(sender, action.outcome if counts else None, action.is_repeated)
     audit = replace(audit, reports=(*audit.reports, report))
     env.state.put(TRAINING_AUDITS, training.id, audit)
-    if training.status is TrainingStatus.AUDITING:
+    if training.status is TrainingStatus.AUDITING and not _needs_new_audit(env.state, training):
         _decide(env, training, audit, weights_of(env.state, audit.panel))
+
+
+def _needs_new_audit(state: State, training: TrainingJob) -> bool:
+    """Whether a sealer has lost its bond, and members are not yet asked to repeat the part."""
+    if not training.has_struck_seat:
+        return False
+    is_auditing = training.status is TrainingStatus.AUDITING
+    return not (is_auditing and state.require(TRAINING_AUDITS, training.id).must_repeat)
 
 
 def _decide(
@@ -90,6 +102,8 @@ def _decide(
         if report.outcome is not None:
             reported[report.outcome] += weight
             repeated[report.outcome] += weight if report.is_repeated else 0
+    if audit.must_repeat and follows_version_5(env.state):
+        reported = repeated
     for outcome, weight in reported.items():
         if is_quorum(weight, total):
             _pass_part(env, training, outcome, is_quorum(repeated[outcome], total))
