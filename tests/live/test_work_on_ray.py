@@ -42,7 +42,7 @@ from p2p_aios.codec.cid import cid_of
 from p2p_aios.errors import Invalid, Unavailable
 from p2p_aios.node.work.gateway import GatewayConfig, Inputs, open_gateway
 from p2p_aios.sdk import Client
-from p2p_aios.types.job_work import CheckPart, PartChecked
+from p2p_aios.types.job_work import AuditPart, PartChecked
 from p2p_aios.types.learning_work import JudgeRound
 from p2p_aios.types.pretrained import NONE_ALLOWED, AllowedBases
 from p2p_aios.units import ZERO_HASH
@@ -275,7 +275,7 @@ def test_audits_and_judging_spread_over_the_operators_machines_and_no_contributo
     inputs, title = Inputs((cid_of(PART),), load_from(PART)), b"ray::ComputingActor"
 
     async def audit(gateway, bases=machines.bases):
-        asked = CheckPart(machines.arguments, cid_of(machines.output), None, bases, WAIT_S)
+        asked = AuditPart(machines.arguments, cid_of(machines.output), None, bases, WAIT_S)
         checked = await gateway.ask(asked, PartChecked, inputs, timeout_s=WAIT_S)
         assert checked.blobs == (machines.output,)
 
