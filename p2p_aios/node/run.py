@@ -35,12 +35,14 @@ from p2p_aios.node.parts import Parts
 from p2p_aios.node.peers.gate import run_scout
 from p2p_aios.node.program import PROGRAM, NodeProgram
 from p2p_aios.node.serving.process import open_rpc_process
+from p2p_aios.node.work.engines import EngineListing
 from p2p_aios.node.work.naming import name_founder
 from p2p_aios.sdk.names import NAMES_S, label_members
 from p2p_aios.system.names import remember_names
 from p2p_aios.system.process import ending_signals, spare_collector
 from p2p_aios.system.support import require_linux
 from p2p_aios.types.block import FinalizedBlock
+from p2p_aios.types.engines import ListedEngines
 from p2p_aios.types.genesis import Genesis
 from p2p_aios.types.vote import Certificate
 from p2p_aios.units import Height
@@ -54,8 +56,12 @@ SPREAD_MAX: Final = 32
 log = logging.getLogger(__name__)
 
 
-def run_node(config_path: Path, program: NodeProgram = PROGRAM) -> None:
+def run_node(
+    config_path: Path, program: NodeProgram = PROGRAM, engines: ListedEngines = ()
+) -> None:
     """Run a node until one of `ending_signals` comes.
+
+    engines: `compute.engines.list_engines()`, which a validator tells the chain.
 
     Raises Invalid for a wrong configuration, key or genesis; Unavailable if a port or folder is in
     use; Corrupt if the data on disk is damaged, or if this node calculates other results than the
@@ -68,7 +74,7 @@ def run_node(config_path: Path, program: NodeProgram = PROGRAM) -> None:
     identity = load_identity(config)
     spare_collector()
     try:
-        trio.run(_run_until_signal, config, genesis, identity, program)
+        trio.run(_run_until_signal, config, genesis, identity, program, engines)
     except BaseExceptionGroup as group:
         raise gravest(group) from group
 
@@ -90,9 +96,13 @@ def gravest(group: BaseExceptionGroup[BaseException]) -> BaseException:
 
 
 async def _run_until_signal(
-    config: NodeConfig, genesis: Genesis, identity: NodeKeys, program: NodeProgram
+    config: NodeConfig,
+    genesis: Genesis,
+    identity: NodeKeys,
+    program: NodeProgram,
+    engines: ListedEngines,
 ) -> None:
-    serve = partial(serve_node, program=program)
+    serve = partial(serve_node, program=program, engines=engines)
     with trio.open_signal_receiver(*ending_signals()) as signals:
         async with trio.open_nursery() as nursery:
             nursery.start_soon(serve, config, genesis, identity)
@@ -133,6 +143,7 @@ async def serve_node(
     open_rpc: OpenRpc = open_rpc_process,
     *,
     program: NodeProgram = PROGRAM,
+    engines: ListedEngines = (),
     task_status: Any = trio.TASK_STATUS_IGNORED,
 ) -> None:
     """Run a node until cancelled. Reports `Serving` as soon as its RPC accepts connections.
@@ -170,6 +181,9 @@ async def serve_node(
             nursery.start_soon(parts.reveals.run)
         if parts.bases is not None:
             nursery.start_soon(parts.bases.run)
+        if parts.key is not None and engines:
+            listing = EngineListing(parts.key, parts.chain, parts.transactions, engines)
+            nursery.start_soon(listing.run, parts.finality)
         if parts.key is not None and (key_file := config.node.validator_key) is not None:
             nursery.start_soon(name_founder, parts, parts.key, key_file.parent / ENTRY_FILE)
         url = await rpc.begin(parts, metrics)

@@ -65,6 +65,8 @@ async def _missing(ensemble: Ensemble, clients: "Clients") -> tuple[str, ...]:
             clients[name], status.validator, ensemble.layout.node(name)
         ):
             missing.append(f"pretrained models of {name}")
+        elif plan.batches is not None and await _owes_engines(clients[name], status.validator):
+            missing.append(f"engines of {name}")
     workers = {worker.name for worker in plan.workers}
     # Do not ask the chain: it lists workers of an earlier run that have not started again yet.
     missing += [
@@ -86,6 +88,19 @@ async def _owes_bases(client: "Client", validator: Address | None, folder: Path)
         silent = [it.validator for it in members if not (it.bases.ids or it.bases.owners)]
         compute = load_config(folder / "config.toml").compute if validator in silent else None
         return bool(compute and compute.bases)
+    return True
+
+
+async def _owes_engines(client: "Client", validator: Address | None) -> bool:
+    """Until validators have listed their engines, buyers order only what older programs can run."""
+    from p2p_aios.ledger.learning.bases import list_bases
+    from p2p_aios.ledger.query import NoParameters
+    from p2p_aios.sdk.adoption import active_versions, read_chapters
+
+    with suppress(AiosError):
+        members = await client.read(list_bases, NoParameters())
+        is_silent = any(member.validator == validator and not member.engines for member in members)
+        return is_silent and active_versions(await read_chapters(client))["compute"] >= 5
     return True
 
 

@@ -9,6 +9,7 @@ from typing import Any, Final
 
 import trio
 
+from compute.engines import list_engines
 from p2p_aios.errors import Unavailable
 from p2p_aios.explorer.files import explorer_routes
 from p2p_aios.node.config import load_config
@@ -18,6 +19,7 @@ from p2p_aios.node.serving.settings import job_settings_of, rpc_config_of
 from p2p_aios.node.work.bases import BasesWork
 from p2p_aios.node.work.calculator import Calculator
 from p2p_aios.node.work.dispatcher import Dispatcher
+from p2p_aios.node.work.engines import EngineListing
 from p2p_aios.node.work.gateway import GATEWAY_LOG, Gateway, GatewayConfig
 from p2p_aios.node.work.kinds import make_tools
 from p2p_aios.rpc.server import serve_rpc
@@ -32,8 +34,8 @@ async def run_duties(
 ) -> None:
     """Do the duties of a validator without Ray, until cancelled.
 
-    It has started when the chain knows which models it audits. Raises as `load_config`, and
-    Unavailable(`testnet_slow`).
+    It has started when the chain knows which engines and models it audits. Raises as `load_config`,
+    and Unavailable(`testnet_slow`).
     """
     config = load_config(config_file)
     config.node.data.mkdir(exist_ok=True)
@@ -53,6 +55,8 @@ async def run_duties(
     async with trio.open_nursery() as nursery:
         nursery.start_soon(calculator.run)
         nursery.start_soon(dispatcher.run)
+        listing = EngineListing(solo.key, solo.chain, solo.transactions, list_engines())
+        await nursery.start(listing.run, solo.finality)
         with trio.move_on_after(OPENING_S_MAX) as opening:
             await BasesWork(tools).run()
         if opening.cancelled_caught:

@@ -33,7 +33,7 @@ from p2p_aios.types.gateway import (
     Up,
     failure_of,
 )
-from p2p_aios.types.job_work import RunJob
+from p2p_aios.types.job_work import HandBackJob, RunJob
 from p2p_aios.types.learning import (
     CommitUpdate,
     Reason,
@@ -60,7 +60,9 @@ WORKERS = {
 }
 AGGREGATE = b"aggregate of a script"
 SLOW_S = 7.0
-REQUESTS = Handlers(dict.fromkeys((TrainRound, RevealRound, RunJob, InspectRound, JudgeRound)))
+REQUESTS = Handlers(
+    dict.fromkeys((TrainRound, RevealRound, RunJob, HandBackJob, InspectRound, JudgeRound))
+)
 sending = threading.Lock()
 
 

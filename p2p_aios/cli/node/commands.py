@@ -45,10 +45,11 @@ def run(config: ConfigOption = Path("node.toml")) -> None:
     aios node init mynode --genesis genesis.json
     aios node run --config mynode/node.toml
     """
-    # Imported here: it brings libp2p along.
+    # Imported here: the node brings libp2p along.
+    from compute.engines import list_engines
     from p2p_aios.node.run import run_node
 
-    run_node(config)
+    run_node(config, engines=list_engines())
 
 
 app.command()(init)

@@ -16,6 +16,7 @@ from p2p_aios.node.keyed_locks import KeyedLocks
 from p2p_aios.node.peers.blobs import BlobService
 from p2p_aios.node.pool.transactions import TransactionPool
 from p2p_aios.node.work.gateway import CALL_S, Gateway, Inputs
+from p2p_aios.node.work.hand_backs import InputPatience
 from p2p_aios.types.gateway import Signed, Terms, WorkRequest
 from p2p_aios.units import Address, Hash
 
@@ -25,8 +26,10 @@ use its key, keep taking its nonce."""
 
 SIGNING_S: Final = 10.0
 """Time for an answer that takes no work."""
-PARTS_AT_ONCE: Final = 2
-"""So that a contributor has its next part when it finishes one."""
+BATCH_PARTS_AT_ONCE: Final = 2
+"""So that a contributor has the next part of a batch when it finishes one."""
+PARTS_AT_ONCE: Final = BATCH_PARTS_AT_ONCE + 1
+"""So that a slow batch leaves a call for the others."""
 
 Order = Callable[[Terms], WorkRequest]
 """Makes the request to do something, and to sign for it on these terms."""
@@ -45,6 +48,10 @@ class Contributors:
         self._working: KeyedLocks[Address] = KeyedLocks()
         self.batching: KeyedLocks[Address] = KeyedLocks(PARTS_AT_ONCE)
         """Held while it is asked for a part. More calls would leave its actor none for a reveal."""
+        self.in_batch: KeyedLocks[tuple[Address, Address, Hash]] = KeyedLocks(BATCH_PARTS_AT_ONCE)
+        """The same by worker, submitter and batch."""
+        self.patience = InputPatience()
+        """With the missing inputs of their jobs."""
         self._signing: KeyedLocks[Address] = KeyedLocks()
 
     async def work(

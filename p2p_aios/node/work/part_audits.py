@@ -21,13 +21,15 @@ from p2p_aios.node.work.kinds import DutyKind, Seen, Tools
 from p2p_aios.types.audit import PartFinding
 from p2p_aios.types.batches import PART_BYTES_MAX, audited_rows
 from p2p_aios.types.compute import JobId
-from p2p_aios.types.job_work import CheckPart, PartChecked
+from p2p_aios.types.job_work import AuditPart, PartChecked
 from p2p_aios.types.workload import BYTE_WORK
 from p2p_aios.units import Cid, Hash, Height
 
 FETCH_S_MAX: Final = 60.0
 """An output that takes longer counts as withheld."""
 CHECK_S_MAX: Final = 3600.0
+LIGHT_FORMAT: Final = "trained"
+"""Without a base, a sample of its rows takes a moment. All other engines count as heavy."""
 log = logging.getLogger(__name__)
 
 
@@ -102,14 +104,15 @@ async def _check(
         return shown[cid] if cid in shown else await tools.blobs.fetch(cid, quarters=JOBS_QUARTERS)
 
     rows = audited_rows(part.rows) if shown else part.rows
-    work = BYTE_WORK * size + (HEAVY_WORK * rows if part.model.base or not shown else 0)
+    is_light = part.spec.engine.format == LIGHT_FORMAT and part.spec.base is None
+    work = BYTE_WORK * size + (0 if is_light and shown else HEAVY_WORK * rows)
     # A withheld output must not use up the turns and the time of the other parts of its batch.
     async with tools.slots.take(job.submitter if shown else audit.worker, work):
         if _read_open(tools, duty) is None:
             return PartFinding.UNABLE
         left_s = trio.current_effective_deadline() - trio.current_time()
         time_s = int(max(1, left_s if shown else left_s / 2))
-        request = CheckPart(part, audit.output, duty.seed if shown else None, tools.bases, time_s)
+        request = AuditPart(part, audit.output, duty.seed if shown else None, tools.bases, time_s)
         inputs = Inputs((*job.order.inputs, *shown), load)
         checked = await tools.calculator.ask(request, PartChecked, inputs, time_s)
     for restored in checked.blobs:

@@ -1,26 +1,34 @@
 """Validators audit a part with a real model, whatever its worker has done to the output."""
 
+from dataclasses import replace
 from types import SimpleNamespace
 
 import pytest
+from compute.batch.models import choose_model
 
 from compute.batch.calculating import answer_rows
-from compute.batch.models import choose_model
 from compute.batch.parts import RowResult, encode_results, encode_rows
 from compute.verify.batch_audit import check_output
 from p2p_aios.codec.cid import cid_of
 from p2p_aios.errors import Unavailable
-from p2p_aios.ledger.compute.parts import drawn_rows, part_of
+from p2p_aios.ledger.compute.parts import drawn_rows, encode_part, part_of
 from p2p_aios.node.work.kinds import Seen
 from p2p_aios.node.work.part_audits import AUDIT_PART
-from p2p_aios.types.batches import PART_BYTES_MAX, BatchTask
-from p2p_aios.types.job_work import CheckPart
+from p2p_aios.types.batches import PART_BYTES_MAX
+from p2p_aios.types.engines import EngineId, EnginePart
+from p2p_aios.types.job_work import AuditPart
 from p2p_aios.types.pretrained import NONE_ALLOWED, AcceptedBases, AllowedBases
 from p2p_aios.units import ZERO_HASH
 from tests.compute.pretrained.tiny import BERT, write_pretrained
-from tests.ledger.compute.test_batch_parts import batch_world, deliver, outcome_of, part_order
+from tests.ledger.compute.test_batch_parts import (
+    batch_offer,
+    batch_world,
+    deliver,
+    outcome_of,
+    part_order,
+)
 from tests.ledger.compute.test_jobs import job_of
-from tests.ledger.world import ALICE, VALIDATORS
+from tests.ledger.world import ALICE, VALIDATORS, WORKERS
 from tests.node.work.test_audits import Node
 from tests.node.work.test_calculator import open_beside
 
@@ -55,13 +63,32 @@ class Auditor(Node):
 
 @pytest.fixture
 def part(tmp_path):
-    model = choose_model(BatchTask.EMBED, write_pretrained(tmp_path / "base", BERT)).model
+    spec = choose_model("embed", write_pretrained(tmp_path / "base", BERT)).spec
     return SimpleNamespace(
-        order=part_order(model, len(TEXTS), cid_of(ROWS)),
-        accepted=AcceptedBases((model.base.id,)),
+        spec=spec,
         allowed=AllowedBases((str(tmp_path / "base"),)),
-        results=answer_rows(model, (), TEXTS, None),
+        results=answer_rows(spec, (), TEXTS, None),
     )
+
+
+def order_of(spec):
+    arguments = encode_part(EnginePart(spec, len(TEXTS), ZERO_HASH, 0))
+    return part_order(blob=cid_of(ROWS), arguments=arguments)
+
+
+async def audit_part(calculator, spec, output, served, bases):
+    """Let a worker deliver this output, and all validators report. Returns the outcome."""
+    world = batch_world(workers=0)
+    offer = batch_offer(bases=AcceptedBases((spec.base.id,)), arithmetic=2)
+    world.do((WORKERS[0], replace(offer, engines=(spec.engine,))))
+    id = world.last_id(ALICE, order_of(spec))
+    audit = deliver(world, id, output=cid_of(output))
+    for key in VALIDATORS:
+        tools = Auditor(world, key, served, bases).tools
+        tools.calculator = calculator
+        (duty,) = AUDIT_PART.find(Seen(audit, id, world.state, key.address))
+        await AUDIT_PART.perform(tools, duty)
+    return outcome_of(job_of(world, id))
 
 
 async def test_hiding_or_garbling_an_output_never_pays(part, tmp_path):
@@ -80,24 +107,36 @@ async def test_hiding_or_garbling_an_output_never_pays(part, tmp_path):
             (b"\x81" * 100_000, True, NONE_ALLOWED, "struck"),
             (ROWS, True, NONE_ALLOWED, "struck"),
         ):
-            world = batch_world(bases=part.accepted, arithmetic=2)
-            id = world.last_id(ALICE, part.order)
-            audit = deliver(world, id, output=cid_of(output))
             served = {cid_of(blob): blob for blob in (ROWS, output)[: 1 + is_served]}
-            for key in VALIDATORS:
-                tools = Auditor(world, key, served, bases).tools
-                tools.calculator = calculator
-                (duty,) = AUDIT_PART.find(Seen(audit, id, world.state, key.address))
-                await AUDIT_PART.perform(tools, duty)
-            assert outcome_of(job_of(world, id)) == outcome, (output[:20], is_served, bases)
+            found = await audit_part(calculator, part.spec, output, served, bases)
+            assert found == outcome, (output[:20], is_served, bases)
             assert outcome != "passed" or served[cid_of(right)] == right
+
+
+async def test_only_validators_with_the_engine_call_an_output_wrong(part, tmp_path):
+    engine = part.spec.engine
+    async with open_beside(None, tmp_path) as (calculator, _):
+        for wanted, outcome in (
+            (replace(engine, task_version=2), "struck"),  # in the released form
+            (replace(engine, task_version=255), "not_audited"),
+            (replace(engine, format_version=255), "not_audited"),
+            (EngineId(f"unknown/{engine.format}", 1, 1), "not_audited"),
+            (EngineId(f"{engine.task}/unknown", 1, 1), "not_audited"),
+        ):
+            for output in (FAKED, b"another encoding"):
+                spec = replace(part.spec, engine=wanted)
+                served = {cid_of(blob): blob for blob in (ROWS, output)}
+                found = await audit_part(calculator, spec, output, served, part.allowed)
+                assert found == outcome, wanted
 
 
 def test_just_the_drawn_rows_are_compared_and_only_while_there_is_time(part):
     def passes(faked, time_s=3600):
         results = [RowResult() if at in faked else own for at, own in enumerate(part.results)]
         output = encode_results(results)
-        asked = CheckPart(part_of(part.order), cid_of(output), ZERO_HASH, part.allowed, time_s)
+        asked = AuditPart(
+            part_of(order_of(part.spec)), cid_of(output), ZERO_HASH, part.allowed, time_s
+        )
         return check_output(asked, (ROWS, output)).answer.is_right
 
     drawn = drawn_rows(ZERO_HASH, len(TEXTS))
