@@ -7,10 +7,12 @@ from compute.answers.engine import (
     Engine,
     EngineStep,
     kind_of,
+    load_weights,
     require_skill,
     schemas_of,
     skills_of,
 )
+from compute.answers.formats import ModelUse, OpenedModel, cannot, load_spec, open_model
 from compute.answers.json_schemas import read_schema
 from compute.answers.narrowings import Narrowing, describe_narrowings
 from compute.answers.openai_chat import (

@@ -24,6 +24,9 @@ class HeadSkill(TransformerSkill):
     def classifier(self) -> SequenceClassifier:
         return self.pretrained.load_classifier(self._arithmetic)
 
+    def load(self) -> None:
+        self.classifier.logits([[0]])
+
 
 class ClassifySkill(HeadSkill):
     """A `BatchSkill`, with the input and output of a fine-tuned classifier."""
@@ -48,9 +51,11 @@ class ClassifySkill(HeadSkill):
         (tokens,), cut = self.coder.encode_texts([text], self.head.tokens, self.reads_names)
         return tokens, bool(cut)
 
-    def probabilities(self, texts: Sequence[str]) -> Float64s:
-        """(texts, classes)."""
-        return self.probabilities_of([self.encode(text)[0] for text in texts])
+    def classify(self, texts: Sequence[str]) -> tuple[Float64s, list[bool]]:
+        """Calculate the probabilities, (texts, classes), and tell which texts were cut."""
+        encoded = [self.encode(text) for text in texts]
+        probabilities = self.probabilities_of([tokens for tokens, _ in encoded])
+        return probabilities, [is_cut for _, is_cut in encoded]
 
     def probabilities_of(self, sequences: Sequence[list[int]]) -> Float64s:
         return softmax(self.classifier.logits(sequences))

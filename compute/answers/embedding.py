@@ -56,6 +56,9 @@ class EmbedSkill(TransformerSkill):
     def encoder(self) -> Encoder:
         return self.pretrained.load(Encoder, self._arithmetic).adapted(self.factors())
 
+    def load(self) -> None:
+        self.encoder.embed([[0]])
+
     def read(self, arguments: Json) -> Json:
         check_names(arguments, self.input_schema["properties"])
         rest = dict(arguments)

@@ -9,6 +9,7 @@ from typing import TYPE_CHECKING, Final, cast
 import numpy as np
 
 from compute.answers.decisions import list_odd_values
+from compute.answers.formats import OpenedModel
 from compute.answers.skills import (
     BatchSkill,
     Json,
@@ -29,7 +30,6 @@ from p2p_aios.units import Hash
 
 if TYPE_CHECKING:
     from compute.answers.chat import ChatSkill, WritingSkill
-    from compute.answers.embedding import EmbedSkill
     from compute.answers.writing import AnswerWriter
 
 WRITING: Final = (Skill.CHAT, Skill.COMPLETE)
@@ -59,15 +59,18 @@ class EngineStep:
 
 
 def skills_of(
-    model: TrainedModel | PretrainedBase,
+    model: OpenedModel | TrainedModel | PretrainedBase,
     version: int = ANSWER_VERSION,
     arithmetic: int = transformer.VERSION,
 ) -> dict[Skill, ModelSkill]:
-    """The first one answers a plain message. version: as `ModelQuestion.version`.
+    """Make the skills of a model. The first one answers a plain message.
 
+    version: as `ModelQuestion.version`.
     arithmetic: the version of the exact pass for a pretrained model. Others follow their recipes.
     """
-    if isinstance(model, PretrainedBase):
+    if isinstance(model, OpenedModel):
+        skills = model.list_skills()
+    elif isinstance(model, PretrainedBase):
         from compute.answers.language import pretrained_skills
 
         skills = pretrained_skills(model, arithmetic)
@@ -121,11 +124,19 @@ def require_skill(skills: Mapping[Skill, ModelSkill], skill: Skill) -> ModelSkil
     return skills[skill]
 
 
+def load_weights(skill: ModelSkill) -> None:
+    """Call its method `load`, if it has one, so that a later Invalid is the fault of a question."""
+    if (load := getattr(skill, "load", None)) is not None:
+        load()
+
+
 class Engine:
     """Use it from one thread at a time."""
 
     def __init__(
-        self, model: TrainedModel | PretrainedBase, arithmetic: int = transformer.VERSION
+        self,
+        model: OpenedModel | TrainedModel | PretrainedBase,
+        arithmetic: int = transformer.VERSION,
     ) -> None:
         """Loads all that it needs. So a later Invalid is the fault of a question.
 
@@ -138,10 +149,8 @@ class Engine:
             _ = cast("WritingSkill", writing[-1]).pretrained
         elif isinstance(model, TrainedModel):
             model.family.outputs(model.parameters, np.zeros((1, model.features.width), np.int32))
-        if Skill.EMBED in self._skills:
-            cast("EmbedSkill", self._skills[Skill.EMBED]).encoder.embed([[0]])
         for own in self._skills.values():
-            getattr(own, "classifier", None)  # loads the weights of a pretrained head
+            load_weights(own)
         self._versions = {
             version: _in_version(self._skills, version) for version in range(1, ANSWER_VERSION + 1)
         }

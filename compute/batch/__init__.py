@@ -1,7 +1,9 @@
 """Batch inference: the rows of a file are answered in parts, with the same bytes on every machine.
 
-Read `parts` (what travels), then `models` and `calculating` (what workers and validators run), then
-`reading` and `writing` (the user's files), with `chats` and `embedding_requests` for OpenAI's.
+Read `parts` (what travels), `task` (the interface) and one of the `tasks`. Then `calculating` joins
+a task to its model, and `files` gives it its input and output. Tasks share `reading`, `columns` and
+`writing` for tables, and `requests`, `embedding_requests` and `openai_files` for OpenAI's files.
+A `record` in its `record_file` says how an output was made. `legacy` has the forms of AIOS 0.13.
 
 Other packages use `api`. Workers and validators need only `parts` and `calculating`.
 """

@@ -1,4 +1,4 @@
-"""The columns that the results of each task give in an output."""
+"""The columns that the results of a task give in an output, and those that several tasks use."""
 
 from collections.abc import Sequence
 from typing import Protocol
@@ -6,46 +6,51 @@ from typing import Protocol
 import numpy as np
 import pyarrow as pa
 
-from compute.batch.models import ChosenModel
+from compute.batch.parts import RowResult
 from compute.batch.record import ReadingOptions
-from compute.export.api import PredictedRows, TrainedModel, prediction_cells, prediction_names
-from compute.features.api import choose_decision
-from compute.features.document import ClassLabel
+from compute.export.api import PredictedRows, prediction_cells
 from p2p_aios.errors import Invalid
-from p2p_aios.types.batches import BatchTask
 
 
 class ResultColumns(Protocol):
     names: Sequence[str]
+    value_bytes: int
+    """Of the result of one row."""
+    is_prediction: bool
+    """Whether the output looks like that of `aios model predict`, which has no `is_cut`."""
 
     def is_sound(self, value: bytes, /) -> bool:
-        """Whether an honest worker could return this value, which has the right length."""
+        """Tell whether an honest worker could return this value, which has the right length."""
 
     def cells(self, values: bytes, is_csv: bool, /) -> list[pa.Array]:
-        """The columns for sound values, one after another."""
+        """Make the columns for sound values, which follow one another."""
 
 
-def columns_of(chosen: ChosenModel, options: ReadingOptions) -> ResultColumns:
-    """Raises Invalid(`decision_malformed`)."""
-    if chosen.model.task is BatchTask.RERANK:
-        return _ScoreColumns()
-    if chosen.model.task is not BatchTask.PREDICT:
-        return _VectorColumns(chosen.width)
-    try:
-        threshold = None if options.threshold is None else float(options.threshold)
-    except ValueError:
-        raise Invalid("decision_malformed", "the threshold is no number") from None
-    if isinstance(chosen.source, TrainedModel):
-        model = chosen.source.with_decision(options.positive, threshold)
-        return _PredictionColumns(model, chosen.width)
-    return _ClassColumns(chosen.classes, options.positive, threshold)
+class NumberColumns:
+    """A column for each number of a `float_result`."""
+
+    is_prediction = False
+
+    def __init__(self, *names: str) -> None:
+        self.names: Sequence[str] = names
+        self.value_bytes = 4 * len(names)
+
+    def is_sound(self, value: bytes) -> bool:
+        return _is_finite(value)
+
+    def cells(self, values: bytes, _is_csv: bool) -> list[pa.Array]:
+        numbers = np.frombuffer(values, "<f4").reshape(-1, len(self.names))
+        return [pa.array(column.astype(np.float64)) for column in numbers.T]
 
 
-class _VectorColumns:
-    names: Sequence[str] = ("embedding",)
+class VectorColumns:
+    """One column with all numbers of a `float_result`."""
 
-    def __init__(self, width: int) -> None:
-        self._width = width
+    is_prediction = False
+
+    def __init__(self, name: str, width: int) -> None:
+        self.names: Sequence[str] = (name,)
+        self.value_bytes, self._width = 4 * width, width
 
     def is_sound(self, value: bytes) -> bool:
         return _is_finite(value)
@@ -55,65 +60,27 @@ class _VectorColumns:
         return [vectors.cast(pa.list_(pa.float32()))]
 
 
-class _ScoreColumns:
-    names: Sequence[str] = ("score",)
-
-    def is_sound(self, value: bytes) -> bool:
-        return _is_finite(value)
-
-    def cells(self, values: bytes, _is_csv: bool) -> list[pa.Array]:
-        return [pa.array(np.frombuffer(values, "<f4").astype(np.float64))]
+def float_result(numbers: Sequence[float], is_cut: bool = False) -> RowResult:
+    """Make a result of numbers, as little-endian float32."""
+    return RowResult(np.array(numbers, "<f4").tobytes(), is_cut=is_cut)
 
 
-class _PredictionColumns:
-    """Of a trained model."""
-
-    def __init__(self, model: TrainedModel, width: int) -> None:
-        self.names: Sequence[str] = prediction_names(model)
-        self._model, self._width = model, width
-
-    def is_sound(self, _value: bytes) -> bool:
-        return True
-
-    def cells(self, values: bytes, is_csv: bool) -> list[pa.Array]:
-        outputs = np.frombuffer(values, "<i4").reshape(-1, self._width)
-        return _predicted_cells(self._model.read_outputs(outputs), is_csv)
+def read_threshold(options: ReadingOptions) -> float | None:
+    """Read the threshold of a decision. Raises Invalid(`decision_malformed`)."""
+    try:
+        return None if options.threshold is None else float(options.threshold)
+    except ValueError:
+        raise Invalid("decision_malformed", "the threshold is no number") from None
 
 
-class _ClassColumns:
-    """Of a pretrained classifier. It decides as `choose_classes`, but from probabilities."""
-
-    def __init__(
-        self, classes: tuple[str, ...], positive: str | None, threshold: float | None
-    ) -> None:
-        if threshold is not None and positive is None:
-            raise Invalid("decision_malformed", "name the class of --threshold with --positive")
-        rule = choose_decision(ClassLabel("class", classes), positive, threshold)
-        self.names: Sequence[str] = ["prediction", *(f"probability_{name}" for name in classes)]
-        self._classes, self._threshold = np.array(classes, object), threshold
-        self._positive = classes.index(rule.positive) if rule else 0
-
-    def is_sound(self, value: bytes) -> bool:
-        probabilities = np.frombuffer(value, "<f8")
-        return bool(((probabilities >= 0) & (probabilities <= 1)).all())
-
-    def cells(self, values: bytes, is_csv: bool) -> list[pa.Array]:
-        probabilities = np.frombuffer(values, "<f8").reshape(-1, len(self._classes))
-        ranks = probabilities.copy()
-        if self._threshold is not None:
-            is_positive = probabilities[:, self._positive] >= self._threshold
-            ranks[:, self._positive] = np.where(is_positive, np.inf, -np.inf)
-        predicted = PredictedRows(self._classes[ranks.argmax(axis=1)], probabilities)
-        return _predicted_cells(predicted, is_csv)
-
-
-def _is_finite(value: bytes) -> bool:
-    return bool(np.isfinite(np.frombuffer(value, "<f4")).all())
-
-
-def _predicted_cells(predicted: PredictedRows, is_csv: bool) -> list[pa.Array]:
+def predicted_cells(predicted: PredictedRows, is_csv: bool) -> list[pa.Array]:
+    """Make the columns of predictions, as `aios model predict` does."""
     values, *probabilities = prediction_cells(predicted)
     if is_csv:
         return [values, *probabilities]
     values = values if predicted.values.dtype == object else pa.array(predicted.values)
     return [values, *(column.cast(pa.float64()) for column in probabilities)]
+
+
+def _is_finite(value: bytes) -> bool:
+    return bool(np.isfinite(np.frombuffer(value, "<f4")).all())

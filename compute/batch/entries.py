@@ -3,7 +3,7 @@
 import csv
 import json
 import re
-from collections.abc import Iterator, Sequence
+from collections.abc import Iterator
 from pathlib import Path
 from typing import Any, Final
 
@@ -11,15 +11,12 @@ import numpy as np
 import pyarrow as pa
 import pyarrow.parquet as pq
 
-from compute.batch.chats import read_response
-from compute.batch.parts import RowResult, encode_results
-from p2p_aios.errors import Invalid
+from compute.batch.parts import RowResult
 from p2p_aios.tables.faults import RECORD_BYTES_MAX
 from p2p_aios.tables.parquet import ParquetParts
 from p2p_aios.tables.texts import cell_texts
 from p2p_aios.tables.unpacking import PlainFile
 
-_UNREADABLE: Final = (Invalid, LookupError, TypeError, ValueError, ArithmeticError, RecursionError)
 _MESSAGES: Final = {
     ".csv": re.compile(rb'(?<=,)(?:"(\w+): (?:[^"]|"")*+"|(\w+): [^",\r\n]*+)(?=\n\Z)'),
     ".jsonl": re.compile(rb'("error": "\w+: |"message": ")(?:[^"\\]|\\.)*+("}+\n)\Z'),
@@ -54,26 +51,15 @@ def without_message(entry: Any, suffix: str) -> Any:
     return _MESSAGES[suffix].sub(rb"\1\2", entry)
 
 
-def rebuild_results(entries: Sequence[Any], suffix: str) -> bytes:
-    """The blob that these rows claim. Not for predictions, which are rounded."""
-    try:
-        return encode_results([_rebuild(entry, suffix) for entry in entries])
-    except (*_UNREADABLE, csv.Error):
-        return b""
-
-
-def _rebuild(entry: Any, suffix: str) -> RowResult:
+def rebuild_row(entry: Any, suffix: str) -> RowResult:
+    """Read a row of a table back, if its result is one column of float32."""
     if suffix == ".parquet":
         *_, vector, is_cut, error = entry
     elif suffix == ".csv":
         *_, vector, is_cut, error = next(csv.reader([str(entry, "utf-8")]))
         vector = json.loads(vector or "[]")
-    elif "is_cut" in (line := json.loads(entry)):
-        *_, vector, is_cut, error = line.values()
-    elif line["error"]:
-        return RowResult(error=str(line["error"]["code"]))
     else:
-        return RowResult(read_response(line["response"]))
+        *_, vector, is_cut, error = dict(json.loads(entry)).values()
     if error:
         return RowResult(error=str(error).partition(":")[0])
     value = vector if isinstance(vector, bytes) else np.array(vector, "<f4").tobytes()

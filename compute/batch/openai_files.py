@@ -3,34 +3,26 @@
 These follow from the input, the output and the model of a job, so anybody can write them again.
 """
 
-import base64
 import filecmp
 import json
-from collections.abc import Iterator, Sequence
+from collections.abc import Sequence
 from functools import partial
-from hashlib import sha256
-from itertools import groupby
 from pathlib import Path
 from tempfile import TemporaryDirectory
-from typing import TYPE_CHECKING, Final, cast
+from typing import Final
 
-import numpy as np
-
-from compute.answers.api import skills_of
 from compute.answers.skills import Json, canonical, check_names, malformed
-from compute.batch import chats, embedding_requests
-from compute.batch.models import ChosenModel
-from p2p_aios.errors import Invalid, require
+from compute.batch import embedding_requests
+from compute.batch.requests import make_response, read_requests
+from compute.batch.task import RowTask
+from compute.engines import TASKS, find_task
+from p2p_aios.errors import Invalid
 from p2p_aios.system.files import open_result
 from p2p_aios.tables.names import quoted
 from p2p_aios.tables.options import DEFAULT_OPTIONS
-from p2p_aios.types.answers import Skill
-from p2p_aios.types.batches import FIRST_ANSWERS, BatchTask
 
-if TYPE_CHECKING:
-    from compute.answers.embedding import EmbedSkill
-
-ENDPOINTS: Final = {chats.URL: BatchTask.CHAT, embedding_requests.URL: BatchTask.EMBED}
+ENDPOINTS: Final = dict(sorted((own.endpoint, name) for name, own in TASKS.items() if own.endpoint))
+"""The task of each."""
 REQUESTS_MAX: Final = 50_000
 MODEL_CHARACTERS_MAX: Final = 256
 _EMBEDDING_PARAMETERS: Final = ("model", "input", "dimensions", "encoding_format", "user")
@@ -42,7 +34,7 @@ def check_requests(path: Path, endpoint: str) -> tuple[str, int]:
     Raises Invalid: `data_file_malformed`, `job_too_large`, or the fault of the first bad line.
     """
     first, number = "", 0
-    requests = chats.read_requests(path, partial(_read_model, endpoint), DEFAULT_OPTIONS, [])
+    requests = read_requests(path, partial(_read_model, endpoint), DEFAULT_OPTIONS, [])
     for number, (model, custom_id) in enumerate(requests, 1):
         if number > REQUESTS_MAX:
             raise Invalid("job_too_large", f"a batch may have {REQUESTS_MAX:,} requests")
@@ -74,44 +66,39 @@ def _read_model(endpoint: str, request: Json) -> str:
     return model
 
 
-def split_output(
-    chosen: ChosenModel, source: Path, output: Path, answers: Path, errors: Path
-) -> int:
+def split_output(task: RowTask, source: Path, output: Path, answers: Path, errors: Path) -> int:
     """Write the files `answers` and `errors`, and return the number of errors.
 
-    chosen: with the `request_reader` of the job.
+    task: with the version and the readers of the job.
     source: has passed `check_requests`. output: what its job has written, as JSON Lines.
     """
     failed = 0
     with output.open("rb") as rows, open_result(answers) as good, open_result(errors) as bad:
-        lines: Iterator[Json] = map(json.loads, rows)
-        if chosen.model.task is BatchTask.EMBED:
-            lines = _embedding_lines(chosen, source, lines)
-        for line in lines:
+        for line in task.list_responses(source, map(json.loads, rows)):
             if line["error"]:
                 failed += 1
                 error = line["error"] | {"type": "invalid_request_error", "param": None}
-                line["response"] = _response(line["id"], 400, {"error": error})
+                line["response"] = make_response(line["id"], 400, {"error": error})
             file = bad if line["error"] else good
             file.write(json.dumps(line).encode() + b"\n")
     return failed
 
 
 def compare_downloads(
-    chosen: ChosenModel, source: Path, output: Path, downloads: Sequence[Path]
+    task: RowTask, source: Path, output: Path, downloads: Sequence[Path]
 ) -> tuple[str, ...]:
     """A sentence for each download that is neither file of `split_output`.
 
     Raises Invalid: `data_file_missing`, `job_record_unfit`, and as `check_requests`.
     """
-    endpoints = {task: endpoint for endpoint, task in ENDPOINTS.items()}
-    if chosen.model.task not in endpoints or output.suffix.lower() != ".jsonl":
+    endpoint = find_task(task.name).endpoint
+    if not endpoint or output.suffix.lower() != ".jsonl":
         raise Invalid("job_record_unfit", "--downloaded is only for jobs of the Batch API")
-    check_requests(source, endpoints[chosen.model.task])
+    check_requests(source, endpoint)
     differences = []
     with TemporaryDirectory(prefix="aios-") as folder:
         files = Path(folder, "answers"), Path(folder, "errors")
-        split_output(chosen, source, output, *files)
+        split_output(task, source, output, *files)
         offered = [file for file in files if file.stat().st_size]
         for path in downloads:
             if not path.is_file():
@@ -119,45 +106,3 @@ def compare_downloads(
             if not any(filecmp.cmp(path, file, shallow=False) for file in offered):
                 differences.append(f"{path} is neither the batch's output file nor its error file")
     return tuple(differences)
-
-
-def _embedding_lines(chosen: ChosenModel, source: Path, rows: Iterator[Json]) -> Iterator[Json]:
-    """In the form that the output of chats has."""
-    skill = cast("EmbedSkill", skills_of(chosen.source, FIRST_ANSWERS)[Skill.EMBED])
-    rule = require(chosen.model.embedding, "a model that embeds has a rule")
-    requests = chats.read_requests(source, lambda line: line["body"], DEFAULT_OPTIONS, [])
-    # In an output without ids, each row stands alone.
-    groups = groupby(rows, lambda row: row.get(embedding_requests.ID_COLUMN, object()))
-    for (read, custom_id), (_, group) in zip(requests, groups, strict=True):
-        body, own = cast(Json, read), list(group)
-        id = "batch_req_" + sha256(json.dumps([custom_id, body]).encode()).hexdigest()[:32]
-        line: Json = {"id": id, "custom_id": custom_id, "response": None, "error": None}
-        if bad := next((row for row in own if row["error"]), None):
-            code, _, message = bad["error"].partition(": ")
-            if (index := bad.get(embedding_requests.INDEX_COLUMN)) is not None:
-                message = f"input {index}: {message}"
-            line["error"] = {"code": code, "message": message}
-        else:
-            texts = embedding_requests.read_texts(chosen, body)
-            tokens = sum(len(skill.encode(text, rule)[0]) for text in texts)
-            line["response"] = _response(id, 200, _embedding_list(body, own, tokens))
-        yield line
-
-
-def _embedding_list(body: Json, rows: Sequence[Json], tokens: int) -> Json:
-    data = []
-    for index, row in enumerate(rows):
-        vector, is_cut = row["embedding"], row["is_cut"]
-        if body.get("encoding_format") == "base64":
-            vector = base64.b64encode(np.array(vector, "<f4").tobytes()).decode()
-        data.append({"object": "embedding", "index": index, "embedding": vector, "is_cut": is_cut})
-    return {
-        "object": "list",
-        "data": data,
-        "model": body["model"],
-        "usage": {"prompt_tokens": tokens, "total_tokens": tokens},
-    }
-
-
-def _response(line_id: str, status: int, body: Json) -> Json:
-    return {"status_code": status, "request_id": line_id.removeprefix("batch_"), "body": body}

@@ -1,20 +1,7 @@
-"""The two blobs of a part: its rows, and their results. Both are CBOR arrays.
+"""The codec of parts. Their two blobs, the rows and their results, are CBOR arrays.
 
-A row is a JSON object in a byte string:
-
-- EMBED: `{"text": …}`, or `{"pixels": …}` with as many patches as the rule has tokens, less one.
-- PREDICT: the model's columns, each with a text, a number, a truth value or null. An image is its
-  resized pixels in base64, and never a file. For a pretrained classifier, `{"text": …}`.
-- RERANK: `{"query": …, "document": …}`.
-- CHAT: the arguments of the skill `chat` in `BatchModel.answers`. Without a `seed`, it is 0.
-
-The value of its result is:
-
-- EMBED: the vector, as little-endian float32.
-- PREDICT: the model's outputs (`ModelFamily.outputs`), as little-endian int32. Of a pretrained
-  classifier, the probability of each class, as little-endian float64.
-- RERANK: the score, as little-endian float32.
-- CHAT: the output of the skill, as canonical JSON.
+A row is a JSON object in a byte string. The module of each task says what it holds, and what the
+value of its result is.
 """
 
 from collections.abc import Sequence
@@ -25,6 +12,7 @@ from p2p_aios.codec import schema
 from p2p_aios.codec.limits import Size
 from p2p_aios.errors import Invalid
 from p2p_aios.types.batches import PART_BYTES_MAX, PART_ROWS_MAX
+from p2p_aios.types.engines import EnginePart
 
 _Bytes = Annotated[bytes, Size(0, PART_BYTES_MAX)]
 
@@ -42,23 +30,45 @@ _Rows = Annotated[tuple[_Bytes, ...], Size(1, PART_ROWS_MAX)]
 _Results = Annotated[tuple[RowResult, ...], Size(1, PART_ROWS_MAX)]
 
 
+@dataclass(frozen=True, slots=True)
+class PartCodec:
+    """Writes and reads the blobs of one part, for buyer, worker, auditor and `aios verify job`.
+
+    Only it knows how they are encoded. Raises Invalid: `part_too_large`, `part_malformed`.
+    """
+
+    part: EnginePart
+
+    def encode_rows(self, rows: Sequence[bytes]) -> bytes:
+        return encode_rows(rows)
+
+    def decode_rows(self, blob: bytes) -> tuple[bytes, ...]:
+        return decode_rows(blob, self.part.rows)
+
+    def encode_results(self, results: Sequence[RowResult]) -> bytes:
+        return encode_results(results)
+
+    def decode_results(self, blob: bytes) -> tuple[RowResult, ...]:
+        return decode_results(blob, self.part.rows)
+
+
 def encode_rows(rows: Sequence[bytes]) -> bytes:
-    """Raises Invalid(`part_too_large`)."""
+    """Write the plain array. Raises Invalid(`part_too_large`)."""
     return _bounded(schema.encode_as(_Rows, tuple(rows)))
 
 
 def encode_results(results: Sequence[RowResult]) -> bytes:
-    """Raises Invalid(`part_too_large`)."""
+    """Write the plain array. Raises Invalid(`part_too_large`)."""
     return _bounded(schema.encode_as(_Results, tuple(results)))
 
 
 def decode_rows(blob: bytes, count: int) -> tuple[bytes, ...]:
-    """Raises Invalid(`part_malformed`)."""
+    """Read the plain array. Raises Invalid(`part_malformed`)."""
     return _decode(_Rows, blob, count)
 
 
 def decode_results(blob: bytes, count: int) -> tuple[RowResult, ...]:
-    """Raises Invalid(`part_malformed`)."""
+    """Read the plain array. Raises Invalid(`part_malformed`)."""
     return _decode(_Results, blob, count)
 
 

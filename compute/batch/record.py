@@ -1,29 +1,15 @@
-"""The file `OUTPUT.job.json`, which says how an output was made. It proves nothing by itself."""
+"""The record of a batch, which says how an output was made. It proves nothing by itself."""
 
-import json
 from dataclasses import dataclass
 from enum import IntEnum
-from pathlib import Path
-from typing import Annotated, Final
+from typing import Annotated
 
 from compute.images.formats import ReaderVersion
-from p2p_aios.codec import schema
 from p2p_aios.codec.limits import Range, Size
-from p2p_aios.codec.versions import version_of
-from p2p_aios.crypto.hashing import sha256
-from p2p_aios.documents import FileMalformed, FileMissing, FileUnreadable, read_json
-from p2p_aios.errors import Invalid
-from p2p_aios.system.files import open_result
 from p2p_aios.tables.options import DEFAULT_OPTIONS, OptionText, OptionTexts, TableOptions
-from p2p_aios.tables.s3 import local_copy, uploading
-from p2p_aios.types.batches import PART_ROWS_MAX, BatchModel
+from p2p_aios.types.batches import PART_ROWS_MAX
+from p2p_aios.types.engines import EngineSpec
 from p2p_aios.units import Hash
-
-RECORD_SUFFIX: Final = ".job.json"
-RECORD_BYTES_MAX: Final = 128 << 20
-_READER: Final = "image_reader"
-_REQUEST_READER: Final = "request_reader"
-"""Keys beside the fields of `BatchRecord`, whose released form cannot change."""
 
 
 class RequestReader(IntEnum):
@@ -58,62 +44,17 @@ class RecordedPart:
 
 
 @dataclass(frozen=True, slots=True)
-class BatchRecord:
-    model: BatchModel
+class JobRecord:
+    spec: EngineSpec
     model_name: OptionText
-    """For `choose_model`."""
+    """As the user has named it."""
     input: OptionText
     options: ReadingOptions
     chain: Hash | None = None
     """None for a local run."""
     parts: Annotated[tuple[RecordedPart, ...], Size(0, 1 << 20)] = ()
     """In order, they hold the rows that have a question."""
-    version: Annotated[int, Range(1, 1)] = 1
-
-
-def identify_batch(chain: Hash, model: BatchModel, rows_digest: bytes) -> Hash:
-    """`BatchArguments.batch` of its parts. rows_digest: SHA-256 of all questions, in order."""
-    return sha256(chain + schema.encode(model) + rows_digest)
-
-
-def write_record(
-    out: str | Path,
-    record: BatchRecord,
-    reader: ReaderVersion | None = None,
-    requests: RequestReader = RequestReader.FIRST,
-) -> str:
-    """Returns the name of the file. reader: that which has decoded the images, if any."""
-    # Release 0.13.0 has schema 3, and refuses unknown fields.
-    fields = schema.to_json(record, version=max(3, version_of(record)))
-    fields |= {_READER: int(reader)} if reader else {}
-    fields |= {_REQUEST_READER: int(requests)} if requests > RequestReader.FIRST else {}
-    name = f"{out}{RECORD_SUFFIX}"
-    with uploading(name) as path, open_result(path) as file:
-        file.write(json.dumps(fields, indent=1).encode() + b"\n")
-    return name
-
-
-def read_record(out: str | Path) -> BatchRecord:
-    """Raises Invalid(`job_record_unfit`), and as `local_copy`."""
-    return read_record_and_readers(out)[0]
-
-
-def read_record_and_readers(out: str | Path) -> tuple[BatchRecord, ReaderVersion, RequestReader]:
-    """The record, and the rules for its images and its requests. Raises as `read_record`."""
-    name = f"{out}{RECORD_SUFFIX}"
-    with local_copy(name) as path:
-        try:
-            fields = read_json(path, RECORD_BYTES_MAX)
-            beside = fields if isinstance(fields, dict) else {}
-            reader = ReaderVersion(beside.pop(_READER, ReaderVersion.FIRST))
-            requests = RequestReader(beside.pop(_REQUEST_READER, RequestReader.FIRST))
-            return schema.from_json(BatchRecord, fields), reader, requests
-        except FileMissing:
-            why = "is missing; `aios job run` writes it, and it must stay beside the output"
-        except (FileMalformed, FileUnreadable, Invalid) as fault:
-            why = f"is damaged, or of a newer release: {fault}"
-        except ValueError:
-            why = (
-                f"is damaged, or of a newer release: its {_REQUEST_READER} or {_READER} is unknown"
-            )
-    raise Invalid("job_record_unfit", f"{name} {why}")
+    image_reader: ReaderVersion | None = None
+    """That which has decoded the images. None without images, and in records of 0.13.0."""
+    request_reader: RequestReader = RequestReader.FIRST
+    version: Annotated[int, Range(2, 2)] = 2

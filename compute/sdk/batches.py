@@ -1,6 +1,6 @@
 """Batch inference: embeds, predicts, reranks or answers each row of a file, on workers or here.
 
-with open_batch(BatchTask.EMBED, "texts.csv", MODEL, "vectors.parquet") as batch:
+with open_batch("embed", "texts.csv", MODEL, "vectors.parquet") as batch:
     quote = await batch.quote(client, key.address)
     summary = await batch.run(client, key)
 """
@@ -18,29 +18,26 @@ import trio
 
 from compute.batch.api import (
     RECORD_SUFFIX,
-    BatchRecord,
     ChosenModel,
     InputRow,
+    JobRecord,
     ReadingOptions,
     RecordedPart,
-    RequestReader,
+    RowTask,
     WrittenOutput,
     check_output,
     choose_model,
-    choose_request_reader,
     identify_batch,
-    keep_request_ids,
     read_rows,
     write_output,
     write_record,
 )
 from compute.batch.calculating import answer_rows
-from compute.batch.parts import RowResult, decode_results
+from compute.batch.parts import PartCodec, RowResult
 from compute.export.api import own_paths
 from compute.images.folders import endangered, is_image_folder, list_images
-from compute.images.formats import ReaderVersion, installed_version
 from compute.planning.api import refuse_overwriting
-from compute.pretrained.api import OnStep, find_base, quietly
+from compute.pretrained.api import OnStep, quietly
 from compute.sdk.buying.cancelling import Cancellation, cancel_batch, cancel_job
 from compute.sdk.buying.journal import (
     JOURNAL_SUFFIX,
@@ -51,15 +48,25 @@ from compute.sdk.buying.journal import (
     journal_place,
     open_part_journal,
 )
+from compute.sdk.buying.offers import explain_engine
 from compute.sdk.buying.parts import ORDERS_MAX as ORDERS_MAX
 from compute.sdk.buying.parts import PartOrders
 from compute.sdk.buying.prices import BatchTerms, OnOrder, approve_all, read_tariff, require_funds
 from compute.sdk.buying.rows import RowSpool, usual_part_s
+from compute.sdk.buying.versions import (
+    choose_offered,
+    choose_rules,
+    describe_fallback,
+    has_ended,
+    list_begun,
+    note_rules,
+)
 from p2p_aios.codec import schema
 from p2p_aios.codec.cid import cid_of
 from p2p_aios.crypto.hashing import sha256
 from p2p_aios.crypto.keys import KeyPair
 from p2p_aios.errors import Invalid, require
+from p2p_aios.ledger.compute.queries import GetOffers, get_offers
 from p2p_aios.ledger.membership.queries import list_members
 from p2p_aios.ledger.query import NoParameters
 from p2p_aios.sdk.chapters import require_chapter
@@ -68,7 +75,8 @@ from p2p_aios.system.files import flush_path, sync_folder
 from p2p_aios.system.paths import with_folders
 from p2p_aios.system.steady import changed
 from p2p_aios.tables.s3 import exists, local_copy
-from p2p_aios.types.batches import FIRST_ANSWERS, BatchModel, BatchTask
+from p2p_aios.types.batches import BatchTask
+from p2p_aios.types.engines import EnginePart
 from p2p_aios.units import Address, Amount, Hash
 
 __all__ = [
@@ -129,7 +137,7 @@ class BatchSummary:
 
 @contextmanager
 def open_batch(
-    task: BatchTask,
+    task: str | BatchTask,
     source: str | Path,
     model: str | Path,
     out: str | Path,
@@ -137,10 +145,11 @@ def open_batch(
     *,
     overwrite: bool = False,
     on_progress: OnStep = quietly,
-    chosen: ChosenModel | None = None,
+    chosen: ChosenModel | RowTask | None = None,
 ) -> Iterator["FileBatch"]:
     """Get the model, and lock the output. source, out: files, or s3://BUCKET/KEY.
 
+    task: as `aios job run` names it.
     chosen: that of an earlier batch with this task and model, which is then not read again.
     Raises Invalid: `output_is_input`, `file_exists`; and as `choose_model` and `check_output`.
     """
@@ -161,23 +170,34 @@ def open_batch(
         if not (file.is_file() or is_image_folder(file)):
             why = "is no regular file; a batch reads it twice" if file.exists() else "is missing"
             raise Invalid("data_file_missing", f"{source} {why}")
-        chosen = chosen or choose_model(task, model, on_progress)
-        if file.is_dir() and not chosen.image:
+        if chosen is None:
+            name = task.name.lower() if isinstance(task, BatchTask) else task
+            chosen = choose_model(name, model, on_progress)
+        own = chosen.task if isinstance(chosen, ChosenModel) else chosen
+        if file.is_dir() and not own.model.image:
             raise Invalid("pretrained_misfit", f"{source} has images, and this model takes none")
-        chosen = _with_readers(chosen, journal, file, options)
-        options = keep_request_ids(file, chosen, options)
-        check_output(out, chosen, options)
-        record = BatchRecord(chosen.model, with_folders([str(model)], Path())[0], source, options)
-        spool = RowSpool(stack.enter_context(TemporaryFile(dir=place.parent)), chosen)
-        yield FileBatch(chosen, record, file, out, overwrite, spool, journal)
+        own = choose_rules(own, journal, file, options)
+        options = own.complete_options(file, options)
+        check_output(out, own, options)
+        name = with_folders([str(model)], Path())[0]
+        record = JobRecord(
+            own.spec,
+            name,
+            source,
+            options,
+            image_reader=own.image_reader,
+            request_reader=own.request_reader,
+        )
+        spool = RowSpool(stack.enter_context(TemporaryFile(dir=place.parent)), own)
+        yield FileBatch(own, record, file, out, overwrite, spool, journal)
 
 
 @dataclass
 class FileBatch:
     """A file, a model and an output, from `open_batch`."""
 
-    chosen: ChosenModel
-    _record: BatchRecord
+    task: RowTask
+    _record: JobRecord
     _file: Path
     _out: str
     _may_overwrite: bool
@@ -188,21 +208,29 @@ class FileBatch:
         self.notes: list[str] = []
         """What the user should know about the input, the workers and the output."""
         self._rows, self._digest, self._is_written = 0, b"", False
-        self._too_new_rows = 0
+        self._wanted = self.task
+        """As a local run has it. For a network with older programs, `task` falls back."""
+        self._too_new_rows, self._why_older = 0, ""
         self._reading_notes: list[str] = []
         self._warned: set[str] = set()
 
+    @property
+    def chosen(self) -> ChosenModel:
+        """Its model, for `open_batch`."""
+        return ChosenModel(self._wanted, self.task.spec)
+
     def cost(self) -> BatchCost:
+        """Add up what all its runs have paid and locked."""
         return self._journal.cost()
 
     def run_here(self, on_rows: OnBatchRows = lambda *_: None) -> BatchSummary:
         """Calculate on this machine. The output has the same bytes as that of `run`."""
 
         def calculate() -> Iterator[RowResult]:
-            done, model, blobs = 0, self.chosen.model, self.chosen.blobs
+            done, spec, blobs = 0, self.task.spec, self.task.blobs
             for part in self._spool.divide(1):
                 on_rows(done, self._spool.count)
-                yield from answer_rows(model, blobs, self._spool.rows(part), None)
+                yield from answer_rows(spec, blobs, self._spool.rows(part), None)
                 done += part.rows
 
         self._require_place()
@@ -257,7 +285,7 @@ class FileBatch:
             for ending in ("written", "cancelled"):
                 if journal.read("fact", ending):
                     journal.note_fact(ending, b"")
-            orders = await self._open_orders(client, terms, self.chosen)
+            orders = await self._open_orders(client, terms, self.task)
             await orders.run(key, on_rows, approve)
             parts = tuple(RecordedPart(require(it.job, "settled"), it.rows) for it in journal.parts)
             record = replace(self._record, chain=(await client.chain())[0], parts=parts)
@@ -265,13 +293,11 @@ class FileBatch:
         rows, failed, cut = map(int, journal.read("fact", "counts").split())
         return self._summarize(WrittenOutput(rows, failed, cut), journal.parts)
 
-    async def _open_orders(
-        self, client: Client, terms: BatchTerms, chosen: ChosenModel
-    ) -> PartOrders:
+    async def _open_orders(self, client: Client, terms: BatchTerms, task: RowTask) -> PartOrders:
         tariff = await read_tariff(client)
         terms.check(tariff.params)
         return PartOrders(
-            client, tariff, chosen, self._spool, self._journal, terms, self.notes.append
+            client, tariff, task, self._spool, self._journal, terms, self.notes.append
         )
 
     async def _plan(self, client: Client, terms: BatchTerms) -> PartOrders:
@@ -283,9 +309,9 @@ class FileBatch:
             await self._choose_version(client, terms)  # before a large file is read
             await trio.to_thread.run_sync(self._read, trio.from_thread.check_cancelled)
         self._warn(*self._reading_notes)
-        orders = await self._open_orders(client, terms, self.chosen)
+        orders = await self._open_orders(client, terms, self.task)
         written = journal.read("fact", "written")
-        is_same = journal.read("fact", "identity") == self._identify(chain, self.chosen.model)
+        is_same = journal.read("fact", "identity") == self._identify(chain)
         if is_same and written and not self._is_written:
             self._is_written = written == await trio.to_thread.run_sync(self._fingerprint)
         if not self._is_written:
@@ -299,21 +325,13 @@ class FileBatch:
         """Take the version in which parts were paid for. False if those were of another batch,
         which has ended. Raises Invalid(`batch_differs`)."""
         journal = self._journal
-        answers = int(journal.read("fact", "answers") or FIRST_ANSWERS)
-        for model in self.chosen.versions:
-            if model.answers == answers:
-                self._use(model)
-                await trio.to_thread.run_sync(self._read, trio.from_thread.check_cancelled)
-                if journal.read("fact", "identity") == self._identify(chain, model):
-                    return True
-        if journal.read("fact", "written") or journal.read("fact", "cancelled"):
+        for task in list_begun(self._wanted, journal):
+            self._use(task)
+            await trio.to_thread.run_sync(self._read, trio.from_thread.check_cancelled)
+            if journal.read("fact", "identity") == self._identify(chain):
+                return True
+        if has_ended(journal):
             return False
-        if (base := self.chosen.model.pretrained) is not None:
-            former = replace(base, id=find_base(base).former.base.id)
-            if former != base:  # AIOS 0.13 may have begun it.
-                model = replace(self.chosen.model, pretrained=former)
-                self.chosen, self._digest = replace(self.chosen, model=model, source=former), b""
-                return await self._resume(chain)
         raise Invalid(
             "batch_differs",
             "the unfinished batch for this output has other rows, another model or another "
@@ -323,42 +341,39 @@ class FileBatch:
     async def _begin(self, chain: Hash, orders: PartOrders, terms: BatchTerms) -> None:
         """Raises Invalid(`no_worker`), and as `find_workers`."""
         if self._too_new_rows:
-            why = f"a schema or tool calls run only with --local: {orders.explain_old_workers()}"
+            why = f"a schema or tool calls run only with --local: {self._why_older}"
             if not self._spool.count:
                 raise Invalid("no_worker", why)
             self._warn(f"rows that are refused and not sent: {self._too_new_rows:,}, because {why}")
         fitting = await orders.find_workers()
         workers = orders.present(fitting) or fitting
         parts = self._spool.divide(len(workers), terms.part_rows, usual_part_s(workers))
-        self._journal.begin(self._identify(chain, self.chosen.model), parts)
-        self._journal.note_fact("answers", b"%d" % self.chosen.model.answers)
-        self._journal.note_fact("request_reader", b"%d" % self.chosen.request_reader)
-        if self.chosen.reader:
-            self._journal.note_fact("reader", b"%d" % self.chosen.reader)
+        self._journal.begin(self._identify(chain), parts)
+        note_rules(self._journal, self.task)
 
-    def _identify(self, chain: Hash, model: BatchModel) -> Hash:
-        return identify_batch(chain, model, self._spool.hasher.digest())
+    def _identify(self, chain: Hash) -> Hash:
+        return identify_batch(chain, self.task.spec, self._spool.hasher.digest())
 
     async def _choose_version(self, client: Client, terms: BatchTerms) -> None:
-        """Take the newest version of the model that a worker has. Raises as `find_workers`."""
-        versions = self.chosen.versions
-        orders = await self._open_orders(client, terms, replace(self.chosen, model=versions[0]))
+        """Fall back to a version that the network has, if necessary. Raises as `find_workers`."""
+        wanted = self._wanted
+        orders = await self._open_orders(client, terms, wanted.fallbacks[0])
         fitting = await orders.find_workers()
-        offered = [offer.arithmetic for offer in orders.present(fitting) or fitting]
-        model = [model for model in versions if model.worker_arithmetic <= max(offered)][-1]
-        self._use(model)
-        if model.arithmetic < versions[-1].arithmetic:
-            used = f"this batch uses version {model.arithmetic} of the exact pass"
-            why = orders.explain_old_workers()
-            self._warn(f"{used}, whose last digits differ from those of --local: {why}")
-        elif min(offered) < model.worker_arithmetic:
+        workers = orders.present(fitting) or fitting
+        offers = await client.read(get_offers, GetOffers(wanted.spec.base))
+        self._use(choose_offered(wanted, offers, workers))
+        if difference := describe_fallback(wanted, self.task):
+            self._why_older = explain_engine(
+                wanted.spec, wanted.title, orders.tariff.version, offers
+            )
+            self._warn(f"{difference}: {self._why_older}")
+        elif not all(offer.runs(wanted.spec) for offer in workers):
             self._warn("workers that have not been upgraded get no part of this batch")
 
-    def _use(self, model: BatchModel) -> None:
-        if model.answers != self.chosen.model.answers:
+    def _use(self, task: RowTask) -> None:
+        if (task.version, task.model.base) != (self.task.version, self.task.model.base):
             self._digest = b""  # The same lines give other questions, so they are read again.
-        self.chosen = replace(self.chosen, model=model)
-        self._record = replace(self._record, model=model)
+        self.task, self._record = task, replace(self._record, spec=task.spec)
 
     def _warn(self, *notes: str) -> None:
         self.notes += [note for note in notes if note not in self._warned]
@@ -375,7 +390,7 @@ class FileBatch:
         digest = _hash_file(self._file)
         self._too_new_rows, self._reading_notes = 0, []
         options = self._record.options
-        for row in read_rows(self._file, self.chosen, options, self._reading_notes.append):
+        for row in read_rows(self._file, self.task, options, self._reading_notes.append):
             check()
             self._too_new_rows += row.needs_upgrade
             self._rows = row.number
@@ -383,11 +398,13 @@ class FileBatch:
                 self._spool.add(row.question)
         self._digest = digest
 
-    def _finish(self, record: BatchRecord) -> None:
+    def _finish(self, record: JobRecord) -> None:
         def fetched() -> Iterator[RowResult]:
+            batch = Hash(self._journal.read("fact", "identity"))
             for number, part in enumerate(record.parts):
                 trio.from_thread.check_cancelled()
-                yield from decode_results(self._journal.read("results", number), part.rows)
+                codec = PartCodec(EnginePart(record.spec, part.rows, batch, number + 1))
+                yield from codec.decode_results(self._journal.read("results", number))
 
         self._require_place()
         self._journal.note_fact("writing", b"1")
@@ -398,18 +415,18 @@ class FileBatch:
         counts = b"%d %d %d" % (written.rows, written.failed, written.cut)
         self._journal.finish(self._fingerprint(), counts)
 
-    def _write(self, record: BatchRecord, results: Iterator[RowResult]) -> WrittenOutput:
+    def _write(self, record: JobRecord, results: Iterator[RowResult]) -> WrittenOutput:
         def pair() -> Iterator[tuple[InputRow, RowResult | None]]:
             hasher = hashlib.sha256()  # The images of a table can change while the table does not.
-            for row in read_rows(self._file, self.chosen, record.options):
+            for row in read_rows(self._file, self.task, record.options):
                 hasher.update(row.question or b"")
                 yield row, None if row.question is None else next(results, RowResult())
             is_same = hasher.digest() == self._spool.hasher.digest()
             if not is_same or _hash_file(self._file) != self._digest:
                 raise changed(self._file)
 
-        written = write_output(self._out, self.chosen, record.options, pair())
-        write_record(self._out, record, self.chosen.reader, self.chosen.request_reader)
+        written = write_output(self._out, self.task, record.options, pair())
+        write_record(self._out, record)
         self.notes += written.notes
         return written
 
@@ -434,24 +451,8 @@ class FileBatch:
 
 
 async def require_batches(client: Client) -> None:
-    """Raises Invalid(`unknown_action`)."""
+    """Refuse a chain that has no batches. Raises Invalid(`unknown_action`)."""
     await require_chapter(client, "compute", 3, "a batch")
-
-
-def _with_readers(
-    chosen: ChosenModel, journal: PartJournal, file: Path, options: ReadingOptions
-) -> ChosenModel:
-    """An unfinished batch keeps the rules with which it began, since its rows are paid for."""
-    has_ended = journal.read("fact", "written") or journal.read("fact", "cancelled")
-    if journal.has_orders and not has_ended:
-        images = ReaderVersion(int(journal.read("fact", "reader") or ReaderVersion.FIRST))
-        requests = RequestReader(int(journal.read("fact", "request_reader") or RequestReader.FIRST))
-        return replace(chosen, reader=images if chosen.image else None, request_reader=requests)
-    return replace(
-        chosen,
-        reader=installed_version() if chosen.image else None,
-        request_reader=choose_request_reader(file, chosen, options),
-    )
 
 
 def _hash_file(path: Path) -> bytes:

@@ -27,7 +27,6 @@ from p2p_aios.errors import AiosError, Corrupt, Invalid, Unavailable
 from p2p_aios.progress import ProgressEvent
 from p2p_aios.sdk import Client
 from p2p_aios.system.refusal import tell_refusal
-from p2p_aios.types.batches import BatchTask
 from p2p_aios.types.node_jobs import (
     INPUT,
     MODEL,
@@ -102,7 +101,7 @@ class ServedJob:
 
     async def _run_batch(self) -> None:
         job, source = self._job, self._folder / INPUT
-        task, options = BatchTask(job.task), ReadingOptions(text=job.text)
+        task, options = job.task.name.lower(), ReadingOptions(text=job.text)
         name, chosen = await self._keep_trying(partial(self._means.models.open, task, job.model))
         if job.state is NodeJobState.PREPARING:
             check = trio.from_thread.check_cancelled

@@ -9,13 +9,12 @@ from typing import Final
 
 import trio
 
-from compute.batch.api import ChosenModel, choose_model
+from compute.batch.api import RowTask, choose_model
 from compute.export.manifest import is_model_folder
 from compute.pretrained.api import Pretrained, find_base, open_base
 from compute.sdk.naming import find_source
 from p2p_aios.errors import Invalid
 from p2p_aios.sdk import Client
-from p2p_aios.types.batches import BatchTask
 from p2p_aios.types.node_jobs import ENDED, MODEL, MODEL_ARCHIVE
 from p2p_aios.types.pretrained import HUB_PART, AllowedBases
 
@@ -53,7 +52,7 @@ class ServedModels:
             raise Invalid("unknown_model", "name the model of a task as `aios model list` does")
         return str(source)
 
-    async def open(self, task: BatchTask, resolved: str) -> tuple[str, ChosenModel]:
+    async def open(self, task: str, resolved: str) -> tuple[str, RowTask]:
         """The model, after its name. Raises as `choose_model`, `find_base` and `export_model`."""
         name, size_max = resolved, None
         if _JOB_ID.fullmatch(resolved):
@@ -106,7 +105,7 @@ class ServedModels:
 
 
 @lru_cache(WARM_MODELS_MAX)
-def _choose(task: BatchTask, name: str, size_max: int | None) -> ChosenModel:
+def _choose(task: str, name: str, size_max: int | None) -> RowTask:
     return choose_model(task, name, size_max=size_max)
 
 

@@ -10,7 +10,7 @@ from itertools import accumulate, islice
 from pathlib import Path
 from typing import Final
 
-from compute.batch.api import BROKEN_LINE, ChosenModel, ReadingOptions, read_rows
+from compute.batch.api import BROKEN_LINE, ReadingOptions, RowTask, read_rows
 from p2p_aios.errors import Invalid
 from p2p_aios.system.files import replace_file
 from p2p_aios.tables.faults import malformed
@@ -62,17 +62,17 @@ def reword_inline(results: JobResults) -> JobResults:
 
 
 def check_input(
-    path: Path, chosen: ChosenModel, options: ReadingOptions, check: Callable[[], None]
+    path: Path, task: RowTask, options: ReadingOptions, check: Callable[[], None]
 ) -> None:
     """check: is called for each row.
 
     Raises Invalid: `pretrained_misfit`, `job_too_large`, and as `read_rows`.
     """
-    if chosen.image is not None:  # Its rows would be paths on the node's disk.
+    if task.model.image is not None:  # Its rows would be paths on the node's disk.
         raise Invalid("pretrained_misfit", "job.run takes no images; use `aios job run`")
     check_format(path)
     size = 0
-    for row in read_rows(path, chosen, options):
+    for row in read_rows(path, task, options):
         check()
         size += len(row.question or b"")
         if row.number > ROWS_MAX or size > INPUT_BYTES_MAX:

@@ -8,7 +8,7 @@ import secrets
 from bisect import bisect_right
 from collections.abc import Callable, Iterator, Sequence
 from contextlib import suppress
-from dataclasses import asdict, dataclass, field, replace
+from dataclasses import asdict, dataclass, field
 from itertools import chain, islice, repeat
 from pathlib import Path
 from tempfile import TemporaryDirectory
@@ -17,27 +17,24 @@ from typing import Any, Final, Literal
 import trio
 
 from compute.batch.api import (
-    BatchRecord,
-    ChosenModel,
     InputRow,
+    JobRecord,
     ReadingOptions,
     RecordedPart,
-    choose_model,
+    RowTask,
     compare_downloads,
     identify_batch,
+    open_recorded,
     read_entries,
     read_record,
-    read_record_and_readers,
     read_rows,
     rebuild_results,
     without_message,
     write_output,
 )
 from compute.batch.calculating import answer_rows
-from compute.batch.parts import RowResult, decode_results, encode_results, encode_rows
-from compute.exact import transformer
-from compute.pretrained.api import find_base
-from p2p_aios.codec.cid import format_cid, matches
+from compute.batch.parts import PartCodec, RowResult
+from p2p_aios.codec.cid import matches
 from p2p_aios.crypto.keys import format_address
 from p2p_aios.errors import Invalid, Unavailable, require
 from p2p_aios.ledger.compute.parts import part_of
@@ -47,7 +44,7 @@ from p2p_aios.sdk import Client
 from p2p_aios.sdk.node_jobs import fetch_job_files
 from p2p_aios.tables.options import DEFAULT_OPTIONS
 from p2p_aios.tables.s3 import exists, local_copy
-from p2p_aios.types.batches import NEWEST_ANSWERS, PART_BYTES_MAX
+from p2p_aios.types.batches import PART_BYTES_MAX
 from p2p_aios.types.compute import JobKind
 from p2p_aios.types.node_jobs import INPUT, OUTPUT
 from p2p_aios.units import Cid, Hash
@@ -115,11 +112,11 @@ async def verify_job(
     downloaded: files of results from the Batch API, which must follow from this output.
 
     Raises Invalid: `job_record_unfit`, `data_file_missing`, `unknown_job`, and as `read_rows` and
-    `choose_model`.
+    `open_recorded`.
     """
 
     def run() -> JobVerification:
-        record, reader, requests = read_record_and_readers(output)
+        record = read_record(output)
         is_local = record.chain is None
         if not is_local and (not client or trio.from_thread.run(client.chain)[0] != record.chain):
             why = f"this batch ran on chain {(record.chain or b'').hex()}; ask one of its nodes"
@@ -129,17 +126,16 @@ async def verify_job(
         with local_copy(given) as rows, local_copy(output) as written:
             if not written.is_file():
                 raise Invalid("data_file_missing", f"there is no file {output}")
-            chosen = _open_model(record, model or record.model_name)
-            chosen = replace(chosen, reader=reader, request_reader=requests)
-            assumed, named = _list_assumed(record.options), _name_model(chosen)
-            outcome = JobVerification(is_local, len(record.parts), assumed, *named)
-            check = _OutputCheck(client, record, chosen, rows, written, outcome, on_progress)
+            task = open_recorded(record, model or record.model_name)
+            assumed = _list_assumed(record.options)
+            outcome = JobVerification(is_local, len(record.parts), assumed, *task.model.identity)
+            check = _OutputCheck(client, record, task, rows, written, outcome, on_progress)
             try:
                 check.run((None if is_local else SAMPLE_ROWS) if sample == "auto" else sample)
             except _CheckEnded as end:
                 check.differ(str(end))
             if downloaded and not outcome.differences:
-                outcome.differences = compare_downloads(chosen, rows, written, downloaded)
+                outcome.differences = compare_downloads(task, rows, written, downloaded)
         return outcome
 
     return await trio.to_thread.run_sync(run)
@@ -160,28 +156,6 @@ def is_local_run(output: str | Path) -> bool:
     return read_record(output).chain is None
 
 
-def _open_model(record: BatchRecord, name: str | Path) -> ChosenModel:
-    if record.model.arithmetic > transformer.VERSION or record.model.answers > NEWEST_ANSWERS:
-        raise Invalid("job_record_unfit", "a newer AIOS has calculated this batch; update this one")
-    chosen = choose_model(record.model.task, name, stated=record.model.embedding)
-    own, base = replace(chosen.model, answers=record.model.answers), record.model.pretrained
-    if base and own.pretrained and find_base(own.pretrained).with_id(base.id):
-        # The same files may have several names, and run in each version of the exact pass.
-        own = replace(own, pretrained=base, arithmetic=record.model.arithmetic)
-        chosen = replace(chosen, source=base)
-    if own != record.model:
-        wanted = (base and base.name) or "FOLDER"
-        raise Invalid("job_record_unfit", f"{name} is not the recorded model; use --model {wanted}")
-    return replace(chosen, model=own)
-
-
-def _name_model(chosen: ChosenModel) -> tuple[str, str]:
-    if (trained := chosen.model.trained) is not None:
-        return chosen.title, format_cid(trained.weights)
-    base = require(chosen.model.pretrained, "a model is trained or pretrained")
-    return base.name or base.title, base.id.hex()
-
-
 def _list_assumed(options: ReadingOptions) -> tuple[str, ...]:
     texts = tuple(name for name in options.table.text if name != options.text)
     own = {"text": texts, "positive": options.positive, "threshold": options.threshold}
@@ -194,8 +168,8 @@ class _OutputCheck:
     """It runs in a thread of Trio."""
 
     client: Client | None
-    record: BatchRecord
-    chosen: ChosenModel
+    record: JobRecord
+    task: RowTask
     source: Path
     output: Path
     outcome: JobVerification
@@ -223,10 +197,10 @@ class _OutputCheck:
         pairs = ((row, next(results) if row.question else None) for row in self._rows())
         with TemporaryDirectory() as folder:
             expected = Path(folder, self.output.name)
-            outcome.bad_rows = write_output(expected, self.chosen, options, pairs).failed
+            outcome.bad_rows = write_output(expected, self.task, options, pairs).failed
             self._compare(read_entries(expected), self._entries())
         if (id := self.record.chain) and self.batches - {
-            identify_batch(id, self.chosen.model, digest)
+            identify_batch(id, self.task.spec, digest)
         }:
             self.differ("the batch had other rows: whole parts are missing, added or swapped")
 
@@ -238,7 +212,7 @@ class _OutputCheck:
         return require(self.client, "a batch with parts has a chain")
 
     def _rows(self) -> Iterator[InputRow]:
-        for row in read_rows(self.source, self.chosen, self.record.options):
+        for row in read_rows(self.source, self.task, self.record.options):
             trio.from_thread.check_cancelled()
             yield row
 
@@ -268,7 +242,7 @@ class _OutputCheck:
         results: dict[int, RowResult] = {}
         while some := [*islice(numbers, ROWS_AT_ONCE)]:
             trio.from_thread.check_cancelled()
-            own = answer_rows(self.chosen.model, self.chosen.blobs, [rows[n] for n in some], None)
+            own = answer_rows(self.task.spec, self.task.blobs, [rows[n] for n in some], None)
             results |= dict(zip(some, own, strict=True))
             self.on_progress(some[-1] / self.outcome.rows)
         self.outcome.repeated += len(results)
@@ -289,11 +263,12 @@ class _OutputCheck:
             self.origins.append((numbers[0], origin))
             self.outcome.unaudited_parts += bool(job.code)
             cid = require(job.receipt, "it is settled").output
-            committed = self._find_results(cid, entries)
+            codec = PartCodec(part_of(job.specification))
+            committed = self._find_results(codec, cid, entries)
             own = self._repeat(
                 dict(zip(numbers, questions, strict=True)), self.drawn if committed else None
             )
-            if not committed and not matches(cid, encode_results([*own.values()])):
+            if not committed and not matches(cid, codec.encode_results([*own.values()])):
                 self.differ(f"{span}{origin}: the worker has committed a wrong result")
             for number, result in zip(numbers, committed or own.values(), strict=True):
                 if own.get(number, result) != result:
@@ -306,20 +281,26 @@ class _OutputCheck:
         order = job.specification
         if order.kind is not JobKind.BATCH or job.state is not JobStatus.SETTLED:
             raise _CheckEnded(f"{name}: the job is no settled part of a batch")
-        if (terms := part_of(order)).model != self.chosen.model:
+        if (terms := part_of(order)).spec != self.task.spec:
             raise _CheckEnded(f"{name}: the job has another model")
-        if terms.rows != part.rows or not matches(order.inputs[0], encode_rows(questions)):
+        rows = PartCodec(terms).encode_rows(questions)
+        if terms.rows != part.rows or not matches(order.inputs[0], rows):
             raise _CheckEnded(f"{name}: the job had other rows than this input gives")
         self.batches.add(terms.batch)
         return job
 
-    def _find_results(self, cid: Cid, entries: Sequence[Any]) -> Sequence[RowResult]:
+    def _find_results(
+        self, codec: PartCodec, cid: Cid, entries: Sequence[Any]
+    ) -> Sequence[RowResult]:
         """From the output, or else from the node. Empty if neither has them."""
-        blob = rebuild_results(entries, self.output.suffix.lower())
+        claimed = rebuild_results(self.task, entries, self.output.suffix.lower())
+        with suppress(Invalid, ValueError):
+            if claimed and matches(cid, blob := codec.encode_results(claimed)):
+                return codec.decode_results(blob)
         with suppress(Invalid, Unavailable):
-            if not matches(cid, blob):
-                blob = trio.from_thread.run(self._node.get_blob, cid, PART_BYTES_MAX)
-            return decode_results(blob, len(entries))
+            return codec.decode_results(
+                trio.from_thread.run(self._node.get_blob, cid, PART_BYTES_MAX)
+            )
         return ()
 
     def _compare(self, expected: Iterator[Any], found: Iterator[Any]) -> None:

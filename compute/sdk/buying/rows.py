@@ -4,24 +4,18 @@ import hashlib
 import math
 import struct
 from collections.abc import Iterator, Sequence
-from contextlib import suppress
 from itertools import islice
 from typing import BinaryIO, Final
 
-from compute.batch.api import ROW_WORK_PER_S, ChosenModel, image_work, result_bytes, row_work
+from compute.batch.api import ROW_WORK_PER_S, RowTask
 from compute.sdk.buying.journal import PartEntry
 from compute.sdk.buying.prices import PRICE_PER_S
-from p2p_aios.errors import Invalid
-from p2p_aios.ledger.compute.parts import CHATS_MAX
 from p2p_aios.ledger.compute.queries import BatchOffer
 from p2p_aios.types.batches import (
     AUDITED_ONE_ROW_OF,
     PART_BYTES_MAX,
     PART_ROWS_MAX,
-    BatchModel,
-    BatchTask,
 )
-from p2p_aios.types.workload import check_evaluation
 
 PART_S: Final = 5
 """Seconds of one core."""
@@ -35,9 +29,8 @@ _HEAD: Final = struct.Struct("<IQd")
 
 
 class RowSpool:
-    def __init__(self, file: BinaryIO, chosen: ChosenModel) -> None:
-        self._file, self._chosen, self._rows_max = file, chosen, _most_rows(chosen.model)
-        self._image_work = image_work(chosen.image) if chosen.image else 0
+    def __init__(self, file: BinaryIO, task: RowTask) -> None:
+        self._file, self._task, self._rows_max = file, task, _most_rows(task)
         self.clear()
 
     def clear(self) -> None:
@@ -45,8 +38,8 @@ class RowSpool:
         self.hasher, self.count = hashlib.sha256(), 0
 
     def add(self, row: bytes) -> None:
-        room = max(len(row), result_bytes(self._chosen, row))
-        work_s = (self._image_work or row_work(self._chosen.model, row)) / ROW_WORK_PER_S
+        room = max(len(row), self._task.estimate_result_bytes(row))
+        work_s = self._task.estimate_work(row) / ROW_WORK_PER_S
         self._file.write(_HEAD.pack(len(row), room, work_s) + row)
         self.hasher.update(row)
         self.count += 1
@@ -96,12 +89,8 @@ def usual_part_s(workers: Sequence[BatchOffer]) -> float:
     return max(PART_S, min(PART_S * min(cores, CORES_MAX) / 2, covered_s / 2))
 
 
-def _most_rows(model: BatchModel) -> int:
-    """That the chain accepts in a part."""
-    rows = CHATS_MAX if model.task is BatchTask.CHAT else PART_ROWS_MAX
-    while model.trained is not None and rows > 1:
-        with suppress(Invalid):
-            check_evaluation(model.trained.spec, rows)
-            break
+def _most_rows(task: RowTask) -> int:
+    rows = PART_ROWS_MAX
+    while rows > 1 and not task.takes_rows(rows):
         rows //= 2
     return rows

@@ -12,7 +12,7 @@ from typing import Final
 import trio
 
 from compute.answers.skills import Json, canonical, malformed
-from compute.batch.api import ENDPOINTS, check_requests, read_record_and_readers, split_output
+from compute.batch.api import ENDPOINTS, check_requests, read_record, split_output
 from compute.service.batch_api.shelf import KEPT_S, BatchShelf
 from compute.service.book import BookedJob
 from compute.service.course import describe_fault
@@ -87,7 +87,7 @@ class KeyBatches:
             raise Invalid("unknown_model", "`model` must be a name, not a path or the id of a job")
         notes: list[str] = []
         model = await self._models.resolve(name, notes.append)
-        id, task = Hash(secrets.token_bytes(32)), NodeJobTask[ENDPOINTS[endpoint].name]
+        id, task = Hash(secrets.token_bytes(32)), NodeJobTask[ENDPOINTS[endpoint].upper()]
         job = BookedJob(id, sha256(canonical(order)), task, model, "", tuple(notes), owner=owner)
         batch = _with_job(_new_batch(id, order, name, total), job)
         async with self._desk.taking:
@@ -142,8 +142,9 @@ class KeyBatches:
             raise Invalid("job_expired", "the node no longer has the rows of this job")
         drafts = {kind: folder / f"{kind}.draft" for kind in ("output", "error")}
         _, chosen = await self._models.open(ENDPOINTS[batch["endpoint"]], job.model)
-        _, _, request_reader = read_record_and_readers(folder / OUTPUT)
-        chosen = replace(chosen, request_reader=request_reader)
+        record = read_record(folder / OUTPUT)
+        version = record.spec.engine.task_version
+        chosen = replace(chosen, version=version, request_reader=record.request_reader)
         failed = await trio.to_thread.run_sync(
             split_output, chosen, folder / INPUT, folder / OUTPUT, drafts["output"], drafts["error"]
         )

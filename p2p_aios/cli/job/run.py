@@ -8,14 +8,16 @@ from itertools import takewhile
 from typing import TYPE_CHECKING, Annotated, Any
 
 import typer
+from typer.core import TyperGroup
 
+from compute.engines import TASKS, TaskEntry, list_tasks
 from p2p_aios.cli.job.result import tell_notes
 from p2p_aios.cli.job.train import train
 from p2p_aios.cli.model.options import ModelPositiveOption, ModelThresholdOption
 from p2p_aios.cli.shell.arguments import KeyOption, PassphraseOption, checked, is_confirmed, unlock
 from p2p_aios.cli.shell.display import emit_fields
 from p2p_aios.cli.shell.optiongroup import spread
-from p2p_aios.cli.shell.plugins import new_group
+from p2p_aios.cli.shell.plugins import make_command, new_group
 from p2p_aios.cli.shell.progress import open_row_progress, open_steps
 from p2p_aios.cli.shell.session import ask, current
 from p2p_aios.cli.shell.signing import show_amount
@@ -23,13 +25,11 @@ from p2p_aios.cli.shell.table_options import FormulasOption, TableReading
 from p2p_aios.crypto.keys import KeyPair, format_address
 from p2p_aios.errors import AiosError, Invalid
 from p2p_aios.system.terminal import warn
-from p2p_aios.types.batches import BatchTask
 from p2p_aios.units import Amount, format_amount, parse_amount
 
 if TYPE_CHECKING:
     from compute.sdk.batches import BatchQuote, BatchSummary, BatchTerms, FileBatch
 
-app = new_group("Let workers run or train a model on a file. Repeat it after an interruption.")
 KeptOption = Annotated[
     list[str] | None,
     typer.Option("--keep", metavar="COLUMN", help="Copy this column to the output. Repeatable."),
@@ -67,92 +67,63 @@ class BatchFlags:
     passphrase_file: PassphraseOption = None
 
 
-@app.command()
-@spread
-def embed(
-    flags: BatchFlags,
-    reading: TableReading,
-    kept: KeptOption = None,
-    escapes: FormulasOption = True,
-) -> None:
-    """Calculate a vector for each text of the column --text, or for each image.
+def _make_command(task: str, entry: TaskEntry) -> Callable[..., None]:
+    def on_texts(
+        flags: BatchFlags,
+        reading: TableReading,
+        kept: KeptOption = None,
+        escapes: FormulasOption = True,
+    ) -> None:
+        text, *others = reading.text or [""]
+        if others:
+            raise typer.BadParameter("name one column with --text")
+        keep, table = tuple(kept or ()), reading.options()
+        _run(task, flags, text=text, keep=keep, table=table, escapes_formulas=escapes)
 
-    A batch file of OpenAI for /v1/embeddings gives a row for each text, with its custom_id.
+    def with_decision(
+        flags: BatchFlags,
+        reading: TableReading,
+        kept: KeptOption = None,
+        escapes: FormulasOption = True,
+        positive: ModelPositiveOption = None,
+        threshold: ModelThresholdOption = None,
+    ) -> None:
+        rule = {"positive": positive, "threshold": None if threshold is None else repr(threshold)}
+        keep, table = tuple(kept or ()), reading.options()
+        _run(task, flags, keep=keep, table=table, escapes_formulas=escapes, **rule)
 
-    \b
-    aios job run embed texts.csv --text text --model OWNER/NAME -o vectors.parquet
-    aios job run embed photos/ --model facebook/dinov2-small -o vectors.parquet
-    """
-    _run_on_texts(BatchTask.EMBED, flags, reading, kept, escapes)
+    def plain(flags: BatchFlags) -> None:
+        _run(task, flags)
 
-
-@app.command()
-@spread
-def predict(
-    flags: BatchFlags,
-    reading: TableReading,
-    kept: KeptOption = None,
-    escapes: FormulasOption = True,
-    positive: ModelPositiveOption = None,
-    threshold: ModelThresholdOption = None,
-) -> None:
-    """Predict the label of each row of a table, or of each image.
-
-    A pretrained classifier reads the column --text.
-
-    \b
-    aios job run predict texts.csv --model OWNER/NAME -o classes.csv
-    aios job run predict new.csv --model model -o predictions.csv
-    aios job run predict photos/ --model leaves -o predictions.csv
-    """
-    decision = {"positive": positive, "threshold": None if threshold is None else repr(threshold)}
-    keep, table = tuple(kept or ()), reading.options()
-    _run(BatchTask.PREDICT, flags, keep=keep, table=table, escapes_formulas=escapes, **decision)
+    if entry.options == "text":
+        return spread(on_texts)
+    return spread(with_decision) if entry.options == "decision" else spread(plain)
 
 
-@app.command()
-@spread
-def chat(flags: BatchFlags) -> None:
-    """Answer each line of a batch file of OpenAI, also with a schema or tools.
+class _TaskGroup(TyperGroup):
+    """It looks for the tasks of other packages only when they are listed or used."""
 
-    \b
-    aios job run chat prompts.jsonl --model HuggingFaceTB/SmolLM2-135M-Instruct -o answers.jsonl
-    """
-    _run(BatchTask.CHAT, flags)
+    def list_commands(self, ctx: Any) -> list[str]:
+        return list(dict.fromkeys([*super().list_commands(ctx), *list_tasks()]))
 
-
-@app.command()
-@spread
-def rerank(
-    flags: BatchFlags,
-    reading: TableReading,
-    kept: KeptOption = None,
-    escapes: FormulasOption = True,
-) -> None:
-    """Score how well the document of each row fits its query.
-
-    The columns are `query` and `document`. --text names another column for the documents.
-
-    \b
-    aios job run rerank pairs.csv --model cross-encoder/ms-marco-MiniLM-L6-v2 -o scores.csv
-    """
-    _run_on_texts(BatchTask.RERANK, flags, reading, kept, escapes)
+    def get_command(self, ctx: Any, cmd_name: str) -> Any:
+        own = super().get_command(ctx, cmd_name)
+        if own is not None or (entry := list_tasks().get(cmd_name)) is None:
+            return own
+        single = typer.Typer(add_completion=False)
+        single.command(cmd_name, help=entry.help)(_make_command(cmd_name, entry))
+        return make_command(single, cmd_name)
 
 
+app = new_group(
+    "Let workers run or train a model on a file. Repeat it after an interruption.", _TaskGroup
+)
+for _name, _entry in TASKS.items():
+    app.command(_name, help=_entry.help)(_make_command(_name, _entry))
 app.command()(train)
 
 
-def _run_on_texts(
-    task: BatchTask, flags: BatchFlags, reading: TableReading, kept: list[str] | None, escapes: bool
-) -> None:
-    text, *others = reading.text or [""]
-    if others:
-        raise typer.BadParameter("name one column with --text")
-    keep, table = tuple(kept or ()), reading.options()
-    _run(task, flags, text=text, keep=keep, table=table, escapes_formulas=escapes)
-
-
-def _run(task: BatchTask, flags: BatchFlags, **options: Any) -> None:
+def _run(task: str, flags: BatchFlags, **options: Any) -> None:
     from compute.sdk.batches import BatchTerms, ReadingOptions, open_batch, require_batches
 
     price = None if flags.price is None else checked(parse_amount)(flags.price)
@@ -185,7 +156,7 @@ def _buy(batch: "FileBatch", key: KeyPair, terms: "BatchTerms", yes: bool) -> "B
     if quote.done_parts == quote.parts:
         warn("No part is left to calculate, so this run sends and pays nothing.")
     else:
-        _tell_quote(quote, batch.chosen.model.trained is not None)
+        _tell_quote(quote, bool(batch.task.blobs))
         if not yes and not is_confirmed():
             raise Invalid("batch_unconfirmed", "nothing was sent; --yes agrees to this")
     try:

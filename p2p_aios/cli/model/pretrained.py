@@ -22,7 +22,6 @@ from p2p_aios.cli.shell.session import current
 from p2p_aios.errors import Invalid
 from p2p_aios.system.terminal import say, say_piece, warn
 from p2p_aios.tables.options import TableOptions
-from p2p_aios.types.batches import BatchTask
 
 if TYPE_CHECKING:
     from compute.sdk.pretrained import ChatAnswer
@@ -157,7 +156,7 @@ def classify(
         output = stack.enter_context(open_output(out))
         draft = Path(stack.enter_context(TemporaryDirectory()), "predictions.csv")
         with open_steps() as show:
-            opening = open_batch(BatchTask.PREDICT, file, model, draft, options, on_progress=show)
+            opening = open_batch("predict", file, model, draft, options, on_progress=show)
             batch = stack.enter_context(opening)
         with open_row_progress("predicting") as bar:
             summary = batch.run_here(bar)

@@ -23,7 +23,7 @@ from pyarrow import csv
 
 from compute.cluster.parent_watch import descendants_of
 from compute.contributor.api import OwnHead
-from compute.sdk.batches import BatchTask, ReadingOptions, open_batch
+from compute.sdk.batches import ReadingOptions, open_batch
 from p2p_aios.crypto.keys import KeyPair
 from p2p_aios.crypto.keystore import generate_key, save_keystore
 from p2p_aios.errors import Unavailable
@@ -191,7 +191,7 @@ async def _count_blocks(timer: _BatchTimer, client: Client, key: KeyPair) -> lis
     for number in range(ONE_ROW_JOBS):
         (source := folder / "row.csv").write_text(f"text\nWhere is my card {number}?\n")
         out = folder / f"row-{number}.parquet"
-        with open_batch(BatchTask.EMBED, source, timer.encoder, out, options) as batch:
+        with open_batch("embed", source, timer.encoder, out, options) as batch:
             before = (await client.status()).height
             await batch.run(client, key)
             blocks.append((await client.status()).height - before)

@@ -1,19 +1,16 @@
 """Small batches from file to file."""
 
 import json
+from dataclasses import replace
 
 import numpy as np
 
-from compute.batch.calculating import answer_rows
-from compute.batch.models import ChosenModel
-from compute.batch.reading import read_rows
+from compute.batch.calculating import answer_rows, make_task
+from compute.batch.files import read_rows, write_output
 from compute.batch.record import ReadingOptions
-from compute.batch.writing import write_output
-from compute.exact.parameters import write_parameters
 from compute.export.model import AllowedFamily, TrainedModel
-from compute.features.encoding import encode_features, stamp_features
-from p2p_aios.codec.cid import cid_of
-from p2p_aios.types.batches import BatchModel, BatchTask, TrainedWeights
+from compute.features.encoding import stamp_features
+from compute.formats.trained.model import TrainedFolder
 from p2p_aios.types.model import ModelKind, ModelSpec, count_parameters
 
 PLAIN = ReadingOptions()
@@ -22,9 +19,8 @@ PLAIN = ReadingOptions()
 def predictor(features):
     features, spec = stamp_features(features), ModelSpec(ModelKind.MLP, (features.width, 8, 2))
     weights = np.random.default_rng(0).integers(-(2**23), 2**23, count_parameters(spec), np.int32)
-    blobs = write_parameters(weights), encode_features(features)
-    model = BatchModel(BatchTask.PREDICT, None, TrainedWeights(spec, *map(cid_of, blobs)))
-    return ChosenModel(model, blobs, TrainedModel(features, AllowedFamily(spec), weights), "", 2)
+    model = TrainedFolder.of(TrainedModel(features, AllowedFamily(spec), weights))
+    return make_task("predict", 2, replace(model, format="trained"))
 
 
 def run_file(source, out, chosen, options=PLAIN, fakes=()):
@@ -32,7 +28,7 @@ def run_file(source, out, chosen, options=PLAIN, fakes=()):
     notes = []
     rows = list(read_rows(source, chosen, options, notes.append))
     questions = [row.question for row in rows if row.question]
-    results = answer_rows(chosen.model, chosen.blobs, questions, None)
+    results = answer_rows(chosen.spec, chosen.blobs, questions, None)
     given = iter(results := [dict(fakes).get(place, own) for place, own in enumerate(results)])
     write_output(out, chosen, options, ((row, row.question and next(given)) for row in rows))
     return questions, results, notes

@@ -158,6 +158,6 @@ def test_odd_classes_are_refused_but_the_model_is_still_a_base(tmp_path, names):
 
 def test_a_head_has_the_same_bits_everywhere_and_no_version_1(tmp_path):
     skill = skill_in(write_classifier(tmp_path))
-    assert skill.probabilities(TEXTS)[0, 0] == 0.48494048281755253
+    assert skill.classify(TEXTS)[0][0, 0] == 0.48494048281755253
     with pytest.raises(Invalid, match="version 2 of the exact pass"):
         skill.pretrained.load_classifier(1)

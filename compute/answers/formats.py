@@ -1,0 +1,128 @@
+"""The interface of a model format, which turns files into skills, for the hub and for batches.
+
+`compute.engines` lists the formats, and `compute.formats` has those of AIOS.
+"""
+
+from abc import ABC, abstractmethod
+from collections.abc import Callable
+from dataclasses import dataclass, field, replace
+from functools import cached_property
+from typing import Self
+
+from compute.answers.skills import ModelSkill
+from compute.engines import DEFAULT_FORMAT, find_format, list_formats, load_code
+from compute.features.document import ImageFeature
+from p2p_aios.codec.cid import cid_of, format_cid, matches
+from p2p_aios.errors import Invalid
+from p2p_aios.types.answers import Skill
+from p2p_aios.types.engines import EngineSpec
+from p2p_aios.types.pretrained import AllowedBases, EmbeddingRule, PretrainedBase
+from p2p_aios.units import Cid
+
+
+@dataclass(frozen=True, slots=True)
+class ModelUse:
+    """For what a model is opened. With this, a format can refuse one before its download."""
+
+    skill: Skill | None = None
+    """None: whatever the model can do."""
+    on_progress: Callable[[str, float], None] = lambda _step, _share: None
+    parameters_max: int | None = None
+    recorded: EngineSpec | None = None
+    """Of work that is verified. The model takes its settings and its base, if they fit."""
+
+
+@dataclass(frozen=True, kw_only=True, eq=False)
+class OpenedModel(ABC):
+    """A model in one format. Each format is a subclass."""
+
+    title: str = ""
+    """Its name for people."""
+    settings: bytes = b""
+    blobs: tuple[bytes, ...] = field(default=(), repr=False)
+    base: PretrainedBase | None = None
+    """These three are all that `load` gets, as in `EngineSpec`."""
+    format: str = ""
+    """Its registered name, which `open_model` and `load_spec` fill in."""
+    version: int = 1
+    """Of the format."""
+    oldest_version: int | None = None
+    """An earlier one in which older workers can run it, perhaps with other last digits."""
+    embedding: EmbeddingRule | None = None
+    image: ImageFeature | None = None
+    """How its images are read, if it takes such."""
+    row_work: int = 0
+    """Multiplications for one row, for prices and deadlines. For texts they follow from `base`."""
+
+    @classmethod
+    @abstractmethod
+    def recognizes(cls, name: str) -> bool:
+        """Tell whether a user's `--model` means this format. It must be quick."""
+
+    @classmethod
+    @abstractmethod
+    def open(cls, name: str, use: ModelUse) -> Self:
+        """Read the model that a user names. Raises Invalid."""
+
+    @classmethod
+    @abstractmethod
+    def load(cls, spec: EngineSpec, blobs: tuple[bytes, ...], allowed: AllowedBases | None) -> Self:
+        """Read the model that a stranger has sent. Nobody has checked its settings and blobs.
+
+        allowed: the bases that may be fetched; None for any. Raises Invalid.
+        """
+
+    @abstractmethod
+    def list_skills(self) -> list[ModelSkill]:
+        """Make its skills. The first one answers a plain message."""
+
+    def takes_rows(self, count: int) -> bool:
+        """Tell whether so many rows are little enough work for one part."""
+        return count > 0
+
+    def find_former(self) -> Self | None:
+        """Find the same model under the id that an earlier release gave it, if that differs."""
+        return None
+
+    @cached_property
+    def cids(self) -> tuple[Cid, ...]:
+        return tuple(map(cid_of, self.blobs))
+
+    @property
+    def identity(self) -> tuple[str, str]:
+        """Its full name and its hash, as a check shows them."""
+        return self.title, " ".join(map(format_cid, self.cids))
+
+
+def recognize_format(name: str) -> str | None:
+    """Find the format of the model that a user names. Raises as `load_code`."""
+    for format, entry in list_formats().items():
+        if load_code(entry.code).recognizes(name):
+            return format
+    return None
+
+
+def open_model(name: str, use: ModelUse) -> OpenedModel:
+    """Open the model that a user names. Raises Invalid(`pretrained_misfit`), and as its format."""
+    format = recognize_format(name) or DEFAULT_FORMAT
+    entry = find_format(format)
+    if use.skill is not None and use.skill not in entry.skills:
+        raise cannot(use.skill)
+    model: OpenedModel = load_code(entry.code).open(name, use)
+    return replace(model, format=format)
+
+
+def load_spec(
+    spec: EngineSpec, blobs: tuple[bytes, ...], allowed: AllowedBases | None
+) -> OpenedModel:
+    """Open the model of a job. Raises Invalid(`blob_mismatch`), and as its format."""
+    if len(blobs) != len(spec.blobs) or not all(map(matches, spec.blobs, blobs)):
+        raise Invalid("blob_mismatch", "these are not the files of the job's model")
+    engine = spec.engine
+    model: OpenedModel = load_code(find_format(engine.format).code).load(spec, blobs, allowed)
+    return replace(model, format=engine.format, version=engine.format_version)
+
+
+def cannot(skill: Skill) -> Invalid:
+    """Make the error for a model that lacks a skill."""
+    return Invalid("pretrained_misfit", f"this model cannot {skill.name.lower()}")

@@ -1,0 +1,76 @@
+"""Writes and reads the file `OUTPUT.job.json`, and opens the task that it names."""
+
+import json
+from dataclasses import replace
+from pathlib import Path
+from typing import Final
+
+from compute.answers.api import ModelUse, open_model
+from compute.batch.calculating import make_task
+from compute.batch.legacy import encode_spec, read_first_record, write_first_record
+from compute.batch.record import JobRecord
+from compute.batch.task import RowTask
+from compute.engines import find_task, require_engine
+from compute.images.formats import ReaderVersion
+from p2p_aios.codec import schema
+from p2p_aios.crypto.hashing import sha256
+from p2p_aios.documents import FileMalformed, FileMissing, FileUnreadable, read_json
+from p2p_aios.errors import Invalid
+from p2p_aios.system.files import open_result
+from p2p_aios.tables.s3 import local_copy, uploading
+from p2p_aios.types.engines import EngineSpec
+from p2p_aios.units import Hash
+
+RECORD_SUFFIX: Final = ".job.json"
+RECORD_BYTES_MAX: Final = 128 << 20
+
+
+def identify_batch(chain: Hash, spec: EngineSpec, rows_digest: bytes) -> Hash:
+    """Name a batch, for `EnginePart.batch`. rows_digest: SHA-256 of all questions, in order."""
+    return sha256(chain + encode_spec(spec) + rows_digest)
+
+
+def write_record(out: str | Path, record: JobRecord) -> None:
+    """Write the record beside an output."""
+    fields = write_first_record(record) or schema.to_json(record)
+    with uploading(f"{out}{RECORD_SUFFIX}") as path, open_result(path) as file:
+        file.write(json.dumps(fields, indent=1).encode() + b"\n")
+
+
+def read_record(out: str | Path) -> JobRecord:
+    """Read the record of an output. Raises Invalid(`job_record_unfit`), and as `local_copy`."""
+    name = f"{out}{RECORD_SUFFIX}"
+    with local_copy(name) as path:
+        try:
+            fields = read_json(path, RECORD_BYTES_MAX)
+            if isinstance(fields, dict) and "spec" not in fields:
+                return read_first_record(fields)
+            return schema.from_json(JobRecord, fields)
+        except FileMissing:
+            why = "is missing; `aios job run` writes it, and it must stay beside the output"
+        except (FileMalformed, FileUnreadable) as fault:
+            why = f"is damaged, or of a newer release: {fault}"
+        except Invalid as fault:
+            why = f"is damaged, or of a newer release: {fault.message}"
+    raise Invalid("job_record_unfit", f"{name} {why}")
+
+
+def open_recorded(record: JobRecord, name: str | Path) -> RowTask:
+    """Open a model for the task of a record, with the rules by which its output was made.
+
+    Raises Invalid(`job_record_unfit`), and as `open_model`.
+    """
+    spec, engine = record.spec, record.spec.engine
+    try:
+        require_engine(engine)
+    except Invalid as fault:
+        raise Invalid("job_record_unfit", fault.message) from None
+    model = open_model(str(name), ModelUse(find_task(engine.task).skill, recorded=spec))
+    model = replace(model, version=engine.format_version)
+    task = make_task(engine.task, engine.task_version, model)
+    if task.spec != spec:
+        wanted = spec.base.name if spec.base and not spec.blobs else ""
+        why = f"{name} is not the recorded model; use --model {wanted or 'FOLDER'}"
+        raise Invalid("job_record_unfit", why)
+    images = record.image_reader or ReaderVersion.FIRST
+    return replace(task, image_reader=images, request_reader=record.request_reader)

@@ -1,0 +1,232 @@
+"""The interface of a batch's task: it reads rows, estimates and does their work, and has columns.
+
+No result may depend on the other rows, whatever they hold: a validator repeats only a few, and an
+honest worker would lose its bond for a difference.
+"""
+
+from abc import ABC, abstractmethod
+from collections.abc import Iterator, Sequence
+from contextlib import suppress
+from dataclasses import dataclass, replace
+from functools import cached_property
+from pathlib import Path
+from typing import Any, BinaryIO, ClassVar, Final, Self
+
+from compute.answers.api import OpenedModel, load_weights, require_skill, skills_of
+from compute.answers.skills import Json, ReadQuestion, parse_object
+from compute.batch.columns import ResultColumns
+from compute.batch.entries import rebuild_row
+from compute.batch.parts import RowResult
+from compute.batch.reading import Questions, TableInput
+from compute.batch.record import ReadingOptions, RequestReader
+from compute.batch.table_parts import needs_keeping_apart
+from compute.batch.writing import AnsweredRows, TableOutput, WrittenOutput
+from compute.engines import find_task
+from compute.images.formats import ReaderVersion
+from compute.models.overtime import check_overtime
+from p2p_aios.errors import Invalid
+from p2p_aios.types.answers import EMBEDDED_TOKENS_MAX, ModelQuestion
+from p2p_aios.types.engines import EngineId, EngineSpec
+
+ROW_WORK_PER_S: Final = 20 * 10**9
+"""What one core does of `RowTask.estimate_work`, roughly."""
+BYTES_PER_TOKEN: Final = 4
+FRAME_BYTES: Final = 80
+"""More than a result has beside its value."""
+_BYTE_WORK: Final = 5_000
+"""Parsing a byte of a row takes as long as so many multiplications."""
+_ANSWERS: Final = 4
+
+
+@dataclass(frozen=True, eq=False)
+class RowTask(ABC):
+    """A task with its model. Each task is a subclass, most simply of `TableTask`."""
+
+    name: str
+    version: int
+    model: OpenedModel
+    image_reader: ReaderVersion | None = None
+    """By which rules images are read. None: the newest that this machine has."""
+    request_reader: RequestReader = RequestReader.SECOND
+
+    older_versions: ClassVar[tuple[int, ...]] = ()
+    """In which a buyer orders it if no worker has a newer one, ascending."""
+    older_difference: ClassVar[str] = "whose results may differ"
+    """What the buyer is then told about the older engine."""
+    suffixes: ClassVar[tuple[str, ...]] = (".parquet", ".csv", ".jsonl")
+
+    @abstractmethod
+    def read(self, path: Path, options: ReadingOptions, notes: list[str]) -> Questions:
+        """Turn the input into rows for workers. Sentences for the user are added to `notes`."""
+
+    @abstractmethod
+    def answer(self, rows: Sequence[bytes]) -> list[RowResult]:
+        """Calculate rows, which may be any bytes. A bad one gets an error as its result."""
+
+    @abstractmethod
+    def estimate_result_bytes(self, row: bytes) -> int:
+        """Say how much room the result of a row needs in its part, at most."""
+
+    @abstractmethod
+    def check_options(self, options: ReadingOptions) -> None:
+        """Refuse options with which no output can be written. Raises Invalid."""
+
+    @abstractmethod
+    def write(
+        self, file: BinaryIO, suffix: str, options: ReadingOptions, pairs: AnsweredRows
+    ) -> WrittenOutput:
+        """Write the output. Its bytes must not depend on the division into parts."""
+
+    @abstractmethod
+    def rebuild_result(self, entry: Any, suffix: str) -> RowResult:
+        """Guess the result behind one of `read_entries`. If that fails, a check asks the node."""
+
+    def estimate_work(self, row: bytes) -> int:
+        """Estimate the multiplications for a row, for prices and deadlines."""
+        model = self.model
+        if model.image is not None:
+            return model.row_work
+        if model.base is None:
+            return model.row_work + _BYTE_WORK * len(row)
+        most = model.embedding.tokens if model.embedding else EMBEDDED_TOKENS_MAX
+        # About half of a small encoder is its table of words, which is only looked up.
+        return min(1 + len(row) // BYTES_PER_TOKEN, most) * model.base.parameters // 2
+
+    def load(self) -> None:
+        """Load the weights, so that their fault is never taken for that of a row."""
+        load_weights(self.skill)
+
+    def takes_rows(self, count: int) -> bool:
+        """Tell whether a part may have so many rows."""
+        return self.model.takes_rows(count)
+
+    def with_oldest_rules(self, _path: Path, _options: ReadingOptions, /) -> Self:
+        """Choose the oldest version and readers that give the same output for this input.
+
+        Then older programs can run and verify the batch.
+        """
+        return self
+
+    def complete_options(self, _path: Path, options: ReadingOptions, /) -> ReadingOptions:
+        """Add the options that follow from the input. Raises Invalid."""
+        return options
+
+    def list_responses(self, _source: Path, lines: Iterator[Json], /) -> Iterator[Json]:
+        """Turn the lines of an output into those of the Batch API, if the task has an endpoint."""
+        return lines
+
+    @property
+    def rows_together(self) -> int:
+        """How many rows are calculated between two looks at the clock."""
+        return 16 if self.model.image else 256
+
+    @property
+    def answers(self) -> int:
+        """The version of answers in which it asks its model. It is fixed for each `version`."""
+        return _ANSWERS
+
+    @cached_property
+    def skill(self) -> Any:
+        """The `ModelSkill` that it asks. Raises Invalid(`skill_missing`)."""
+        return require_skill(skills_of(self.model, self.answers), find_task(self.name).skill)
+
+    @cached_property
+    def spec(self) -> EngineSpec:
+        model = self.model
+        engine = EngineId(f"{self.name}/{model.format}", self.version, model.version)
+        return EngineSpec(engine, model.settings, model.cids, model.base)
+
+    @property
+    def fallbacks(self) -> list[Self]:
+        """The versions in which it can be ordered, from the oldest to its own."""
+        older = [replace(self, version=n) for n in self.older_versions if n < self.version]
+        tasks, oldest = [*older, self], self.model.oldest_version
+        if oldest is not None and oldest < self.model.version:
+            tasks.insert(0, replace(tasks[0], model=replace(self.model, version=oldest)))
+        return tasks
+
+    @property
+    def blobs(self) -> tuple[bytes, ...]:
+        return self.model.blobs
+
+    @property
+    def title(self) -> str:
+        return self.model.title
+
+    @property
+    def slowness(self) -> int:
+        """A factor for deadlines: today's workers run version 1 of a base with numpy alone."""
+        return 2 if self.model.base and self.model.version == 1 else 1
+
+
+class TableTask(RowTask):
+    """A task from table to table, whose results all have one length.
+
+    A subclass needs `read`, `calculate` and `columns`.
+    """
+
+    @abstractmethod
+    def calculate(self, rows: Sequence[Json]) -> list[RowResult]:
+        """Calculate rows, which a stranger may have made. Raises Invalid if one of them is bad."""
+
+    @abstractmethod
+    def columns(self, options: ReadingOptions, /) -> ResultColumns:
+        """Name the columns of its results. Raises Invalid if the options do not fit."""
+
+    def open_input(self, path: Path, options: ReadingOptions, notes: list[str]) -> TableInput:
+        """Make the reader for `read`."""
+        keeps_apart = self.request_reader > RequestReader.FIRST
+        return TableInput(path, options, notes, keeps_apart, self.image_reader)
+
+    def ask(self, inputs: Sequence[Json]) -> list[Json]:
+        """Ask the model, with the inputs and outputs of the hub. Raises Invalid for a bad input."""
+        skill = self.skill
+        question = ModelQuestion(
+            skill.skill, b"{}", version=self.answers, embedding=self.model.embedding
+        )
+        return list(skill.answer([ReadQuestion(question, skill.read(input)) for input in inputs]))
+
+    def answer(self, rows: Sequence[bytes]) -> list[RowResult]:
+        return self._answer_slices(rows, self.rows_together)
+
+    def estimate_result_bytes(self, _row: bytes) -> int:
+        return self.value_bytes + FRAME_BYTES
+
+    def check_options(self, options: ReadingOptions) -> None:
+        self._output(options).check()
+
+    def write(
+        self, file: BinaryIO, suffix: str, options: ReadingOptions, pairs: AnsweredRows
+    ) -> WrittenOutput:
+        return self._output(options).write(file, suffix, pairs)
+
+    def rebuild_result(self, entry: Any, suffix: str) -> RowResult:
+        return rebuild_row(entry, suffix)
+
+    def with_oldest_rules(self, path: Path, options: ReadingOptions) -> Self:
+        with suppress(Invalid):  # It is an image, or reading its rows tells what is wrong.
+            if path.is_file() and needs_keeping_apart(path, options.table):
+                return replace(self, request_reader=RequestReader.SECOND)
+        return replace(self, request_reader=RequestReader.FIRST)
+
+    @cached_property
+    def value_bytes(self) -> int:
+        return self.columns(ReadingOptions()).value_bytes
+
+    def _output(self, options: ReadingOptions) -> TableOutput:
+        return TableOutput(self.columns(options), options, has_files=self.model.image is not None)
+
+    def _answer_slices(self, rows: Sequence[bytes], step: int) -> list[RowResult]:
+        """A bad row fails alone: its slice is divided until it is found."""
+        results: list[RowResult] = []
+        for start in range(0, len(rows), step):
+            check_overtime()
+            own = rows[start : start + step]
+            try:
+                results += self.calculate([parse_object(row, "a row") for row in own])
+            except Invalid as fault:
+                if len(own) == 1:
+                    results.append(RowResult(error=fault.code))
+                else:
+                    results += self._answer_slices(own, -(-len(own) // 4))
+        return results

@@ -1,0 +1,1 @@
+"""The tasks of AIOS, each in a module. Other code reaches them only through `compute.engines`."""

@@ -1,0 +1,268 @@
+"""Answers the chats of a batch file of OpenAI, and writes its `BatchRequestOutput`.
+
+A row has the arguments of the skill, and a `seed` or else 0. Its result is the output of the skill,
+as canonical JSON. The versions are those of answers: 3 brings schemas and tools, and 4 their wider
+grammars.
+"""
+
+import json
+from collections import Counter
+from collections.abc import Sequence
+from dataclasses import asdict, dataclass, replace
+from functools import cached_property
+from hashlib import sha256
+from itertools import islice
+from operator import index
+from pathlib import Path
+from typing import Any, BinaryIO, Final, Self
+
+from compute.answers.api import (
+    CALLS_MAX,
+    Engine,
+    Narrowing,
+    chat_arguments,
+    chat_completion,
+    describe_narrowings,
+    tools_remark,
+    with_usual_messages,
+)
+from compute.answers.chat import ChatSkill
+from compute.answers.skills import (
+    SEED,
+    Json,
+    ReadQuestion,
+    canonical,
+    encode_input,
+    parse_object,
+    read_number,
+)
+from compute.batch.parts import RowResult
+from compute.batch.reading import NEEDS_UPGRADE, Questions, RowError
+from compute.batch.record import ReadingOptions, RequestReader
+from compute.batch.requests import read_body, read_requests
+from compute.batch.task import BYTES_PER_TOKEN, FRAME_BYTES, RowTask
+from compute.batch.writing import AnsweredRows, WrittenOutput
+from compute.exact.transformer.architecture import TERMS_MAX
+from compute.models.overtime import check_overtime
+from p2p_aios.errors import Invalid
+from p2p_aios.types.answers import ModelQuestion, Skill
+
+URL: Final = "/v1/chat/completions"
+PART_CHATS_MAX: Final = 1024
+_TOOLS_SINCE: Final = 3
+_NO_TOOLS_YET: Final = "The tools were not used: they need upgraded workers, or --local."
+_DECODING_COST: Final = 3
+"""A token of an answer takes as long as so many of a prompt."""
+_GRAMMAR_PERCENT: Final = 120
+"""The time of a token that follows a schema, against that of a free one."""
+_TOKEN_BYTES: Final = 64
+_LOGPROB_BYTES: Final = 256
+_CALL_BYTES: Final = 160
+"""The frame of a tool call, with the longest name."""
+
+
+@dataclass(frozen=True, slots=True)
+class ChatRow:
+    question: bytes
+    """What a worker gets."""
+    tools_unused: str
+    """A sentence, if the request offers tools that the model does not get."""
+    narrowings: frozenset[Narrowing]
+    """What its schemas allow, but the model cannot write."""
+
+
+class ChatTask(RowTask):
+    older_versions = (2, 3)
+    older_difference = "which follows schemas and tools less fully"
+    suffixes = (".jsonl",)
+
+    @property
+    def answers(self) -> int:
+        return self.version
+
+    @property
+    def rows_together(self) -> int:
+        return 8
+
+    def takes_rows(self, count: int) -> bool:
+        return count <= PART_CHATS_MAX and super().takes_rows(count)
+
+    def with_oldest_rules(self, path: Path, options: ReadingOptions) -> Self:
+        reader = RequestReader.FIRST
+        for needs, _ in read_requests(path, _find_needs, options.table, []):
+            has_grammar, is_unusual = (False, False) if isinstance(needs, Invalid) else needs
+            if has_grammar:
+                return replace(self, version=4, request_reader=RequestReader.SECOND)
+            if is_unusual:
+                reader = RequestReader.SECOND
+        return replace(self, version=3, request_reader=reader)
+
+    def read(self, path: Path, options: ReadingOptions, notes: list[str]) -> Questions:
+        """Read the requests. Each keeps its `custom_id`, and the remarks of its `ChatRow`."""
+        remarks, narrowed = Counter[str](), Counter[str]()
+        _ = self.skill  # Its fault is not that of a row.
+        for chat, name in read_requests(path, self._read_request, options.table, notes):
+            if isinstance(chat, Invalid):
+                yield RowError(chat.code, chat.message), (name, "", ())
+            else:
+                remarks[chat.tools_unused] += 1
+                narrowed[describe_narrowings(chat.narrowings)] += 1
+                yield chat.question, (name, chat.tools_unused, chat.narrowings)
+        del remarks[""], narrowed[""]
+        notes += [f"rows with unused tools: {rows:,}. {why}" for why, rows in remarks.items()]
+        if narrowed:
+            ((why, _),) = narrowed.most_common(1)
+            notes.append(f"rows with a narrowed schema: {narrowed.total():,}. {why}")
+
+    def estimate_work(self, row: bytes) -> int:
+        arguments, base = json.loads(row), self.model.base
+        decoding = _DECODING_COST * _answer_tokens(arguments)
+        if "schema" in arguments or "tools" in arguments:
+            decoding = decoding * _GRAMMAR_PERCENT // 100
+        tokens = 1 + len(row) // BYTES_PER_TOKEN + decoding
+        return tokens * base.parameters if base else super().estimate_work(row)
+
+    def estimate_result_bytes(self, row: bytes) -> int:
+        arguments = json.loads(row)
+        listed = 0 if arguments.get("logprobs") is None else 1 + int(arguments["logprobs"])
+        frames = 2 * FRAME_BYTES + (CALLS_MAX * _CALL_BYTES if "tools" in arguments else 0)
+        return _answer_tokens(arguments) * (_TOKEN_BYTES + listed * _LOGPROB_BYTES) + frames
+
+    def load(self) -> None:
+        _ = self.skill, self._engine
+
+    def answer(self, rows: Sequence[bytes]) -> list[RowResult]:
+        results: dict[int, RowResult] = {}
+        waiting, running = enumerate(rows), set[int]()
+        try:
+            while len(results) < len(rows):
+                check_overtime()
+                added = {}
+                for number, row in islice(waiting, self.rows_together - len(running)):
+                    try:
+                        added[number] = self._question(row)
+                    except Invalid:  # Which fault comes first depends on how deep Python can parse.
+                        results[number] = RowResult(error="question_malformed")
+                running |= added.keys()
+                for number, step in self._engine.step(added).items():
+                    if step.fault is not None:
+                        results[number] = RowResult(error=step.fault[0])
+                    elif step.output is not None:
+                        results[number] = RowResult(canonical(step.output))
+                running = {number for number in running if number not in results}
+        finally:
+            self._engine.step({}, running)
+        return [results[number] for number in range(len(rows))]
+
+    def check_options(self, options: ReadingOptions) -> None:
+        if options.keep:
+            raise Invalid("table_option_wrong", "chats have no columns to keep; use `custom_id`")
+
+    def write(
+        self, file: BinaryIO, _suffix: str, _options: ReadingOptions, pairs: AnsweredRows
+    ) -> WrittenOutput:
+        written, base = WrittenOutput(), self.model.base
+        title = base.title if base else self.model.format
+        for row, answered in pairs:
+            result = answered or RowResult()
+            id = sha256(b"%d %s" % (row.number, row.question or b"")).hexdigest()[:32]
+            response = None if result.error else write_response(result.value, id, title)
+            error = written.count(row, result, response is not None)
+            custom_id, tools_unused, narrowings = row.kept
+            # An output of release 0.13.0 has no remark, and must still be verified.
+            if response and tools_unused and self.version >= _TOOLS_SINCE:
+                response["body"]["tools_unused"] = tools_unused
+            narrowed = response and describe_narrowings(narrowings, json.loads(result.value))
+            if response and narrowed and self.request_reader > RequestReader.FIRST:
+                response["body"]["schema_narrowed"] = narrowed
+            line = {"id": f"batch_req_{id}", "custom_id": custom_id, "response": response}
+            file.write(json.dumps(line | {"error": error and asdict(error)}).encode() + b"\n")
+        return written
+
+    def rebuild_result(self, entry: Any, _suffix: str) -> RowResult:
+        line = json.loads(entry)
+        if line["error"]:
+            return RowResult(error=str(line["error"]["code"]))
+        return RowResult(read_response(line["response"]))
+
+    @cached_property
+    def _engine(self) -> Engine:
+        return Engine(self.model)
+
+    def _question(self, row: bytes) -> ModelQuestion:
+        arguments = parse_object(row, "a row")
+        seed = read_number(arguments, "seed", SEED) or 0
+        input = canonical(self.skill.read(arguments))
+        return ModelQuestion(Skill.CHAT, input, seed, version=self.version)
+
+    def _read_request(self, request: Json) -> ChatRow:
+        """Raises Invalid if a hub of this version would refuse the request."""
+        body = read_body(request, URL)
+        if self.request_reader > RequestReader.FIRST:
+            body = with_usual_messages(body)
+        try:
+            return _read_body(self.skill, body, self.version)
+        except Invalid as fault:
+            if self.version < _TOOLS_SINCE and self._fits_with_tools(body):
+                raise Invalid(fault.code, NEEDS_UPGRADE) from None
+            raise
+
+    def _fits_with_tools(self, body: Json) -> bool:
+        try:
+            _read_body(replace(self, version=_TOOLS_SINCE).skill, body, _TOOLS_SINCE)
+        except Invalid:
+            return False
+        return True
+
+
+def write_response(value: bytes, id: str, model: str) -> Json | None:
+    """Write the value of a result as OpenAI does. None if it is no answer."""
+    try:
+        body = chat_completion(parse_object(value, "it"), f"chatcmpl-{id}", model)
+        response = {"status_code": 200, "request_id": f"req_{id}", "body": body}
+        return response if read_response(response) == value else None
+    except (Invalid, LookupError, TypeError):
+        return None
+
+
+def read_response(response: Json) -> bytes:
+    """Undo `write_response`. Raises Invalid, LookupError, TypeError, ValueError."""
+    choice, usage = response["body"]["choices"][0], response["body"]["usage"]
+    message = choice["message"]
+    output: Json = {
+        "text": str(message["content"] or ""),
+        "finish_reason": str(choice["finish_reason"]),
+        "input_tokens": index(usage["prompt_tokens"]),
+        "output_tokens": index(usage["completion_tokens"]),
+    }
+    if "tool_calls" in message:
+        functions = [call["function"] for call in message["tool_calls"]]
+        output["tool_calls"] = [
+            {"name": str(function["name"]), "arguments": str(function["arguments"])}
+            for function in functions
+        ]
+    logprobs = choice["logprobs"]
+    return canonical(output | ({"logprobs": logprobs["content"]} if logprobs else {}))
+
+
+def _find_needs(request: Json) -> tuple[bool, bool]:
+    """Whether it has a schema or tools, and a message that the first reader misreads."""
+    body = read_body(request, URL)
+    has_grammar = bool(body.get("tools") or body.get("response_format"))
+    return has_grammar, has_grammar or with_usual_messages(body) != body
+
+
+def _read_body(skill: ChatSkill, body: Json, version: int) -> ChatRow:
+    arguments = chat_arguments(body, version)
+    read = skill.read(arguments)
+    question = encode_input(read | {"seed": arguments.get("seed", 0)})
+    # This finds a prompt that is too long, and a schema that gives no grammar.
+    skill.begin(ReadQuestion(ModelQuestion(Skill.CHAT, question, version=version), read))
+    remark = tools_remark(body, takes_functions="tools" in read).get("tools_unused", "")
+    if remark and version < _TOOLS_SINCE:
+        remark = _NO_TOOLS_YET
+    return ChatRow(question, remark, skill.list_narrowings(version, read))
+
+
+def _answer_tokens(arguments: dict[str, Any]) -> int:
+    return min(int(arguments.get("max_tokens") or 256), TERMS_MAX)

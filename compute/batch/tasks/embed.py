@@ -1,0 +1,63 @@
+"""Calculates a vector for each text or image, of a table or of OpenAI's `embedding_requests`.
+
+A row is `{"text": …}` or `{"pixels": …}`, and its result the vector, as little-endian float32.
+The skill needs the `width` of its vectors.
+"""
+
+from collections.abc import Iterator, Sequence
+from dataclasses import replace
+from pathlib import Path
+from typing import Self
+
+from compute.answers.skills import PIXELS, Json, read_text
+from compute.batch.columns import ResultColumns, VectorColumns, float_result
+from compute.batch.embedding_requests import EmbeddingRequests, has_requests
+from compute.batch.encoder_task import EncoderTask
+from compute.batch.parts import RowResult
+from compute.batch.reading import Questions
+from compute.batch.record import ReadingOptions
+
+
+class EmbedTask(EncoderTask):
+    older_versions = (2,)
+
+    def read(self, path: Path, options: ReadingOptions, notes: list[str]) -> Questions:
+        if requests := self._find_requests(path, options):
+            return requests.read(notes)
+        table = self.open_input(path, options, notes)
+        if self.model.image is not None:
+            return table.read_images(self.model.image, PIXELS)
+        return table.read_text("embed", "embedded")
+
+    def calculate(self, rows: Sequence[Json]) -> list[RowResult]:
+        outputs = self.ask(rows if self.model.image else [read_text(row) for row in rows])
+        return [float_result(own["embedding"], own.get("is_cut", False)) for own in outputs]
+
+    def columns(self, _options: ReadingOptions) -> ResultColumns:
+        return VectorColumns("embedding", self.skill.width)
+
+    def with_oldest_rules(self, path: Path, options: ReadingOptions) -> Self:
+        if requests := self._find_requests(path, options):
+            task = replace(self, request_reader=requests.choose_reader())
+            return task.in_oldest_version(path, options)
+        return super().with_oldest_rules(path, options)
+
+    def complete_options(self, path: Path, options: ReadingOptions) -> ReadingOptions:
+        requests = self._find_requests(path, options)
+        return replace(options, keep=requests.choose_kept()) if requests else options
+
+    def list_responses(self, source: Path, lines: Iterator[Json]) -> Iterator[Json]:
+        requests = EmbeddingRequests(
+            source, ReadingOptions(), self.skill.width, self.request_reader
+        )
+        return requests.list_responses(lines, self._count_tokens)
+
+    def _find_requests(self, path: Path, options: ReadingOptions) -> EmbeddingRequests | None:
+        if self.model.image is not None or not has_requests(path, options):
+            return None
+        return EmbeddingRequests(path, options, self.skill.width, self.request_reader)
+
+    def _count_tokens(self, text: str) -> int:
+        """A model without a rule of pooling has no tokens."""
+        rule = self.model.embedding
+        return len(self.skill.encode(text, rule)[0]) if rule else 0

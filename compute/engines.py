@@ -1,0 +1,212 @@
+"""The tasks of batches and the formats of models. A task on a format is an engine.
+
+Each names its class by an import path, so this module stays light. Another package registers a
+`TaskEntry` or a `FormatEntry` as an entry point. docs/developers/extending.md has the steps.
+"""
+
+import logging
+from collections.abc import Mapping
+from dataclasses import dataclass, field
+from pkgutil import resolve_name
+from typing import Any, Final, Literal, TypeVar
+
+from p2p_aios.errors import Invalid
+from p2p_aios.types.answers import Skill
+from p2p_aios.types.engines import ENGINE_NAME, ENGINES_MAX, EngineId, ListedEngines
+
+TASK_GROUP: Final = "aios.tasks"
+FORMAT_GROUP: Final = "aios.formats"
+VERSION_MAX: Final = 255
+log = logging.getLogger(__name__)
+
+
+@dataclass(frozen=True, slots=True)
+class TaskEntry:
+    code: str
+    """Its `compute.batch.task.RowTask`, as `package.module:Class`."""
+    skill: Skill
+    """What it asks of a model."""
+    help: str
+    """Of its command under `aios job run`."""
+    version: int = 1
+    """The newest. It must still run all earlier ones."""
+    options: Literal["text", "decision", "none"] = "text"
+    """Its command reads a table with a column of texts; or any table, with a threshold for the
+    decision; or a file that needs no options."""
+    endpoint: str = ""
+    """Of OpenAI's Batch API, if it has one."""
+
+
+@dataclass(frozen=True, slots=True)
+class FormatEntry:
+    code: str
+    """Its `compute.answers.formats.OpenedModel`, as `package.module:Class`."""
+    skills: tuple[Skill, ...]
+    """It runs each task that asks for one of these."""
+    version: int = 1
+    """The newest. It must still run all earlier ones."""
+    own_tasks: Mapping[str, str] = field(default_factory=dict)
+    """Its own class for a task, if its models need other rows or give other columns."""
+
+
+_Entry = TypeVar("_Entry", TaskEntry, FormatEntry)
+
+_EMBED_HELP: Final = """Calculate a vector for each text of the column --text, or for each image.
+
+A batch file of OpenAI for /v1/embeddings gives a row for each text, with its custom_id.
+
+\b
+aios job run embed texts.csv --text text --model OWNER/NAME -o vectors.parquet
+aios job run embed photos/ --model facebook/dinov2-small -o vectors.parquet
+"""
+_PREDICT_HELP: Final = """Predict the label of each row of a table, or of each image.
+
+A pretrained classifier reads the column --text.
+
+\b
+aios job run predict texts.csv --model OWNER/NAME -o classes.csv
+aios job run predict new.csv --model model -o predictions.csv
+aios job run predict photos/ --model leaves -o predictions.csv
+"""
+_CHAT_HELP: Final = """Answer each line of a batch file of OpenAI, also with a schema or tools.
+
+\b
+aios job run chat prompts.jsonl --model HuggingFaceTB/SmolLM2-135M-Instruct -o answers.jsonl
+"""
+_RERANK_HELP: Final = """Score how well the document of each row fits its query.
+
+The columns are `query` and `document`. --text names another column for the documents.
+
+\b
+aios job run rerank pairs.csv --model cross-encoder/ms-marco-MiniLM-L6-v2 -o scores.csv
+"""
+
+TASKS: Final = {
+    "embed": TaskEntry(
+        "compute.batch.tasks.embed:EmbedTask",
+        Skill.EMBED,
+        _EMBED_HELP,
+        version=4,
+        endpoint="/v1/embeddings",
+    ),
+    "predict": TaskEntry(
+        "compute.batch.tasks.predict:PredictTask",
+        Skill.CLASSIFY,
+        _PREDICT_HELP,
+        version=4,
+        options="decision",
+    ),
+    "chat": TaskEntry(
+        "compute.batch.tasks.chat:ChatTask",
+        Skill.CHAT,
+        _CHAT_HELP,
+        version=4,
+        options="none",
+        endpoint="/v1/chat/completions",
+    ),
+    "rerank": TaskEntry(
+        "compute.batch.tasks.rerank:RerankTask", Skill.RERANK, _RERANK_HELP, version=4
+    ),
+}
+FORMATS: Final = {
+    "trained": FormatEntry(
+        "compute.formats.trained.model:TrainedFolder",
+        (Skill.EMBED, Skill.CLASSIFY, Skill.CHAT),
+        version=2,
+        own_tasks={"predict": "compute.formats.trained.predicting:TrainedPredictTask"},
+    ),
+    "transformers": FormatEntry(
+        "compute.formats.transformers.model:TransformersModel",
+        (Skill.EMBED, Skill.CLASSIFY, Skill.CHAT, Skill.RERANK),
+        version=2,
+    ),
+}
+DEFAULT_FORMAT: Final = "transformers"
+"""It gets the names that no format recognizes, because they may be those of Hugging Face."""
+
+
+def list_engines() -> ListedEngines:
+    """List what this program can run, for the chain. If they are too many, those of AIOS stay."""
+    formats = list_formats()
+    engines = [
+        EngineId(f"{task_name}/{format_name}", task.version, format.version)
+        for task_name, task in list_tasks().items()
+        for format_name, format in formats.items()
+        if task.skill in format.skills
+    ]
+    engines.sort(key=lambda engine: engine.task not in TASKS or engine.format not in FORMATS)
+    for engine in engines[ENGINES_MAX:]:
+        log.warning("%s is not offered: the chain takes %d engines", engine.name, ENGINES_MAX)
+    return tuple(sorted(engines[:ENGINES_MAX]))
+
+
+def list_tasks() -> dict[str, TaskEntry]:
+    """List the tasks of AIOS and of other packages. A broken one is logged and left out."""
+    return _list_entries(TASKS, TASK_GROUP, TaskEntry)
+
+
+def list_formats() -> dict[str, FormatEntry]:
+    """List the formats, as `list_tasks` does."""
+    return _list_entries(FORMATS, FORMAT_GROUP, FormatEntry)
+
+
+def find_task(name: str) -> TaskEntry:
+    """Find a task by its name. Raises Invalid: `unknown_engine`, `plugin_broken`."""
+    return TASKS.get(name) or _load_entry(TASK_GROUP, name, TaskEntry)
+
+
+def find_format(name: str) -> FormatEntry:
+    """Find a format by its name. Raises as `find_task`."""
+    return FORMATS.get(name) or _load_entry(FORMAT_GROUP, name, FormatEntry)
+
+
+def require_engine(engine: EngineId) -> None:
+    """Refuse an engine that this program lacks. Raises as `find_task`."""
+    task, format = find_task(engine.task), find_format(engine.format)
+    newest = EngineId(engine.name, task.version, format.version)
+    if task.skill not in format.skills or not newest.covers(engine):
+        why = f"the engine {engine.title} needs a newer AIOS, or a newer package; update this one"
+        raise Invalid("unknown_engine", why)
+
+
+def load_code(path: str) -> Any:
+    """Import what an entry names. Raises Invalid(`plugin_broken`)."""
+    try:
+        return resolve_name(path)
+    except Exception as error:  # The code of another package can fail in any way.
+        if path.startswith("compute."):
+            raise  # A validator must not take its own defect for unfit work.
+        raise Invalid("plugin_broken", f"{path} does not load: {error!r}") from error
+
+
+def _list_entries(own: Mapping[str, _Entry], group: str, kind: type[_Entry]) -> dict[str, _Entry]:
+    entries = dict(own)
+    for name in sorted({name for name, _ in _registered(group)} - own.keys()):
+        try:
+            entries[name] = _load_entry(group, name, kind)
+        except Invalid as fault:
+            log.warning("%r of %s is left out: %s", name, group, fault.message)
+    return entries
+
+
+def _load_entry(group: str, name: str, kind: type[_Entry]) -> _Entry:
+    paths = sorted({path for own, path in _registered(group) if own == name})
+    if not paths:
+        what = "task" if group == TASK_GROUP else "model format"
+        why = f"the {what} {name!r} is unknown here; install its package, or update AIOS"
+        raise Invalid("unknown_engine", why)
+    if len(paths) > 1:
+        why = f"{' and '.join(paths)} have the same name; remove one package"
+    elif not ENGINE_NAME.fullmatch(f"{name}/{name}"):
+        why = "its name must be a small letter and up to 19 small letters, digits or hyphens"
+    elif isinstance(entry := load_code(paths[0]), kind) and 1 <= entry.version <= VERSION_MAX:
+        return entry
+    else:
+        why = f"{paths[0]} must be a {kind.__name__} with a version from 1 to {VERSION_MAX}"
+    raise Invalid("plugin_broken", why)
+
+
+def _registered(group: str) -> list[tuple[str, str]]:
+    from importlib.metadata import entry_points
+
+    return [(point.name, point.value) for point in entry_points(group=group)]

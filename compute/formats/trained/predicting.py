@@ -1,0 +1,166 @@
+"""Predicts with a trained model, which reads the columns or the images that it was trained on.
+
+A row has these columns, each with a text, a number, a truth value or null. An image is its resized
+pixels in base64. The result is `ModelFamily.outputs`, as little-endian int32.
+"""
+
+from collections import defaultdict
+from collections.abc import Sequence
+from dataclasses import replace
+from pathlib import Path
+from typing import Any, Final, Self, cast
+
+import numpy as np
+import pyarrow as pa
+
+from compute.answers.skills import Json, is_exact_number, malformed
+from compute.batch.api import (
+    OpenedTable,
+    Questions,
+    ReadingOptions,
+    ResultColumns,
+    RowError,
+    RowResult,
+    TableTask,
+    encode_row,
+    predicted_cells,
+    read_threshold,
+)
+from compute.export.api import OddValueTally, TrainedModel, prediction_names
+from compute.features.api import inputs_of, naming_cell
+from compute.formats.trained.cells import SentColumn, find_inputs
+from compute.formats.trained.model import TrainedFolder
+from p2p_aios.tables.names import column_key, quoted
+from p2p_aios.tables.scanning import ScannedTable
+
+ROWS_TOGETHER: Final = 4096
+"""Of a model without a base."""
+
+
+class TrainedPredictTask(TableTask):
+    """All its versions give the same results."""
+
+    older_versions = (2,)
+
+    @property
+    def rows_together(self) -> int:
+        return super().rows_together if self.model.base else ROWS_TOGETHER
+
+    def with_oldest_rules(self, path: Path, options: ReadingOptions) -> Self:
+        return replace(super().with_oldest_rules(path, options), version=self.older_versions[0])
+
+    def read(self, path: Path, options: ReadingOptions, notes: list[str]) -> Questions:
+        source = self.open_input(path, options, notes)
+        if (image := self.model.image) is not None:
+            yield from source.read_images(image, image.name)
+            return
+        with source.open(inputs_of(self._trained.features).purpose) as table:
+            yield from _read_inputs(table, self._trained, notes)
+
+    def load(self) -> None:
+        trained = self._trained
+        trained.check_predicts()
+        trained.family.outputs(trained.parameters, np.zeros((1, trained.features.width), np.int32))
+
+    def calculate(self, rows: Sequence[Json]) -> list[RowResult]:
+        return _predict(self._trained, rows)
+
+    def columns(self, options: ReadingOptions) -> ResultColumns:
+        return _PredictionColumns(
+            self._trained.with_decision(options.positive, read_threshold(options))
+        )
+
+    @property
+    def _trained(self) -> TrainedModel:
+        return cast(TrainedFolder, self.model).trained
+
+
+class _PredictionColumns:
+    is_prediction = True
+
+    def __init__(self, model: TrainedModel) -> None:
+        self.names: Sequence[str] = prediction_names(model)
+        self._model, self._width = model, max(1, len(model.classes))
+        self.value_bytes = 4 * self._width
+
+    def is_sound(self, _value: bytes) -> bool:
+        return True
+
+    def cells(self, values: bytes, is_csv: bool) -> list[pa.Array]:
+        outputs = np.frombuffer(values, "<i4").reshape(-1, self._width)
+        return predicted_cells(self._model.read_outputs(outputs), is_csv)
+
+
+def _read_inputs(table: OpenedTable, model: TrainedModel, notes: list[str]) -> Questions:
+    features, purpose = model.features, inputs_of(model.features).purpose
+    inputs = find_inputs(features, table.header)
+    unsettled = {name for name, key, _ in inputs if column_key(key) not in purpose.settled}
+    codes = [name for name, key, _ in inputs if column_key(key) in purpose.codes]
+    scanned = ScannedTable(table.cells, unsettled.__contains__, codes)
+    columns = [SentColumn(scanned, name, use, features.missing) for name, _, use in inputs]
+    odd, start = OddValueTally(features, model.traits.ignores_tails), 0
+    for part in table.slice(scanned, [name for name, _, _ in inputs]):
+        spelled, sent = {}, {}
+        errors: dict[int, RowError] = {}
+        for (name, key, _), column in zip(inputs, columns, strict=True):
+            with naming_cell(name, start):
+                spelled[key] = column.spell(part[name])
+            sent[key] = column.encode(spelled[key])
+            unfit = column.find_unfit(spelled[key])
+            for row, cell in enumerate(spelled[key].to_pylist() if unfit else ()):
+                if cell in unfit and row not in errors:
+                    errors[row] = RowError("cell_unfit", f"column {quoted(name)}: {unfit[cell]}")
+        records = pa.table(sent).to_pylist()
+        asked = [errors.get(row) or encode_row(cells) for row, cells in enumerate(records)]
+        rows = list(table.pair(part, asked))
+        if len(good := np.flatnonzero([isinstance(question, bytes) for question, _ in rows])):
+            odd.add(pa.table(spelled).take(good), start + good)
+        yield from rows
+        start += len(part)
+    notes += odd.describe()
+
+
+def _predict(model: TrainedModel, records: Sequence[Json]) -> list[RowResult]:
+    """Rows share a table only if each would give its columns the same types. A null fits any."""
+    numeric = {name for own in records for name, cell in own.items() if _is_number(cell)}
+    alike: dict[tuple[tuple[str, bool], ...], list[int]] = defaultdict(list)
+    for number, own in enumerate(records):
+        kinds = (name in numeric if c is None else _is_number(c) for name, c in own.items())
+        alike[tuple(zip(own, kinds, strict=True))].append(number)
+    results: dict[int, RowResult] = {}
+    for columns, numbers in alike.items():
+        table = _table_of(dict(columns), [records[number] for number in numbers])
+        outputs, counts = zip(*model.output_batches(table), strict=True)
+        cut = [False] * len(numbers)
+        if any(counts):
+            inputs = inputs_of(model.features)
+            cut = [bool(inputs.count_cut(x[np.newaxis])) for x in inputs.transform(table)]
+        for number, z, is_cut in zip(numbers, np.concatenate(outputs), cut, strict=True):
+            results[number] = RowResult(z.astype("<i4").tobytes(), is_cut=is_cut)
+    return [results[number] for number in range(len(records))]
+
+
+def _table_of(are_numbers: dict[str, bool], records: Sequence[Json]) -> pa.Table:
+    if not are_numbers:
+        raise malformed("a row needs a column")
+    try:
+        return pa.table(
+            {
+                name: pa.array([own[name] for own in records], pa.float64())
+                if is_number
+                else pa.array([_text_of(own[name]) for own in records], pa.string())
+                for name, is_number in are_numbers.items()
+            }
+        )
+    except UnicodeError:
+        raise malformed("a text is not UTF-8") from None
+
+
+def _is_number(cell: Any) -> bool:
+    return isinstance(cell, float) or is_exact_number(cell)
+
+
+def _text_of(cell: Any) -> str | None:
+    if isinstance(cell, list | dict):
+        raise malformed("a cell is a text, a number, a truth value or null")
+    return cell if cell is None or isinstance(cell, str) else str(cell).lower()

@@ -1,0 +1,114 @@
+"""A pretrained transformer: OWNER/NAME of Hugging Face, or a folder with `config.json`.
+
+No file travels with a job, which only names the base. Its settings are the rule of pooling, or
+null. The version of this format is that of the exact pass.
+"""
+
+import re
+from dataclasses import dataclass, replace
+from functools import partial
+from math import isqrt
+from pathlib import Path
+from typing import Final, Self
+
+from compute.answers.api import ModelUse, OpenedModel, skills_of
+from compute.answers.embedding import EmbedSkill
+from compute.answers.skills import ModelSkill
+from compute.exact import transformer
+from compute.features.document import ImageFeature
+from compute.formats.transformers.pixels import PixelEmbedSkill
+from compute.pretrained.api import Pretrained, check_use, embedding_rule, find_base, open_base
+from p2p_aios.codec import schema
+from p2p_aios.errors import Invalid
+from p2p_aios.types.answers import Skill
+from p2p_aios.types.engines import EngineSpec
+from p2p_aios.types.pretrained import HUB_PART, AllowedBases, EmbeddingRule, Pooling, PretrainedBase
+
+_HUB_NAME: Final = re.compile(rf"{HUB_PART}/{HUB_PART}(@.+)?", re.ASCII)
+_Settings = EmbeddingRule | None
+
+
+@dataclass(frozen=True, kw_only=True, eq=False)
+class TransformersModel(OpenedModel):
+    base: PretrainedBase
+
+    @classmethod
+    def recognizes(cls, name: str) -> bool:
+        return Path(name, "config.json").is_file()
+
+    @classmethod
+    def open(cls, name: str, use: ModelUse) -> Self:
+        """Download it if necessary. Raises Invalid(`unknown_model`), and as `check_use`."""
+        if use.skill is Skill.CLASSIFY and not (cls.recognizes(name) or _HUB_NAME.fullmatch(name)):
+            why = f"{name} is no model folder, and no OWNER/NAME of a classifier on Hugging Face"
+            raise Invalid("unknown_model", why)
+        recorded = use.recorded if use.recorded and not use.recorded.blobs else None
+        stated = _read_settings(recorded) if recorded else None
+        check = partial(check_use, skill=use.skill, stated=stated)
+        pretrained = open_base(name, use.on_progress, use.parameters_max, check=check)
+        skill = use.skill or pretrained.skill
+        model = cls._of(
+            pretrained, _find_rule(pretrained, stated) if skill is Skill.EMBED else None
+        )
+        if recorded and recorded.base and pretrained.with_id(recorded.base.id):
+            # The same files may have several names.
+            return replace(model, base=recorded.base)
+        if skill in (Skill.CLASSIFY, Skill.RERANK):
+            return model  # Version 1 has no heads.
+        return replace(model, oldest_version=pretrained.oldest_arithmetic)
+
+    @classmethod
+    def load(cls, spec: EngineSpec, blobs: tuple[bytes, ...], allowed: AllowedBases | None) -> Self:
+        """Find or download the base. Raises Invalid(`job_inputs`), and as `find_base`."""
+        if spec.base is None or blobs:
+            raise Invalid("job_inputs", "a pretrained model has a base, and no blobs")
+        rule, pretrained = _read_settings(spec), find_base(spec.base, allowed)
+        # A part of version 1 may reach older programs, which refuse to open newer bases.
+        pretrained.check_version(spec.engine.format_version)
+        return replace(cls._of(pretrained, rule), base=spec.base)
+
+    @classmethod
+    def _of(cls, pretrained: Pretrained, rule: EmbeddingRule | None) -> Self:
+        base = pretrained.base
+        model = cls(
+            title=base.title,
+            settings=schema.encode_as(_Settings, rule),
+            base=base,
+            version=transformer.VERSION,
+            embedding=rule,
+        )
+        if rule is None or not pretrained.takes_images:
+            return model
+        sizes = pretrained.image_architecture
+        sizes.check_side(side := isqrt(rule.tokens - 1) * sizes.patch)
+        return replace(model, image=ImageFeature("image", base, side), row_work=sizes.work(side))
+
+    def list_skills(self) -> list[ModelSkill]:
+        pretrained = find_base(self.base)
+        if self.image is not None:
+            return [PixelEmbedSkill(pretrained, self.version, self.image.side)]
+        if self.embedding and not pretrained.architecture.is_decoder:
+            # Even if it has a head, because release 0.13.0 embeds with such a model.
+            return [EmbedSkill(self.base, self.version)]
+        return list(skills_of(self.base, arithmetic=self.version).values())
+
+    def find_former(self) -> Self | None:
+        former = replace(self.base, id=find_base(self.base).former.base.id)
+        return None if former == self.base else replace(self, base=former)
+
+    @property
+    def identity(self) -> tuple[str, str]:
+        return self.base.name or self.base.title, self.base.id.hex()
+
+
+def _read_settings(spec: EngineSpec) -> EmbeddingRule | None:
+    rule: EmbeddingRule | None = schema.decode_as(_Settings, spec.settings)
+    return rule
+
+
+def _find_rule(pretrained: Pretrained, stated: EmbeddingRule | None) -> EmbeddingRule:
+    """That of an image has a token for each patch, and one more."""
+    if not pretrained.takes_images:
+        return embedding_rule(pretrained, stated=stated)
+    sizes = pretrained.image_architecture
+    return EmbeddingRule(Pooling.CLS, (sizes.default_side // sizes.patch) ** 2 + 1, False)
