@@ -54,7 +54,7 @@ from p2p_aios.types.action import Action
 from p2p_aios.types.activation import Version
 from p2p_aios.types.block import Header
 from p2p_aios.types.genesis import TESTNET_PREFIX, Genesis, chain_id
-from p2p_aios.types.job_work import RunJob
+from p2p_aios.types.job_work import HandBackJob, RunJob
 from p2p_aios.types.learning import SubmitTask, is_plain_training
 from p2p_aios.types.learning_work import MaskRound, RevealSlice, TrainRound
 from p2p_aios.types.masking import MaskStep, RoundKeys
@@ -149,7 +149,7 @@ class Orders(Protocol):
         """The submitter of a record, if it has signed this order. None if the node lacks the
         transaction, as one does that has begun with a later snapshot."""
 
-    async def assigned_job(self, asked: RunJob) -> ComputeJob: ...
+    async def assigned_job(self, asked: RunJob | HandBackJob) -> ComputeJob: ...
 
     async def due_slice(self, asked: RevealSlice) -> DueSlice: ...
 
@@ -311,14 +311,14 @@ class ProvenOrders:
         order.check_recorded(submitter, spec)
         return order.submitter
 
-    async def assigned_job(self, asked: RunJob) -> ComputeJob:
+    async def assigned_job(self, asked: RunJob | HandBackJob) -> ComputeJob:
         job = await self._record(JOBS, asked.job)
         if job is None or job.status is not JobStatus.ASSIGNED or job.nonce < asked.assignment:
             raise _unknown("the job is not assigned")
-        order = job.order
-        ordered = (job.worker, job.nonce, order.kind, order.inputs, order.arguments)
-        told = (asked.worker, asked.assignment, asked.kind, asked.inputs, asked.arguments)
-        if ordered != told:
+        if (job.worker, job.nonce) != (asked.worker, asked.assignment):
+            raise _differs()
+        ordered = (job.order.kind, job.order.inputs, job.order.arguments)
+        if isinstance(asked, RunJob) and ordered != (asked.kind, asked.inputs, asked.arguments):
             raise _differs()
         return job
 

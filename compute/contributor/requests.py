@@ -8,13 +8,14 @@ import trio
 
 from compute.contributor.agent import Agent
 from compute.contributor.assigned_jobs import AssignedJobs
+from compute.contributor.declining import RequestedHandBacks
 from compute.contributor.examiner import Examiner
 from compute.contributor.log.kinds import read_failure
 from compute.contributor.masked_rounds import MaskWork
 from compute.contributor.rounds import RoundWork
 from p2p_aios.errors import Corrupt, Unavailable
 from p2p_aios.types.gateway import Answered, Contributor, Describe, Handlers, WorkRequest
-from p2p_aios.types.job_work import RunJob
+from p2p_aios.types.job_work import HandBackJob, RunJob
 from p2p_aios.types.learning_work import MaskRound, RevealRound, RevealSlice, TrainRound
 
 AgentHandler = Callable[[Any, Sequence[bytes]], Awaitable[Answered[Any]]]
@@ -37,6 +38,7 @@ def default_handlers(agent: Agent) -> dict[type[WorkRequest], AgentHandler]:
         MaskRound: MaskWork(agent).take_step,
         RevealSlice: Examiner(agent).reveal,
         RunJob: jobs.run,
+        HandBackJob: RequestedHandBacks(agent).sign,
     }
 
 

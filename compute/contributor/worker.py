@@ -138,7 +138,8 @@ async def _take_trainings(site: RunningSite, machine: RayletConfig, has_joined: 
         source = replace(source, trusts_first=True, folder=machine.folder)
     contact = NodeContact(source, site.key)
     contact.is_established = True
-    await follow_chain(site.agent, ProvenOrders(source), contact, is_trainings_only=True)
+    orders, price_min = ProvenOrders(source), site.config.price_min
+    await follow_chain(site.agent, orders, contact, is_trainings_only=True, price_min=price_min)
 
 
 async def _join(config: RayletConfig, address: str, name: str) -> None:

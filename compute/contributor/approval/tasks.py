@@ -15,7 +15,7 @@ from compute.contributor.approval.task_gate import TaskGate
 from compute.contributor.refusals import NEUTRAL, refusal_for
 from compute.contributor.signatures import check_task_signed, check_task_terms
 from compute.contributor.standalone.errands import Errand, NodeVisit
-from compute.contributor.standalone.performing import FINDING_S
+from compute.contributor.standalone.inputs import FINDING_S
 from compute.privacy.budget import is_meaningful
 from p2p_aios.errors import Invalid
 from p2p_aios.ledger.compute.records import WORKERS

@@ -1,7 +1,7 @@
 """Prints one line for each part that a worker was given: delivered or missed, as the chain proves.
 
 A worker in an operator's cluster cannot tell that from its own work. The node submits its receipts,
-and may never ask it for a part.
+and may never ask it for a part. A hand-back has its own line (`contributor.declining`).
 """
 
 import logging
@@ -10,10 +10,10 @@ from typing import Final
 
 import trio
 
-from compute.contributor.orders import ProvenOrders, ProvenRecord
+from compute.contributor.orders import ProvenOrders
 from p2p_aios.errors import Invalid, Unavailable
 from p2p_aios.ledger.compute.parts import part_of
-from p2p_aios.ledger.compute.records import JOBS, WORKERS, ComputeJob, JobStatus
+from p2p_aios.ledger.compute.records import DECLINES, JOBS, WORKERS, ComputeJob, JobStatus
 from p2p_aios.types.compute import JobId
 from p2p_aios.units import Address
 
@@ -45,7 +45,7 @@ class PartOutcomes:
             await trio.sleep(LOOK_S)
             with trio.move_on_after(LOOK_S_MAX), suppress(Invalid, Unavailable):
                 for given in list(self._awaited.values()):
-                    self._tell(given, await orders.prove(JOBS, given.id))
+                    await self._tell(given, orders)
                 if trio.current_time() >= searched_s + SEARCH_S:
                     searched_s = trio.current_time()
                     await self._search(orders)
@@ -58,7 +58,12 @@ class PartOutcomes:
             if job is not None and (job.status, job.worker) == (JobStatus.ASSIGNED, self._worker):
                 self.expect(job)
 
-    def _tell(self, given: ComputeJob, proven: ProvenRecord[ComputeJob]) -> None:
+    async def _has_declined(self, job: ComputeJob, orders: ProvenOrders) -> bool:
+        declines = (await orders.prove(DECLINES, job.id)).record
+        return declines is not None and self._worker in (it.worker for it in declines.declined)
+
+    async def _tell(self, given: ComputeJob, orders: ProvenOrders) -> None:
+        proven = await orders.prove(JOBS, given.id)
         job, height = proven.record, proven.header.height
         if job is None and height > given.deadline:
             del self._awaited[given.id]  # The chain has forgotten it.
@@ -72,6 +77,8 @@ class PartOutcomes:
             log.info("%s: delivered, %d %s", name, part.rows, "row" if part.rows == 1 else "rows")
         elif self._worker in job.struck:
             log.warning("%s: taken back, because this worker has lost its bond", name)
+        elif await self._has_declined(job, orders):
+            log.debug("%s: the chain has its hand-back", name)
         elif self._worker in job.missed or height >= given.deadline:
             log.warning("%s: missed its window of %d blocks", name, job.order.window_blocks)
         else:

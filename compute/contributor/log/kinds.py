@@ -7,7 +7,7 @@ from p2p_aios.codec.cid import format_cid
 from p2p_aios.crypto.hashing import sha256
 from p2p_aios.errors import Invalid
 from p2p_aios.types.action import Action
-from p2p_aios.types.compute import ReportWorker
+from p2p_aios.types.compute import DeclineJob, ReportWorker
 from p2p_aios.types.job_work import TrainingPart
 from p2p_aios.types.learning import DecideTask, DeclineSeat, RevealUpdate
 from p2p_aios.types.sites import DescribeSite
@@ -38,6 +38,7 @@ WITHOUT_ROWS: Final = {
     "SealPart": "seal of a training's state",
     "State": "state of a training on the submitter's rows",
     "RevealPart": "hash of a training's state",
+    "DeclineJob": "hand-back of a job",
     "JoinStudy": "agreement to a study",
     "OfferStudies": "offer of studies",
     "RegisterWorker": "registration",
@@ -101,6 +102,8 @@ def _detail_of(action: Action) -> str:
             return "masked" if action.salt == ZERO_HASH else "not masked"
         case DeclineSeat() | DecideTask():
             return action.refusal.code if action.refusal else "approved"
+        case DeclineJob():
+            return action.reason.name.lower()
         case ReportWorker():
             return "is back" if action.is_running else "stops"
         case StopStudy():

@@ -80,10 +80,15 @@ class NodeContact:
             )
         return self._client(start)
 
-    def _client(self, trusted: Trusted | None) -> Client:
-        token = self._source.token if self.url == self._source.url else None
+    def open_others(self) -> Iterator[Client]:
+        """Make a client for each node that is not in use. It checks blobs, but no proofs."""
+        return (self._client(None, url) for url in self.urls if url != self.url)
+
+    def _client(self, trusted: Trusted | None, url: str | None = None) -> Client:
+        url = url or self.url
+        token = self._source.token if url == self._source.url else None
         ca_file = self._source.ca_file
-        return Client(self.url, token, checked=trusted, tries=1, signer=self._key, ca_file=ca_file)
+        return Client(url, token, checked=trusted, tries=1, signer=self._key, ca_file=ca_file)
 
     async def _meet(self) -> Trusted:
         """The first committee: that of the genesis if proofs still lead on from it."""

@@ -91,11 +91,12 @@ class Errand:
         if due is None:
             return
         if self._awaited is None:
-            await visit.performer.send(visit.client, visit.params, due, is_free=self._is_free)
+            sender = visit.performer.sender
+            await sender.send(visit.client, visit.params, due, is_free=self._is_free)
             self._awaited = visit.watch.height + SHOWN_BLOCKS_MIN, trio.current_time() + SHOWN_S
         elif visit.watch.height > self._awaited[0] and trio.current_time() > self._awaited[1]:
             self._awaited = None
-            visit.performer.forget_nonce()
+            visit.performer.sender.forget_nonce()
             raise Unavailable("transaction_pending", "its transaction is in no block")
 
     def _fail(self, visit: NodeVisit, fault: Invalid | Unavailable) -> None:

@@ -11,6 +11,7 @@ from compute.contributor.approval.tasks import TaskRequests
 from compute.contributor.config import OwnHead
 from compute.contributor.data.origin import DataOrigin, has_images
 from compute.contributor.log.checking import keep_blocks
+from compute.contributor.offering import ANY_PRICE
 from compute.contributor.orders import ProvenOrders
 from compute.contributor.site import RunningSite
 from compute.contributor.standalone.contact import PATIENCE_S_MAX, NodeContact
@@ -70,7 +71,9 @@ async def _run(site: RunningSite, coming: ComingCluster) -> None:
 
     async def follow() -> None:
         try:
-            await follow_chain(agent, site.orders, contact, keep, attend)
+            await follow_chain(
+                agent, site.orders, contact, keep, attend, price_min=site.config.price_min
+            )
         finally:
             if contact.is_removed:
                 await studies.close_all()
@@ -129,13 +132,14 @@ async def follow_chain(
     attend: Callable[[NodeVisit], Awaitable[None]] | None = None,
     *,
     is_trainings_only: bool = False,
+    price_min: Amount = ANY_PRICE,
 ) -> None:
     """Do the duties of the agent until cancelled, through one node after the other.
 
     is_trainings_only: as for `DutyWatch`. Raises Corrupt, and as `NodeContact.leave`.
     """
     watch = DutyWatch(agent, orders, contact, is_trainings_only)
-    performer = DutyPerformer(agent, orders, contact, watch)
+    performer = DutyPerformer(agent, orders, contact, watch, price_min)
     params: Params | None = None
     while True:
         try:

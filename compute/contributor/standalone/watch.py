@@ -17,7 +17,7 @@ from compute.contributor.agent import Agent
 from compute.contributor.data.slices import OFFERED
 from compute.contributor.orders import ProvenOrders, ProvenRecord
 from compute.contributor.standalone.contact import NodeContact
-from compute.contributor.trainings.seats import TrainingDuty, TrainingSeats
+from compute.contributor.trainings.seats import TrainingDuty, TrainingSeats, name_part
 from p2p_aios.crypto.keys import format_address
 from p2p_aios.errors import Invalid, Trait, Unavailable, require
 from p2p_aios.ledger.compute.records import JOB_INDEX, JOBS, WORKERS, ComputeJob
@@ -135,6 +135,12 @@ class DutyWatch:
                 duties += find(watched.record)
         return [duty for duty in duties if duty.worker == self._address]
 
+    def job_of(self, duty: JobDuty) -> ComputeJob:
+        """Find the record of a duty. Raises Unavailable(`unknown_job`)."""
+        if (job := self.jobs.get(duty.job)) is None:
+            raise Unavailable("unknown_job", "the job is over")
+        return job
+
     def hurry(self) -> None:
         """Check everything with the next look, and do not wait for it."""
         self._checks_at_s = 0.0
@@ -193,7 +199,7 @@ class DutyWatch:
             await self._check()
         for hint in list(islice(self._hints, READS_MAX)):
             self._hints.pop(hint, None)
-            await (self._read_round(*hint) if isinstance(hint, tuple) else self._read_job(hint))
+            await (self._read_round(*hint) if isinstance(hint, tuple) else self.read_job(hint))
         for id in list(islice(self._training_hints, READS_MAX)):
             del self._training_hints[id]
             await self.trainings.read(id)
@@ -214,7 +220,7 @@ class DutyWatch:
         for task, number in list(self.rounds):
             await self._read_round(task, number)
         for id in dict.fromkeys((*self.jobs, *(worker.parts if worker else ()))):
-            await self._read_job(id)
+            await self.read_job(id)
         if self._takes_trainings:
             await self._check_trainings(seats - self._count_seats())
             seats -= len(self.trainings.records)
@@ -265,7 +271,7 @@ class DutyWatch:
             if count == READS_MAX:
                 return True
             self._passed.add(due)
-            await self._read_job(JobId(due.id))
+            await self.read_job(JobId(due.id))
         return False
 
     def _unread(self, entries: tuple[Due, ...]) -> Iterator[Due]:
@@ -292,7 +298,8 @@ class DutyWatch:
         is_seated = any(seat.worker == self._address for seat in round_.seats)
         return is_seated or any(seat.owner == self._address for seat in round_.rows)
 
-    async def _read_job(self, id: JobId) -> None:
+    async def read_job(self, id: JobId) -> None:
+        """Bring one job up to date. Raises as `look`."""
         job = (await self.prove(JOBS, id)).record
         if job is not None and job.worker == self._address and find_job(job):
             self.jobs[id] = job
@@ -309,6 +316,18 @@ class DutyWatch:
         self.height = proven.header.height
         self._contact.check_pace(proven.header)
         return proven
+
+
+def describe_duty(duty: OwnDuty) -> str:
+    """Name a duty for the log."""
+    if isinstance(duty, TrainingDuty):
+        return name_part(duty.part)
+    if isinstance(duty, JobDuty):
+        return f"job {duty.job.hex()[:16]}"
+    if isinstance(duty, MaskDuty):
+        return f"step {duty.step.name} of round {duty.round} of task {duty.task.hex()[:16]}"
+    what = {TrainDuty: "answer for", RevealDuty: "update for", ExamineDuty: "test rows for"}
+    return f"{what.get(type(duty), 'blob of')} round {duty.round} of task {duty.task.hex()[:16]}"
 
 
 def _find_serving(round_: LearningRound) -> list[ServeDuty]:

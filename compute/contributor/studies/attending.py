@@ -10,7 +10,7 @@ import trio
 from compute.contributor.approval.parties import prove_circle
 from compute.contributor.signatures import fetch_order, unsigned_order
 from compute.contributor.standalone.errands import Errand, NodeVisit, open_tasks
-from compute.contributor.standalone.performing import FINDING_S
+from compute.contributor.standalone.inputs import FINDING_S
 from compute.contributor.studies.holdings import SiteHoldings
 from compute.contributor.studies.journal import StudyJournal
 from compute.contributor.studies.part import SitePart, StudyStopped

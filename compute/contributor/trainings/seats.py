@@ -7,6 +7,7 @@ from itertools import islice
 from typing import Any, Final
 
 from compute.contributor.orders import ProvenRecord
+from p2p_aios.errors import Unavailable
 from p2p_aios.ledger.compute.trainings.records import (
     TRAINING_INDEX,
     TRAININGS,
@@ -26,6 +27,14 @@ log = logging.getLogger(__name__)
 
 
 @dataclass(frozen=True, slots=True)
+class CheckSeatDuty:
+    """The seat waits for room: check its payment and its inputs, to hand it back early."""
+
+    part: TrainingPart
+    worker: Address
+
+
+@dataclass(frozen=True, slots=True)
 class SealPartDuty:
     """Calculate a part of a training, and seal its outcome."""
 
@@ -41,7 +50,7 @@ class ShowStateDuty:
     worker: Address
 
 
-TrainingDuty = SealPartDuty | ShowStateDuty
+TrainingDuty = CheckSeatDuty | SealPartDuty | ShowStateDuty
 
 
 class TrainingSeats:
@@ -65,7 +74,15 @@ class TrainingSeats:
                 duties.append(ShowStateDuty(current_part(training), self._worker))
             elif self._is_calculating(training):
                 duties.append(SealPartDuty(current_part(training), self._worker))
+            elif (seat := training.seat_of(self._worker)) and seat.deadline is None:
+                duties.append(CheckSeatDuty(current_part(training), self._worker))
         return duties
+
+    def training_of(self, duty: TrainingDuty) -> TrainingJob:
+        """Find the record of a duty. Raises Unavailable(`unknown_job`)."""
+        if (training := self.records.get(duty.part.training)) is None:
+            raise Unavailable("unknown_job", "the seat in the training is gone")
+        return training
 
     def count_held(self) -> int:
         """How many places of the worker they take."""
@@ -102,7 +119,7 @@ class TrainingSeats:
 
     def _tell(self, before: TrainingJob, now: TrainingJob) -> None:
         name, worker = name_part(current_part(before)), self._worker
-        if worker in now.struck:
+        if worker in now.struck and now.seat_of(worker) is None:
             log.warning("%s: taken back, because this worker has lost its bond", name)
         elif now.missed.count(worker) > before.missed.count(worker):
             log.warning("%s: lost its seat, because it was late or has left; the bond stays", name)

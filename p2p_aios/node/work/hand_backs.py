@@ -79,8 +79,11 @@ def lowest_payment(work: OrderedWork, worker: Address, price_min: Amount, params
 def is_hopeless(work: OrderedWork, fault: AiosError) -> bool:
     """Tell whether a failed calculation would always fail, and the chain may learn that.
 
-    The refusal of a TRAIN job can depend on the owner's rows, so it is never published.
+    The refusal of a TRAIN job can depend on the owner's rows, so it is never published. Standing
+    work cannot be handed back.
     """
+    if isinstance(work, ComputeJob) and work.is_standing:
+        return False
     is_final = isinstance(fault, Invalid) and fault.traits <= {Trait.UNFIT}
     return is_final and not _reads_own_rows(work)
 

@@ -1,34 +1,86 @@
-"""The duty of a compute job: have the contributor run it that the chain has drawn."""
+"""The duty of a compute job: have the drawn contributor run it, or hand it back."""
 
 from collections.abc import Iterator
+from contextlib import suppress
 from functools import partial
 from typing import Final
 
 import trio
 
-from p2p_aios.errors import Unavailable
+from p2p_aios.errors import AiosError, Invalid, Trait, Unavailable
+from p2p_aios.ledger.activation.records import active_version
+from p2p_aios.ledger.compute.chapter import COMPUTE_5
 from p2p_aios.ledger.compute.records import JOBS, ComputeJob
+from p2p_aios.ledger.compute.workers import terms_of
 from p2p_aios.ledger.lookup import list_open_jobs, read_job
-from p2p_aios.ledger.state import StateReader
+from p2p_aios.ledger.state import State, StateReader
 from p2p_aios.node.peers.blobs import JOBS_QUARTERS
 from p2p_aios.node.work.audits import hold_inputs
 from p2p_aios.node.work.gateway import CALL_S, Inputs
+from p2p_aios.node.work.hand_backs import is_hopeless, is_urgent, lowest_payment
 from p2p_aios.node.work.kinds import DutyKind, Source, Tools
 from p2p_aios.node.work.worker_duties import JobDuty, find_job, order_job
-from p2p_aios.types.compute import JobKind, SubmitJob
+from p2p_aios.types.compute import DeclineReason, JobKind, SubmitJob
+from p2p_aios.types.gateway import Terms
+from p2p_aios.types.job_work import HandBackJob
 from p2p_aios.units import Hash
 
+LAST_BLOCKS: Final = 3
+"""No hand-back is sent so close to the deadline. A late one would leave a gap in the nonces."""
 
-def _read_order(tools: Tools, duty: JobDuty) -> SubmitJob:
+
+def _read_job(tools: Tools, duty: JobDuty) -> ComputeJob:
     with tools.chain.state() as state:
         job = read_job(state, duty.job)
     if job is None or duty not in find_job(job):
         raise Unavailable("unknown_job", "the job is gone")
-    return job.order
+    return job
 
 
-async def _run(tools: Tools, duty: JobDuty) -> Hash:
-    order = _read_order(tools, duty)
+async def _run_or_hand_back(tools: Tools, duty: JobDuty) -> Hash:
+    job = _read_job(tools, duty)
+    with tools.chain.state() as reader:
+        version = active_version(State(reader), COMPUTE_5.name) or 0
+        price_min = terms_of(State(reader), duty.worker).price_min
+    if version < COMPUTE_5.version:
+        return await _run(tools, duty, job.order)
+    if job.order.payment < lowest_payment(job, duty.worker, price_min, tools.chain.params):
+        try:
+            return await _hand_back(tools, duty, DeclineReason.PRICE_TOO_LOW)
+        except Invalid as refusal:
+            if refusal.code != "unknown_request":  # An older agent works at any price, as before.
+                raise
+    try:
+        return await _run(tools, duty, job.order)
+    except (Invalid, Unavailable) as fault:
+        if (reason := _find_reason(tools, duty, job, fault)) is not None:
+            with suppress(Invalid):
+                return await _hand_back(tools, duty, reason)
+        raise
+
+
+def _find_reason(
+    tools: Tools, duty: JobDuty, job: ComputeJob, fault: AiosError
+) -> DeclineReason | None:
+    if is_hopeless(job, fault):
+        return DeclineReason.CANNOT_RUN
+    if fault.has(Trait.UNSERVED) and tools.blobs.can_tell_absence():
+        is_late = is_urgent(job, duty.worker, tools.chain.tip.height)
+        if tools.contributors.patience.is_spent(duty, trio.current_time(), is_urgent=is_late):
+            return DeclineReason.INPUTS_MISSING
+    return None
+
+
+async def _hand_back(tools: Tools, duty: JobDuty, reason: DeclineReason) -> Hash:
+    def order(terms: Terms) -> HandBackJob:
+        if _read_job(tools, duty).deadline < tools.chain.tip.height + LAST_BLOCKS:
+            raise Unavailable("job_closed", "it is too late to hand the job back")
+        return HandBackJob(duty.worker, terms, duty.job, duty.assignment, reason)
+
+    return await tools.contributors.sign(duty.worker, order)
+
+
+async def _run(tools: Tools, duty: JobDuty, order: SubmitJob) -> Hash:
     await hold_inputs(tools, order.inputs)
     load = partial(tools.blobs.fetch, quarters=JOBS_QUARTERS)
     run = partial(order_job, duty, order)
@@ -40,7 +92,7 @@ async def _run(tools: Tools, duty: JobDuty) -> Hash:
         return await tools.contributors.work(duty.worker, run, inputs)
     async with tools.contributors.batching.take(duty.worker):
         while True:  # A part that outlasts a call goes on, and keeps its turn.
-            _read_order(tools, duty)
+            _read_job(tools, duty)
             with trio.move_on_after(CALL_S):
                 return await tools.contributors.sign(duty.worker, run, inputs, CALL_S + 1)
 
@@ -51,4 +103,6 @@ def _list_jobs(state: StateReader) -> Iterator[tuple[bytes, ComputeJob]]:
 
 
 OPEN_JOBS: Final = Source(JOBS, _list_jobs)
-RUN_JOB: Final = DutyKind(JobDuty, "job", OPEN_JOBS, lambda seen: find_job(seen.record), _run)
+RUN_JOB: Final = DutyKind(
+    JobDuty, "job", OPEN_JOBS, lambda seen: find_job(seen.record), _run_or_hand_back
+)
