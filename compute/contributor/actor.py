@@ -10,8 +10,8 @@ from p2p_aios.codec.frames import LENGTH_BYTES, encode_frame
 from p2p_aios.errors import Invalid, Unavailable
 from p2p_aios.types.gateway import AgentAnswer, AgentReply, failure_of, length_of
 
-CALLS_AT_ONCE: Final = 5
-"""Number of threads of the actor. A training and two parts leave two for short calls."""
+CALLS_AT_ONCE: Final = 6
+"""Number of threads of the actor. A training and three parts leave two for short calls."""
 _RECEIVE_BYTES: Final = 1 << 18
 
 

@@ -110,7 +110,6 @@ class Agent:
         self.folder = folder
         self.pool = WorkPool(policy.batches or BatchConsent(), folder)
         self.trainings = TrainingParts(self.pool)
-        self.batches = self.pool
         self.outcomes = PartOutcomes(key.address)
         self.log = SiteLog(folder, key.address)
         self.desk, consent = RequestDesk(folder), policy.consent

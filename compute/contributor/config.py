@@ -8,7 +8,6 @@ from dataclasses import dataclass, field
 from pathlib import Path
 from typing import Annotated, Final
 
-from compute.contributor.batches.process import BatchConsent
 from compute.contributor.offering import (
     ANY_PRICE,
     BATCH_CAPACITY,
@@ -17,6 +16,7 @@ from compute.contributor.offering import (
     CPUS_MAX,
     USUAL_KINDS,
 )
+from compute.contributor.pool.process import BatchConsent
 from compute.contributor.standalone.own_cluster import OwnCluster
 from compute.contributor.studies.consent import StudyConsent
 from compute.privacy.consent import Consent

@@ -35,11 +35,11 @@ from compute.cluster.raylet import (
     worker_arguments,
 )
 from compute.contributor.agent_socket import open_agent_socket
-from compute.contributor.batches.process import JoinedMachine
 from compute.contributor.config import OperatorCluster
 from compute.contributor.enrolment import address_towards, naming_cluster
 from compute.contributor.log.checking import keep_blocks
 from compute.contributor.orders import ProvenOrders
+from compute.contributor.pool.process import JoinedMachine
 from compute.contributor.registration import (
     register,
     report_stop,
@@ -72,14 +72,13 @@ async def work_over_ray(site: RunningSite, cluster: OperatorCluster) -> None:
     """
     require_linux("a Ray cluster", "join with --rpc, and without --address")
     agent, machine = site.agent, _settle_machine(site, cluster)
-    agent.batches.cluster = OwnCluster(cluster.address, cluster.token_file)
-    agent.batches.machine = JoinedMachine(machine.node_ip, site.name)
+    agent.pool.cluster = OwnCluster(cluster.address, cluster.token_file)
+    agent.pool.machine = JoinedMachine(machine.node_ip, site.name)
     try:
         with naming_cluster(agent.folder, cluster.address, cluster.token_file):
             await _run(site, machine, cluster.address)
     finally:
-        agent.batches.close()
-        agent.trainings.close()
+        agent.pool.close()
         shutil.rmtree(machine.folder, ignore_errors=True)
         with trio.CancelScope(shield=True):
             await site.orders.aclose()

@@ -14,8 +14,8 @@ from typing import Final
 import trio
 
 from compute.contributor.agent import Agent
-from compute.contributor.batches.process import BatchConsent
 from compute.contributor.machines import count_machines, find_machines
+from compute.contributor.pool.process import BatchConsent
 from compute.contributor.registration import (
     DISPLACED,
     RETRY_S,

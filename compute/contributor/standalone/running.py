@@ -48,7 +48,7 @@ async def work_over_rpc(site: RunningSite, cluster: OwnCluster | OwnHead | None)
 async def _run(site: RunningSite, coming: ComingCluster) -> None:
     agent, policy, origins = site.agent, site.policy, site.origins
     contact = NodeContact(site.source, site.key)
-    agent.batches.cluster = coming.cluster
+    agent.pool.cluster = coming.cluster
     limits = agent.gate and check_limits(agent.folder, origins, policy.studies.rules)
     place = PlaceKeeper(agent, contact, site.tell_registered)
     is_worker = bool(policy.kinds)
@@ -81,8 +81,7 @@ async def _run(site: RunningSite, coming: ComingCluster) -> None:
                 await place.stop(site.orders.trusted)
 
     async with open_tasks() as nursery, AsyncExitStack() as stack:
-        stack.callback(agent.batches.close)
-        stack.callback(agent.trainings.close)
+        stack.callback(agent.pool.close)
         # After a crash, a reveal may be due. It must not wait for the data.
         nursery.start_soon(follow)
         await coming.wait()

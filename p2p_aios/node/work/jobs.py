@@ -10,6 +10,7 @@ import trio
 from p2p_aios.errors import AiosError, Invalid, Trait, Unavailable
 from p2p_aios.ledger.activation.records import active_version
 from p2p_aios.ledger.compute.chapter import COMPUTE_5
+from p2p_aios.ledger.compute.parts import part_of
 from p2p_aios.ledger.compute.records import JOBS, ComputeJob
 from p2p_aios.ledger.compute.workers import terms_of
 from p2p_aios.ledger.lookup import list_open_jobs, read_job
@@ -20,7 +21,7 @@ from p2p_aios.node.work.gateway import CALL_S, Inputs
 from p2p_aios.node.work.hand_backs import is_hopeless, is_urgent, lowest_payment
 from p2p_aios.node.work.kinds import DutyKind, Source, Tools
 from p2p_aios.node.work.worker_duties import JobDuty, find_job, order_job
-from p2p_aios.types.compute import DeclineReason, JobKind, SubmitJob
+from p2p_aios.types.compute import DeclineReason, JobKind
 from p2p_aios.types.gateway import Terms
 from p2p_aios.types.job_work import HandBackJob
 from p2p_aios.units import Hash
@@ -43,7 +44,7 @@ async def _run_or_hand_back(tools: Tools, duty: JobDuty) -> Hash:
         version = active_version(State(reader), COMPUTE_5.name) or 0
         price_min = terms_of(State(reader), duty.worker).price_min
     if version < COMPUTE_5.version:
-        return await _run(tools, duty, job.order)
+        return await _run(tools, duty, job)
     if job.order.payment < lowest_payment(job, duty.worker, price_min, tools.chain.params):
         try:
             return await _hand_back(tools, duty, DeclineReason.PRICE_TOO_LOW)
@@ -51,7 +52,7 @@ async def _run_or_hand_back(tools: Tools, duty: JobDuty) -> Hash:
             if refusal.code != "unknown_request":  # An older agent works at any price, as before.
                 raise
     try:
-        return await _run(tools, duty, job.order)
+        return await _run(tools, duty, job)
     except (Invalid, Unavailable) as fault:
         if (reason := _find_reason(tools, duty, job, fault)) is not None:
             with suppress(Invalid):
@@ -80,7 +81,8 @@ async def _hand_back(tools: Tools, duty: JobDuty, reason: DeclineReason) -> Hash
     return await tools.contributors.sign(duty.worker, order)
 
 
-async def _run(tools: Tools, duty: JobDuty, order: SubmitJob) -> Hash:
+async def _run(tools: Tools, duty: JobDuty, job: ComputeJob) -> Hash:
+    order = job.order
     await hold_inputs(tools, order.inputs)
     load = partial(tools.blobs.fetch, quarters=JOBS_QUARTERS)
     run = partial(order_job, duty, order)
@@ -90,7 +92,11 @@ async def _run(tools: Tools, duty: JobDuty, order: SubmitJob) -> Hash:
     inputs = Inputs(order.inputs, load)
     if order.kind is not JobKind.BATCH:
         return await tools.contributors.work(duty.worker, run, inputs)
-    async with tools.contributors.batching.take(duty.worker):
+    batch = duty.worker, job.submitter, part_of(order).batch
+    async with (
+        tools.contributors.in_batch.take(batch),
+        tools.contributors.batching.take(duty.worker),
+    ):
         while True:  # A part that outlasts a call goes on, and keeps its turn.
             _read_job(tools, duty)
             with trio.move_on_after(CALL_S):
