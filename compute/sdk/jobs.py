@@ -2,17 +2,20 @@
 
 import trio
 
-from compute.sdk.buying.outcomes import POLL_S
+from compute.sdk.buying.offers import asked_price
+from compute.sdk.buying.outcomes import POLL_S, advise_on_declines
 from compute.sdk.buying.prices import read_tariff
 from p2p_aios.codec import schema
 from p2p_aios.errors import Invalid, Trait, Unavailable
 from p2p_aios.ledger.compute.escrow import WAIT_BLOCKS_MAX
+from p2p_aios.ledger.compute.parts import part_of
 from p2p_aios.ledger.compute.queries import JobView
 from p2p_aios.ledger.compute.records import JOB_CANCELLED, REASSIGNMENTS_MAX, JobStatus
 from p2p_aios.sdk import Client
 from p2p_aios.types.compute import JobKind, SubmitJob
+from p2p_aios.types.engines import EnginePart
 from p2p_aios.types.learning import Score
-from p2p_aios.units import Hash
+from p2p_aios.units import Address, Hash, format_amount
 
 __all__: list[str] = []
 
@@ -31,10 +34,12 @@ async def wait_for_output(client: Client, id: Hash, timeout_s: float) -> tuple[J
         if job.state is JobStatus.REFUNDED and job.code == JOB_CANCELLED:
             raise Invalid("job_cancelled", "the job was cancelled, and the payment came back")
         if job.state is JobStatus.REFUNDED:
+            option = "--price" if job.specification.kind is JobKind.BATCH else "--payment"
+            remedy = advise_on_declines(job.declined, option)
             raise Unavailable(
                 "job_refunded",
-                f"no worker delivered the job ({job.code}), and the payment came back; check the "
-                "inputs and `aios worker list`, or use a longer --window",
+                f"no worker delivered the job ({job.code}), and the payment came back; "
+                + (remedy or "check the inputs and `aios worker list`, or use a longer --window"),
             )
         if trio.current_time() >= deadline:
             raise Unavailable(
@@ -68,7 +73,7 @@ async def fetch_output(client: Client, job: JobView) -> bytes:
 
 
 def read_score(job: JobView, output: bytes) -> Score | None:
-    """The score of an evaluation, else None. Raises Invalid(`output_malformed`)."""
+    """Decode the score of an evaluation, else None. Raises Invalid(`output_malformed`)."""
     if job.specification.kind is not JobKind.EVALUATE:
         return None
     try:
@@ -79,9 +84,29 @@ def read_score(job: JobView, output: bytes) -> Score | None:
         ) from None
 
 
+def read_part(job: JobView) -> EnginePart | None:
+    """Decode the arguments of a part of a batch. None for other jobs."""
+    return part_of(job.specification) if job.specification.kind is JobKind.BATCH else None
+
+
 def longest_s(window_blocks: int) -> float:
-    """Seconds after which the chain has settled or refunded a job, even if blocks are slow."""
+    """Bound the seconds until the chain has settled or refunded a job, even with slow blocks."""
     return WAIT_BLOCKS_MAX + (REASSIGNMENTS_MAX + 1) * window_blocks
+
+
+async def require_taker(client: Client, job: SubmitJob, account: Address) -> None:
+    """Refuse a single job that each worker would hand back. Raises Invalid(`price_too_low`)."""
+    workers = [worker for worker in await client.workers() if job.kind in worker.kinds]
+    if job.kind is JobKind.TRAIN or any(worker.address == account for worker in workers):
+        return  # A worker's owner has agreed to these, at any price.
+    fee = (await read_tariff(client)).receipt_fee
+    asked = min((asked_price(worker, fee, account) for worker in workers), default=job.payment)
+    if job.payment < asked:
+        raise Invalid(
+            "price_too_low",
+            f"the job would pay {format_amount(job.payment)} AIOS, and all workers ask for more; "
+            f"--payment {format_amount(asked)} would do",
+        )
 
 
 async def describe_loss(client: Client, job: SubmitJob) -> str | None:

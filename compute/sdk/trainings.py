@@ -43,10 +43,16 @@ from compute.sdk.buying.journal import (
     open_part_journal,
     training_journal_place,
 )
+from compute.sdk.buying.offers import find_takers
 from compute.sdk.buying.outcomes import find_training, goes_on
 from compute.sdk.buying.prices import JobTariff, read_tariff, require_funds
 from compute.sdk.buying.signed import count_fees, find_trials
-from compute.sdk.buying.trial_prices import TrainingTerms, find_trainers, write_training_order
+from compute.sdk.buying.trial_prices import (
+    TrainingTerms,
+    describe_narrow_draw,
+    find_trainers,
+    write_training_order,
+)
 from compute.sdk.buying.trials import BoughtTrial, TrialOrders
 from p2p_aios.crypto.hashing import sha256
 from p2p_aios.crypto.keys import KeyPair
@@ -158,7 +164,7 @@ class FileTraining:
 
     def __post_init__(self) -> None:
         self.notes = list(self.plan.warnings)
-        """What the user should know about the rows and the model."""
+        """What the user should know about the rows, the workers and the model."""
         self._trials: list[BoughtTrial] = []
         self._quoted: tuple[Hash, Address, TrainingTerms] | None = None
 
@@ -313,7 +319,7 @@ class FileTraining:
     async def _write_orders(
         self, client: Client, key: KeyPair, terms: TrainingTerms, tariff: JobTariff
     ) -> int:
-        """Give an order to each trial that needs one. Returns how many workers fit all of them."""
+        """Give an order to each trial that needs one. Returns the fewest workers that fit one."""
         due = [
             trial
             for trial in self._trials
@@ -322,15 +328,18 @@ class FileTraining:
         if not due:
             return 0
         await check_training_data(client, key, self._source, terms.data, self.notes.append)
-        workers, highest = await find_trainers(client, due[0].planned.work.base), 0
+        workers, payments = await find_trainers(client, due[0].planned.work.base), []
         for trial in due:
             entry = self._journal.parts[trial.number]
             if entry.signed and isinstance(sent := entry.read_signed().action, SubmitTraining):
                 trial.order = sent  # It may be on its way, so its price holds.
             else:
                 trial.order = write_training_order(self.plan, trial.planned, terms, tariff, workers)
-            highest = max(highest, trial.order.payment)
-        return sum(offer.cover >= highest for offer in workers)
+            payments.append(trial.order.payment)
+        warnings = filter(None, (describe_narrow_draw(workers, payment) for payment in payments))
+        if (warning := next(warnings, "")) and warning not in self.notes:
+            self.notes.append(warning)
+        return min(len(find_takers(workers, payment)) for payment in payments)
 
     def _summarize(self, finished: FinishedFit, saved: SavedFit) -> TrainingSummary:
         weaknesses = [text for text in list_weaknesses(saved) if text not in saved.warnings]

@@ -1,9 +1,15 @@
-"""Finds the workers that can do the work, or says why there are none."""
+"""Finds the workers that can do the work, or says why there are none.
 
+A worker takes payments from its lowest price up to what its bond covers. Default prices never rise
+to what workers ask: a few strangers could then set the price of every run that does not ask first.
+"""
+
+from collections.abc import Sequence
 from dataclasses import replace
 from typing import Final
 
-from p2p_aios.ledger.compute.queries import BatchOffer, BatchOffers
+from p2p_aios.errors import Invalid
+from p2p_aios.ledger.compute.queries import BatchOffer, BatchOffers, WorkerView
 from p2p_aios.sdk.chapters import ADOPTING
 from p2p_aios.types.engines import EngineSpec
 from p2p_aios.units import Address, Amount
@@ -12,6 +18,35 @@ _NOBODY: Final = Address(b"")
 _OLDEST_OFFER: Final = BatchOffer(_NOBODY, _NOBODY, 0, 0, 0, Amount(0), 0)
 _BEST_OFFERS: Final = {3: _OLDEST_OFFER, 4: replace(_OLDEST_OFFER, arithmetic=2)}
 """The most that a worker can state in each version of `compute` that has no lists of engines."""
+
+
+def asked_price(worker: BatchOffer | WorkerView, fee: Amount, account: Address | None) -> Amount:
+    """Find the lowest payment for which a worker does a job of this account.
+
+    One that lists engines also hands back what pays less than its fee, unless it has ordered that.
+    """
+    is_strict = worker.engines and worker.address != account
+    return max(worker.price_min, fee) if is_strict else worker.price_min
+
+
+def find_takers(workers: Sequence[BatchOffer], payment: int) -> list[BatchOffer]:
+    """Keep the workers whose bond covers the payment of a part, and that ask for no more."""
+    return [offer for offer in workers if offer.price_min <= payment <= offer.cover]
+
+
+def list_covers(workers: Sequence[BatchOffer], wanted: int) -> list[Amount]:
+    """List what the bonds cover of the workers that take the wanted payment, or a lower one."""
+    return [offer.cover for offer in workers if offer.price_min <= min(wanted, offer.cover)]
+
+
+def require_audits(offers: BatchOffers, title: str) -> None:
+    """Refuse a model that validators cannot repeat. Raises Invalid(`base_not_accepted`)."""
+    if not offers.is_audited:
+        raise Invalid(
+            "base_not_accepted",
+            f"too few validators accept {title}, so nobody would check the workers; choose a "
+            "model of `aios learn bases`, or ask their operators to add it to compute.bases",
+        )
 
 
 def needed_version(spec: EngineSpec) -> int:

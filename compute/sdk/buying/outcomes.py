@@ -8,12 +8,14 @@ import trio
 from p2p_aios.crypto.keys import format_address
 from p2p_aios.errors import Invalid, Trait, Unavailable
 from p2p_aios.ledger.compute.queries import GetJob, JobView, ListJobs
-from p2p_aios.ledger.compute.records import JOB_CANCELLED
+from p2p_aios.ledger.compute.records import JOB_CANCELLED, JOB_DECLINED, JobDecline
+from p2p_aios.ledger.compute.trainings.progress import TrainingProgress, get_training_progress
 from p2p_aios.ledger.compute.trainings.queries import get_training, list_trainings
 from p2p_aios.ledger.compute.trainings.records import TrainingJob, TrainingStatus
 from p2p_aios.params import Params
 from p2p_aios.sdk.chapters import follows_chapter
 from p2p_aios.sdk.client import Client
+from p2p_aios.types.compute import DeclineReason
 from p2p_aios.types.trainings import TRAINING_SEATS
 from p2p_aios.units import Hash
 
@@ -27,6 +29,18 @@ _REMEDIES: Final = {
         "begin anew with another --attempt, or use --local"
     ),
 }
+_DECLINES: Final = {
+    DeclineReason.INPUTS_MISSING: (
+        "cannot fetch the inputs",
+        "upload them again, if need be to another node with --rpc",
+    ),
+    DeclineReason.PRICE_TOO_LOW: ("asks for a higher payment", "raise {option}"),
+    DeclineReason.CANNOT_RUN: (
+        "cannot run these inputs or settings",
+        "check them, or ask for the worker's log",
+    ),
+}
+"""What a worker says with each reason, and what helps."""
 _Work = TypeVar("_Work", JobView, TrainingJob)
 
 
@@ -36,6 +50,16 @@ async def find_training(client: Client, id: Hash) -> TrainingJob | None:
         return await client.read(get_training, GetJob(id))
     except Invalid as fault:
         if fault.has(Trait.ABSENT) or not await follows_chapter(client, "compute", 4):
+            return None
+        raise
+
+
+async def find_progress(client: Client, id: Hash) -> TrainingProgress | None:
+    """Read for what a training waits, and who has declined it. None if the node is too old."""
+    try:
+        return await client.read(get_training_progress, GetJob(id))
+    except Invalid as fault:
+        if fault.has(Trait.ABSENT) or not await follows_chapter(client, "compute", 5):
             return None
         raise
 
@@ -75,23 +99,29 @@ async def await_ends(client: Client, ordered: Sequence[_Work], timeout_s: float)
 
 
 async def wait_for_training(client: Client, training: TrainingJob, timeout_s: float) -> TrainingJob:
-    """Wait until it has passed. Raises Unavailable(`job_pending`), and as `explain_refund`."""
+    """Wait for its last part. Raises Unavailable(`job_pending`), and as `explain_refund`."""
     (training,) = await await_ends(client, [training], timeout_s)
     if training.status.is_open:
         raise Unavailable("job_pending", f"the training still runs after {timeout_s:g} s")
     if training.status is TrainingStatus.REFUNDED:
-        raise explain_refund(training, "the training", await client.params())
+        progress = await find_progress(client, training.id)
+        declined = progress.declined if progress else ()
+        raise explain_refund(training, "the training", await client.params(), declined)
     return training
 
 
-def explain_refund(training: TrainingJob, name: str, params: Params) -> Invalid:
-    """Say why it has ended early, and what helps: `job_cancelled` or `job_refunded`."""
+def explain_refund(
+    training: TrainingJob, name: str, params: Params, declined: Sequence[JobDecline] = ()
+) -> Invalid:
+    """Say why a training has ended early, and what helps: `job_cancelled` or `job_refunded`."""
     if training.code == JOB_CANCELLED:
         return Invalid("job_cancelled", f"{name} was cancelled")
     remedy = _REMEDIES.get(training.code or "", f"{training.code}")
     longest = params.window_blocks_max
     if training.code == "deadline_missed" and training.order.window_blocks < longest:
         remedy += f", or use a longer --window, up to {longest}"
+    if advice := advise_on_declines(declined, "--price"):
+        remedy = advice if training.code == JOB_DECLINED else f"{remedy}; {advice}"
     return Invalid(
         "job_refunded",
         f"{name} ended after {training.part} of {training.order.work.parts} parts, and the payment "
@@ -116,3 +146,21 @@ def describe_wait(training: TrainingJob) -> str:
     if len(unsealed) == 1:
         return f"{start} {format_address(unsealed[0].worker)}, until block {unsealed[0].deadline}"
     return ""
+
+
+def describe_decline(decline: JobDecline, what: str) -> str:
+    """Say who has handed back `what`, and why."""
+    reason, _ = _DECLINES[decline.reason]
+    return f"{format_address(decline.worker)} has handed back {what}: it {reason}"
+
+
+def advise_on_declines(declined: Sequence[JobDecline], option: str) -> str:
+    """Give each reason of these workers once, with its remedy. option: what sets the payment."""
+    texts = dict.fromkeys(_DECLINES[decline.reason] for decline in declined)
+    advice = (f"a worker {reason}, so {remedy}" for reason, remedy in texts)
+    return "; ".join(advice).format(option=option)
+
+
+def lacks_inputs(declined: Sequence[JobDecline]) -> bool:
+    """Tell whether another upload may help the next worker."""
+    return any(decline.reason is DeclineReason.INPUTS_MISSING for decline in declined)

@@ -10,7 +10,6 @@ from p2p_aios.codec import schema
 from p2p_aios.errors import Invalid
 from p2p_aios.ledger.activation.queries import list_chapters
 from p2p_aios.ledger.chapters import RULEBOOK
-from p2p_aios.ledger.compute.queries import BatchOffers
 from p2p_aios.ledger.query import NoParameters
 from p2p_aios.ledger.signing import UNWRITTEN_BYTES
 from p2p_aios.params import Params
@@ -85,10 +84,10 @@ class JobTariff:
         size = len(schema.encode(action)) + _ENVELOPE_BYTES
         return Amount(RULEBOOK.fee_min(self.params, size, action, self.editions))
 
-    def usual_payment(self, order: SubmitJob, cover: Amount) -> Amount:
+    def usual_payment(self, order: SubmitJob, cover: Amount | None = None) -> Amount:
         """Add the pay for fees to an order that pays only for its work, up to a bond's `cover`."""
         wanted = order.payment + PAY_PER_FEE * (self.fee(order) + self.receipt_fee)
-        return Amount(max(order.payment, min(wanted, cover)))
+        return Amount(wanted if cover is None else max(order.payment, min(wanted, cover)))
 
     def usual_window(self, base: PretrainedBase | None, work_ms: int, fetching_s: int = 0) -> int:
         """Count the blocks that a slow worker needs for a part, with the download of its base."""
@@ -109,16 +108,6 @@ class JobTariff:
 
 def approve_all(_payment: Amount, _fee: Amount) -> None:
     """Agree to every transaction: the default `OnOrder`."""
-
-
-def require_audits(offers: BatchOffers, title: str) -> None:
-    """Refuse a model that validators cannot repeat. Raises Invalid(`base_not_accepted`)."""
-    if not offers.is_audited:
-        raise Invalid(
-            "base_not_accepted",
-            f"too few validators accept {title}, so nobody would check the workers; choose a "
-            "model of `aios learn bases`, or ask their operators to add it to compute.bases",
-        )
 
 
 async def require_funds(client: Client, account: Address, cost: int, what: str) -> None:

@@ -3,6 +3,7 @@
 Until that is known, only the same bytes are sent again, so that nothing is paid twice.
 """
 
+from collections.abc import Mapping
 from contextlib import suppress
 from typing import Final
 
@@ -17,7 +18,7 @@ from p2p_aios.sdk.client import Client
 from p2p_aios.types.action import Action
 from p2p_aios.types.transaction import CheckedTransaction, TransactionBody, transaction_id
 from p2p_aios.types.views import TransactionState, TransactionStatus
-from p2p_aios.units import Hash, Height
+from p2p_aios.units import Cid, Hash, Height
 
 OPEN_MAX: Final = 60
 """A node accepts 64 waiting transactions of an account."""
@@ -55,6 +56,13 @@ async def find_trials(client: Client, journal: PartJournal) -> dict[int, Trainin
         if entry.job and (training := await find_training(client, entry.job)):
             trials[number] = training
     return trials
+
+
+async def upload_missing(client: Client, blobs: Mapping[Cid, bytes]) -> None:
+    """Give the node those inputs of an order that it lacks."""
+    for cid, blob in blobs.items():
+        if not await client.has_blob(cid):
+            await client.blobs.put(blob, cid)
 
 
 async def send_noted(

@@ -1,17 +1,17 @@
 """What the parts of a training pay, how long they may take, and which workers fit them."""
 
-from collections.abc import Sequence
+from collections.abc import Iterable, Sequence
 from dataclasses import dataclass
 from statistics import median_low
 from typing import Final
 
 from compute.fitting.api import PART_MS, FitPlan, PlannedTrial
+from compute.sdk.buying.offers import find_takers, list_covers, require_audits
 from compute.sdk.buying.prices import (
     PAY_PER_FEE,
     PRICE_PER_S,
     BatchTerms,
     JobTariff,
-    require_audits,
 )
 from p2p_aios.errors import Invalid
 from p2p_aios.ledger.compute.queries import BatchOffer, GetOffers, get_offers
@@ -75,7 +75,7 @@ def write_training_order(
     workers: Sequence[BatchOffer],
 ) -> SubmitTraining:
     """Choose the payment and the time limit. Raises Invalid: `price_too_low`, `no_worker`."""
-    payment = _choose_payment(trial, terms, tariff, sorted(offer.cover for offer in workers))
+    payment = _choose_payment(trial, terms, tariff, workers)
     # Even a short part may share its core with two of the full length.
     mean_ms = (trial.part_ms + 2 * max(trial.part_ms, PART_MS)) // 3
     fetching_s = sum(len(plan.blobs[cid]) for cid in trial.work.blobs) // _FETCHED_BYTES_PER_S
@@ -83,25 +83,53 @@ def write_training_order(
     return SubmitTraining(trial.work, payment, window, terms.attempt, terms.data)
 
 
+def describe_narrow_draw(workers: Sequence[BatchOffer], payment: Amount) -> str:
+    """Warn if a payment keeps most of the bonded coins out of the draw. Empty if it does not."""
+
+    def bonded(offers: Iterable[BatchOffer]) -> int:
+        return sum(offer.cover * offer.capacity for offer in offers)  # in proportion to the bonds
+
+    total = bonded(workers)
+    excluded = total - bonded(find_takers(workers, payment))
+    if 2 * excluded <= total:
+        return ""
+    if 2 * bonded(offer for offer in workers if offer.cover < payment) >= excluded:
+        remedy = "their bonds cover only a lower --price"
+    else:
+        remedy = "they ask for a higher --price"
+    return (
+        f"at {format_amount(payment)} AIOS a part, workers with {100 * excluded / total:.0f} % of "
+        f"the bonded coins cannot be drawn, so one owner gets both seats more easily; {remedy}"
+    )
+
+
 def _choose_payment(
-    trial: PlannedTrial, terms: TrainingTerms, tariff: JobTariff, covers: Sequence[Amount]
+    trial: PlannedTrial, terms: TrainingTerms, tariff: JobTariff, workers: Sequence[BatchOffer]
 ) -> Amount:
     fees = Amount(2 * tariff.receipt_fee)  # to seal, and to reveal
     payment = terms.price
     if payment is None:
         wanted = PRICE_PER_S * trial.part_ms // 1000 + PAY_PER_FEE * fees
-        # A payment that only the largest bonds cover would give their owner both seats.
-        payment = Amount(min(wanted, median_low(covers)))
-    if payment <= fees:
-        raise Invalid(
-            "price_too_low",
-            f"a worker would get {format_amount(payment)} AIOS for a part, and pay up to "
-            f"{format_amount(fees)} in fees; raise --price",
-        )
-    if payment > covers[-TRAINING_SEATS]:
-        raise Invalid(
-            "no_worker",
-            f"a part pays {format_amount(payment)} AIOS, but no two workers have bonds that cover "
-            f"more than {format_amount(covers[-TRAINING_SEATS])}; lower --price",
-        )
-    return payment
+        # A payment that only the highest covers reach would give their owner both seats.
+        payment = Amount(min(wanted, median_low(list_covers(workers, wanted) or [wanted])))
+    if payment > fees and _fills_seats(workers, payment):
+        return payment
+    pays = f"a part pays {format_amount(payment)} AIOS"
+    if payment > (cover := sorted(offer.cover for offer in workers)[-TRAINING_SEATS]):
+        why = f"no two workers have bonds that cover more than {format_amount(cover)}"
+        raise Invalid("no_worker", f"{pays}, but {why}; lower --price")
+    if payment > fees:
+        why = "no two workers whose bonds cover that ask so little"
+    else:
+        why = f"costs its worker up to {format_amount(fees)} in fees"
+    for price in sorted({Amount(max(offer.price_min, fees + 1)) for offer in workers}):
+        if _fills_seats(workers, price):
+            remedy = f"--price {format_amount(price)} would do"
+            break
+    else:
+        remedy = "no --price suits two workers, so see `aios worker list`, or use --local"
+    raise Invalid("price_too_low", f"{pays}, but {why}; {remedy}")
+
+
+def _fills_seats(workers: Sequence[BatchOffer], payment: Amount) -> bool:
+    return len(find_takers(workers, payment)) >= TRAINING_SEATS

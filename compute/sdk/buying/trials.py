@@ -11,7 +11,14 @@ import trio
 
 from compute.fitting.api import FitPlan, PlannedTrial, read_state
 from compute.sdk.buying.journal import PartJournal, cancel_request
-from compute.sdk.buying.outcomes import describe_wait, explain_refund, find_training
+from compute.sdk.buying.outcomes import (
+    describe_decline,
+    describe_wait,
+    explain_refund,
+    find_progress,
+    find_training,
+    lacks_inputs,
+)
 from compute.sdk.buying.signed import (
     OPEN_MAX,
     PATIENCE_S,
@@ -19,10 +26,12 @@ from compute.sdk.buying.signed import (
     count_fees,
     send_again,
     send_noted,
+    upload_missing,
 )
 from p2p_aios.codec.cid import format_cid, matches
 from p2p_aios.crypto.keys import KeyPair, format_address
 from p2p_aios.errors import Invalid, Unavailable, require
+from p2p_aios.ledger.compute.records import JobDecline
 from p2p_aios.ledger.compute.trainings.queries import ListPassedParts, list_passed_parts
 from p2p_aios.ledger.compute.trainings.records import PassedPart, TrainingJob, TrainingStatus
 from p2p_aios.progress import ProgressEvent, ProgressListener
@@ -50,6 +59,8 @@ class BoughtTrial:
     """It is due, until a block has it."""
     passed: list[PassedPart] = field(default_factory=list)
     """The journal has their states."""
+    declined: list[JobDecline] = field(default_factory=list)
+    """Those of its current order that were told."""
     wait: str = ""
     """For what it waits, since `wait_s`. That is None once it is told."""
     wait_s: float | None = None
@@ -114,12 +125,13 @@ class TrialOrders:
         for trial in self._trials:
             if not trial.has_passed:
                 name = f"trial {trial.number + 1}" if len(self._trials) > 1 else "the training"
-                raise explain_refund(require(trial.training, "it has ended"), name, params)
+                ended = require(trial.training, "it has ended")
+                raise explain_refund(ended, name, params, trial.declined)
 
     async def _look(self, trials: list[BoughtTrial], looks: int) -> None:
         """looks: since the start or the last failure, after which another node may answer."""
         if looks == 0 and any(trial.order or trial.is_open for trial in trials):
-            await self._client.blobs.put_missing([*self._plan.blobs.values()])
+            await upload_missing(self._client, self._plan.blobs)
         if looks % RESENDING_BLOCKS == 0:
             await send_again(self._client, self._journal)
         decided = await count_fees(self._client, self._journal)
@@ -140,26 +152,38 @@ class TrialOrders:
         is_full = sum(bool(entry.signed) for entry in entries) >= OPEN_MAX
         if trial.order is None or trial.is_open or entries[trial.number].signed or is_full:
             return
-        if trial.passed:
-            await self._client.blobs.put_missing([await self._fetch(trial.passed[-1].state)])
+        await self._upload(trial)
         await send_noted(
             self._client, self._key, self._journal, trial.number, trial.id, trial.order
         )
+
+    async def _upload(self, trial: BoughtTrial) -> None:
+        """Give the node what it lacks of the inputs of the current part."""
+        blobs = {cid: self._plan.blobs[cid] for cid in trial.planned.work.blobs}
+        if trial.passed:
+            blobs[trial.passed[-1].state] = await self._fetch(trial.passed[-1].state)
+        await upload_missing(self._client, blobs)
 
     async def _follow(self, trial: BoughtTrial) -> None:
         before, training = trial.training, await find_training(self._client, trial.id)
         if training is None or (before and training.since < before.since):
             self._tell_wait(trial, "waits for a block with its order")  # or this node is behind
             return
+        progress = await find_progress(self._client, trial.id) if training != before else None
         trial.training = training
         if before is None or training.submitted != before.submitted:
-            trial.order, before = None, None
+            trial.order, trial.declined, before = None, [], None
             self._tell(trial, "ordered", f"ordered as {trial.id.hex()}")
         if trial.has_passed:
             trial.order = None
         self._tell_of_workers(trial, before, training)
+        declines = progress.declined[len(trial.declined) :] if progress else ()
+        for decline in declines:
+            self._note_decline(trial, decline)
         if len(trial.passed) < training.part:
             await self._collect(trial)
+        if trial.is_open and lacks_inputs(declines):
+            await self._upload(trial)
         self._tell_wait(trial, describe_wait(training))
 
     async def _collect(self, trial: BoughtTrial) -> None:
@@ -211,6 +235,12 @@ class TrialOrders:
         for worker in map(format_address, caught):
             text = f"{worker} was caught with a wrong result, and loses its bond and its seat"
             self._tell(trial, "struck", text, worker=worker)
+
+    def _note_decline(self, trial: BoughtTrial, decline: JobDecline) -> None:
+        trial.declined.append(decline)
+        worker, reason = format_address(decline.worker), decline.reason.name.lower()
+        text = describe_decline(decline, "its seat")
+        self._tell(trial, "declined", text, worker=worker, reason=reason)
 
     def _tell_wait(self, trial: BoughtTrial, wait: str) -> None:
         now_s = trio.current_time()

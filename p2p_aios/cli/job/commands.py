@@ -8,7 +8,7 @@ import typer
 from p2p_aios.cli.job import order as joborder
 from p2p_aios.cli.job import run as jobrun
 from p2p_aios.cli.job.cancel import cancel
-from p2p_aios.cli.job.result import tell_arguments, tell_result
+from p2p_aios.cli.job.result import tell_job, tell_result, tell_training
 from p2p_aios.cli.shell.arguments import AfterOption, IdArgument, checked, parse_id
 from p2p_aios.cli.shell.display import emit, emit_table
 from p2p_aios.cli.shell.files import write_file
@@ -25,20 +25,17 @@ app.command()(cancel)
 
 @app.command()
 def show(id: IdArgument) -> None:
-    """Show a job or a training, its workers and its result.
+    """Show a job or a training, its workers, for what it waits, and its result.
 
     \b
     aios job show 3f9c...
     """
-    from compute.sdk.buying.outcomes import find_training
+    from compute.sdk.buying.outcomes import find_progress, find_training
 
     if training := ask(lambda client: find_training(client, Hash(id))):
-        emit(training)
-        return
-    job = ask(lambda client: client.job(Hash(id)))
-    emit(job)
-    if not current().is_json:
-        tell_arguments(job)
+        tell_training(training, ask(lambda client: find_progress(client, Hash(id))))
+    else:
+        tell_job(ask(lambda client: client.job(Hash(id))))
 
 
 @app.command()

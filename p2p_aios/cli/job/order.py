@@ -176,7 +176,7 @@ def aggregate(
 def _order(
     kind: JobKind, inputs: Sequence[NamedBlob], arguments: Any, terms: JobTerms, signing: Signing
 ) -> None:
-    from compute.sdk.jobs import describe_loss
+    from compute.sdk.jobs import describe_loss, require_taker
 
     if terms.is_waited and signing.no_wait:
         raise typer.BadParameter("--wait and --no-wait contradict each other")
@@ -188,6 +188,7 @@ def _order(
     schema.decode(type(arguments), job.arguments)
     schema.decode(SubmitJob, schema.encode(job))
     uploads = [blob.data for blob in inputs if blob.data is not None]
+    ask(partial(require_taker, job=job, account=signing.address))
     if terms.payment != JobTerms().payment and (loss := ask(partial(describe_loss, job=job))):
         warn(f"note: {loss}; raise --payment")
     if terms.is_waited:

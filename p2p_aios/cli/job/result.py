@@ -1,8 +1,8 @@
-"""Prints the arguments and the output of a job."""
+"""Prints a job or a training, and the output of a job."""
 
 from typing import TYPE_CHECKING, Any
 
-from p2p_aios.cli.shell.display import emit, emit_fields, emit_json, score_text
+from p2p_aios.cli.shell.display import emit, emit_fields, emit_json, json_version, score_text
 from p2p_aios.cli.shell.session import current
 from p2p_aios.codec import schema
 from p2p_aios.codec.cid import format_cid
@@ -12,7 +12,7 @@ from p2p_aios.system.terminal import say, warn
 from p2p_aios.types.compute import JOB_FORMS
 
 if TYPE_CHECKING:
-    from p2p_aios.ledger.api import JobView
+    from p2p_aios.ledger.api import JobView, TrainingJob, TrainingProgress
 
 
 def tell_result(job: "JobView", output: bytes, file: str | None = None) -> None:
@@ -45,12 +45,38 @@ def tell_notes(notes: list[str]) -> None:
         warn(f"note: {notes.pop(0)}")
 
 
-def tell_arguments(job: "JobView") -> None:
-    """Print the arguments in readable form, unless they are malformed."""
-    try:
-        form = JOB_FORMS[job.specification.kind]
-        arguments = schema.decode(form.arguments, job.specification.arguments)
-    except Invalid:
+def tell_job(job: "JobView") -> None:
+    """Print a job with its engine, and for people its arguments, unless they are malformed."""
+    from compute.sdk.jobs import read_part
+
+    order, part = job.specification, read_part(job)
+    if current().is_json:
+        _emit_with(job, engine=part and part.spec.engine)
         return
-    say("", "arguments")
-    emit(arguments)
+    emit(job)
+    if part:
+        say("", f"engine {part.spec.engine.title}")
+    try:
+        arguments = schema.decode(JOB_FORMS[order.kind].arguments, order.arguments)
+    except Invalid:
+        arguments = part
+    if arguments is not None:
+        say("", "arguments")
+        emit(arguments)
+
+
+def tell_training(training: "TrainingJob", progress: "TrainingProgress | None") -> None:
+    """Print a training, and for what it waits if the node says so."""
+    if current().is_json:
+        _emit_with(training, progress=progress)
+        return
+    emit(training)
+    if progress:
+        say("", "progress")
+        emit(progress, apart=("part",))
+
+
+def _emit_with(record: Any, **added: Any) -> None:
+    """Print a record as JSON, with those of the further records that exist."""
+    further = {name: schema.to_json(value) for name, value in added.items() if value is not None}
+    emit_json(schema.to_json(record, None, json_version()) | further)
