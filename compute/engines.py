@@ -5,7 +5,7 @@ Each names its class by an import path, so this module stays light. Another pack
 """
 
 import logging
-from collections.abc import Mapping
+from collections.abc import Callable, Mapping
 from dataclasses import dataclass, field
 from pkgutil import resolve_name
 from typing import Any, Final, Literal, TypeVar
@@ -35,6 +35,8 @@ class TaskEntry:
     decision; or a file that needs no options."""
     endpoint: str = ""
     """Of OpenAI's Batch API, if it has one."""
+    text_row: Callable[[str, str], dict[str, Any]] | None = None
+    """Makes a row of a bare text and the name of its column, for `job.run`."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -88,6 +90,7 @@ TASKS: Final = {
         _EMBED_HELP,
         version=4,
         endpoint="/v1/embeddings",
+        text_row=lambda text, column: {column: text},
     ),
     "predict": TaskEntry(
         "compute.batch.tasks.predict:PredictTask",
@@ -103,6 +106,7 @@ TASKS: Final = {
         version=4,
         options="none",
         endpoint="/v1/chat/completions",
+        text_row=lambda text, _: {"messages": [{"role": "user", "content": text}]},
     ),
     "rerank": TaskEntry(
         "compute.batch.tasks.rerank:RerankTask", Skill.RERANK, _RERANK_HELP, version=4

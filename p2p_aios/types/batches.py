@@ -1,4 +1,7 @@
-"""Batch inference (paper §5.1). A file is divided into parts, and each part is one BATCH job."""
+"""Batch inference (paper §5.1). A file is divided into parts, and each part is one BATCH job.
+
+Here are the limits of all parts, and their forms of AIOS 0.13. New code uses `types.engines`.
+"""
 
 from enum import IntEnum
 from typing import Annotated, Final
@@ -18,7 +21,8 @@ AUDITED_ONE_ROW_OF: Final = 64
 FIRST_ANSWERS: Final = 2
 """The version of answers with which batches began."""
 NEWEST_ANSWERS: Final = 3
-"""It brings chats with a schema or tools, pretrained classifiers, and rerankers."""
+"""It brings chats with a schema or tools, pretrained classifiers, and rerankers. A part of a
+later version names an engine."""
 
 
 @members_since(4, RERANK="PREDICT")
@@ -28,6 +32,10 @@ class BatchTask(IntEnum):
     CHAT = 3
     RERANK = 5
     """The numbers are those of `NodeJobTask`, where 4 is a training."""
+
+
+OTHER_TASK: Final = BatchTask.PREDICT
+"""In a released field, it stands for a task that has no number."""
 
 
 @dataclass(frozen=True, slots=True)
