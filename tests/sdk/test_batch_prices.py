@@ -8,31 +8,38 @@ from io import BytesIO
 
 import pytest
 
-from compute.batch.models import ChosenModel
+from compute.batch.calculating import make_task
 from compute.contributor.offering import BATCH_CAPACITY
+from compute.formats.transformers.model import TransformersModel
 from compute.sdk.buying.journal import open_part_journal
+from compute.sdk.buying.offers import asked_price, explain_engine
 from compute.sdk.buying.parts import PartOrders
 from compute.sdk.buying.prices import BatchTerms, JobTariff
 from compute.sdk.buying.rows import RowSpool
 from p2p_aios.cli.job.order import JobTerms
+from p2p_aios.errors import Invalid
 from p2p_aios.ledger.chapters import FIRST_EDITIONS, RULEBOOK
 from p2p_aios.ledger.compute.audits import AUDITS
 from p2p_aios.ledger.compute.parts import part_of
-from p2p_aios.ledger.compute.queries import GetOffers, get_offers
+from p2p_aios.ledger.compute.queries import BatchOffers, GetOffers, get_offers, view_job
+from p2p_aios.ledger.compute.records import JobDecline
 from p2p_aios.ledger.signing import choose_terms, sign_action
 from p2p_aios.ledger.state import State
 from p2p_aios.params import MAINNET
 from p2p_aios.types.batches import BatchModel, BatchTask
-from p2p_aios.types.compute import JobKind, SubmitJob, WorkerCondition
+from p2p_aios.types.compute import DeclineReason, JobKind, SubmitJob, WorkerCondition
+from p2p_aios.types.engines import EngineId
+from p2p_aios.types.legacy_batches import spec_of
 from p2p_aios.types.pretrained import AcceptedBases, EmbeddingRule, Pooling
 from p2p_aios.types.transaction import SALT_MAX
-from p2p_aios.units import ZERO_HASH, parse_amount
+from p2p_aios.units import AIOS, ZERO_HASH, parse_amount
 from tests.ledger.compute.test_batch_parts import BASE, RIGHT, ROWS, SECOND, batch_offer
 from tests.ledger.compute.test_jobs import job_of, receipt_for
 from tests.ledger.world import ALICE, PARAMS, WORKERS, World
 
 ENCODER = replace(BASE, parameters=22_700_000)
 MODEL = BatchModel(BatchTask.EMBED, ENCODER, embedding=EmbeddingRule(Pooling.MEAN, 256, True))
+SPEC = spec_of(MODEL)
 PRICED = ("fee_base", "fee_per_byte", "window_blocks_max", "block_interval_ms", "worker_bond_min")
 REAL = replace(PARAMS, **{name: getattr(MAINNET, name) for name in PRICED})
 
@@ -45,7 +52,11 @@ def planned(folder, version, rows, terms, capacity=BATCH_CAPACITY):
     )
     world, offer = World(REAL, chapters=editions), batch_offer(capacity, AcceptedBases((BASE.id,)))
     world.do((WORKERS[0], replace(offer, bond=REAL.worker_bond_min)))
-    chosen = ChosenModel(MODEL, (), ENCODER, "encoder", 384)
+    model = TransformersModel(
+        settings=SPEC.settings, base=ENCODER, format="transformers", embedding=MODEL.embedding
+    )
+    chosen = make_task("embed", SPEC.engine.task_version, model)
+    vars(chosen)["value_bytes"] = 4 * 384  # The files of the model would say so.
     spool = RowSpool(BytesIO(), chosen)
     for _ in range(rows):
         spool.add(json.dumps({"text": "word " * 11}).encode())
@@ -72,7 +83,7 @@ def settle(world, tariff, order):
     return before[0] - world.balance(ALICE.address), world.balance(WORKERS[0].address) - before[1]
 
 
-@pytest.mark.parametrize("version", [3, 4])
+@pytest.mark.parametrize("version", [3, 4, 5])
 @pytest.mark.parametrize(
     ("rows", "part_rows", "window"),
     [(1, None, None), (1000, None, None), (1000, 50, 600), (1000, 1, 1200), (1000, None, 1200)],
@@ -111,3 +122,59 @@ async def test_an_order_avoids_the_silent_where_the_chain_does_not(tmp_path, ver
         silent = replace(ready, address=SECOND, condition=WorkerCondition.SILENT)
         assert part_of(orders.write_order(0, ROWS, [ready, silent])).avoided == avoided
         assert part_of(orders.write_order(0, ROWS, [silent])).avoided == ()
+
+
+@pytest.mark.parametrize("capacity", [BATCH_CAPACITY, 64])
+async def test_a_dear_stranger_does_not_change_the_default_order(tmp_path, capacity):
+    with planned(tmp_path, 5, 1000, BatchTerms(), capacity) as (_, orders, (usual,)):
+        dear = replace(usual, address=SECOND, price_min=AIOS, cover=9 * AIOS)
+        assert orders.write_order(0, ROWS, [usual, dear]) == orders.write_order(0, ROWS, [usual])
+        assert orders.affordable([usual, dear]) == [usual]
+        with pytest.raises(Invalid, match=r"price_too_low.*would do"):
+            orders.write_order(0, ROWS, [dear])
+
+
+async def test_no_price_is_advised_if_the_parts_differ_too_much(tmp_path):
+    with (
+        planned(tmp_path, 5, 101, BatchTerms(AIOS, 100)) as (_, orders, (usual,)),
+        pytest.raises(Invalid, match="change --part-rows"),
+    ):
+        orders.write_order(1, ROWS, [replace(usual, price_min=AIOS // 10)])
+
+
+def test_only_an_upgraded_worker_of_another_account_asks_for_its_fee(tmp_path):
+    with planned(tmp_path, 5, 1, BatchTerms()) as (_, _, (old,)):
+        new = replace(old, engines=(SPEC.engine,))
+    cases = (old, SECOND), (new, SECOND), (new, new.address)
+    assert [asked_price(worker, 7, account) for worker, account in cases] == [0, 7, 0]
+
+
+async def test_the_next_order_avoids_a_decliner_if_another_worker_is_left(tmp_path):
+    with planned(tmp_path, 5, 1, BatchTerms()) as (world, orders, (first,)):
+        order = orders.write_order(0, ROWS, [first])
+        world.block(signed := world.transaction(ALICE, order, fee=orders.tariff.fee(order)))
+        declined = (JobDecline(first.address, DeclineReason.CANNOT_RUN),)
+        await orders._follow(0, view_job(job_of(world, signed.id), declined))
+        both = [first, replace(first, address=SECOND)]
+        assert part_of(orders.write_order(0, ROWS, both)).avoided == (first.address,)
+        assert orders.write_order(0, ROWS, [first]) == order
+
+
+@pytest.mark.parametrize(
+    ("name", "version", "is_listed", "cause"),
+    [
+        ("embed/transformers", 3, False, "not adopted version 4"),
+        ("embed/transformers", 4, False, "running workers for M do not list"),
+        ("embed/toy", 3, False, "not adopted version 5"),
+        ("embed/toy", 4, False, "not adopted version 5"),
+        ("embed/toy", 5, False, "running workers for M do not list"),
+        ("embed/toy", 5, True, "too few validators list"),
+    ],
+)
+def test_a_refusal_says_who_lacks_the_engine(tmp_path, name, version, is_listed, cause):
+    spec = replace(SPEC, engine=EngineId(name, 2, 2))
+    with planned(tmp_path, version, 1, BatchTerms()) as (_, _, (worker,)):
+        offers = BatchOffers((replace(worker, engines=(spec.engine,) if is_listed else ()),), True)
+    told = explain_engine(spec, "M", version, offers)
+    assert cause in told
+    assert f"{name} 2.2" in told
