@@ -8,7 +8,9 @@ from p2p_aios.ledger.agents.records import AgentRecord
 from p2p_aios.ledger.agents.registry import check_serving
 from p2p_aios.ledger.chapters import RULEBOOK
 from p2p_aios.ledger.compute.queries import Jobs, JobView, Workers, WorkerView
+from p2p_aios.ledger.compute.trainings.progress import TrainingProgress
 from p2p_aios.ledger.compute.trainings.queries import TrainingJobs
+from p2p_aios.ledger.compute.trainings.records import TrainingJob
 from p2p_aios.ledger.contracts.queries import NOBODY, ContractRecords, ListContracts, list_contracts
 from p2p_aios.ledger.datasets.checks import CardChecker, CardCheckers
 from p2p_aios.ledger.fairness.queries import (

@@ -43,19 +43,19 @@ def test_a_validator_without_coins_adopts_new_parameters(
 ) -> None:
     assert table(run)[:3:2] == [
         ["chapter", "version", "state", "epoch", "votes", "known"],
-        ["compute", "4", "active", "0", "-", "yes"],
+        ["compute", "5", "active", "0", "-", "yes"],
     ]
     file = tmp_path / "parameters"
     file.write_bytes(DEARER)
-    given = ("compute", "--version=4", "--epoch=9", "--parameters", str(file), "-k", "validator")
+    given = ("compute", "--version=5", "--epoch=9", "--parameters", str(file), "-k", "validator")
     ran = run("chapter", "adopt", *given)
     assert (ran.code, ran.err) == (0, "")
-    assert ran.out.splitlines()[-2:] == ["fee       0 AIOS", "vote  compute 4 from epoch 9"]
-    assert table(run)[-1] == ["compute", "4", "coming", "9", "-", "yes"]
+    assert ran.out.splitlines()[-2:] == ["fee       0 AIOS", "vote  compute 5 from epoch 9"]
+    assert table(run)[-1] == ["compute", "5", "coming", "9", "-", "yes"]
     with validator.paused():
         first = 9 * GENESIS.params.epoch_blocks + 1
         validator.call(make_blocks, validator.backend, first - validator.backend.chain.tip.height)
-        assert table(run)[2] == ["compute", "4", "active", "9", "-", "yes"]
+        assert table(run)[2] == ["compute", "5", "active", "9", "-", "yes"]
     (_, active, *_) = run("chapter", "list", "--json").json
     assert active["edition"]["parameters"] == DEARER.hex()
 
@@ -64,7 +64,7 @@ def test_a_validator_without_coins_adopts_new_parameters(
     ("edition", "warning"),
     [
         (("learning", "--version=9"), "this program does not know version 9 of"),
-        (("compute", "--version=4", "--parameters=07"), "'compute' refuses these parameters"),
+        (("compute", "--version=5", "--parameters=07"), "'compute' refuses these parameters"),
     ],
 )
 @pytest.mark.usefixtures("validator")

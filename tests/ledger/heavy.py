@@ -151,6 +151,7 @@ class HeavyChain:
             compute.SubmitJob(compute.JobKind.EVALUATE, (), b"", MUCH, 1),
             compute.SubmitReceipt(receipt),
             compute.CancelJob(sha256(b"job %d" % (number + len(self.senders)))),
+            compute.DeclineJob(job, 0, compute.DeclineReason.CANNOT_RUN),
             compute.ReportWorker(is_running=False),
             audit.SealOutput(job, ZERO_HASH),
             audit.ReportOutput(job, cid("output"), ZERO_HASH, ZERO_HASH),

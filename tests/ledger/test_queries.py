@@ -19,6 +19,7 @@ from p2p_aios.ledger.compute.queries import (
 )
 from p2p_aios.ledger.compute.records import JobStatus
 from p2p_aios.ledger.compute.trainings.lineage import get_training_model
+from p2p_aios.ledger.compute.trainings.progress import get_training_progress
 from p2p_aios.ledger.compute.trainings.queries import get_training
 from p2p_aios.ledger.contracts import queries as contracts
 from p2p_aios.ledger.datasets.checks import get_check
@@ -264,6 +265,7 @@ def test_what_does_not_exist_is_refused_with_a_reason() -> None:
         studies.get_tables: (studies.GetStudySite(ALICE.address), "unknown_site"),
         studies.get_site: (studies.GetStudySite(ALICE.address), "unknown_site"),
         get_training: (GetJob(none), "unknown_job"),
+        get_training_progress: (GetJob(none), "unknown_job"),
         get_training_model: (GetJob(none), "unknown_model"),
         get_oracle: (NoParameters(), "oracle_absent"),
         get_rewards: (GetRewards(Epoch(99)), "unknown_rewards"),

@@ -21,6 +21,7 @@ from p2p_aios.types.activation import AdoptChapter, Edition
 from p2p_aios.types.agents import FundDeposit
 from p2p_aios.types.compute import JobKind, SubmitJob
 from p2p_aios.types.datasets import DataUse, Purpose
+from p2p_aios.types.engines import ListEngines
 from p2p_aios.types.governance import DelegateVotes, Support
 from p2p_aios.types.grants import WRAPPED_BYTES, Grant, GrantFile
 from p2p_aios.types.masking import MaskStep
@@ -32,6 +33,8 @@ from p2p_aios.units import Amount, Epoch, Hash, Height
 from tests.ledger.agents.entries import disputing, entry
 from tests.ledger.compute.test_absent_and_cancelled import BASE, OFFER, world_of_one
 from tests.ledger.compute.test_audits import finish_job
+from tests.ledger.compute.test_declined_jobs import assigned, decline
+from tests.ledger.compute.test_engines import TOY, engine_order
 from tests.ledger.compute.test_training_lineage import publishing
 from tests.ledger.compute.trainings import Played, right, training_world
 from tests.ledger.contracts.deploying import COUNTER, Deployed
@@ -133,6 +136,13 @@ def check_trainings() -> set[bytes]:
     return check_records(world)
 
 
+def check_engines_and_declines() -> set[bytes]:
+    world, id = assigned(engine_order())
+    decline(world, id)
+    world.say(ListEngines((TOY,)), 0)
+    return check_records(world)
+
+
 def test_every_record_is_written_as_the_schema_writes_it(monkeypatch: pytest.MonkeyPatch) -> None:
     """Tables skip its checks; the bytes, which a state root commits to, must be the same."""
     world = World()
@@ -200,7 +210,8 @@ def test_every_record_is_written_as_the_schema_writes_it(monkeypatch: pytest.Mon
     studied = Consortium()
     studied.advance(4)
     found |= check_records(studied) | check_records(world_of_one(replace(OFFER, models=(BASE,))))
-    assert found | check_trainings() | {INFLUENCE_UNITS.prefix} == RULEBOOK.tables.keys()
+    found |= check_trainings() | check_engines_and_declines()
+    assert found | {INFLUENCE_UNITS.prefix} == RULEBOOK.tables.keys()
 
 
 def test_prefixes_are_single_and_distinct() -> None:

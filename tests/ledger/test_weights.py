@@ -26,7 +26,7 @@ STEPS_PER_BYTE_MAX: Final = 5
 UNMEASURED: Final = {
     *("AdoptChapter", "RetireValidator", "ReturnValidator", "SetBeaconAnchor"),
     *("SealDormant", "ReportDormant", "ProveStorage", "ReportReads"),
-    *("OfferRows", "WithdrawRows", "ImportModel", "AcceptBases"),
+    *("OfferRows", "WithdrawRows", "ImportModel", "AcceptBases", "ListEngines"),
     *("CastVote", "DelegateVotes", "CancelProposal", "DecideMembership"),
     *("InviteMember", "AcceptInvitation", "RevokeInvitation", "NameMember", "ClaimNode"),
 }
