@@ -30,7 +30,6 @@ from p2p_aios.types.engines import EnginePart
 from p2p_aios.types.pretrained import check_pretrained
 from p2p_aios.units import Address, Amount, Hash
 
-CHATS_MAX: Final = legacy_parts.CHATS_MAX
 NOT_AUDITED: Final = "not_audited"
 """The code of a part that was paid without a verdict."""
 
