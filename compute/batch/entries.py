@@ -25,7 +25,7 @@ _MESSAGES: Final = {
 
 
 def read_entries(path: Path) -> Iterator[Any]:
-    """The header, and then each row: its bytes, or its cells in Parquet. Raises Invalid."""
+    """Read the header, and then each row: its bytes, or its cells in Parquet. Raises Invalid."""
     if (suffix := path.suffix.lower()) == ".parquet":
         parquet = ParquetParts(PlainFile(path, path))
         yield parquet.schema, pq.read_schema(path).metadata  # With it, pandas may rename columns.
@@ -45,7 +45,7 @@ def read_entries(path: Path) -> Iterator[Any]:
 
 
 def without_message(entry: Any, suffix: str) -> Any:
-    """A row with only the code of its error, because another release may use other words."""
+    """Keep only the code of a row's error, because another release may use other words."""
     if suffix == ".parquet":
         return *entry[:-1], entry[-1] and entry[-1].partition(": ")[0]
     return _MESSAGES[suffix].sub(rb"\1\2", entry)

@@ -8,6 +8,7 @@ from compute.batch.task import RowTask, TableTask
 from compute.export.api import TrainedModel
 from compute.features.document import ImageFeature
 from compute.images.formats import ReaderVersion
+from compute.pretrained.api import find_base
 from p2p_aios.codec import schema
 from p2p_aios.codec.limits import Range, Size
 from p2p_aios.codec.versions import version_of
@@ -79,7 +80,8 @@ class ChosenModel:
 
     @property
     def oldest_arithmetic(self) -> int:
-        return self.task.model.oldest_version or self.task.model.version
+        base = self.model.pretrained
+        return find_base(base).oldest_arithmetic if base else 1
 
     @property
     def classes(self) -> tuple[str, ...]:
@@ -96,12 +98,12 @@ class ChosenModel:
 
 def encode_spec(spec: EngineSpec) -> bytes:
     """Encode an engine for the name of a batch, so that stored batches keep theirs."""
-    return schema.encode(model_of(spec) or spec)
+    return schema.encode(_find_model(spec) or spec)
 
 
 def write_first_record(record: JobRecord) -> dict[str, Any] | None:
     """Write a record as JSON of version 1. None if that cannot name its engine."""
-    if (model := model_of(record.spec)) is None:
+    if (model := _find_model(record.spec)) is None:
         return None
     old = BatchRecord(
         model, record.model_name, record.input, record.options, record.chain, record.parts
@@ -130,7 +132,11 @@ def read_first_record(fields: dict[str, Any]) -> JobRecord:
     return replace(record, image_reader=images, request_reader=requests)
 
 
+def _find_model(spec: EngineSpec) -> BatchModel | None:
+    return model_of(spec) if spec.engine.task_version >= FIRST_ANSWERS else None
+
+
 def _require_model(spec: EngineSpec) -> BatchModel:
-    if (model := model_of(spec)) is None:
+    if (model := _find_model(spec)) is None:
         raise Invalid("unknown_engine", "no BatchModel names this engine; use `spec`")
     return model

@@ -29,7 +29,7 @@ _EMBEDDING_PARAMETERS: Final = ("model", "input", "dimensions", "encoding_format
 
 
 def check_requests(path: Path, endpoint: str) -> tuple[str, int]:
-    """The model that all requests name, and their number.
+    """Check an input. Returns the model that all requests name, and their number.
 
     Raises Invalid: `data_file_malformed`, `job_too_large`, or the fault of the first bad line.
     """
@@ -87,7 +87,7 @@ def split_output(task: RowTask, source: Path, output: Path, answers: Path, error
 def compare_downloads(
     task: RowTask, source: Path, output: Path, downloads: Sequence[Path]
 ) -> tuple[str, ...]:
-    """A sentence for each download that is neither file of `split_output`.
+    """Give a sentence for each download that is neither file of `split_output`.
 
     Raises Invalid: `data_file_missing`, `job_record_unfit`, and as `check_requests`.
     """

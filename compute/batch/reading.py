@@ -24,7 +24,7 @@ from compute.images.formats import ReaderVersion
 from p2p_aios.errors import Invalid
 from p2p_aios.tables import faults
 from p2p_aios.tables.names import column_key, listed, quoted
-from p2p_aios.tables.reader import ANY_PURPOSE, TablePurpose
+from p2p_aios.tables.reader import TablePurpose
 from p2p_aios.tables.scanning import ScannedTable, UntypedTable
 from p2p_aios.tables.texts import cell_texts, is_text
 
@@ -111,14 +111,13 @@ class TableInput:
     options: ReadingOptions
     notes: list[str]
     """It gets what the reader assumes."""
-    keeps_apart: bool
+    purpose: TablePurpose
     image_reader: ReaderVersion | None
 
     @contextmanager
-    def open(self, purpose: TablePurpose = ANY_PURPOSE) -> Iterator[OpenedTable]:
+    def open(self) -> Iterator[OpenedTable]:
         """Open it as a table."""
-        purpose = replace(purpose, keeps_apart=self.keeps_apart)
-        with open_marked(self.path, self.options.table, self.notes, purpose) as cells:
+        with open_marked(self.path, self.options.table, self.notes, self.purpose) as cells:
             names = {name: () for part in cells.read() for name in part.column_names}
             names.pop(BROKEN, None)
             if not names:

@@ -40,7 +40,7 @@ _MarkedParts = Iterator[tuple[pa.Table, list[int]]]
 def open_plain(
     path: Path, options: TableOptions, notes: list[str]
 ) -> Iterator[tuple[PlainFile, str]]:
-    """As `open_file`."""
+    """Open a file for one reading, as `open_file` does."""
     with watch_file(path):
         opened = open_file(path, options, notes, UNPACKED_BYTES_MAX, UNPACKED_BYTES_MAX)
         with closing(opened[0]):
@@ -51,7 +51,10 @@ def open_plain(
 def open_marked(
     path: Path, options: TableOptions, notes: list[str], purpose: TablePurpose
 ) -> Iterator[UntypedTable]:
-    """Only CSV, JSON and Parquet are read in parts. Raises as `load_table`."""
+    """Open a table, and mark its broken lines. Only CSV, JSON and Parquet are read in parts.
+
+    Raises as `load_table`.
+    """
     keeps_apart = purpose.keeps_apart
 
     def table(
@@ -83,7 +86,7 @@ def open_marked(
 
 
 def needs_keeping_apart(path: Path, options: TableOptions) -> bool:
-    """Whether release 0.13.1 may give other rows. Raises as `load_table`."""
+    """Tell whether release 0.13.1 may give other rows. Raises as `load_table`."""
     old, new = list[str](), list[str]()
     with open_marked(path, options, new, TablePurpose()) as table:
         if any(map(has_long_digits, table.read())):

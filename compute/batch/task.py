@@ -25,6 +25,7 @@ from compute.engines import find_task
 from compute.images.formats import ReaderVersion
 from compute.models.overtime import check_overtime
 from p2p_aios.errors import Invalid
+from p2p_aios.tables.reader import ANY_PURPOSE, TablePurpose
 from p2p_aios.types.answers import EMBEDDED_TOKENS_MAX, ModelQuestion
 from p2p_aios.types.engines import EngineId, EngineSpec
 
@@ -174,9 +175,10 @@ class TableTask(RowTask):
         """Name the columns of its results. Raises Invalid if the options do not fit."""
 
     def open_input(self, path: Path, options: ReadingOptions, notes: list[str]) -> TableInput:
-        """Make the reader for `read`."""
-        keeps_apart = self.request_reader > RequestReader.FIRST
-        return TableInput(path, options, notes, keeps_apart, self.image_reader)
+        """Make the reader for `read`. A model that knows its columns has a `table_purpose`."""
+        purpose: TablePurpose = getattr(self.model, "table_purpose", ANY_PURPOSE)
+        purpose = replace(purpose, keeps_apart=self.request_reader > RequestReader.FIRST)
+        return TableInput(path, options, notes, purpose, self.image_reader)
 
     def ask(self, inputs: Sequence[Json]) -> list[Json]:
         """Ask the model, with the inputs and outputs of the hub. Raises Invalid for a bad input."""

@@ -241,7 +241,7 @@ class FileBatch:
     async def quote(
         self, client: Client, account: Address, terms: BatchTerms = _USUAL_TERMS
     ) -> BatchQuote:
-        """What `run` would cost. It sends neither rows nor orders.
+        """Say what `run` would cost. It sends neither rows nor orders.
 
         Raises Invalid: `unknown_action`, `no_worker`, `base_not_accepted`, `funds_insufficient`,
         `batch_differs`, `file_exists`.
@@ -329,6 +329,8 @@ class FileBatch:
             self._use(task)
             await trio.to_thread.run_sync(self._read, trio.from_thread.check_cancelled)
             if journal.read("fact", "identity") == self._identify(chain):
+                if difference := describe_fallback(self._wanted, task):
+                    self._warn(f"{difference}: it has begun so")
                 return True
         if has_ended(journal):
             return False
@@ -362,12 +364,10 @@ class FileBatch:
         workers = orders.present(fitting) or fitting
         offers = await client.read(get_offers, GetOffers(wanted.spec.base))
         self._use(choose_offered(wanted, offers, workers))
+        self._why_older = explain_engine(wanted.spec, wanted.title, orders.tariff.version, offers)
         if difference := describe_fallback(wanted, self.task):
-            self._why_older = explain_engine(
-                wanted.spec, wanted.title, orders.tariff.version, offers
-            )
             self._warn(f"{difference}: {self._why_older}")
-        elif not all(offer.runs(wanted.spec) for offer in workers):
+        elif not all(offer.runs(self.task.spec) for offer in workers):
             self._warn("workers that have not been upgraded get no part of this batch")
 
     def _use(self, task: RowTask) -> None:

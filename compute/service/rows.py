@@ -11,6 +11,7 @@ from pathlib import Path
 from typing import Final
 
 from compute.batch.api import BROKEN_LINE, ReadingOptions, RowTask, read_rows
+from compute.engines import TASKS
 from p2p_aios.errors import Invalid
 from p2p_aios.system.files import replace_file
 from p2p_aios.tables.faults import malformed
@@ -33,7 +34,7 @@ _JSON_ARRAY: Final = re.compile(rb'(\xef\xbb\xbf)?\s*\[\s*["{]')
 
 
 def spell_rows(asked: RunRows) -> bytes:
-    """As JSON Lines. Raises Invalid(`params_invalid`)."""
+    """Write the rows of a call as JSON Lines. Raises Invalid(`params_invalid`)."""
     lines = [_spell_row(asked, row) for row in asked.rows or ()]
     if set(lines) == {_NO_OBJECT}:
         raise Invalid("params_invalid", _ROW_FORM)
@@ -45,15 +46,14 @@ def spell_rows(asked: RunRows) -> bytes:
 def _spell_row(asked: RunRows, row: JsonValue) -> str:
     if row.startswith("{"):
         return "{ }" if row == "{}" else row
-    if not row.startswith('"') or asked.task not in (NodeJobTask.EMBED, NodeJobTask.CHAT):
+    task = TASKS.get(asked.task.name.lower())
+    if not row.startswith('"') or task is None or task.text_row is None:
         return _NO_OBJECT
-    if asked.task is NodeJobTask.EMBED:
-        return json.dumps({asked.text or "text": json.loads(row)})
-    return json.dumps({"messages": [{"role": "user", "content": json.loads(row)}]})
+    return json.dumps(task.text_row(json.loads(row), asked.text or "text"))
 
 
 def reword_inline(results: JobResults) -> JobResults:
-    """For a caller that has sent no file. The output keeps its words, because they are verified."""
+    """Reword errors for a caller without a file. The output keeps its words, to be verified."""
     stored = f'"error": "{BROKEN_LINE.code}: {BROKEN_LINE.message}"'
     shown = f'"error": "{BROKEN_LINE.code}: {_ROW_FORM}"'
     rows = tuple(JsonValue(row.replace(stored, shown)) for row in results.rows)
@@ -64,7 +64,7 @@ def reword_inline(results: JobResults) -> JobResults:
 def check_input(
     path: Path, task: RowTask, options: ReadingOptions, check: Callable[[], None]
 ) -> None:
-    """check: is called for each row.
+    """Refuse an input that the node does not take. check: is called for each row.
 
     Raises Invalid: `pretrained_misfit`, `job_too_large`, and as `read_rows`.
     """
@@ -92,13 +92,14 @@ def check_format(path: Path, advice: str = _FILE_FORM) -> None:
 
 
 def index_output(folder: Path) -> None:
+    """Store where each line of an output begins, for `read_page`."""
     with (folder / OUTPUT).open("rb") as output:
         offsets = accumulate(map(len, output), initial=0)
         replace_file(folder / INDEX, b"".join(map(_OFFSET.pack, offsets)))
 
 
 def read_page(folder: Path, offset: int, limit: int) -> tuple[JsonValue, ...]:
-    """offset: at most the number of rows. Raises Invalid(`job_expired`)."""
+    """Read rows of an output. offset: at most their number. Raises Invalid(`job_expired`)."""
     rows, size = [], 0
     try:
         with (folder / INDEX).open("rb") as index, (folder / OUTPUT).open("rb") as output:

@@ -152,7 +152,7 @@ async def verify_node_job(
 
 
 def is_local_run(output: str | Path) -> bool:
-    """Whether its check needs no node. Raises Invalid(`job_record_unfit`)."""
+    """Tell whether its check needs no node. Raises Invalid(`job_record_unfit`)."""
     return read_record(output).chain is None
 
 

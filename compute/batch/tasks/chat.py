@@ -248,7 +248,8 @@ def read_response(response: Json) -> bytes:
 def _find_needs(request: Json) -> tuple[bool, bool]:
     """Whether it has a schema or tools, and a message that the first reader misreads."""
     body = read_body(request, URL)
-    has_grammar = bool(body.get("tools") or body.get("response_format"))
+    form = body.get("response_format")
+    has_grammar = bool(body.get("tools") or (form and form != {"type": "text"}))
     return has_grammar, has_grammar or with_usual_messages(body) != body
 
 

@@ -39,7 +39,7 @@ _LIKE_DATE: Final = r"^\d+[-/. ]\w+[-/. ]\d+( [\d:]+)?$"
 
 
 def find_inputs(document: FeaturesDocument, header: pa.Table) -> list[tuple[str, str, Feature]]:
-    """The columns that a model needs: the name in the file, the name in a row, and its use."""
+    """Find a model's columns: the name in the file, the name in a row, and its use."""
     columns = TableColumns(header, document)
     return [
         (name, f"{place:05}", feature)
@@ -51,7 +51,7 @@ def find_inputs(document: FeaturesDocument, header: pa.Table) -> list[tuple[str,
 
 
 def features_for_workers(document: FeaturesDocument) -> FeaturesDocument:
-    """A document of version 1 or 2 that gives the same outputs, since workers read no later one.
+    """Make a document of version 1 or 2 with the same outputs: workers read no later one.
 
     Literal levels are named by their places, as `SentColumn.encode` sends them.
     """
@@ -82,7 +82,7 @@ class SentColumn:
         self._notation = _find_notation(table, name, use)
 
     def spell(self, column: pa.ChunkedArray) -> pa.ChunkedArray:
-        """As texts, or as floats where the model would take a text in its own notation.
+        """Write cells as texts, or as floats where the model has its own notation.
 
         Raises CellUnfit for lists, records and bytes, and as `check_literal`.
         """
@@ -99,14 +99,14 @@ class SentColumn:
         return as_text(column)
 
     def encode(self, spelled: pa.ChunkedArray) -> pa.ChunkedArray:
-        """The cells of `spell` as `features_for_workers` reads them."""
+        """Write the cells of `spell` as `features_for_workers` reads them."""
         if not (isinstance(use := self._use, CategoryFeature) and use.is_literal):
             return spelled
         places = number_levels(use, spelled, self._missing).tolist()
         return pa.chunked_array([[*map(_name_level, places)]], pa.string())
 
     def find_unfit(self, spelled: pa.ChunkedArray) -> dict[Any, str]:
-        """The cells that the model would refuse, and why."""
+        """Find the cells that the model would refuse, and why."""
         return dict(self._unfit(pa.chunked_array([pc.unique(spelled)])))
 
     def _unfit(self, cells: pa.ChunkedArray) -> Iterator[tuple[Any, str]]:

@@ -13,13 +13,14 @@ from compute.answers.skills import ModelSkill
 from compute.exact.parameters import write_parameters
 from compute.export.api import TrainedModel, load_model
 from compute.export.manifest import is_model_folder, read_manifest
-from compute.features.api import encode_features
+from compute.features.api import encode_features, inputs_of
 from compute.features.document import image_of
 from compute.formats.trained.cells import features_for_workers
 from compute.models.recipe import ARITHMETIC_LEARNING, arithmetic_in
 from p2p_aios.codec import schema
 from p2p_aios.codec.cid import format_cid
 from p2p_aios.errors import Invalid
+from p2p_aios.tables.reader import TablePurpose
 from p2p_aios.types.answers import Skill
 from p2p_aios.types.engines import EngineSpec
 from p2p_aios.types.model import ModelSpec, check_model, is_exact, model_documents, pretrained_of
@@ -100,7 +101,12 @@ class TrainedFolder(OpenedModel):
         learning = max(_LEARNING, ARITHMETIC_LEARNING[version])
         trained = open_blobs(shape, blobs[0], blobs[1], blobs[2:], learning)
         return cls(
-            trained=trained, settings=spec.settings, blobs=blobs, base=spec.base, embedding=rule
+            trained=trained,
+            settings=spec.settings,
+            blobs=blobs,
+            base=spec.base,
+            embedding=rule,
+            image=image_of(trained.features),
         )
 
     def list_skills(self) -> list[ModelSkill]:
@@ -112,6 +118,10 @@ class TrainedFolder(OpenedModel):
         except Invalid:
             return False
         return True
+
+    @property
+    def table_purpose(self) -> TablePurpose:
+        return inputs_of(self.trained.features).purpose
 
     @property
     def identity(self) -> tuple[str, str]:

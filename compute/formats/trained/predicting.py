@@ -54,7 +54,7 @@ class TrainedPredictTask(TableTask):
         if (image := self.model.image) is not None:
             yield from source.read_images(image, image.name)
             return
-        with source.open(inputs_of(self._trained.features).purpose) as table:
+        with source.open() as table:
             yield from _read_inputs(table, self._trained, notes)
 
     def load(self) -> None:

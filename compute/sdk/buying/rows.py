@@ -38,6 +38,7 @@ class RowSpool:
         self.hasher, self.count = hashlib.sha256(), 0
 
     def add(self, row: bytes) -> None:
+        """Store a row with its estimates."""
         room = max(len(row), self._task.estimate_result_bytes(row))
         work_s = self._task.estimate_work(row) / ROW_WORK_PER_S
         self._file.write(_HEAD.pack(len(row), room, work_s) + row)
@@ -50,7 +51,7 @@ class RowSpool:
     def divide(
         self, workers: int, part_rows: int | None = None, usual_s: float = PART_S
     ) -> list[PartEntry]:
-        """Parts of equal work, and equally many for each worker; or parts of `part_rows`."""
+        """Make parts of equal work, equally many for each worker; or parts of `part_rows`."""
         left = sum(self._share(room, work_s, usual_s) for _, room, work_s in self._read(0))
         wanted = math.ceil(left / workers) * workers
         parts: list[PartEntry] = []
@@ -80,8 +81,9 @@ class RowSpool:
 
 
 def usual_part_s(workers: Sequence[BatchOffer]) -> float:
-    """A part holds its place for some blocks, so short ones would leave many cores idle.
+    """Choose the seconds of work in a part.
 
+    It holds its place for some blocks, so short ones would leave many cores idle.
     Any of the workers may get it. So it fits the fewest cores, and half of the lowest cover.
     """
     cores = min((worker.cores for worker in workers), default=0)

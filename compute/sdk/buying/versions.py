@@ -62,12 +62,15 @@ def choose_offered(task: RowTask, offers: BatchOffers, workers: Sequence[BatchOf
 
 def describe_fallback(wanted: RowTask, used: RowTask) -> str:
     """Say how the results of an older version differ from those of a local run, if they do."""
+    differences = []
     if used.model.version < wanted.model.version:
-        return (
+        differences.append(
             f"this batch uses version {used.model.version} of the exact pass, whose last digits "
             "differ from those of --local"
         )
     if used.version < wanted.version:
         engine = used.spec.engine.title
-        return f"unlike --local, this batch uses the engine {engine}, {used.older_difference}"
-    return ""
+        differences.append(
+            f"unlike --local, this batch uses the engine {engine}, {used.older_difference}"
+        )
+    return "; ".join(differences)
