@@ -9,7 +9,7 @@ import subprocess
 import sys
 import tempfile
 import time
-from contextlib import ExitStack, closing, contextmanager, suppress
+from contextlib import ExitStack, closing, suppress
 from dataclasses import replace
 from functools import partial
 from pathlib import Path
@@ -29,9 +29,9 @@ from compute.cluster.raylet import (
     worker_arguments,
 )
 from compute.contributor.batches.activity import read_activity
-from compute.contributor.batches.process import BatchConsent, BatchProcess, JoinedMachine
+from compute.contributor.pool.process import BatchConsent, JoinedMachine, WorkPool
 from compute.contributor.standalone.own_cluster import OwnCluster
-from compute.contributor.trainings.process import TrainingProcess
+from compute.contributor.trainings.parts import TrainingParts
 from compute.exact.parameters import write_parameters
 from compute.models.initial import initial_parameters
 from compute.models.overtime import dropping_when
@@ -47,6 +47,7 @@ from p2p_aios.types.learning_work import JudgeRound
 from p2p_aios.types.pretrained import NONE_ALLOWED, AllowedBases
 from p2p_aios.units import ZERO_HASH
 from tests.compute.contributor import planned_parts
+from tests.compute.contributor.held_parts import check_overtaking, frozen
 from tests.compute.contributor.test_batch_worker import PART, ROWS, make_part
 from tests.compute.contributor.test_standalone import CAROL, open_rig
 from tests.live.test_gateway_ray import BASE, SHARD, SPEC, TASK_SPEC, WAIT_S, judge_by, load_from
@@ -98,7 +99,7 @@ class Machines:
             trio.run(wait)
 
     def open_worker(self, folder):
-        worker = BatchProcess(BatchConsent(self.bases), folder)
+        worker = WorkPool(BatchConsent(self.bases), folder)
         worker.cluster = OwnCluster(ADDRESS, self.token)
         return self.stack.enter_context(closing(worker))
 
@@ -112,7 +113,7 @@ class Machines:
             assert time.monotonic() < deadline_s
             time.sleep(0.1)
 
-    def pids(self, ip, title=b"ray::RowActor"):
+    def pids(self, ip, title=b"ray::WorkActor"):
         pids = set()
         for pid in processes_of(self.root / ip):
             with suppress(OSError):
@@ -122,22 +123,6 @@ class Machines:
 
     def rows(self, ip):
         return sum(own.rows for own in read_activity(self.root).machines if own.ip == ip)
-
-
-@contextmanager
-def frozen(pids):
-    """As after a power cut, their connections stay open and silent."""
-
-    def send(number):
-        for pid in pids:
-            with suppress(ProcessLookupError):
-                os.kill(pid, number)
-
-    send(signal.SIGSTOP)
-    try:
-        yield
-    finally:
-        send(signal.SIGCONT)
 
 
 @pytest.fixture(scope="module")
@@ -230,6 +215,34 @@ def test_a_contributor_uses_all_its_cores_and_no_other_machine(machines, tmp_pat
     assert read_activity(tmp_path).machines == (replace(shown, actors=0),)
 
 
+def test_on_one_core_a_slow_part_holds_up_no_other_job(machines, tmp_path):
+    ip = "127.0.91.8"
+    machines.add(ip, 1, worker_arguments, ADDRESS, "dave")
+    with closing(machines.open_worker(tmp_path)) as worker:
+        worker.machine = JoinedMachine(ip, "dave")
+        machines.work_until(worker=worker)
+        first = machines.pids(ip)
+        check_overtaking(worker, tmp_path, first, machines.arguments, [PART], machines.output)
+        assert [len(os.sched_getaffinity(pid)) for pid in machines.pids(ip) - first] == [1]
+
+        async def train():
+            calculate = partial(parts.calculate, fetch=planned_parts.fetch)
+            async with trio.open_nursery() as nursery:
+                nursery.start_soon(
+                    calculate, planned_parts.first_part(planned_parts.endless_plan())
+                )
+                await planned_parts.until_running(parts, 1)
+                outcome = await calculate(planned_parts.first_part(planned_parts.small_plan()))
+                nursery.cancel_scope.cancel()
+            return outcome
+
+        parts = TrainingParts(worker)
+        assert trio.run(train) == planned_parts.right_states()[0].outcome
+        machines.work_until(worker=worker)
+        assert len(worker.store.read_running()) == 1
+    machines.raylets.pop(ip).stop()
+
+
 async def test_trainings_share_the_cores_and_a_dead_actor_gives_no_outcome(machines, tmp_path):
     async def begin(part, *threads):
         async with trio.open_nursery() as nursery:
@@ -242,7 +255,8 @@ async def test_trainings_share_the_cores_and_a_dead_actor_gives_no_outcome(machi
     worker.machine = JoinedMachine(JOINED, "carol")
     small = planned_parts.first_part(planned_parts.small_plan())
     first, second = (planned_parts.first_part(planned_parts.endless_plan(), n) for n in (0, 1))
-    with closing(TrainingProcess(worker, tmp_path)) as process:
+    with closing(worker):
+        process = TrainingParts(worker)
         await begin(first, 2)
         outcome = await process.calculate(small, planned_parts.fetch)
         assert outcome == planned_parts.right_states()[0].outcome
@@ -250,7 +264,7 @@ async def test_trainings_share_the_cores_and_a_dead_actor_gives_no_outcome(machi
         await begin(second, 1, 1)
         process.keep([second])
         await planned_parts.until_running(process, 2)
-        for pid in machines.pids(JOINED, b"ray::TrainingActor"):
+        for pid in machines.pids(JOINED):
             with suppress(ProcessLookupError):
                 os.kill(pid, signal.SIGKILL)
         with pytest.raises(Unavailable, match="its actor on"):

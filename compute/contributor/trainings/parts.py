@@ -33,7 +33,6 @@ class TrainingParts:
         self._fetching: KeyedLocks[Cid] = KeyedLocks()
         self._tidies_at_s: float | None = None
         self._has_actors = False
-        self.close = pool.close
 
     async def calculate(self, part: TrainingPart, fetch: FetchBlob) -> PartOutcome:
         """Find the outcome of a part, whose state is then in the store.

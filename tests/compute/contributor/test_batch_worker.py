@@ -4,6 +4,7 @@ import json
 import threading
 from dataclasses import replace
 from functools import partial
+from unittest.mock import patch
 
 import pytest
 import trio
@@ -17,12 +18,13 @@ from compute.contributor.batches.pieces import PartPieces
 from compute.contributor.batches.turns import PartTurns
 from compute.contributor.log.listing import read_entries
 from compute.contributor.log.store import SiteLog
+from compute.contributor.pool.process import WorkPool
 from compute.receipts import batch_program, code_digest
 from compute.sdk.contributing import AllowedBases, BatchConsent, contribute
 from p2p_aios.cli.worker import joining
 from p2p_aios.codec.cid import cid_of
 from p2p_aios.crypto.keys import format_address
-from p2p_aios.errors import Invalid
+from p2p_aios.errors import Invalid, Unavailable
 from p2p_aios.ledger.chapters import FIRST_EDITIONS
 from p2p_aios.ledger.compute.parts import encode_part
 from p2p_aios.ledger.lookup import read_job, read_worker
@@ -71,9 +73,9 @@ async def test_a_worker_without_data_delivers_and_a_liar_fakes_its_share(tmp_pat
         assert receipt.code == code_digest(batch_program)
         with faking_rows(0.25):
             faked = rig.solo.blobs.get((await deliver()).output)
-        unserved = replace(order_part(arguments), inputs=(cid_of(b"absent"),), window_blocks=60)
-        await rig.solo.act((ALICE, unserved))
-        await rig.until(lambda: "missed its window of 60 blocks" in caplog.text)
+        with patch.object(WorkPool, "answer", side_effect=Unavailable("job_failed", "a crash")):
+            await rig.solo.act((ALICE, replace(order_part(arguments), window_blocks=60)))
+            await rig.until(lambda: "missed its window of 60 blocks" in caplog.text)
         nursery.cancel_scope.cancel()
     assert caplog.text.count("delivered, 10 rows") == 2
     pairs = zip(*(decode_results(blob, len(ROWS)) for blob in (output, faked)), strict=True)

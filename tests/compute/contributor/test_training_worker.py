@@ -60,7 +60,7 @@ async def test_a_state_stays_until_both_have_sealed_and_survives_a_restart(
         await solo.act((WORKER, trainer_offer(home=VALIDATOR.address)))
         async with working():
             await solo.act((ALICE, SubmitTraining(work, AIOS // 10, 1000)))
-            await rig.until(lambda: f"part 1 of training {id.hex()[:16]}" in caplog.text)
+            await rig.until(lambda: (seat := record().seat_of(CAROL.address)) and seat.deadline)
             assert record().seat_of(CAROL.address).seal is None, "it lacks the rows"
             for blob in small_plan().blobs.values():
                 solo.blobs.put(blob)

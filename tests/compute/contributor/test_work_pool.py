@@ -9,10 +9,12 @@ import pytest
 
 from compute.contributor.batches.activity import read_activity
 from compute.contributor.pool.process import BatchConsent, WorkPool
+from compute.contributor.trainings.parts import TrainingParts
 from compute.models.overtime import dropping_when
 from p2p_aios.errors import Invalid, Unavailable
 from p2p_aios.types.pretrained import AllowedBases
 from tests.compute.contributor.held_parts import WAIT_S, check_overtaking, frozen, of_batch, until
+from tests.compute.contributor.planned_parts import fetch, first_part, small_plan
 from tests.compute.contributor.test_batch_worker import PART, ROWS, make_part
 
 
@@ -89,6 +91,17 @@ def test_a_job_whose_actors_keep_dying_fails_alone(rig):
             deadly.result(WAIT_S)
     assert healthy.result(WAIT_S) == rig.output
     assert rig.actors() == {actors[0]}
+
+
+async def test_without_a_seat_only_the_actors_of_trainings_end(rig, monkeypatch):
+    monkeypatch.setattr("compute.contributor.trainings.parts.TIDY_S", 0)
+    assert rig.begin().result(WAIT_S) == rig.output
+    of_batches, parts = rig.actors(), TrainingParts(rig.pool)
+    await parts.calculate(first_part(small_plan()), fetch)
+    assert rig.actors() > of_batches
+    for _ in range(2):
+        parts.keep(())
+    until(lambda: rig.actors() == of_batches)
 
 
 def test_the_child_refuses_and_is_replaced_when_dead(rig, tmp_path):

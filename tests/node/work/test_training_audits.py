@@ -5,8 +5,8 @@ from dataclasses import replace
 
 import pytest
 
-from compute.contributor.batches.process import BatchConsent, BatchProcess
-from compute.contributor.trainings.process import TrainingProcess
+from compute.contributor.pool.process import BatchConsent, WorkPool
+from compute.contributor.trainings.parts import TrainingParts
 from compute.verify.training_audit import repeat_part
 from p2p_aios.codec import schema
 from p2p_aios.crypto.hashing import sha256
@@ -145,10 +145,10 @@ async def test_an_input_counts_as_often_as_it_is_named(tmp_path, monkeypatch):
     assert await hold_inputs(tools, part.blobs) == size
     with pytest.raises(Invalid, match="job_too_large"):
         await hold_inputs(tools, twice.blobs)
-    with closing(TrainingProcess(BatchProcess(BatchConsent(), tmp_path), tmp_path)) as process:
+    with closing(WorkPool(BatchConsent(), tmp_path)) as pool:
         for _ in range(2):
             with pytest.raises(Invalid, match="job_too_large"):
-                await process.calculate(twice, fetch)
+                await TrainingParts(pool).calculate(twice, fetch)
 
 
 async def test_a_validator_reports_no_state_that_it_cannot_keep(tmp_path, monkeypatch, caplog):
