@@ -12,8 +12,16 @@ from compute.answers.engine import (
     schemas_of,
     skills_of,
 )
-from compute.answers.formats import ModelUse, OpenedModel, cannot, load_spec, open_model
+from compute.answers.formats import (
+    ModelUse,
+    OpenedModel,
+    cannot,
+    load_spec,
+    open_model,
+    recognize_format,
+)
 from compute.answers.json_schemas import read_schema
+from compute.answers.model_ids import claimed_base, is_transformer, open_claimed, unknown_format
 from compute.answers.narrowings import Narrowing, describe_narrowings
 from compute.answers.openai_chat import (
     CHAT_PARAMETERS,

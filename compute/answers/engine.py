@@ -66,7 +66,7 @@ def skills_of(
     """Make the skills of a model. The first one answers a plain message.
 
     version: as `ModelQuestion.version`.
-    arithmetic: the version of the exact pass for a pretrained model. Others follow their recipes.
+    arithmetic: the version of the exact pass for a `PretrainedBase`. Others know their own.
     """
     if isinstance(model, OpenedModel):
         skills = model.list_skills()
@@ -186,8 +186,9 @@ class Engine:
             steps |= _answer(cast(BatchSkill, self._versions[version][kind]), batch)
             if kind is Skill.DECIDE:
                 decided += batch.items()
-        if rows := {number: asked.arguments for number, asked in decided if steps[number].output}:
-            lists = list_odd_values(cast(TrainedModel, self._model).features, list(rows.values()))
+        rows = {number: asked.arguments for number, asked in decided if steps[number].output}
+        if rows and isinstance(self._model, TrainedModel):
+            lists = list_odd_values(self._model.features, list(rows.values()))
             for number, odd in zip(rows, lists, strict=True):
                 steps[number] = replace(steps[number], odd_values=tuple(odd))
         return steps | _advance(writer) if writer and writer.answers else steps

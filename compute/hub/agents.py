@@ -12,8 +12,11 @@ import trio
 from compute.answers.api import (
     WRITING,
     EngineStep,
+    OpenedModel,
     PictureSkill,
+    claimed_base,
     describe_narrowings,
+    is_transformer,
     kind_of,
     limit_question,
     oldest_question,
@@ -74,9 +77,9 @@ TOOLS_VERSION: Final = 3
 class ServedModel:
     """One version of an agent's model."""
 
-    model: TrainedModel | PretrainedBase
+    model: TrainedModel | OpenedModel
     manifest: ModelManifest | None
-    """None for a pretrained model."""
+    """Only a `TrainedModel` has one."""
     report: FairnessReport | None
     height: Height
     """The last block at which it was seen to be the agent's model."""
@@ -88,10 +91,18 @@ class ServedModel:
     batcher_v1: Batcher | None = None
     """Of a pretrained model, for callers that can check only version 1 of the exact pass."""
 
-    @property
+    @cached_property
     def base(self) -> PretrainedBase | None:
-        """The model, if it is not fine-tuned."""
-        return self.model if isinstance(self.model, PretrainedBase) else None
+        """What its receipts call it, if it has no manifest."""
+        return claimed_base(self.model) if isinstance(self.model, OpenedModel) else None
+
+    @property
+    def in_first_pass(self) -> OpenedModel | None:
+        """The model for `batcher_v1`, if there is one."""
+        model = self.model
+        if isinstance(model, OpenedModel) and is_transformer(self.base):
+            return replace(model, version=1) if model.oldest_version == 1 else None
+        return None
 
     @property
     def trained(self) -> TrainedModel:
@@ -454,7 +465,7 @@ class HubAgent:
             rules=question.version,
             embedding=question.embedding,
             base=served.base,
-            arithmetic=arithmetic if served.base else 1,
+            arithmetic=arithmetic if is_transformer(served.base) else 1,
         )
         return AnswerReceipt(sign_claim(self.key, served.chain, claim), input, output)
 

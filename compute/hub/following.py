@@ -1,4 +1,4 @@
-"""Agents from a folder or from the chain, and keeping the latter in step with it."""
+"""Agents from files or from the chain, and keeping the latter in step with it."""
 
 import logging
 from collections.abc import Awaitable, Callable, Iterable, Iterator
@@ -9,7 +9,13 @@ from typing import Final
 
 import trio
 
-from compute.answers.api import check_disputable
+from compute.answers.api import (
+    ModelUse,
+    check_disputable,
+    open_model,
+    recognize_format,
+    unknown_format,
+)
 from compute.export import manifest as files
 from compute.export.api import inherited_rule, load_model
 from compute.export.chain_api import check_proofs, read_proofs
@@ -33,7 +39,7 @@ from p2p_aios.sdk import Client
 from p2p_aios.sdk.chapters import follows_chapter
 from p2p_aios.system.files import try_lock
 from p2p_aios.types.agents import RenewAgent
-from p2p_aios.types.answers import ANSWER_VERSION, Skill
+from p2p_aios.types.answers import ANSWER_VERSION
 from p2p_aios.units import Height
 
 POLL_S: Final = 1.0
@@ -48,13 +54,16 @@ def open_local(
     modules: Iterable[str],
     on_progress: Callable[[str, float], None],
 ) -> tuple[str, ServedModel] | None:
-    """Open a folder or a pretrained model, and name its agent. None if `text` means the chain."""
+    """Open a model of any format, and name its agent. None if `text` means the chain."""
     path = Path(text)
     if files.is_model_folder(text):
         return name_after(path.resolve().name), open_served_folder(path, modules)
-    if (path / "config.json").is_file() or (is_pretrained(text) and not path.exists()):
+    if recognize_format(text) or (is_pretrained(text) and not path.exists()):
         title = path.resolve() if path.is_dir() else Path(text.partition("@")[0])
-        return name_after(title.name), open_served_base(text, on_progress)
+        name = name_after(path.stem if path.is_file() else title.name)
+        return name, open_served_base(text, on_progress)
+    if "/" in text and path.is_file():
+        raise unknown_format(text)
     if "/" in text and path.is_dir():
         why = f"{text} is no model folder: it has no model.json or config.json"
         raise Invalid("unknown_model", why)
@@ -95,12 +104,14 @@ def open_served_folder(folder: Path, modules: Iterable[str] = ()) -> ServedModel
 def open_served_base(
     name: str, on_progress: Callable[[str, float], None] = lambda *_: None
 ) -> ServedModel:
-    """A pretrained model: OWNER/NAME, or a folder. Raises as `open_base` and `check_use`."""
-    from compute.pretrained.api import check_use, embedding_rule, open_base
+    """Open a model that AIOS has not trained: OWNER/NAME, a folder or a file.
 
-    pretrained = open_base(name, on_progress, check=check_use)
-    rule = embedding_rule(pretrained) if pretrained.skill is Skill.EMBED else None
-    return ServedModel(pretrained.base, None, None, Height(0), embedding=rule)
+    Raises Invalid(`unknown_model`), and as `open_model`.
+    """
+    if files.is_model_folder(name):
+        raise Invalid("unknown_model", f"{name} has a manifest; use `open_served_folder`")
+    model = open_model(name, ModelUse(on_progress=on_progress))
+    return ServedModel(model, None, None, Height(0), embedding=model.embedding)
 
 
 async def fetch_served(

@@ -5,12 +5,14 @@ from collections.abc import Collection, Mapping
 from pathlib import Path
 from typing import Any, Final
 
-from compute.answers.api import Engine, EngineStep
+from compute.answers.api import Engine, EngineStep, OpenedModel, load_spec
 from compute.cluster.joining import join_cluster
-from compute.exact import transformer
+from compute.engines import find_format
 from compute.export.api import TrainedModel
 from compute.hub.batching import Stepper
-from p2p_aios.types.answers import ModelQuestion
+from p2p_aios.errors import Invalid
+from p2p_aios.types.answers import ANSWER_VERSION, ModelQuestion
+from p2p_aios.types.engines import EngineId, EngineSpec
 from p2p_aios.types.pretrained import PretrainedBase
 
 START_S_MAX: Final = 600
@@ -27,42 +29,54 @@ def count_machines(address: str, token_file: Path | None) -> int:
     return sum(bool(node["Alive"]) for node in ray.nodes())
 
 
-def open_replica(
-    model: TrainedModel | PretrainedBase, arithmetic: int = transformer.VERSION
-) -> Stepper:
-    """If the cluster cannot run it, the engine is here. Raises as `Engine`."""
+def open_replica(model: TrainedModel | OpenedModel) -> Stepper:
+    """Start an engine on the cluster, or here if that cannot run it. Raises as `Engine`."""
     import ray
 
+    sent, blobs = (_spec_of(model), model.blobs) if isinstance(model, OpenedModel) else (model, ())
     folders = []
-    if (base := _base_of(model)) is not None:
-        from compute.pretrained.api import find_base
+    if (base := _base_of(sent)) is not None:
+        from compute.pretrained.api import find_base, find_opened
 
-        folders.append(str(find_base(base).folder))
+        # A format has opened its base already, and perhaps in a way of its own.
+        pretrained = find_opened(base) if isinstance(model, OpenedModel) else find_base(base)
+        folders = [str(pretrained.folder)] if pretrained else []
     try:
         if ray.is_initialized():
             kind = ray.remote(_Replica).options(num_cpus=0, scheduling_strategy="SPREAD")
-            actor = kind.remote(model, arithmetic, folders)
+            actor = kind.remote(sent, blobs, folders)
             ray.get(actor.step.remote({}), timeout=START_S_MAX)
             return _RemoteEngine(actor)
     except (ray.exceptions.RayError, ConnectionError) as error:
         log.warning("Ray cannot run the model (%s), so it runs here", type(error).__name__)
-    return Engine(model, arithmetic)
+    return Engine(model)
 
 
-def _base_of(model: TrainedModel | PretrainedBase) -> PretrainedBase | None:
-    return model if isinstance(model, PretrainedBase) else model.traits.base
+def _spec_of(model: OpenedModel) -> EngineSpec:
+    """It travels as for a batch, because an opened model may hold what cannot be pickled."""
+    engine = EngineId(f"serve/{model.format}", ANSWER_VERSION, model.version)
+    return EngineSpec(engine, model.settings, model.cids, model.base)
+
+
+def _base_of(model: TrainedModel | EngineSpec) -> PretrainedBase | None:
+    return model.base if isinstance(model, EngineSpec) else model.traits.base
 
 
 class _Replica(Engine):
     def __init__(
-        self, model: TrainedModel | PretrainedBase, arithmetic: int, folders: list[str]
+        self, model: TrainedModel | EngineSpec, blobs: tuple[bytes, ...], folders: list[str]
     ) -> None:
         """folders: where the hub has the base. Its machine, or a shared disk, needs no download."""
         if (base := _base_of(model)) is not None:
             from compute.pretrained.api import find_opened
 
             find_opened(base, folders)
-        super().__init__(model, arithmetic)
+        if isinstance(model, TrainedModel):
+            super().__init__(model)
+        elif model.engine.format_version > find_format(model.engine.format).version:
+            raise Invalid("unknown_engine", "this machine has an older version of the format")
+        else:
+            super().__init__(load_spec(model, blobs, None))
 
 
 class _RemoteEngine:

@@ -29,7 +29,6 @@ from p2p_aios.codec.url import format_url, is_loopback
 from p2p_aios.errors import AiosError, Invalid
 from p2p_aios.rpc.api import AccessControl, RpcConfig, RpcLimits, host_name, listen, serve_app
 from p2p_aios.sdk import Client
-from p2p_aios.types.answers import Skill
 
 CONNECTIONS_MAX: Final = 768
 """Below the usual limit of open files."""
@@ -142,21 +141,16 @@ _LIMITS: Final = RpcLimits(
 async def _start(
     hub: Hub, replicas: int, nursery: trio.Nursery, agent: HubAgent, served: ServedModel
 ) -> None:
-    open_engine = partial(open_replica if replicas else Engine, served.model)
+    open_engine = open_replica if replicas else Engine
     on_batch = hub.metrics.batches.labels(agent.name).observe
-    served.batcher = Batcher(open_engine, served.limits, replicas or 1, on_batch)
+    served.batcher = Batcher(
+        partial(open_engine, served.model), served.limits, replicas or 1, on_batch
+    )
     await nursery.start(served.batcher.run)
-    if served.base is not None and await trio.to_thread.run_sync(_has_first_pass, served):
-        open_v1 = partial(LazyEngine, partial(open_engine, arithmetic=1))
+    if (older := served.in_first_pass) is not None:
+        open_v1 = partial(LazyEngine, partial(open_engine, older))
         served.batcher_v1 = Batcher(open_v1, served.limits, replicas or 1, on_batch)
         await nursery.start(served.batcher_v1.run)
-
-
-def _has_first_pass(served: ServedModel) -> bool:
-    """Whether version 1 of the exact pass runs this pretrained model."""
-    skill: Any = served.first_skill
-    has_head = skill.skill in (Skill.CLASSIFY, Skill.RERANK)
-    return not has_head and skill.pretrained.oldest_arithmetic == 1
 
 
 async def _follow(follower: AgentFollower) -> None:

@@ -11,9 +11,10 @@ from typing import Final
 
 import trio
 
-from compute.answers.api import check_disputable, kind_of, schemas_of, skills_of
+from compute.answers.api import check_disputable, kind_of, recognize_format, schemas_of, skills_of
 from compute.answers.receipts import AnswerReceipt, parse_receipt, read_receipt
 from compute.answers.skills import canonical, encode_input
+from compute.engines import DEFAULT_FORMAT
 from compute.export.api import TrainedModel
 from compute.export.manifest import is_model_folder, read_manifest
 from compute.models.recipe import arithmetic_in
@@ -80,9 +81,18 @@ async def draft_agent(
 ) -> RegisterAgent:
     """The action that registers an agent. model: as for `find_model`; a channel is followed.
 
-    Raises Invalid: `name_malformed`, `base_not_accepted`, `answer_undisputable`, and as
-    `find_model` and `fetch_model`.
+    Raises Invalid: `name_malformed`, `base_not_accepted`, `answer_undisputable`, `unknown_model`,
+    and as `find_model` and `fetch_model`.
     """
+    if not is_model_folder(model) and (format := recognize_format(model)) not in (
+        None,
+        DEFAULT_FORMAT,
+    ):
+        raise Invalid(
+            "unknown_model",
+            f"the chain has no models in the format {format}, so {model} cannot be registered, or "
+            "have a price or a bond; `aios agent serve` serves it without them",
+        )
     await require_chapter(client, NAME, 1, "an agent")
     record = await find_model(client, model, owner or key.address, on_warning=on_warning)
     channel = channel_in(model)
@@ -109,6 +119,8 @@ async def quote_dispute(client: Client, receipt: AnswerReceipt) -> tuple[Amount,
     """
     if receipt.others:
         raise Invalid("receipt_malformed", "this answer has several receipts; give the false one")
+    if receipt.claim.base is not None and receipt.claim.agent is None:
+        raise no_bond(None)
     claim, (chain, _) = receipt.claim, await client.chain()
     forgeries = receipt.find_forgeries()
     if forgeries or chain != receipt.signed.chain:

@@ -14,10 +14,14 @@ from typing import Any, Final
 
 from compute.answers.api import (
     Engine,
+    ModelUse,
+    OpenedModel,
     ToolStep,
     find_breaks,
     has_results,
+    is_transformer,
     list_odd_values,
+    open_claimed,
     read_steps,
 )
 from compute.answers.envelopes import compare_envelope, fairness_remark
@@ -245,14 +249,18 @@ def recompute_pretrained(
     folder: str | os.PathLike[str] | None = None,
     on_progress: Callable[[str, float], None] = lambda *_: None,
 ) -> AnswerVerification:
-    """The same for a pretrained model. Without a folder, it gets the one that the receipt names.
+    """Calculate the answer of a model that no chain knows again, in any format.
 
-    Raises Invalid(`answer_unrepeatable`), and as `find_base`, `embedding_rule` and `Engine`.
+    folder: or file. Without it, only a transformer can be found by what the receipt names.
+    Raises Invalid(`answer_unrepeatable`), Unavailable(`model_folder_missing`), and as `find_base`,
+    `embedding_rule`, `open_claimed` and `Engine`.
     """
     from compute.pretrained.api import check_use, embedding_rule, find_base, open_base
 
     if (base := receipt.claim.base) is None:
         raise Invalid("answer_unrepeatable", "the receipt names a trained model; give it")
+    if not is_transformer(base):
+        return _recompute_file(verification, receipt, base, folder, on_progress)
     check_pretrained(base)
     check = partial(check_use, stated=receipt.claim.embedding)
     if folder is not None:
@@ -279,6 +287,23 @@ def recompute_pretrained(
     return _repeat(verification, receipt, base, rule)
 
 
+def _recompute_file(
+    verification: AnswerVerification,
+    receipt: AnswerReceipt,
+    base: PretrainedBase,
+    file: str | os.PathLike[str] | None,
+    on_progress: Callable[[str, float], None],
+) -> AnswerVerification:
+    if file is None:
+        why = "the receipt has only the hash of its model; give the model's file with --model"
+        raise Unavailable("model_folder_missing", why)
+    model = open_claimed(base, os.fspath(file), ModelUse(on_progress=on_progress))
+    if model is None:
+        why = f"{file} is not the model that the receipt names"
+        return replace(verification, differences=(*verification.differences, why))
+    return _repeat(verification, receipt, model, model.embedding)
+
+
 def _check_pretrained(receipt: AnswerReceipt, base: PretrainedBase) -> AnswerVerification:
     """No chain knows such a model, so its receipt may claim nothing of one."""
     claim, cid = receipt.claim, cid_of(base.id)
@@ -286,13 +311,15 @@ def _check_pretrained(receipt: AnswerReceipt, base: PretrainedBase) -> AnswerVer
     is_bare = not (claim.agent or claim.model or claim.task or claim.height)
     if not is_bare or (receipt.signed.chain, claim.weights, claim.features) != (NO_CHAIN, cid, cid):
         return AnswerVerification(("the receipt names both a pretrained model and another one",))
+    if claim.arithmetic != 1 and not is_transformer(base):
+        return AnswerVerification(("the receipt names an exact pass, but no transformer",))
     return _check_remarks(AnswerVerification((), trusts="signer", is_proven=False), receipt, None)
 
 
 def _repeat(
     verification: AnswerVerification,
     receipt: AnswerReceipt,
-    model: TrainedModel | PretrainedBase,
+    model: TrainedModel | OpenedModel | PretrainedBase,
     rule: EmbeddingRule | None,
 ) -> AnswerVerification:
     """rule: the model's own. A fine-tuned one may also embed without any, as old folders do."""
@@ -348,7 +375,7 @@ def _check_remarks(
     remarks: Json = {}
     if verification.trusts:
         remarks["fairness"] = fairness_remark(verification.fairness)
-    if receipt.claim.skill is not Skill.DECIDE:
+    if receipt.claim.skill is not Skill.DECIDE or receipt.claim.base is not None:
         remarks["odd_values"] = ()
     elif features is not None and features.cid == receipt.claim.features:
         with suppress(CellUnfit):

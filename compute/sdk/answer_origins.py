@@ -14,6 +14,7 @@ from compute.answers.api import (
     AnswerReceipt,
     ToolStep,
     asked_input,
+    is_transformer,
     read_steps,
 )
 from compute.answers.skills import Json
@@ -74,6 +75,8 @@ def read_origin(receipt: AnswerReceipt) -> AnswerOrigin:
     claim, offer = receipt.claim, _offer_of(receipt)
     if claim.base is not None:
         model, model_id = f"pretrained: {claim.base.name or 'from a folder'}", claim.base.id.hex()
+        if not is_transformer(claim.base):
+            model = "from a file"
     else:
         model = f"model {claim.model}" if claim.model else "trained, without a record"
         model_id = format_cid(claim.weights)

@@ -3,7 +3,7 @@
 from collections.abc import Callable
 from dataclasses import replace
 
-from compute.answers.api import AnswerReceipt, read_steps
+from compute.answers.api import AnswerReceipt, is_transformer, read_steps
 from compute.sdk.answer_checks import AnswerVerification, describe_trusted
 from compute.sdk.answer_origins import read_origin
 from p2p_aios.errors import Invalid, Unavailable
@@ -31,10 +31,10 @@ def verify_tools(
         try:
             inner = verify_tools(verify(step.answer), step.answer, verify)
         except (Invalid, Unavailable) as fault:
-            on_trust.append(
-                f"{trusted} ({fault.code}); it needs a node of that agent's chain, or its model "
-                "folder here or beside the receipt"
-            )
+            need = "a node of that agent's chain, or its model folder here or beside the receipt"
+            if (base := step.answer.claim.base) is not None and not is_transformer(base):
+                need = "a check of that agent's own receipt, with its file as --model"
+            on_trust.append(f"{trusted} ({fault.code}); it needs {need}")
             continue
         if inner.origins:
             steps[number - 1] = replace(steps[number - 1], answer=inner.origins[0])

@@ -8,14 +8,17 @@ from typing import Any, Final
 
 from rich.cells import chop_cells
 
+from compute.answers.api import is_transformer
 from compute.answers.receipts import ARITHMETIC_RECEIPT
 from compute.answers.skills import Json, parse_object
 from compute.sdk.answer_origins import AnswerOrigin
 from p2p_aios.cli.agent.answers import show_call, show_value
 from p2p_aios.cli.shell.names import named
+from p2p_aios.codec import schema
 from p2p_aios.errors import Invalid
 from p2p_aios.system.terminal import escape, say
 from p2p_aios.types.learning import METRIC_ONE
+from p2p_aios.types.pretrained import PretrainedBase
 
 _COPIED: Final = ("model id", "signer")
 """People copy these, so they stay in one piece."""
@@ -82,7 +85,7 @@ def _describe_settings(claim: Json) -> str:
         settings.append(f"abstains below {threshold / METRIC_ONE:g}")
     if rule := claim.get("embedding"):
         settings.append(f"rule {show_value(rule)}")
-    if claim.get("base"):
+    if claim.get("base") and is_transformer(schema.from_json(PretrainedBase, claim["base"])):
         settings.append(f"exact pass {claim.get('arithmetic', 1)}")
     version = int(claim["version"])
     rules = version if version < ARITHMETIC_RECEIPT else version - 1
@@ -105,7 +108,7 @@ def _offer_rows(label: str, offer: Json, before: Json) -> _Rows:
 def _with_open_schema(tool: Any) -> Any:
     """A receipt has the schema as a text, in which escapes could disguise a word."""
     match tool:
-        case {"name": name, "parameters": str(schema), **rest}:
+        case {"name": name, "parameters": str(text), **rest}:
             with suppress(Invalid):
-                return {"name": name, **rest, "parameters": parse_object(schema, "a schema")}
+                return {"name": name, **rest, "parameters": parse_object(text, "a schema")}
     return tool

@@ -37,7 +37,8 @@ def verify_answer(
         bool, typer.Option("--recompute", help="Also calculate the answer again.")
     ] = False,
     model: Annotated[
-        Path | None, typer.Option(metavar="FOLDER", help="Use this model folder, and no node.")
+        Path | None,
+        typer.Option(metavar="PATH", help="Use this model folder or file, and no node."),
     ] = None,
     hub: Annotated[
         str | None, hub_option("Get the proofs of the model from this hub.", None)
@@ -52,8 +53,9 @@ def verify_answer(
 
     The node must prove the agent and the model. Without a node of that chain, the proofs come from
     a folder with the agent's name, from the receipt, or from --hub. A pretrained model has no
-    proofs: --recompute downloads it. Status 1 means that the receipt is false, or does not fit the
-    folder that you gave, or is no receipt. Status 3: its model is not to be had.
+    proofs: --recompute downloads it, unless the hub serves a file, which you give with --model.
+    Status 1 means that the receipt is false, or does not fit the model that you gave, or is no
+    receipt. Status 3: its model is not to be had.
 
     \b
     aios verify answer answer.json
@@ -226,7 +228,7 @@ def _describe(receipt: "AnswerReceipt", checks: "AnswerVerification") -> dict[st
     if claim.base is not None:
         origin = {"model": checks.origins[0].model}
     origin["model_id"] = checks.origins[0].model_id
-    if claim.skill is Skill.EMBED:
+    if claim.skill is Skill.EMBED and (claim.embedding or claim.base is None):
         from compute.answers.api import FIRST_RULE
 
         rule = claim.embedding or FIRST_RULE

@@ -1,6 +1,7 @@
 """`aios agent serve`."""
 
 import logging
+import os
 from contextlib import suppress
 from dataclasses import dataclass, replace
 from functools import cached_property
@@ -116,7 +117,8 @@ def serve(
         typer.Argument(
             metavar="AGENT...",
             help="An agent that your key has registered, a model folder, a model of the chain, "
-            "or a pretrained model: OWNER/NAME on Hugging Face, or its folder.",
+            "a pretrained model (OWNER/NAME on Hugging Face, or its folder), or a file in an "
+            "installed format.",
         ),
     ],
     exposure: Exposure,
@@ -176,6 +178,7 @@ class _Opener:
     reads_registry: bool
 
     def open(self, text: str) -> "HubAgent":
+        from compute.answers.api import unknown_format
         from compute.hub.api import HubAgent, fetch_agent, open_local, open_registered
 
         if (view := self._registered(text)) is not None:
@@ -189,11 +192,15 @@ class _Opener:
         try:
             key, modules = self._signer, self.modules
             return ask(lambda client: fetch_agent(client, text, key, modules, own_keys(), warn))
-        except Unavailable as fault:
-            fault.message = (
-                "there is no model folder of this name here; `aios study train … -o FOLDER` makes "
-                f"one. If you mean a model or an agent of a network: {fault.message}"
-            )
+        except (Invalid, Unavailable) as fault:
+            other = f"If you mean a model or an agent of a network: {fault.message}"
+            if os.path.isfile(text):
+                fault.message = f"{unknown_format(text).message}. {other}"
+            elif isinstance(fault, Unavailable):
+                fault.message = (
+                    "there is no model folder of this name here; `aios study train … -o FOLDER` "
+                    f"makes one. {other}"
+                )
             raise
 
     def _registered(self, text: str) -> "AgentView | None":
@@ -270,6 +277,8 @@ async def _run(agents: list["HubAgent"], settings: "HubSettings") -> None:
 
 
 def _announce(agents: list["HubAgent"], url: str) -> None:
+    from compute.answers.api import is_transformer
+
     if current().is_json:
         emit_json({"url": url, "agents": [agent.describe() for agent in agents]})
         return
@@ -281,8 +290,10 @@ def _announce(agents: list["HubAgent"], url: str) -> None:
         skills = " and ".join(skill.name.lower() for skill in served.skills)
         say(f"{agent.name} can {skills}", f"  {terms}")
         say(f"  receipts are signed by {format_address(agent.key.address)}")
-        if served.base is not None:
+        if served.base is not None and is_transformer(served.base):
             say(f"  pretrained: {served.base.name or served.base.title}")
+        elif served.base is not None:
+            say(f"  from a file, with the model id {served.base.id.hex()}")
         if agent.toolbox is not None:
             say("  uses tools: every caller can make it call them, and sees their results")
         if served.proofs is not None:

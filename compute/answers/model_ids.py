@@ -1,0 +1,62 @@
+"""How a receipt names a model that no chain knows, in any format: by the `base` of its claim.
+
+A transformer is its own base. Any other model gets one without a name and without parameters, whose
+id covers its format, too. So programs that lack the format still read the receipt.
+"""
+
+from dataclasses import replace
+from typing import Final
+
+from compute.answers.formats import ModelUse, OpenedModel, open_model, recognize_format
+from compute.answers.skills import canonical
+from compute.engines import DEFAULT_FORMAT, VERSION_MAX, find_format
+from p2p_aios.codec.cid import format_cid
+from p2p_aios.crypto.hashing import sha256
+from p2p_aios.errors import Invalid, require
+from p2p_aios.types.pretrained import PretrainedBase
+from p2p_aios.units import Hash
+
+_ID_TAG: Final = "aios/model"
+
+
+def claimed_base(model: OpenedModel) -> PretrainedBase:
+    """Name a model for its receipts."""
+    if model.format == DEFAULT_FORMAT:
+        return require(model.base, "a transformer has a base")
+    return PretrainedBase("", _hash_model(model, model.version), 0)
+
+
+def is_transformer(base: PretrainedBase | None) -> bool:
+    """Tell whether a claim's base is a pretrained transformer, which has an `arithmetic`."""
+    return base is not None and bool(base.name or base.parameters)
+
+
+def open_claimed(base: PretrainedBase, name: str, use: ModelUse) -> OpenedModel | None:
+    """Open a user's copy of a model that is no transformer, in the version that has answered.
+
+    None if it is another model. Raises Invalid: `unknown_model`, `receipt_too_new`, and as
+    `open_model`.
+    """
+    if (format := recognize_format(name)) is None:
+        raise unknown_format(name)
+    if format == DEFAULT_FORMAT:
+        return None
+    model = open_model(name, use)
+    for version in range(1, VERSION_MAX + 1):
+        if _hash_model(model, version) == base.id:
+            if version > find_format(format).version:
+                why = f"version {version} of the format {format} has made this receipt; update it"
+                raise Invalid("receipt_too_new", why)
+            return replace(model, version=version)
+    return None
+
+
+def unknown_format(name: str) -> Invalid:
+    """Make the error for a file that no format recognizes."""
+    return Invalid("unknown_model", f"{name} is no model in a format that is installed here")
+
+
+def _hash_model(model: OpenedModel, version: int) -> Hash:
+    """Stored receipts have this hash, so it must never change."""
+    files, base = list(map(format_cid, model.cids)), model.base and model.base.id.hex()
+    return sha256(canonical([_ID_TAG, model.format, version, model.settings.hex(), files, base]))
