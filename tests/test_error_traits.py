@@ -32,6 +32,7 @@ BY_CODE = {
     "p2p_aios/rpc/jsonrpc/faults.py": "the JSON-RPC number that a code is told with",
     "compute/contributor/data/own_rows.py": "a table that only tasks with features can use",
     "compute/contributor/standalone/contact.py": "after which faults the log says it is back",
+    "p2p_aios/node/work/hand_backs.py": "the one fault of a program's age that is not Invalid",
     "p2p_aios/node/work/jobs.py": "an older agent refuses a new request without a trait",
     "compute/contributor/refusals.py": "lists the causes that may become public",
     "compute/studies/scoring/questions.py": "which messages of a model may leave a site",

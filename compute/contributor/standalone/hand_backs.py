@@ -43,7 +43,7 @@ def calculating(work: OrderedWork) -> Iterator[None]:
     """Mark the final refusals of this work as `Trait.UNFIT`, to tell them from those of a node."""
     try:
         yield
-    except Invalid as fault:
+    except (Invalid, Unavailable) as fault:
         if is_hopeless(work, fault):
             fault.mark(Trait.UNFIT)
         raise
@@ -120,6 +120,7 @@ class HandBacks:
         declines = (await self._watch.prove(DECLINES, action.job)).record
         if declines and any(decline.worker == duty.worker for decline in declines.declined):
             tell_hand_back(describe_duty(duty), decided.reason, decided.detail)
+            self._watch.trainings.records.pop(action.job, None)  # Its end needs no second line.
         if await self._is_due(duty):
             raise Unavailable("transaction_pending", "its hand-back is in no block")
 

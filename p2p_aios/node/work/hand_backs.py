@@ -84,6 +84,8 @@ def is_hopeless(work: OrderedWork, fault: AiosError) -> bool:
     """
     if isinstance(work, ComputeJob) and work.is_standing:
         return False
+    if fault.code == "training_too_new":  # Only an update helps, and anybody can order such work.
+        return True
     is_final = isinstance(fault, Invalid) and fault.traits <= {Trait.UNFIT}
     return is_final and not _reads_own_rows(work)
 

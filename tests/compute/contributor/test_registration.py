@@ -58,7 +58,7 @@ async def test_the_bond_is_the_one_that_the_chain_asks_now(
 ) -> None:
     bond, params = Amount(2 * GENESIS.params.worker_bond_min), GENESIS.params
     dearer = schema.encode(ComputeParameters(bond, params.window_blocks_max))
-    vote = AdoptChapter(Edition("compute", 4, dearer), Epoch(2))
+    vote = AdoptChapter(Edition("compute", 5, dearer), Epoch(2))
     async with serving() as served, Client(served.url) as client:
         await served.backend.act((VALIDATOR, vote))
         assert await client.params() == params
