@@ -3,6 +3,7 @@
 `compute.engines` lists the formats, and `compute.formats` has those of AIOS.
 """
 
+import logging
 from abc import ABC, abstractmethod
 from collections.abc import Callable
 from dataclasses import dataclass, field, replace
@@ -18,6 +19,8 @@ from p2p_aios.types.answers import Skill
 from p2p_aios.types.engines import EngineSpec
 from p2p_aios.types.pretrained import AllowedBases, EmbeddingRule, PretrainedBase
 from p2p_aios.units import Cid
+
+log = logging.getLogger(__name__)
 
 
 @dataclass(frozen=True, slots=True)
@@ -95,10 +98,13 @@ class OpenedModel(ABC):
 
 
 def recognize_format(name: str) -> str | None:
-    """Find the format of the model that a user names. Raises as `load_code`."""
+    """Find the format of the model that a user names. A broken one is logged and left out."""
     for format, entry in list_formats().items():
-        if load_code(entry.code).recognizes(name):
-            return format
+        try:
+            if load_code(entry.code).recognizes(name):
+                return format
+        except Invalid as fault:
+            log.warning("the model format %s is left out: %s", format, fault.message)
     return None
 
 

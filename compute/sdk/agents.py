@@ -84,10 +84,8 @@ async def draft_agent(
     Raises Invalid: `name_malformed`, `base_not_accepted`, `answer_undisputable`, `unknown_model`,
     and as `find_model` and `fetch_model`.
     """
-    if not is_model_folder(model) and (format := recognize_format(model)) not in (
-        None,
-        DEFAULT_FORMAT,
-    ):
+    format = None if is_model_folder(model) else recognize_format(model)
+    if format not in (None, DEFAULT_FORMAT):
         raise Invalid(
             "unknown_model",
             f"the chain has no models in the format {format}, so {model} cannot be registered, or "

@@ -4,8 +4,17 @@ import re
 
 import pytest
 
+from compute.answers.api import recognize_format
 from compute.batch.api import choose_model
-from compute.engines import FORMATS, TASKS, find_task, list_engines, load_code, require_engine
+from compute.engines import (
+    FORMATS,
+    TASKS,
+    FormatEntry,
+    find_task,
+    list_engines,
+    load_code,
+    require_engine,
+)
 from compute.exact import transformer
 from p2p_aios.errors import Invalid
 from p2p_aios.types.engines import ENGINES_MAX, EngineId
@@ -14,6 +23,7 @@ from tests.sources import PACKAGES, python_files, shown
 from tests.toy.plugins import installed
 
 TOY = "tests.toy.extremes_task:TASK"
+BROKEN = FormatEntry("missing:Model", ())
 
 
 def files_with(pattern):
@@ -83,6 +93,11 @@ def test_a_broken_package_is_named_and_stops_nothing_else(tmp_path, lines):
         assert list_engines() == own
         with pytest.raises(Invalid, match="plugin_broken"):
             find_task(lines.split()[0])
+
+
+def test_a_format_whose_class_does_not_load_hides_no_other_model(tmp_path):
+    with installed(tmp_path, f"[aios.formats]\na = {__name__}:BROKEN"):
+        assert recognize_format("owner/name") is None
 
 
 def test_packages_neither_replace_nor_crowd_out_the_engines_of_aios(tmp_path):
