@@ -98,9 +98,11 @@ async def _owes_engines(client: "Client", validator: Address | None) -> bool:
     from p2p_aios.sdk.adoption import active_versions, read_chapters
 
     with suppress(AiosError):
+        versions = active_versions(await read_chapters(client))
+        if versions.get("compute", 0) < 5 or versions.get("learning", 0) < 2:
+            return False
         members = await client.read(list_bases, NoParameters())
-        is_silent = any(member.validator == validator and not member.engines for member in members)
-        return is_silent and active_versions(await read_chapters(client))["compute"] >= 5
+        return any(member.validator == validator and not member.engines for member in members)
     return True
 
 

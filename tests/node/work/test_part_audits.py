@@ -4,8 +4,8 @@ from dataclasses import replace
 from types import SimpleNamespace
 
 import pytest
-from compute.batch.models import choose_model
 
+from compute.batch.api import choose_model
 from compute.batch.calculating import answer_rows
 from compute.batch.parts import RowResult, encode_results, encode_rows
 from compute.verify.batch_audit import check_output
