@@ -7,9 +7,11 @@ from enum import IntEnum
 from typing import Annotated, Final
 
 from p2p_aios.codec.limits import Size
+from p2p_aios.codec.versions import Since, members_since
 from p2p_aios.lazy_dataclass import dataclass
 from p2p_aios.types.batches import BatchTask
-from p2p_aios.types.compute import JobId, JobKind
+from p2p_aios.types.compute import DeclineReason, JobId, JobKind
+from p2p_aios.types.engines import EngineId
 from p2p_aios.types.event import Code
 from p2p_aios.types.views import LISTING_MAX, PAGE_MAX, Natural, Text
 from p2p_aios.units import Address, Amount, Height, Millis
@@ -70,6 +72,7 @@ class WorkTotals:
     blocks: CountedBlocks
 
 
+@members_since(5, DECLINED="TAKEN_BACK")
 class AttemptState(IntEnum):
     RUNNING = 1
     DELIVERED = 2
@@ -78,6 +81,8 @@ class AttemptState(IntEnum):
     MISSED = 4
     TAKEN_BACK = 5
     """The job was displaced, its output was doubted, or its worker stopped or was struck."""
+    DECLINED = 6
+    """The worker has handed it back, which is no miss."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -90,6 +95,8 @@ class JobAttempt:
     state: AttemptState = AttemptState.RUNNING
     delivered_ms: Millis | None = None
     ended_ms: Millis | None = None
+    reason: Annotated[DeclineReason | None, Since(5)] = None
+    """Why it was declined, as the worker says."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -107,6 +114,10 @@ class TrainingCourse:
     passed: Natural = 0
     workers: Annotated[tuple[Address, ...], Size(0, ATTEMPTS_KEPT)] = ()
     """Those that have got a part."""
+    declined: Annotated[
+        tuple[tuple[Address, DeclineReason], ...], Size(0, ATTEMPTS_KEPT), Since(5)
+    ] = ()
+    """Those that have handed back their seats since it was last ordered, with their reasons."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -159,6 +170,7 @@ class BatchTotals:
     """Its first job."""
     submitter: Address
     task: BatchTask
+    """For older clients. It is `predict` for a task that they do not know."""
     model: Text
     """The pretrained model, as the submitter names it. Empty if there is none."""
     begun_ms: Millis
@@ -174,6 +186,8 @@ class BatchTotals:
     pay: Amount = _NOTHING
     fees: Amount = _NOTHING
     """Of the submitter's orders."""
+    engine: Annotated[EngineId | None, Since(5)] = None
+    """That of its first job."""
 
 
 @dataclass(frozen=True, slots=True)

@@ -56,7 +56,10 @@ async def test_answers_about_files_and_data_satisfy_their_schemas() -> None:
             "data.check": dataset,
             "data.checkers": dataset,
             "training.list": {},
-            **{f"training.{name}": {"id": trained.hex()} for name in ("get", "parts", "model")},
+            **{
+                f"training.{name}": {"id": trained.hex()}
+                for name in ("get", "progress", "parts", "model")
+            },
         }
         for name, asked in questions.items():
             answer = (await served.call(name, asked))["result"]

@@ -1,22 +1,26 @@
 """The index of work agrees with the chain and with the histories of accounts."""
 
+import json
 from contextlib import closing
 from dataclasses import replace
 
 import pytest
 
 from p2p_aios.codec import schema
+from p2p_aios.codec.versions import version_of
 from p2p_aios.crypto.keys import format_address
 from p2p_aios.errors import Unavailable
 from p2p_aios.ledger.chapters import RULEBOOK
 from p2p_aios.ledger.compute.audits import AUDITS
-from p2p_aios.ledger.compute.parts import part_of
+from p2p_aios.ledger.compute.parts import encode_part, part_of
 from p2p_aios.ledger.lookup import read_job
 from p2p_aios.ledger.state import State
 from p2p_aios.rpc.work.history import BEHIND_BLOCKS_MAX, WorkHistory
 from p2p_aios.rpc.work.tables import ALL_JOBS, FILE, WorkTables
+from p2p_aios.sdk.client import Client
 from p2p_aios.types.audit import PartFinding
-from p2p_aios.types.compute import JobKind
+from p2p_aios.types.compute import DeclineJob, DeclineReason, JobKind
+from p2p_aios.types.engines import EngineId, EngineSpec, ListEngines
 from p2p_aios.types.money import Transfer
 from p2p_aios.types.pretrained import AcceptedBases
 from p2p_aios.types.trainings import ReportPart, RevealPart, SealPart, part_seal, training_id
@@ -41,14 +45,16 @@ from tests.rpc.world import (
 )
 
 OFFER = replace(batch_offer(), home=VALIDATOR.address)
-BASE = part_of(part_order()).model.base
+BASE = part_of(part_order()).spec.base
 NAMED_OFFER = replace(
     OFFER, batches=AcceptedBases((BASE.id,)), models=(BASE,), machines=2, cores=12
 )
+COUNTING = EngineSpec(EngineId("count/toy", 2, 1))
+LISTING = ListEngines((COUNTING.engine, EngineId("sort/toy", 1, 1)))
 
 
 async def order_part(solo, number, submitter=ALICE, **changes):
-    arguments = schema.encode(replace(part_of(part_order()), part=number))
+    arguments = encode_part(replace(part_of(part_order()), part=number))
     (id,) = await solo.act((submitter, part_order(arguments=arguments, **changes)))
     await solo.finalize()
     return id
@@ -88,6 +94,18 @@ async def run_batch(solo, offer=OFFER):
     await make_blocks(solo, 4)
     await finish_part(solo, second)
     return first, second
+
+
+async def decline_part(solo, spec=COUNTING):
+    """WORKER hands back a part of an engine that no release knows. Returns its id."""
+    offer = replace(OFFER, engines=LISTING.engines, price_min=PRICE // 4)
+    await solo.act((WORKER, offer), (VALIDATOR, LISTING))
+    arguments = encode_part(replace(part_of(part_order()), spec=spec))
+    (id,) = await solo.act((ALICE, part_order(arguments=arguments)))
+    await solo.finalize()
+    await solo.act((WORKER, DeclineJob(id, 0, DeclineReason.INPUTS_MISSING)))
+    await make_blocks(solo, 5)
+    return id
 
 
 def work_of(solo, folder):
@@ -221,3 +239,55 @@ async def test_a_training_is_listed_for_its_workers_with_their_pay(backend, tmp_
         for name in (ALL_JOBS, WORKER.address, ALICE.address):
             (job,) = (await history.jobs(name, None, 9)).jobs
             assert (job.id, job.payment, job.training.passed) == (id, 4 * PRICE, 2)
+
+
+async def test_a_hand_back_has_its_reason_and_is_no_miss(backend, tmp_path):
+    async with keeping_histories(backend, tmp_path):
+        id = await decline_part(backend)
+        await await_histories(backend)
+        totals = await totals_of(work := backend.work_history())
+        batch, (job,) = await work.batch(id), (await work.jobs(WORKER.address, None, 9)).jobs
+        for key, action in ((WORKER, "DeclineJob"), (VALIDATOR, "ListEngines")):
+            entries = (await backend.history(key.address, None, 100)).entries
+            assert action in {entry.what for entry in entries}
+    assert (totals.missed, totals.last_missed_ms, batch.workers[0].missed) == (0, None, 0)
+    assert (job.refund, batch.totals.engine) == ("job_declined", COUNTING.engine)
+    new, old = (schema.to_json(job.attempts[0], version=version) for version in (5, 4))
+    assert (new["state"], new["reason"]) == ("declined", "inputs_missing")
+    assert (old["state"], new.keys() - old.keys()) == ("taken_back", {"reason"})
+    old = schema.to_json(batch.totals, version=4)
+    assert (old["task"], "engine" in old) == ("predict", False)
+    async with serving(backend=backend) as served, Client(served.url) as client:
+        (closed,) = await client.jobs(is_closed=True)
+    assert [decline.worker for decline in closed.declined] == [WORKER.address]
+
+
+async def test_subscribers_hear_of_a_hand_back_in_a_form_that_they_know(backend):
+    blocks = backend.feed.open_follower()
+    id = await decline_part(backend)
+    events = [(await anext(blocks)).events for _ in range(await backend.height())]
+    for version, kind in ((5, "JobDeclined"), (4, "Sealed")):
+        (text,) = (text for block in events for text in block.texts({"JobDeclined"}, id, version))
+        assert json.loads(text)["event"]["type"] == kind
+
+
+async def test_a_seat_that_was_handed_back_is_shown_until_the_next_order(backend, work):
+    async def declined():
+        assert (await totals_of(work)).missed == 0
+        return (await work.jobs(ALL_JOBS, None, 1)).jobs[0].training.declined
+
+    id = await run_training(backend)
+    await backend.act((WORKER, DeclineJob(id, 2, DeclineReason.CANNOT_RUN)))
+    await backend.finalize()
+    assert await declined() == ((WORKER.address, DeclineReason.CANNOT_RUN),)
+    await backend.act((ALICE, replace(ORDER, window_blocks=100)))
+    assert await declined() == ()
+
+
+async def test_a_batch_names_its_engine_but_is_stored_as_the_release_did(backend, work, tmp_path):
+    first, _ = await run_batch(backend)
+    await totals_of(work)
+    assert (await work.batch(first)).totals.engine.title == "chat/transformers 2.1"
+    await work.close()
+    with closing(WorkTables(tmp_path)) as tables:
+        assert max(version_of(tables.batch(first)), version_of(tables.job(first))) <= 4

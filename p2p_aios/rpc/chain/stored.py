@@ -13,7 +13,7 @@ import trio
 from p2p_aios.codec import schema
 from p2p_aios.errors import AiosError, Corrupt, Trait, Unavailable
 from p2p_aios.ledger.chapters import RULEBOOK
-from p2p_aios.ledger.compute.queries import JobView, view_job
+from p2p_aios.ledger.compute.queries import JobView, read_job
 from p2p_aios.ledger.compute.records import JOBS
 from p2p_aios.ledger.membership.reading import ReaderIdentity, may_read
 from p2p_aios.ledger.query import Query
@@ -253,11 +253,12 @@ class StoredBackend:
         views: list[JobView] = []
         first = JOBS.prefix if after is None else JOBS.prefix + after + b"\x00"
         with self._snapshot() as snapshot:
+            state = State(FinalizedState(snapshot))
             # Open jobs are skipped. The indexes of jobs and audits limit their number.
             for _, value in snapshot.state_items(JOBS.prefix, first):
                 job = JOBS.decode(value)
                 if not job.status.is_open:
-                    views.append(view_job(job))
+                    views.append(read_job(state, job))
                 if len(views) == limit:
                     break
         return tuple(views)

@@ -15,8 +15,10 @@ from p2p_aios.ledger.state import State
 from p2p_aios.rpc.accounts.blocks import StoredBlock
 from p2p_aios.rpc.work.tables import WorkTables
 from p2p_aios.types.audit import AuditPassed, WorkerStruck
+from p2p_aios.types.batches import OTHER_TASK
 from p2p_aios.types.compute import (
     JobAssigned,
+    JobDeclined,
     JobDelivered,
     JobId,
     JobKind,
@@ -28,6 +30,7 @@ from p2p_aios.types.compute import (
 from p2p_aios.types.contribution import RewardPaid
 from p2p_aios.types.event import Event
 from p2p_aios.types.learning_events import BondsReturned, RoundSettled, RoundVoided, UpdateCommitted
+from p2p_aios.types.legacy_batches import task_of
 from p2p_aios.types.rows import RowsUsed
 from p2p_aios.types.studies import StudyEnded
 from p2p_aios.types.trainings import (
@@ -50,7 +53,7 @@ from p2p_aios.types.work_history import (
 )
 from p2p_aios.units import UINT64_MAX, Address, Amount, Millis
 
-_OF_JOBS: Final = (JobAssigned, JobDelivered, JobSettled, JobRefunded, AuditPassed)
+_OF_JOBS: Final = (JobAssigned, JobDeclined, JobDelivered, JobSettled, JobRefunded, AuditPassed)
 _OF_TRAININGS: Final = (TrainingSubmitted, PartAssigned, PartPassed, TrainingEnded)
 _OF_ROUNDS: Final = (RoundSettled, RoundVoided, UpdateCommitted, BondsReturned, RowsUsed)
 _OF_WORKERS: Final = (WorkerRegistered, WorkerStruck, RewardPaid, StudyEnded, PartSealed)
@@ -134,14 +137,15 @@ class WorkCounter:
         batch = self._tables.latest_batch(part.batch, job.submitter)
         is_idle = batch is not None and batch.ordered == batch.paid + batch.refunded
         if batch is None or (is_idle and self._tables.is_paid(batch.id, part.part)):
-            model, now_ms = part.model.base.title if part.model.base else "", self._now_ms
-            batch = BatchTotals(job.id, job.submitter, part.model.task, model, now_ms, now_ms)
+            model, now_ms = part.spec.base.title if part.spec.base else "", self._now_ms
+            task = task_of(part.spec.engine) or OTHER_TASK
+            batch = BatchTotals(job.id, job.submitter, task, model, now_ms, now_ms)
             self._tables.add_batch(part.batch, batch)
         return PlaceInBatch(batch.id, part.part, part.rows)
 
     def _advance(
         self,
-        event: JobAssigned | JobDelivered | JobSettled | JobRefunded | AuditPassed,
+        event: JobAssigned | JobDeclined | JobDelivered | JobSettled | JobRefunded | AuditPassed,
         height: int,
     ) -> None:
         job = self._tables.job(event.job)
@@ -153,6 +157,8 @@ class WorkCounter:
         match event:
             case JobAssigned():
                 job = self._assign(self._take_back(job, height), event)
+            case JobDeclined():
+                job = self._decline(job, event)
             case JobDelivered():
                 job = self._deliver(job)
             case AuditPassed():
@@ -176,6 +182,7 @@ class WorkCounter:
         match event:
             case TrainingSubmitted():
                 job = replace(job, ordered_ms=self._now_ms, closed_ms=None, refund=None)
+                course = replace(course, declined=())
             case PartAssigned():
                 self.enrol(event.worker)
                 workers = tuple(dict.fromkeys((*course.workers, event.worker)))
@@ -195,11 +202,16 @@ class WorkCounter:
         self._add_to_share(job)
         return job
 
+    def _decline(self, job: JobCourse, event: JobDeclined) -> JobCourse:
+        if (course := job.training) is not None:
+            declined = (*course.declined, (event.worker, event.reason))[-ATTEMPTS_KEPT:]
+            return replace(job, training=replace(course, declined=declined))
+        self._undo_miss(job)
+        return _amend(self._end(job, AttemptState.DECLINED), reason=event.reason)
+
     def _deliver(self, job: JobCourse) -> JobCourse:
         last = job.attempts[-1]
-        if last.state is AttemptState.MISSED:
-            # If many jobs are overdue at once, the chain takes some of them back late.
-            self._count_missed(job, -1)
+        self._undo_miss(job)
         if job.kind is JobKind.STANDING:
             self._add(last.worker, standing_delivered=1)
         else:
@@ -224,6 +236,11 @@ class WorkCounter:
 
     def _end(self, job: JobCourse, state: AttemptState) -> JobCourse:
         return _amend(job, state=state, ended_ms=self._now_ms)
+
+    def _undo_miss(self, job: JobCourse) -> None:
+        """If many jobs are overdue at once, the chain takes some of them back late."""
+        if job.attempts[-1].state is AttemptState.MISSED:
+            self._count_missed(job, -1)
 
     def _count_missed(self, job: JobCourse, count: int) -> None:
         worker = job.attempts[-1].worker

@@ -9,6 +9,7 @@ import sqlite3
 import time
 from collections.abc import Callable
 from contextlib import suppress
+from dataclasses import replace
 from pathlib import Path
 from typing import Final, TypeVar
 
@@ -16,7 +17,8 @@ import trio
 
 from p2p_aios.codec.tagged import Vocabulary
 from p2p_aios.errors import Invalid, Trait, Unavailable, require
-from p2p_aios.ledger.compute.records import WORKER_INDEX
+from p2p_aios.ledger.compute.parts import part_of
+from p2p_aios.ledger.compute.records import JOBS, WORKER_INDEX
 from p2p_aios.ledger.state import State
 from p2p_aios.rpc.accounts.blocks import load_block
 from p2p_aios.rpc.accounts.index import Coverage
@@ -85,9 +87,13 @@ class WorkHistory:
     async def batch(self, start: bytes) -> BatchCourse | None:
         """As `WorkTables.find_batch`."""
 
-        def read(tables: WorkTables, _: State, blocks: CountedBlocks) -> BatchCourse | None:
-            totals = tables.find_batch(start)
-            return BatchCourse(totals, tuple(tables.shares(totals.id)), blocks) if totals else None
+        def read(tables: WorkTables, state: State, blocks: CountedBlocks) -> BatchCourse | None:
+            if (totals := tables.find_batch(start)) is None:
+                return None
+            # It is not stored, so that this program and AIOS 0.13 read each other's index.
+            engine = part_of(state.require(JOBS, totals.id).order).spec.engine
+            shares = tuple(tables.shares(totals.id))
+            return BatchCourse(replace(totals, engine=engine), shares, blocks)
 
         return await self._read(read)
 

@@ -22,7 +22,7 @@ from p2p_aios.types.work_history import (
 from p2p_aios.units import ZERO_HASH, Address, Hash, Height
 
 FILE: Final = "work-2.sqlite"
-"""Raise the number when a record or its meaning changes. Nodes then count again."""
+"""Raise the number when stored records no longer mean the same. Nodes then count again."""
 _SCHEMA: Final = """
 PRAGMA locking_mode = EXCLUSIVE;
 PRAGMA journal_mode = WAL;
