@@ -30,6 +30,7 @@ from p2p_aios.ledger.rulebook import Rulebook
 from p2p_aios.types.batches import BatchArguments
 from p2p_aios.types.block import Header
 from p2p_aios.types.committee import CommitteePair
+from p2p_aios.types.engines import EnginePart
 from p2p_aios.types.genesis import Genesis
 from p2p_aios.types.governance import GovernanceParameters
 from p2p_aios.types.receipt import BlockOutcome
@@ -51,7 +52,7 @@ def describe_shapes(rulebook: Rulebook) -> dict[str, Any]:
     edition has parameters, their `defaults` count, or else those of the genesis.
     """
     shapes = Shapes(rulebook.vocabulary)
-    for kind in (*MESSAGES, BatchArguments):
+    for kind in (*MESSAGES, BatchArguments, EnginePart):
         shapes.of(kind)
     uses = Counter(table.name for table in rulebook.tables.values())
     tables = {

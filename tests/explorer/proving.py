@@ -65,4 +65,5 @@ async def verdicts(browser: Browser, check: str, cases: list[Any]) -> list[Any]:
 def training_reads(id):
     named = {"id": id.hex()}
     pages = (("training.parts", named | {"first": first}) for first in (0, 1, 9))
-    return (("training.get", named), ("training.list", {}), ("data.trainings", named), *pages)
+    methods = ("training.get", "training.progress", "data.trainings")
+    return (*((method, named) for method in methods), ("training.list", {}), *pages)

@@ -278,7 +278,7 @@ async def test_a_reader_sees_each_lie(
     # The pages show no offers. Budgets, and the reads of `elsewhere`, have their own tests.
     elsewhere = dict((*MODEL_READS, *FAIRNESS_READS, *DAO_READS, *contract_reads(ALICE.address)))
     elsewhere |= dict(agent_reads(full.task) + study_reads(full.task))
-    elsewhere |= dict(training_reads(full.task))
+    elsewhere |= dict(training_reads(full.task)) | {"model.bases": {}}
     assert PROVEN - {"learn.offer", "learn.budget", *elsewhere} <= {
         what for _, what, _ in lies.values()
     }

@@ -116,7 +116,7 @@ async def test_every_read_of_the_ledger_is_proven(chain: Chain, tmp_path: Path) 
     # This chain has only the founding chapters, and its version 1 of `learning` has no models.
     elsewhere = (*MODEL_READS, *FAIRNESS_READS, *DAO_READS, *contract_reads(ALICE.address))
     elsewhere += (*agent_reads(full.task), *study_reads(full.task), BUDGET_READ)
-    elsewhere += training_reads(full.task)
+    elsewhere += (*training_reads(full.task), ("model.bases", {}))
     assert {method for method, _ in (*reads, absent, *elsewhere)} >= PROVEN
     trusted = schema.to_json(trust_genesis(FOUNDERS.genesis))
     async with proving(tmp_path / "browser", ChainBackend(chain)) as browser:

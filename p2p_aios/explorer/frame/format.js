@@ -42,6 +42,9 @@ export function ago(ms, now) {
   return seconds < 120 ? `${seconds} s ago` : `${duration(now - ms)} ago`;
 }
 
+/** An estimated time, so many milliseconds from now. */
+export const when = (ms) => (Math.abs(ms) < 1_000 ? "About now" : ms > 0 ? `In about ${duration(ms)}` : `About ${duration(-ms)} ago`);
+
 /** In UTC, so that two people who compare see the same. */
 export function moment(ms) {
   const date = new Date(ms);

@@ -36,6 +36,11 @@ export const CAUSES = new Map(Object.entries({
   read_only: "A policy cannot change anything while it decides",
 }));
 
+const DECLINES = { inputs_missing: "cannot fetch the rows or the model", price_too_low: "the payment is too low", cannot_run: "cannot run it" };
+
+/** Why a worker has handed work back: `DeclineReason` in `types/compute.py`. */
+export const declineText = (reason) => DECLINES[reason] ?? reason;
+
 /** By the type of the event: what happened, and the detail that a person asks for first. */
 const HAPPENINGS = {
   ChapterSupported: ["A validator voted for new rules"],
@@ -68,6 +73,7 @@ const HAPPENINGS = {
   WorkerLeft: ["A worker has left", returned],
   JobSubmitted: ["A job was submitted", ({ escrow }) => `For ${coins(escrow)}`],
   JobAssigned: ["A worker was drawn for a job", until],
+  JobDeclined: ["A worker has handed work back", ({ reason }) => words(declineText(reason))],
   JobDelivered: ["A part of a batch waits for its audit"],
   JobSettled: ["A job is done", ({ paid }) => `${coins(paid)} paid`],
   JobRefunded: ["A job was not done", ({ refunded }) => `${coins(refunded)} came back`],

@@ -9,6 +9,7 @@ import { onBlock, useRead } from "../frame/reading.js";
 import { to } from "../frame/router.js";
 import { html } from "../frame/view.js";
 import { REPORTED } from "../frame/provenance.js";
+import { listEngines, listModels } from "./jobs/offers.js";
 
 export function ValidatorsPage() {
   const found = useRead("validator.list", {}, onBlock);
@@ -29,7 +30,22 @@ export function ValidatorsPage() {
           <${Table} label="Leaving validators" rows=${leaving} columns=${columns.slice(0, 3)} keyOf=${(each) => each.address} />
         <//>
       `}
+      <${Audited} />
       <${Members} />
+    <//>
+  `;
+}
+
+function Audited() {
+  const { value: members, mark } = useRead("model.bases", {}, onBlock);
+  const columns = [
+    ["Validator", ({ validator }) => html`<${Id} page="account" id=${validator} />`],
+    ["Models", ({ bases }) => listModels(bases)],
+    ["Engines", ({ engines }) => listEngines(engines)],
+  ];
+  return members && html`
+    <${Card} title="What they audit" note="as each of them says" mark=${mark}>
+      <${Table} label="What they audit" rows=${members} columns=${columns} keyOf=${(each) => each.validator} />
     <//>
   `;
 }
@@ -72,7 +88,7 @@ function columnsFor(validators) {
     ["Validator", ({ address }) => html`<${Id} page="account" id=${address} />`],
     ["Voting weight", (each) => percent(each.weight, weight), "number"],
     ["Rewards go to", ({ owner }) => html`<${Id} page="account" id=${owner} />`],
-    ["Influence", (each) => percent(each.influence_share, 1e9), "number"],
+    ["Influence", (each) => percent(each.influence_share, 1e9), "number unbroken"],
     ["Bond, AIOS", ({ bond }) => amount(bond, 0), "number"],
     ["Blocks this epoch", ({ blocks }) => count(blocks), "number"],
     ["Wrong attestations", (each) => count(each.wrong_attestations), "number"],

@@ -9,7 +9,7 @@ import { VIEWS } from "./views.js";
 /** Answers that are read within this time are proven by the same block. */
 const MOMENT_MS = 1_500;
 /** Records that the answers of one page may need. */
-const RECORDS_MAX = 512;
+const RECORDS_MAX = 768;
 
 /** Reads whose answer tells its height. */
 const DATED = new Set(["account.get", "supply.get"]);

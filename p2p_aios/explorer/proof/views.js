@@ -17,6 +17,8 @@ const LISTING_MAX = 4096;
 const LINEAGE_MAX = 256;
 /** Between the last vote for an edition and its first block. */
 const NOTICE_EPOCHS = 2;
+const TRAINING_SEATS = 2;
+const NO_BASES = { ids: [], owners: [], parameters_max: 0 };
 
 export const VIEWS = {
   "account.get": async (state, { address }) => {
@@ -40,7 +42,7 @@ export const VIEWS = {
     const [workers, absences] = await Promise.all([getPage(state, "Worker", addresses, parseAddress, asked, LISTING_MAX), state.get("AbsentWorkers")]);
     return Promise.all(workers.map((worker) => viewWorker(state, worker, absences)));
   },
-  "job.get": async (state, { id }) => viewJob(await state.get("ComputeJob", hexToBytes(id))),
+  "job.get": async (state, { id }) => viewJob(state, await state.get("ComputeJob", hexToBytes(id))),
   "job.list": async (state, { after, limit = PAGE_MAX }) => {
     const [{ waiting, assigned, standing }, { fresh, open }] = await Promise.all([state.get("JobIndex"), state.get("AuditIndex")]);
     const dues = [...waiting, ...assigned, ...standing, ...open.filter(({ offer }) => offer !== "0")];
@@ -50,9 +52,10 @@ export const VIEWS = {
       const next = await getPage(state, "ComputeJob", ids.splice(0, limit - jobs.length), hexToBytes, {}, limit);
       jobs.push(...next.filter(({ status }) => status !== "settled"));
     }
-    return jobs.map(viewJob);
+    return Promise.all(jobs.map((job) => viewJob(state, job)));
   },
   "training.get": (state, { id }) => state.get("TrainingJob", hexToBytes(id)),
+  "training.progress": viewProgress,
   "training.list": async (state, asked) => {
     const ids = (await state.get("TrainingIndex"))?.open ?? [];
     return getPage(state, "TrainingJob", ids.toSorted(), hexToBytes, asked, PAGE_MAX);
@@ -99,6 +102,10 @@ export const VIEWS = {
     const numbers = count(first, Math.min(first + limit, task.round + 1));
     const rounds = await Promise.all(numbers.map((each) => getRound(state, id, each)));
     return rounds.filter((each) => each !== null).map(viewRound);
+  },
+  "model.bases": async (state) => {
+    const { members } = await state.get("Committee", eightBytes(state.epoch));
+    return Promise.all(members.map((member) => viewStatements(state, member)));
   },
   "model.get": (state, { number }) => getModel(state, number),
   "model.find": async (state, { owner, name, version = null }) => {
@@ -172,9 +179,15 @@ function viewValidator(validator, members) {
   };
 }
 
+async function viewStatements(state, { address, weight }) {
+  const [accepted, listed] = await Promise.all(["BasesStatement", "EnginesStatement"].map((kind) => state.get(kind, parseAddress(address))));
+  return { validator: address, weight, bases: accepted?.bases ?? NO_BASES, engines: listed?.engines ?? [] };
+}
+
 async function viewWorker(state, worker, absences) {
   const absent = absences?.workers.find(({ address }) => address === worker.address);
   const claims = worker.bases || worker.kinds.includes("batch") ? await state.get("WorkerClaims", parseAddress(worker.address)) : null;
+  const terms = worker.kinds.includes("batch") ? await state.get("WorkerTerms", parseAddress(worker.address)) : null;
   return {
     ...worker,
     is_retired: worker.kinds.length === 0,
@@ -184,15 +197,39 @@ async function viewWorker(state, worker, absences) {
     machines: claims?.machines ?? 0,
     cores: claims?.cores ?? 0,
     arithmetic: claims?.arithmetic ?? 1,
+    engines: terms?.engines ?? [],
+    price_min: terms?.price_min ?? "0",
   };
 }
 
-const viewJob = (job) => job && {
+const getDeclined = async (state, id) => (await state.get("JobDeclines", hexToBytes(id)))?.declined ?? [];
+
+const viewJob = async (state, job) => job && {
   ...job,
   specification: job.order,
   state: job.status,
   deadline: job.status === "assigned" ? job.deadline : null,
+  declined: job.nonce > 0 || job.status === "refunded" ? await getDeclined(state, job.id) : [],
 };
+
+/** Without `until`, which depends on the version of the rules. */
+async function viewProgress(state, { id }) {
+  const [training, absences, declined] = await Promise.all([state.get("TrainingJob", hexToBytes(id)), state.get("AbsentWorkers"), getDeclined(state, id)]);
+  if (training === null) return null;
+  const seats = training.seats.map((seat) => {
+    const absent = absences?.workers.find(({ address }) => address === seat.worker);
+    return { ...seat, has_sealed: seat.seal !== null, condition: absent?.condition ?? "ready", absent_since: absent?.since ?? null };
+  });
+  return { part: training.part, waits_for: findWait(training), seats, declined };
+}
+
+function findWait({ status, seats }) {
+  if (status === "passed" || status === "refunded") return null;
+  if (status === "revealed" || status === "auditing") return "audit";
+  if (seats.length < TRAINING_SEATS) return "workers";
+  if (status === "sealed") return "reveal";
+  return seats.some(({ deadline, seal }) => deadline !== null && seal === null) ? "seals" : "room";
+}
 
 const viewTask = async (state, task) => task && {
   ...task,

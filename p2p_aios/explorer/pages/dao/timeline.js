@@ -1,6 +1,6 @@
 // The state of a proposal, and the blocks at which it changes: `ledger/governance/lifecycle.py`.
 
-import { duration, plural } from "../../frame/format.js";
+import { plural, when } from "../../frame/format.js";
 import { Card, Height, State } from "../../frame/parts.js";
 import { useRead } from "../../frame/reading.js";
 import { html } from "../../frame/view.js";
@@ -41,8 +41,6 @@ export function Timeline({ view }) {
     <//>
   `;
 }
-
-const when = (ms) => (Math.abs(ms) < 1_000 ? "About now" : ms > 0 ? `In about ${duration(ms)}` : `About ${duration(-ms)} ago`);
 
 /** [title, block, note] of the steps that it has taken, or can still take. */
 function stepsOf({ proposal, poll: { start, deadline, executed, terms }, state, ready_from: from, ready_until: until }) {

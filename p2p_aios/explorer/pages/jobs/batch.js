@@ -2,16 +2,18 @@
 
 import { useBlocks } from "../../frame/chain.js";
 import { amount, count, duration, plural, short, words } from "../../frame/format.js";
+import { declineText } from "../../frame/happenings.js";
 import { Amount, Answer, Card, Fields, Figure, Figures, Id, Moment, Page, Quote, Table } from "../../frame/parts.js";
 import { onBlock, useRead } from "../../frame/reading.js";
 import { to } from "../../frame/router.js";
 import { html } from "../../frame/view.js";
-import { Counted, Outcome, PAYMENT, WORKER, useCourses } from "./courses.js";
+import { Counted, Outcome, PAYMENT, WORKER, isLost, useCourses } from "./courses.js";
+import { engineTitle } from "./offers.js";
 
 const PARTS_SHOWN = 100;
 /** With more lanes, they are thin and have no numbers. */
 const NUMBERED_MAX = 24;
-const STAGES = { waiting: "Waits for a worker", running: "At its worker", audit: "In audit", lost: "Missed or taken back" };
+const STAGES = { waiting: "Waits for a worker", running: "At its worker", audit: "In audit", lost: "Missed or taken back", declined: "Handed back" };
 
 export function BatchPage({ path: [id = ""] }) {
   const found = useRead("batch.get", { id }, onBlock);
@@ -24,7 +26,7 @@ function Batch({ totals, workers, blocks }) {
   const now = Math.max(totals.changed_ms, useBlocks().at(-1)?.header.timestamp_ms ?? 0);
   const ms = (open > 0 ? now : totals.changed_ms) - totals.begun_ms;
   return html`
-    <${Page} kind="Batch" title=${words(totals.task)} id=${totals.id}>
+    <${Page} kind="Batch" title=${words(totals.engine?.name.split("/")[0] ?? totals.task)} id=${totals.id}>
       <${Figures}>
         <${Figure} name="Parts paid" value=${count(totals.paid)} unit=${`of ${count(totals.ordered)} ordered`}
           note=${`${count(totals.audited)} audited, ${count(open)} open, ${count(totals.refunded)} refunded`} />
@@ -37,7 +39,8 @@ function Batch({ totals, workers, blocks }) {
         <${Card} title="Order">
           <${Fields} rows=${[
             ["Submitted by", html`<${Id} page="account" id=${totals.submitter} />`],
-            ["Model", totals.model ? html`<${Quote} text=${totals.model} />` : "Trained, without a base"],
+            ["Engine", totals.engine && engineTitle(totals.engine)],
+            ["Model", totals.model ? html`<${Quote} text=${totals.model} />` : "Its own, without a base"],
             ["Begun", html`<${Moment} ms=${totals.begun_ms} />`],
           ]} />
           <p class="note">The chain does not know whether more parts will follow.</p>
@@ -84,12 +87,12 @@ function partColumns(begun) {
   ];
 }
 
-/** Each is [stage, from, until, worker]. Later ones are drawn over the first. */
+/** Each is [stage, from, until, worker, reason]. Later ones are drawn over the first. */
 function spansOf(job, now) {
   const spans = [["waiting", job.ordered_ms ?? job.attempts[0].assigned_ms, job.closed_ms ?? now]];
-  for (const { state, worker, assigned_ms: assigned, delivered_ms: delivered, ended_ms: ended } of job.attempts) {
-    if (state === "missed" || state === "taken_back") {
-      spans.push(["lost", assigned, ended, worker]);
+  for (const { state, worker, reason, assigned_ms: assigned, delivered_ms: delivered, ended_ms: ended } of job.attempts) {
+    if (isLost(state)) {
+      spans.push([reason ? "declined" : "lost", assigned, ended, worker, reason]);
     } else {
       spans.push(["running", assigned, delivered ?? now, worker]);
       if (delivered) spans.push(["audit", delivered, ended ?? now, worker]);
@@ -111,9 +114,9 @@ function Timeline({ jobs, begun, now }) {
       aria-label=${`Timeline of ${plural(jobs.length, "part")}. The table below has the times.`}>
       ${jobs.map(({ part }, index) => html`
         <span>${part.number}</span>
-        <svg>${lanes[index].map(([stage, from, until, worker]) => html`
+        <svg>${lanes[index].map(([stage, from, until, worker, reason]) => html`
           <rect class=${stage} x=${share(from - first)} width=${share(until - from)} height="100%">
-            <title>Part ${part.number}: ${STAGES[stage]}${worker && `, ${duration(until - from)}, ${short(worker)}`}</title>
+            <title>Part ${part.number}: ${STAGES[stage]}${worker && `, ${duration(until - from)}, ${short(worker)}`}${reason && `: ${declineText(reason)}`}</title>
           </rect>
         `)}</svg>
       `)}

@@ -1,6 +1,7 @@
 // Lists of jobs with their times, from the node's index of work.
 
 import { ago, moment, plural, words } from "../../frame/format.js";
+import { declineText } from "../../frame/happenings.js";
 import { usePages } from "../../frame/paging.js";
 import { Amount, Answer, Card, Height, Id, State, Table } from "../../frame/parts.js";
 import { useNow } from "../../frame/reading.js";
@@ -24,13 +25,21 @@ export const Counted = ({ blocks: { first, last, latest } }) => html`
 
 const COLOURS = { paid: "good", missed: "bad", taken_back: "bad" };
 
+/** Whether an attempt in this state has ended without a result. */
+export const isLost = (state) => ["missed", "taken_back", "declined"].includes(state);
+
+const Declined = ({ name, reason }) => html`<div><${State} name=${name} /><div class="note">${words(declineText(reason))}</div></div>`;
+
 /** With `worker`: how the job went for this worker. */
 export function Outcome({ job: { attempts, refund, part, training, audited_ms: audited, closed_ms: closed }, worker }) {
-  const state = attempts.findLast((each) => !worker || each.worker === worker)?.state;
+  const attempt = attempts.findLast((each) => !worker || each.worker === worker);
+  const state = attempt?.state;
+  const reason = attempt?.reason ?? training?.declined?.findLast(([who]) => !worker || who === worker)?.[1];
+  if (reason && (worker || refund === "job_declined")) return html`<${Declined} name=${worker ? "handed_back" : "refunded"} reason=${reason} />`;
   if (refund && (training || !worker)) return html`<${State} name=${refund === "job_cancelled" ? "cancelled" : "refunded"} />`;
   if (training) return closed ? html`<${State} name="passed" kind="good" />` : html`<${State} name="open" />`;
   if (state === "paid" && part && !audited) return html`<${State} name="paid_unchecked" />`;
-  if (!worker && (!state || COLOURS[state] === "bad")) return html`<${State} name="waiting" />`;
+  if (!worker && (!state || isLost(state))) return html`<${State} name="waiting" />`;
   return html`<${State} name=${state ?? "taken_back"} kind=${COLOURS[state]} />`;
 }
 

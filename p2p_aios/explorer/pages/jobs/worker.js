@@ -1,10 +1,11 @@
 // One worker: its condition, what it offers, and what it has done and earned.
 
-import { count, plural, short, words } from "../../frame/format.js";
+import { count, plural, words } from "../../frame/format.js";
 import { Amount, Answer, Card, Fields, Figure, Figures, Height, Id, Page, State } from "../../frame/parts.js";
 import { onBlock, useRead } from "../../frame/reading.js";
 import { html } from "../../frame/view.js";
 import { Ago, Counted, Courses, useCourses } from "./courses.js";
+import { listEngines, listModels } from "./offers.js";
 
 const CONDITIONS = { missed: "just missed", silent: "off (silent)", stopped: "off (stopped)" };
 
@@ -55,17 +56,16 @@ function Offer({ worker }) {
       ["Claims to have", claimed(worker)],
       ["Jobs now", `${worker.held} of ${worker.capacity}`],
       ["Kinds", worker.kinds.map(words).join(", ")],
-      ["Models", worker.kinds.includes("batch") ? models(worker).map((name) => html`<div><bdi>${name}</bdi></div>`) : null],
+      ...(worker.kinds.includes("batch") ? [
+        ["Models", listModels(worker.batches, worker.models)],
+        ["Engines", listEngines(worker.engines)],
+        ["Lowest price of a part", coinsIfAny(worker.price_min ?? "0") ?? "None stated"],
+      ] : []),
       ["Bond", html`<${Amount} units=${worker.bond} />`],
       ["Home", html`<${Id} page="account" id=${worker.home} />`],
     ]} />
-    <p class="note">Machines, cores and the names of models are the worker's own word. Nobody checks them.</p>
+    <p class="note">Machines, cores, engines and the names of models are the worker's own word. Nobody checks them.</p>
   `;
-}
-
-function models({ batches, models: named }) {
-  const nameOf = (id) => named.find((each) => each.id === id)?.name.split("@")[0] || short(id);
-  return ["tables", ...(batches?.owners ?? []).map((owner) => `${owner}/*`), ...(batches?.ids ?? []).map(nameOf)];
 }
 
 const coins = (units) => html`<${Amount} units=${units} />`;
