@@ -257,7 +257,7 @@ class ActorPool:
                     self.end(actor)
 
     def _is_unused(self, actor: PlacedActor) -> bool:
-        is_awaited = actor.call and actor.is_loading and actor.work in (r.work for r in self.runs)
+        is_awaited = actor.call and actor.is_loading and actor.work in [r.work for r in self.runs]
         return actor.run not in self.runs and not is_awaited
 
     def _is_needless(self, actor: PlacedActor) -> bool:
