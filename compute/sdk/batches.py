@@ -10,6 +10,7 @@ import os
 from collections.abc import Callable, Iterator
 from contextlib import ExitStack, contextmanager
 from dataclasses import dataclass, replace
+from functools import partial
 from pathlib import Path
 from tempfile import TemporaryFile
 from typing import Final
@@ -48,7 +49,7 @@ from compute.sdk.buying.journal import (
     journal_place,
     open_part_journal,
 )
-from compute.sdk.buying.offers import explain_engine
+from compute.sdk.buying.offers import explain_engine, find_takers
 from compute.sdk.buying.parts import ORDERS_MAX as ORDERS_MAX
 from compute.sdk.buying.parts import PartOrders
 from compute.sdk.buying.prices import BatchTerms, OnOrder, approve_all, read_tariff, require_funds
@@ -91,6 +92,7 @@ __all__ = [
 ]
 
 _USUAL_TERMS: Final = BatchTerms()
+_TOO_DEAR: Final = "the workers with the newer one ask for more than the usual price"
 OnBatchRows = Callable[[int, int], None]
 """Gets the number of rows that are done, and of all that can be calculated."""
 
@@ -251,12 +253,13 @@ class FileBatch:
         unpaid = [number for number in left if not parts[number].signed]
         workers = []
         if unpaid:
-            workers = await orders.find_workers(max(terms.payment(parts[n]) for n in unpaid))
+            highest = max(terms.payment(parts[number]) for number in unpaid)
+            workers = await orders.find_workers(highest, account)
         jobs = [orders.write_order(number, cid_of(b""), workers) for number in unpaid]
         payments = [job.payment for job in jobs]
         payment, fees = Amount(sum(payments)), Amount(sum(map(orders.tariff.fee, jobs)))
         cheapest = min(payments, default=Amount(0))
-        present = sum(offer.cover >= cheapest for offer in orders.present(workers))
+        present = len(find_takers(orders.present(workers), cheapest))
         if jobs and not present:
             self._warn("all workers for this model are off or have just missed, so parts may wait")
         if jobs and (loss := orders.tariff.describe_loss(cheapest)):
@@ -348,7 +351,7 @@ class FileBatch:
                 raise Invalid("no_worker", why)
             self._warn(f"rows that are refused and not sent: {self._too_new_rows:,}, because {why}")
         fitting = await orders.find_workers()
-        workers = orders.present(fitting) or fitting
+        workers = orders.affordable(orders.present(fitting) or fitting)
         parts = self._spool.divide(len(workers), terms.part_rows, usual_part_s(workers))
         self._journal.begin(self._identify(chain), parts)
         note_rules(self._journal, self.task)
@@ -361,12 +364,19 @@ class FileBatch:
         wanted = self._wanted
         orders = await self._open_orders(client, terms, wanted.fallbacks[0])
         fitting = await orders.find_workers()
-        workers = orders.present(fitting) or fitting
+        workers = orders.affordable(orders.present(fitting) or fitting)
         offers = await client.read(get_offers, GetOffers(wanted.spec.base))
         self._use(choose_offered(wanted, offers, workers))
-        self._why_older = explain_engine(wanted.spec, wanted.title, orders.tariff.version, offers)
+        explain = partial(
+            explain_engine, title=wanted.title, version=orders.tariff.version, offers=offers
+        )
+        # For the rows that its version refuses, the next one is enough.
+        newer = (task for task in wanted.fallbacks if task.version > self.task.version)
+        self._why_older = explain(next(newer, wanted).spec)
         if difference := describe_fallback(wanted, self.task):
-            self._warn(f"{difference}: {self._why_older}")
+            is_offered = any(offer.runs(wanted.spec) for offer in orders.present(fitting))
+            why = _TOO_DEAR if is_offered and offers.audits(wanted.spec) else explain(wanted.spec)
+            self._warn(f"{difference}: {why}")
         elif not all(offer.runs(self.task.spec) for offer in workers):
             self._warn("workers that have not been upgraded get no part of this batch")
 

@@ -177,6 +177,7 @@ class ServedJob:
         # Two jobs with the same rows must not share a training, which either could cancel.
         terms = TrainingTerms(attempt=int.from_bytes(self._id[:4]))
         quote = await training.quote(client, key, terms)
+        self._tell(*training.notes)
         await self._reading.aclose()
         self._book.reserve(self._id, quote.spent + quote.payment + quote.fees)
         if self._job.state is NodeJobState.PREPARING:

@@ -13,6 +13,7 @@ from p2p_aios.errors import Invalid
 from p2p_aios.system.files import flush_path, sync_folder
 from p2p_aios.types.node_jobs import MODEL, MODEL_ARCHIVE, JsonValue
 
+_PRICE_ADVICE: Final = re.compile(r"(; |, so )(?:(?!, so )[^;])*--price[^;]*")
 _OPTIONS: Final = tuple(field.name for field in fields(FitOptions) if field.name != "reading")
 
 
@@ -31,12 +32,16 @@ def read_options(text: JsonValue) -> FitOptions:
 
 
 def name_options(sentence: str) -> str:
-    """Replace the flags of the command by the names that they have in a call."""
+    """Replace the flags of the command by the names that they have in a call.
+
+    A call has no price, so advice about that goes.
+    """
 
     def rename(flag: re.Match[str]) -> str:
         name = flag[1].replace("-", "_")
         return f"`{name}`" if name in _OPTIONS else flag[0]
 
+    sentence = _PRICE_ADVICE.sub("; only `aios job run` can choose a price", sentence)
     return re.sub(r"--([a-z-]+)", rename, sentence)
 
 
