@@ -7,9 +7,8 @@ import pytest
 
 from compute.answers.api import skills_of
 from compute.batch.api import choose_model, read_entries, rebuild_results
-from compute.batch.parts import RowResult, encode_results
+from compute.batch.parts import RowResult
 from p2p_aios.types.answers import Skill
-from p2p_aios.types.batches import BatchTask
 from tests.compute.batch.local_runs import run_file
 from tests.compute.batch.test_calculating import results_of
 from tests.compute.pretrained.headed import CLASSES, write_classifier, write_reranker
@@ -34,8 +33,8 @@ def rows_of(run, *words):
 
 
 def test_classes_are_those_of_the_skill_and_follow_a_threshold(run):
-    chosen = choose_model(BatchTask.PREDICT, "classifier")
-    (wanted,) = skills_of(chosen.source)[Skill.CLASSIFY].probabilities(["abba"])
+    chosen = choose_model("predict", "classifier")
+    (wanted,), _ = skills_of(chosen.model.base)[Skill.CLASSIFY].classify(["abba"])
     likeliest, second, last = (CLASSES[place] for place in (-wanted).argsort())
     first, _, blank = rows_of(run, *PREDICT)
     assert [first[f"probability_{name}"] for name in CLASSES] == pytest.approx(wanted, abs=1e-6)
@@ -48,8 +47,8 @@ def test_classes_are_those_of_the_skill_and_follow_a_threshold(run):
 
 
 def test_scores_are_those_of_the_skill(run):
-    chosen = choose_model(BatchTask.RERANK, "reranker")
-    skill = skills_of(chosen.source)[Skill.RERANK]
+    chosen = choose_model("rerank", "reranker")
+    skill = skills_of(chosen.model.base)[Skill.RERANK]
     (score,) = skill.scores([skill.encode("007", "abba")]).tolist()
     first, long, blank = rows_of(run, *RERANK, "--keep=Query")
     assert first == {"Query": "007", "score": score, "is_cut": False, "error": None}
@@ -60,14 +59,12 @@ def test_scores_are_those_of_the_skill(run):
 
 @pytest.mark.parametrize("suffix", [".csv", ".jsonl", ".parquet"])
 def test_scores_are_rebuilt_from_the_output(suffix):
-    out = Path(f"out{suffix}")
-    _, results, _ = run_file("pairs.csv", out, choose_model(BatchTask.RERANK, "reranker"))
-    assert rebuild_results([*read_entries(out)][1:-1], suffix) == encode_results(results)
+    out, chosen = Path(f"out{suffix}"), choose_model("rerank", "reranker")
+    _, results, _ = run_file("pairs.csv", out, chosen)
+    assert rebuild_results(chosen, [*read_entries(out)][1:-1], suffix) == results
 
 
-@pytest.mark.parametrize(
-    ("task", "model"), [(BatchTask.PREDICT, "classifier"), (BatchTask.RERANK, "reranker")]
-)
+@pytest.mark.parametrize(("task", "model"), [("predict", "classifier"), ("rerank", "reranker")])
 def test_what_is_not_a_number_is_no_result(task, model):
     chosen = choose_model(task, model)
     Path("one.csv").write_text("query,document,text\na,b,c\n")

@@ -8,7 +8,7 @@ import pyarrow.csv
 import pytest
 import trio
 
-from compute.batch.models import choose_model
+from compute.batch.api import choose_model
 from compute.exact.parameters import write_parameters
 from compute.features.encoding import encode_features
 from compute.sdk.batches import BatchTask, open_batch
@@ -22,6 +22,7 @@ from p2p_aios.ledger.state import State
 from p2p_aios.sdk import Client
 from p2p_aios.tables.s3 import local_copy, upload
 from p2p_aios.types.audit import PartFinding
+from p2p_aios.types.legacy_batches import released_model
 from p2p_aios.types.membership import AcceptInvitation, acceptance_digest
 from p2p_aios.types.model_records import ImportModel
 from tests.compute.batch.test_calculating import CELLS, results_of
@@ -77,9 +78,9 @@ def test_predictions_are_those_of_model_predict_whatever_the_neighbours(run, nam
     run_locally(run, "predict", f"{name}.csv", name, out := f"{name}.out.csv")
     lines = [line.rpartition(",")[0] for line in Path(out).read_text().splitlines()]
     assert lines == run("model", "predict", name, f"{name}.csv").out.splitlines()
-    chosen = choose_model(BatchTask.PREDICT, name)
-    check_part(State(batch_world(0).state), part_order(chosen.model))
-    empty = dict.fromkeys(feature.name for feature in chosen.source.features.features)
+    chosen = choose_model("predict", name)
+    check_part(State(batch_world(0).state), part_order(released_model(chosen.fallbacks[0].spec)))
+    empty = dict.fromkeys(feature.name for feature in chosen.model.trained.features.features)
     results_of(chosen, [empty | {column: cell} for column in empty for cell in CELLS])
 
 

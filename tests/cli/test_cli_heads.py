@@ -102,7 +102,7 @@ def test_receipts_and_batches_of_a_former_id_still_verify(url, run):
     Path("answer.json").write_text(json.dumps(answer))
     Path("pairs.csv").write_text("query,document\na,b [SEP] c\n")
     batch = run("job", "run", "rerank", "pairs.csv", "--model", "ranker", "-o", "o.csv", "--local")
-    assert "name of a special token" in batch.err
+    assert (batch.code, "name of a special token" in batch.err) == (0, False)
     write_reranker(Path("bare"))
     Path("bare/modules.json").write_text('[{"type": "sentence_transformers.Transformer"}]')
     Path("bare/config_sentence_transformers.json").write_text(

@@ -14,8 +14,8 @@ import pyarrow as pa
 import pyarrow.parquet as pq
 import pytest
 
+from compute.batch.api import choose_model
 from compute.batch.calculating import answer_rows
-from compute.batch.models import choose_model
 from compute.export.model import load_model
 from compute.export.scoring import score_table
 from compute.features.encoding import encode_features
@@ -28,7 +28,6 @@ from compute.sdk.batches import open_batch
 from compute.sdk.buying.journal import PartEntry, journal_place, open_part_journal
 from compute.verify.judge import _read_features
 from p2p_aios.errors import Invalid
-from p2p_aios.types.batches import BatchTask
 from tests.compute.images.pictures import (
     COLOURS,
     coloured,
@@ -145,10 +144,10 @@ def test_validators_and_workers_never_take_a_cell_for_a_path(names):
     path = str(Path("photos", names[0]).absolute())
     with pytest.raises(Invalid, match="cell_unfit"):
         load_model("model").decide(pa.table({"image": [path]}))
-    for task, name in ((BatchTask.PREDICT, "model"), (BatchTask.EMBED, "base")):
+    for task, name in (("predict", "model"), ("embed", "base")):
         chosen = choose_model(task, name)
         rows = [json.dumps({"image": cell, "pixels": cell}).encode() for cell in (path, 5, None)]
-        assert all(result.error for result in answer_rows(chosen.model, chosen.blobs, rows, None))
+        assert all(result.error for result in answer_rows(chosen.spec, chosen.blobs, rows, None))
 
 
 @pytest.mark.parametrize("source", ["photos", "photos/list.csv"])
@@ -174,7 +173,7 @@ def test_a_batch_is_verified_by_the_rules_that_it_had(run, monkeypatch, version,
     files |= {"signed.tif": tiff(noise(8, 8, 1, dtype="i1")), "float.tif": tiff(red.astype("f8"))}
     for name, data in files.items():
         Path("photos/red", name).write_bytes(data)
-    monkeypatch.setattr("compute.sdk.batches.installed_version", lambda: version)
+    monkeypatch.setattr("compute.sdk.buying.versions.installed_version", lambda: version)
     run("job", "run", "predict", "photos", "--model", "model", "-o", "out.csv", "--local")
     if version is ReaderVersion.FIRST:  # Release 0.13.0 wrote no such key.
         record = json.loads(Path("out.csv.job.json").read_text())
@@ -195,7 +194,7 @@ def test_an_unfinished_batch_goes_on_by_its_rules(facts, version):
         journal.begin(b"", [PartEntry(0, 1, 1, fees=1)])
         for fact in facts.items():
             journal.note_fact(*fact)
-    with open_batch(BatchTask.PREDICT, "photos", "model", "out.csv") as batch:
+    with open_batch("predict", "photos", "model", "out.csv") as batch:
         assert batch.chosen.reader == version
 
 

@@ -7,15 +7,15 @@ from pathlib import Path
 import pyarrow.parquet as pq
 import pytest
 
-from compute.batch.models import choose_model
-from compute.batch.parts import RowResult, encode_results, encode_rows
-from compute.batch.record import (
-    BatchRecord,
+from compute.batch.api import (
+    JobRecord,
     ReadingOptions,
     RecordedPart,
+    choose_model,
     identify_batch,
     write_record,
 )
+from compute.batch.parts import RowResult, encode_results, encode_rows
 from compute.export.manifest import read_manifest
 from p2p_aios.codec import schema
 from p2p_aios.codec.cid import cid_of, format_cid
@@ -24,7 +24,7 @@ from p2p_aios.crypto.keys import format_address
 from p2p_aios.ledger.compute.audits import AUDITS
 from p2p_aios.ledger.state import State
 from p2p_aios.types.audit import PartFinding
-from p2p_aios.types.batches import BatchArguments, BatchTask
+from p2p_aios.types.batches import BatchArguments
 from p2p_aios.types.compute import (
     JobKind,
     JobReceipt,
@@ -33,6 +33,7 @@ from p2p_aios.types.compute import (
     SubmitReceipt,
     input_digest,
 )
+from p2p_aios.types.legacy_batches import released_model
 from p2p_aios.types.pretrained import AcceptedBases
 from p2p_aios.units import ZERO_HASH
 from tests.compute.batch.local_runs import chat_line, run_file
@@ -49,13 +50,13 @@ def inside(tmp_path, monkeypatch):
     monkeypatch.setattr("p2p_aios.sdk.light.TRUSTING_MS", 2**62)  # the time of the chain is old
 
 
-def make_batch(out, node=None, task=BatchTask.EMBED, *, is_faked=False):
+def make_batch(out, node=None, task="embed", *, is_faked=False):
     """Four rows are sent, in two parts."""
     options, folder = ReadingOptions(keep=("id",)), Path("model").resolve()
-    if task is BatchTask.EMBED:
+    if task == "embed":
         write_pretrained(folder, BERT)
         Path("in").write_text(TEXTS)
-    elif task is BatchTask.CHAT:
+    elif task == "chat":
         write_pretrained(folder)
         Path("in").write_text("\n".join(chat_line(n, n, logprobs=n == "b") for n in "aabcd"))
         options = ReadingOptions()
@@ -63,10 +64,10 @@ def make_batch(out, node=None, task=BatchTask.EMBED, *, is_faked=False):
         export(folder)
         pq.write_table(TEST[:4], "in")
         options = ReadingOptions(positive="basic", threshold="0.2")
-    chosen = choose_model(task, folder)
-    fakes = {2: RowResult(bytes(4 * chosen.width))} if is_faked else {}
+    chosen = choose_model(task, folder).with_oldest_rules(Path("in"), options)
+    fakes = {2: RowResult(bytes(chosen.value_bytes))} if is_faked else {}
     questions, results, _ = run_file("in", out, chosen, options, fakes)
-    record = BatchRecord(chosen.model, str(folder), "in", options)
+    record = JobRecord(chosen.spec, str(folder), "in", options)
     if node:
         node.call(node.stop)
         record = node.call(settle, node.backend, record, questions, results)
@@ -75,17 +76,17 @@ def make_batch(out, node=None, task=BatchTask.EMBED, *, is_faked=False):
 
 
 async def settle(solo, record, questions, results):
-    model, parts, params = record.model, [], solo.chain.params
+    spec, parts, params = record.spec, [], solo.chain.params
     offer = RegisterWorker(
         solo.key.address, 2, (JobKind.BATCH,), params.worker_bond_min, arithmetic=2
     )
     await solo.act(
-        (WORKER, replace(offer, batches=model.base and AcceptedBases(ids=(model.base.id,))))
+        (WORKER, replace(offer, batches=spec.base and AcceptedBases(ids=(spec.base.id,))))
     )
-    batch = identify_batch(solo.chain_id, model, sha256(b"".join(questions)))
+    batch = identify_batch(solo.chain_id, spec, sha256(b"".join(questions)))
     for start in (0, 2):
-        inputs = (cid_of(encode_rows(questions[start : start + 2])), *model.blobs)
-        arguments = schema.encode(BatchArguments(model, 2, batch, len(parts)))
+        inputs = (cid_of(encode_rows(questions[start : start + 2])), *spec.blobs)
+        arguments = schema.encode(BatchArguments(released_model(spec), 2, batch, len(parts)))
         (job,) = await solo.act((ALICE, SubmitJob(JobKind.BATCH, inputs, arguments, 1000, 20)))
         await make_blocks(solo, 2)
         output = cid_of(encode_results(results[start : start + 2]))
@@ -109,7 +110,7 @@ def differences(run, *arguments):
 
 @pytest.mark.parametrize(
     ("task", "out"),
-    [(BatchTask.EMBED, "o.csv"), (BatchTask.EMBED, "o.jsonl"), (BatchTask.CHAT, "o.jsonl")],
+    [("embed", "o.csv"), ("embed", "o.jsonl"), ("chat", "o.jsonl")],
 )
 def test_any_change_is_found_without_the_blobs(run, node, task, out):
     make_batch(out, node, task)
@@ -155,9 +156,9 @@ def test_a_liar_is_named_and_the_record_is_not_believed(run, node):
 
 
 def test_predictions_come_from_the_node_or_are_calculated_again(run, node):
-    record = make_batch("o.csv", node, BatchTask.PREDICT, is_faked=True)
+    record = make_batch("o.csv", node, "predict", is_faked=True)
     assert differences(run, "o.csv", "--sample", "0").startswith("rows 3 to 4 (part 2")
-    chosen = choose_model(BatchTask.PREDICT, "model")
+    chosen = choose_model("predict", "model")
     results = run_file("in", "o.csv", chosen, record.options, {2: RowResult(bytes(12))})[1]
     node.backend.blobs.put(encode_results(results[2:]))
     told = run("verify", "job", "o.csv", "--sample", "0").out
@@ -166,9 +167,9 @@ def test_predictions_come_from_the_node_or_are_calculated_again(run, node):
     assert differences(run, "o.csv", "--all").startswith("row 3 (part 2")
 
 
-@pytest.mark.parametrize("task", [BatchTask.EMBED, BatchTask.PREDICT])
+@pytest.mark.parametrize("task", ["embed", "predict"])
 def test_the_model_is_named_with_its_hash(run, node, task):
-    model = make_batch("o.csv", node, task).model
+    model = released_model(make_batch("o.csv", node, task).spec)
     if model.trained is None:
         named = model.pretrained.title, model.pretrained.id.hex()
     else:

@@ -2,13 +2,13 @@
 
 import pytest
 
-from compute.batch.models import choose_model
+from compute.batch.api import choose_model
 from compute.batch.record import ReadingOptions
 from compute.service.models import ServedModels
 from compute.service.rows import check_input
+from compute.service.trainings import name_options
 from p2p_aios.errors import Invalid
 from p2p_aios.sdk import Client
-from p2p_aios.types.batches import BatchTask
 from p2p_aios.types.pretrained import AllowedBases
 from tests.compute.pretrained.tiny import write_image_model
 from tests.rpc.serving import serving
@@ -32,8 +32,14 @@ async def test_a_name_leads_only_to_what_the_operator_has_listed(tmp_path):
                 await models.resolve(name, print)
 
 
+@pytest.mark.parametrize("advice", ["; --price 0.5 would do", ", so raise --price"])
+def test_a_caller_is_not_told_to_change_the_price(advice):
+    told = name_options(f"it failed; a worker asks for more{advice}")
+    assert told == "it failed; a worker asks for more; only `aios job run` can choose a price"
+
+
 def test_rows_cannot_name_images_on_the_disk_of_the_node(tmp_path):
-    chosen = choose_model(BatchTask.EMBED, write_image_model(tmp_path / "model"))
+    chosen = choose_model("embed", write_image_model(tmp_path / "model"))
     (tmp_path / "input").write_text("file\nphoto.png\n")
     with pytest.raises(Invalid, match="takes no images"):
         check_input(tmp_path / "input", chosen, ReadingOptions(), lambda: None)

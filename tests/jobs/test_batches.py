@@ -14,7 +14,8 @@ import pyarrow.parquet
 import pytest
 import trio
 
-from compute.batch.record import RequestReader, read_record
+from compute.batch.api import RequestReader, read_record
+from compute.batch.embedding_requests import EmbeddingRequests
 from compute.contributor.standalone.performing import DutyPerformer
 from compute.sdk.batches import BatchTask, BatchTerms, open_batch
 from compute.sdk.buying import parts as batch_orders
@@ -63,6 +64,7 @@ def test_each_task_gives_the_bytes_of_a_local_run(net, aios, worker, command, ou
     assert (summary["rows"], summary["bad_rows"], summary["cut_texts"]) == counts
     assert summary["workers"] == [worker.name]
     aios("verify", "job", out, "--all")
+    assert (read_record(out).spec.engine.task_version == 4) == (command is ACT)
     job = read_record(out).parts[0].job.hex()
     assert summary["unaudited_parts"] == bool(aios("job", "show", job)["code"])
     assert aios("job", "wait", job)["kind"] == "batch"
@@ -84,7 +86,7 @@ def test_nothing_leaves_before_the_user_agrees(net, aios, monkeypatch):
     for words in ("Rows: 120", "about 0.1", "Everybody can read", "weights", "batch_unconfirmed"):
         assert words in told
     assert "gains nothing" not in told
-    assert "gains nothing" in refusal(aios, *PREDICT, "-o", "b.csv", "--price", "0.01")
+    assert "would do" in refusal(aios, *PREDICT, "-o", "b.csv", "--price", "0.01")
     for words, *line in (
         ("output_is_input", *PREDICT, "-o", "./new.csv", "--overwrite"),
         ("file_exists", *PREDICT, "-o", "texts.csv"),
@@ -205,7 +207,7 @@ def test_a_batch_keeps_the_rules_by_which_it_has_read_its_requests(aios, reader,
     out = f"lists-{reader}.csv"
     line = ("job", "run", "embed", "lists.jsonl", "--model", "encoder", "-o", out, "--yes")
     with pytest.MonkeyPatch.context() as patch, interrupted(lambda part: part.signed):
-        patch.setattr("compute.sdk.batches.choose_request_reader", lambda *_: RequestReader(reader))
+        patch.setattr(EmbeddingRequests, "choose_reader", lambda _: RequestReader(reader))
         refusal(aios, *line)
     summary = aios(*line)
     assert (summary["rows"], summary["bad_rows"]) == counts

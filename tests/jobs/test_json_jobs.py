@@ -175,9 +175,10 @@ def test_jobs_request_ids_and_the_limit_outlast_a_crash(node, net, worker, funds
 
 
 @pytest.mark.usefixtures("node")
-def test_a_request_of_the_batch_api_has_several_texts(net, aios):
+@pytest.mark.parametrize("text", ["b c", "b<|end|>c"])
+def test_a_request_of_the_batch_api_has_several_texts(net, aios, text):
     aios = replace(aios, variables=aios.variables | {"AIOS_TOKEN": API_KEY["key"]})
-    inputs = {"all": ["a", "b c", "a"], "blank": ["a", " "], "a": "a", "b": "b c"}
+    inputs = {"all": ["a", text, "a"], "blank": ["a", " "], "a": "a", "b": text}
     content = b"".join(api.request(id, input=input) for id, input in inputs.items())
     with openai.OpenAI(base_url=f"{net.plan.nodes[0].url}/v1", api_key=API_KEY["key"]) as client:
         id = api.order(client, api.upload(client, content))
@@ -191,6 +192,7 @@ def test_a_request_of_the_batch_api_has_several_texts(net, aios):
         vectors = [own.data[0].embedding for own in (a, b, a)]
         assert [(own.index, own.embedding) for own in several.data] == list(enumerate(vectors))
         assert several.usage.total_tokens == 2 * a.usage.total_tokens + b.usage.total_tokens
+        assert b.usage.total_tokens == a.usage.total_tokens + 2, "a name is one token"
         error = api.lines_of(client, batch.error_file_id)["blank"]["error"]
         assert error == {"code": "text_blank", "message": "input 1: the text is blank"}
         for name in (batch.output_file_id, batch.error_file_id):

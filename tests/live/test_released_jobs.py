@@ -8,11 +8,13 @@ its result and its price are known.
 import os
 import shutil
 from contextlib import ExitStack, contextmanager
+from dataclasses import replace
 from pathlib import Path
 from unittest.mock import patch
 
 import pytest
 
+from compute.batch.api import read_record
 from p2p_aios.codec.cid import format_cid
 from tests.releases.bought.members import (
     WALLET,
@@ -85,9 +87,16 @@ def old(release, tmp_path_factory):
     epoch = read_epoch() + 4
     if aios(FOUNDER, f"chapter upgrade --epoch {epoch}"):
         wait_for(lambda: read_epoch() >= epoch)
+    wait_for(has_engines)
     with pytest.MonkeyPatch.context() as patch:
         patch.setenv("AIOS_RELEASES", RELEASED_SOURCES)
         return share_release(release, tmp_path_factory)
+
+
+def has_engines() -> bool:
+    """Whether the validator and one of today's workers have listed theirs, without a restart."""
+    offers = call("batch.offers")
+    return bool(offers.get("engines")) and any(own.get("engines") for own in offers["workers"])
 
 
 def variables_of(program) -> dict[str, str]:
@@ -128,6 +137,17 @@ def buy_from(address: str, name: str) -> None:
     summary = buyer(f"job run {BATCHES[name]} {IN_ONE_PART} {ONLY_FOR_THE_GUEST} -o {out}")
     assert (summary["workers"], summary["audited_parts"], summary["struck"]) == ([address], 1, [])
     assert read_output(out) == read_output(f"done/{name}")
+
+
+def buy_engine_parts(out: str) -> dict:
+    """Buy five parts that only today's workers can decode."""
+    summary = buyer(f"job run {BATCHES['calls.jsonl']} --part-rows 1 --window 1200 --yes -o {out}")
+    record = read_record(out)
+    assert (record.spec.engine.task_version, summary["audited_parts"]) == (4, 5)
+    for part in record.parts:
+        job = call("job.get", id=part.job.hex())
+        assert not any(job.get(field) for field in ("missed", "declined", "struck"))
+    return summary
 
 
 def check_twin_model(folder: str, twin: str) -> None:
@@ -246,16 +266,25 @@ def test_the_invitation_lets_a_worker_join():
 def test_a_worker_of_the_release_runs_batches_and_trains_beside_one_of_today(old):
     aios(FOUNDER, "network invite veteran --role worker -o veteran.invite")
     with guest("veteran", **variables_of(old)) as address:
-        for name in EACH_TASK:
+        for name in (*EACH_TASK[:-1], "answers.jsonl"):
             buy_from(address, name)
+        # As if no worker had the wider grammars.
+        with patch("compute.sdk.batches.choose_offered", lambda task, *_: replace(task, version=3)):
+            buy_from(address, "calls.jsonl")
+        assert address not in buy_engine_parts("beside.jsonl")["workers"]
         summary = buyer(f"{TRAIN} {FOR_THE_GUEST_AND_EAST} --yes -o mixed")
     assert set(summary["workers"]) == {address, read_account("east")["address"]}
     assert summary["state"] == buyer(f"{TRAIN} --local -o alone")["state"]
 
 
 def test_a_buyer_of_the_release_buys_from_the_workers_of_today(said, old):
-    """It has a home of its own, because today's program may have changed that of the other."""
+    """It has a home of its own, because today's program may have changed that of the other.
+
+    With the checkpoint of its invitation, it proves what it reads.
+    """
     aios(FOUNDER, "network invite college --role researcher -o college.invite")
+    buyer(f"job run {BATCHES['vectors.parquet']} {IN_ONE_PART} -o plain.parquet")
+    buy_engine_parts("wider.jsonl")
     lines = [
         "init --invite college.invite",
         *(f"job run {BATCHES[name]} {IN_ONE_PART} -o old/{name}" for name in EACH_TASK),
@@ -264,6 +293,8 @@ def test_a_buyer_of_the_release_buys_from_the_workers_of_today(said, old):
         "verify model old/search",
         f"job show {said['open_parts'][0]['id']}",
         f"job wait {said['open_trainings'][0]['id']}",
+        "verify job plain.parquet --all",
+        f"job show {read_record('wider.jsonl').parts[0].job.hex()}",
         "job list --closed",
         "worker list",
     ]

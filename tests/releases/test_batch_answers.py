@@ -7,8 +7,8 @@ from dataclasses import replace
 import pytest
 import trio
 
-from compute.batch.api import ChosenModel, choose_model
-from compute.batch.calculating import answer_rows
+from compute.batch.api import choose_model
+from compute.batch.calculating import answer_rows, open_engine
 from compute.batch.parts import encode_results
 from compute.pretrained.api import open_base
 from compute.sdk.batches import open_batch
@@ -20,6 +20,7 @@ from p2p_aios.ledger.compute.parts import check_part
 from p2p_aios.ledger.state import State
 from p2p_aios.types.batches import BatchModel, BatchTask
 from p2p_aios.types.compute import JobKind
+from p2p_aios.types.legacy_batches import model_of, spec_of
 from p2p_aios.types.pretrained import AcceptBases, EmbeddingRule, Pooling
 from tests.compute.batch.local_runs import ACTING, write_chats
 from tests.compute.pretrained.headed import write_classifier, write_reranker, write_vocabulary
@@ -106,7 +107,7 @@ def parts(folder):
     tuned, blobs = tuned_part(folder / "decoder", 1, chats())
     parts = [
         ("decoder", replace(tuned, task=BatchTask.CHAT), blobs),
-        ("decoder", choose_model(BatchTask.CHAT, folder / "decoder").versions[0], ()),
+        ("decoder", model_of(choose_model("chat", folder / "decoder").fallbacks[0].spec), ()),
     ]
     for name in ("classifier", "mpnet", "wordpiece"):
         base, rule = open_base(str(folder / name)).base, EmbeddingRule(Pooling.MEAN, 64, True)
@@ -144,7 +145,7 @@ async def with_old_worker(model, compute=4):
 
 def test_both_programs_answer_and_refuse_an_old_part_alike(old, parts):
     def answer(model, blobs):
-        return encode_results(answer_rows(model, blobs, ROWS, None)).hex()
+        return encode_results(answer_rows(spec_of(model), blobs, ROWS, None)).hex()
 
     assert [attempt(answer, model, blobs) for _, model, blobs in parts] == old["parts"]
     assert old["parts"].index("pretrained_unsupported") == 3
@@ -157,9 +158,10 @@ def test_old_rules_judge_orders_as_the_release_does(old):
 
 def test_an_older_tuned_model_follows_a_schema_only_on_a_new_worker(parts):
     _, model, blobs = parts[0]
-    first, newest = ChosenModel(model, blobs, None, "", 0).versions
+    task = open_engine(spec_of(replace(model, answers=3)), blobs, None)
+    first, newest = (model_of(own.spec) for own in task.fallbacks)
     assert (first, newest.arithmetic, newest.worker_arithmetic) == (model, 1, 2)
-    before, after = (answer_rows(own, blobs, ROWS[:2], None) for own in (first, newest))
+    before, after = (answer_rows(spec_of(own), blobs, ROWS[:2], None) for own in (first, newest))
     assert (before[0], before[1].error) == (after[0], "question_malformed")
     assert json.loads(after[1].value)["text"] == "7"
 
@@ -170,7 +172,7 @@ async def test_chats_of_the_release_are_verified_with_its_refusals(folder):
     assert (checked.differences, checked.repeated, checked.bad_rows) == ((), 1, 4)
 
 
-@pytest.mark.parametrize(("compute", "why"), [(3, "version 4 of compute"), (4, "upgraded")])
+@pytest.mark.parametrize(("compute", "why"), [(3, "version 4 of compute"), (4, "must upgrade")])
 @pytest.mark.parametrize(
     ("task", "source", "model"),
     [

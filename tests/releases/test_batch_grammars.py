@@ -58,8 +58,8 @@ async def test_an_output_of_the_release_is_verified_with_its_refusals(folder):
 
 
 def test_workers_answer_as_the_release_does_and_the_output_says_what_that_costs(folder):
-    chosen = choose_model(BatchTask.CHAT, folder / "decoder")
-    bought = replace(chosen, model=chosen.versions[-1])
+    chosen = choose_model("chat", folder / "decoder")
+    bought = replace(chosen, version=3)
     notes = run_file(folder / "chats.jsonl", folder / "bought.jsonl", bought)[2]
     bodies = bodies_in(folder / "bought.jsonl")
     remarks = {name: body.pop("schema_narrowed", "") for name, body in bodies.items()}
@@ -70,8 +70,9 @@ def test_workers_answer_as_the_release_does_and_the_output_says_what_that_costs(
     assert "rows with a narrowed schema" in notes[-1]
 
 
-def test_no_chain_takes_a_part_with_the_wider_grammars():
-    state = State(World(chapters=editions(compute=4)).state)
+@pytest.mark.parametrize("compute", [4, 5])
+def test_no_part_of_the_released_form_has_the_wider_grammars(compute):
+    state = State(World(chapters=editions(compute=compute)).state)
     with pytest.raises(Invalid, match="no batches with version 4"):
         check_part(state, part_order(replace(CHAT, answers=4)))
 
@@ -80,7 +81,7 @@ async def test_a_new_output_is_verified_with_its_remarks(folder):
     out = folder / "local.jsonl"
     with open_batch(BatchTask.CHAT, folder / "chats.jsonl", folder / "decoder", out) as batch:
         batch.run_here()
-    assert read_record(out).model.answers == 3
+    assert read_record(out).spec.engine.task_version == 4
     assert any("schema_narrowed" in body for body in bodies_in(out).values())
     checked = await verify_job(None, out)
     assert (checked.differences, checked.bad_rows) == ((), 1)

@@ -10,10 +10,9 @@ import pytest
 import trio
 
 from compute.answers.receipts import ARITHMETIC_HEADER, parse_receipt
-from compute.batch.api import choose_model, write_record
+from compute.batch.api import choose_model, read_record, write_record
 from compute.batch.calculating import answer_rows
 from compute.batch.parts import encode_results
-from compute.batch.record import read_record
 from compute.contributor import registration
 from compute.contributor.agent import Agent, Policy
 from compute.exact.parameters import write_parameters
@@ -41,6 +40,7 @@ from p2p_aios.sdk import Client
 from p2p_aios.types.activation import AdoptChapter, Edition
 from p2p_aios.types.batches import BatchModel, BatchTask, TrainedWeights
 from p2p_aios.types.compute import JobKind, RegisterWorker
+from p2p_aios.types.legacy_batches import spec_of
 from p2p_aios.types.money import Transfer
 from p2p_aios.types.pretrained import AcceptBases, AcceptedBases, AllowedBases
 from p2p_aios.units import AIOS
@@ -231,9 +231,9 @@ async def test_a_batch_of_the_release_keeps_its_bits_and_its_record(folder, tmp_
     checked = await verify_job(None, out)
     assert checked.repeated == checked.rows > 0
     assert not checked.differences
-    again = Path(write_record(tmp_path / "again", read_record(out)))
-    assert again.read_text() == Path(f"{out}.job.json").read_text()
-    assert choose_model(BatchTask.EMBED, folder / model).model.arithmetic == 2
+    write_record(tmp_path / "again", read_record(out))
+    assert (tmp_path / "again.job.json").read_text() == Path(f"{out}.job.json").read_text()
+    assert choose_model("embed", folder / model).spec.engine.format_version == 2
 
 
 def test_old_rules_refuse_a_new_part_as_the_release_does(old):
@@ -243,16 +243,17 @@ def test_old_rules_refuse_a_new_part_as_the_release_does(old):
 
 
 def test_both_programs_judge_a_part_of_version_1_alike(old, encoder):
-    first = answer_rows(*tuned_part(encoder, 1), [ROW], None)
+    model, blobs = tuned_part(encoder, 1)
+    first = answer_rows(spec_of(model), blobs, [ROW], None)
     model, blobs = tuned_part(encoder, 2)
     with pytest.raises(Invalid) as refused:
-        answer_rows(model, blobs, [ROW], None)
+        answer_rows(spec_of(model), blobs, [ROW], None)
     assert old["tuned"] == [encode_results(first).hex(), refused.value.code]
-    (second,) = answer_rows(replace(model, arithmetic=2), blobs, [ROW], None)
+    (second,) = answer_rows(spec_of(replace(model, arithmetic=2)), blobs, [ROW], None)
     assert second.value not in (b"", first[0].value)
 
 
-@pytest.mark.parametrize(("compute", "why"), [(3, "version 4 of compute"), (4, "upgraded")])
+@pytest.mark.parametrize(("compute", "why"), [(3, "version 4 of compute"), (4, "must upgrade")])
 async def test_a_batch_falls_back_and_says_why(folder, encoder, tmp_path, compute, why):
     bases = accepted(encoder)
     async with open_chain(compute=compute) as (solo, client):

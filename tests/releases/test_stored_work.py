@@ -1,10 +1,12 @@
 """What was open when a release stopped can be finished: tasks, trainings, proposals, deposits."""
 
 from contextlib import AsyncExitStack
+from dataclasses import replace
 
 import pytest
 import trio
 
+from p2p_aios.ledger.activation.records import ACTIVE, active_version
 from p2p_aios.ledger.agents.queries import get_deposit
 from p2p_aios.ledger.audit import audit_supply
 from p2p_aios.ledger.governance.queries import get_dao
@@ -27,6 +29,7 @@ from tests.releases.freezing.frozen import LATER_RELEASES, releases_with, thaw
 from tests.releases.freezing.learning import ALICE, BOB
 from tests.releases.freezing.stage import open_live
 from tests.releases.freezing.trainings import Training
+from tests.releases.freezing.validators import vote
 from tests.releases.old_program import TODAY, share_release
 
 TASK_S_MAX = 150
@@ -64,12 +67,19 @@ async def test_contributors_of_both_programs_finish_the_masked_task(release, tmp
 
 
 @pytest.mark.parametrize("release", releases_with("training"))
-async def test_the_training_passes_with_the_seal_of_the_release(release, tmp_path):
+@pytest.mark.parametrize("is_upgraded", [False, True])
+async def test_the_training_passes_with_the_seal_of_the_release(release, is_upgraded, tmp_path):
     frozen = thaw(tmp_path, release)
     async with frozen.scripted() as stage:
         training = Training(stage, bytes.fromhex(frozen.facts["training"]))
         before = training.record
         assert sum(seat.seal is not None for seat in before.seats) == 1
+        if is_upgraded:
+            editions = stage.state.require(ACTIVE).editions
+            (compute,) = (edition for edition in editions if edition.chapter == "compute")
+            await vote(stage, replace(compute, version=5))
+            await stage.until(lambda: active_version(stage.state, "compute") == 5)
+            assert training.record == before
         for _ in range(before.order.work.parts):
             await training.pass_part()
         assert stage.seen(TrainingEnded) == [TrainingEnded(training.id, BOB.address, 0, None)]

@@ -3,21 +3,30 @@
 import io
 import sqlite3
 from contextlib import closing
+from dataclasses import replace
 
 import pytest
 
-from compute.batch.models import ChosenModel
+from compute.batch.api import choose_model
 from compute.batch.parts import encode_rows
 from compute.sdk.buying.journal import open_part_journal
 from compute.sdk.buying.rows import RowSpool, usual_part_s
 from p2p_aios.errors import Corrupt
 from p2p_aios.ledger.compute.queries import BatchOffer
-from p2p_aios.types.batches import PART_BYTES_MAX, BatchModel, BatchTask
+from p2p_aios.types.batches import PART_BYTES_MAX
 from p2p_aios.types.pretrained import EmbeddingRule, Pooling, PretrainedBase
 from p2p_aios.units import AIOS
+from tests.compute.pretrained.tiny import BERT, write_pretrained
 
-BASE = PretrainedBase("", bytes(32), 22_000_000)
-MODEL = BatchModel(BatchTask.EMBED, BASE, embedding=EmbeddingRule(Pooling.MEAN, 256, True))
+
+@pytest.fixture(scope="module")
+def task(tmp_path_factory):
+    """Its rows cost as much as those of MiniLM."""
+    tiny = choose_model("embed", write_pretrained(tmp_path_factory.mktemp("bert"), BERT))
+    base, rule = PretrainedBase("", bytes(32), 22_000_000), EmbeddingRule(Pooling.MEAN, 256, True)
+    task = replace(tiny, model=replace(tiny.model, base=base, embedding=rule))
+    vars(task)["value_bytes"] = 4 * 384
+    return task
 
 
 @pytest.mark.parametrize(
@@ -32,8 +41,8 @@ MODEL = BatchModel(BatchTask.EMBED, BASE, embedding=EmbeddingRule(Pooling.MEAN, 
         (9, 1 << 20, 1, 100, [4, 4, 1]),
     ],
 )
-def test_parts_hold_all_rows_in_order(count, size, workers, part_rows, expected):
-    spool = RowSpool(io.BytesIO(), ChosenModel(MODEL, (), BASE, "", 384))
+def test_parts_hold_all_rows_in_order(task, count, size, workers, part_rows, expected):
+    spool = RowSpool(io.BytesIO(), task)
     rows = [(b"%d" % number).ljust(size) for number in range(count)]
     for row in rows:
         spool.add(row)
@@ -47,8 +56,8 @@ def test_parts_hold_all_rows_in_order(count, size, workers, part_rows, expected)
     ("cores", "cover", "parts"),
     [([0], AIOS, 16), ([2, 64], AIOS, 16), ([8, 64], AIOS, 4), ([8], AIOS // 10, 16)],
 )
-def test_parts_grow_with_the_cores_of_the_smallest_worker(cores, cover, parts):
-    spool = RowSpool(io.BytesIO(), ChosenModel(MODEL, (), BASE, "", 384))
+def test_parts_grow_with_the_cores_of_the_smallest_worker(task, cores, cover, parts):
+    spool = RowSpool(io.BytesIO(), task)
     for _ in range(8000):
         spool.add(b"x" * 70)
     offers = [BatchOffer(bytes(20), bytes(20), 3, 0, 0, cover, 0, cores=count) for count in cores]

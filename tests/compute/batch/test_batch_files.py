@@ -11,17 +11,15 @@ import pyarrow.parquet as pq
 import pytest
 import trio
 
-from compute.batch.models import choose_model
+from compute.batch.api import check_output, choose_model, read_rows
 from compute.batch.parts import RowResult
-from compute.batch.reading import ROW_BYTES_MAX, read_rows
+from compute.batch.reading import ROW_BYTES_MAX
 from compute.batch.record import ReadingOptions
-from compute.batch.writing import check_output
 from compute.export.model import as_table, write_predictions
 from compute.features.document import AmountNotation, DateNotation, VectorFeature
 from compute.sdk.batches import open_batch
 from compute.verify.batch import verify_job
 from p2p_aios.errors import Invalid
-from p2p_aios.types.batches import BatchTask
 from tests.compute.batch.local_runs import PLAIN, chat_line, predictor, run_file
 from tests.compute.features.samples import DOCUMENT
 from tests.compute.pretrained.tiny import BERT, write_pretrained
@@ -58,13 +56,13 @@ def small_pieces(tmp_path, monkeypatch):
 
 @pytest.fixture(scope="module")
 def encoder(tmp_path_factory):
-    return choose_model(BatchTask.EMBED, write_pretrained(tmp_path_factory.mktemp("bert"), BERT))
+    return choose_model("embed", write_pretrained(tmp_path_factory.mktemp("bert"), BERT))
 
 
 def check_as_predict(source, document, options=PLAIN):
     chosen, wanted = predictor(document), io.BytesIO()
     questions, _, notes = run_file(source, out := source.with_name("out.csv"), chosen, options)
-    model = chosen.source.with_decision(
+    model = chosen.model.trained.with_decision(
         options.positive, options.threshold and float(options.threshold)
     )
     told = write_predictions(model, as_table(source, document), wanted, options.keep)
@@ -151,7 +149,7 @@ def test_each_text_has_its_row(tmp_path, monkeypatch, encoder, name, content, wa
 def test_pandas_reads_vectors_beside_failed_rows(tmp_path, encoder):
     (tmp_path / "in.csv").write_text(f"id,text,none\n1,,\n2,a,\n3,b,\n4,c,\n5,{'b c' * 99},\n")
     fakes = {
-        0: RowResult(b"\xff" * 4 * encoder.width),
+        0: RowResult(b"\xff" * encoder.value_bytes),
         1: RowResult(error="\x1b[2J"),
         2: RowResult(),
     }
@@ -179,7 +177,7 @@ def test_chats_have_the_lines_of_openai(tmp_path):
         chat_line("\ud800"): "question_malformed",
     }
     (tmp_path / "in.jsonl").write_text("\r\n\r\n".join(lines), "utf-8-sig")
-    chosen = choose_model(BatchTask.CHAT, write_pretrained(tmp_path / "base"))
+    chosen = choose_model("chat", write_pretrained(tmp_path / "base"))
     sent, results, _ = run_file("in.jsonl", "out.jsonl", chosen, fakes={2: RowResult(b"{}")})
     out = [json.loads(line) for line in (tmp_path / "out.jsonl").read_text().splitlines()]
     assert [line["error"] and line["error"]["code"] for line in out] == list(lines.values())
@@ -192,11 +190,11 @@ def test_chats_have_the_lines_of_openai(tmp_path):
     assert out[2]["response"] is None
 
 
-@pytest.mark.parametrize("task", [BatchTask.CHAT, BatchTask.EMBED])
+@pytest.mark.parametrize("task", ["chat", "embed"])
 @pytest.mark.parametrize("content", ["", "\r\n\n"])
 def test_an_empty_file_is_refused(tmp_path, encoder, task, content):
     (tmp_path / "in.jsonl").write_text(content)
-    is_chat = task is BatchTask.CHAT
+    is_chat = task == "chat"
     chosen = choose_model(task, write_pretrained(tmp_path / "base")) if is_chat else encoder
     with pytest.raises(Invalid, match="it is empty"):
         list(read_rows("in.jsonl", chosen, PLAIN))
@@ -222,7 +220,7 @@ def test_a_batch_file_of_openai_gives_a_vector_for_each_custom_id(tmp_path):
     def embed(name, lines):
         source, out = tmp_path / f"{name}.jsonl", tmp_path / f"{name}.parquet"
         source.write_text("\n".join(map(json.dumps, lines)))
-        with open_batch(BatchTask.EMBED, source, model, out) as batch:
+        with open_batch("embed", source, model, out) as batch:
             batch.run_here()
         assert not trio.run(verify_job, None, out).differences
         return pq.read_table(out).to_pydict()

@@ -1,22 +1,23 @@
-"""Chats of a batch in version 3 of answers."""
+"""Chats of a batch in versions 3 and 4 of answers."""
 
 import json
+from dataclasses import replace
 
 import pytest
 
-from compute.batch.api import choose_model, read_entries, rebuild_results, result_bytes
-from compute.batch.chats import write_response
+from compute.batch.api import choose_model, read_entries, rebuild_results
 from compute.batch.parts import encode_results
-from p2p_aios.types.batches import BatchTask
+from compute.batch.tasks.chat import write_response
 from tests.compute.batch.local_runs import ACTING, TOOL, chat_line, run_file, write_chats
 from tests.compute.batch.test_calculating import results_of
 from tests.compute.pretrained.tiny import LLAMA, write_pretrained
 
 
-@pytest.fixture(scope="module")
-def chosen(tmp_path_factory):
+@pytest.fixture(scope="module", params=[3, 4])
+def chosen(request, tmp_path_factory):
     config = LLAMA | {"max_position_embeddings": 2048}
-    return choose_model(BatchTask.CHAT, write_pretrained(tmp_path_factory.mktemp("chat"), config))
+    task = choose_model("chat", write_pretrained(tmp_path_factory.mktemp("chat"), config))
+    return replace(task, version=request.param)
 
 
 def test_json_and_calls_reach_the_output_and_come_back(chosen, tmp_path):
@@ -34,9 +35,9 @@ def test_json_and_calls_reach_the_output_and_come_back(chosen, tmp_path):
     assert [name for name, body in bodies.items() if "tools_unused" in body] == ["auto"]
     assert "rows with unused tools: 1." in notes[0]
 
-    assert rebuild_results([*read_entries(out)][1:-1], ".jsonl") == encode_results(results)
+    assert rebuild_results(chosen, [*read_entries(out)][1:-1], ".jsonl") == results
     for question, result in zip(questions, results, strict=True):
-        assert len(encode_results([result])) <= result_bytes(chosen, question)
+        assert len(encode_results([result])) <= chosen.estimate_result_bytes(question)
     assert results_of(chosen, [*map(json.loads, questions)]) == results
 
 

@@ -15,7 +15,6 @@ from compute.batch.api import (
     ReadingOptions,
     RequestReader,
     choose_model,
-    choose_request_reader,
     read_rows,
 )
 from compute.contributor.data.origin import DataOrigin
@@ -195,11 +194,12 @@ def test_a_new_batch_keeps_long_identifiers_and_an_earlier_one_its_rows(tmp_path
     train(tmp_path, {"x": [0, 1, 5] * 30, "y": ["a", "a", "b"] * 30}, "y")
     path = write_table(tmp_path / "new.jsonl", {"id": [10**30, 10**30 + 1], "x": [0, 5]})
     chosen, options = (
-        choose_model(BatchTask.PREDICT, tmp_path / "model"),
+        choose_model("predict", tmp_path / "model"),
         ReadingOptions(keep=("id",)),
     )
-    assert choose_request_reader(path, chosen, options) is RequestReader.SECOND
-    assert choose_request_reader(tmp_path / "train.csv", chosen, options) is RequestReader.FIRST
+    assert chosen.with_oldest_rules(path, options).request_reader is RequestReader.SECOND
+    plain = chosen.with_oldest_rules(tmp_path / "train.csv", options)
+    assert plain.request_reader is RequestReader.FIRST
     for reader, last in (RequestReader.FIRST, 1e30), (RequestReader.SECOND, str(10**30 + 1)):
         *_, row = read_rows(path, replace(chosen, request_reader=reader), options)
         assert row.kept[0].as_py() == last

@@ -9,11 +9,10 @@ import pytest
 from tokenizers import Tokenizer, normalizers
 
 from compute.answers.skills import canonical
+from compute.batch.api import choose_model
 from compute.batch.calculating import answer_rows
-from compute.batch.models import choose_model
 from compute.features.document import tokens_of
 from compute.pretrained.api import accept_bases, find_base, open_base, open_pretrained
-from p2p_aios.types.batches import BatchTask
 from p2p_aios.types.pretrained import BASES_MAX, AllowedBases
 from tests.compute.pretrained import tiny
 from tests.compute.pretrained.tiny import change, write_pretrained
@@ -139,13 +138,13 @@ def test_work_that_names_the_former_id_keeps_its_result(tmp_path):
     allowed, pretrained = AllowedBases((str(plain), str(spaced))), open_base(str(spaced))
     assert all(map(accept_bases(allowed).covers, (pretrained.base, pretrained.former.base)))
 
-    def embed(model, text):
-        return answer_rows(model, (), [canonical({"text": text})], allowed)
+    def embed(spec, text):
+        return answer_rows(spec, (), [canonical({"text": text})], allowed)
 
-    ignoring, new = (choose_model(BatchTask.EMBED, folder).model for folder in (plain, spaced))
-    old = replace(new, pretrained=pretrained.former.base)
+    ignoring, new = (choose_model("embed", folder).spec for folder in (plain, spaced))
+    old = replace(new, base=pretrained.former.base)
     assert embed(old, "Hi") == embed(ignoring, "Hi") != embed(new, "Hi") == embed(ignoring, " Hi")
-    assert tokens_of(plan(spaced, texts(), is_legacy=True).features).base == old.pretrained
+    assert tokens_of(plan(spaced, texts(), is_legacy=True).features).base == old.base
 
 
 def test_a_full_list_of_bases_still_allows_former_ids(tmp_path):

@@ -18,6 +18,11 @@ INTERFACES = {
     "rankings": ("reference/hub.md", ("protocols.rerank", "answers.rankings")),
 }
 """Each with its page of the manual, and with the modules that read and write it."""
+SINCE_ENGINES = {
+    "the Batch API": ("batch.requests", "batch.embedding_requests"),
+    "the rows of jobs": ("batch.requests", "batch.tasks", "trained.predicting", "compute.engines"),
+}
+"""The modules that have taken over parts of that after release 0.13.1."""
 
 
 def describe_plain_json(locked: Mapping[str, set[str]]) -> dict[str, Section]:
@@ -31,6 +36,8 @@ def describe_plain_json(locked: Mapping[str, set[str]]) -> dict[str, Section]:
         "http endpoints of the Batch API": listing(ENDPOINTS),
     }
     for name, (page, places) in INTERFACES.items():
+        if "compute.engines" in source.modules():
+            places += SINCE_ENGINES.get(name, ())
         heading = f"http words of {name}"
         told = manual.code_words(page) | locked.get(heading, set())
         texts = {text for place in places for text in source.constants(str, place)}
