@@ -320,8 +320,7 @@ async def find_place(agent: Agent, client: Client) -> WorkerView | None:
             return None
         named = await client.record(WORKER_CLAIMS, agent.address)
         absences = await client.record(ABSENCES)
-        has_terms = JobKind.BATCH in worker.kinds
-        terms = await client.record(WORKER_TERMS, agent.address) if has_terms else None
+        terms = await client.record(WORKER_TERMS, agent.address)
         return view_worker(worker, absences, named, terms)
     return next((w for w in await client.workers() if w.address == agent.address), None)
 

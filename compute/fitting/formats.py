@@ -15,7 +15,7 @@ from compute.exact.quantize import ONE
 from p2p_aios.codec import cbor, schema
 from p2p_aios.codec.limits import Range, Size
 from p2p_aios.crypto.hashing import sha256
-from p2p_aios.errors import Invalid, Unavailable
+from p2p_aios.errors import Invalid, Trait, Unavailable
 from p2p_aios.types.learning import ModelMetrics, Score
 from p2p_aios.types.model import DOCUMENT_BYTES_MAX, ModelSpec
 from p2p_aios.types.trainings import STATE_BYTES_MAX
@@ -174,7 +174,8 @@ def read_recipe(blob: bytes) -> TrainingRecipe:
     """Raises Invalid as `schema.decode`, and Unavailable(`training_too_new`)."""
     match cbor.decode(blob):
         case [int(version), *_] if version > VERSION:
-            raise Unavailable("training_too_new", "this training needs a newer release of AIOS")
+            why = "this training needs a newer release of AIOS"
+            raise Unavailable("training_too_new", why, Trait.UNFIT)
     recipe = schema.decode(TrainingRecipe, blob)
     if not re.fullmatch(r"[0-9]+(\.[0-9]+)?", recipe.label_scale):
         raise FailureCause.RECIPE.as_error()

@@ -98,7 +98,7 @@ class HandBacks:
             raise fault
         is_late = is_urgent(work, duty.worker, self._watch.height)
         search = work.submitted, _name_work(duty, DeclineReason.INPUTS_MISSING)
-        if self._patience.is_spent(search, trio.current_time(), is_urgent=is_late):
+        if self._patience.is_spent(work.submitter, search, trio.current_time(), is_urgent=is_late):
             return HandBack(duty, DeclineReason.INPUTS_MISSING)
         return None
 
@@ -112,17 +112,22 @@ class HandBacks:
         async with self._turn:
             if not await self._is_due(duty):
                 return
+            before = await self._count_declines(duty, action)
             try:
                 await self._sender.send_perishable(client, params, action)
             except Invalid:
                 if await self._is_due(duty):
                     raise
-        declines = (await self._watch.prove(DECLINES, action.job)).record
-        if declines and any(decline.worker == duty.worker for decline in declines.declined):
+            is_done = await self._count_declines(duty, action) > before
+        if is_done:
             tell_hand_back(describe_duty(duty), decided.reason, decided.detail)
             self._watch.trainings.records.pop(action.job, None)  # Its end needs no second line.
-        if await self._is_due(duty):
+        if await self._is_due(duty) and not is_done:  # A seat can come back at once.
             raise Unavailable("transaction_pending", "its hand-back is in no block")
+
+    async def _count_declines(self, duty: OrderedDuty, action: DeclineJob) -> int:
+        declines = (await self._watch.prove(DECLINES, action.job)).record
+        return sum(it.worker == duty.worker for it in declines.declined) if declines else 0
 
     async def _is_due(self, duty: OrderedDuty) -> bool:
         if isinstance(duty, JobDuty):

@@ -13,6 +13,7 @@ from compute.contributor.standalone.watch import GAP_S, DutyWatch
 from p2p_aios.errors import Invalid, Trait, Unavailable
 from p2p_aios.ledger.money.records import ACCOUNTS
 from p2p_aios.ledger.signing import choose_terms, lifetime
+from p2p_aios.node.work.hand_backs import PERISHABLE_BLOCKS
 from p2p_aios.params import Params
 from p2p_aios.sdk.client import Client
 from p2p_aios.types.action import Action
@@ -21,7 +22,6 @@ from p2p_aios.units import Amount, Height
 
 SIGNINGS_MAX: Final = 4
 """Nonces that are tried for one transaction, if other programs use the same key."""
-PERISHABLE_BLOCKS: Final = 8
 
 SignOnTerms = Callable[[Terms], Awaitable[bytes]]
 

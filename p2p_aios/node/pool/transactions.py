@@ -37,6 +37,7 @@ from p2p_aios.node.pool.early import EARLY_BLOCKS, EarlyTransactions
 from p2p_aios.params import Params
 from p2p_aios.rpc.chain.running import Submission
 from p2p_aios.types.action import Action
+from p2p_aios.types.compute import DeclineJob
 from p2p_aios.types.transaction import CheckedTransaction, TransactionBatch
 from p2p_aios.units import Address, Amount, Hash, Height
 
@@ -82,6 +83,8 @@ class TransactionPool:
         self._backlog = Backlog(chain.params.block_interval_ms)
         self._refused: OrderedDict[Hash, Height] = OrderedDict()
         """Refused transactions from gossip. Up to the given height, they are ignored."""
+        self._hand_backs: dict[Hash, CheckedTransaction] = {}
+        """The free ones. They become void when their work ends."""
         self._listeners: list[Callable[[CheckedTransaction], None]] = []
         self._fresh = trio.Event()
         self._signing = trio.Lock()
@@ -182,6 +185,11 @@ class TransactionPool:
         with self._chain.state() as state:
             return self.mempool.pending_nonce(address, read_account(state, address).nonce)
 
+    def is_handing_back(self, worker: Address) -> bool:
+        """Tell whether a free `DeclineJob` of this worker waits for a block."""
+        waiting = self._hand_backs.values()
+        return any(it.sender == worker and self.mempool.is_ready(it.id) for it in waiting)
+
     def drop(self, rejected: Sequence[tuple[CheckedTransaction, Invalid]]) -> None:
         """Remove transactions that a block could not include, unless they are only too early."""
         for transaction, error in rejected:
@@ -197,6 +205,7 @@ class TransactionPool:
         self.mempool.forget_finalized(_nonces_after(final), height)
         self._backlog.forget(height, self.mempool.contains)
         with self._chain.state() as state:
+            self._drop_void_hand_backs(state)
             for held in self.early.take():
                 if self._hear(state, held.transaction, held.until):
                     # The gossip message with this transaction was not forwarded.
@@ -215,6 +224,17 @@ class TransactionPool:
             nursery.start_soon(self._announce)
             async for _ in messages:
                 pass  # `_validate` has already added them
+
+    def _drop_void_hand_backs(self, state: StateReader) -> None:
+        """At once, because their workers send nothing meanwhile, and a reveal cannot wait long."""
+        chain = self._chain
+        for id, transaction in list(self._hand_backs.items()):
+            try:
+                check_admission(chain.rulebook, state, chain.params, chain.tip.height, transaction)
+            except (Invalid, Unavailable):
+                self.mempool.remove(id)
+            if not self.mempool.contains(id):
+                del self._hand_backs[id]
 
     async def _announce(self) -> None:
         wait_s = COALESCE_S
@@ -354,6 +374,8 @@ class TransactionPool:
             prepaid=found.prepaid,
             balance=found.account.balance,
         )
+        if not transaction.body.fee and isinstance(transaction.body.action, DeclineJob):
+            self._hand_backs[transaction.id] = transaction
         if added.admission is AddStatus.READY:
             # Others may never be included, and could displace those that a client waits for.
             self.outcomes.watch(transaction)

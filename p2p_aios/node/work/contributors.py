@@ -7,18 +7,21 @@ is asked to sign that again with the next one.
 """
 
 from collections.abc import Callable
+from dataclasses import replace
 from typing import Final
 
+import trio
+
 from p2p_aios.errors import Invalid, Trait, Unavailable
-from p2p_aios.ledger.signing import choose_terms, lifetime
+from p2p_aios.ledger.signing import LIFETIME_BLOCKS, choose_terms, lifetime
 from p2p_aios.node.chain.local_chain import Chain
 from p2p_aios.node.keyed_locks import KeyedLocks
 from p2p_aios.node.peers.blobs import BlobService
 from p2p_aios.node.pool.transactions import TransactionPool
 from p2p_aios.node.work.gateway import CALL_S, Gateway, Inputs
-from p2p_aios.node.work.hand_backs import InputPatience
+from p2p_aios.node.work.hand_backs import PERISHABLE_BLOCKS, InputPatience
 from p2p_aios.types.gateway import Signed, Terms, WorkRequest
-from p2p_aios.units import Address, Hash
+from p2p_aios.units import Address, Hash, Height
 
 SIGNINGS_MAX: Final = 8
 """How often a contributor is asked to sign one thing, when its other duties, or other programs that
@@ -26,6 +29,7 @@ use its key, keep taking its nonce."""
 
 SIGNING_S: Final = 10.0
 """Time for an answer that takes no work."""
+POLL_S: Final = 0.05
 BATCH_PARTS_AT_ONCE: Final = 2
 """So that a contributor has the next part of a batch when it finishes one."""
 PARTS_AT_ONCE: Final = BATCH_PARTS_AT_ONCE + 1
@@ -52,6 +56,7 @@ class Contributors:
         """The same by worker, submitter and batch."""
         self.patience = InputPatience()
         """With the missing inputs of their jobs."""
+        self._handing_back: KeyedLocks[Address] = KeyedLocks()
         self._signing: KeyedLocks[Address] = KeyedLocks()
 
     async def work(
@@ -61,18 +66,27 @@ class Contributors:
         async with self._working.take(worker):
             return await self.sign(worker, order, inputs, timeout_s)
 
+    async def hand_back(self, worker: Address, order: Order) -> Hash:
+        """As `sign`, for a `DeclineJob`: one at a time, so that a receipt waits for at most one."""
+        async with self._handing_back.take(worker):
+            id = await self.sign(worker, order, blocks_max=PERISHABLE_BLOCKS)
+            await self._await_hand_back(worker)
+        return id
+
     async def sign(
         self,
         worker: Address,
         order: Order,
         inputs: Inputs | None = None,
         timeout_s: float = SIGNING_S,
+        blocks_max: int = LIFETIME_BLOCKS,
     ) -> Hash:
         """Have it done and signed, keep the blobs that come with it, submit; the transaction's id.
 
-        Raises as `Gateway.ask`, `BlobService.put` and `TransactionPool.submit`, and
-        Unavailable(`signing_contended`).
+        blocks_max: its lifetime. Raises as `Gateway.ask`, `BlobService.put` and
+        `TransactionPool.submit`, and Unavailable(`signing_contended`).
         """
+        blocks = min(blocks_max, lifetime(self._chain.params))
         for _ in range(SIGNINGS_MAX):
             terms = choose_terms(
                 self._chain.chain_id,
@@ -80,11 +94,14 @@ class Contributors:
                 self._chain.tip.height,
                 self._transactions.next_nonce(worker),
             )
+            terms = replace(terms, expires=Height(self._chain.tip.height + blocks))
             signed = await self._gateway.ask(
                 order(terms), Signed, inputs, worker=worker, timeout_s=timeout_s
             )
             async with self._signing.take(worker):
-                if self._still_hold(worker, terms):
+                if self._still_hold(worker, terms, blocks):  # Else sign again during that wait.
+                    await self._await_hand_back(worker)
+                if self._still_hold(worker, terms, blocks):
                     for blob in signed.blobs:
                         await self._blobs.put(blob)
                     try:
@@ -94,8 +111,14 @@ class Contributors:
                             raise
         raise Unavailable("signing_contended", "others keep taking the contributor's nonce")
 
-    def _still_hold(self, worker: Address, terms: Terms) -> bool:
+    async def _await_hand_back(self, worker: Address) -> None:
+        """Nothing may follow a waiting one, also of a seat, which the contributor sends by itself.
+        If it becomes void, later nonces would wait behind the gap."""
+        while self._transactions.is_handing_back(worker):
+            await trio.sleep(POLL_S)
+
+    def _still_hold(self, worker: Address, terms: Terms, blocks: int) -> bool:
         """Whether a transaction on these terms is next, and has time to be included."""
         blocks_left = terms.expires - self._chain.tip.height
-        has_time = blocks_left >= lifetime(self._chain.params) // 2
+        has_time = blocks_left >= blocks // 2
         return has_time and terms.nonce == self._transactions.next_nonce(worker)

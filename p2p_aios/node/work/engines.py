@@ -50,9 +50,9 @@ class EngineListing:
                     return
                 sent = await self._transactions.submit_own(self._key, self._action, Amount(0))
             except (Invalid, Unavailable) as fault:
-                if fault.code != told:
+                if str(fault) != told:
                     log.info("the chain is not told of this validator's engines yet: %s", fault)
-                told, sent = fault.code, None
+                told, sent = str(fault), None
             await self._await_block()
             # A second one would never get into a block, and would hold up later transactions.
             while sent is not None and self._transactions.mempool.contains(sent):

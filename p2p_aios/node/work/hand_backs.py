@@ -4,7 +4,6 @@ A node decides for the contributors in its Ray cluster, and any other worker for
 module imports nothing of a running node.
 """
 
-import math
 from collections.abc import Hashable
 from typing import Final
 
@@ -22,8 +21,10 @@ PATIENCE_S: Final = 15.0
 """For so long, inputs are searched again."""
 WARY_PATIENCE_S: Final = 1.0
 WARY_S: Final = 60.0
-"""For so long after inputs have stayed missing, others get only `WARY_PATIENCE_S`. Otherwise each
-of many empty orders would hold a place for the whole time."""
+"""For so long after inputs have stayed missing, others of that submitter get `WARY_PATIENCE_S`.
+Otherwise each of many empty orders would hold a place for the whole time."""
+PERISHABLE_BLOCKS: Final = 8
+"""The lifetime of a hand-back. It is free, so it gets into no block once its work has ended."""
 SEARCHES_MAX: Final = 2048
 _LARGE: Final = 2**32
 
@@ -35,17 +36,21 @@ class InputPatience:
 
     def __init__(self) -> None:
         self._missed_s: dict[Hashable, float] = {}
-        self._wary_until_s = -math.inf
+        self._wary_until_s: dict[Hashable, float] = {}
 
-    def is_spent(self, search: Hashable, now_s: float, *, is_urgent: bool) -> bool:
+    def is_spent(
+        self, submitter: Address, search: Hashable, now_s: float, *, is_urgent: bool
+    ) -> bool:
         """Note a vain search, and tell whether to give up. The first one is never enough."""
+        for noted in (self._missed_s, self._wary_until_s):
+            if len(noted) > SEARCHES_MAX:
+                del noted[next(iter(noted))]
         first_s = self._missed_s.setdefault(search, now_s)
-        if len(self._missed_s) > SEARCHES_MAX:
-            del self._missed_s[next(iter(self._missed_s))]
-        is_short = is_urgent or now_s < self._wary_until_s
+        is_short = is_urgent or now_s < self._wary_until_s.get(submitter, now_s)
         if now_s < first_s + (WARY_PATIENCE_S if is_short else PATIENCE_S):
             return False
-        self._wary_until_s = now_s + WARY_S
+        del self._missed_s[search]  # The same seat can come back.
+        self._wary_until_s[submitter] = now_s + WARY_S
         return True
 
 
@@ -84,9 +89,7 @@ def is_hopeless(work: OrderedWork, fault: AiosError) -> bool:
     """
     if isinstance(work, ComputeJob) and work.is_standing:
         return False
-    if fault.code == "training_too_new":  # Only an update helps, and anybody can order such work.
-        return True
-    is_final = isinstance(fault, Invalid) and fault.traits <= {Trait.UNFIT}
+    is_final = fault.has(Trait.UNFIT) or (isinstance(fault, Invalid) and not fault.traits)
     return is_final and not _reads_own_rows(work)
 
 

@@ -26,9 +26,6 @@ from p2p_aios.types.gateway import Terms
 from p2p_aios.types.job_work import HandBackJob
 from p2p_aios.units import Hash
 
-LAST_BLOCKS: Final = 3
-"""No hand-back is sent so close to the deadline. A late one would leave a gap in the nonces."""
-
 
 def _read_job(tools: Tools, duty: JobDuty) -> ComputeJob:
     with tools.chain.state() as state:
@@ -46,11 +43,8 @@ async def _run_or_hand_back(tools: Tools, duty: JobDuty) -> Hash:
     if version < COMPUTE_5.version:
         return await _run(tools, duty, job)
     if job.order.payment < lowest_payment(job, duty.worker, price_min, tools.chain.params):
-        try:
+        with suppress(Invalid):  # An older agent refuses, and works at any price as before.
             return await _hand_back(tools, duty, DeclineReason.PRICE_TOO_LOW)
-        except Invalid as refusal:
-            if refusal.code != "unknown_request":  # An older agent works at any price, as before.
-                raise
     try:
         return await _run(tools, duty, job)
     except (Invalid, Unavailable) as fault:
@@ -67,18 +61,18 @@ def _find_reason(
         return DeclineReason.CANNOT_RUN
     if fault.has(Trait.UNSERVED) and tools.blobs.can_tell_absence():
         is_late = is_urgent(job, duty.worker, tools.chain.tip.height)
-        if tools.contributors.patience.is_spent(duty, trio.current_time(), is_urgent=is_late):
+        patience = tools.contributors.patience
+        if patience.is_spent(job.submitter, duty, trio.current_time(), is_urgent=is_late):
             return DeclineReason.INPUTS_MISSING
     return None
 
 
 async def _hand_back(tools: Tools, duty: JobDuty, reason: DeclineReason) -> Hash:
     def order(terms: Terms) -> HandBackJob:
-        if _read_job(tools, duty).deadline < tools.chain.tip.height + LAST_BLOCKS:
-            raise Unavailable("job_closed", "it is too late to hand the job back")
+        _read_job(tools, duty)
         return HandBackJob(duty.worker, terms, duty.job, duty.assignment, reason)
 
-    return await tools.contributors.sign(duty.worker, order)
+    return await tools.contributors.hand_back(duty.worker, order)
 
 
 async def _run(tools: Tools, duty: JobDuty, job: ComputeJob) -> Hash:

@@ -22,7 +22,7 @@ from p2p_aios.ledger.chapters import FIRST_EDITIONS
 from p2p_aios.ledger.compute.records import WorkerTerms, declines_of
 from p2p_aios.ledger.compute.workers import terms_of
 from p2p_aios.ledger.lookup import read_account, read_job, read_worker
-from p2p_aios.ledger.signing import choose_terms
+from p2p_aios.ledger.signing import choose_terms, sign_action
 from p2p_aios.ledger.state import State
 from p2p_aios.node.work import hand_backs
 from p2p_aios.node.work.dispatcher import Dispatcher
@@ -31,14 +31,16 @@ from p2p_aios.node.work.jobs import RUN_JOB
 from p2p_aios.node.work.kinds import make_tools
 from p2p_aios.sdk.client import Client
 from p2p_aios.types.activation import AdoptChapter
-from p2p_aios.types.compute import DeclineReason, JobKind
+from p2p_aios.types.compute import DeclineJob, DeclineReason, JobKind, RegisterWorker
 from p2p_aios.types.gateway import Handlers
 from p2p_aios.types.job_work import HandBackJob
+from p2p_aios.types.money import Transfer
 from p2p_aios.units import AIOS, ZERO_HASH
 from tests.compute.contributor.test_agent import call_agent
 from tests.compute.contributor.test_standalone import CAROL, hurry, open_rig  # noqa: F401
 from tests.compute.contributor.test_worker_commands import join, options  # noqa: F401
 from tests.jobs.orders import ABSENT, PAYMENT, order_evaluation
+from tests.node.pool.test_node_transactions import as_request, contributors_that
 from tests.rpc.world import ALICE, VALIDATOR
 
 OLDER = tuple(replace(e, version=4) if e.chapter == "compute" else e for e in FIRST_EDITIONS)
@@ -119,6 +121,31 @@ async def test_a_node_hands_back_for_its_cluster(tmp_path, monkeypatch, caplog):
     assert caplog.text.count("handed back, because") == 3
 
 
+async def test_nothing_waits_behind_a_void_hand_back(tmp_path, monkeypatch):
+    def signed(action, terms):
+        stated = {"nonce": terms.nonce, "expires": terms.expires}
+        return sign_action(CAROL, chain.chain_id, chain.params, action, **stated).raw
+
+    async with open_rig(tmp_path) as rig, trio.open_nursery() as nursery:
+        chain, pool = rig.solo.chain, rig.solo.transactions
+        offer = RegisterWorker(VALIDATOR.address, 1, (JobKind.EVALUATE,), 10 * AIOS)
+        await rig.solo.act((CAROL, offer))
+        (id,) = await rig.solo.act((ALICE, replace(order_evaluation(rig.solo), window_blocks=20)))
+        await rig.until(lambda: rig.read(read_job, id).deadline == chain.tip.height, 0)
+        nonce, late = pool.next_nonce(CAROL.address), DeclineJob(id, 0, DeclineReason.CANNOT_RUN)
+        await pool.submit_own(CAROL, late, 0)
+        paying = contributors_that(partial(signed, Transfer(ALICE.address, 1)), chain, pool)
+        nursery.start_soon(paying.sign, CAROL.address, as_request)
+        await trio.sleep(0.1)
+        assert pool.next_nonce(CAROL.address) == nonce + 1
+        with monkeypatch.context() as patch:  # as in the block of another proposer
+            patch.setattr(pool, "select", lambda *_: ())
+            await rig.solo.finalize()
+        assert not pool.is_handing_back(CAROL.address)
+        await rig.until(lambda: rig.read(read_account, CAROL.address).nonce > nonce)
+        assert (len(pool.mempool), rig.read(read_job, id).missed[0]) == (0, CAROL.address)
+
+
 async def test_an_older_agent_works_as_before(tmp_path):
     async with open_rig(tmp_path) as rig, in_cluster(rig, unknown=HandBackJob):
         assert await finish(rig, order_evaluation(rig.solo, 1)) == []
@@ -192,9 +219,12 @@ async def test_the_price_holds_from_the_adoption_on(tmp_path, monkeypatch, caplo
 
 
 def test_patience_is_short_after_an_empty_order_and_near_a_deadline():
-    is_spent = partial(hand_backs.InputPatience().is_spent, is_urgent=False)
+    of_anybody = partial(hand_backs.InputPatience().is_spent, is_urgent=False)
+    is_spent, of_another = partial(of_anybody, ALICE.address), partial(of_anybody, CAROL.address)
     assert [is_spent("first", now_s) for now_s in (0, 14, 15)] == [False, False, True]
     assert [is_spent("second", now_s) for now_s in (20, 21)] == [False, True]
+    assert [of_another("honest", now_s) for now_s in (22, 36)] == [False, False]
+    assert not is_spent("first", 40)
     assert [is_spent("later", now_s) for now_s in (90, 91)] == [False, False]
     assert is_spent("later", 92, is_urgent=True)
 

@@ -45,8 +45,8 @@ def no_drawn_audits(monkeypatch):
     monkeypatch.setattr(verdicts, "AUDITED_ONE_OF", 2**60)
 
 
-def decline(played, worker, part=0):
-    return played.world.do((BY_ADDRESS[worker], DeclineJob(played.id, part, MISSING)))[0]
+def decline(played, worker, part=0, reason=MISSING):
+    return played.world.do((BY_ADDRESS[worker], DeclineJob(played.id, part, reason)))[0]
 
 
 def go_to(world, height):
@@ -84,6 +84,10 @@ def test_a_part_is_repeated_if_a_sealer_loses_its_bond(stage, job, returns):
         block.append(world.transaction(liar, trainer_offer()))
     assert {receipt.code for receipt in world.block(*block).receipts} == {"ok"}
     world.block()
+    if stage == "auditing":  # A report that is under way leaves no gap, and decides nothing.
+        late = world.free(VALIDATORS[2], ReportPart(played.id, 0, WRONG, False))
+        assert [receipt.code for receipt in world.block(late).receipts] == ["ok"]
+        go_to(world, played.record.since + verdicts.REPORTING_BLOCKS + 1)
     assert (played.audit.must_repeat, played.audit.tries, played.record.agreed) == (True, 1, None)
     played.report(right(0))
     assert (played.record.state, played.record.paid) == (right(0).state, 0)
@@ -151,7 +155,7 @@ def test_a_hand_back_frees_the_place_and_the_training_goes_on():
 def test_it_is_refunded_when_nobody_is_left_and_a_new_order_asks_all_again():
     played = Played(world := training_world(2))
     first, second = played.workers
-    decline(played, first)
+    decline(played, first, reason=DeclineReason.CANNOT_RUN)
     assert decline(played, second) == "job_closed"
     (ended,) = world.found(TrainingEnded)
     assert (ended.code, ended.refund, played.progress.waits_for) == (
@@ -161,6 +165,19 @@ def test_it_is_refunded_when_nobody_is_left_and_a_new_order_asks_all_again():
     )
     again = Played(world)
     assert (set(again.workers), again.progress.declined) == ({first, second}, ())
+
+
+@pytest.mark.parametrize("hand_backs", [3, 4])
+def test_one_of_only_two_workers_is_asked_again_for_missing_rows(hand_backs):
+    played = Played(world := training_world(2), window_blocks=LONG)
+    for _ in range(hand_backs):
+        assert decline(played, WORKERS[0].address) == "ok"
+        world.block()
+    if hand_backs == 4:
+        assert played.record.code == "job_declined"
+    else:
+        played.pass_part()
+        assert played.record.paid == 2 * PRICE
 
 
 def test_a_hand_back_ends_no_training_whose_third_worker_restarts():
@@ -258,9 +275,18 @@ def fall_silent(played, worker):
     return played.progress.seats[at]
 
 
+def test_a_silent_worker_is_replaced_at_once_if_another_can_take_over():
+    played = Played(world := training_world(), window_blocks=LONG)
+    off = played.workers[0]
+    world.do((BY_ADDRESS[off], trainer_offer(kinds=(JobKind.STANDING, JobKind.BATCH))))
+    while not read_worker(world.state, off).missed:
+        world.block()
+    assert (played.record.missed, len(played.workers)) == ((off,), 2)
+
+
 @pytest.mark.parametrize("version", [4, 5])
-def test_a_silent_worker_is_replaced_long_before_its_deadline(version):
-    played = Played(world := training_world(version=version), window_blocks=LONG)
+def test_a_silent_worker_without_a_substitute_has_time_to_report_back(version):
+    played = Played(world := training_world(2, version), window_blocks=LONG)
     seat = fall_silent(played, played.workers[0])
     assert played.progress.until == (seat.absent_since + 80 if version == 5 else seat.deadline)
     go_to(world, seat.absent_since + 80)

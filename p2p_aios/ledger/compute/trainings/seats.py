@@ -31,7 +31,7 @@ from p2p_aios.ledger.compute.workers import arithmetic_of, change_duties, regist
 from p2p_aios.ledger.draw import draw_seed, draw_weighted
 from p2p_aios.ledger.environment import Environment
 from p2p_aios.ledger.registry.records import CHAIN
-from p2p_aios.types.compute import WorkerCondition
+from p2p_aios.types.compute import DeclineReason, WorkerCondition
 from p2p_aios.types.trainings import TRAINING_ARITHMETIC, TRAINING_SEATS, PartAssigned
 from p2p_aios.units import Address, Height
 
@@ -75,10 +75,9 @@ class TrainingSeating:
         """Whether the worker is off, and gets no time to come back."""
         if seat.seal is not None or (absent := self._patience.off.get(seat.worker)) is None:
             return False
-        is_stopped = absent.condition is WorkerCondition.STOPPED
         if not self._is_version_5:
-            return is_stopped or seat.deadline is None
-        return is_stopped and (training.code == JOB_CANCELLED or self._has_substitute(training))
+            return absent.condition is WorkerCondition.STOPPED or seat.deadline is None
+        return training.code == JOB_CANCELLED or self._has_substitute(training)
 
     def _has_substitute(self, training: TrainingJob) -> bool:
         gone = (*training.missed, *training.struck, *declines_of(self._state, training.id))
@@ -98,20 +97,27 @@ class TrainingSeating:
             return None
         if self._height > training.since + WAIT_BLOCKS_MAX:
             return JOB_DECLINED if declined else "no_worker"
-        # A worker that is off may come back, so it counts here.
-        if declined and not self._registered.trainers(
-            training.order, self._barred(training), empty
-        ):
+        if declined and not self._may_find(training, self._barred(training, empty), empty):
             return JOB_DECLINED
         return None
 
-    def _barred(self, training: TrainingJob) -> tuple[Address, ...]:
-        declined = (decline.worker for decline in declines_of(self._state, training.id))
-        return (*training.struck, *declined, *(seat.worker for seat in training.seats))
+    def _may_find(self, training: TrainingJob, barred: Iterable[Address], count: int) -> bool:
+        """A worker that is off may come back, so it counts here."""
+        return bool(self._registered.trainers(training.order, barred, count))
+
+    def _barred(self, training: TrainingJob, count: int) -> tuple[Address, ...]:
+        """One that lacked the rows returns if no other fits: the submitter uploads them again."""
+        declines = declines_of(self._state, training.id)
+        always = (*training.struck, *(seat.worker for seat in training.seats))
+        barred = (*always, *(decline.worker for decline in declines))
+        if not declines or self._may_find(training, barred, count):
+            return barred
+        unwilling = (it.worker for it in declines if it.reason is not DeclineReason.INPUTS_MISSING)
+        return (*always, *unwilling)
 
     def _candidates(self, training: TrainingJob, count: int) -> list[Worker]:
         """At least so many, or none. One who was late here returns only if no other fits."""
-        order, barred = training.order, self._barred(training)
+        order, barred = training.order, self._barred(training, count)
         punctual = self._present.trainers(order, barred + training.missed, count)
         return punctual or self._present.trainers(order, barred, count)
 

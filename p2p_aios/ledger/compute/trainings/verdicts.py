@@ -39,13 +39,18 @@ from p2p_aios.types.trainings import PartAuditOpened, PartOutcome, PartPassed, R
 from p2p_aios.units import Address, Amount, Height
 
 AUDIT_TRIES_MAX: Final = 3
+REPORTING_BLOCKS: Final = 16
+"""So long an audit stays after it has opened, even if it cannot decide any more. A new one makes
+the reports void that are under way, and their senders' next transactions wait behind the gap."""
 
 
 def advance_audit(env: Environment, training: TrainingJob, patience: Patience) -> None:
     """Open or renew the audit of a part that has both seals, at the start of a block."""
     height = env.context.height
     if _needs_new_audit(env.state, training):
-        _open_audit(env, _disputed(training))
+        is_auditing = training.status is TrainingStatus.AUDITING
+        if not is_auditing or height > training.since + REPORTING_BLOCKS:
+            _open_audit(env, _disputed(training))
     elif training.status is TrainingStatus.REVEALED:
         _open_audit(env, training)
     elif training.status is TrainingStatus.SEALED:

@@ -11,7 +11,7 @@ from p2p_aios.units import Address, Height
 ROOM_BLOCKS_MAX: Final = 14_400
 """So long a part waits for a busy worker: enough for a part of each trial of a large search."""
 OFF_BLOCKS_MAX: Final = 80
-"""So long a worker that seems off can report back. One that runs checks that twice in this time."""
+"""So long a worker that seems off, and has no substitute, can report back."""
 
 
 class Patience:
