@@ -95,8 +95,8 @@ def old(release, tmp_path_factory):
 
 def has_engines() -> bool:
     """Whether the validator and one of today's workers have listed theirs, without a restart."""
-    offers = call("batch.offers")
-    return bool(offers.get("engines")) and any(own.get("engines") for own in offers["workers"])
+    offers = call("batch.offers", schema=5)
+    return bool(offers["engines"]) and any(own["engines"] for own in offers["workers"])
 
 
 def variables_of(program) -> dict[str, str]:
@@ -145,8 +145,8 @@ def buy_engine_parts(out: str) -> dict:
     record = read_record(out)
     assert (record.spec.engine.task_version, summary["audited_parts"]) == (4, 5)
     for part in record.parts:
-        job = call("job.get", id=part.job.hex())
-        assert not any(job.get(field) for field in ("missed", "declined", "struck"))
+        job = call("job.get", schema=5, id=part.job.hex())
+        assert not any(job[field] for field in ("missed", "declined", "struck"))
     return summary
 
 

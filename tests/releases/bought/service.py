@@ -27,12 +27,12 @@ def request(method: str, path: str, token: str | None = None, **more) -> httpx.R
     return httpx.request(method, url, headers=headers, timeout=WAIT_S_MAX, trust_env=False, **more)
 
 
-def call(method: str, **params):
+def call(method: str, schema: int = 4, **params):
     """Call a method of the RPC. Repeat it while the job service is still starting."""
 
     def ask() -> dict | None:
         message = {"jsonrpc": "2.0", "id": 1, "method": method, "params": params}
-        answer = request("POST", "/?schema=4", json=message).json()
+        answer = request("POST", f"/?schema={schema}", json=message).json()
         return None if answer.get("error", {}).get("code") == UNAVAILABLE else answer
 
     answer = wait_for(ask)
