@@ -176,11 +176,14 @@ def require_engine(engine: EngineId) -> None:
 def load_code(path: str) -> Any:
     """Import what an entry names. Raises Invalid(`plugin_broken`)."""
     try:
-        return resolve_name(path)
+        code = resolve_name(path)
     except Exception as error:  # The code of another package can fail in any way.
         if path.startswith("compute."):
             raise  # A validator must not take its own defect for unfit work.
         raise Invalid("plugin_broken", f"{path} does not load: {error!r}") from error
+    if lacking := sorted(getattr(code, "__abstractmethods__", ())):
+        raise Invalid("plugin_broken", f"{path} lacks the methods {', '.join(lacking)}")
+    return code
 
 
 def _list_entries(own: Mapping[str, _Entry], group: str, kind: type[_Entry]) -> dict[str, _Entry]:

@@ -8,7 +8,7 @@ from abc import ABC, abstractmethod
 from collections.abc import Callable
 from dataclasses import dataclass, field, replace
 from functools import cached_property
-from typing import Self
+from typing import TYPE_CHECKING, Self
 
 from compute.answers.skills import ModelSkill
 from compute.engines import DEFAULT_FORMAT, find_format, list_formats, load_code
@@ -19,6 +19,9 @@ from p2p_aios.types.answers import Skill
 from p2p_aios.types.engines import EngineSpec
 from p2p_aios.types.pretrained import AllowedBases, EmbeddingRule, PretrainedBase
 from p2p_aios.units import Cid
+
+if TYPE_CHECKING:
+    from p2p_aios.tables.reader import TablePurpose
 
 log = logging.getLogger(__name__)
 
@@ -85,6 +88,11 @@ class OpenedModel(ABC):
 
     def find_former(self) -> Self | None:
         """Find the same model under the id that an earlier release gave it, if that differs."""
+        return None
+
+    @property
+    def table_purpose(self) -> "TablePurpose | None":
+        """What it knows of the columns of a table, for their reader."""
         return None
 
     @cached_property

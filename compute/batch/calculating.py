@@ -1,7 +1,9 @@
 """Joins a task and a model to an engine, and runs it for workers, validators and local runs."""
 
+import logging
 import threading
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Iterator, Sequence
+from contextlib import contextmanager
 from functools import lru_cache
 from pathlib import Path
 from typing import Final
@@ -9,7 +11,7 @@ from weakref import WeakSet
 
 from compute.answers.api import ModelUse, OpenedModel, load_spec, open_model
 from compute.batch.parts import RowResult
-from compute.batch.task import RowTask
+from compute.batch.task import RowTask, one_for_each
 from compute.engines import find_format, find_task, load_code, require_engine
 from p2p_aios.errors import Invalid
 from p2p_aios.types.engines import EngineSpec
@@ -19,6 +21,16 @@ LOADED_MAX: Final = 2
 """Models that a process keeps."""
 _TURN: Final = threading.Lock()
 _WITH_WEIGHTS: Final = WeakSet[RowTask]()
+_DEFECTS: Final = (
+    ArithmeticError,
+    AssertionError,
+    AttributeError,
+    LookupError,
+    NameError,
+    TypeError,
+    ValueError,
+)
+log = logging.getLogger(__name__)
 
 
 def choose_model(
@@ -52,7 +64,9 @@ def open_engine(
     blobs: those of `spec.blobs`. Raises as `require_engine` and `load_spec`.
     """
     require_engine(spec.engine)
-    return make_task(spec.engine.task, spec.engine.task_version, load_spec(spec, blobs, allowed))
+    with _naming_defects(spec):
+        model = load_spec(spec, blobs, allowed)
+        return make_task(spec.engine.task, spec.engine.task_version, model)
 
 
 def check_rows(
@@ -72,8 +86,19 @@ def answer_rows(
     `check_overtime`.
     """
     task = open_engine(spec, tuple(blobs), allowed)
-    with _TURN:
+    with _TURN, _naming_defects(spec):
         if task not in _WITH_WEIGHTS:
             task.load()
             _WITH_WEIGHTS.add(task)
-        return task.answer(rows)
+        return one_for_each(rows, task.answer(rows))
+
+
+@contextmanager
+def _naming_defects(spec: EngineSpec) -> Iterator[None]:
+    """A defect would only repeat itself. As an Invalid, it lets a worker hand the part back."""
+    try:
+        yield
+    except _DEFECTS as defect:
+        why = f"the engine {spec.engine.title} has a defect"
+        log.exception(why)
+        raise Invalid("engine_failed", f"{why}: {type(defect).__name__}") from defect

@@ -25,7 +25,7 @@ from compute.engines import find_task
 from compute.images.formats import ReaderVersion
 from compute.models.overtime import check_overtime
 from p2p_aios.errors import Invalid
-from p2p_aios.tables.reader import ANY_PURPOSE, TablePurpose
+from p2p_aios.tables.reader import ANY_PURPOSE
 from p2p_aios.types.answers import EMBEDDED_TOKENS_MAX, ModelQuestion
 from p2p_aios.types.engines import EngineId, EngineSpec
 
@@ -175,8 +175,8 @@ class TableTask(RowTask):
         """Name the columns of its results. Raises Invalid if the options do not fit."""
 
     def open_input(self, path: Path, options: ReadingOptions, notes: list[str]) -> TableInput:
-        """Make the reader for `read`. A model that knows its columns has a `table_purpose`."""
-        purpose: TablePurpose = getattr(self.model, "table_purpose", ANY_PURPOSE)
+        """Make the reader for `read`."""
+        purpose = self.model.table_purpose or ANY_PURPOSE
         purpose = replace(purpose, keeps_apart=self.request_reader > RequestReader.FIRST)
         return TableInput(path, options, notes, purpose, self.image_reader)
 
@@ -225,10 +225,18 @@ class TableTask(RowTask):
             check_overtime()
             own = rows[start : start + step]
             try:
-                results += self.calculate([parse_object(row, "a row") for row in own])
+                calculated = self.calculate([parse_object(row, "a row") for row in own])
+                results += one_for_each(own, calculated)
             except Invalid as fault:
                 if len(own) == 1:
                     results.append(RowResult(error=fault.code))
                 else:
                     results += self._answer_slices(own, -(-len(own) // 4))
         return results
+
+
+def one_for_each(rows: Sequence[bytes], results: list[RowResult]) -> list[RowResult]:
+    """Refuse results that would shift to other rows, and so cost an honest worker its bond."""
+    if len(results) != len(rows):
+        raise ValueError(f"the task gave {len(results)} results for {len(rows)} rows")
+    return results

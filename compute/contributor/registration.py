@@ -58,8 +58,9 @@ first coins."""
 SPARE: Final = 10 * AIOS
 """What a new contributor should have besides its bond."""
 DISPLACED: Final = (
-    "this worker is no longer registered: it was retired, or a higher bond took its place; to get a"
-    " new place, start it again, perhaps with a higher --bond"
+    "this worker is no longer registered: it was retired, a higher bond took its place, or it lost "
+    "its bond in an audit (see `aios worker status`); to get a new place, start it again, perhaps "
+    "with a higher --bond"
 )
 PRICE_IGNORED: Final = (
     "--min-price has no effect yet: until this chain adopts version 5 of compute, a worker cannot "

@@ -6,6 +6,7 @@ import pytest
 
 from compute.answers.api import recognize_format
 from compute.batch.api import choose_model
+from compute.batch.calculating import answer_rows
 from compute.engines import (
     FORMATS,
     TASKS,
@@ -17,9 +18,11 @@ from compute.engines import (
 )
 from compute.exact import transformer
 from p2p_aios.errors import Invalid
+from p2p_aios.node.work.hand_backs import is_hopeless
 from p2p_aios.types.engines import ENGINES_MAX, EngineId
 from tests.live.aios_here import AiosHere
 from tests.sources import PACKAGES, python_files, shown
+from tests.toy.extremes_task import ExtremesTask
 from tests.toy.plugins import installed
 
 TOY = "tests.toy.extremes_task:TASK"
@@ -98,6 +101,23 @@ def test_a_broken_package_is_named_and_stops_nothing_else(tmp_path, lines):
 def test_a_format_whose_class_does_not_load_hides_no_other_model(tmp_path):
     with installed(tmp_path, f"[aios.formats]\na = {__name__}:BROKEN"):
         assert recognize_format("owner/name") is None
+
+
+def test_missing_methods_are_named():
+    with pytest.raises(Invalid, match="lacks the methods calculate, columns, read"):
+        load_code("compute.batch.task:TableTask")
+
+
+@pytest.mark.parametrize("method", ["calculate", "answer"])
+@pytest.mark.parametrize("defect", [lambda *_: [], lambda *_: {}["typo"]])
+def test_a_defect_gives_no_output_and_is_handed_back(tmp_path, monkeypatch, method, defect):
+    (tmp_path / "a.letters").write_text("a")
+    monkeypatch.setattr(ExtremesTask, method, defect)
+    with installed(tmp_path):
+        task = choose_model("extremes", tmp_path / "a.letters")
+        with pytest.raises(Invalid, match="engine_failed") as raised:
+            answer_rows(task.spec, task.blobs, [b'{"text": "a"}'], None)
+    assert is_hopeless(None, raised.value)
 
 
 def test_packages_neither_replace_nor_crowd_out_the_engines_of_aios(tmp_path):

@@ -1,7 +1,8 @@
 """Predicts the class of a text. A format whose models read other rows brings its own task.
 
 A row is `{"text": …}`, and its result the probability of each class, as little-endian float64.
-The skill needs `classes` and `classify`, as `ClassifySkill` has them.
+The skill needs the names of its `classes`, and `classify(texts)`. That returns an array with a row
+of probabilities for each text, and a list that tells which texts were cut.
 """
 
 from collections.abc import Sequence

@@ -4,6 +4,7 @@ No file travels with a job, which only names the base. Its settings are the rule
 null. The version of this format is that of the exact pass.
 """
 
+import os
 import re
 from dataclasses import dataclass, replace
 from functools import partial
@@ -41,7 +42,8 @@ class TransformersModel(OpenedModel):
         """Download it if necessary. Raises Invalid(`unknown_model`), and as `check_use`."""
         if use.skill is Skill.CLASSIFY and not (cls.recognizes(name) or _HUB_NAME.fullmatch(name)):
             why = f"{name} is no model folder, and no OWNER/NAME of a classifier on Hugging Face"
-            raise Invalid("unknown_model", why)
+            missing = "" if os.path.exists(name) else "; no such file exists"
+            raise Invalid("unknown_model", why + missing)
         recorded = use.recorded if use.recorded and not use.recorded.blobs else None
         stated = _read_settings(recorded) if recorded else None
         check = partial(check_use, skill=use.skill, stated=stated)

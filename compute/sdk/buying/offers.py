@@ -63,7 +63,7 @@ def explain_engine(spec: EngineSpec, title: str, version: int, offers: BatchOffe
     if version < (needed := needed_version(spec)):
         lack = f"this chain has not adopted version {needed} of compute"
         return f"{lack}, which {engine} needs. {ADOPTING}"
-    remedy = "their operators must upgrade AIOS, or install the engine's package"
+    remedy = "their operators must upgrade AIOS, or install the engine's package, and restart"
     if offers and any(offer.runs(spec) for offer in offers.workers) and not offers.audits(spec):
         return f"too few validators list {engine}, so nobody would check the workers; {remedy}"
     return f"the running workers for {title} do not list {engine}; {remedy}"

@@ -183,7 +183,7 @@ class PartOrders:
             price = Amount(-(-1000 * asked // min(by_rows)))
             payments = map(BatchTerms(price).payment, by_rows.values())
             if price and all(find_takers(workers, payment) for payment in payments):
-                return f"--price {format_amount(price)} would do"
+                return f"--price {format_amount(price)} would do, which is for 1,000 rows"
         return "no one --price suits all parts, so see `aios worker list`, and change --part-rows"
 
     def _arguments(self, number: int) -> EnginePart:

@@ -70,7 +70,7 @@ def tell_training(training: "TrainingJob", progress: "TrainingProgress | None") 
     if current().is_json:
         _emit_with(training, progress=progress)
         return
-    emit(training)
+    emit(training, apart=("seats",) if progress else ())
     if progress:
         say("", "progress")
         emit(progress, apart=("part",))
