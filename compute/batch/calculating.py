@@ -101,4 +101,4 @@ def _naming_defects(spec: EngineSpec) -> Iterator[None]:
     except _DEFECTS as defect:
         why = f"the engine {spec.engine.title} has a defect"
         log.exception(why)
-        raise Invalid("engine_failed", f"{why}: {type(defect).__name__}") from defect
+        raise Invalid("engine_broken", f"{why}: {type(defect).__name__}") from defect

@@ -115,7 +115,7 @@ def test_a_defect_gives_no_output_and_is_handed_back(tmp_path, monkeypatch, meth
     monkeypatch.setattr(ExtremesTask, method, defect)
     with installed(tmp_path):
         task = choose_model("extremes", tmp_path / "a.letters")
-        with pytest.raises(Invalid, match="engine_failed") as raised:
+        with pytest.raises(Invalid, match="engine_broken") as raised:
             answer_rows(task.spec, task.blobs, [b'{"text": "a"}'], None)
     assert is_hopeless(None, raised.value)
 

@@ -47,6 +47,7 @@ ALLOWED = {
         "compute.planning.taskfile": 1,
     },
     "they fetch, allow or wait for a pretrained base, whatever its family": {
+        "compute.formats.trained.model": 1,
         "compute.planning.training_job.trials": 1,
         "compute.sdk.learning": 3,
         "compute.studies.scoring.attachment": 1,

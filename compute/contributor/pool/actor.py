@@ -1,5 +1,6 @@
 """What calculates: an actor of Ray, or without Ray a process that runs this module."""
 
+import ctypes
 import os
 import pickle
 from collections.abc import Callable
@@ -13,6 +14,8 @@ from p2p_aios.errors import AiosError
 from p2p_aios.system.process import ONE_THREAD
 
 THREAD_VARIABLES: Final = (*ONE_THREAD, "NUMBA_NUM_THREADS")
+_MALLOC_OPTIONS: Final = {-1: 128 << 20, -2: 64 << 20, -3: 32 << 20}
+"""M_TRIM_THRESHOLD, M_TOP_PAD and M_MMAP_THRESHOLD of glibc."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -35,6 +38,7 @@ class WorkActor:
 
         os.environ.update(dict.fromkeys(THREAD_VARIABLES, str(threads)))
         threadpool_limits(threads)
+        _keep_freed_memory()
         self._threads = self._blas_threads_max = threads
         self._number, self._share = 0, ActorShare()
         self._steering, self._limits = Lock(), ExitStack()
@@ -83,6 +87,13 @@ def reserve_core(actor: Any, arguments: tuple[object, ...]) -> bytes:
     """Hold a core of Ray during a call, as a task. With `ray.get`, Ray would lend it to others."""
     answer: bytes = actor.run.remote(*arguments).future().result()
     return answer
+
+
+def _keep_freed_memory() -> None:
+    """Otherwise the arrays of each layer go back to the system, and cost page faults anew."""
+    if (mallopt := getattr(ctypes.CDLL(None), "mallopt", None)) is not None:
+        for option, size in _MALLOC_OPTIONS.items():
+            mallopt(option, size)
 
 
 if __name__ == "__main__":

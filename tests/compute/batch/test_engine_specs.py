@@ -90,7 +90,7 @@ def judge(root):
             check_rows(spec, blobs, len(rows), allowed)
             output = encode_results([answer_rows(spec, blobs, [row], allowed)[0] for row in rows])
         except Invalid as fault:
-            if fault.code == "engine_failed":
+            if fault.code == "engine_broken":
                 raise
             with pytest.raises(Invalid, match=fault.code):
                 check_output(AuditPart(part, cid_of(b""), None, allowed, 600), inputs)
