@@ -8,6 +8,7 @@ from functools import cache
 
 import pytest
 
+from p2p_aios.ledger.compute.records import JOB_DECLINED
 from p2p_aios.ledger.learning.phases import TRANSITIONS
 from p2p_aios.ledger.learning.records import Ending, RoundPhase
 from p2p_aios.system.refusal import REASONS
@@ -88,7 +89,7 @@ def told_by(node: ast.expr) -> Iterator[str]:
 
 @cache
 def source_codes() -> frozenset[str]:
-    found = {SUCCESS, *(code for code, _ in REASONS.values())}
+    found = {SUCCESS, JOB_DECLINED, *(code for code, _ in REASONS.values())}
     found |= {cause.value for (_, cause), end in TRANSITIONS.items() if end is RoundPhase.VOIDED}
     found |= {ending.value for ending in Ending} | set(CAUSES)
     for path in python_files(*PACKAGES):
