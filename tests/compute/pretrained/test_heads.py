@@ -49,7 +49,7 @@ def test_a_head_gives_what_transformers_does(tmp_path, family, labels):
     options = {"padding": True, "truncation": True, "return_token_type_ids": family == "bert"}
     logits = theirs(**tokenizer(*columns, **options, return_tensors="pt")).logits
     if labels > 1:
-        rows, calculate, expected = TEXTS, ours.probabilities, logits.softmax(1)
+        rows, calculate, expected = TEXTS, lambda texts: ours.classify(texts)[0], logits.softmax(1)
     else:
         rows, calculate = list(map(ours.encode, *columns)), ours.scores
         expected = logits.sigmoid()[:, 0]
