@@ -63,4 +63,4 @@ def test_aios_reads_the_example():
     example = read_example()
     signed = check_transaction(bytes.fromhex(example["raw"]), CHAIN, RULEBOOK.vocabulary)
     assert (signed.id.hex(), format_address(signed.sender)) == (example["id"], example["address"])
-    assert part_of(signed.body.action).model.base.id == MODEL
+    assert part_of(signed.body.action).spec.base.id == MODEL
