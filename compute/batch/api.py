@@ -1,6 +1,8 @@
 """The front door for the files and the model of a batch, and for writing a task."""
 
+from compute.batch.blocks import InputRow, Questions, RowBlock, RowError, encode_row, gather_rows
 from compute.batch.calculating import choose_model
+from compute.batch.column_rows import ColumnRows
 from compute.batch.columns import (
     NumberColumns,
     ResultColumns,
@@ -10,25 +12,35 @@ from compute.batch.columns import (
     read_threshold,
 )
 from compute.batch.entries import read_entries, without_message
-from compute.batch.files import check_output, read_rows, rebuild_results, write_output
+from compute.batch.files import (
+    check_output,
+    pair_blocks,
+    read_blocks,
+    read_rows,
+    rebuild_results,
+    write_blocks,
+    write_output,
+)
 from compute.batch.legacy import ChosenModel
 from compute.batch.openai_files import ENDPOINTS, check_requests, compare_downloads, split_output
-from compute.batch.parts import RowResult
-from compute.batch.reading import (
-    BROKEN_LINE,
-    InputRow,
-    OpenedTable,
-    Questions,
-    RowError,
-    encode_row,
-)
-from compute.batch.record import JobRecord, ReadingOptions, RecordedPart, RequestReader
-from compute.batch.record_file import (
+from compute.batch.parts import EvenResults, RowResult
+from compute.batch.progress import following_passes
+from compute.batch.reading import BROKEN_LINE, OpenedTable
+from compute.batch.record import (
     RECORD_SUFFIX,
+    JobRecord,
+    ReadingOptions,
+    RecordedPart,
+    RequestReader,
+    partial_name,
+)
+from compute.batch.record_file import (
     identify_batch,
     open_recorded,
     read_record,
     write_record,
 )
-from compute.batch.task import ROW_WORK_PER_S, RowTask, TableTask
-from compute.batch.writing import WrittenOutput
+from compute.batch.sequences import PieceReader, join_pieces
+from compute.batch.sources import BatchSources, has_shards, hash_source, name_sources, open_sources
+from compute.batch.task import BYTE_WORK, ROW_WORK_PER_S, RowTask, TableTask
+from compute.batch.writing import ROW_MISSING, AnsweredBlocks, WrittenOutput

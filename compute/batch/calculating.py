@@ -79,7 +79,7 @@ def check_rows(
 
 def answer_rows(
     spec: EngineSpec, blobs: Sequence[bytes], rows: Sequence[bytes], allowed: AllowedBases | None
-) -> list[RowResult]:
+) -> Sequence[RowResult]:
     """Calculate rows. A bad one gets an error as its result.
 
     Raises Invalid only if this machine cannot run the model, and Unavailable as `open_engine` and

@@ -19,8 +19,8 @@ class ResultColumns(Protocol):
     is_prediction: bool
     """Whether the output looks like that of `aios model predict`, which has no `is_cut`."""
 
-    def is_sound(self, value: bytes, /) -> bool:
-        """Tell whether an honest worker could return this value, which has the right length."""
+    def is_sound(self, values: bytes, /) -> bool:
+        """Tell whether an honest worker could return these values, which follow one another."""
 
     def cells(self, values: bytes, is_csv: bool, /) -> list[pa.Array]:
         """Make the columns for sound values, which follow one another."""

@@ -7,7 +7,7 @@ from collections.abc import Callable, Iterator, Sequence
 from contextlib import suppress
 from dataclasses import dataclass
 from hashlib import sha256
-from itertools import groupby, islice
+from itertools import groupby
 from pathlib import Path
 from typing import Any, Final, cast
 
@@ -16,10 +16,15 @@ import pyarrow as pa
 
 from compute.answers.receipts import EMBEDDED_MAX
 from compute.answers.skills import Json, canonical, malformed, parse_object
-from compute.batch.reading import Questions, RowError, encode_texts
+from compute.batch.blocks import RowError, SingleQuestions, encode_texts
 from compute.batch.record import ReadingOptions, RequestReader
-from compute.batch.requests import list_lines, make_response, read_body, read_requests
-from compute.batch.table_parts import open_plain
+from compute.batch.requests import (
+    glance_at_lines,
+    make_response,
+    read_body,
+    read_lines,
+    read_requests,
+)
 from p2p_aios.errors import Invalid
 from p2p_aios.tables.names import column_key
 
@@ -32,15 +37,13 @@ GLANCE_LINES: Final = 100
 
 def has_requests(path: Path, options: ReadingOptions) -> bool:
     """Tell whether the texts to embed are in such a file. Its first sound line decides."""
-    if options.text or path.is_dir():
+    if options.text:
         return False
-    with open_plain(path, options.table, []) as (file, form):
-        lines = list_lines(file, options.table) if form == "jsonl" else ()
-        for line in islice(lines, GLANCE_LINES):
-            with suppress(Invalid):
-                request = parse_object(line, "a line")
-                is_request = ID_COLUMN in request and isinstance(request.get("body"), dict)
-                return is_request and "text" not in map(column_key, request)
+    for line in glance_at_lines(path, options.table, GLANCE_LINES):
+        with suppress(Invalid):
+            request = parse_object(line, "a line")
+            is_request = ID_COLUMN in request and isinstance(request.get("body"), dict)
+            return is_request and "text" not in map(column_key, request)
     return False
 
 
@@ -65,14 +68,14 @@ class EmbeddingRequests:
 
         Raises Invalid(`table_option_wrong`).
         """
-        if {*self.options.keep} - {ID_COLUMN}:
+        if {*self.options.keep} - {ID_COLUMN, INDEX_COLUMN}:
             raise Invalid("table_option_wrong", "requests have no columns to keep; use `custom_id`")
         takes_lists = self.reader > RequestReader.FIRST
         if takes_lists and any(len(texts) > 1 for texts in self._list_inputs()):
             return ID_COLUMN, INDEX_COLUMN
         return (ID_COLUMN,)
 
-    def read(self, notes: list[str]) -> Questions:
+    def read(self, notes: list[str]) -> SingleQuestions:
         """Make a row of each text. A request with a bad one gets only that, and costs nothing."""
         for texts, name in read_requests(self.path, self._read_texts, self.options.table, notes):
             rows: list[tuple[int | None, bytes | RowError]]
@@ -123,10 +126,9 @@ class EmbeddingRequests:
         return [_as_cell(texts[0])] if is_first else texts
 
     def _list_inputs(self) -> Iterator[list[str]]:
-        with open_plain(self.path, self.options.table, []) as (file, _):
-            for line in list_lines(file, self.options.table):
-                with suppress(Invalid):
-                    yield _as_texts(read_body(parse_object(line, "a line"), URL).get("input"))
+        for line in read_lines(self.path, self.options.table, []):
+            with suppress(Invalid):
+                yield _as_texts(read_body(parse_object(line, "a line"), URL).get("input"))
 
 
 def _embedding_list(body: Json, rows: Sequence[Json], tokens: int) -> Json:

@@ -27,7 +27,7 @@ class EncoderTask(TableTask):
         """Choose version 4 only if a row of this input needs it."""
         differs = getattr(self.skill, "differs_in_4", None)
         with suppress(Invalid):  # Reading the rows for workers tells what is wrong.
-            rows = (row for row, _ in self.read(path, options, []) if isinstance(row, bytes))
+            rows = (row for block in self.read(path, options, []) for row in block.questions)
             if differs and any(differs(json.loads(row)) for row in rows):
                 return replace(self, version=4)
         return replace(self, version=self.older_versions[-1])

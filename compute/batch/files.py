@@ -1,20 +1,39 @@
 """Reads the input and writes the output of any task, on disk or in S3."""
 
 import csv
-from collections.abc import Callable, Iterator, Sequence
+from collections.abc import Callable, Iterable, Iterator, Sequence
+from itertools import tee
 from pathlib import Path
 from typing import Any, Final
 
+from compute.batch.blocks import InputRow, RowBlock, gather_rows
 from compute.batch.parts import RowResult
-from compute.batch.reading import InputRow, RowError
 from compute.batch.record import ReadingOptions
+from compute.batch.sequences import PieceReader
 from compute.batch.task import RowTask
-from compute.batch.writing import AnsweredRows, WrittenOutput
+from compute.batch.writing import AnsweredBlocks, WrittenOutput
 from p2p_aios.errors import Invalid
 from p2p_aios.system.files import open_result
 from p2p_aios.tables.s3 import local_copy, uploading
 
 _UNREADABLE: Final = (Invalid, LookupError, TypeError, ValueError, ArithmeticError, RecursionError)
+
+
+def read_blocks(
+    source: str | Path,
+    task: RowTask,
+    options: ReadingOptions,
+    on_note: Callable[[str], None] = lambda _: None,
+) -> Iterator[RowBlock]:
+    """Read the rows of an input. Raises as the task's reader, and as `local_copy`.
+
+    on_note: after the last row, gets what the reader has assumed, and warnings of odd values.
+    """
+    notes: list[str] = []
+    with local_copy(source) as path:
+        yield from task.read(path, options, notes)
+    for note in notes:
+        on_note(note.replace(str(path), str(source)))
 
 
 def read_rows(
@@ -23,19 +42,22 @@ def read_rows(
     options: ReadingOptions,
     on_note: Callable[[str], None] = lambda _: None,
 ) -> Iterator[InputRow]:
-    """Read the rows of an input. Raises as the task's reader, and as `local_copy`.
+    """Read the rows of `read_blocks` singly."""
+    first = 1
+    for block in read_blocks(source, task, options, on_note):
+        yield from block.rows(first)
+        first += len(block)
 
-    on_note: after the last row, gets what the reader has assumed, and warnings of odd values.
-    """
-    notes: list[str] = []
-    with local_copy(source) as path:
-        for number, (asked, kept) in enumerate(task.read(path, options, notes), 1):
-            if isinstance(asked, RowError):
-                yield InputRow(number, None, asked, kept)
-            else:
-                yield InputRow(number, asked, None, kept)
-    for note in notes:
-        on_note(note.replace(str(path), str(source)))
+
+def pair_blocks(
+    blocks: Iterable[RowBlock], results: Iterable[Sequence[RowResult]]
+) -> AnsweredBlocks:
+    """Give each block its results, which come in other portions, such as parts."""
+    reader = PieceReader(results)
+    for block in blocks:
+        yield block, reader.take(len(block.questions))
+    if reader.take(1):  # It also lets their source come to its end.
+        raise ValueError("there are more results than questions")
 
 
 def check_output(out: str | Path, task: RowTask, options: ReadingOptions) -> None:
@@ -50,12 +72,25 @@ def check_output(out: str | Path, task: RowTask, options: ReadingOptions) -> Non
 
 
 def write_output(
-    out: str | Path, task: RowTask, options: ReadingOptions, pairs: AnsweredRows
+    out: str | Path,
+    task: RowTask,
+    options: ReadingOptions,
+    pairs: Iterable[tuple[InputRow, RowResult | None]],
+) -> WrittenOutput:
+    """Write single rows with `write_blocks`."""
+    rows, again = tee(pairs)
+    blocks = gather_rows((row.error or row.question or b"", row.kept) for row, _ in rows)
+    results = ([result or RowResult()] for row, result in again if row.question)
+    return write_blocks(out, task, options, pair_blocks(blocks, results))
+
+
+def write_blocks(
+    out: str | Path, task: RowTask, options: ReadingOptions, blocks: AnsweredBlocks
 ) -> WrittenOutput:
     """Write an output, whole or not at all. Raises as `check_output` and `open_result`."""
     check_output(out, task, options)
     with uploading(out) as path, open_result(path) as file:
-        written = task.write(file, Path(out).suffix.lower(), options, pairs)
+        written = task.write(file, Path(out).suffix.lower(), options, blocks)
     if written.cut:
         written.notes.append(f"texts that are cut at the model's length: {written.cut:,}")
     return written

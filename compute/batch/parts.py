@@ -1,19 +1,23 @@
 """The codec of parts. Their two blobs, the rows and their results, are CBOR arrays.
 
 A row is a JSON object in a byte string. The module of each task says what it holds, and what the
-value of its result is.
+value of its result is. A part `in_columns` has the same rows in the blob of `column_rows`.
 """
 
 from collections.abc import Sequence
+from contextlib import suppress
 from dataclasses import dataclass
-from typing import Annotated, Any
+from typing import Annotated, Any, Final, Self
 
+from compute.batch.sequences import PackedSequence
 from p2p_aios.codec import schema
-from p2p_aios.codec.limits import Size
+from p2p_aios.codec.limits import Range, Size
 from p2p_aios.errors import Invalid
 from p2p_aios.types.batches import PART_BYTES_MAX, PART_ROWS_MAX
 from p2p_aios.types.engines import EnginePart
 
+_ARRAY: Final = 0x80
+"""CBOR begins an array as it writes its length, but with this bit."""
 _Bytes = Annotated[bytes, Size(0, PART_BYTES_MAX)]
 
 
@@ -26,6 +30,29 @@ class RowResult:
     """Whether its text was longer than the model reads."""
 
 
+class EvenResults(PackedSequence[RowResult]):
+    """Results of one length, of which none is an error or cut."""
+
+    def __init__(self, values: bytes, value_bytes: int) -> None:
+        self.values, self.value_bytes = values, value_bytes
+
+    def __len__(self) -> int:
+        return len(self.values) // self.value_bytes
+
+    def item(self, place: int) -> RowResult:
+        return RowResult(self.stretch(place, place + 1).values)
+
+    def stretch(self, start: int, stop: int) -> Self:
+        size = self.value_bytes
+        return type(self)(self.values[start * size : stop * size], size)
+
+    def extended(self, others: Sequence[Self]) -> Self | None:
+        if any(other.value_bytes != self.value_bytes for other in others):
+            return None
+        return type(self)(b"".join(own.values for own in (self, *others)), self.value_bytes)
+
+
+_Count = Annotated[int, Range(1, PART_ROWS_MAX)]
 _Rows = Annotated[tuple[_Bytes, ...], Size(1, PART_ROWS_MAX)]
 _Results = Annotated[tuple[RowResult, ...], Size(1, PART_ROWS_MAX)]
 
@@ -40,15 +67,24 @@ class PartCodec:
     part: EnginePart
 
     def encode_rows(self, rows: Sequence[bytes]) -> bytes:
-        return encode_rows(rows)
+        if not self.part.in_columns:
+            return encode_rows(rows)
+        from compute.batch.column_rows import encode_columns
 
-    def decode_rows(self, blob: bytes) -> tuple[bytes, ...]:
-        return decode_rows(blob, self.part.rows)
+        return _bounded(encode_columns(rows))
+
+    def decode_rows(self, blob: bytes) -> Sequence[bytes]:
+        if not self.part.in_columns:
+            return decode_rows(blob, self.part.rows)
+        # Imported here: for other parts, a worker's main process needs no Arrow.
+        from compute.batch.column_rows import decode_columns
+
+        return decode_columns(blob, self.part.rows)
 
     def encode_results(self, results: Sequence[RowResult]) -> bytes:
         return encode_results(results)
 
-    def decode_results(self, blob: bytes) -> tuple[RowResult, ...]:
+    def decode_results(self, blob: bytes) -> Sequence[RowResult]:
         return decode_results(blob, self.part.rows)
 
 
@@ -59,6 +95,8 @@ def encode_rows(rows: Sequence[bytes]) -> bytes:
 
 def encode_results(results: Sequence[RowResult]) -> bytes:
     """Write the plain array. Raises Invalid(`part_too_large`)."""
+    if isinstance(results, EvenResults):
+        return _bounded(_encode_even(results))
     return _bounded(schema.encode_as(_Results, tuple(results)))
 
 
@@ -67,9 +105,41 @@ def decode_rows(blob: bytes, count: int) -> tuple[bytes, ...]:
     return _decode(_Rows, blob, count)
 
 
-def decode_results(blob: bytes, count: int) -> tuple[RowResult, ...]:
+def decode_results(blob: bytes, count: int) -> Sequence[RowResult]:
     """Read the plain array. Raises Invalid(`part_malformed`)."""
-    return _decode(_Results, blob, count)
+    return _decode_even(blob, count) or _decode(_Results, blob, count)
+
+
+def _encode_even(results: EvenResults) -> bytes:
+    """The same bytes as from single results: each value stands in the same frame."""
+    values, size = results.values, results.value_bytes
+    before, after = _frame(size)
+    single = [values[start : start + size] for start in range(0, len(values), size)]
+    return _array_head(len(results)) + before + (after + before).join(single) + after
+
+
+def _decode_even(blob: bytes, count: int) -> EvenResults | None:
+    """None unless `_encode_even` gives exactly this blob."""
+    with suppress(Invalid):
+        head = len(_array_head(count))
+        step = (len(_bounded(blob)) - head) // count
+        if size := len(schema.decode_as(RowResult, blob[head : head + step], len(blob)).value):
+            starts = range(head + len(_frame(size)[0]), len(blob), step)[:count]
+            results = EvenResults(b"".join([blob[at : at + size] for at in starts]), size)
+            if len(results) == count and _encode_even(results) == blob:
+                return results
+    return None
+
+
+def _frame(value_bytes: int) -> tuple[bytes, bytes]:
+    value = bytes(value_bytes)
+    before, _, after = schema.encode(RowResult(value)).rpartition(value)
+    return before, after
+
+
+def _array_head(count: int) -> bytes:
+    first, *others = schema.encode_as(_Count, count)
+    return bytes([first | _ARRAY, *others])
 
 
 def _decode(kind: Any, blob: bytes, count: int) -> tuple[Any, ...]:

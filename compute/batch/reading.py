@@ -3,19 +3,34 @@
 The messages of rows become a part of the output, so they name no path.
 """
 
-import json
 from base64 import b64encode
-from collections.abc import Callable, Iterable, Iterator, Mapping
+from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from contextlib import contextmanager
 from dataclasses import dataclass, replace
 from pathlib import Path
-from typing import Any, Final
+from typing import Final
 
 import numpy as np
 import pyarrow as pa
 
+from compute.batch.blocks import (
+    GATHERED_ROWS,
+    ROW_BYTES_MAX,
+    TOO_LARGE,
+    Questions,
+    RowBlock,
+    RowError,
+    encode_row,
+    encode_texts,
+    gather_rows,
+    other_places,
+)
+from compute.batch.column_rows import COLUMNS_MAX, ColumnRows, copy_cells
+from compute.batch.progress import named_pass, tell_share
 from compute.batch.record import ReadingOptions
-from compute.batch.table_parts import BROKEN, open_marked
+from compute.batch.shard_files import has_shards
+from compute.batch.shards import list_row_folders, open_cells
+from compute.batch.table_parts import BROKEN
 from compute.export.image_rows import FILE_COLUMN, ImageReader, find_paths, named_images
 from compute.features.api import TableColumns, naming_cell
 from compute.features.cells import as_text
@@ -28,40 +43,8 @@ from p2p_aios.tables.reader import TablePurpose
 from p2p_aios.tables.scanning import ScannedTable, UntypedTable
 from p2p_aios.tables.texts import cell_texts, is_text
 
-ROW_BYTES_MAX: Final = 1 << 20
-CELLS_AT_ONCE: Final = 1 << 17
-NEEDS_UPGRADE: Final = "a schema or tool calls need upgraded workers, or --local"
-_ENCODER: Final = json.JSONEncoder(ensure_ascii=False, separators=(",", ":"))
-
-
-@dataclass(frozen=True, slots=True)
-class RowError:
-    code: str
-    message: str
-
-
-@dataclass(frozen=True, slots=True)
-class InputRow:
-    number: int
-    """From 1, without the header."""
-    question: bytes | None
-    """What a worker gets (`parts`). None if the row has an error."""
-    error: RowError | None = None
-    kept: tuple[Any, ...] = ()
-    """The cells of `ReadingOptions.keep` as scalars of pyarrow, after the path of an image; or
-    whatever else its task needs to write the output."""
-
-    @property
-    def needs_upgrade(self) -> bool:
-        """Whether only the batch's version of answers stands in its way."""
-        return self.error is not None and self.error.message == NEEDS_UPGRADE
-
-
+CELLS_AT_ONCE: Final = 1 << 19
 _Asked = Iterable[bytes | RowError]
-Questions = Iterator[tuple[bytes | RowError, tuple[Any, ...]]]
-"""For each row of an input: what a worker gets, or its error; and `InputRow.kept`."""
-_BLANK: Final = RowError("text_blank", "the text is blank")
-_LARGE: Final = RowError("question_too_large", f"a row may have {ROW_BYTES_MAX >> 20} MiB")
 _NO_OBJECTS: Final = (
     'each line must be one JSON object, such as {"text": "a text"}; a file with an array of such '
     "objects needs the suffix .json"
@@ -91,16 +74,37 @@ class OpenedTable:
         for part in scanned.parts([*names, BROKEN]):
             yield from (part.slice(start, step) for start in range(0, len(part), step))
 
-    def slice_texts(self, names: list[str]) -> Iterator[pa.Table]:
-        """Read slices in which these columns are texts."""
-        options = replace(self.cells.options, text=(*self.cells.options.text, *names))
-        return self.slice(
-            ScannedTable(replace(self.cells, options=options), lambda _: False), names
-        )
+    def scan(self, must_be_clear: Callable[[str], bool], codes: Sequence[str]) -> ScannedTable:
+        """Find the types of its columns, with the arguments of `ScannedTable`."""
+        with named_pass("finding the types of the columns"):
+            return ScannedTable(self.cells, must_be_clear, codes)
 
-    def pair(self, part: pa.Table, asked: _Asked) -> Questions:
-        """Give the rows of a slice their kept cells, and its broken lines their error."""
-        return _pair(part, asked, self.kept)
+    def slice_texts(self, names: list[str]) -> Iterator[pa.Table]:
+        """Read slices in which these columns are texts. Their results may be large."""
+        options = replace(self.cells.options, text=(*self.cells.options.text, *names))
+        with_texts = replace(self, cells=replace(self.cells, options=options))
+        for part in self.slice(with_texts.scan(lambda _: False, ()), names):
+            yield from (part.slice(at, GATHERED_ROWS) for at in range(0, len(part), GATHERED_ROWS))
+
+    def block_of_rows(self, part: pa.Table, asked: _Asked) -> RowBlock:
+        """Make the block of a slice, from the question or the error of each row."""
+        return RowBlock.of([*_mark_broken(part, asked)], _kept_columns(part, self.kept))
+
+    def block_of_cells(
+        self, part: pa.Table, sent: pa.Table, errors: Mapping[int, RowError]
+    ) -> RowBlock:
+        """Make the block of a slice, whose questions have the cells of `sent`."""
+        are_texts = all(is_text(it.type) and not it.null_count for it in sent.columns)
+        if not are_texts or sent.num_columns > COLUMNS_MAX:
+            records = enumerate(sent.to_pylist())
+            return self.block_of_rows(part, (errors.get(n) or encode_row(it) for n, it in records))
+        texts = [column.cast(pa.string()) for column in sent.columns]
+        rows = ColumnRows(pa.table(texts, sent.column_names))
+        large = dict.fromkeys(np.flatnonzero(rows.sizes > ROW_BYTES_MAX).tolist(), TOO_LARGE)
+        broken = dict.fromkeys(np.flatnonzero(part[BROKEN].to_numpy()).tolist(), BROKEN_LINE)
+        if errors := {**large, **errors, **broken}:
+            rows = ColumnRows(rows.table.take(other_places(len(part), errors)))
+        return RowBlock(rows, errors, _kept_columns(part, self.kept))
 
 
 @dataclass(frozen=True, slots=True)
@@ -117,8 +121,9 @@ class TableInput:
     @contextmanager
     def open(self) -> Iterator[OpenedTable]:
         """Open it as a table."""
-        with open_marked(self.path, self.options.table, self.notes, self.purpose) as cells:
-            names = {name: () for part in cells.read() for name in part.column_names}
+        with open_cells(self.path, self.options.table, self.notes, self.purpose) as cells:
+            with named_pass("finding the columns"):
+                names = {name: () for part in cells.read() for name in part.column_names}
             names.pop(BROKEN, None)
             if not names:
                 why = _NO_OBJECTS if any(cells.read()) else "it is empty"
@@ -139,24 +144,30 @@ class TableInput:
                 for key, name in columns.items():
                     with naming_cell(name):
                         texts[key] = as_text(part[name])
-                yield from table.pair(part, map(encode_texts, pa.table(texts).to_pylist()))
+                yield table.block_of_rows(part, map(encode_texts, pa.table(texts).to_pylist()))
 
     def read_images(self, image: ImageFeature, key: str) -> Questions:
         """Read a folder of images, or a table of their paths, as rows with pixels under `key`."""
-        if images := named_images(image, self.path, self.image_reader):
+        if not has_shards(self.path) and (
+            images := named_images(image, self.path, self.image_reader)
+        ):
             cells = images.table.append_column(BROKEN, [np.zeros(len(images.cells), np.bool_)])
             kept = [FILE_COLUMN, *_find_columns(images.table, *self.options.keep)]
-            yield from _pair(cells, _encode_images(images.reader, key, images.cells), kept)
+            yield from _gather(
+                cells, _encode_images(images.reader, key, _telling(images.cells)), kept
+            )
             self.notes.extend(images.notes)
             return
         with self.open() as table:
             reader = ImageReader(image, self.path.parent, self.image_reader)
             first = next(table.cells.read(), table.header).select(table.header.column_names)
             name = find_paths(image, first, self.image_reader)
+            folders = list_row_folders(table.cells)
             for part in table.slice_texts([name]):
                 with naming_cell(name):
                     paths = as_text(part[name]).to_pylist()
-                yield from _pair(part, _encode_images(reader, key, paths), [name, *table.kept])
+                asked = _encode_images(reader, key, _beside_shards(reader, paths, folders))
+                yield from _gather(part, asked, [name, *table.kept])
             self.notes.extend(reader.notes)
 
     def _find_text(self, header: pa.Table, verb: str, done: str) -> str:
@@ -172,17 +183,6 @@ class TableInput:
         return _find_columns(header, named or "text")[0]
 
 
-def encode_row(cells: Mapping[str, Any]) -> bytes | RowError:
-    """Write a row as workers get it."""
-    question = _ENCODER.encode(cells).encode()
-    return question if len(question) <= ROW_BYTES_MAX else _LARGE
-
-
-def encode_texts(texts: Mapping[str, str]) -> bytes | RowError:
-    """Write a row of texts, of which none may be blank."""
-    return encode_row(texts) if all(map(str.strip, texts.values())) else _BLANK
-
-
 def _encode_images(reader: ImageReader, key: str, cells: Iterable[str]) -> _Asked:
     """One at a time, so that memory stays flat."""
     for read in map(reader.read, cells):
@@ -192,17 +192,36 @@ def _encode_images(reader: ImageReader, key: str, cells: Iterable[str]) -> _Aske
             yield encode_row({key: b64encode(read).decode()})
 
 
+def _beside_shards(reader: ImageReader, paths: list[str], folders: Iterator[Path]) -> Iterator[str]:
+    for path in paths:
+        reader.folder = next(folders)
+        yield path
+
+
+def _telling(paths: Sequence[str]) -> Iterator[str]:
+    for done, path in enumerate(paths):
+        tell_share(done / len(paths))
+        yield path
+
+
 def _find_columns(header: pa.Table, *names: str) -> list[str]:
     columns = TableColumns(header)
     columns.require(names)
     return [columns.spelling(name) or name for name in names]
 
 
-def _pair(part: pa.Table, asked: _Asked, kept: list[str]) -> Questions:
-    columns = (
-        cell_texts(column).cast(pa.string()) if is_text(column.type) else column
-        for column in map(part.column, kept)
-    )
-    rows = zip(part[BROKEN].to_pylist(), asked, *columns, strict=True)
-    for is_broken, question, *cells in rows:
-        yield BROKEN_LINE if is_broken else question, tuple(cells)
+def _gather(part: pa.Table, asked: _Asked, kept: list[str]) -> Questions:
+    rows = zip(_mark_broken(part, asked), *_kept_columns(part, kept), strict=True)
+    return gather_rows((question, tuple(cells)) for question, *cells in rows)
+
+
+def _mark_broken(part: pa.Table, asked: _Asked) -> _Asked:
+    for is_broken, question in zip(part[BROKEN].to_pylist(), asked, strict=True):
+        yield BROKEN_LINE if is_broken else question
+
+
+def _kept_columns(part: pa.Table, names: list[str]) -> list[pa.Array]:
+    return [
+        copy_cells(cell_texts(column).cast(pa.string()) if is_text(column.type) else column)
+        for column in map(part.column, names)
+    ]

@@ -12,6 +12,7 @@ from typing import Final
 import numpy as np
 import pyarrow as pa
 
+from compute.batch.progress import tell_share
 from p2p_aios.system.steady import watch_file
 from p2p_aios.tables.codebooks import merge_unknown
 from p2p_aios.tables.csv_format import CsvFormat
@@ -75,7 +76,7 @@ def open_marked(
         elif form == "jsonl":
             yield table(partial(_mend_json, open_json(file, options, notes), options, keeps_apart))
         elif form == "parquet":
-            yield table(lambda: ((part, []) for part in ParquetParts(file).stream()))
+            yield table(partial(_read_parquet, file))
         else:
             # A batch of 0.13.0 goes on and verifies only if its file gives the same rows.
             cells = load_cells(
@@ -118,6 +119,7 @@ def _mend_csv(records: LineFile[CsvFormat]) -> _MarkedParts:
                         lines.append(b" " + mark * (width - 1) + b"\n")
                 part = form.parse(b"".join(lines))
         yield part, broken
+        tell_share(end / max(1, records.end))
 
 
 def _mend_json(
@@ -129,6 +131,15 @@ def _mend_json(
         for row in broken:
             lines[row] = b"{}"
         yield parse_json(records, start, b"\n".join(lines), options, keeps_apart), broken
+        tell_share(end / max(1, records.end))
+
+
+def _read_parquet(file: PlainFile) -> _MarkedParts:
+    parquet, done = ParquetParts(file), 0
+    for part in parquet.stream():
+        yield part, []
+        done += len(part)
+        tell_share(done / max(1, parquet.rows))
 
 
 def _is_object(line: bytes) -> bool:

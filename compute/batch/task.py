@@ -12,15 +12,21 @@ from functools import cached_property
 from pathlib import Path
 from typing import Any, BinaryIO, ClassVar, Final, Self
 
+import numpy as np
+from numpy.typing import NDArray
+
 from compute.answers.api import OpenedModel, load_weights, require_skill, skills_of
 from compute.answers.skills import Json, ReadQuestion, parse_object
+from compute.batch.blocks import Questions
 from compute.batch.columns import ResultColumns
 from compute.batch.entries import rebuild_row
 from compute.batch.parts import RowResult
-from compute.batch.reading import Questions, TableInput
+from compute.batch.reading import TableInput
 from compute.batch.record import ReadingOptions, RequestReader
+from compute.batch.sequences import join_pieces
+from compute.batch.shard_files import has_shards
 from compute.batch.table_parts import needs_keeping_apart
-from compute.batch.writing import AnsweredRows, TableOutput, WrittenOutput
+from compute.batch.writing import AnsweredBlocks, TableOutput, WrittenOutput
 from compute.engines import find_task
 from compute.images.formats import ReaderVersion
 from compute.models.overtime import check_overtime
@@ -34,7 +40,7 @@ ROW_WORK_PER_S: Final = 20 * 10**9
 BYTES_PER_TOKEN: Final = 4
 FRAME_BYTES: Final = 80
 """More than a result has beside its value."""
-_BYTE_WORK: Final = 5_000
+BYTE_WORK: Final = 5_000
 """Parsing a byte of a row takes as long as so many multiplications."""
 _ANSWERS: Final = 4
 
@@ -61,7 +67,7 @@ class RowTask(ABC):
         """Turn the input into rows for workers. Sentences for the user are added to `notes`."""
 
     @abstractmethod
-    def answer(self, rows: Sequence[bytes]) -> list[RowResult]:
+    def answer(self, rows: Sequence[bytes]) -> Sequence[RowResult]:
         """Calculate rows, which may be any bytes. A bad one gets an error as its result."""
 
     @abstractmethod
@@ -74,7 +80,7 @@ class RowTask(ABC):
 
     @abstractmethod
     def write(
-        self, file: BinaryIO, suffix: str, options: ReadingOptions, pairs: AnsweredRows
+        self, file: BinaryIO, suffix: str, options: ReadingOptions, blocks: AnsweredBlocks
     ) -> WrittenOutput:
         """Write the output. Its bytes must not depend on the division into parts."""
 
@@ -88,10 +94,15 @@ class RowTask(ABC):
         if model.image is not None:
             return model.row_work
         if model.base is None:
-            return model.row_work + _BYTE_WORK * len(row)
+            return model.row_work + BYTE_WORK * len(row)
         most = model.embedding.tokens if model.embedding else EMBEDDED_TOKENS_MAX
         # About half of a small encoder is its table of words, which is only looked up.
         return min(1 + len(row) // BYTES_PER_TOKEN, most) * model.base.parameters // 2
+
+    def estimate_rows(self, rows: Sequence[bytes]) -> NDArray[np.int64]:
+        """Estimate many rows. Each gets three numbers: its bytes, its result's, and its work."""
+        own = [(len(row), self.estimate_result_bytes(row), self.estimate_work(row)) for row in rows]
+        return np.array(own, np.int64).reshape(-1, 3)
 
     def load(self) -> None:
         """Load the weights, so that their fault is never taken for that of a row."""
@@ -167,7 +178,7 @@ class TableTask(RowTask):
     """
 
     @abstractmethod
-    def calculate(self, rows: Sequence[Json]) -> list[RowResult]:
+    def calculate(self, rows: Sequence[Json]) -> Sequence[RowResult]:
         """Calculate rows, which a stranger may have made. Raises Invalid if one of them is bad."""
 
     @abstractmethod
@@ -188,8 +199,12 @@ class TableTask(RowTask):
         )
         return list(skill.answer([ReadQuestion(question, skill.read(input)) for input in inputs]))
 
-    def answer(self, rows: Sequence[bytes]) -> list[RowResult]:
+    def answer(self, rows: Sequence[bytes]) -> Sequence[RowResult]:
         return self._answer_slices(rows, self.rows_together)
+
+    def calculate_slice(self, rows: Sequence[bytes]) -> Sequence[RowResult]:
+        """Parse rows for `calculate`. A task may skip that for `ColumnRows`, with equal results."""
+        return self.calculate([parse_object(row, "a row") for row in rows])
 
     def estimate_result_bytes(self, _row: bytes) -> int:
         return self.value_bytes + FRAME_BYTES
@@ -198,16 +213,16 @@ class TableTask(RowTask):
         self._output(options).check()
 
     def write(
-        self, file: BinaryIO, suffix: str, options: ReadingOptions, pairs: AnsweredRows
+        self, file: BinaryIO, suffix: str, options: ReadingOptions, blocks: AnsweredBlocks
     ) -> WrittenOutput:
-        return self._output(options).write(file, suffix, pairs)
+        return self._output(options).write(file, suffix, blocks)
 
     def rebuild_result(self, entry: Any, suffix: str) -> RowResult:
         return rebuild_row(entry, suffix)
 
     def with_oldest_rules(self, path: Path, options: ReadingOptions) -> Self:
         with suppress(Invalid):  # It is an image, or reading its rows tells what is wrong.
-            if path.is_file() and needs_keeping_apart(path, options.table):
+            if has_shards(path) or (path.is_file() and needs_keeping_apart(path, options.table)):
                 return replace(self, request_reader=RequestReader.SECOND)
         return replace(self, request_reader=RequestReader.FIRST)
 
@@ -218,24 +233,23 @@ class TableTask(RowTask):
     def _output(self, options: ReadingOptions) -> TableOutput:
         return TableOutput(self.columns(options), options, has_files=self.model.image is not None)
 
-    def _answer_slices(self, rows: Sequence[bytes], step: int) -> list[RowResult]:
+    def _answer_slices(self, rows: Sequence[bytes], step: int) -> Sequence[RowResult]:
         """A bad row fails alone: its slice is divided until it is found."""
-        results: list[RowResult] = []
+        pieces: list[Sequence[RowResult]] = []
         for start in range(0, len(rows), step):
             check_overtime()
             own = rows[start : start + step]
             try:
-                calculated = self.calculate([parse_object(row, "a row") for row in own])
-                results += one_for_each(own, calculated)
+                pieces.append(one_for_each(own, self.calculate_slice(own)))
             except Invalid as fault:
                 if len(own) == 1:
-                    results.append(RowResult(error=fault.code))
+                    pieces.append([RowResult(error=fault.code)])
                 else:
-                    results += self._answer_slices(own, -(-len(own) // 4))
-        return results
+                    pieces.append(self._answer_slices(own, -(-len(own) // 4)))
+        return join_pieces(pieces)
 
 
-def one_for_each(rows: Sequence[bytes], results: list[RowResult]) -> list[RowResult]:
+def one_for_each(rows: Sequence[bytes], results: Sequence[RowResult]) -> Sequence[RowResult]:
     """Refuse results that would shift to other rows, and so cost an honest worker its bond."""
     if len(results) != len(rows):
         raise ValueError(f"the task gave {len(results)} results for {len(rows)} rows")

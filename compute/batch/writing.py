@@ -1,18 +1,18 @@
 """Writes a row for each row of the input. The bytes do not depend on the division into parts."""
 
 import re
-from collections.abc import Iterable, Iterator
+from collections.abc import Iterable, Iterator, Sequence
 from dataclasses import dataclass, field
-from itertools import chain, islice
+from itertools import chain
 from typing import Any, BinaryIO, Final
 
 import numpy as np
 import pyarrow as pa
 import pyarrow.parquet as pq
 
+from compute.batch.blocks import RowBlock, RowError, other_places
 from compute.batch.columns import ResultColumns
-from compute.batch.parts import RowResult
-from compute.batch.reading import InputRow, RowError
+from compute.batch.parts import EvenResults, RowResult
 from compute.batch.record import ReadingOptions
 from compute.export.api import kept_cells
 from compute.export.image_rows import FILE_COLUMN
@@ -21,18 +21,21 @@ from p2p_aios.tables.names import quoted
 from p2p_aios.tables.writer import CsvWriter, write_json_lines
 
 GROUP_ROWS: Final = 2048
-"""In memory at once, and in a row group of Parquet."""
+"""Written at once, and in a row group of Parquet."""
+ROW_MISSING: Final = RowResult(error="row_missing")
+"""It stands for the result of a row that a cancelled or failed batch has not got."""
 _CODE: Final = re.compile(r"[a-z][a-z0-9_]*")
 _MALFORMED: Final = RowError("result_malformed", "the worker's result has an impossible form")
 _MESSAGES: Final = {
+    ROW_MISSING.error: "the job has ended before this row was calculated",
     "context_exceeded": "it has more tokens than the model reads; shorten it",
     "question_too_large": "it is too large for a worker; shorten it",
     "question_malformed": "the model cannot take this text or these arguments",
     "schema_unsupported": "its schema is too costly to follow; simplify it",
     "cell_unfit": "a cell is not the number or date that its column needs",
 }
-AnsweredRows = Iterable[tuple[InputRow, RowResult | None]]
-"""None where the row has no question."""
+AnsweredBlocks = Iterable[tuple[RowBlock, Sequence[RowResult]]]
+"""Each block with the results of its questions."""
 
 
 @dataclass(slots=True)
@@ -43,21 +46,22 @@ class WrittenOutput:
     notes: list[str] = field(default_factory=list)
     """Sentences for the user."""
 
-    def count(self, row: InputRow, result: RowResult, is_sound: bool) -> RowError | None:
-        """Count a row, and return its error. is_sound: whether its value can be a result."""
-        error = row.error
-        if _CODE.fullmatch(result.error):
-            error = RowError(
-                result.error, _MESSAGES.get(result.error, "the model cannot answer it")
-            )
-        elif error is None and (result.error or not is_sound):
-            error = _MALFORMED
-        if error and not self.failed:
-            self.notes.append(f"the first error is in row {row.number:,}: {error.message}")
-        self.rows += 1
-        self.failed += error is not None
-        self.cut += result.is_cut
-        return error
+    def count(self, rows: int, errors: dict[int, RowError], cut: int) -> None:
+        """Count the next rows. errors: by their places among these."""
+        if errors and not self.failed:
+            first = min(errors)
+            number = self.rows + first + 1
+            self.notes.append(f"the first error is in row {number:,}: {errors[first].message}")
+        self.rows += rows
+        self.failed += len(errors)
+        self.cut += cut
+
+
+def find_error(result: RowResult, is_sound: bool) -> RowError | None:
+    """Word the error of a worker's result. is_sound: whether its value can be a result."""
+    if _CODE.fullmatch(result.error):
+        return RowError(result.error, _MESSAGES.get(result.error, "the model cannot answer it"))
+    return _MALFORMED if result.error or not is_sound else None
 
 
 class TableOutput:
@@ -77,39 +81,72 @@ class TableOutput:
                 why = f"with this --keep, the output would have two columns {quoted(name)}"
                 raise Invalid("column_ambiguous", why)
 
-    def write(self, file: BinaryIO, suffix: str, pairs: AnsweredRows) -> WrittenOutput:
+    def write(self, file: BinaryIO, suffix: str, blocks: AnsweredBlocks) -> WrittenOutput:
         """Write it as Parquet, CSV or JSON Lines."""
-        written = WrittenOutput()
-        tables = self._tables(pairs, written, suffix == ".csv")
-        written.notes += _write_tables(file, suffix, tables, self._escapes)
+        written, is_csv = WrittenOutput(), suffix == ".csv"
+        groups = _regroup(self._table(*answered, written, is_csv) for answered in blocks)
+        if (first := next(groups, None)) is None:
+            first = self._table(RowBlock((), {}, [()] * len(self._kept)), (), written, is_csv)
+        notes = _write_tables(file, suffix, chain([first], groups), self._escapes)
+        written.notes += notes
         return written
 
-    def _tables(
-        self, pairs: AnsweredRows, written: WrittenOutput, is_csv: bool
-    ) -> Iterator[pa.Table]:
-        """At least one."""
-        columns, empty = self._columns, [()] * (3 + len(self._kept))
+    def _table(
+        self, block: RowBlock, results: Sequence[RowResult], written: WrittenOutput, is_csv: bool
+    ) -> pa.Table:
+        count, columns = len(block), self._columns
+        values, errors, cut = self._judge(block, results)
+        written.count(count, errors, len(cut))
+        good = _spread(count, other_places(count, errors))
+        own = [column.take(good) for column in columns.cells(values, is_csv)]
+        kept = [pa.chunked_array([pa.array(column)]) for column in block.kept]
+        if not columns.is_prediction:
+            own.append(pa.array(np.isin(np.arange(count), cut)))
+        elif is_csv:
+            kept = [*map(kept_cells, self._kept, kept)]
+        told = pa.array([f"{it.code}: {it.message}" for it in errors.values()], pa.string())
+        return pa.table([*kept, *own, told.take(_spread(count, [*errors]))], self._names)
 
-        def judge(row: InputRow, result: RowResult) -> tuple[Any, ...]:
+    def _judge(
+        self, block: RowBlock, results: Sequence[RowResult]
+    ) -> tuple[bytes, dict[int, RowError], list[int]]:
+        """The sound values, the errors of all other rows, and the places of cut texts."""
+        columns, errors = self._columns, dict(block.errors)
+        if (
+            isinstance(results, EvenResults)
+            and (len(results), results.value_bytes) == (len(block.questions), columns.value_bytes)
+            and columns.is_sound(results.values)
+        ):
+            return results.values, errors, []
+        values, cut = [], []
+        for place, result in zip(block.places.tolist(), results, strict=True):
             is_sound = len(result.value) == columns.value_bytes and columns.is_sound(result.value)
-            if error := written.count(row, result, is_sound):
-                return b"", False, f"{error.code}: {error.message}", *row.kept
-            return result.value, result.is_cut, None, *row.kept
+            if error := find_error(result, is_sound):
+                errors[place] = error
+            else:
+                values.append(result.value)
+                if result.is_cut:
+                    cut.append(place)
+        return b"".join(values), errors, cut
 
-        judged = (judge(row, result or RowResult()) for row, result in pairs)
-        while (group := [*islice(judged, GROUP_ROWS)]) or not written.rows:
-            values, cut, errors, *cells = [*zip(*group, strict=True)] or empty
-            kept = [pa.chunked_array([pa.array(column)]) for column in cells]
-            is_good = np.array([error is None for error in errors], np.bool_)
-            places = pa.array(np.cumsum(is_good) - 1, mask=~is_good)
-            own = [column.take(places) for column in columns.cells(b"".join(values), is_csv)]
-            if not columns.is_prediction:
-                own.append(pa.array(cut, pa.bool_()))
-            elif is_csv:
-                kept = [*map(kept_cells, self._kept, kept)]
-            yield pa.table([*kept, *own, pa.array(errors, pa.string())], self._names)
-            if not group:
-                return
+
+def _spread(count: int, places: Any) -> pa.Array:
+    """For `take`: it moves cells to these places among so many rows, and leaves the others null."""
+    sources = np.full(count, -1)
+    sources[places] = np.arange(len(places))
+    return pa.array(sources, mask=sources < 0)
+
+
+def _regroup(tables: Iterable[pa.Table]) -> Iterator[pa.Table]:
+    """The bytes of Parquet depend on its row groups, and on the chunks of their columns."""
+    rest: list[pa.Table] = []
+    for table in tables:
+        joined = pa.concat_tables([*rest, table]).combine_chunks()
+        while len(joined) >= GROUP_ROWS:
+            yield joined.slice(0, GROUP_ROWS)
+            joined = joined.slice(GROUP_ROWS)
+        rest = [joined] if len(joined) else []
+    yield from rest
 
 
 def _write_tables(

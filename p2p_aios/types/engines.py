@@ -84,6 +84,8 @@ class EnginePart:
     part: Annotated[int, Range(0, 2**32)]
     avoided: Annotated[tuple[Address, ...], Size(0, AVOIDED_MAX)] = ()
     """Workers that shall not get this part."""
+    in_columns: bool = False
+    """Whether its blob of rows names each column once. AIOS 0.13.1 cannot read that."""
 
 
 @dataclass(frozen=True, slots=True)

@@ -7,7 +7,7 @@ grammars.
 
 import json
 from collections import Counter
-from collections.abc import Sequence
+from collections.abc import Iterator, Sequence
 from dataclasses import asdict, dataclass, replace
 from functools import cached_property
 from hashlib import sha256
@@ -36,12 +36,19 @@ from compute.answers.skills import (
     parse_object,
     read_number,
 )
+from compute.batch.blocks import (
+    NEEDS_UPGRADE,
+    InputRow,
+    Questions,
+    RowError,
+    SingleQuestions,
+    gather_rows,
+)
 from compute.batch.parts import RowResult
-from compute.batch.reading import NEEDS_UPGRADE, Questions, RowError
 from compute.batch.record import ReadingOptions, RequestReader
 from compute.batch.requests import read_body, read_requests
 from compute.batch.task import BYTES_PER_TOKEN, FRAME_BYTES, RowTask
-from compute.batch.writing import AnsweredRows, WrittenOutput
+from compute.batch.writing import AnsweredBlocks, WrittenOutput, find_error
 from compute.exact.transformer.architecture import TERMS_MAX
 from compute.models.overtime import check_overtime
 from p2p_aios.errors import Invalid
@@ -98,6 +105,9 @@ class ChatTask(RowTask):
         return replace(self, version=3, request_reader=reader)
 
     def read(self, path: Path, options: ReadingOptions, notes: list[str]) -> Questions:
+        return gather_rows(self._read_lines(path, options, notes))
+
+    def _read_lines(self, path: Path, options: ReadingOptions, notes: list[str]) -> SingleQuestions:
         """Read the requests. Each keeps its `custom_id`, and the remarks of its `ChatRow`."""
         remarks, narrowed = Counter[str](), Counter[str]()
         _ = self.skill  # Its fault is not that of a row.
@@ -159,15 +169,15 @@ class ChatTask(RowTask):
             raise Invalid("table_option_wrong", "chats have no columns to keep; use `custom_id`")
 
     def write(
-        self, file: BinaryIO, _suffix: str, _options: ReadingOptions, pairs: AnsweredRows
+        self, file: BinaryIO, _suffix: str, _options: ReadingOptions, blocks: AnsweredBlocks
     ) -> WrittenOutput:
         written, base = WrittenOutput(), self.model.base
         title = base.title if base else self.model.format
-        for row, answered in pairs:
-            result = answered or RowResult()
+        for row, result in _pair_rows(blocks):
             id = sha256(b"%d %s" % (row.number, row.question or b"")).hexdigest()[:32]
             response = None if result.error else write_response(result.value, id, title)
-            error = written.count(row, result, response is not None)
+            error = row.error or find_error(result, response is not None)
+            written.count(1, {0: error} if error else {}, result.is_cut)
             custom_id, tools_unused, narrowings = row.kept
             # An output of release 0.13.0 has no remark, and must still be verified.
             if response and tools_unused and self.version >= _TOOLS_SINCE:
@@ -243,6 +253,14 @@ def read_response(response: Json) -> bytes:
         ]
     logprobs = choice["logprobs"]
     return canonical(output | ({"logprobs": logprobs["content"]} if logprobs else {}))
+
+
+def _pair_rows(blocks: AnsweredBlocks) -> Iterator[tuple[InputRow, RowResult]]:
+    first = 1
+    for block, results in blocks:
+        own = iter(results)
+        yield from ((row, RowResult() if row.error else next(own)) for row in block.rows(first))
+        first += len(block)
 
 
 def _find_needs(request: Json) -> tuple[bool, bool]:

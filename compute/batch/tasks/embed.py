@@ -10,11 +10,11 @@ from pathlib import Path
 from typing import Self
 
 from compute.answers.skills import PIXELS, Json, read_text
+from compute.batch.blocks import Questions, gather_rows
 from compute.batch.columns import ResultColumns, VectorColumns, float_result
 from compute.batch.embedding_requests import EmbeddingRequests, has_requests
 from compute.batch.encoder_task import EncoderTask
 from compute.batch.parts import RowResult
-from compute.batch.reading import Questions
 from compute.batch.record import ReadingOptions
 
 
@@ -23,7 +23,7 @@ class EmbedTask(EncoderTask):
 
     def read(self, path: Path, options: ReadingOptions, notes: list[str]) -> Questions:
         if requests := self._find_requests(path, options):
-            return requests.read(notes)
+            return gather_rows(requests.read(notes))
         table = self.open_input(path, options, notes)
         if self.model.image is not None:
             return table.read_images(self.model.image, PIXELS)

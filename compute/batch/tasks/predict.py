@@ -13,10 +13,10 @@ import numpy as np
 import pyarrow as pa
 
 from compute.answers.skills import Json, read_text
+from compute.batch.blocks import Questions
 from compute.batch.columns import ResultColumns, predicted_cells, read_threshold
 from compute.batch.encoder_task import EncoderTask
 from compute.batch.parts import RowResult
-from compute.batch.reading import Questions
 from compute.batch.record import ReadingOptions
 from compute.export.api import PredictedRows
 from compute.features.api import choose_decision

@@ -9,10 +9,10 @@ from pathlib import Path
 import pyarrow as pa
 
 from compute.answers.skills import Json
+from compute.batch.blocks import Questions
 from compute.batch.columns import NumberColumns, ResultColumns, float_result
 from compute.batch.encoder_task import EncoderTask
 from compute.batch.parts import RowResult
-from compute.batch.reading import Questions
 from compute.batch.record import ReadingOptions
 from compute.features.api import TableColumns
 from p2p_aios.errors import Invalid

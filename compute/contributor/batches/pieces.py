@@ -6,6 +6,7 @@ from statistics import median
 from typing import Final
 
 from compute.batch.parts import RowResult
+from compute.batch.sequences import join_pieces
 
 SHARE_DIVISORS: Final = (4, 4, 4, 8, 16, 16)
 """An actor's share comes in pieces of these fractions. So a faster machine can take more of a part,
@@ -22,7 +23,7 @@ class RowPiece:
     rows: Sequence[bytes]
     given_s: dict[str, float] = field(default_factory=dict)
     """The machines that have it, and since when."""
-    results: list[RowResult] | None = None
+    results: Sequence[RowResult] | None = None
 
 
 class PartPieces:
@@ -48,13 +49,13 @@ class PartPieces:
     def awaits(self, piece: RowPiece) -> bool:
         return piece in self._open
 
-    def finish(self, piece: RowPiece, results: list[RowResult], time_s: float) -> None:
+    def finish(self, piece: RowPiece, results: Sequence[RowResult], time_s: float) -> None:
         piece.results = results
         self._open.remove(piece)
         self._row_times_s.append(time_s / len(piece.rows))
 
-    def results(self) -> list[RowResult]:
-        return [result for piece in self._pieces for result in piece.results or ()]
+    def results(self) -> Sequence[RowResult]:
+        return join_pieces(piece.results or () for piece in self._pieces)
 
     def _find_late(self, machine: str, now_s: float) -> RowPiece | None:
         """Each further copy waits longer, because the rows themselves may be slow."""

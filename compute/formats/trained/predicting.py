@@ -12,9 +12,13 @@ from typing import Any, Final, Self, cast
 
 import numpy as np
 import pyarrow as pa
+from numpy.typing import NDArray
 
 from compute.answers.skills import Json, is_exact_number, malformed
 from compute.batch.api import (
+    BYTE_WORK,
+    ColumnRows,
+    EvenResults,
     OpenedTable,
     Questions,
     ReadingOptions,
@@ -22,7 +26,6 @@ from compute.batch.api import (
     RowError,
     RowResult,
     TableTask,
-    encode_row,
     predicted_cells,
     read_threshold,
 )
@@ -31,9 +34,8 @@ from compute.features.api import inputs_of, naming_cell
 from compute.formats.trained.cells import SentColumn, find_inputs
 from compute.formats.trained.model import TrainedFolder
 from p2p_aios.tables.names import column_key, quoted
-from p2p_aios.tables.scanning import ScannedTable
 
-ROWS_TOGETHER: Final = 4096
+ROWS_TOGETHER: Final = 1 << 14
 """Of a model without a base."""
 
 
@@ -64,6 +66,17 @@ class TrainedPredictTask(TableTask):
 
     def calculate(self, rows: Sequence[Json]) -> list[RowResult]:
         return _predict(self._trained, rows)
+
+    def calculate_slice(self, rows: Sequence[bytes]) -> Sequence[RowResult]:
+        if isinstance(rows, ColumnRows):
+            return _predict_table(self._trained, rows.table)
+        return super().calculate_slice(rows)
+
+    def estimate_rows(self, rows: Sequence[bytes]) -> NDArray[np.int64]:
+        if self.model.base or not isinstance(rows, ColumnRows):
+            return super().estimate_rows(rows)
+        sizes, results = rows.sizes, np.full(len(rows), self.estimate_result_bytes(b""))
+        return np.stack([sizes, results, self.model.row_work + BYTE_WORK * sizes], axis=1)
 
     def columns(self, options: ReadingOptions) -> ResultColumns:
         return _PredictionColumns(
@@ -96,7 +109,7 @@ def _read_inputs(table: OpenedTable, model: TrainedModel, notes: list[str]) -> Q
     inputs = find_inputs(features, table.header)
     unsettled = {name for name, key, _ in inputs if column_key(key) not in purpose.settled}
     codes = [name for name, key, _ in inputs if column_key(key) in purpose.codes]
-    scanned = ScannedTable(table.cells, unsettled.__contains__, codes)
+    scanned = table.scan(unsettled.__contains__, codes)
     columns = [SentColumn(scanned, name, use, features.missing) for name, _, use in inputs]
     odd, start = OddValueTally(features, model.traits.ignores_tails), 0
     for part in table.slice(scanned, [name for name, _, _ in inputs]):
@@ -110,12 +123,11 @@ def _read_inputs(table: OpenedTable, model: TrainedModel, notes: list[str]) -> Q
             for row, cell in enumerate(spelled[key].to_pylist() if unfit else ()):
                 if cell in unfit and row not in errors:
                     errors[row] = RowError("cell_unfit", f"column {quoted(name)}: {unfit[cell]}")
-        records = pa.table(sent).to_pylist()
-        asked = [errors.get(row) or encode_row(cells) for row, cells in enumerate(records)]
-        rows = list(table.pair(part, asked))
-        if len(good := np.flatnonzero([isinstance(question, bytes) for question, _ in rows])):
-            odd.add(pa.table(spelled).take(good), start + good)
-        yield from rows
+        block = table.block_of_cells(part, pa.table(sent), errors)
+        if len(good := block.places):
+            cells = pa.table(spelled)
+            odd.add(cells.take(good) if block.errors else cells, start + good)
+        yield block
         start += len(part)
     notes += odd.describe()
 
@@ -130,14 +142,18 @@ def _predict(model: TrainedModel, records: Sequence[Json]) -> list[RowResult]:
     results: dict[int, RowResult] = {}
     for columns, numbers in alike.items():
         table = _table_of(dict(columns), [records[number] for number in numbers])
-        outputs, counts = zip(*model.output_batches(table), strict=True)
-        cut = [False] * len(numbers)
-        if any(counts):
-            inputs = inputs_of(model.features)
-            cut = [bool(inputs.count_cut(x[np.newaxis])) for x in inputs.transform(table)]
-        for number, z, is_cut in zip(numbers, np.concatenate(outputs), cut, strict=True):
-            results[number] = RowResult(z.astype("<i4").tobytes(), is_cut=is_cut)
+        results.update(zip(numbers, _predict_table(model, table), strict=True))
     return [results[number] for number in range(len(records))]
+
+
+def _predict_table(model: TrainedModel, table: pa.Table) -> Sequence[RowResult]:
+    batches, counts = zip(*model.output_batches(table), strict=True)
+    outputs = np.concatenate(batches).astype("<i4")
+    if not any(counts):
+        return EvenResults(outputs.tobytes(), outputs[0].nbytes)
+    inputs = inputs_of(model.features)
+    cut = [bool(inputs.count_cut(x[np.newaxis])) for x in inputs.transform(table)]
+    return [RowResult(z.tobytes(), is_cut=own) for z, own in zip(outputs, cut, strict=True)]
 
 
 def _table_of(are_numbers: dict[str, bool], records: Sequence[Json]) -> pa.Table:

@@ -11,8 +11,9 @@ What batches and trainings share:
 5. `outcomes`: for what work waits, and why it was handed back or refunded.
 6. `cancelling`: stops a run, and gets back what is not yet earned.
 
-A batch has one job for each part: `versions` chooses the version of its engine, `rows` divides it,
-and `parts` orders and collects.
+A batch has one job for each part. `versions` chooses the version of its engine, `rows` keeps its
+rows, and `division` cuts them into parts. `quotes` prices these, and `limits` says what will hold
+them up. `parts` orders and collects, while `output` writes. `batch` joins these steps.
 
 A training has one order for each trial: `trial_prices` writes it, and `trials` follows it.
 """

@@ -13,7 +13,7 @@ import trio
 
 from compute.batch.api import check_output, choose_model, read_rows
 from compute.batch.parts import RowResult
-from compute.batch.reading import ROW_BYTES_MAX
+from compute.batch.blocks import ROW_BYTES_MAX
 from compute.batch.record import ReadingOptions
 from compute.export.model import as_table, write_predictions
 from compute.features.document import AmountNotation, DateNotation, VectorFeature

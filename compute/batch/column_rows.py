@@ -1,0 +1,157 @@
+"""Rows of texts that are held as Arrow columns, and the blob that names each column once.
+
+Such a row means exactly what its JSON object means. Only code that asks for single rows pays for
+making those.
+"""
+
+import json
+from collections.abc import Iterator, Sequence
+from dataclasses import dataclass
+from functools import cached_property
+from json.encoder import encode_basestring
+from typing import Annotated, Any, Final, Self
+
+import numpy as np
+import pyarrow as pa
+import pyarrow.compute as pc
+from numpy.typing import NDArray
+
+from compute.batch.sequences import PackedSequence
+from p2p_aios.codec import schema
+from p2p_aios.codec.limits import Size
+from p2p_aios.errors import Invalid
+from p2p_aios.types.batches import PART_BYTES_MAX
+
+COLUMNS_MAX: Final = 1 << 16
+SEPARATOR: Final = b"\xff"
+"""No text in UTF-8 has this byte."""
+_MARKS: Final = len('"":"",')
+"""What JSON adds to the name and the text of a cell."""
+
+
+@dataclass(frozen=True, slots=True)
+class PartColumn:
+    name: Annotated[bytes, Size(0, PART_BYTES_MAX)]
+    cells: Annotated[bytes, Size(0, PART_BYTES_MAX)]
+    """With `SEPARATOR` between them."""
+
+
+_Columns = Annotated[tuple[PartColumn, ...], Size(1, COLUMNS_MAX)]
+
+
+class ColumnRows(PackedSequence[bytes]):
+    def __init__(self, table: pa.Table) -> None:
+        """table: its columns have different names, the type `string`, and no nulls."""
+        self.table = table
+
+    def __len__(self) -> int:
+        return len(self.table)
+
+    def __iter__(self) -> Iterator[bytes]:
+        return iter(self._objects.to_pylist())
+
+    def __reduce__(self) -> tuple[Any, ...]:
+        columns = [*map(copy_cells, self.table.columns)]
+        return ColumnRows, (pa.table(columns, self.table.column_names),)
+
+    def item(self, place: int) -> bytes:
+        return bytes(self._objects[place].as_py())
+
+    def stretch(self, start: int, stop: int) -> Self:
+        return type(self)(self.table.slice(start, stop - start))
+
+    def extended(self, others: Sequence[Self]) -> Self | None:
+        if any(other.table.schema != self.table.schema for other in others):
+            return None
+        return type(self)(pa.concat_tables(rows.table for rows in (self, *others)))
+
+    @property
+    def sizes(self) -> NDArray[np.int64]:
+        """The bytes of each row, as JSON."""
+        return np.asarray(pc.binary_length(self._objects), np.int64)
+
+    @property
+    def joined(self) -> bytes:
+        """All rows as JSON, one after the other."""
+        return _join_cells(self._objects, b"")
+
+    @property
+    def cell_bytes(self) -> int:
+        """Its room in a blob, without the names."""
+        sizes = (pc.sum(pc.binary_length(column)).as_py() or 0 for column in self.table.columns)
+        return sum(size + len(self) for size in sizes)
+
+    @cached_property
+    def _objects(self) -> pa.Array:
+        pieces, before = [], "{"
+        for name, column in zip(self.table.column_names, self.table.columns, strict=True):
+            key = pa.scalar(f'{before}{encode_basestring(name)}:"', pa.string())
+            pieces += [key, _escape(column.combine_chunks())]
+            before = '",'
+        return pc.binary_join_element_wise(*pieces, '"}', "").cast(pa.binary())
+
+
+def copy_cells(column: pa.ChunkedArray) -> pa.Array:
+    """Copy a slice, whose pickle would otherwise hold the whole column."""
+    return pa.concat_arrays(column.chunks) if column.num_chunks else column.combine_chunks()
+
+
+def encode_columns(rows: Sequence[bytes]) -> bytes:
+    """Write the blob of a part. Raises Invalid(`part_malformed`) for other rows than these."""
+    table = rows.table if isinstance(rows, ColumnRows) else _parse_rows(rows)
+    columns = (
+        PartColumn(name.encode(), _join_cells(column.combine_chunks(), SEPARATOR))
+        for name, column in zip(table.column_names, table.columns, strict=True)
+    )
+    return schema.encode_as(_Columns, tuple(columns))
+
+
+def decode_columns(blob: bytes, count: int) -> ColumnRows:
+    """Read a blob that a stranger may have made. Raises Invalid(`part_malformed`)."""
+    try:
+        columns: tuple[PartColumn, ...] = schema.decode_as(_Columns, blob, PART_BYTES_MAX)
+    except Invalid as fault:
+        raise _malformed(fault.message) from None
+    if any(column.cells.count(SEPARATOR) != count - 1 for column in columns):
+        raise _malformed(f"a column does not have {count:,} cells")
+    if len({column.name for column in columns}) < len(columns):
+        raise _malformed("two columns have one name")
+    if sum(count * (len(it.name) + _MARKS) + len(it.cells) for it in columns) > PART_BYTES_MAX:
+        raise _malformed(f"with their names, its rows have more than {PART_BYTES_MAX >> 20} MiB")
+    try:
+        return ColumnRows(pa.table({it.name.decode(): _split_cells(it.cells) for it in columns}))
+    except (UnicodeError, pa.ArrowInvalid):
+        raise _malformed("a text is not UTF-8") from None
+
+
+def _escape(texts: pa.Array) -> pa.Array:
+    codes = np.frombuffer(_join_cells(texts, b""), np.uint8)
+    if not ((codes < ord(" ")) | (codes == ord('"')) | (codes == ord("\\"))).any():
+        return texts
+    return pa.array([encode_basestring(text)[1:-1] for text in texts.to_pylist()], pa.string())
+
+
+def _join_cells(cells: pa.Array, separator: bytes) -> bytes:
+    bounds = pa.array([0, len(cells)], pa.int32())
+    as_list = pa.ListArray.from_arrays(bounds, cells.cast(pa.binary()))
+    return bytes(pc.binary_join(as_list, pa.scalar(separator, pa.binary()))[0].as_py())
+
+
+def _split_cells(cells: bytes) -> pa.Array:
+    return pc.split_pattern(pa.array([cells], pa.binary()), SEPARATOR).values.cast(pa.string())
+
+
+def _parse_rows(rows: Sequence[bytes]) -> pa.Table:
+    try:
+        records = [json.loads(row) for row in rows]
+        columns = {name: [record[name] for record in records] for name in records[0]}
+        table = pa.table({name: pa.array(cells, pa.string()) for name, cells in columns.items()})
+        if columns and not any(it.null_count for it in table.columns) and ColumnRows(table) == rows:
+            return table
+    except (LookupError, TypeError, ValueError):
+        pass
+    raise _malformed("its rows are not texts under the same names")
+
+
+def _malformed(why: str) -> Invalid:
+    return Invalid("part_malformed", f"this is no part in columns: {why}")

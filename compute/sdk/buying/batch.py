@@ -1,0 +1,432 @@
+"""One opened batch: it reads its rows, and then quotes and buys them, or calculates them here."""
+
+import os
+from collections.abc import Callable, Iterator, Sequence
+from contextlib import suppress
+from dataclasses import dataclass, replace
+from functools import partial
+from pathlib import Path
+from typing import Final
+
+import trio
+
+from compute.batch.api import (
+    RECORD_SUFFIX,
+    ChosenModel,
+    JobRecord,
+    RecordedPart,
+    RowTask,
+    WrittenOutput,
+    following_passes,
+    hash_source,
+    identify_batch,
+    read_blocks,
+    write_record,
+)
+from compute.batch.calculating import answer_rows
+from compute.batch.parts import RowResult
+from compute.pretrained.api import OnStep, quietly
+from compute.sdk.buying.division import divide_rows
+from compute.sdk.buying.journal import (
+    BatchCost,
+    PartEntry,
+    PartJournal,
+    full_name,
+)
+from compute.sdk.buying.offers import explain_engine
+from compute.sdk.buying.output import BatchOutput, FinishedRows
+from compute.sdk.buying.parts import PartOrders
+from compute.sdk.buying.prices import (
+    BatchTerms,
+    OnOrder,
+    approve_all,
+    bound_cost,
+    read_tariff,
+)
+from compute.sdk.buying.quotes import BatchQuote, quote_batch
+from compute.sdk.buying.rows import RowSpool
+from compute.sdk.buying.versions import (
+    choose_offered,
+    describe_fallback,
+    has_ended,
+    list_begun,
+    note_rules,
+)
+from p2p_aios.codec import schema
+from p2p_aios.crypto.hashing import sha256
+from p2p_aios.crypto.keys import KeyPair
+from p2p_aios.errors import AiosError, Invalid, Unavailable, require
+from p2p_aios.ledger.compute.queries import GetOffers, get_offers
+from p2p_aios.sdk.chapters import require_chapter
+from p2p_aios.sdk.client import Client
+from p2p_aios.system.files import flush_path, sync_folder
+from p2p_aios.tables.s3 import exists, local_copy
+from p2p_aios.units import Address, Amount, Hash
+
+_USUAL_TERMS: Final = BatchTerms()
+_TOO_DEAR: Final = "the workers with the newer one ask for more than the usual price"
+OnBatchRows = Callable[[int, int], None]
+"""Gets the number of rows that are done, and of all that can be calculated."""
+
+
+@dataclass(frozen=True, slots=True)
+class BatchSummary:
+    """Of all runs that the batch took."""
+
+    out: str
+    record: str
+    rows: int
+    bad_rows: int
+    cut_texts: int
+    parts: int
+    audited_parts: int
+    unaudited_parts: int
+    repeated_parts: int
+    """Those that were paid again, because a result was distrusted or lost."""
+    workers: tuple[Address, ...]
+    struck: tuple[Address, ...]
+    paid: Amount
+    fees: Amount
+    repeated_cost: Amount
+    """It is a part of `paid`."""
+
+
+@dataclass
+class FileBatch:
+    """A file, a model and an output, from `open_batch`."""
+
+    task: RowTask
+    _record: JobRecord
+    _file: Path
+    _out: str
+    _may_overwrite: bool
+    _spool: RowSpool
+    _journal: PartJournal
+
+    def __post_init__(self) -> None:
+        self.notes: list[str] = []
+        """What the user should know about the input, the workers and the output."""
+        self.on_step: OnStep = quietly
+        """Is told each pass over the input or the output, perhaps in another thread."""
+        self.allows_columns = True
+        """Without it, AIOS 0.13.1 can verify all batches that it can run."""
+        self.input_bytes_max: int | None = None
+        """How much of the disk the copy of the rows may take."""
+        self._digest, self._is_written = b"", False
+        self._wanted = self.task
+        """As a local run has it. For a network with older programs, `task` falls back."""
+        self._too_new_rows, self._why_older = 0, ""
+        self._reading_notes: list[str] = []
+        self._warned: set[str] = set()
+
+    @property
+    def chosen(self) -> ChosenModel:
+        """Its model, for `open_batch`."""
+        return ChosenModel(self._wanted, self.task.spec)
+
+    @property
+    def id(self) -> Hash:
+        """What its parts name on the chain. It is known after `quote`."""
+        return Hash(self._journal.read("fact", "identity"))
+
+    @property
+    def first_job(self) -> Hash | None:
+        """The job of a part, if possible of a paid one."""
+        jobs = (part.job for part in self._journal.parts if part.job)
+        return next((part.job for part in self._journal.parts if part.worker), next(jobs, None))
+
+    @property
+    def sent_bytes(self) -> int:
+        """Of its rows as JSON. They are known after `quote`."""
+        return self._spool.sent_bytes(in_columns=False)
+
+    @property
+    def result_bytes(self) -> int:
+        """The most that its results will have."""
+        return self._spool.result_bytes
+
+    def cost(self) -> BatchCost:
+        """Add up what all its runs have paid and locked."""
+        return self._journal.cost()
+
+    def run_here(self, on_rows: OnBatchRows = lambda *_: None) -> BatchSummary:
+        """Calculate on this machine. The output has the same bytes as that of `run`."""
+
+        def calculate() -> Iterator[Sequence[RowResult]]:
+            done, spec, blobs = 0, self.task.spec, self.task.blobs
+            for part in divide_rows(self._spool, (), _USUAL_TERMS):
+                on_rows(done, self._spool.count)
+                yield answer_rows(spec, blobs, self._spool.rows(done, part.rows), None)
+                done += part.rows
+
+        output = self._open_output()
+        output.require_place()
+        self._read()
+        self._warn(*self._reading_notes)
+        written = output.write(calculate())
+        self._close_output(self._record, written)
+        return self._summarize(written, [])
+
+    async def quote(
+        self,
+        client: Client,
+        account: Address,
+        terms: BatchTerms = _USUAL_TERMS,
+        *,
+        price_only: bool = False,
+    ) -> BatchQuote:
+        """Say what `run` would cost. It sends neither rows nor orders.
+
+        price_only: neither the balance nor `terms.max_cost` must allow it.
+        Raises Invalid: `unknown_action`, `no_worker`, `base_not_accepted`, `funds_insufficient`,
+        `max_cost_exceeded`, `batch_differs`, `file_exists`.
+        """
+        orders = await self._plan(client, terms)
+        return await quote_batch(
+            *(client, account, orders, self._journal, self._spool, terms),
+            rows=self._spool.input_rows,
+            is_written=self._is_written,
+            warn=self._warn,
+            price_only=price_only,
+        )
+
+    async def run(
+        self,
+        client: Client,
+        key: KeyPair,
+        terms: BatchTerms = _USUAL_TERMS,
+        on_rows: OnBatchRows = lambda *_: None,
+        approve: OnOrder = approve_all,
+    ) -> BatchSummary:
+        """Send the rows, pay and write the output, without asking. It continues an earlier run.
+
+        Batches of one key can run at the same time, with one `client`.
+        Raises Invalid: `job_refunded`, `job_cancelled`; and as `quote` and `approve`.
+        """
+        journal = self._journal
+        await self.quote(client, key.address, terms)
+        if not self._is_written:
+            for ending in ("written", "cancelled"):
+                if journal.read("fact", ending):
+                    journal.note_fact(ending, b"")
+            await self._buy(client, key, terms, on_rows, bound_cost(journal, terms, approve))
+        rows, failed, cut = map(int, journal.read("fact", "counts").split())
+        return self._summarize(WrittenOutput(rows, failed, cut), journal.parts)
+
+    async def save_finished(
+        self, client: Client | None, out: str | Path | None = None
+    ) -> FinishedRows | None:
+        """Write the paid rows of a cancelled or failed batch. None if it has none.
+
+        It orders nothing. Without a client, or an answer from it, only fetched results count.
+        out: by default NAME.partial.SUFFIX. Raises Invalid: `batch_differs`, `file_exists`.
+        """
+        journal = self._journal
+        if not journal.has_orders or journal.read("fact", "written"):
+            return None
+        if client and not journal.read("fact", "record"):
+            chain, _ = await client.chain()
+        else:
+            chain = require(read_last_run(journal).chain, "it has orders")
+        if not await self._resume(chain):
+            why = "the input or the model has changed; restore it to get the finished rows"
+            raise Invalid("batch_differs", why)
+        try:
+            if client and (await client.chain())[0] == chain:
+                await (await self._open_orders(client, _USUAL_TERMS, self.task)).collect()
+        except Unavailable as fault:
+            self._warn(f"more parts may be finished, but cannot be fetched now: {fault.message}")
+        if not any(part.is_fetched for part in journal.parts):
+            return None
+        name = None if out is None else full_name(out)
+        return await trio.to_thread.run_sync(self._open_output().write_finished, name)
+
+    async def _buy(
+        self,
+        client: Client,
+        key: KeyPair,
+        terms: BatchTerms,
+        on_rows: OnBatchRows,
+        approve: OnOrder,
+    ) -> None:
+        def count(done: int, total: int) -> None:
+            output.wake()
+            on_rows(done, total)
+
+        journal, output = self._journal, self._open_output()
+        record = replace(self._record, chain=(await client.chain())[0])
+        journal.note_fact("record", schema.encode(record))
+        orders = await self._open_orders(client, terms, self.task)
+        written = await output.write_during(partial(orders.run, key, count, approve))
+        parts = tuple(RecordedPart(require(it.job, "settled"), it.rows) for it in journal.parts)
+        await trio.to_thread.run_sync(self._finish, replace(record, parts=parts), written)
+
+    async def _open_orders(self, client: Client, terms: BatchTerms, task: RowTask) -> PartOrders:
+        tariff = await read_tariff(client)
+        terms.check(tariff.params)
+        return PartOrders(
+            *(client, tariff, task, self._spool, self._journal, terms, self.notes.append),
+            allows_columns=self.allows_columns,
+        )
+
+    async def _plan(self, client: Client, terms: BatchTerms) -> PartOrders:
+        """Divide the rows, or find out how far an earlier run has come."""
+        await require_batches(client)
+        journal, (chain, _) = self._journal, await client.chain()
+        is_begun = journal.has_orders and await self._resume(chain)
+        if not is_begun:
+            await self._choose_version(client, terms)  # before a large file is read
+            await trio.to_thread.run_sync(self._read, trio.from_thread.check_cancelled)
+        self._warn(*self._reading_notes)
+        orders = await self._open_orders(client, terms, self.task)
+        written = journal.read("fact", "written")
+        is_same = journal.read("fact", "identity") == self._identify(chain)
+        if is_same and written and not self._is_written:
+            self._is_written = written == await trio.to_thread.run_sync(self._fingerprint)
+        if not self._is_written:
+            self._open_output().require_place()
+            if not is_begun:
+                await self._begin(chain, orders, terms)
+            await orders.collect()
+        return orders
+
+    async def _resume(self, chain: Hash) -> bool:
+        """Take the version in which parts were paid for. False if those were of another batch,
+        which has ended. Raises Invalid(`batch_differs`)."""
+        journal = self._journal
+        for task in list_begun(self._wanted, journal):
+            self._use(task)
+            await trio.to_thread.run_sync(self._read, trio.from_thread.check_cancelled)
+            if journal.read("fact", "identity") == self._identify(chain):
+                if difference := describe_fallback(self._wanted, task):
+                    self._warn(f"{difference}: it has begun so")
+                return True
+        if has_ended(journal):
+            return False
+        raise Invalid(
+            "batch_differs",
+            "the unfinished batch for this output has other rows, another model or another "
+            f"chain; restore them, end it with `aios job cancel`, or delete {journal.path}",
+        )
+
+    async def _begin(self, chain: Hash, orders: PartOrders, terms: BatchTerms) -> None:
+        """Raises Invalid(`no_worker`), and as `find_workers`."""
+        if self._too_new_rows:
+            why = f"a schema or tool calls run only with --local: {self._why_older}"
+            if not self._spool.count:
+                raise Invalid("no_worker", why)
+            self._warn(f"rows that are refused and not sent: {self._too_new_rows:,}, because {why}")
+        fitting = await orders.find_workers()
+        workers = orders.affordable(orders.present(fitting) or fitting)
+        parts = divide_rows(self._spool, workers, terms)
+        self._journal.begin(self._identify(chain), parts)
+        note_rules(self._journal, self.task)
+
+    def _identify(self, chain: Hash) -> Hash:
+        return identify_batch(chain, self.task.spec, self._spool.hasher.digest())
+
+    async def _choose_version(self, client: Client, terms: BatchTerms) -> None:
+        """Fall back to a version that the network has, if necessary. Raises as `find_workers`."""
+        wanted = self._wanted
+        orders = await self._open_orders(client, terms, wanted.fallbacks[0])
+        fitting = await orders.find_workers()
+        workers = orders.affordable(orders.present(fitting) or fitting)
+        offers = await client.read(get_offers, GetOffers(wanted.spec.base))
+        self._use(choose_offered(wanted, offers, workers))
+        explain = partial(
+            explain_engine, title=wanted.title, version=orders.tariff.version, offers=offers
+        )
+        # For the rows that its version refuses, the next one is enough.
+        newer = (task for task in wanted.fallbacks if task.version > self.task.version)
+        self._why_older = explain(next(newer, wanted).spec)
+        if difference := describe_fallback(wanted, self.task):
+            is_offered = any(offer.runs(wanted.spec) for offer in orders.present(fitting))
+            why = _TOO_DEAR if is_offered and offers.audits(wanted.spec) else explain(wanted.spec)
+            self._warn(f"{difference}: {why}")
+        elif not all(offer.runs(self.task.spec) for offer in workers):
+            self._warn("workers that have not been upgraded get no part of this batch")
+
+    def _use(self, task: RowTask) -> None:
+        if (task.version, task.model.base) != (self.task.version, self.task.model.base):
+            self._digest = b""  # The same lines give other questions, so they are read again.
+        self.task, self._record = task, replace(self._record, spec=task.spec)
+
+    def _warn(self, *notes: str) -> None:
+        self.notes += [note for note in notes if note not in self._warned]
+        self._warned.update(notes)
+
+    def _open_output(self) -> BatchOutput:
+        return BatchOutput(
+            *(self._out, self._may_overwrite, self.task, self._record.options),
+            *(self._spool, self._journal, self.on_step),
+        )
+
+    def _read(self, check: Callable[[], None] = lambda: None) -> None:
+        def tell(step: str, share: float) -> None:
+            check()
+            self.on_step(step, share)
+
+        if self._digest:
+            return
+        self._spool.clear()
+        self._too_new_rows, self._reading_notes = 0, []
+        options = self._record.options
+        with following_passes(tell):
+            digest = hash_source(self._file)
+            for block in read_blocks(self._file, self.task, options, self._reading_notes.append):
+                check()
+                self._too_new_rows += sum(error.needs_upgrade for error in block.errors.values())
+                self._spool.add(block)
+                if (most := self.input_bytes_max) is not None and self._spool.file_bytes > most:
+                    why = f"its rows need more than the {most >> 20:,} MiB that are free for them"
+                    raise Invalid("job_too_large", why)
+        self._digest = digest
+
+    def _finish(self, record: JobRecord, written: WrittenOutput) -> None:
+        self._close_output(record, written)
+        if os.path.isfile(self._out):
+            flush_path(Path(self._out))
+            sync_folder(Path(self._out).parent)
+        counts = b"%d %d %d" % (written.rows, written.failed, written.cut)
+        self._journal.finish(self._fingerprint(), counts)
+
+    def _close_output(self, record: JobRecord, written: WrittenOutput) -> None:
+        write_record(self._out, record)
+        self._open_output().remove_partial()
+        self.notes += written.notes
+        with suppress(OSError, AiosError):
+            if hash_source(self._file) == self._digest:
+                return
+        self._warn("the input has changed meanwhile; the output has its rows from before")
+
+    def _fingerprint(self) -> bytes:
+        """Differs if the input, the options or the output do."""
+        if not (exists(self._out) and exists(self._out + RECORD_SUFFIX)):
+            return b""
+        with local_copy(self._out) as out:
+            return sha256(self._digest + hash_source(out) + schema.encode(self._record.options))
+
+    def _summarize(self, written: WrittenOutput, parts: list[PartEntry]) -> BatchSummary:
+        audited = sum(part.is_audited for part in parts)
+        return BatchSummary(
+            *(self._out, self._out + RECORD_SUFFIX, written.rows, written.failed, written.cut),
+            *(len(parts), audited, len(parts) - audited, sum(part.lost > 0 for part in parts)),
+            workers=tuple(sorted({part.worker for part in parts if part.worker})),
+            struck=tuple(sorted({worker for part in parts for worker in part.struck})),
+            paid=Amount(sum(part.paid for part in parts)),
+            fees=self.cost().fees if parts else Amount(0),
+            repeated_cost=Amount(sum(part.lost for part in parts)),
+        )
+
+
+async def require_batches(client: Client) -> None:
+    """Refuse a chain that has no batches. Raises Invalid(`unknown_action`)."""
+    await require_chapter(client, "compute", 3, "a batch")
+
+
+def read_last_run(journal: PartJournal) -> JobRecord:
+    """Read what a batch was last run with. Raises Invalid(`job_record_unfit`)."""
+    if not (stored := journal.read("fact", "record")):
+        why = f"{journal.path} does not name its input; repeat `aios job run` to get its results"
+        raise Invalid("job_record_unfit", why)
+    return schema.decode(JobRecord, stored)

@@ -1,0 +1,181 @@
+"""Writes the output of a batch while its parts arrive, or the finished rows of one that has ended.
+
+The output gets its name only when it is whole. Until then, the journal has all paid results.
+"""
+
+import glob
+from collections.abc import Awaitable, Callable, Iterable, Iterator, Sequence
+from contextlib import suppress
+from dataclasses import dataclass
+from pathlib import Path
+
+import trio
+
+from compute.batch.api import (
+    ROW_MISSING,
+    AnsweredBlocks,
+    EvenResults,
+    ReadingOptions,
+    RowResult,
+    RowTask,
+    WrittenOutput,
+    pair_blocks,
+    partial_name,
+    write_blocks,
+)
+from compute.batch.parts import PartCodec
+from compute.pretrained.api import OnStep
+from compute.sdk.buying.journal import PartJournal
+from compute.sdk.buying.rows import RowSpool
+from p2p_aios.errors import Invalid, first_error
+from p2p_aios.tables.s3 import exists, is_s3
+from p2p_aios.types.engines import EnginePart
+from p2p_aios.units import Hash
+
+
+@dataclass(frozen=True, slots=True)
+class FinishedRows:
+    """A file with a row for each of the input. A missing one has the error `row_missing`."""
+
+    out: str
+    rows: int
+    missing_rows: int
+    missing: tuple[tuple[int, int], ...]
+    """The first and the last row of each gap, from 1."""
+
+
+class _ResultsReplaced(Exception):
+    """A part that is written already was thrown away, because its worker has cheated."""
+
+
+@dataclass
+class BatchOutput:
+    out: str
+    may_overwrite: bool
+    task: RowTask
+    options: ReadingOptions
+    spool: RowSpool
+    journal: PartJournal
+    on_step: OnStep
+
+    def __post_init__(self) -> None:
+        self._batch = Hash(self.journal.read("fact", "identity"))
+        self._news, self._is_bought = trio.Event(), False
+
+    def require_place(self) -> None:
+        """Refuse to replace a file of the user. Raises Invalid(`file_exists`)."""
+        if not (self.may_overwrite or self.journal.read("fact", "writing")) and exists(self.out):
+            raise name_taken(self.out)
+
+    def write(self, results: Iterable[Sequence[RowResult]]) -> WrittenOutput:
+        """Write the output from these results. Raises as `write_blocks`."""
+        _remove_drafts(self.out)
+        blocks = pair_blocks(self.spool.blocks(), results)
+        return write_blocks(self.out, self.task, self.options, blocks)
+
+    async def write_during(self, buy: Callable[[], Awaitable[None]]) -> WrittenOutput:
+        """Write the parts that `buy` puts into the journal. If either fails, the other stops."""
+
+        async def buy_all() -> None:
+            await buy()
+            self._is_bought = True
+            self.wake()
+
+        written = None
+        try:
+            async with trio.open_nursery() as nursery:
+                nursery.start_soon(buy_all)
+                while written is None:
+                    with suppress(_ResultsReplaced):
+                        written = await trio.to_thread.run_sync(self.write, self._arriving())
+        except BaseExceptionGroup as group:
+            raise first_error(group, KeyboardInterrupt, Exception) from None
+        return written
+
+    def wake(self) -> None:
+        """Say that the journal may have new results."""
+        self._news.set()
+        self._news = trio.Event()
+
+    def write_finished(self, out: str | None) -> FinishedRows:
+        """Write what the journal has, by default beside the output. It runs in a thread of Trio."""
+        if out is None:
+            out = partial_name(self.out)
+            if exists(out) and not (self.may_overwrite or self.journal.read("fact", "partial")):
+                why = f"{out} exists; move it away, and the finished rows can be written there"
+                raise Invalid("file_exists", why)
+            self.journal.note_fact("partial", b"1")
+        _remove_drafts(self.out)
+        gaps: list[tuple[int, int]] = []
+        blocks = _noting_gaps(pair_blocks(self.spool.blocks(), self._stored()), gaps)
+        rows = write_blocks(out, self.task, self.options, blocks).rows
+        return FinishedRows(out, rows, sum(last + 1 - first for first, last in gaps), tuple(gaps))
+
+    def remove_partial(self) -> None:
+        """Remove the file of `write_finished`, which the output has replaced. One in S3 stays."""
+        if self.journal.read("fact", "partial") and not is_s3(self.out):
+            Path(partial_name(self.out)).unlink(missing_ok=True)
+            self.journal.note_fact("partial", b"")
+
+    def _arriving(self) -> Iterator[Sequence[RowResult]]:
+        """In the writer's thread. While parts are bought, only Trio's may use the journal."""
+        jobs, count = [], len(self.journal.parts)
+        for number in range(count):
+            job, blob = trio.from_thread.run(self._await_part, number)
+            jobs.append(job)
+            if self._is_bought:
+                self.on_step("writing the output", number / count)
+            yield self._decode(number, blob)
+        trio.from_thread.run(self._await, lambda: self._is_bought)
+        if jobs != [part.job for part in self.journal.parts]:
+            raise _ResultsReplaced
+        self.require_place()
+        self.journal.note_fact("writing", b"1")
+
+    async def _await_part(self, number: int) -> tuple[Hash | None, bytes]:
+        await self._await(lambda: self.journal.parts[number].is_fetched)
+        return self.journal.parts[number].job, self.journal.read("results", number)
+
+    async def _await(self, is_ready: Callable[[], bool]) -> None:
+        await trio.lowlevel.checkpoint()
+        while not is_ready():
+            await self._news.wait()
+
+    def _stored(self) -> Iterator[Sequence[RowResult]]:
+        parts = self.journal.parts
+        struck = {worker for part in parts for worker in part.struck}
+        for number, part in enumerate(parts):
+            trio.from_thread.check_cancelled()
+            self.on_step("writing the finished rows", number / len(parts))
+            if part.is_fetched and part.worker not in struck:
+                yield self._decode(number, self.journal.read("results", number))
+            else:
+                yield [ROW_MISSING] * part.rows
+
+    def _decode(self, number: int, blob: bytes) -> Sequence[RowResult]:
+        part = EnginePart(self.task.spec, self.journal.parts[number].rows, self._batch, number + 1)
+        return PartCodec(part).decode_results(blob)
+
+
+def name_taken(out: str) -> Invalid:
+    """Refuse an output that exists."""
+    return Invalid("file_exists", f"{out} exists; name another --out, or add --overwrite")
+
+
+def _noting_gaps(blocks: AnsweredBlocks, gaps: list[tuple[int, int]]) -> AnsweredBlocks:
+    first = 1
+    for block, results in blocks:
+        if not isinstance(results, EvenResults):
+            for number, result in zip((first + block.places).tolist(), results, strict=True):
+                if result is ROW_MISSING:
+                    goes_on = gaps and gaps[-1][1] == number - 1
+                    gaps.append((gaps.pop()[0] if goes_on else number, number))
+        first += len(block)
+        yield block, results
+
+
+def _remove_drafts(out: str) -> None:
+    """A killed run leaves one of `open_result`. No other run can write it: we have the journal."""
+    if not is_s3(out):
+        for draft in Path(out).parent.glob(f".{glob.escape(Path(out).name)}.{'[0-9a-f]' * 16}"):
+            draft.unlink(missing_ok=True)
