@@ -19,7 +19,7 @@ from p2p_aios.types.learning import ModelMetrics, ModelName, ModelNumber, Round,
 from p2p_aios.types.masking import Masking
 from p2p_aios.types.model import ModelSpec, count_classes
 from p2p_aios.types.model_records import ModelVersion, check_name
-from p2p_aios.types.pretrained import EmbeddingRule
+from p2p_aios.types.pretrained import FILE_UNSUPPORTED, EmbeddingRule
 from p2p_aios.types.privacy import Guarantee
 from p2p_aios.types.protection import Protection
 from p2p_aios.types.studies import StudyId
@@ -201,6 +201,8 @@ def is_model_folder(path: str) -> bool:
 def read_manifest(folder: Path) -> ModelManifest:
     """Raises Invalid: `unknown_model`, `model_folder_damaged`, `model_folder_too_new`."""
     path = folder / MANIFEST_FILE
+    if os.path.isfile(folder):
+        raise Invalid("unknown_model", f"{folder}: {FILE_UNSUPPORTED}")
     if not path.is_file():
         raise Invalid("unknown_model", f"{folder} is no model folder: it has no {MANIFEST_FILE}")
     try:

@@ -41,7 +41,7 @@ from compute.pretrained.wordpiece import VOCABULARY, is_wordpiece
 from p2p_aios.documents import FileMalformed, parse_json
 from p2p_aios.errors import Invalid, Unavailable
 from p2p_aios.types.answers import Skill
-from p2p_aios.types.pretrained import PretrainedBase
+from p2p_aios.types.pretrained import FILE_UNSUPPORTED, PretrainedBase
 from p2p_aios.units import Hash
 
 if TYPE_CHECKING:
@@ -256,7 +256,9 @@ def open_pretrained(
     if name and os.path.isdir(folder):
         fetch: FindFile = partial(_existing, folder)
         pretrained = _add_weights(_read(folder, fetch, parameters_max), fetch, on_progress)
-    elif isinstance(name, Path) or os.path.isfile(folder):
+    elif os.path.isfile(folder):
+        raise Invalid("unknown_pretrained", FILE_UNSUPPORTED)
+    elif isinstance(name, Path):
         raise Invalid(
             "unknown_pretrained", "a model is a folder with config.json, and this is no folder"
         )

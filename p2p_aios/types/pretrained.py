@@ -16,6 +16,11 @@ OWNER_PARAMETERS: Final = 200_000_000
 """Largest model of a whole owner, unless an operator sets another size."""
 TABLES_ONLY: Final = "tables"
 """In place of a model's name, it allows the batches of models without a pretrained base."""
+FILE_UNSUPPORTED: Final = (
+    "the format of this file is not supported: AIOS reads no models of ONNX, joblib, pickle or "
+    "XGBoost. Name a whole folder, which AIOS has trained or which has a transformer's config.json"
+)
+"""For whoever names a file in place of a model."""
 HUB_PART: Final = r"(?!.*(?:--|\.\.))\w[\w.-]{0,95}"
 """An owner, a name or a revision on Hugging Face."""
 _PINNED: Final = re.compile(rf"{HUB_PART}/{HUB_PART}@[0-9a-f]{{40}}", re.ASCII)

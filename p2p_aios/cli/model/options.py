@@ -1,5 +1,6 @@
 """How a command names a model, and gets it."""
 
+import os
 from collections.abc import Awaitable, Callable
 from dataclasses import dataclass
 from functools import partial
@@ -13,6 +14,7 @@ from p2p_aios.cli.shell.bases import fetch_base_of
 from p2p_aios.cli.shell.display import warn
 from p2p_aios.cli.shell.session import ask
 from p2p_aios.errors import Invalid, Unavailable
+from p2p_aios.types.pretrained import FILE_UNSUPPORTED
 
 if TYPE_CHECKING:
     from compute.export.api import TrainedModel
@@ -98,6 +100,8 @@ class ModelFlags:
                 if is_model_folder(model):  # Only `export` takes a folder's name for the chain's.
                     why = "MODEL is a model folder already, which only --merged can export"
                     fault.message = f"{why}; on the chain: {fault.message}"
+                elif os.path.isfile(model):
+                    fault.message = f"{FILE_UNSUPPORTED}; on the chain: {fault.message}"
                 elif isinstance(fault, Unavailable):
                     fault.message = f"MODEL is no model folder here, and {fault.message}"
                 raise
