@@ -1,19 +1,23 @@
 """`aios worker status` and `aios worker list`, also while the worker, Ray or the node is down."""
 
+import os
 import socket
+from pathlib import Path
 
 import pytest
 
 from compute.contributor.batches.activity import ActivityWriter, RunningPart
-from compute.contributor.enrolment import PIN, holding_folder, naming_cluster
+from compute.contributor.enrolment import PIN, default_folder, holding_folder, naming_cluster
 from compute.contributor.last_start import note_start
 from compute.contributor.trainings.store import RunningTraining, TrainingStore
+from p2p_aios.crypto.keystore import save_keystore
 from p2p_aios.ledger.chapters import RULEBOOK
+from p2p_aios.ledger.lookup import read_account
 from p2p_aios.rpc.accounts.histories import AccountHistories
 from p2p_aios.types.compute import ReportWorker
 from p2p_aios.units import ZERO_HASH, format_amount
 from tests.rpc.test_work_history import NAMED_OFFER, run_batch, totals_of
-from tests.rpc.world import FUNDS, WORKER, await_histories, register_worker
+from tests.rpc.world import ALICE, FUNDS, WORKER, await_histories, register_worker
 
 
 @pytest.fixture
@@ -55,7 +59,12 @@ def test_both_commands_show_work_and_coins(run, node, folder, tmp_path, monkeypa
     earned = int(status["balance"]) + NAMED_OFFER.bond - FUNDS
     assert (status["is_running"], status["cores"], status["earned"]) == (True, 3, str(earned))
     assert entry == {**status["registration"], "totals": status["totals"]}
-    for text in ("not running", "delivered 2 (200 rows)", "missed 1", format_amount(earned)):
+    for text in (
+        "not running",
+        "delivered 2 (200 rows of batches)",
+        "missed 1",
+        format_amount(earned),
+    ):
         assert text in shown
     for text in ("off (stopped) 0 of 4 2 1", "2 12 tables, makers/small", format_amount(earned)):
         assert text in listed
@@ -109,3 +118,22 @@ def test_a_worker_that_is_off_names_another_that_runs(run, folder):
         with holding_folder(folder):
             assert hints() == []
     assert hints() == []
+
+
+@pytest.mark.usefixtures("keys")
+def test_retire_finds_the_invited_worker_and_a_wrong_key_pays_nothing(
+    run, node, folder, monkeypatch
+):
+    home = Path(os.environ["AIOS_HOME"])
+    save_keystore(home / "keys" / "default.pem", WORKER, None)
+    os.renames(folder, default_folder(home, WORKER.address))
+    node.call(register_worker, node.backend)
+    monkeypatch.setenv("AIOS_KEY", "alice")
+    assert run("worker", "status", "--json").json["is_registered"]
+    assert "nothing was sent" in words(run("worker", "retire").err), "nobody was invited"
+    monkeypatch.setattr("p2p_aios.cli.worker.commands.has_role", lambda _: True)
+    assert "[not_a_worker]" in run("worker", "retire", "--key", "alice").err
+    assert run("worker", "retire", "--drain", "--json").json["bond"] == "10 AIOS"
+    assert "nothing was sent" in words(run("worker", "retire").err)
+    with node.backend.chain.state() as state:
+        assert read_account(state, ALICE.address).nonce == 0

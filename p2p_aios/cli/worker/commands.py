@@ -2,6 +2,7 @@
 
 import os
 import sys
+from dataclasses import replace
 from functools import partial
 from pathlib import Path
 from typing import Annotated
@@ -20,6 +21,7 @@ from p2p_aios.cli.shell.signing import Signing, submit
 from p2p_aios.cli.worker.app import show_app
 from p2p_aios.cli.worker.approvals import allow, approve, reject, requests, rules, withdraw
 from p2p_aios.cli.worker.budget import budget
+from p2p_aios.cli.worker.invited import has_role, is_from_environment
 from p2p_aios.cli.worker.joining import join, print_event
 from p2p_aios.cli.worker.listing import list_all
 from p2p_aios.cli.worker.log import OptionalPort, log, page
@@ -27,7 +29,9 @@ from p2p_aios.cli.worker.ray_options import DashboardOption, NodeIpOption, RayFo
 from p2p_aios.cli.worker.rows import examine, offer_rows, withdraw_rows
 from p2p_aios.cli.worker.service import service
 from p2p_aios.cli.worker.status import status
+from p2p_aios.cli.worker.studies import SiteFolder
 from p2p_aios.crypto.keys import format_address
+from p2p_aios.errors import Invalid, Trait
 from p2p_aios.sdk.client import Client
 from p2p_aios.system.cores import count_cores
 from p2p_aios.system.support import require_linux
@@ -48,6 +52,7 @@ app.command("list")(list_all)
 @app.command()
 @spread
 def retire(
+    context: typer.Context,
     signing: Signing,
     is_drained: Annotated[
         bool, typer.Option("--drain", help="Wait until the worker has finished its work.")
@@ -61,15 +66,32 @@ def retire(
     \b
     aios worker retire --key alice --drain
     """
+    if is_drained and signing.no_wait:
+        raise typer.BadParameter("--drain and --no-wait contradict each other")
+    signing = _choose_worker(signing, is_from_environment(context, "key"))
     if is_drained:
         _drain(signing)
     else:
         submit(signing, RetireWorker())
 
 
+def _choose_worker(signing: Signing, is_key_implied: bool) -> Signing:
+    """Find the key to retire. Raises Invalid(`not_a_worker`), for which the chain takes a fee."""
+    from p2p_aios.sdk.invitation import WORKER_ROLE
+
+    address = signing.unlock().address
+    workers = {worker.address for worker in ask(lambda client: client.workers())}
+    if address not in workers and is_key_implied and has_role(WORKER_ROLE):
+        signing = replace(signing, key=SiteFolder(signing.key).or_default().key)
+        if (address := signing.address) in workers:
+            warn(f"$AIOS_KEY is no worker; retiring the invited one, {format_address(address)}")
+    if address not in workers:
+        why = f"{format_address(address)} is no worker, or has retired; nothing was sent"
+        raise Invalid("not_a_worker", f"{why}. Name the worker's key with --key", Trait.ABSENT)
+    return signing
+
+
 def _drain(signing: Signing) -> None:
-    if signing.no_wait:
-        raise typer.BadParameter("--drain and --no-wait contradict each other")
     key = signing.unlock()
     fee = signing.amount
 

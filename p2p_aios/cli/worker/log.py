@@ -68,6 +68,7 @@ def log(
     aios worker log 3f9c
     aios worker log --check --csv log.csv
     """
+    site = site.or_default()
     store, check = SiteLog(folder := site.find()), None
     with store.understanding():
         _, since, _ = listing.read_beginning(store)
@@ -115,7 +116,7 @@ def page(site: SiteFolder) -> None:
     """
     from p2p_aios.rpc.api import open_in_browser
 
-    emit_fields({"link": (link := find_link(site.find()))})
+    emit_fields({"link": (link := find_link(site.or_default().find()))})
     if sys.stdout.isatty() and not current().is_json:
         say("Whoever has this link can approve requests. Press Ctrl-C once the page is open.")
         trio.run(open_in_browser, link)

@@ -1,7 +1,5 @@
 """`aios worker status`: the worker on this machine, its machines, its work and its coins."""
 
-import os
-from contextlib import suppress
 from dataclasses import asdict
 from pathlib import Path
 from typing import TYPE_CHECKING, Any, Final
@@ -41,6 +39,7 @@ def status(site: SiteFolder, _json: JsonOption = False) -> None:
     """
     from compute.sdk.worker_status import find_start, read_status
 
+    site = site.or_default()
     folder = _find_folder(site)
     _use_node(find_start(folder))
     current().signers.append(lambda: unlock(site.key, None))
@@ -62,9 +61,6 @@ def _find_folder(site: SiteFolder) -> Path:
     except Invalid:
         if site.folder:
             raise
-    if site.key == os.environ.get("AIOS_KEY"):  # `aios testnet env` names a submitter's key
-        with suppress(Invalid):
-            return SiteFolder().find()
     others = " or ".join(map(str, sorted(current().home.glob("workers/aios1*"))[:3]))
     advice = f"try --folder {others}" if others else "`aios worker join` starts one"
     raise Invalid(
@@ -160,7 +156,9 @@ def _describe_worker(found: "WorkerStatus") -> dict[str, str]:
         machines, cores = count_machines(found.machines)
         if machines:
             fields |= {"machines": str(machines), "cores": str(cores)}
-        fields["runs now"] = "the trainings below" if found.trainings else "no part of a batch"
+        fields["runs now"] = "the trainings below" if found.trainings else "no part of a job"
+        if listed and listed.held and not found.trainings:
+            fields["runs now"] += "; its places hold other work, or parts in transfer or audit"
     if (part := found.part) is not None:
         what = f"{part.rows:,} rows with {part.model.partition('@')[0] or 'a model without a name'}"
         fields["runs now"] = f"part {part.number}: {what}, begun {ago_text(part.begun_ms)}"
@@ -169,8 +167,9 @@ def _describe_worker(found: "WorkerStatus") -> dict[str, str]:
 
 def _describe_totals(totals: WorkerTotals) -> dict[str, str]:
     last_miss = f", last {ago_text(totals.last_missed_ms)}" if totals.missed else ""
+    rows = f" ({totals.rows:,} rows of batches)" if totals.rows else ""
     fields = {
-        "jobs delivered": f"{totals.delivered:,} ({totals.rows:,} rows)",
+        "jobs delivered": f"{totals.delivered:,}{rows}",
         "jobs missed": f"{totals.missed:,}{last_miss}",
         **({"learning rounds": f"{totals.rounds:,}"} if totals.rounds else {}),
         "last delivered": ago_text(totals.last_delivered_ms),

@@ -1,5 +1,6 @@
 """For the owner of a site: the options that allow studies, and `aios study key`."""
 
+import os
 from dataclasses import dataclass, replace
 from pathlib import Path
 from typing import TYPE_CHECKING, Annotated, Final
@@ -159,6 +160,21 @@ class SiteFolder:
             why = f"no contributor has run in {folder}; give its --key or --folder"
             raise Invalid("site_folder_missing", why)
         return folder
+
+    def or_default(self) -> "SiteFolder":
+        """Take the default key if only that has run here, and not the one in $AIOS_KEY.
+
+        `aios testnet env` names a submitter's key, which an invited worker does not use.
+        """
+        is_implied = not self.folder and self.key == os.environ.get("AIOS_KEY")
+        default = SiteFolder()
+        return default if is_implied and not self._has_run() and default._has_run() else self
+
+    def _has_run(self) -> bool:
+        try:
+            return bool(self.find())
+        except Invalid:
+            return False
 
     def find_study(self, text: str) -> Hash:
         from compute.sdk.studies import complete_id
