@@ -153,6 +153,14 @@ def spare_home(tmp_path_factory: pytest.TempPathFactory) -> Iterator[None]:
 
 
 @pytest.fixture(autouse=True, scope="session")
+def cold_workers() -> Iterator[None]:
+    """A warm-up takes seconds, and most workers of tests need little or nothing of it."""
+    with pytest.MonkeyPatch.context() as patch:
+        patch.setenv("AIOS_WARM_UP", "0")
+        yield
+
+
+@pytest.fixture(autouse=True, scope="session")
 def inner_temporaries(tmp_path_factory: pytest.TempPathFactory) -> Iterator[None]:
     """A pytest that a test starts would end by deleting the gigabytes of earlier runs."""
     with pytest.MonkeyPatch.context() as patch:

@@ -1,6 +1,9 @@
 """What a running site does whichever way its work comes: load its data, and tell its owner."""
 
+import logging
+import os
 from dataclasses import dataclass, field, replace
+from typing import Final
 
 import trio
 
@@ -8,8 +11,9 @@ from compute.contributor.agent import Agent, Policy
 from compute.contributor.config import SiteConfig
 from compute.contributor.data.origin import DataOrigin
 from compute.contributor.loading import await_data, load_granted
-from compute.contributor.offering import protection_text
+from compute.contributor.offering import WARM_UP, WARMED, WARMING, protection_text
 from compute.contributor.orders import ChainSource, ProvenOrders
+from compute.contributor.piped_child import POLL_S
 from compute.contributor.registration import WorkerOffer, measure_speed
 from p2p_aios.crypto.keys import KeyPair, format_address
 from p2p_aios.progress import ProgressEvent, ProgressListener
@@ -17,6 +21,10 @@ from p2p_aios.system.terminal import join_lines
 from p2p_aios.types.compute import JobKind
 from p2p_aios.types.pretrained import TABLES_ONLY
 from p2p_aios.units import Amount, format_amount
+
+WARMING_S_MAX: Final = 900.0
+
+log = logging.getLogger(__name__)
 
 
 @dataclass(frozen=True, slots=True)
@@ -42,7 +50,10 @@ class RunningSite:
         else:
             await trio.to_thread.run_sync(self.agent.receive, data)
 
-    async def measure_offer(self) -> WorkerOffer:
+    async def make_ready(self) -> WorkerOffer:
+        """Warm up and measure the speed. Parts can come as soon as the offer is registered."""
+        if self.policy.batches and os.environ.get(WARM_UP) != "0":
+            await self._warm_up()
         return replace(self.offer, speed=await trio.to_thread.run_sync(measure_speed))
 
     def introduce(self) -> None:
@@ -57,8 +68,9 @@ class RunningSite:
                 f"chain {chain}",
                 f"folder {folder}",
                 f"fees up to {format_amount(policy.fee_max)} AIOS",
-                f"trains for {self._describe_submitters()}",
             ]
+            if self.origins:
+                lines.append(f"trains for {self._describe_submitters()}")
         if JobKind.TRAIN in policy.kinds:
             lines.append(f"least protection {protection_text(consent.protection)}")
         if policy.batches:
@@ -84,10 +96,25 @@ class RunningSite:
             )
         self.tell(ProgressEvent("registered", text, {"address": self.name, "bond": str(bond)}))
 
+    async def _warm_up(self) -> None:
+        """A worker that fails here may still be able to do its other work."""
+        log.info("%s; the first start compiles kernels, which can take minutes", WARMING)
+        call, begun_s = self.agent.pool.begin("warm_up"), trio.current_time()
+        with trio.move_on_after(WARMING_S_MAX):
+            while not call.done():
+                await trio.sleep(POLL_S)
+        if not call.done():
+            self.agent.pool.drop(call)
+            log.warning("%s unfinished, so the first parts may be late", WARMED)
+        elif (fault := call.exception()) is not None:
+            log.warning("%s with an error, which parts may meet too: %s", WARMED, fault)
+        else:
+            log.info("%s after %.0f s", WARMED, trio.current_time() - begun_s)
+
     def _describe_submitters(self) -> str:
         consent = self.policy.consent
         if JobKind.TRAIN not in self.policy.kinds:
-            return "nobody"
+            return "nobody on your data"
         if not self.config.checks_orders:
             return "everybody in the cluster"
         if consent.is_any_task and self.policy.needs_approval:

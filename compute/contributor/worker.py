@@ -175,7 +175,7 @@ async def _register(site: RunningSite, cores: int, has_joined: trio.Event) -> No
         await site.orders.wait_proven()
     agent, source = site.agent, site.source
     async with Client(source.url, source.token, signer=site.key, ca_file=source.ca_file) as client:
-        offer = await site.measure_offer()
+        offer = await site.make_ready()
         if site.config.batches:
             offer = replace(offer, machines=1, cores=cores)
         site.tell_registered(await register(agent, client, offer))

@@ -2,19 +2,28 @@
 
 import os
 import pickle
+import time
 from collections.abc import Callable, Iterator, Sequence
 from concurrent.futures import ThreadPoolExecutor
-from contextlib import contextmanager, suppress
+from contextlib import ExitStack, contextmanager, suppress
+from functools import partial
 from hashlib import sha256
 from pathlib import Path
 from typing import Any, Final, TypeVar, cast
 
 import numba
 from numba.core.caching import FunctionCache
+from numba.core.compiler_lock import global_compiler_lock
 from numba.core.serialize import dumps
+
+from p2p_aios.errors import Unavailable
+from p2p_aios.system.files import try_lock
 
 THREAD_WORK_MIN: Final = 1 << 22
 """Fewer simple operations are done sooner than threads are started."""
+TURN_S_MAX: Final = 120.0
+"""Longest wait for another process that compiles the same function. It may have been stopped."""
+POLL_S: Final = 0.1
 
 _F = TypeVar("_F", bound=Callable[..., Any])
 _Part = TypeVar("_Part")
@@ -32,6 +41,7 @@ def compiled(function: _F, sources: bytes = b"", **options: bool) -> _F:
     dispatcher: Any = numba.njit(nogil=True, error_model="numpy", **options)(function)
     with suppress(RuntimeError):  # There is no folder to keep the code in.
         dispatcher._cache = _CheckedCache(function, sources)
+        dispatcher.compile = partial(_compile, dispatcher)
     return cast(_F, dispatcher)
 
 
@@ -59,27 +69,47 @@ def on_cores(function: Callable[[_Part], _T], parts: Sequence[_Part], work: int)
         return list(pool.map(function, parts))
 
 
+def _compile(dispatcher: Any, signature: Any) -> Any:
+    """End the turn that the cache may take, also if the compiler fails."""
+    with global_compiler_lock, dispatcher._cache.turn:
+        return type(dispatcher).compile(dispatcher, signature)
+
+
 class _CheckedCache(FunctionCache):  # type: ignore[misc]
     """Stores machine code in a file for each signature and processor, under a checksum.
 
     Numba's own cache runs damaged code, fails on a full disk, and numbers its files in an index
-    that processes which compile at the same time can mix up.
+    that processes which compile at the same time can mix up. Here, the first process that misses
+    a file locks it and compiles, and the others wait for its code.
     """
 
     def __init__(self, function: Callable[..., Any], sources: bytes) -> None:
         super().__init__(function)
         stamp = self._impl.locator.get_source_stamp()
         self._origin = repr((numba.__version__, stamp, sources)).encode()
+        self.turn = ExitStack()
 
     def _load_overload(self, signature: Any, context: Any) -> Any:
         path = self._path(signature, context.codegen())
+        if (code := self._read(path)) is None:
+            self._take_turn(path)
+            code = self._read(path)
+        return None if code is None else self._impl.rebuild(context, pickle.loads(code))
+
+    def _take_turn(self, path: Path) -> None:
+        with suppress(OSError, Unavailable):  # Without a lock, each process compiles for itself.
+            file, end_s = self.turn.enter_context(path.open("ab")), time.monotonic() + TURN_S_MAX
+            while not try_lock(file.fileno(), path):
+                if time.monotonic() >= end_s or self._read(path) is not None:
+                    return
+                time.sleep(POLL_S)
+
+    def _read(self, path: Path) -> bytes | None:
         try:
             checksum, _, code = path.read_bytes().partition(b"\n")
         except OSError:
             return None
-        if checksum != self._checksum(path, code):
-            return None
-        return self._impl.rebuild(context, pickle.loads(code))
+        return code if checksum == self._checksum(path, code) else None
 
     def _save_overload(self, signature: Any, result: Any) -> None:
         if self._impl.check_cachable(result):

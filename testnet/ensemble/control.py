@@ -22,6 +22,7 @@ from testnet.ensemble.logs import tail
 from testnet.ensemble.processes import ProcessId, find_processes, signal_process, sweep
 from testnet.ensemble.service import ORPHAN_GRACE_S
 from testnet.ensemble.state import (
+    WARM_UP_OF,
     EnsembleState,
     is_supervised,
     read_state,
@@ -86,14 +87,15 @@ async def wait_ready(
 ) -> EnsembleState:
     """Wait until everything works. Calls `on_progress` with each new state.
 
-    limit_s: None means a time that grows with the number of workers.
+    limit_s: None means a time that grows with the number of workers. It begins anew after their
+    warm-up.
 
     Raises Unavailable: `testnet_failed`, with the last lines of the log; `testnet_slow`.
     """
     if limit_s is None:
         limit_s = READY_S_MAX + READY_WORKER_S_MAX * len(read_plan(layout).workers)
     told: EnsembleState | None = None
-    with trio.move_on_after(limit_s):
+    with trio.move_on_after(limit_s) as waiting:
         while supervisor.poll() is None:
             state = read_state(layout)
             if state is not None and state.supervisor.pid == supervisor.pid:
@@ -101,6 +103,8 @@ async def wait_ready(
                     on_progress(state)
                 if state.ready:
                     return state
+                if any(name.startswith(WARM_UP_OF) for name in state.waiting_for):
+                    waiting.deadline = trio.current_time() + limit_s
                 told = state
             await trio.sleep(POLL_S)
         raise Unavailable(

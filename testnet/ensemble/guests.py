@@ -18,7 +18,7 @@ from p2p_aios.crypto.keystore import load_keystore
 from p2p_aios.errors import Invalid, Unavailable, require
 from p2p_aios.sdk.client import Client
 from p2p_aios.types.compute import RetireWorker
-from testnet.ensemble.readiness import REGISTERED, require_hope
+from testnet.ensemble.readiness import REGISTERED, is_warming, require_hope
 from testnet.ensemble.roster import worker_service
 from testnet.ensemble.service import ServiceProcess, stop_services
 from testnet.folder.layout import Layout, Plan, WorkerPlan
@@ -85,9 +85,11 @@ async def joined(client: Client, guests: Sequence[Guest]) -> AsyncIterator[None]
 
 
 async def _until_registered(services: Sequence[ServiceProcess]) -> None:
-    with trio.move_on_after(JOIN_S_MAX):
+    with trio.move_on_after(JOIN_S_MAX) as joining:
         while not all(service.has_said(REGISTERED) for service in services):
             require_hope(services)
+            if any(map(is_warming, services)):
+                joining.deadline = trio.current_time() + JOIN_S_MAX
             await trio.sleep(POLL_S)
         return
     raise Unavailable("testnet_slow", f"they did not join within {JOIN_S_MAX:.0f} s")

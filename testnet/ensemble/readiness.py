@@ -9,6 +9,7 @@ from typing import TYPE_CHECKING, Final
 
 import trio
 
+from compute.contributor.offering import WARMED, WARMING
 from p2p_aios.errors import AiosError, Unavailable
 from p2p_aios.system.terminal import join_lines
 from p2p_aios.types.views import GatewayState
@@ -16,6 +17,7 @@ from p2p_aios.units import Address
 from testnet.ensemble.ensemble import Ensemble
 from testnet.ensemble.logs import tail
 from testnet.ensemble.service import ServiceProcess
+from testnet.ensemble.state import WARM_UP_OF
 
 if TYPE_CHECKING:
     from p2p_aios.sdk.client import Client
@@ -70,11 +72,16 @@ async def _missing(ensemble: Ensemble, clients: "Clients") -> tuple[str, ...]:
     workers = {worker.name for worker in plan.workers}
     # Do not ask the chain: it lists workers of an earlier run that have not started again yet.
     missing += [
-        service.spec.name
+        WARM_UP_OF + service.spec.name if is_warming(service) else service.spec.name
         for service in ensemble.services
         if service.spec.name in workers and not service.has_said(REGISTERED)
     ]
     return tuple(missing)
+
+
+def is_warming(worker: ServiceProcess) -> bool:
+    """Tell whether a worker warms up, for which it has a time limit of its own."""
+    return worker.has_said(WARMING) and not worker.has_said(WARMED)
 
 
 async def _owes_bases(client: "Client", validator: Address | None, folder: Path) -> bool:

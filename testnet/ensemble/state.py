@@ -14,6 +14,8 @@ from testnet.ensemble.processes import ProcessId, boot_id, read_process
 from testnet.ensemble.service import ServicePhase
 from testnet.folder.layout import Layout, write_json
 
+WARM_UP_OF: Final = "the warm-up of "
+"""In `waiting_for`, before the name of a worker."""
 LOCK_ATTEMPTS: Final = 5
 """More than one, because `is_supervised` also holds the lock for a moment."""
 LOCK_POLL_S: Final = 0.02

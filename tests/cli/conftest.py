@@ -51,7 +51,8 @@ def _make_once(app: Any, name: str) -> Any:
 @pytest.fixture
 def home(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Path:
     """An empty home; no key, no node."""
-    for name in [name for name in os.environ if name.startswith("AIOS_") and name != "AIOS_SHARED"]:
+    kept = ("AIOS_SHARED", "AIOS_WARM_UP")
+    for name in [name for name in os.environ if name.startswith("AIOS_") and name not in kept]:
         monkeypatch.delenv(name)
     monkeypatch.setenv("AIOS_HOME", str(tmp_path / "home"))
     monkeypatch.setenv("COLUMNS", "200")

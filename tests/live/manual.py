@@ -50,6 +50,7 @@ def follow(folder: Path, *steps: Step) -> str:
 def run(folder: Path, *commands: str) -> str:
     """What the commands print, for somebody who has set none of the variables of AIOS."""
     environment = {name: value for name, value in os.environ.items() if name[:5] != "AIOS_"}
+    environment["AIOS_WARM_UP"] = os.environ.get("AIOS_WARM_UP", "")  # See `cold_workers`.
     environment["PATH"] = f"{Path(sys.executable).parent}:{os.environ['PATH']}"
     done = subprocess.run(
         ["bash", "-e", "-o", "pipefail", "-c", "\n".join(commands)],

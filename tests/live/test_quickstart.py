@@ -21,6 +21,7 @@ def test_the_examples_of_the_readme_and_the_quickstart_run_as_typed(tmp_path, mo
     assert [step.commands for step in examples] == [step.commands for step in steps]
     monkeypatch.setenv("HF_HUB_CACHE", real_cache())
     monkeypatch.setenv("HF_HUB_OFFLINE", "1")
+    monkeypatch.delenv("AIOS_WARM_UP")
     start, join, ask, batch, stop, study = steps
     # What the pages tell a reader to wait for.
     joined = Step(
@@ -29,12 +30,16 @@ def test_the_examples_of_the_readme_and_the_quickstart_run_as_typed(tmp_path, mo
     again = ask.commands[ask.commands.rindex("curl") :].strip()
     done = Step(f"until {again} > rows.json; grep -qE 'done.,|failed' rows.json; do sleep 1; done")
     try:
-        printed = follow(tmp_path, start, join, joined, ask, done, batch, stop, Step("wait"), study)
+        printed = follow(
+            tmp_path, start, join, joined, ask, ask, done, batch, stop, Step("wait"), study
+        )
     finally:
         run(tmp_path, "kill $(cat pid) || true", "aios testnet down")
     (row,) = json.loads((tmp_path / "rows.json").read_text())["result"]["rows"]
     assert len(row["embedding"]) == 384
     assert re.search(r"^process +running$", printed, re.M)
+    assert len(set(re.findall(r'"result": ?{"id": ?"(\w{64})"', printed))) == 1, "one job is paid"
+    assert "the warm-up has ended after" in (tmp_path / "worker.log").read_text()
     assert "aios worker attach" in (tmp_path / "worker.log").read_text()
 
 

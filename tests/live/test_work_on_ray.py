@@ -146,7 +146,11 @@ def test_busy_actors_reserve_their_cores_outlive_a_miss_and_let_tasks_run(machin
         assert time.monotonic() < deadline_s
         return all_reserved.exists() and read_activity(machines.root).part is not None
 
-    with frozen(actors), dropping_when(is_over), pytest.raises(Unavailable, match="too_slow"):
+    with (
+        frozen(actors),
+        dropping_when(is_over),
+        pytest.raises(Unavailable, match="compute_timeout"),
+    ):
         machines.worker.answer(machines.arguments, [PART])
     machines.work_until(lambda: user.poll() is not None)
     assert (user.returncode, machines.pids(HEAD)) == (0, actors)

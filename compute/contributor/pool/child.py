@@ -12,6 +12,7 @@ from compute.contributor.pool.actors import ActorPool, PoolMachines
 from compute.contributor.pool.own_machine import OwnMachine
 from compute.contributor.pool.pipes import serve_calls
 from compute.contributor.pool.process import BatchConsent, JoinedMachine
+from compute.contributor.pool.warming import warm_machines
 from compute.contributor.trainings.placing import TrainingPlacer
 from compute.contributor.trainings.store import TrainingStore
 from p2p_aios.types.engines import EnginePart
@@ -37,6 +38,9 @@ class PoolChild:
         self._trainings = TrainingPlacer(TrainingStore(folder), consent.bases)
         self._actor_module = actor_module
         self._pool: ActorPool | None = None
+
+    def warm_up(self) -> None:
+        warm_machines(self._open_pool())
 
     def answer(self, part: EnginePart, inputs: Sequence[bytes]) -> bytes:
         return share_part(self._open_pool(), part, inputs, self._consent.bases)

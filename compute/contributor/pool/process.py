@@ -48,7 +48,7 @@ class JoinedMachine:
 
 
 class WorkPool:
-    """The worker's end of the pool, for any thread. The child starts with the first part."""
+    """The worker's end of the pool, for any thread. The child starts with the first call."""
 
     actor_module = "compute.contributor.pool.actor"
     """The program of an actor without Ray."""
@@ -64,14 +64,17 @@ class WorkPool:
         self._dropped_s: dict[Future[bytes], float] = {}
 
     def answer(self, part: EnginePart, inputs: Sequence[bytes]) -> bytes:
-        """Wait for the output of a batch's part. Raises as `begin` and `check_overtime`."""
+        """Wait for the output of a batch's part. Raises as `begin`, and `compute_timeout`."""
         call = self.begin("answer", part, inputs)
         try:
             while not wait([call], POLL_S).done:
                 check_overtime()
-        except BaseException:
-            self.drop(call)
-            raise
+        except Unavailable:
+            why = "the chain has taken the part back, so its calculation was stopped"
+            raise Unavailable("compute_timeout", why) from None
+        finally:
+            if not call.done():
+                self.drop(call)
         return call.result()
 
     def begin(self, method: str, *arguments: object) -> Future[bytes]:

@@ -42,7 +42,7 @@ from compute.contributor.trainings.seats import (
     ShowStateDuty,
 )
 from p2p_aios.codec.cid import cid_of
-from p2p_aios.errors import Corrupt, Invalid, Unavailable, require
+from p2p_aios.errors import Corrupt, Invalid, Trait, Unavailable, require
 from p2p_aios.ledger.compute.records import ComputeJob
 from p2p_aios.ledger.compute.trainings.records import TrainingStatus
 from p2p_aios.ledger.learning.records import ROW_OFFERS, RoundPhase
@@ -256,7 +256,7 @@ class DutyPerformer:
             self._model = dict(zip(job.order.inputs[1:], inputs[1:], strict=True))
         await self._submit(client, params, partial(order_job, duty, job.order), inputs, job)
         if job.is_standing:
-            log.info("%s: sent (the chain's standing work)", describe_duty(duty))
+            log.debug("%s: sent (the chain's standing work)", describe_duty(duty))
         elif not job.is_part:
             log.info("%s: sent", describe_duty(duty))
         await self._await_proof(duty)
@@ -370,7 +370,13 @@ class DutyPerformer:
 
     async def _upload(self, client: Client, blob: bytes) -> None:
         if (cid := cid_of(blob)) not in self._uploaded:
-            await self.upload(client, blob)
+            try:
+                await self.upload(client, blob)
+            except Unavailable as fault:
+                # Beyond its quota a seat has one upload, whose answer may have been lost.
+                with self._contact.patiently():
+                    if not (fault.has(Trait.ELSEWHERE) and await client.has_blob(cid)):
+                        raise
             self._uploaded.add(cid)
 
     async def _await_proof(self, duty: RoundDuty | JobDuty) -> None:

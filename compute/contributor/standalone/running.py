@@ -102,7 +102,7 @@ async def _run(site: RunningSite, coming: ComingCluster) -> None:
             await tasks.ready.wait()
         await presence.wait_described()
         if site.config.is_registered:
-            await place.begin(await site.measure_offer(), policy.batches)
+            await place.begin(await site.make_ready(), policy.batches)
         await trio.sleep_forever()
 
 

@@ -9,6 +9,7 @@ import pytest
 
 from compute.contributor.batches.activity import read_activity
 from compute.contributor.pool.process import BatchConsent, WorkPool
+from compute.contributor.site import WARMING_S_MAX
 from compute.contributor.trainings.parts import TrainingParts
 from compute.models.overtime import dropping_when
 from p2p_aios.errors import Invalid, Unavailable
@@ -58,6 +59,13 @@ def test_batches_share_a_warm_actor_and_a_slow_one_holds_up_no_other(rig, tmp_pa
     check_overtaking(rig.pool, tmp_path, [first], rig.part, [PART], rig.output)
     assert len(os.sched_getaffinity(rig.new_actor([first]))) == 1, "the owner allows one thread"
     assert read_activity(tmp_path).part is None
+
+
+def test_the_first_part_gets_the_actor_of_the_warm_up(rig):
+    rig.pool.begin("warm_up").result(WARMING_S_MAX)
+    (warm,) = rig.actors()
+    assert rig.begin().result(WAIT_S) == rig.output
+    assert rig.actors() == {warm}
 
 
 def test_slow_loads_get_four_actors_and_a_dropped_one_makes_room(rig):
@@ -120,7 +128,7 @@ def test_a_missed_part_is_dropped_and_the_child_stays_unless_it_is_stuck(
     rig, tmp_path, monkeypatch
 ):
     def miss():
-        with dropping_when(lambda: True), pytest.raises(Unavailable, match="too_slow"):
+        with dropping_when(lambda: True), pytest.raises(Unavailable, match="compute_timeout"):
             rig.pool.answer(rig.part, [PART])
 
     assert rig.pool.answer(rig.part, [PART]) == rig.output

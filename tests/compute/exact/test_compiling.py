@@ -1,8 +1,15 @@
 """Stored machine code is only used if it is whole and belongs to today's sources."""
 
-import numba
+import fcntl
+from contextlib import suppress
+from types import SimpleNamespace
 
+import numba
+from numba.core import event
+
+from compute.exact import compiling
 from compute.exact.compiling import compiled
+from p2p_aios.system.files import try_lock
 
 
 def double(x: int) -> int:
@@ -26,3 +33,33 @@ def test_code_that_is_stale_damaged_or_not_storable_is_compiled_again(tmp_path, 
     path.unlink()
     path.mkdir()
     assert [is_loaded(), is_loaded()] == [False, False]
+
+
+def test_it_waits_for_the_code_of_another_process_but_not_for_ever(tmp_path, monkeypatch):
+    monkeypatch.setattr(numba.config, "CACHE_DIR", str(tmp_path))
+    assert not is_loaded()
+    (path,) = tmp_path.rglob("*.nbc")
+    code = path.read_bytes()
+    clock = SimpleNamespace(monotonic=lambda: 0, sleep=lambda _: path.write_bytes(code))
+    monkeypatch.setattr(compiling, "time", clock)
+    with path.open("wb") as other:
+        fcntl.flock(other, fcntl.LOCK_EX | fcntl.LOCK_NB)
+        assert is_loaded()
+        other.truncate()
+        monkeypatch.setattr(compiling, "TURN_S_MAX", 0)
+        assert not is_loaded()
+
+
+def test_a_file_is_locked_only_while_the_compiler_runs_even_if_that_fails(tmp_path, monkeypatch):
+    monkeypatch.setattr(numba.config, "CACHE_DIR", str(tmp_path))
+    function, were_free = compiled(double), []
+
+    class Looking(event.RecordingListener):
+        def on_start(self, _):
+            with next(tmp_path.rglob("*double*.nbc")).open() as file:
+                were_free.append(try_lock(file.fileno(), tmp_path))
+
+    with event.install_listener("numba:compile", Looking()), suppress(numba.TypingError):
+        function(None)
+    Looking().on_start(None)
+    assert (were_free[0], were_free[-1], function.signatures) == (False, True, [])

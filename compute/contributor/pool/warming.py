@@ -1,0 +1,43 @@
+"""Warms a worker up before it registers, so that no part spends its window on that.
+
+After an installation, compiling the kernels takes about 40 s of a core. Later it takes a few
+seconds to start the processes, and to load the libraries and the stored kernels.
+"""
+
+from importlib import import_module
+from types import SimpleNamespace
+
+from compute.contributor.pool.actors import ActorPool, PartRun, WorkKind
+from p2p_aios.errors import AiosError
+
+
+def warm_machines(pool: ActorPool) -> None:
+    """Warm an actor on each machine. It waits only for the first, because others may be off.
+
+    Raises as `ActorPool.wait`, and what the last actor raises if all fail.
+    """
+    run = PartRun(WorkKind.BATCH, None, _warm_actor)
+    with pool.running(run):
+        actors = [actor for own in pool.cores if (actor := pool.find_actor(run, own))]
+        calls = {pool.ask(actor, run) for actor in actors}
+        while calls:
+            for answer in pool.wait(run):
+                calls.remove(answer.call)
+                if not isinstance(answer.value, AiosError):
+                    return
+                if not calls:
+                    raise answer.value
+
+
+def _warm_actor() -> None:
+    """The other actors of its machine, also those of trainings, then find the kernels on disk."""
+    from compute.engines import FORMATS, load_code
+    from compute.exact.transformer.known import checked_kernels
+    from compute.studies.registry import find_kind
+
+    import_module("compute.batch.calculating")
+    for entry in FORMATS.values():
+        load_code(entry.code)
+    checked_kernels()
+    # Training jobs have the trees and linear models of studies.
+    find_kind("train").rehearse(SimpleNamespace(model="auto"))
