@@ -27,7 +27,7 @@ _REQUEST_READER: Final = "request_reader"
 
 @dataclass(frozen=True, slots=True)
 class BatchRecord:
-    """Version 1 of `JobRecord`. It is written whenever it can name the engine."""
+    """Version 1 of `JobRecord`. It is written whenever it can name the engine and the input."""
 
     model: BatchModel
     model_name: OptionText
@@ -102,8 +102,8 @@ def encode_spec(spec: EngineSpec) -> bytes:
 
 
 def write_first_record(record: JobRecord) -> dict[str, Any] | None:
-    """Write a record as JSON of version 1. None if that cannot name its engine."""
-    if (model := _find_model(record.spec)) is None:
+    """Write a record as JSON of version 1. None if that cannot name its engine or its inputs."""
+    if (model := _find_model(record.spec)) is None or record.more_inputs:
         return None
     old = BatchRecord(
         model, record.model_name, record.input, record.options, record.chain, record.parts

@@ -1,8 +1,9 @@
 """The record of a batch, which says how an output was made. It proves nothing by itself."""
 
+import os
 from dataclasses import dataclass
 from enum import IntEnum
-from typing import Annotated
+from typing import Annotated, Final
 
 from compute.images.formats import ReaderVersion
 from p2p_aios.codec.limits import Range, Size
@@ -10,6 +11,9 @@ from p2p_aios.tables.options import DEFAULT_OPTIONS, OptionText, OptionTexts, Ta
 from p2p_aios.types.batches import PART_ROWS_MAX
 from p2p_aios.types.engines import EngineSpec
 from p2p_aios.units import Hash
+
+RECORD_SUFFIX: Final = ".job.json"
+_PARTIAL: Final = ".partial"
 
 
 class RequestReader(IntEnum):
@@ -49,6 +53,7 @@ class JobRecord:
     model_name: OptionText
     """As the user has named it."""
     input: OptionText
+    """A file, a folder, or an object or prefix of S3."""
     options: ReadingOptions
     chain: Hash | None = None
     """None for a local run."""
@@ -57,4 +62,17 @@ class JobRecord:
     image_reader: ReaderVersion | None = None
     """That which has decoded the images. None without images, and in records of 0.13.0."""
     request_reader: RequestReader = RequestReader.FIRST
+    more_inputs: Annotated[tuple[OptionText, ...], Size(0, 1 << 20)] = ()
+    """Those that the user has named after `input`."""
     version: Annotated[int, Range(2, 2)] = 2
+
+
+def partial_name(out: str) -> str:
+    """Name the file for the finished rows of an unfinished batch. It has no record."""
+    stem, suffix = os.path.splitext(out)
+    return stem + _PARTIAL + suffix
+
+
+def is_partial(name: str) -> bool:
+    """Tell whether `partial_name` gives such names."""
+    return os.path.splitext(name)[0].endswith(_PARTIAL)

@@ -8,7 +8,8 @@ from typing import Final
 from compute.answers.api import ModelUse, open_model
 from compute.batch.calculating import make_task
 from compute.batch.legacy import encode_spec, read_first_record, write_first_record
-from compute.batch.record import JobRecord
+from compute.batch.record import RECORD_SUFFIX as RECORD_SUFFIX
+from compute.batch.record import JobRecord, is_partial
 from compute.batch.task import RowTask
 from compute.engines import find_task, require_engine
 from compute.images.formats import ReaderVersion
@@ -17,11 +18,10 @@ from p2p_aios.crypto.hashing import sha256
 from p2p_aios.documents import FileMalformed, FileMissing, FileUnreadable, read_json
 from p2p_aios.errors import Invalid
 from p2p_aios.system.files import open_result
-from p2p_aios.tables.s3 import local_copy, uploading
+from p2p_aios.tables.s3 import exists, local_copy, uploading
 from p2p_aios.types.engines import EngineSpec
 from p2p_aios.units import Hash
 
-RECORD_SUFFIX: Final = ".job.json"
 RECORD_BYTES_MAX: Final = 128 << 20
 
 
@@ -40,6 +40,12 @@ def write_record(out: str | Path, record: JobRecord) -> None:
 def read_record(out: str | Path) -> JobRecord:
     """Read the record of an output. Raises Invalid(`job_record_unfit`), and as `local_copy`."""
     name = f"{out}{RECORD_SUFFIX}"
+    if is_partial(str(out)) and not exists(name):
+        raise Invalid(
+            "job_record_unfit",
+            f"{out} is the partial output of a cancelled or failed batch, and has no record; "
+            "repeat its `aios job run` to get the missing rows, and verify that output",
+        )
     with local_copy(name) as path:
         try:
             fields = read_json(path, RECORD_BYTES_MAX)

@@ -17,7 +17,7 @@ ENTRIES_MAX: Final = 2_000_000
 """Of a folder, with all folders in it."""
 GLANCE_ENTRIES: Final = 2000
 WINDOW_VALUE_MAX: Final = 1 << 32
-_OF_SYSTEMS: Final = frozenset({"__MACOSX", "@eaDir", "$RECYCLE.BIN", "lost+found"})
+OF_SYSTEMS: Final = frozenset({"__MACOSX", "@eaDir", "$RECYCLE.BIN", "lost+found"})
 _WINDOW: Final = re.compile(r"\s*([+-]?[0-9]{1,10})\s*,\s*([+-]?[0-9]{1,10})\s*")
 
 
@@ -117,7 +117,7 @@ def _walk(root: Path, version: ReaderVersion | None = None) -> Iterator[tuple[st
 def _entries(folder: Path) -> list[os.DirEntry[str]]:
     try:
         with os.scandir(folder) as entries:
-            shown = (e for e in entries if e.name[0] != "." and e.name not in _OF_SYSTEMS)
+            shown = (e for e in entries if e.name[0] != "." and e.name not in OF_SYSTEMS)
             return sorted(islice(shown, ENTRIES_MAX + 1), key=lambda entry: entry.name)
     except OSError as fault:
         why = f"the folder, or one in it, cannot be read: {fault.strerror}"

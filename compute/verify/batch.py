@@ -3,34 +3,44 @@
 The record only says where to look. The chain has the model, the rows and the results of each part.
 """
 
+import filecmp
 import hashlib
+import pickle
 import secrets
 from bisect import bisect_right
 from collections.abc import Callable, Iterator, Sequence
 from contextlib import suppress
 from dataclasses import asdict, dataclass, field
-from itertools import chain, islice, repeat
+from itertools import chain, compress, count, islice, repeat
 from pathlib import Path
 from tempfile import TemporaryDirectory
-from typing import Any, Final, Literal
+from typing import Any, BinaryIO, Final, Literal
 
+import numpy as np
 import trio
 
 from compute.batch.api import (
-    InputRow,
+    BatchSources,
     JobRecord,
+    PieceReader,
     ReadingOptions,
     RecordedPart,
+    RowBlock,
     RowTask,
     compare_downloads,
+    following_passes,
     identify_batch,
+    join_pieces,
+    name_sources,
     open_recorded,
+    open_sources,
+    pair_blocks,
+    read_blocks,
     read_entries,
     read_record,
-    read_rows,
     rebuild_results,
     without_message,
-    write_output,
+    write_blocks,
 )
 from compute.batch.calculating import answer_rows
 from compute.batch.parts import PartCodec, RowResult
@@ -42,8 +52,10 @@ from p2p_aios.ledger.compute.queries import JobView
 from p2p_aios.ledger.compute.records import JobStatus
 from p2p_aios.sdk import Client
 from p2p_aios.sdk.node_jobs import fetch_job_files
+from p2p_aios.system.files import open_spool
+from p2p_aios.system.refusal import attempting
 from p2p_aios.tables.options import DEFAULT_OPTIONS
-from p2p_aios.tables.s3 import exists, local_copy
+from p2p_aios.tables.s3 import exists, is_prefix, is_s3, local_copy
 from p2p_aios.types.batches import PART_BYTES_MAX
 from p2p_aios.types.compute import JobKind
 from p2p_aios.types.node_jobs import INPUT, OUTPUT
@@ -52,8 +64,9 @@ from p2p_aios.units import Cid, Hash
 SAMPLE_ROWS: Final = 64
 DIFFERENCES_MAX: Final = 20
 ROWS_AT_ONCE: Final = 256
-_SentRows = Iterator[tuple[int, bytes, Any]]
-"""The number of each, its question, and its entry in the output."""
+READING_SHARE: Final = 0.3
+"""Of the progress."""
+_Results = Sequence[RowResult]
 
 
 @dataclass(slots=True)
@@ -99,7 +112,7 @@ class _CheckEnded(Exception):
 async def verify_job(
     client: Client | None,
     output: str | Path,
-    source: str | Path | None = None,
+    source: BatchSources | None = None,
     model: str | Path | None = None,
     sample: int | Literal["auto"] | None = "auto",
     on_progress: Callable[[float], None] = lambda _: None,
@@ -111,9 +124,12 @@ async def verify_job(
     a run needs no client. source, model: if they are no longer where the record says.
     downloaded: files of results from the Batch API, which must follow from this output.
 
-    Raises Invalid: `job_record_unfit`, `data_file_missing`, `unknown_job`, and as `read_rows` and
-    `open_recorded`.
+    Raises Invalid: `job_record_unfit`, `data_file_missing`, `unknown_job`, and as `open_sources`,
+    `read_blocks` and `open_recorded`.
     """
+
+    def on_download(_step: str, _share: float) -> None:
+        trio.from_thread.check_cancelled()
 
     def run() -> JobVerification:
         record = read_record(output)
@@ -121,12 +137,13 @@ async def verify_job(
         if not is_local and (not client or trio.from_thread.run(client.chain)[0] != record.chain):
             why = f"this batch ran on chain {(record.chain or b'').hex()}; ask one of its nodes"
             raise Invalid("job_record_unfit", why)
-        if not exists(given := source or record.input):
-            raise Invalid("data_file_missing", f"there is no input {given}; name it with --input")
-        with local_copy(given) as rows, local_copy(output) as written:
-            if not written.is_file():
-                raise Invalid("data_file_missing", f"there is no file {output}")
-            task = open_recorded(record, model or record.model_name)
+        names = name_sources(source or (record.input, *record.more_inputs))
+        _require_files(names, output)
+        task = open_recorded(record, model or record.model_name)
+        with (
+            open_sources(names, output, on_download, lambda: bool(task.model.image)) as rows,
+            local_copy(output) as written,
+        ):
             assumed = _list_assumed(record.options)
             outcome = JobVerification(is_local, len(record.parts), assumed, *task.model.identity)
             check = _OutputCheck(client, record, task, rows, written, outcome, on_progress)
@@ -142,7 +159,7 @@ async def verify_job(
 
 
 async def verify_node_job(
-    client: Client, id: Hash, source: str | Path | None = None, **options: Any
+    client: Client, id: Hash, source: BatchSources | None = None, **options: Any
 ) -> JobVerification:
     """Fetch the files of a job that the node has run, and check them with `verify_job`."""
     with TemporaryDirectory(prefix="aios-") as folder:
@@ -154,6 +171,14 @@ async def verify_node_job(
 def is_local_run(output: str | Path) -> bool:
     """Tell whether its check needs no node. Raises Invalid(`job_record_unfit`)."""
     return read_record(output).chain is None
+
+
+def _require_files(inputs: Sequence[str], output: str | Path) -> None:
+    for name in inputs:
+        if not ((is_s3(name) and is_prefix(name)) or exists(name)):
+            raise Invalid("data_file_missing", f"there is no input {name}; name it with --input")
+    if not (is_s3(output) or Path(output).is_file()):
+        raise Invalid("data_file_missing", f"there is no file {output}")
 
 
 def _list_assumed(options: ReadingOptions) -> tuple[str, ...]:
@@ -180,25 +205,25 @@ class _OutputCheck:
     """The first row of each part, and who has calculated it."""
     batches: set[Hash] = field(default_factory=set)
     """To which the parts belong."""
+    is_sent: bytearray = field(default_factory=bytearray)
+    """For each row, whether it has a question."""
+    asks_node_first: bool = False
+    """Rounded predictions never give their results back, so that is not tried for each part."""
 
     def run(self, sample: int | None) -> None:
         outcome, options = self.outcome, self.record.options
-        digest = self._draw(sample)
-        if (rows := max(0, sum(1 for _ in self._entries()) - 1)) != outcome.rows:
-            self.differ(f"the output has {rows:,} rows, but the input has {outcome.rows:,}")
-        held = sum(part.rows for part in self.record.parts)
-        if not outcome.is_local and held != outcome.sent:
-            raise _CheckEnded(f"the parts have {held:,} rows, but the input gives {outcome.sent:,}")
-        entries = zip(
-            self._rows(), chain(islice(self._entries(), 1, None), repeat(b"")), strict=False
-        )
-        sent = ((row.number, row.question, entry) for row, entry in entries if row.question)
-        results = self._local(sent) if outcome.is_local else self._committed(sent)
-        pairs = ((row, next(results) if row.question else None) for row in self._rows())
-        with TemporaryDirectory() as folder:
-            expected = Path(folder, self.output.name)
-            outcome.bad_rows = write_output(expected, self.task, options, pairs).failed
-            self._compare(read_entries(expected), self._entries())
+        with open_spool() as spool, TemporaryDirectory() as folder:
+            digest, blocks = self._read(spool)
+            self._check_counts()
+            if sample is not None and sample < outcome.sent:
+                places = set(secrets.SystemRandom().sample(range(outcome.sent), sample))
+                self.drawn = {row for place, row in enumerate(self._numbers()) if place in places}
+            questions = PieceReader(block.questions for block in blocks())
+            results = self._local(questions) if outcome.is_local else self._committed(questions)
+            expected, pairs = Path(folder, self.output.name), pair_blocks(blocks(), results)
+            outcome.bad_rows = write_blocks(expected, self.task, options, pairs).failed
+            if not filecmp.cmp(expected, self.output, shallow=False):
+                self._compare(read_entries(expected), self._entries())
         if (id := self.record.chain) and self.batches - {
             identify_batch(id, self.task.spec, digest)
         }:
@@ -211,51 +236,91 @@ class _OutputCheck:
     def _node(self) -> Client:
         return require(self.client, "a batch with parts has a chain")
 
-    def _rows(self) -> Iterator[InputRow]:
-        for row in read_rows(self.source, self.task, self.record.options):
-            trio.from_thread.check_cancelled()
-            yield row
+    def _numbers(self) -> Iterator[int]:
+        """Those of the rows with a question."""
+        return compress(count(1), self.is_sent)
 
     def _entries(self) -> Iterator[Any]:
         try:
-            yield from read_entries(self.output)
+            with attempting("file_unreadable", f"read {self.output}"):
+                yield from read_entries(self.output)
         except Invalid as fault:
             raise _CheckEnded(fault.message) from None
 
-    def _draw(self, sample: int | None) -> bytes:
-        """Reservoir sampling. It also counts the rows, and returns the digest of all questions."""
-        drawn, hasher = list[int](), hashlib.sha256()
-        for row in self._rows():
-            hasher.update(row.question or b"")
-            self.outcome.rows += 1
-            self.outcome.sent += row.question is not None
-            if row.question and sample:
-                if len(drawn) < sample:
-                    drawn.append(row.number)
-                elif (place := secrets.randbelow(self.outcome.sent)) < sample:
-                    drawn[place] = row.number
-        self.drawn = None if sample is None else set(drawn)
-        return hasher.digest()
+    def _read(self, spool: BinaryIO) -> tuple[bytes, Callable[[], Iterator[RowBlock]]]:
+        """Parse the input once. Returns the digest of all questions, and a reader of its blocks."""
 
-    def _repeat(self, rows: dict[int, bytes], drawn: set[int] | None) -> dict[int, RowResult]:
-        numbers = (number for number in rows if drawn is None or number in drawn)
-        results: dict[int, RowResult] = {}
-        while some := [*islice(numbers, ROWS_AT_ONCE)]:
+        def load() -> Iterator[RowBlock]:
+            for start in starts:
+                trio.from_thread.check_cancelled()
+                spool.seek(start)
+                yield pickle.load(spool)
+
+        def on_step(_step: str, share: float) -> None:
             trio.from_thread.check_cancelled()
-            own = answer_rows(self.task.spec, self.task.blobs, [rows[n] for n in some], None)
-            results |= dict(zip(some, own, strict=True))
-            self.on_progress(some[-1] / self.outcome.rows)
-        self.outcome.repeated += len(results)
-        return results
+            self.on_progress(READING_SHARE * share if starts else 0)
 
-    def _local(self, sent: _SentRows) -> Iterator[RowResult]:
-        while rows := {number: question for number, question, _ in islice(sent, ROWS_AT_ONCE)}:
-            own = self._repeat(rows, self.drawn)
-            yield from (own.get(number, RowResult()) for number in rows)
+        starts, hasher = list[int](), hashlib.sha256()
+        with following_passes(on_step):
+            for block in read_blocks(self.source, self.task, self.record.options):
+                trio.from_thread.check_cancelled()
+                hasher.update(block.joined)
+                self.is_sent += np.isin(np.arange(len(block)), block.places).tobytes()
+                starts.append(spool.tell())
+                pickle.dump(block, spool)
+        self.outcome.rows, self.outcome.sent = len(self.is_sent), self.is_sent.count(1)
+        return hasher.digest(), load
 
-    def _committed(self, sent: _SentRows) -> Iterator[RowResult]:
+    def _check_counts(self) -> None:
+        outcome = self.outcome
+        if (rows := max(0, sum(1 for _ in self._entries()) - 1)) != outcome.rows:
+            self.differ(f"the output has {rows:,} rows, but the input has {outcome.rows:,}")
+        held = sum(part.rows for part in self.record.parts)
+        if not outcome.is_local and held != outcome.sent:
+            raise _CheckEnded(f"the parts have {held:,} rows, but the input gives {outcome.sent:,}")
+
+    def _reach(self, row: int) -> None:
+        trio.from_thread.check_cancelled()
+        self.on_progress(READING_SHARE + (1 - READING_SHARE) * row / self.outcome.rows)
+
+    @property
+    def _step(self) -> int:
+        return max(ROWS_AT_ONCE, self.task.rows_together)
+
+    def _repeat(self, numbers: Sequence[int], questions: Sequence[bytes]) -> _Results:
+        pieces = []
+        for start in range(0, len(questions), self._step):
+            some = questions[start : start + self._step]
+            pieces.append(answer_rows(self.task.spec, self.task.blobs, some, None))
+            self._reach(numbers[start + len(some) - 1])
+        self.outcome.repeated += len(questions)
+        return join_pieces(pieces)
+
+    def _repeat_drawn(
+        self, numbers: Sequence[int], questions: Sequence[bytes]
+    ) -> dict[int, RowResult]:
+        """By their places among these rows."""
+        if self.drawn is None:
+            return dict(enumerate(self._repeat(numbers, questions)))
+        places = [place for place, number in enumerate(numbers) if number in self.drawn]
+        own = self._repeat([numbers[n] for n in places], [questions[n] for n in places])
+        return dict(zip(places, own, strict=True))
+
+    def _local(self, sent: PieceReader[bytes]) -> Iterator[_Results]:
+        waiting, unchecked = self._numbers(), RowResult()
+        while numbers := [*islice(waiting, self._step)]:
+            questions = sent.take(len(numbers))
+            if self.drawn is None:
+                yield self._repeat(numbers, questions)
+            else:
+                own = self._repeat_drawn(numbers, questions)
+                yield [own.get(place, unchecked) for place in range(len(numbers))]
+
+    def _committed(self, sent: PieceReader[bytes]) -> Iterator[_Results]:
+        waiting = self._numbers()
+        entries = compress(chain(islice(self._entries(), 1, None), repeat(b"")), self.is_sent)
         for place, part in enumerate(self.record.parts, 1):
-            numbers, questions, entries = zip(*islice(sent, part.rows), strict=True)
+            numbers, questions = [*islice(waiting, part.rows)], sent.take(part.rows)
             name = f"part {place}, job {part.job.hex()}"
             span = f"rows {numbers[0]:,} to {numbers[-1]:,}"
             job = self._prove(part, questions, f"{span} ({name})")
@@ -264,17 +329,16 @@ class _OutputCheck:
             self.outcome.unaudited_parts += bool(job.code)
             cid = require(job.receipt, "it is settled").output
             codec = PartCodec(part_of(job.specification))
-            committed = self._find_results(codec, cid, entries)
-            own = self._repeat(
-                dict(zip(numbers, questions, strict=True)), self.drawn if committed else None
-            )
-            if not committed and not matches(cid, codec.encode_results([*own.values()])):
-                self.differ(f"{span}{origin}: the worker has committed a wrong result")
-            for number, result in zip(numbers, committed or own.values(), strict=True):
-                if own.get(number, result) != result:
-                    self.differ(f"row {number:,}{origin}: the worker's result is wrong")
-                yield result
-            self.on_progress(numbers[-1] / self.outcome.rows)
+            if results := self._find_results(codec, cid, [*islice(entries, part.rows)]):
+                for at, own in self._repeat_drawn(numbers, questions).items():
+                    if own != results[at]:
+                        self.differ(f"row {numbers[at]:,}{origin}: the worker's result is wrong")
+            else:
+                results = self._repeat(numbers, questions)
+                if not matches(cid, codec.encode_results(results)):
+                    self.differ(f"{span}{origin}: the worker has committed a wrong result")
+            self._reach(numbers[-1])
+            yield results
 
     def _prove(self, part: RecordedPart, questions: Sequence[bytes], name: str) -> JobView:
         job = trio.from_thread.run(self._node.job, part.job)
@@ -283,25 +347,31 @@ class _OutputCheck:
             raise _CheckEnded(f"{name}: the job is no settled part of a batch")
         if (terms := part_of(order)).spec != self.task.spec:
             raise _CheckEnded(f"{name}: the job has another model")
-        rows = PartCodec(terms).encode_rows(questions)
-        if terms.rows != part.rows or not matches(order.inputs[0], rows):
-            raise _CheckEnded(f"{name}: the job had other rows than this input gives")
         self.batches.add(terms.batch)
-        return job
+        with suppress(Invalid):  # Other rows may not even fit into such a part.
+            rows = PartCodec(terms).encode_rows(questions)
+            if terms.rows == part.rows and matches(order.inputs[0], rows):
+                return job
+        raise _CheckEnded(f"{name}: the job had other rows than this input gives")
 
-    def _find_results(
-        self, codec: PartCodec, cid: Cid, entries: Sequence[Any]
-    ) -> Sequence[RowResult]:
+    def _find_results(self, codec: PartCodec, cid: Cid, entries: Sequence[Any]) -> _Results:
         """From the output, or else from the node. Empty if neither has them."""
+        if self.asks_node_first and (fetched := self._fetch_results(codec, cid)):
+            return fetched
         claimed = rebuild_results(self.task, entries, self.output.suffix.lower())
         with suppress(Invalid, ValueError):
             if claimed and matches(cid, blob := codec.encode_results(claimed)):
+                self.asks_node_first = False
                 return codec.decode_results(blob)
-        with suppress(Invalid, Unavailable):
-            return codec.decode_results(
-                trio.from_thread.run(self._node.get_blob, cid, PART_BYTES_MAX)
-            )
-        return ()
+        has_asked, self.asks_node_first = self.asks_node_first, True
+        return () if has_asked else self._fetch_results(codec, cid)
+
+    def _fetch_results(self, codec: PartCodec, cid: Cid) -> _Results:
+        try:
+            blob = trio.from_thread.run(self._node.get_blob, cid, PART_BYTES_MAX)
+            return codec.decode_results(blob)
+        except (Invalid, Unavailable):
+            return ()
 
     def _compare(self, expected: Iterator[Any], found: Iterator[Any]) -> None:
         if next(expected) != next(found, None):
@@ -309,11 +379,13 @@ class _OutputCheck:
                 "the output has other columns than the batch gives, or was saved anew"
             )
         known, suffix = self.drawn if self.outcome.is_local else None, self.output.suffix.lower()
-        for row, right, entry in zip(self._rows(), expected, found, strict=False):
-            if entry == right or not (known is None or row.error or row.number in known):
+        for row, is_sent, right, entry in zip(
+            count(1), self.is_sent, expected, found, strict=False
+        ):
+            if entry == right or (known is not None and is_sent and row not in known):
                 continue
             if without_message(entry, suffix) != without_message(right, suffix):
-                place = bisect_right(self.origins, row.number, key=lambda origin: origin[0]) - 1
-                origin = "" if row.error else self.origins[place][1]
+                place = bisect_right(self.origins, row, key=lambda origin: origin[0]) - 1
+                origin = self.origins[place][1] if is_sent else ""
                 basis = "receipt" if origin else "model"
-                self.differ(f"row {row.number:,}{origin}: the file differs from input and {basis}")
+                self.differ(f"row {row:,}{origin}: the file differs from input and {basis}")

@@ -10,16 +10,20 @@ import os
 import re
 import shutil
 from base64 import b64decode
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator, Mapping
+from concurrent.futures import FIRST_COMPLETED, CancelledError, Future, ThreadPoolExecutor, wait
 from contextlib import contextmanager, suppress
-from functools import lru_cache
+from functools import lru_cache, partial
+from itertools import islice
 from pathlib import Path
 from secrets import token_hex
 from tempfile import TemporaryDirectory
+from threading import Event
 from typing import Any, Final
 
 from p2p_aios.errors import AiosError, Invalid, Unavailable
 from p2p_aios.system.proxies import ProxyRoute, find_proxy, host_and_port
+from p2p_aios.system.refusal import attempting
 from p2p_aios.system.terminal import warn
 
 BLOCK_BYTES: Final = 8 << 20
@@ -28,6 +32,10 @@ LOOKUP_S_MAX: Final = 8
 SILENCE_S_MAX: Final = 300
 """A server may say nothing while it copies a large object."""
 ATTEMPTS_MAX: Final = 3
+DOWNLOADS_MAX: Final = 8
+"""At the same time."""
+REPORT_S: Final = 0.2
+_OnShare = Callable[[float], None]
 _PASSING: Final = re.compile(
     r"NETWORK|TIMEOUT|SLOW_DOWN|THROTTL|UNAVAILABLE|INTERNAL|status (5|429)"
 )
@@ -58,6 +66,26 @@ def object_key(name: str | Path) -> str:
     return key
 
 
+def full_name(name: str | Path) -> str:
+    """Name a file or an object independently of the working folder."""
+    return f"s3://{object_key(name)}" if is_s3(name) else str(Path(name).absolute())
+
+
+def is_prefix(name: str | Path) -> bool:
+    """Whether this name in S3 is like that of a folder."""
+    with open_s3(name, LOOKUP_S_MAX) as (s3, key):
+        return bool(s3.get_file_info(key).type.name == "Directory")
+
+
+def list_objects(prefix: str | Path) -> list[str]:
+    """List all objects below a prefix, by the rest of their keys."""
+    from pyarrow import fs
+
+    with open_s3(prefix) as (s3, key):
+        entries = s3.get_file_info(fs.FileSelector(key, allow_not_found=True, recursive=True))
+    return [entry.path.removeprefix(f"{key}/") for entry in entries if entry.is_file]
+
+
 def exists(name: str | Path) -> bool:
     """Whether there is such a file. A missing bucket is an error."""
     if not is_s3(name):
@@ -75,11 +103,11 @@ def exists(name: str | Path) -> bool:
 
 
 @contextmanager
-def local_copy(name: str | Path) -> Iterator[Path]:
+def local_copy(name: str | Path, on_share: _OnShare = lambda _: None) -> Iterator[Path]:
     """A file to read, with the same last name. Raises also Invalid(`data_file_missing`)."""
     with _stand_in(name) as path:
         if is_s3(name):
-            download(name, path)
+            download(name, path, on_share)
         yield path
 
 
@@ -92,16 +120,49 @@ def uploading(name: str | Path, *, overwrite: bool = True) -> Iterator[Path]:
             upload(path, name, overwrite=overwrite)
 
 
-def download(name: str | Path, path: Path) -> None:
-    """Raises also Invalid(`data_file_missing`), Unavailable(`file_changed`)."""
+def download(name: str | Path, path: Path, on_share: _OnShare = lambda _: None) -> None:
+    """Raises also Invalid(`data_file_missing`); Unavailable: `file_changed`, `file_unwritable`."""
     if not exists(name):
-        raise Invalid("data_file_missing", f"there is no object s3://{object_key(name)}")
-    with open_s3(name) as (s3, key), s3.open_input_file(key) as source, path.open("wb") as file:
-        shutil.copyfileobj(source, file, BLOCK_BYTES)
+        raise Invalid("data_file_missing", f"there is no object {full_name(name)}")
+    with (
+        attempting("file_unwritable", f"copy {full_name(name)} to this machine"),
+        open_s3(name) as (s3, key),
+        s3.open_input_file(key) as source,
+        path.open("wb") as file,
+    ):
+        while block := source.read(BLOCK_BYTES):
+            file.write(block)
+            on_share(file.tell() / source.size())
         # Each block is a request of its own, so they could be of two versions.
         with s3.open_input_file(key) as now:
             if now.metadata().get("ETag") != source.metadata().get("ETag"):
                 raise Unavailable("file_changed", f"s3://{key} changed while it was read")
+
+
+def download_all(places: Mapping[str, Path], on_share: _OnShare) -> None:
+    """Download objects, several at a time. `on_share` runs in this thread, and may raise."""
+    shares, has_ended = dict[str, float](), Event()
+
+    def note(name: str, share: float) -> None:
+        if has_ended.is_set():
+            raise CancelledError
+        shares[name] = share
+
+    waiting, running, done = iter(places.items()), dict[Future[None], str](), 0
+    with ThreadPoolExecutor(DOWNLOADS_MAX) as pool:
+        try:
+            while done < len(places):
+                for name, path in islice(waiting, DOWNLOADS_MAX - len(running)):
+                    path.parent.mkdir(exist_ok=True)
+                    running[pool.submit(download, name, path, partial(note, name))] = name
+                for future in wait(running, REPORT_S, FIRST_COMPLETED).done:
+                    future.result()
+                    del running[future]
+                    done += 1
+                begun = sum(shares.get(name, 0) for name in running.values())
+                on_share((done + begun) / len(places))
+        finally:
+            has_ended.set()
 
 
 def upload(path: Path, name: str | Path, *, overwrite: bool = True) -> None:

@@ -56,17 +56,10 @@ def test_a_write_is_whole_or_absent(bucket, monkeypatch):
     assert get(put(name, b"")) == b""
 
 
-def test_an_object_that_changes_while_it_is_read_is_refused(bucket, monkeypatch):
-    name, copy = put(f"{bucket}/a.csv", b"old"), shutil.copyfileobj
-
-    def change(*arguments):
-        monkeypatch.setattr(shutil, "copyfileobj", copy)
-        copy(*arguments)
-        put(name, b"new")
-
-    monkeypatch.setattr(shutil, "copyfileobj", change)
+def test_an_object_that_changes_while_it_is_read_is_refused(bucket, tmp_path):
+    name = put(f"{bucket}/a.csv", b"old")
     with pytest.raises(Unavailable, match="file_changed"):
-        get(name)
+        s3.download(name, tmp_path / "a.csv", lambda _: put(name, b"new"))
 
 
 def test_a_table_comes_back_through_an_interrupted_dataset(run, home, bucket, monkeypatch):

@@ -2,6 +2,7 @@
 
 from collections.abc import Iterator
 from dataclasses import dataclass, replace
+from pathlib import Path
 from typing import Any, Final
 
 import numpy as np
@@ -50,6 +51,7 @@ from compute.planning.wishes import CHATS, TaskWishes, wrong_wish
 from compute.studies.training.doubts import doubt_table, say_repeats
 from compute.studies.training.table import CLASSES_MAX
 from p2p_aios.errors import Invalid
+from p2p_aios.tables.dataset import MANIFEST
 from p2p_aios.tables.names import column_key, default_name, listed, quoted
 from p2p_aios.tables.reader import LoadedTable, TablePurpose
 
@@ -148,6 +150,12 @@ def _read_table(
     form = planner_for(wishes).table_form(label, wishes, None)
     if not (form or options.label):
         raise wrong_wish("label", "must name the column that the model predicts")
+    if isinstance(source, Path) and source.is_dir() and not (source / MANIFEST).exists():
+        raise Invalid(
+            "dataset_missing",
+            f"{source} is a folder, but no complete dataset of `aios pump in`; a training reads "
+            "one table, so join its shards into one file",
+        )
     texts = frozenset(form.texts if form else ())
     purpose = TablePurpose(texts=texts, label=label, keeps_apart=not wishes.is_legacy)
     loaded = load_rows(source, options.reading, purpose=purpose)

@@ -250,8 +250,10 @@ def verify_job(
         ),
     ],
     source: Annotated[
-        str | None,
-        typer.Option("--input", metavar="FILE", help="The input. Default: where it was."),
+        list[str] | None,
+        typer.Option(
+            "--input", metavar="FILE|FOLDER", help="Each input, in order. Default: where it was."
+        ),
     ] = None,
     model: Annotated[
         str | None, typer.Option(metavar="NAME|FOLDER", help="The model. Default: where it was.")

@@ -1,0 +1,153 @@
+"""Makes shards that different programs have saved write their values alike.
+
+The reader of tables gives a column one type and one notation. So where shards differ, a decimal
+comma becomes a point, 31.12.2024 becomes 2024-12-31, and values of several types become texts, as
+in one CSV file. Shards that agree stay as they are.
+"""
+
+from collections.abc import Collection, Sequence
+from dataclasses import dataclass, field, replace
+from typing import Final
+
+import numpy as np
+import pyarrow as pa
+import pyarrow.compute as pc
+from numpy.typing import NDArray
+
+from p2p_aios.tables import faults
+from p2p_aios.tables.columns import bare_values, trimmed
+from p2p_aios.tables.names import column_key, quoted
+from p2p_aios.tables.notations import grouped_number, matches, plain_numbers
+from p2p_aios.tables.options import TableOptions
+from p2p_aios.tables.reader import is_number
+from p2p_aios.tables.texts import cell_texts
+
+ShardNumbers = NDArray[np.int64]
+"""For each row of a part, the place of its shard."""
+_WHOLE, _POINT, _COMMA, _OPEN_POINT, _OPEN_COMMA, _DATE, _WORD = (1 << bit for bit in range(7))
+"""What a cell can be: 1, 1.5, 1,5, then 1.234 and 1,234, which prove no mark, or no number."""
+_PROOF: Final = _POINT | _COMMA
+_OPEN: Final = _OPEN_POINT | _OPEN_COMMA
+_NUMBERS: Final = {mark: f"^({grouped_number(mark).pattern})$" for mark in ".,"}
+_DOTTED: Final = r"^([0-3]\d)\.(0\d|1[0-2])\.(\d{4})( \d\d:[\d:]+)?$"
+
+
+@dataclass(slots=True)
+class _SeenColumn:
+    signs: NDArray[np.uint8]
+    """(shards,), the kinds of cells that each has."""
+    types: set[pa.DataType] = field(default_factory=set)
+    surplus: int = 0
+    """Cells that are numbers, less those that are not."""
+
+
+class ShardHabits:
+    """It looks at all parts, then settles, and then rewrites them."""
+
+    def __init__(self, names: Sequence[str], options: TableOptions, texts: Collection[str]) -> None:
+        """names: of the shards. texts: `column_key`s of columns whose texts stay as they are."""
+        self._names, self._options, self._texts = names, options, texts
+        self._columns: dict[str, _SeenColumn] = {}
+        self._commas: dict[str, NDArray[np.bool_]] = {}
+        self._dates: set[str] = set()
+
+    def look(self, part: pa.Table, shards: ShardNumbers) -> None:
+        """Note how each shard writes each column."""
+        for name, column in zip(part.column_names, part.columns, strict=True):
+            if column.null_count == len(column):
+                continue
+            seen = self._columns.setdefault(name, _SeenColumn(np.zeros(len(self._names), np.uint8)))
+            seen.types.add(column.type)
+            if column_key(name) not in self._texts:
+                signs = self._classify(column)
+                starts = np.flatnonzero(np.diff(shards, prepend=-1))
+                seen.signs[shards[starts]] |= np.bitwise_or.reduceat(signs, starts)
+                seen.surplus += int((signs > 0).sum() - 2 * (signs >= _DATE).sum())
+
+    def settle(self, separators: dict[int, str]) -> TableOptions:
+        """Decide what is rewritten, and return the options with which to read that.
+
+        separators: of each shard with rows; empty unless it is CSV.
+        Raises Invalid(`data_file_ambiguous`).
+        """
+        options, used = self._options, set(separators.values())
+        numeric = {name: seen.signs for name, seen in self._columns.items() if seen.surplus > 0}
+        if len(used) < 2 and not any({_POINT, _COMMA} <= {*s & _PROOF} for s in numeric.values()):
+            return replace(options, separator=min(used, default=""))
+        proofs = np.zeros(len(self._names), np.uint8)
+        for signs in numeric.values():
+            proofs |= np.where(signs < _DATE, signs & _PROOF, 0).astype(np.uint8)
+        usual = dict.fromkeys(used, 0)
+        for shard, separator in separators.items():
+            usual[separator] |= int(proofs[shard])
+        given = {".": _POINT, ",": _COMMA}.get(options.decimal, 0)
+        for name, signs in numeric.items():
+            marks = signs & _PROOF
+            for shard in np.flatnonzero((signs & _OPEN > 0) & (marks == 0)).tolist():
+                hints = int(proofs[shard]), given, usual[separators[shard]]
+                marks[shard] = self._choose_mark(name, shard, separators[shard], hints)
+            # Beside 1,2,3 and without any point, 1,2 may be a list.
+            if _COMMA in marks and (_POINT in marks or signs.max() < _DATE):
+                self._commas[name] = marks == _COMMA
+        if options.day_first is not False:
+            columns = self._columns.items()
+            self._dates = {name for name, seen in columns if {*seen.signs} - {0} == {_DATE}}
+        return replace(options, separator="", decimal=options.decimal and ".")
+
+    def rewrite(self, part: pa.Table, shards: ShardNumbers) -> pa.Table:
+        columns = dict(zip(part.column_names, part.columns, strict=True))
+        for name, column in columns.items():
+            if column.type != pa.string():
+                if name in self._columns and len(self._columns[name].types) > 1:
+                    columns[name] = cell_texts(column).cast(pa.string())
+            elif name in self._dates:
+                dates = pc.replace_substring_regex(self._bare(column), _DOTTED, r"\3-\2-\1\4")
+                columns[name] = pc.coalesce(dates, column)
+            elif name in self._commas:
+                texts = self._bare(column)
+                is_other = pc.and_(matches(texts, _NUMBERS[","]), self._commas[name][shards])
+                points = plain_numbers(",", texts)
+                columns[name] = pc.if_else(is_other.fill_null(False), points, column)
+        return pa.table(columns)
+
+    def _choose_mark(self, name: str, shard: int, separator: str, hints: Sequence[int]) -> int:
+        """Read 1.234 by the shard's other columns, --decimal, or shards with its separator."""
+        if not self._columns[name].signs[shard] & _OPEN_COMMA and separator != ";":
+            hints = (hints[0], _POINT) if separator else (_POINT,)
+        for hint in hints:
+            if hint in (_POINT, _COMMA):
+                return hint
+        raise faults.ambiguous(
+            f"{self._names[shard]}, column {quoted(name)}",
+            "its mark may stand before decimals or between thousands: say --decimal . or "
+            "--decimal , for the shards that leave this open",
+        )
+
+    def _bare(self, texts: pa.ChunkedArray) -> pa.ChunkedArray:
+        texts = bare_values(trimmed(texts), self._options)
+        is_missing = pc.is_in(texts, value_set=pa.array(self._options.missing, pa.string()))
+        return pc.if_else(is_missing, None, texts)
+
+    def _classify(self, column: pa.ChunkedArray) -> NDArray[np.uint8]:
+        """(rows,), the kind of each cell, or 0 for a missing one."""
+        if (kind := column.type) != pa.string():
+            sign = _DATE if pa.types.is_temporal(kind) else _WHOLE if is_number(kind) else _WORD
+            sign = _POINT if pa.types.is_floating(kind) or pa.types.is_decimal(kind) else sign
+            return np.where(column.is_valid().to_numpy(), sign, 0).astype(np.uint8)
+        coded = column.combine_chunks().dictionary_encode("encode")
+        texts = self._bare(pa.chunked_array([coded.dictionary]))
+        patterns = (*_NUMBERS.values(), r"\.", ",", rf"{_DOTTED}|^\d{{4}}-\d\d-\d\d([T ]\d\S+)?$")
+        by_point, by_comma, has_point, has_comma, is_date = (
+            matches(texts, pattern).fill_null(False).to_numpy() for pattern in patterns
+        )
+        tests = {
+            _OPEN_POINT: by_point & by_comma & has_point,
+            _OPEN_COMMA: by_point & by_comma & has_comma,
+            _WHOLE: by_point & by_comma,
+            _POINT: by_point,
+            _COMMA: by_comma,
+            _DATE: is_date,
+            _WORD: texts.is_valid().to_numpy(),
+        }
+        signs = np.select([*tests.values()], [*tests]).astype(np.uint8)
+        return np.asarray(signs[coded.indices.to_numpy()])
