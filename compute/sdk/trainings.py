@@ -43,9 +43,16 @@ from compute.sdk.buying.journal import (
     open_part_journal,
     training_journal_place,
 )
+from compute.sdk.buying.limits import check_uploads
 from compute.sdk.buying.offers import find_takers
 from compute.sdk.buying.outcomes import find_training, goes_on
-from compute.sdk.buying.prices import JobTariff, read_tariff, require_funds
+from compute.sdk.buying.prices import (
+    JobTariff,
+    count_spent,
+    read_tariff,
+    require_funds,
+    require_within,
+)
 from compute.sdk.buying.signed import count_fees, find_trials
 from compute.sdk.buying.trial_prices import (
     TrainingTerms,
@@ -64,7 +71,6 @@ from p2p_aios.sdk.chapters import require_chapter
 from p2p_aios.sdk.client import Client
 from p2p_aios.sdk.datasets.training import check_training_data
 from p2p_aios.tables.s3 import is_s3, local_copy
-from p2p_aios.types.compute import CancelJob
 from p2p_aios.types.trainings import TRAINING_SEATS, SubmitTraining, training_id
 from p2p_aios.units import Address, Amount, Cid, Hash
 
@@ -92,11 +98,15 @@ class TrainingQuote:
     payment: Amount
     """To both workers of these parts."""
     fees: Amount
-    """With those for cancelling."""
+    """With those for cancelling, where that has a fee."""
     spent: Amount
     """By earlier runs, with their fees, and what is still in escrow."""
     is_private: bool
     """Whether only members can read the network."""
+    upload_bytes: int = 0
+    """What is still to be sent to the node."""
+    quota_wait_s: int = 0
+    """How long the node's quota will hold that up."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -194,12 +204,18 @@ class FileTraining:
         return self._summarize(finished, saved)
 
     async def quote(
-        self, client: Client, key: KeyPair, terms: TrainingTerms = _USUAL_TERMS
+        self,
+        client: Client,
+        key: KeyPair,
+        terms: TrainingTerms = _USUAL_TERMS,
+        *,
+        price_only: bool = False,
     ) -> TrainingQuote:
         """Check the network, and fix the price of the next `run`. It sends no rows or orders.
 
         Raises Invalid: `unknown_action`, `no_worker`, `base_not_accepted`, `price_too_low`,
-        `funds_insufficient`, `training_differs`; and as `check_training_data`.
+        `training_differs`; as `check_training_data` and `check_uploads`; and unless `price_only`,
+        which fixes nothing, `max_cost_exceeded` and `funds_insufficient`.
         """
         self._quoted = None
         await require_trainings(client)
@@ -207,15 +223,24 @@ class FileTraining:
         terms.check(tariff.params)
         await self._find_trials(client, key.address, terms)
         workers = await self._write_orders(client, key, terms, tariff)
-        unordered = payment = fees = 0
+        unordered = payment = fees = cancel_fees = 0
         for trial in self._trials:
             if trial.order is not None:
                 parts = trial.parts - trial.paid_parts
                 unordered += parts
                 payment += parts * TRAINING_SEATS * trial.order.payment
-                fees += tariff.fee(trial.order) + tariff.fee(CancelJob(trial.id))
-        await require_funds(client, key.address, payment + fees, "training")
-        cost, self._quoted = self.cost(), (chain, key.address, terms)
+                is_counted = self._find_sent(trial) is not None
+                fees += tariff.cancel_fee + (0 if is_counted else tariff.fee(trial.order))
+            elif trial.is_open:
+                cancel_fees += tariff.cancel_fee
+        inputs = [trial.planned.work.blobs for trial in self._trials if trial.order]
+        blobs = {cid: self.plan.blobs[cid] for cids in inputs for cid in cids}
+        forecast = await check_uploads(client, tariff.params, blobs, self._warn, inputs)
+        spent = count_spent(self.cost())
+        if not price_only:
+            require_within(terms.max_cost, spent, payment + fees + cancel_fees, "the training")
+            await require_funds(client, key.address, payment + fees, "training")
+            self._quoted = (chain, key.address, terms)
         return TrainingQuote(
             trainings=tuple(trial.id for trial in self._trials),
             parts=sum(trial.parts for trial in self._trials),
@@ -223,8 +248,10 @@ class FileTraining:
             workers=workers,
             payment=Amount(payment),
             fees=Amount(fees),
-            spent=Amount(cost.paid + cost.fees + cost.locked),
+            spent=spent,
             is_private=(await client.read(list_members, NoParameters())).is_private,
+            upload_bytes=forecast.upload_bytes,
+            quota_wait_s=forecast.quota_wait_s,
         )
 
     async def run(
@@ -328,18 +355,26 @@ class FileTraining:
         if not due:
             return 0
         await check_training_data(client, key, self._source, terms.data, self.notes.append)
-        workers, payments = await find_trainers(client, due[0].planned.work.base), []
+        base, payments = due[0].planned.work.base, []
+        workers = await find_trainers(client, base, str(self.plan.options.base or ""))
         for trial in due:
-            entry = self._journal.parts[trial.number]
-            if entry.signed and isinstance(sent := entry.read_signed().action, SubmitTraining):
-                trial.order = sent  # It may be on its way, so its price holds.
-            else:
-                trial.order = write_training_order(self.plan, trial.planned, terms, tariff, workers)
+            trial.order = self._find_sent(trial) or write_training_order(
+                self.plan, trial.planned, terms, tariff, workers
+            )
             payments.append(trial.order.payment)
         warnings = filter(None, (describe_narrow_draw(workers, payment) for payment in payments))
-        if (warning := next(warnings, "")) and warning not in self.notes:
-            self.notes.append(warning)
+        self._warn(next(warnings, ""))
         return min(len(find_takers(workers, payment)) for payment in payments)
+
+    def _warn(self, warning: str) -> None:
+        if warning and warning not in self.notes:
+            self.notes.append(warning)
+
+    def _find_sent(self, trial: BoughtTrial) -> SubmitTraining | None:
+        """Find an order that may be on its way. Its price holds, and `cost` has its fee."""
+        entry = self._journal.parts[trial.number]
+        action = entry.read_signed().action if entry.signed else None
+        return action if isinstance(action, SubmitTraining) else None
 
     def _summarize(self, finished: FinishedFit, saved: SavedFit) -> TrainingSummary:
         weaknesses = [text for text in list_weaknesses(saved) if text not in saved.warnings]

@@ -166,7 +166,8 @@ def test_both_files_can_lie_in_s3(aios, bucket):
 
 @pytest.mark.usefixtures("aios")
 def test_the_programs_of_the_manual_get_the_same_vectors():
-    page, names = text_of("computing/jobs.md") + text_of("reference/jobs.md"), {}
+    with_trio = text_of("computing/python.md").partition("## With Trio and files")[2]
+    page, names = with_trio + text_of("reference/jobs.md"), {}
     for program in re.findall(r"```python\n(.*?)```", page, re.S):
         exec(program.replace("sentence-transformers/all-MiniLM-L6-v2", "encoder"), names)
     written = pyarrow.parquet.ParquetFile("vectors.parquet").read()["embedding"].to_pylist()

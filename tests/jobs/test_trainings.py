@@ -154,7 +154,8 @@ def test_the_curl_lines_train_across_a_crash_and_predict(net, node, aios, worker
         environment = {"PATH": os.environ["PATH"]} | aios.variables
         return json.loads(subprocess.check_output(["sh", "-c", line], env=environment) or "0")
 
-    upload, train, fetch, predict = re.findall(r"^curl .*(?:\n  .*)*", text_of(PAGE), re.M)
+    section = text_of("computing/json-jobs.md").partition("## Trainings")[2].partition("\n## ")[0]
+    upload, train, fetch, predict = re.findall(r"^curl .*(?:\n  .*)*", section, re.M)
     before, cid = node.wallet(), curl(upload)["cid"]
     with worker.paused():
         id = curl(train, cid=cid)["result"]["id"]
@@ -163,7 +164,7 @@ def test_the_curl_lines_train_across_a_crash_and_predict(net, node, aios, worker
         os.kill(find_job_service(net), signal.SIGKILL)
     wait_until(lambda: node.call("job.results", id=id) != "jobs_interrupted")
     job = node.end(id)
-    assert (job["state"], job["progress"]) == ("done", {"done": 1, "total": 1})
+    assert (job["state"], job["progress"]["done"], job["progress"]["total"]) == ("done", 1, 1)
     assert min(job["trials"][0][name] for name in ("step", "loss", "validation_loss")) > 0
     assert before.balance - node.wallet().balance == int(job["cost"]) <= reserved
     assert node.wallet().nonce == before.nonce + 1

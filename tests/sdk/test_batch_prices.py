@@ -4,17 +4,22 @@ import json
 from contextlib import contextmanager
 from dataclasses import replace
 from functools import partial
-from io import BytesIO
+from random import Random
+from tempfile import TemporaryFile
+from unittest.mock import patch
 
 import pytest
 
+from compute.batch.api import RowBlock
 from compute.batch.calculating import make_task
 from compute.contributor.offering import BATCH_CAPACITY
 from compute.formats.transformers.model import TransformersModel
-from compute.sdk.buying.journal import open_part_journal
+from compute.sdk.buying.division import divide_rows
+from compute.sdk.buying.journal import PartEntry, open_part_journal
 from compute.sdk.buying.offers import asked_price, explain_engine
 from compute.sdk.buying.parts import PartOrders
 from compute.sdk.buying.prices import BatchTerms, JobTariff
+from compute.sdk.buying.quotes import price_parts
 from compute.sdk.buying.rows import RowSpool
 from p2p_aios.cli.job.order import JobTerms
 from p2p_aios.errors import Invalid
@@ -45,6 +50,15 @@ REAL = replace(PARAMS, **{name: getattr(MAINNET, name) for name in PRICED})
 
 
 @contextmanager
+def spooled(task, rows, block_rows=256):
+    with TemporaryFile() as file:
+        spool = RowSpool(file, task)
+        for start in range(0, len(rows), block_rows):
+            spool.add(RowBlock(rows[start : start + block_rows], {}))
+        yield spool
+
+
+@contextmanager
 def planned(folder, version, rows, terms, capacity=BATCH_CAPACITY):
     """A chain with one worker of the default bond, the batch's orders, and the offers."""
     editions = tuple(
@@ -57,11 +71,9 @@ def planned(folder, version, rows, terms, capacity=BATCH_CAPACITY):
     )
     chosen = make_task("embed", SPEC.engine.task_version, model)
     vars(chosen)["value_bytes"] = 4 * 384  # The files of the model would say so.
-    spool = RowSpool(BytesIO(), chosen)
-    for _ in range(rows):
-        spool.add(json.dumps({"text": "word " * 11}).encode())
-    with open_part_journal(folder / "parts") as journal:
-        journal.begin(ZERO_HASH, spool.divide(1, terms.part_rows))
+    texts = [json.dumps({"text": "word " * 11}).encode()] * rows
+    with spooled(chosen, texts) as spool, open_part_journal(folder / "parts") as journal:
+        journal.begin(ZERO_HASH, divide_rows(spool, (), terms))
         orders = PartOrders(None, JobTariff(REAL, editions), chosen, spool, journal, terms, print)
         yield world, orders, get_offers.answer(world.state, REAL, GetOffers(ENCODER)).workers
 
@@ -94,6 +106,51 @@ async def test_all_fees_are_at_most_a_tenth_of_the_pay(tmp_path, version, rows, 
         order = orders.write_order(0, ROWS, offers)
     cost, gain = settle(world, orders.tariff, order)
     assert 0 < cost - gain <= order.payment // 10
+
+
+@pytest.mark.parametrize("seed", range(24))
+async def test_the_price_does_not_depend_on_the_number_of_workers(tmp_path, seed):
+    """Rows take from microseconds, as those of tables, to a minute, as long chats."""
+    chance, costs = Random(seed), set()
+    terms = BatchTerms(chance.choice([None, None, AIOS // 10]))
+    rows = [b"x" * chance.randint(1, 900) for _ in range(int(10 ** chance.uniform(0, 3)))]
+    with planned(tmp_path, 5, 1, terms) as (_, orders, (offer,)):
+        base = replace(ENCODER, parameters=10 ** (5 + seed % 6))
+        task = replace(orders._chosen, model=replace(orders._chosen.model, base=base))
+        vars(task)["value_bytes"] = 4 * 384
+        offer = replace(offer, cores=chance.choice([0, 1, 8, 64]))
+        with spooled(task, rows) as spool:
+            for count in (1, 4, 100, 1000):
+                workers = [replace(offer, address=n.to_bytes(20)) for n in range(count)]
+                orders._journal.begin(ZERO_HASH, parts := divide_rows(spool, workers, terms))
+                prices = price_parts(orders, dict(enumerate(parts)), terms, workers)
+                costs.add(sum(map(sum, prices.values())))
+    assert len(costs) == 1
+
+
+@pytest.mark.parametrize(
+    ("terms", "cover"),
+    [
+        (BatchTerms(), AIOS),
+        (BatchTerms(), AIOS // 10),
+        (BatchTerms(AIOS // 10), AIOS),
+        (BatchTerms(window_blocks=99), AIOS * 155 // 1000),
+    ],
+)
+async def test_a_quote_writes_few_orders_and_has_the_price_of_each(tmp_path, terms, cover):
+    chance = Random(1)
+    parts = [
+        PartEntry(0, chance.randint(200, 300), chance.randint(4400, 5200)) for _ in range(16_000)
+    ]
+    with planned(tmp_path, 5, 1, terms) as (_, orders, (offer,)):
+        orders._journal.begin(ZERO_HASH, parts)
+        workers = [replace(offer, cover=cover)]
+        with patch.object(orders, "write_order", wraps=orders.write_order) as writing:
+            prices = price_parts(orders, dict(enumerate(parts)), terms, workers)
+        assert 10 * writing.call_count < len(prices) == len(parts)
+        for number in (*range(300), *range(300, len(parts), 50)):
+            order = orders.write_order(number, ROWS, workers)
+            assert prices[number] == (order.payment, orders.highest_fee(order))
 
 
 async def test_the_default_pay_stays_within_a_thin_bond(tmp_path):

@@ -57,6 +57,10 @@ def test_a_refusal_names_the_lowest_price_that_fills_both_seats(pay, asked, pric
     assert pay(*workers, price=enough) == parse_amount(enough)
 
 
+def test_more_workers_do_not_change_the_default(pay):
+    assert pay(*1000 * [offer()]) == pay(offer(), offer())
+
+
 def test_no_price_is_advised_that_a_bond_does_not_cover(pay):
     with pytest.raises(Invalid, match="no --price suits two workers"):
         pay(offer(), offer(100, price="5"))

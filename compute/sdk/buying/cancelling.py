@@ -3,13 +3,17 @@
 A job that waits is refunded at once. One that a worker holds stays with it until its deadline, and
 goes to no other: its receipt shows the output before it is in a block, so a submitter could
 otherwise read the result and then cancel.
+
+Cancelling must not cost more than finishing. Since version 5 of `compute` it is free. In version 4
+it has a fee, which a batch pays only out of what its unordered parts save, and other work only if
+more than the fee is due to come back.
 """
 
 from collections.abc import AsyncIterator, Callable, Sequence
 from contextlib import ExitStack, asynccontextmanager
 from dataclasses import dataclass
 from pathlib import Path
-from typing import Final
+from typing import Final, TypeVar
 
 import trio
 
@@ -22,15 +26,22 @@ from compute.sdk.buying.journal import (
     training_journal_place,
 )
 from compute.sdk.buying.outcomes import POLL_S, await_ends, goes_on, read_again
-from compute.sdk.buying.prices import JobTariff, OnOrder, approve_all, read_tariff
+from compute.sdk.buying.prices import (
+    JobTariff,
+    OnOrder,
+    approve_all,
+    count_spent,
+    read_bound,
+    read_tariff,
+)
 from compute.sdk.buying.signed import (
+    OPEN_MAX,
     count_fees,
     find_job,
     find_trials,
     is_void,
     resend,
     send_again,
-    send_noted,
 )
 from p2p_aios.crypto.keys import KeyPair, address_of, format_address
 from p2p_aios.errors import Invalid, Trait, Unavailable
@@ -47,6 +58,7 @@ from p2p_aios.units import Address, Amount, Hash
 STOPPING_S: Final = 30.0
 """Time for a running batch to stop, and for the orders that it has sent to reach a block."""
 _LOCK_POLL_S: Final = 0.1
+_Work = TypeVar("_Work", JobView, TrainingJob)
 
 
 @dataclass(frozen=True, slots=True)
@@ -69,13 +81,17 @@ async def cancel_job(
 
     Raises Invalid: `unknown_job`, `not_submitter`, `unknown_action`; and as `Client.send`.
     """
-    job, tariff = await client.job(id), await read_tariff(client)
-    require_submitter(key, job.submitter)
-    if job.state.is_open:
-        await require_chapter(client, "compute", 4, "cancelling a job")
+    return await cancel_jobs(client, key, [id], timeout_s)
+
+
+async def cancel_jobs(
+    client: Client, key: KeyPair, ids: Sequence[Hash], timeout_s: float = 600
+) -> Cancellation:
+    """Cancel several jobs of the chain together, as `cancel_job`."""
+    jobs = [await client.job(id) for id in ids]
     fees: list[int] = []
-    await _send_cancellations(client, key, tariff, [job], approve_all, fees.append)
-    return _add_up_jobs(await await_ends(client, [job], timeout_s), 0, 0, sum(fees))
+    await _cancel_gainful(client, key, jobs, fees.append)
+    return _add_up_jobs(await await_ends(client, jobs, timeout_s), 0, 0, sum(fees))
 
 
 async def cancel_batch(
@@ -102,7 +118,8 @@ async def cancel_batch(
             require_submitter(key, address_of(body.sender))
         jobs, pending = await _find_jobs(client, tariff, uncounted)
         if tariff.version >= 4:
-            await _send_cancellations(client, key, tariff, jobs, approve, journal.add_fee)
+            due = _choose_parts(await _find_uncancelled(client, key, jobs), tariff, journal)
+            await _send_cancellations(client, key, tariff, due, approve, journal.add_fee)
         if not pending:
             journal.note_fact("cancelled", b"1")
         ids = {job.id for job in jobs}
@@ -129,29 +146,18 @@ async def cancel_training(
                 raise Invalid("training_differs", "this training is on another chain; see --rpc")
             require_submitter(key, Address(journal.read("fact", "submitter")))
         await _await_transactions(client, journal)
-        trials = await find_trials(client, journal)
-        for number, training in trials.items():
-            try:
-                if goes_on(training):
-                    action = CancelJob(training.id)
-                    await send_noted(client, key, journal, number, training.id, action)
-            except Invalid:
-                if goes_on(await read_again(client, training)):
-                    raise
-        await _await_transactions(client, journal)
+        trials = list((await find_trials(client, journal)).values())
+        await _cancel_gainful(client, key, trials, journal.add_fee)
         fees = journal.cost().fees
-    return _add_up_trainings(await await_ends(client, [*trials.values()], timeout_s), fees)
+    return _add_up_trainings(await await_ends(client, trials, timeout_s), fees)
 
 
 async def cancel_trial(client: Client, key: KeyPair, id: Hash, timeout_s: float) -> Cancellation:
     """Cancel one training of the chain. Raises Invalid(`not_submitter`), and as `Client.send`."""
     training = await client.read(get_training, GetJob(id))
-    require_submitter(key, training.submitter)
-    fee = Amount(0)
-    if goes_on(training):
-        sent = await client.send(key, CancelJob(training.id))
-        fee = (await client.wait(sent)).transaction.body.fee
-    return _add_up_trainings(await await_ends(client, [training], timeout_s), fee)
+    fees: list[int] = []
+    await _cancel_gainful(client, key, [training], fees.append)
+    return _add_up_trainings(await await_ends(client, [training], timeout_s), Amount(sum(fees)))
 
 
 def require_submitter(key: KeyPair, submitter: Address) -> None:
@@ -208,29 +214,84 @@ async def _find_jobs(
         await trio.sleep(tariff.params.block_interval_ms / 1000)
 
 
+async def _find_uncancelled(client: Client, key: KeyPair, ordered: Sequence[_Work]) -> list[_Work]:
+    """Keep the work that goes on after the account's waiting transactions, which may cancel it."""
+    if not any(map(goes_on, ordered)):
+        return []
+    account = await client.account(key.address)
+    next_nonce, deadline_s = account.next_nonce, trio.current_time() + STOPPING_S
+    while account.nonce < next_nonce and trio.current_time() < deadline_s:
+        await trio.sleep(POLL_S)
+        account = await client.account(key.address)
+    return list(filter(goes_on, [await read_again(client, work) for work in ordered]))
+
+
+def _choose_parts(jobs: list[JobView], tariff: JobTariff, journal: PartJournal) -> list[JobView]:
+    """Choose so few that the batch gains, and keeps its bound, even if all are delivered."""
+    if not (fee := tariff.cancel_fee):
+        return jobs
+    # The fee of an order alone is higher than that of a cancellation.
+    saved = fee * sum(not part.job for part in journal.parts)
+    room = saved - int(journal.read("fact", "fees") or 0)
+    if (max_cost := read_bound(journal)) is not None:
+        room = min(room, max_cost - count_spent(journal.cost()))
+    undelivered = [job for job in jobs if job.state is not JobStatus.DELIVERED]
+    return sorted(undelivered, key=_expect_refund, reverse=True)[: max(0, room // fee)]
+
+
+async def _cancel_gainful(
+    client: Client, key: KeyPair, ordered: Sequence[_Work], add_fee: Callable[[int], None]
+) -> None:
+    """Cancel jobs or trainings, except those that would return no more than the fee."""
+    for work in ordered:
+        require_submitter(key, work.submitter)
+    if not any(map(goes_on, ordered)):
+        return
+    await require_chapter(client, "compute", 4, "cancelling a job")
+    tariff = await read_tariff(client)
+    if fee := tariff.cancel_fee:  # New work seems to wait, until the next block draws its workers.
+        await trio.sleep(2 * tariff.params.block_interval_ms / 1000)
+    uncancelled = await _find_uncancelled(client, key, ordered)
+    due = [work for work in uncancelled if not fee or _expect_refund(work) > fee]
+    await _send_cancellations(client, key, tariff, due, approve_all, add_fee)
+
+
+def _expect_refund(work: JobView | TrainingJob) -> int:
+    """Count what a cancellation returns now, if workers finish what they have begun."""
+    if isinstance(work, JobView):
+        order = work.specification
+        return order.payment + order.surcharge if work.state is JobStatus.QUEUED else 0
+    is_begun = sum(seat.deadline is not None for seat in work.seats) == TRAINING_SEATS
+    return work.escrow - (TRAINING_SEATS * work.order.payment if is_begun else 0)
+
+
 async def _send_cancellations(
     client: Client,
     key: KeyPair,
     tariff: JobTariff,
-    jobs: Sequence[JobView],
+    due: Sequence[_Work],
     approve: OnOrder,
     add_fee: Callable[[int], None],
 ) -> None:
-    """Cancel jobs, and wait until that is final. A fee is counted in advance, then corrected."""
-    sent: dict[Hash, Amount] = {}
-    for job in filter(goes_on, jobs):
-        fee = tariff.fee(CancelJob(job.id))
-        approve(Amount(0), fee)
-        add_fee(fee)
-        try:
-            sent[await client.send(key, CancelJob(job.id))] = fee
-        except Invalid:
-            add_fee(-fee)
-            if goes_on(await client.job(job.id)):
-                raise
-    for id, fee in sent.items():
-        # It fails in its block only if the job has just ended.
-        add_fee((await client.wait(id)).transaction.body.fee - fee)
+    """Cancel work, and wait until that is final. A fee is counted in advance, then corrected."""
+    fee = tariff.cancel_fee
+    offered = None if fee else Amount(0)  # None is the least fee for its size.
+    for start in range(0, len(due), OPEN_MAX):
+        sent = []
+        for work in due[start : start + OPEN_MAX]:
+            if fee:
+                approve(Amount(0), fee)
+                add_fee(fee)
+            try:
+                sent.append(await client.send(key, CancelJob(work.id), fee=offered))
+            except Invalid:
+                add_fee(-fee)
+                if goes_on(await read_again(client, work)):
+                    raise
+        for id in sent:
+            # It fails in its block only if the work has just ended.
+            if change := (await client.wait(id)).transaction.body.fee - fee:
+                add_fee(change)
 
 
 def _add_up_jobs(jobs: Sequence[JobView], paid: int, locked: int, fees: int) -> Cancellation:

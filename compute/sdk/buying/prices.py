@@ -5,7 +5,7 @@ from collections.abc import Callable
 from dataclasses import dataclass
 from typing import Final
 
-from compute.sdk.buying.journal import PartEntry
+from compute.sdk.buying.journal import BatchCost, PartEntry, PartJournal
 from p2p_aios.codec import schema
 from p2p_aios.errors import Invalid
 from p2p_aios.ledger.activation.queries import list_chapters
@@ -17,9 +17,9 @@ from p2p_aios.sdk.client import Client
 from p2p_aios.types.action import Action
 from p2p_aios.types.activation import Edition
 from p2p_aios.types.batches import PART_ROWS_MAX
-from p2p_aios.types.compute import SubmitJob
+from p2p_aios.types.compute import CancelJob, SubmitJob
 from p2p_aios.types.pretrained import PretrainedBase
-from p2p_aios.units import AIOS, Address, Amount, format_amount
+from p2p_aios.units import AIOS, ZERO_HASH, Address, Amount, format_amount
 
 PRICE_PER_S: Final = AIOS // 100
 PAYMENT_MIN: Final = AIOS // 100
@@ -45,6 +45,8 @@ class BatchTerms:
     """For 1,000 rows."""
     part_rows: int | None = None
     window_blocks: int | None = None
+    max_cost: Amount | None = None
+    """The most that all its runs may spend together, with all fees. None sets no bound."""
 
     def check(self, params: Params) -> None:
         """Refuse terms that the chain forbids. Raises Invalid(`arguments_malformed`)."""
@@ -54,6 +56,8 @@ class BatchTerms:
         ):
             if value is not None and not least <= value <= most:
                 raise Invalid("arguments_malformed", f"{name} must be from {least} to {most}")
+        if self.max_cost is not None and self.max_cost < 0:
+            raise Invalid("arguments_malformed", "--max-cost must not be negative")
 
     def payment(self, part: PartEntry) -> Amount:
         """Price a part. Without a `price`, `JobTariff.usual_payment` adds to this."""
@@ -78,6 +82,11 @@ class JobTariff:
     def receipt_fee(self) -> Amount:
         """What a worker pays to deliver."""
         return Amount(RULEBOOK.fee_min(self.params, UNWRITTEN_BYTES))
+
+    @property
+    def cancel_fee(self) -> Amount:
+        """The most that a buyer pays to cancel one order."""
+        return self.fee(CancelJob(ZERO_HASH)) if self.version == 4 else Amount(0)
 
     def fee(self, action: Action) -> Amount:
         """Estimate the fee of an action, as a close upper bound."""
@@ -108,6 +117,45 @@ class JobTariff:
 
 def approve_all(_payment: Amount, _fee: Amount) -> None:
     """Agree to every transaction: the default `OnOrder`."""
+
+
+def bound_cost(journal: PartJournal, terms: BatchTerms, approve: OnOrder) -> OnOrder:
+    """Put the check of `max_cost` before `approve`, for a run that begins now."""
+
+    def approve_within(payment: Amount, fee: Amount) -> None:
+        require_within(terms.max_cost, count_spent(journal.cost()), payment + fee, "the next part")
+        approve(payment, fee)
+
+    if terms.max_cost != read_bound(journal):  # A later cancellation keeps it too.
+        journal.note_fact("max_cost", b"" if terms.max_cost is None else b"%d" % terms.max_cost)
+    return approve if terms.max_cost is None else approve_within
+
+
+def read_bound(journal: PartJournal) -> Amount | None:
+    """Read the `max_cost` of the last run."""
+    stored = journal.read("fact", "max_cost")
+    return Amount(int(stored)) if stored else None
+
+
+def count_spent(cost: BatchCost) -> Amount:
+    """Add up what counts against `max_cost`. Escrow does, until it has come back."""
+    return Amount(cost.paid + cost.fees + cost.locked)
+
+
+def require_within(max_cost: Amount | None, spent: Amount, more: int, what: str) -> None:
+    """Refuse to spend more than the bound of a job. Raises Invalid(`max_cost_exceeded`)."""
+    if max_cost is None or not more or spent + more <= max_cost:
+        return
+    needs = f"{what} needs {format_amount(Amount(more))} AIOS with its fees"
+    remedy = "nothing was paid"
+    if spent:
+        total = format_amount(Amount(spent + more))
+        needs += f", which makes {total} with the {format_amount(spent)} spent so far"
+        remedy = "paid work is kept"
+    raise Invalid(
+        "max_cost_exceeded",
+        f"{needs}, but --max-cost is {format_amount(max_cost)}; raise it to go on ({remedy})",
+    )
 
 
 async def require_funds(client: Client, account: Address, cost: int, what: str) -> None:

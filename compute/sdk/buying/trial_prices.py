@@ -2,6 +2,7 @@
 
 from collections.abc import Iterable, Sequence
 from dataclasses import dataclass
+from pathlib import Path
 from statistics import median_low
 from typing import Final
 
@@ -39,18 +40,27 @@ class TrainingTerms:
     """The registered dataset from which the rows come."""
     attempt: int = 0
     """Another number orders the same training anew, and pays it again."""
+    max_cost: Amount | None = None
+    """The most that all its runs may spend together, with all fees. None sets no bound."""
 
     def check(self, params: Params) -> None:
         """Refuse terms that the chain forbids. Raises Invalid(`arguments_malformed`)."""
-        BatchTerms(window_blocks=self.window_blocks).check(params)
+        BatchTerms(window_blocks=self.window_blocks, max_cost=self.max_cost).check(params)
         if not 0 <= self.attempt < 2**32:
             raise Invalid("arguments_malformed", f"--attempt must be from 0 to {2**32 - 1}")
 
 
-async def find_trainers(client: Client, base: PretrainedBase | None) -> list[BatchOffer]:
-    """List the workers that can be drawn. Raises Invalid: `no_worker`, `base_not_accepted`."""
+async def find_trainers(
+    client: Client, base: PretrainedBase | None, named: str = ""
+) -> list[BatchOffer]:
+    """List the workers that can be drawn.
+
+    named: the base, as the user gave it. Raises Invalid: `no_worker`, `base_not_accepted`.
+    """
     offers = await client.read(get_offers, GetOffers(base))
     title = base.title if base else "tables"
+    if base and named and not base.name:
+        title = f"{Path(named).name or named} ({title})"
     workers = [
         offer
         for offer in offers.workers

@@ -17,6 +17,7 @@ from p2p_aios.ledger.chapter import (
 from p2p_aios.ledger.compute.assignment import advance_jobs
 from p2p_aios.ledger.compute.audits import AUDIT_INDEX, AUDITS, AuditIndex, advance_audits
 from p2p_aios.ledger.compute.blobs import PART_KEEPER, TRAINING_KEEPER, list_part_uploaders
+from p2p_aios.ledger.compute.cancellations import CANCELLED_ORDERS, cancel_once, check_first_cancel
 from p2p_aios.ledger.compute.declines import check_decline, decline_job, refund_unwanted
 from p2p_aios.ledger.compute.engines import VALIDATOR_ENGINES, check_listing, record_listing
 from p2p_aios.ledger.compute.jobs import (
@@ -186,6 +187,11 @@ def _await_assignment(state: State, sender: Address, id: JobId, nonce: int) -> C
     return job
 
 
+def _prepay_cancel(rule: Rule[CancelJob]) -> Rule[CancelJob]:
+    check = on_state(check_first_cancel)
+    return replace(rule, apply=cancel_once, check=check, is_free=free_if(check), is_prepaid=True)
+
+
 COMPUTE: Final = Chapter(
     "compute",
     version=1,
@@ -311,7 +317,7 @@ COMPUTE_5: Final = replace(
     version=5,
     schema=5,
     rules=(
-        *COMPUTE_4.rules,
+        *(_prepay_cancel(rule) if rule.action is CancelJob else rule for rule in COMPUTE_4.rules),
         Rule(
             DeclineJob,
             decline_job,
@@ -331,9 +337,9 @@ COMPUTE_5: Final = replace(
         ),
     ),
     events=(*COMPUTE_4.events, JobDeclined),
-    tables=(*COMPUTE_4.tables, WORKER_TERMS, DECLINES, VALIDATOR_ENGINES),
+    tables=(*COMPUTE_4.tables, WORKER_TERMS, DECLINES, VALIDATOR_ENGINES, CANCELLED_ORDERS),
     queries=(*COMPUTE_4.queries, get_training_progress),
     begin_block=_begin_block_5,
     upgrade=mark_struck_seats,
 )
-"""Engines, lowest prices, work that is handed back, and stricter rules for seats in trainings."""
+"""Engines, lowest prices, handing back, free cancelling, and stricter rules for training seats."""

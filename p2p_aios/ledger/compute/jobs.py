@@ -36,6 +36,7 @@ from p2p_aios.params import Params
 from p2p_aios.types.compute import (
     CancelJob,
     JobDelivered,
+    JobId,
     JobKind,
     JobReceipt,
     JobSettled,
@@ -126,13 +127,19 @@ def _make_room(env: Environment, payment: Amount) -> None:
     refund_job(env, job, "job_displaced")
 
 
-def check_cancel(state: State, sender: Address, action: CancelJob) -> ComputeJob | TrainingJob:
-    """Raises Invalid: `unknown_job`, `not_submitter`, `job_closed`."""
-    job = state.get(JOBS, action.job) or state.get(TRAININGS, action.job)
+def find_own_job(state: State, sender: Address, id: JobId) -> ComputeJob | TrainingJob:
+    """Find what the sender has ordered. Raises Invalid: `unknown_job`, `not_submitter`."""
+    job = state.get(JOBS, id) or state.get(TRAININGS, id)
     if job is None:
         raise Invalid("unknown_job", "the job does not exist at this height")
     if job.submitter != sender or (isinstance(job, ComputeJob) and job.is_standing):
         raise Invalid("not_submitter", "only the account that has ordered a job can cancel it")
+    return job
+
+
+def check_cancel(state: State, sender: Address, action: CancelJob) -> ComputeJob | TrainingJob:
+    """Find the work that a cancellation ends. Raises `job_closed`, and as `find_own_job`."""
+    job = find_own_job(state, sender, action.job)
     if not job.status.is_open or job.code == JOB_CANCELLED:
         raise Invalid("job_closed", "the job is already settled, refunded or cancelled")
     return job

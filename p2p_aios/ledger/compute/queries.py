@@ -200,7 +200,8 @@ class BatchOffers:
 
 
 def no_job(asked: GetJob) -> Invalid:
-    return Invalid("unknown_job", f"no job {asked.id.hex()} in the final state")
+    why = f"no job {asked.id.hex()} in the final state; for an id of job.run, ask job.results"
+    return Invalid("unknown_job", why)
 
 
 @query("worker.list", ListWorkers, Workers)

@@ -1,0 +1,84 @@
+"""Divides the rows of a batch into as few parts as their work needs.
+
+Each part costs fees, and pay for them, so the number of workers has no say. Work is counted in
+integers, so that the parts do not depend on the blocks in which the rows were read.
+"""
+
+from collections.abc import Iterator, Sequence
+from typing import Final
+
+import numpy as np
+from numpy.typing import NDArray
+
+from compute.sdk.buying.journal import PartEntry
+from compute.sdk.buying.prices import PRICE_PER_S, BatchTerms
+from compute.sdk.buying.rows import RowSpool
+from p2p_aios.ledger.compute.queries import BatchOffer
+from p2p_aios.types.batches import AUDITED_ONE_ROW_OF, PART_BYTES_MAX
+
+PART_S: Final = 5
+"""Seconds of one core."""
+CORES_MAX: Final = 32
+"""Parts grow up to so many cores. Larger ones would have windows of a quarter of an hour."""
+SLOW_PART_S: Final = 30
+"""Validators repeat at least one row of each part. So slow rows get longer parts."""
+_BYTES_MAX: Final = PART_BYTES_MAX // 2
+_WHOLE: Final = 1 << 32
+"""The shares that fill a part."""
+_Sums = NDArray[np.int64]
+"""[rows + 1]: the sum over the rows of a block before each row, and over all."""
+
+
+def divide_rows(
+    spool: RowSpool, workers: Sequence[BatchOffer], terms: BatchTerms
+) -> list[PartEntry]:
+    """Make parts of equal work that each of these workers can take, or parts of `part_rows`."""
+    usual_s = usual_part_s(workers)
+    rows_max = min(terms.part_rows or spool.rows_max, spool.rows_max)
+    left = sum(int(shares[-1]) for shares, _, _ in _add_up(spool, usual_s))
+    wanted = 1 if terms.part_rows else -(-left // _WHOLE)
+    parts: list[PartEntry] = []
+    rows = filled = size = part_ns = 0
+    for shares, room, work_ns in _add_up(spool, usual_s):
+        middles, start = (shares[:-1] + shares[1:]) // 2, 0
+        while start < len(middles):
+            due = left // max(1, wanted - len(parts))
+            end = min(
+                int(middles.searchsorted(shares[start] + due - filled, "right")),
+                int(room.searchsorted(room[start] + _BYTES_MAX - size, "right")) - 1,
+                start + rows_max - rows,
+            )
+            end = max(end, start if rows else start + 1)
+            rows += end - start
+            filled += int(shares[end] - shares[start])
+            size += int(room[end] - room[start])
+            part_ns += int(work_ns[end] - work_ns[start])
+            if (start := end) < len(middles):
+                parts.append(_make_part(rows, part_ns))
+                left -= filled
+                rows = filled = size = part_ns = 0
+    return [*parts, _make_part(rows, part_ns)] if rows else []
+
+
+def usual_part_s(workers: Sequence[BatchOffer]) -> float:
+    """Choose the seconds of work in a part.
+
+    It holds its place for some blocks, so short ones would leave many cores idle.
+    Any of the workers may get it. So it fits the fewest cores, and half of the lowest cover.
+    """
+    cores = min((worker.cores for worker in workers), default=0)
+    covered_s = min((worker.cover for worker in workers), default=0) / PRICE_PER_S
+    return max(PART_S, min(PART_S * min(cores, CORES_MAX) / 2, covered_s / 2))
+
+
+def _add_up(spool: RowSpool, usual_s: float) -> Iterator[list[_Sums]]:
+    """For each block: the shares of a part that its rows fill, their room, and nanoseconds."""
+    for room, work_s in spool.estimates():
+        if_slow = np.maximum(1 / AUDITED_ONE_ROW_OF, work_s / SLOW_PART_S)
+        share = np.maximum(np.minimum(work_s / usual_s, if_slow), room / _BYTES_MAX)
+        columns = (share.clip(1 / spool.rows_max, 1) * _WHOLE, room, work_s * 1e9)
+        yield [np.append(0, column.astype(np.int64).cumsum()) for column in columns]
+
+
+def _make_part(rows: int, work_ns: int) -> PartEntry:
+    return PartEntry(0, rows, -(-work_ns // 10**6))
