@@ -13,7 +13,6 @@ No table is copied. But without an ε, the sites and a researcher who chooses th
 single values: see docs/concepts/threat-model.md.
 """
 
-import os
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field, fields, replace
 from pathlib import Path
@@ -31,8 +30,8 @@ from compute.studies.rows import spell_level
 from compute.studies.rules import DisclosureRules
 from compute.verify.study import StudyVerification, read_study_key, verify_study
 from p2p_aios.crypto.keys import KeyPair
-from p2p_aios.crypto.keystore import load_keystore
 from p2p_aios.errors import Invalid
+from p2p_aios.frames.access import GivenPath, open_access
 from p2p_aios.progress import ProgressEvent
 from p2p_aios.sdk import Client
 from p2p_aios.sdk.checkpoint import read_checkpoint
@@ -54,7 +53,6 @@ __all__ = [
     "verify",
 ]
 
-GivenPath = str | os.PathLike[str]
 _USUAL: Final = DisclosureRules()
 _FOR_SITES: Final = {
     "sites",
@@ -314,7 +312,5 @@ async def _ask_sites(
 
 
 def _open_node(wishes: StudyWishes) -> tuple[Client, KeyPair]:
-    trusted = read_checkpoint(Path(wishes.checkpoint)) if wishes.checkpoint else None
-    if not isinstance(key := wishes.key, KeyPair):
-        key = load_keystore(Path(key), os.environ.get("AIOS_PASSPHRASE"))
-    return Client(wishes.node, wishes.token, checked=trusted, signer=key), key
+    connect, key = open_access(wishes.node, wishes.key, wishes.token, wishes.checkpoint)
+    return connect(), key

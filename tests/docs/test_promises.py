@@ -37,7 +37,8 @@ def test_no_text_promises_too_much() -> None:
         *(page for page in DOCUMENTS if page.name != "CHANGELOG.md"),
         *ROOT.glob("docs/**/*.ipynb"),
         *python_files("p2p_aios/cli", "p2p_aios/sdk", "compute/sdk", "compute/contributor"),
-        *python_files("compute/studies"),
+        *python_files("compute/studies", "p2p_aios/frames"),
+        ROOT / "p2p_aios/jobs.py",
         ROOT / "p2p_aios/study.py",
         *(file for folder in ("pages", "frame") for file in (explorer / folder).rglob("*.js")),
     ]

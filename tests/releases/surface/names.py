@@ -26,7 +26,7 @@ INNER = tuple(
     f"p2p_aios.sdk.{name}." for name in ("storage", "datasets", "contracts", "governance")
 )
 """Except in these modules. Their packages say in `__all__` what they offer."""
-SELECTIVE = ("compute.sdk", "p2p_aios.study", "testnet.train")
+SELECTIVE = ("compute.sdk", "p2p_aios.jobs", "p2p_aios.study", "testnet.train")
 """The modules of these offer only what is in their `__all__`."""
 STUDY_STEPS = (
     "compute.sdk.studies:cancel_study",
@@ -46,6 +46,7 @@ FIELDS = {
     "LocalPlan": "the plan of a training function",
     "TrainingRequest": "the options of train",
     "StudyWishes": "the options of studies",
+    "JobWishes": "the options of jobs",
 }
 """Classes of which programs know only the fields. The first cannot be imported without PyTorch."""
 INTERNAL = {
@@ -53,6 +54,7 @@ INTERNAL = {
     *("Range", "ReadableFile", "Since", "Size", "StudyReport", "Table", "Variants", "Vocabulary"),
     *("ChainModel.family", "ChainModel.proven", "ContractChain.run", "TrainedModel.family"),
     *("JointModel.check_predicts", "TrainedModel.check_predicts", "TrainingRequest.wishes"),
+    "JobModel.check_predicts",
 }
 """Classes and members that public ones lead to, but that only AIOS itself uses."""
 SPECIAL = ("__aenter__", "__aiter__", "__call__", "__enter__", "__iter__", "__len__")

@@ -1,0 +1,108 @@
+"""Chooses the columns that a model reads. Others may change without making it another job."""
+
+from collections.abc import Iterator, Sequence
+from contextlib import suppress
+from pathlib import Path
+
+import pyarrow as pa
+
+from compute.batch.api import ReadingOptions, RowTask
+from compute.export.image_rows import LOOKED_AT_MAX, find_paths
+from compute.features.api import TableColumns
+from compute.features.document import FeaturesDocument, ImageFeature
+from compute.images.folders import find_file
+from p2p_aios.errors import Invalid
+from p2p_aios.frames.copies import ModelRows
+from p2p_aios.frames.tables import GivenTable, as_cells, as_column, has_strings
+from p2p_aios.tables.names import column_key, listed
+
+
+def find_places(table: GivenTable, names: Sequence[str]) -> list[int]:
+    """Find columns as the commands do. Raises Invalid: `column_missing`, `column_ambiguous`."""
+    return [column[0].as_py() for column in TableColumns(_number(table)).require(names)]
+
+
+def find_text(table: GivenTable, named: str, *usual: str) -> int:
+    """Find the named column, or else a usual one, or the only one. Raises as `find_places`."""
+    present = [name for name in usual if name in map(column_key, table.names)]
+    if named or present:
+        return find_places(table, [named or present[0]])[0]
+    if len(table.names) != 1:
+        raise Invalid("column_missing", f"name the column with `text`: {listed(table.names)}")
+    return 0
+
+
+def read_columns(table: GivenTable, places: Sequence[int], names: Sequence[str]) -> ModelRows:
+    """Read the columns at these places, under these names."""
+
+    def blocks() -> Iterator[pa.Table]:
+        for block in table.blocks():
+            yield pa.table([as_column(block[place]) for place in places], names)
+
+    return ModelRows(blocks, names)
+
+
+def read_inputs(table: GivenTable, task: RowTask, options: ReadingOptions) -> ModelRows:
+    """Read the one text or image of each row."""
+    if (image := task.model.image) is not None:
+        return _read_images(table, image, options.text)
+    return read_columns(table, [find_text(table, options.text, "text")], ["text"])
+
+
+def read_features(table: GivenTable, task: RowTask, options: ReadingOptions) -> ModelRows:
+    """Read what a model predicts from: the columns of its training, or else as `read_inputs`."""
+    trained = getattr(task.model, "trained", None)
+    if trained is None or task.model.image is not None:
+        return read_inputs(table, task, options)
+    document: FeaturesDocument = trained.features
+    if len(document.features) == 1 and (options.text or table.names == ["text"]):
+        return read_columns(table, [find_text(table, options.text)], [document.features[0].name])
+    uses = TableColumns(_number(table), document).of_features(document)
+    needed, names = {column[0].as_py() for use in uses for _, column in use}, table.names
+    # Other texts can tell the reader how numbers and dates are written.
+    places = set(needed)
+    for place, cells in enumerate(next(iter(table.blocks()))):
+        with suppress(Invalid):
+            if place not in needed and names.count(names[place]) == 1:
+                places.update([place] if has_strings(as_column(cells).type) else [])
+    copied = read_columns(table, sorted(places), [names[place] for place in sorted(places)])
+    return ModelRows(copied.blocks, [names[place] for place in sorted(needed)])
+
+
+def read_pairs(
+    query: str | None, table: GivenTable, _task: RowTask, options: ReadingOptions
+) -> ModelRows:
+    """Read a query and a document for each row. query: one for all rows, in place of a column."""
+    names = ["query", "document"]
+    if query is None:
+        places = find_places(table, ["query", options.text or "document"])
+        if places[0] == places[1]:
+            raise Invalid("column_missing", "`text` must name the documents, not the queries")
+        return read_columns(table, places, names)
+    place = find_text(table, options.text, "document", "text")
+
+    def blocks() -> Iterator[pa.Table]:
+        for block in table.blocks():
+            yield pa.table([as_column([query] * len(block[place])), as_column(block[place])], names)
+
+    return ModelRows(blocks, names)
+
+
+def _read_images(table: GivenTable, image: ImageFeature, named: str) -> ModelRows:
+    """Paths become absolute, because the copy lies in another folder."""
+    if not named:
+        first = [as_column(cells)[:LOOKED_AT_MAX] for cells in next(iter(table.blocks()))]
+        named = find_paths(image, pa.table(first, table.names))
+    place, here = find_text(table, named), Path.cwd()
+
+    def blocks() -> Iterator[pa.Table]:
+        for block in table.blocks():
+            paths = [str(find_file(here, str(c))) if c else None for c in as_cells(block[place])]
+            yield pa.table({image.name: as_column(paths)})
+
+    return ModelRows(blocks, [image.name])
+
+
+def _number(table: GivenTable) -> pa.Table:
+    """A table with these names, whose only row has the place of each column."""
+    return pa.table([[place] for place in range(len(table.labels))], table.names)

@@ -1,0 +1,116 @@
+"""The options that all tasks take in Python, and messages that name them so."""
+
+import re
+from collections.abc import Collection, Iterable, Mapping, Sequence
+from dataclasses import dataclass, field, fields, replace
+from decimal import Decimal
+from difflib import get_close_matches
+from typing import Any, Final
+
+from compute.sdk.trainings import FitOptions
+from p2p_aios.crypto.keys import KeyPair
+from p2p_aios.errors import Invalid
+from p2p_aios.frames.access import GivenPath
+from p2p_aios.tables.options import DEFAULT_OPTIONS, TableOptions
+from p2p_aios.units import Amount, parse_amount
+
+Coins = str | float | Decimal
+"""In AIOS."""
+
+
+@dataclass(frozen=True, slots=True)
+class JobWishes:
+    """The options of `aios job run`. Raises Invalid(`wish_malformed`)."""
+
+    max_cost: Coins | None = None
+    """For all calls of one job together. Without it, nothing is sent or paid."""
+    local: bool = False
+    quote: bool = False
+    """Only return the price."""
+    cancel: bool = False
+    """End the job that the same call has begun."""
+    quiet: bool = False
+    """Print no price and no progress, but still warnings."""
+    reading: TableOptions = DEFAULT_OPTIONS
+    price: Coins | None = None
+    part_rows: int | None = None
+    window: int | None = None
+    node: str | Sequence[str] = ()
+    key: KeyPair | GivenPath = field(default="", repr=False)
+    token: str | None = field(default=None, repr=False)
+    checkpoint: GivenPath | None = None
+    profile: str | None = None
+
+    def __post_init__(self) -> None:
+        if sum(map(bool, (self.local, self.quote, self.cancel))) > 1:
+            raise wrong_wish("give only one of `local`, `quote` and `cancel`")
+        if not isinstance(self.reading, TableOptions):
+            raise wrong_wish("`reading` must be a p2p_aios.tables.options.TableOptions")
+        for name in ("part_rows", "window"):
+            if not isinstance(getattr(self, name), int | None):
+                raise wrong_wish(f"`{name}` must be a whole number")
+        for name in ("max_cost", "price"):
+            self.amount(name)
+
+    def amount(self, name: str) -> Amount | None:
+        """Read an option that is given in AIOS."""
+        if (coins := getattr(self, name)) is None:
+            return None
+        try:
+            return parse_amount(
+                f"{coins:.8f}" if isinstance(coins, float | Decimal) else f"{coins}"
+            )
+        except Invalid:
+            raise wrong_wish(f"`{name}` must be an amount of AIOS, such as 12.5") from None
+
+
+_PLAIN: Final = (
+    *(own.name for kind in (JobWishes, FitOptions) for own in fields(kind)),
+    *("keep", "positive", "threshold", "out"),
+)
+_ARGUMENTS: Final = {
+    **{own.name: f"reading=TableOptions({own.name}=…)" for own in fields(TableOptions)},
+    **{name: name for name in _PLAIN},
+    **{name: f"{name}=True" for name in ("local", "quote", "overwrite")},
+    "no_header": "reading=TableOptions(header=False)",
+    "no_quotes": "reading=TableOptions(quotes=False)",
+    "month_first": "reading=TableOptions(day_first=False)",
+    "force": "overwrite=True",
+    "rpc": "node",
+}
+_FLAG: Final = re.compile(r"`[^`]*`|(?<!\w)'[^']*'|(?<![^\s(])--([a-z]+(?:-[a-z]+)*)")
+"""Commands and quoted names match too, so that nothing inside them does."""
+
+
+def read_wishes(options: Mapping[str, Any], others: Collection[str] = ()) -> JobWishes:
+    """Read the options, and refuse unknown ones. others: those that the caller reads itself."""
+    own = [wish.name for wish in fields(JobWishes)]
+    for name in sorted(options.keys() - {*own, *others}):
+        similar = get_close_matches(name, [*own, *others], 1)
+        hint = f"is `{similar[0]}` meant?" if similar else f"there are {', '.join([*others, *own])}"
+        raise wrong_wish(f"there is no option `{name}`; {hint}")
+    wishes = JobWishes(**{name: options[name] for name in own if name in options})
+    return replace(wishes, max_cost=None) if wishes.cancel else wishes
+
+
+def name_columns(named: Any) -> tuple[str, ...]:
+    """Read an option that names one column or several. pandas also has numbers as names."""
+    if named is None:
+        return ()
+    is_single = isinstance(named, str) or not isinstance(named, Iterable)
+    return (str(named),) if is_single else tuple(map(str, named))
+
+
+def reword(message: str) -> str:
+    """Put arguments of Python in place of the flags that a message names."""
+
+    def respell(flag: re.Match[str]) -> str:
+        argument = _ARGUMENTS.get((flag[1] or "").replace("-", "_"))
+        return f"`{argument}`" if argument else flag[0]
+
+    message = re.sub(r"\b([Rr]epeat the|same) command\b", r"\1 call", message)
+    return _FLAG.sub(respell, message.replace("`aios job cancel`", "`cancel=True`"))
+
+
+def wrong_wish(why: str) -> Invalid:
+    return Invalid("wish_malformed", why)
