@@ -42,7 +42,7 @@ class Rates:
         would never be allowed.
         """
         calls = min(calls, self._burst)
-        left = self._left(client, now_s)
+        left = self.left(client, now_s)
         if left >= calls:
             self._keep(client, left - calls, now_s)
             return
@@ -61,11 +61,12 @@ class Rates:
 
         Returns the number of seconds until the bucket has made up for it.
         """
-        left = self._left(client, now_s) - calls
+        left = self.left(client, now_s) - calls
         self._keep(client, left, now_s)
         return max(0.0, -left / self._calls_per_s)
 
-    def _left(self, client: str, now_s: float) -> float:
+    def left(self, client: str, now_s: float) -> float:
+        """Tell what a client's bucket contains."""
         left, since_s = self._buckets.get(address_group(client), (float(self._burst), now_s))
         return min(self._burst, left + (now_s - since_s) * self._calls_per_s)
 

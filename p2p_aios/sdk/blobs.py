@@ -133,6 +133,16 @@ class Blobs:
         """
         return await self._calls.ask(Retention, "blob.retention", cids=[*map(format_cid, cids)])
 
+    async def read_room(self) -> Retention:
+        """Ask how full the store is, and what this client may upload. It signs in as for that."""
+        await self._calls.nodes.ask(lambda node: node.credentials.prepare(is_needed=True))
+        return await self.retention()
+
+    @property
+    def is_guest(self) -> bool:
+        """Whether the client has signed in with a key, so that its uploads have a quota."""
+        return self._calls.nodes.transport.credentials.is_guest
+
 
 def read_blob_file(file: Path) -> bytes:
     """Raises Invalid: `blob_file_unreadable`, `blob_too_large`, `file_changed`."""

@@ -139,10 +139,10 @@ class Client:
         self._nodes = Nodes([*map(parse_url, urls)], token, tries, access)
         self._calls = Calls(self._nodes, rulebook.vocabulary)
         self._origin = Origin(self._calls, checked)
+        self.unproven = PlainReader(self._calls)
+        """Reads without proofs, also if the client was opened with `checked`."""
         self._reader: ChainReader = (
-            PlainReader(self._calls)
-            if trusted is None
-            else CheckingReader(self._calls, trusted, self._origin)
+            self.unproven if trusted is None else CheckingReader(self._calls, trusted, self._origin)
         )
         self._transactions = Transactions(
             self._calls, self._origin, self._reader, outboxes, rulebook

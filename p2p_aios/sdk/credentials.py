@@ -60,7 +60,7 @@ class Credentials:
         self._lock = trio.Lock()
         self.token = token
         """The bearer token for the next request."""
-        self._is_guest = False
+        self.is_guest = False
         self._due_s = inf if token else -inf
         """When it signs in without being asked."""
         self._refusal: AiosError | None = None
@@ -99,7 +99,7 @@ class Credentials:
 
     def doubt(self) -> None:
         """The node may have started again, and then it no longer knows its guests."""
-        if self._is_guest:
+        if self.is_guest:
             self._due_s = -inf
 
     async def _try(self) -> None:
@@ -110,9 +110,9 @@ class Credentials:
                 raise
             grant, self._refusal = None, fault.again()
         if grant is not None:
-            self.token, self._is_guest = grant.token, True
-        elif self._is_guest:
-            self.token, self._is_guest = None, False
+            self.token, self.is_guest = grant.token, True
+        elif self.is_guest:
+            self.token, self.is_guest = None, False
         pause_s = PAUSE_S if grant is None else grant.lifetime_s * RENEWAL_SHARE
         self._due_s = trio.current_time() + pause_s
 

@@ -3,11 +3,12 @@
 `sdk.checking` has the reader that checks proofs.
 """
 
+from collections.abc import Sequence
 from typing import Any, Protocol, TypeVar
 
 from p2p_aios.codec import schema
 from p2p_aios.codec.versions import version_of
-from p2p_aios.errors import Invalid
+from p2p_aios.errors import AiosError, Invalid
 from p2p_aios.ledger.money.queries import AccountView, GetAccount, get_account
 from p2p_aios.ledger.query import Query
 from p2p_aios.ledger.table import Record, Table
@@ -74,10 +75,16 @@ class PlainReader:
         self._calls = calls
 
     async def read(self, query: Query[P, V], asked: P, height: Height | None) -> V:
-        # An older node refuses added parameters, even at their defaults.
-        params = schema.to_json(asked, version=version_of(asked)) | {"height": height}
-        answer: V = await self._calls.request(query.name, query.view, **params)
+        answer: V = await self._calls.request(query.name, query.view, **_params(asked, height))
         return answer
+
+    async def read_each(self, query: Query[P, V], questions: Sequence[P]) -> list[V | AiosError]:
+        """Answer a query several times in one request. Returns the answer or the error of each."""
+        calls = [(query.name, _params(asked, None)) for asked in questions]
+        return [
+            answer if isinstance(answer, AiosError) else self._calls.read(query.view, answer)
+            for answer in await self._calls.nodes.batch(calls)
+        ]
 
     async def prove(self, _: Query[P, V], __: P, ___: Height | None) -> tuple[V, Header]:
         raise _nothing_trusted()
@@ -106,6 +113,11 @@ class PlainReader:
 
     async def transaction(self, method: str, id: Hash, **params: Any) -> TransactionStatus:
         return await self._calls.ask(TransactionStatus, method, id=id.hex(), **params)
+
+
+def _params(asked: object, height: Height | None) -> dict[str, Any]:
+    """An older node refuses added parameters, even at their defaults."""
+    return {**schema.to_json(asked, version=version_of(asked)), "height": height}
 
 
 def _nothing_trusted() -> Invalid:

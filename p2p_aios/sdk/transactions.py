@@ -11,7 +11,7 @@ from p2p_aios import aliases
 from p2p_aios.codec import schema
 from p2p_aios.crypto.keys import KeyPair, address_of, format_address
 from p2p_aios.errors import AiosError, Invalid, Trait, Unavailable
-from p2p_aios.ledger.activation.queries import list_chapters
+from p2p_aios.ledger.activation.queries import ChaptersView, list_chapters
 from p2p_aios.ledger.chapters import RULEBOOK
 from p2p_aios.ledger.money.queries import AccountView
 from p2p_aios.ledger.query import NoParameters
@@ -21,7 +21,7 @@ from p2p_aios.mempool.backlog import is_overload
 from p2p_aios.sdk.calls import Calls
 from p2p_aios.sdk.failover import PAUSE_S_FIRST, hint_s
 from p2p_aios.sdk.origin import Origin
-from p2p_aios.sdk.reading import ChainReader
+from p2p_aios.sdk.reading import ChainReader, PlainReader
 from p2p_aios.sdk.sender import Sender
 from p2p_aios.types.action import Action
 from p2p_aios.types.contracts import CAUSES, INIT, ContractFailed
@@ -65,6 +65,7 @@ class Transactions:
         self._rulebook = rulebook
         self._senders: dict[Address, Sender] = {}
         self._sent: OrderedDict[Hash, bytes] = OrderedDict()
+        self._proven_chapters: ChaptersView | None = None
 
     async def chain(self) -> tuple[Hash, Genesis]:
         return await self._origin.find()
@@ -207,7 +208,11 @@ class Transactions:
         """The fees of the active rules, and of adopted ones that begin with the next epoch."""
         if self._rulebook.has_one_fee(action):
             return self._rulebook.fee_min
-        chapters = await self._reader.read(list_chapters, NoParameters(), None)
+        chapters = await PlainReader(self._calls).read(list_chapters, NoParameters(), None)
+        if self._reader.trusted and chapters != self._proven_chapters:
+            # Only a change is proven, because that takes a proof for each validator.
+            chapters = await self._reader.read(list_chapters, NoParameters(), None)
+            self._proven_chapters = chapters
         now = {dated.edition.chapter: dated.edition for dated in chapters.active}
         due = (dated.edition for dated in chapters.coming if dated.epoch < chapters.epoch_min)
         soon = now | {edition.chapter: edition for edition in due}

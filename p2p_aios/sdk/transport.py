@@ -67,7 +67,7 @@ class Transport:
         """Raises Invalid: `token_malformed`, `ca_file_unusable`, `proxy_malformed`."""
         access = access or ClientAccess()
         token = check_token(token, "the token of the node") if token else None
-        self._credentials = Credentials(url, token, access, self._exchange_sign_in)
+        self.credentials = Credentials(url, token, access, self._exchange_sign_in)
         self.tls = read_authorities(access.ca_file) if url.lower().startswith("https") else None
         self.proxy = find_proxy(url)
         self._http = open_pool(
@@ -217,8 +217,8 @@ class Transport:
 
     async def _knock(self, path: str) -> int:
         """As `_head`, but this signs in if a private network demands it."""
-        token, status = self._credentials.token, await self._head(path)
-        if status == 401 and await self._credentials.renew(token, is_optional=True):
+        token, status = self.credentials.token, await self._head(path)
+        if status == 401 and await self.credentials.renew(token, is_optional=True):
             return await self._head(path)
         return status
 
@@ -248,12 +248,12 @@ class Transport:
 
     async def socket_token(self) -> str | None:
         """The token for a new WebSocket. It cannot tell that a token is too old."""
-        self._credentials.doubt()
-        await self._credentials.prepare()
-        token = self._credentials.token
+        self.credentials.doubt()
+        await self.credentials.prepare()
+        token = self.credentials.token
         if await self.is_refusing():
-            await self._credentials.renew(token)
-        return self._credentials.token
+            await self.credentials.renew(token)
+        return self.credentials.token
 
     async def get_metrics(self, bytes_max: int) -> bytes:
         """Empty if the node does not tell them."""
@@ -297,16 +297,16 @@ class Transport:
         send = partial(self._send, verb, path, body, headers, bytes_max, meet, take)
         await self.greet()
         # A refusal may get lost while a large body is still being sent.
-        await self._credentials.prepare(is_needed=verb == "PUT")
-        token = self._credentials.token
+        await self.credentials.prepare(is_needed=verb == "PUT")
+        token = self.credentials.token
         (status, told), answer = await send()
         is_demanded = status == 401 or (verb == "POST" and _demands_token(answer))
-        if (is_demanded or b"www-authenticate" in told) and await self._credentials.renew(
+        if (is_demanded or b"www-authenticate" in told) and await self.credentials.renew(
             token, is_optional=not is_demanded
         ):
             (status, _), answer = await send()
         if status == 401:
-            self._credentials.raise_refusal()
+            self.credentials.raise_refusal()
         return status, answer
 
     async def _send(
@@ -343,7 +343,7 @@ class Transport:
         try:
             yield
         except Failure as error:
-            self._credentials.doubt()
+            self.credentials.doubt()
             if isinstance(error, httpcore.ConnectError) and (wrong := tls_fault(self._url, error)):
                 raise wrong from None
             hint = self.proxy.describe("is on the way") if self.proxy else "is the node running?"
@@ -366,7 +366,7 @@ class Transport:
         answer_s_max: float,
     ) -> AbstractAsyncContextManager[httpcore.Response]:
         given = [(name.encode("ascii"), value.encode("ascii")) for name, value in headers.items()]
-        if token := self._credentials.token:
+        if token := self.credentials.token:
             given.append((b"authorization", bearer_header(token)))
         limits = dict.fromkeys(("read", "write", "pool"), answer_s_max)
         return self._http.stream(

@@ -198,7 +198,7 @@ async def test_clients_outlive_their_tokens(monkeypatch: pytest.MonkeyPatch) -> 
         aclosing(Transport(served.url, access=ClientAccess(lambda: ALICE))) as node,
     ):
         await node.is_ready()
-        token, now = node._credentials.token, trio.current_time
+        token, now = node.credentials.token, trio.current_time
         async with open_socket(served.url, token) as socket:
             later = SimpleNamespace(current_time=lambda: now() + sign_in.MEMBER_TOKEN_S)
             monkeypatch.setattr(sign_in, "trio", later)

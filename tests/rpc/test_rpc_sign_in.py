@@ -20,12 +20,24 @@ from p2p_aios.rpc.http.caller import Caller
 from p2p_aios.rpc.methods import METHODS
 from p2p_aios.sdk import Client, sign_action
 from p2p_aios.solo.rounds import find_round
+from p2p_aios.types.audit import PartFinding
 from p2p_aios.types.money import Transfer
+from p2p_aios.types.retention import UploadAllowance
 from p2p_aios.types.rows import OfferRows, RowShape
 from p2p_aios.types.sign_in import SignInRequest, SignInStatement, full_url
 from p2p_aios.units import AIOS, ZERO_HASH, Amount, Cid
+from tests.node.test_part_blobs import assign_part, deliver_part
 from tests.rpc.serving import serving
-from tests.rpc.world import ALICE, BOB, GENESIS, TASK, WORKER, open_tasks, register_worker
+from tests.rpc.world import (
+    ALICE,
+    BOB,
+    GENESIS,
+    TASK,
+    VALIDATOR,
+    WORKER,
+    open_tasks,
+    register_worker,
+)
 from tests.sdk.test_following import Stoppable, running
 
 TOKEN = "the token of the operator"
@@ -198,6 +210,33 @@ async def test_a_worker_has_more_quota_and_one_blob_for_each_seat():
         await served.backend.act((ALICE, TASK))
         await served.backend.finalize()
         await upload(1)
+
+
+async def test_a_node_tells_each_caller_what_it_may_upload():
+    config = public(account_bytes_per_hour=100 * KIB, account_fetched_bytes_per_s=0)
+    async with serving(config) as served:
+        served.backend.blobs.quota_bytes = 400 * KIB
+        async with Client(served.url, signer=ALICE) as client:
+            await client.put_blob(b"a")
+        async with Client(served.url, signer=lambda: ALICE) as client:
+            told = (await client.blobs.read_room()).uploads
+        assert told == UploadAllowance(64 << 20, 100 * KIB, 100 * KIB, told.left_bytes, False)
+        assert 36 * KIB <= told.left_bytes < 40 * KIB
+        async with Client(served.url, TOKEN) as client:
+            assert (await client.blobs.read_room()).uploads == UploadAllowance(64 << 20, 400 * KIB)
+        assert "uploads" not in (await served.call("blob.retention", {}))["result"]
+
+
+async def test_a_worker_without_quota_delivers_its_parts_in_any_order():
+    config = public(worker_bytes_per_hour=0)
+    async with serving(config) as served, Client(served.url, signer=WORKER) as client:
+        solo = served.backend
+        _, second = await assign_part(solo), await assign_part(solo)
+        await client.put_blob(b"the second result")
+        await solo.act((VALIDATOR, (await deliver_part(solo, second)).report(PartFinding.RIGHT)))
+        await client.put_blob(b"the first result")
+        with pytest.raises(Unavailable, match="upload_quota_used"):
+            await client.put_blob(b"a third")
 
 
 async def test_all_guests_together_leave_a_quarter_of_the_store():

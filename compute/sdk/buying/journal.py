@@ -5,12 +5,16 @@ entry for each part, and a training one for each trial. The chain refuses a seco
 training, so there the journal only finds the trials of an output, and counts their fees.
 """
 
+import errno
 import os
 import sqlite3
+from array import array
 from collections.abc import Iterator
-from contextlib import closing, contextmanager
+from contextlib import closing, contextmanager, suppress
 from dataclasses import dataclass, replace
+from itertools import accumulate
 from pathlib import Path
+from tempfile import TemporaryFile
 from typing import Annotated, Any, Final
 
 from p2p_aios.codec import schema
@@ -20,7 +24,9 @@ from p2p_aios.errors import Corrupt, Invalid, Trait, Unavailable
 from p2p_aios.ledger.chapters import RULEBOOK
 from p2p_aios.system.files import make_parents, try_lock
 from p2p_aios.system.paths import find_home
-from p2p_aios.tables.s3 import is_s3, object_key
+from p2p_aios.system.refusal import reason
+from p2p_aios.tables.s3 import full_name as full_name
+from p2p_aios.tables.s3 import is_s3
 from p2p_aios.types.compute import SubmitJob
 from p2p_aios.types.transaction import Transaction, TransactionBody
 from p2p_aios.types.views import Natural
@@ -30,6 +36,8 @@ JOURNAL_SUFFIX: Final = ".parts"
 TRAINING_SUFFIX: Final = ".training"
 _TABLES: Final = ("part", "results", "fact")
 _APPLICATION: Final = int.from_bytes(b"AIOS")
+_GROWTH_BYTES: Final = 1 << 16
+"""What a change may add to the file beside its results."""
 _NOTHING: Final = Amount(0)
 
 
@@ -38,7 +46,7 @@ class PartEntry:
     """What the buyer knows of a part of a batch, or of a trial."""
 
     offset: Natural
-    """Of its first row in the `RowSpool`."""
+    """Not read. Journals of 0.13.1 have it."""
     rows: Natural
     work_ms: Natural
     """An estimate, for one core."""
@@ -78,15 +86,20 @@ class BatchCost:
     """The payments of open orders."""
 
 
+class JournalUnwritable(Unavailable):
+    """The disk has refused a change. The journal is as it was before."""
+
+
 class PartJournal:
-    """An open journal. Each change is on disk when its method returns."""
+    """An open journal. Each change is on disk when its method returns, or raises
+    `JournalUnwritable`. Its sums follow each change, so that no step of a run reads all parts."""
 
     def __init__(self, path: Path, database: sqlite3.Connection) -> None:
         self.path, self._database = path, database
         self._other_fees = int(self.read("fact", "fees") or 0)
         stored = database.execute("SELECT value FROM part ORDER BY key")
         try:
-            self.parts = [schema.decode(PartEntry, value) for (value,) in stored]
+            self._take([schema.decode(PartEntry, value) for (value,) in stored])
         except Invalid:
             raise _damaged(path) from None
 
@@ -97,15 +110,23 @@ class PartJournal:
 
     def cost(self) -> BatchCost:
         """Add up the payments and the fees of all runs."""
-        parts = self.parts
-        fees = sum(part.fees + (part.read_signed().fee if part.signed else 0) for part in parts)
-        paid, locked = sum(part.paid for part in parts), sum(part.locked for part in parts)
-        return BatchCost(Amount(paid), Amount(fees + self._other_fees), Amount(locked))
+        fees = self._fees + self._other_fees
+        return BatchCost(Amount(self._paid), Amount(fees), Amount(self._locked))
+
+    def first_row(self, number: int) -> int:
+        """Count the rows before a part."""
+        return self._first_rows[number]
+
+    def find_unordered(self) -> int | None:
+        """Find the first part that has to be ordered."""
+        while self._ordered < len(self.parts) and self.parts[self._ordered].job:
+            self._ordered += 1
+        return self._ordered if self._ordered < len(self.parts) else None
 
     def add_fee(self, fee: int) -> None:
         """Count the fee of a transaction that orders no part."""
+        self.note_fact("fees", b"%d" % (self._other_fees + fee))
         self._other_fees += fee
-        self.note_fact("fees", b"%d" % self._other_fees)
 
     def read(self, table: str, key: int | str) -> bytes:
         """Read a `fact`, or the `results` of a part. Empty if there is none."""
@@ -114,30 +135,33 @@ class PartJournal:
 
     def begin(self, identity: bytes, parts: list[PartEntry]) -> None:
         """Forget everything, and start the work that has this identity."""
-        with self._database:
+        with self._changing():
             for table in _TABLES:
                 self._database.execute(f"DELETE FROM {table}")
             self._put("fact", "identity", identity)
             for number, part in enumerate(parts):
                 self._put("part", number, schema.encode(part))
-        self.parts, self._other_fees = parts, 0
+        self._other_fees = 0
+        self._take(parts)
 
     def note(self, number: int, results: bytes = b"", **changes: Any) -> None:
         """Change fields of an entry, and replace its results."""
         part = replace(self.parts[number], is_fetched=bool(results), **changes)
-        with self._database:
+        with self._changing(len(results)):
             self._put("part", number, schema.encode(part))
             self._put("results", number, results)
+        self._count(number, -1)
         self.parts[number] = part
+        self._count(number, 1)
 
     def note_fact(self, name: str, value: bytes) -> None:
         """Store a value that concerns the whole work."""
-        with self._database:
+        with self._changing(len(value)):
             self._put("fact", name, value)
 
     def keep_blob(self, cid: Cid, blob: bytes) -> None:
         """Store a result that is known by its hash, such as a state of a training."""
-        with self._database:
+        with self._changing(len(blob)):
             self._put("results", cid.hex(), blob)
 
     def load_blob(self, cid: Cid) -> bytes:
@@ -146,22 +170,51 @@ class PartJournal:
 
     def finish(self, fingerprint: bytes, counts: bytes) -> None:
         """Drop the results. What stays keeps a second run from paying again."""
-        self.parts = [replace(part, is_fetched=False) for part in self.parts]
-        with self._database:
+        parts = [replace(part, is_fetched=False) for part in self.parts]
+        with self._changing():
             self._database.execute("DELETE FROM results")
             for name, value in ("written", fingerprint), ("counts", counts), ("writing", b""):
                 self._put("fact", name, value)
-            for number, part in enumerate(self.parts):
+            for number, part in enumerate(parts):
                 self._put("part", number, schema.encode(part))
-        self._database.execute("VACUUM")
+        self._take(parts)
+        with suppress(sqlite3.OperationalError):  # It only frees space, and needs some for that.
+            self._database.execute("VACUUM")
+
+    def _take(self, parts: list[PartEntry]) -> None:
+        self.parts = parts
+        self.open_parts: set[int] = set()
+        """Those that are ordered, and whose results are still missing."""
+        self.fetched_parts = self.fetched_rows = 0
+        self._paid = self._fees = self._locked = self._ordered = 0
+        self._first_rows = array("q", accumulate((part.rows for part in parts), initial=0))
+        for number in range(len(parts)):
+            self._count(number, 1)
+
+    def _count(self, number: int, sign: int) -> None:
+        """Add a part to the sums, or with the sign -1 take it out."""
+        part = self.parts[number]
+        self._paid += sign * part.paid
+        self._fees += sign * (part.fees + (part.read_signed().fee if part.signed else 0))
+        self._locked += sign * part.locked
+        if part.is_fetched:
+            self.fetched_parts += sign
+            self.fetched_rows += sign * part.rows
+        elif part.job:
+            self.open_parts ^= {number}
+        else:
+            self._ordered = min(self._ordered, number)
+
+    @contextmanager
+    def _changing(self, size: int = 0) -> Iterator[None]:
+        try:
+            with self._database:
+                yield
+        except sqlite3.OperationalError as error:
+            raise _unwritable(self.path, error, size) from None
 
     def _put(self, table: str, key: int | str, value: bytes) -> None:
         self._database.execute(f"REPLACE INTO {table} VALUES (?, ?)", (key, value))
-
-
-def full_name(name: str | Path) -> str:
-    """Name a file or an object of S3 independently of the working folder."""
-    return f"s3://{object_key(name)}" if is_s3(name) else str(Path(name).absolute())
 
 
 def journal_place(out: str | Path) -> Path:
@@ -204,18 +257,34 @@ def open_part_journal(path: Path) -> Iterator[PartJournal]:
                     if not journal.has_orders:
                         path.unlink(missing_ok=True)
         except sqlite3.OperationalError as error:
-            raise Unavailable("file_unwritable", f"cannot write {path}: {error}") from None
+            raise _unwritable(path, error) from None
         except sqlite3.DatabaseError:
             raise _damaged(path) from None
 
 
 def _prepare(path: Path, database: sqlite3.Connection) -> None:
     database.execute("PRAGMA synchronous = EXTRA")
+    database.execute("PRAGMA secure_delete = OFF")  # Else dropping the results first copies them.
     if database.execute("PRAGMA application_id").fetchone() != (_APPLICATION,):
         if path.stat().st_size:
             raise _damaged(path)
         tables = "".join(f"CREATE TABLE {table} (key PRIMARY KEY, value);" for table in _TABLES)
         database.executescript(f"BEGIN; PRAGMA application_id = {_APPLICATION}; {tables} COMMIT")
+
+
+def _unwritable(path: Path, error: sqlite3.Error, size: int = 0) -> JournalUnwritable:
+    why = str(error)
+    if error.sqlite_errorcode == sqlite3.SQLITE_FULL:
+        why = reason(OSError(errno.ENOSPC, None))
+    else:
+        try:  # SQLite hides the cause, such as a quota. So we meet it again.
+            with TemporaryFile(dir=path.parent) as probe:
+                probe.seek(path.stat().st_size)
+                probe.write(bytes(size + _GROWTH_BYTES))
+        except OSError as cause:
+            why = reason(cause)
+    kept = "Keep this file: with it, the job goes on and pays nothing twice"
+    return JournalUnwritable("file_unwritable", f"cannot write {path}: {why}. {kept}")
 
 
 def _damaged(path: Path) -> Corrupt:

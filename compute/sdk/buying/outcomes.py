@@ -41,6 +41,19 @@ _DECLINES: Final = {
     ),
 }
 """What a worker says with each reason, and what helps."""
+FULL_STORE: Final = "the node's store has no room for more blobs"
+FULL_QUEUE: Final = "all of the chain's places for jobs are taken"
+_LIMITS: Final = {
+    "upload_quota_used": "your account has used its quota of uploads at the node",
+    "storage_full": FULL_STORE,
+    "rate_limited": "the node limits the calls and downloads of your address",
+    "overloaded": "the node or the chain is overloaded",
+    "mempool_full": "the node has no room for more transactions",
+    "account_busy": "too many other transactions of your account are under way",
+    "too_many_jobs": FULL_QUEUE,
+    "job_displaced": FULL_QUEUE,
+}
+"""By code, because receipts, refunds and the refusals of released nodes have no trait for this."""
 _Work = TypeVar("_Work", JobView, TrainingJob)
 
 
@@ -79,6 +92,21 @@ def is_open(work: JobView | TrainingJob) -> bool:
 def goes_on(work: JobView | TrainingJob) -> bool:
     """Tell whether a job or a training is open, and not cancelled."""
     return is_open(work) and work.code != JOB_CANCELLED
+
+
+def is_cancelled(job: JobView) -> bool:
+    """Tell whether a job was cancelled, and has not been paid all the same."""
+    return job.code == JOB_CANCELLED
+
+
+def had_no_turn(job: JobView) -> bool:
+    """Tell whether a job was refunded because it has waited too long for its first worker."""
+    return job.code == "no_worker" and not (job.missed or job.struck or job.declined)
+
+
+def describe_limit(code: str | None) -> str:
+    """Name the limit behind a refusal or a refund. Empty if waiting does not help against it."""
+    return _LIMITS.get(code or "", "")
 
 
 async def read_again(client: Client, work: _Work) -> _Work:

@@ -4,9 +4,11 @@ A part is signed anew only if its job was refunded, its result is useless, or it
 never be included. Until that is known, only the same bytes are sent again.
 """
 
-from collections import Counter, defaultdict
+import math
+from collections import Counter
 from collections.abc import Callable, Sequence
 from dataclasses import replace
+from pathlib import Path
 from typing import Final
 
 import trio
@@ -14,37 +16,40 @@ import trio
 from compute.batch.api import RowTask
 from compute.batch.parts import PartCodec
 from compute.sdk.buying.journal import PartEntry, PartJournal, cancel_request
-from compute.sdk.buying.offers import (
-    asked_price,
-    explain_engine,
-    find_takers,
-    list_covers,
-    needed_version,
-    require_audits,
+from compute.sdk.buying.offers import asked_price, find_takers, list_covers
+from compute.sdk.buying.outcomes import (
+    FULL_QUEUE,
+    advise_on_declines,
+    describe_decline,
+    describe_limit,
+    had_no_turn,
+    is_cancelled,
+    lacks_inputs,
 )
-from compute.sdk.buying.outcomes import advise_on_declines, describe_decline, lacks_inputs
+from compute.sdk.buying.pacing import Pacing
 from compute.sdk.buying.prices import PAY_PER_FEE, PAYMENT_MIN, BatchTerms, JobTariff, OnOrder
 from compute.sdk.buying.rows import RowSpool
 from compute.sdk.buying.signed import (
     OPEN_MAX,
     PATIENCE_S,
     RESENDING_BLOCKS,
-    find_job,
+    find_failure,
     is_void,
     resend,
-    upload_missing,
 )
+from compute.sdk.buying.takers import advise_price, require_workers
+from compute.sdk.buying.watching import ChainWatch, read_queue
 from p2p_aios.codec.cid import cid_of
 from p2p_aios.crypto.keys import KeyPair, format_address
 from p2p_aios.errors import Invalid, Unavailable
-from p2p_aios.ledger.compute.parts import encode_part
-from p2p_aios.ledger.compute.queries import BatchOffer, BatchOffers, GetOffers, JobView, get_offers
-from p2p_aios.ledger.compute.records import JobDecline, JobStatus
+from p2p_aios.ledger.compute.parts import encode_part, part_of
+from p2p_aios.ledger.compute.queries import BatchOffer, GetOffers, JobView
+from p2p_aios.ledger.compute.records import JOBS_OPEN_MAX, JobDecline, JobStatus
 from p2p_aios.sdk.client import Client
 from p2p_aios.types.batches import AVOIDED_MAX
 from p2p_aios.types.compute import JobKind, SubmitJob, WorkerCondition
 from p2p_aios.types.engines import EnginePart
-from p2p_aios.types.pretrained import TABLES_ONLY
+from p2p_aios.types.retention import UPLOAD_BYTES_MIN
 from p2p_aios.types.transaction import CheckedTransaction
 from p2p_aios.units import Address, Amount, Cid, Hash, format_amount
 
@@ -53,6 +58,10 @@ ORDERS_MAX: Final = 3
 AVOIDING_S: Final = 600.0
 LOOKS_PER_BLOCK: Final = 4
 """At the last part of a batch. With more parts the looks become rarer, down to one in a block."""
+ORDERING_S: Final = 5.0
+"""After so long a series of uploads, the results are collected."""
+_CHEATED: Final = "its worker has cheated"
+_ANY_ROWS: Final = cid_of(b"")
 
 
 class PartOrders:
@@ -67,6 +76,8 @@ class PartOrders:
         journal: PartJournal,
         terms: BatchTerms,
         tell: Callable[[str], None],
+        *,
+        allows_columns: bool = True,
     ) -> None:
         self._client, self.tariff, self._chosen = client, tariff, chosen
         self._spool, self._journal, self._terms = spool, journal, terms
@@ -74,9 +85,10 @@ class PartOrders:
         self._causes: dict[int, str] = {}
         self._missed_s: dict[Address, float] = {}
         self._late: set[Address] = set()
-        self._declined: dict[int, list[JobDecline]] = defaultdict(list)
+        self._declined: dict[int, list[JobDecline]] = {}
         """By part, over all its orders in this run."""
-        self._seen_declines: Counter[Hash] = Counter()
+        self._told_declines: set[JobDecline] = set()
+        self._seen_declines: Counter[int] = Counter()
         self._lost_inputs: set[int] = set()
         """The open parts whose rows must be uploaded again."""
         self._sent_s: dict[int, float] = {}
@@ -87,11 +99,27 @@ class PartOrders:
         self._unserved_s: dict[Hash, float] = {}
         self._struck = {worker for part in journal.parts for worker in part.struck}
         self._doublings, self._tell = 0, tell
-        self._offers: BatchOffers | None = None
+        self._has_new_struck = bool(self._struck)
+        self._allows_columns = allows_columns and tariff.version >= 5
+        self._watch, self._pacing = ChainWatch(client), Pacing(client, tariff.params, tell)
+        self._crowded: set[int] = set()
+        """The parts whose last order has waited in vain for a worker."""
+        self._full_until_s = -math.inf
+        """The workers are not read again before that, unless a part ends."""
+        self._wanted: set[int] = set()
+        """The open parts that were not cancelled before this run."""
+        self._is_cancelled = False
+        self._refusal: Invalid | None = None
+        """Of `approve`. The run ends with it when the open parts have."""
+
+    @property
+    def model_blobs(self) -> dict[Cid, bytes]:
+        """What each part needs beside its rows."""
+        return dict(zip(self._chosen.spec.blobs, self._chosen.blobs, strict=True))
 
     def open_parts(self) -> list[int]:
         """List the parts that are ordered, and whose results are still missing."""
-        return [n for n, part in enumerate(self._journal.parts) if part.job and not part.is_fetched]
+        return sorted(self._journal.open_parts)
 
     async def find_workers(
         self, payment: int = 0, account: Address | None = None
@@ -100,36 +128,10 @@ class PartOrders:
 
         payment: one of their bonds must cover it. Raises Invalid: `no_worker`, `base_not_accepted`.
         """
-        spec, title = self._chosen.spec, self._chosen.title
-        self._offers = offers = await self._client.read(get_offers, GetOffers(spec.base))
-        workers = [offer for offer in offers.workers if offer.address not in self._struck]
-        if not workers and self.tariff.version >= needed_version(spec):
-            others = ", except those that have cheated" if self._struck else ""
-            raise Invalid(
-                "no_worker",
-                f"no worker takes batches of {title}{others}; start one with "
-                f"`aios worker join --allow-batch {'MODEL' if spec.base else TABLES_ONLY}`, "
-                "or calculate here with --local",
-            )
-        only_here = "this batch runs only with --local now"
-        if not (workers := [offer for offer in workers if offer.runs(spec)]):
-            raise Invalid("no_worker", f"{only_here}: {self.explain_old_workers()}")
-        require_audits(offers, title)
-        if not offers.audits(spec):
-            raise Invalid("base_not_accepted", f"{only_here}: {self.explain_old_workers()}")
-        if (cover := max(offer.cover for offer in workers)) < payment:
-            raise Invalid(
-                "no_worker",
-                f"a part pays {format_amount(Amount(payment))} AIOS, but no worker's bond covers "
-                f"more than {format_amount(Amount(cover))}; lower --price or --part-rows",
-            )
+        offers = await self._watch.read_offers(GetOffers(self._chosen.spec.base))
+        workers = require_workers(self._chosen, self.tariff.version, offers, self._struck, payment)
         fee = self.tariff.receipt_fee
         return [replace(offer, price_min=asked_price(offer, fee, account)) for offer in workers]
-
-    def explain_old_workers(self) -> str:
-        """Say who lacks the engine of this batch, as of the last `find_workers`."""
-        chosen = self._chosen
-        return explain_engine(chosen.spec, chosen.title, self.tariff.version, self._offers)
 
     def present(self, workers: Sequence[BatchOffer]) -> list[BatchOffer]:
         """Keep the workers that are not off, and have not just missed."""
@@ -150,8 +152,28 @@ class PartOrders:
         limit = max(cheapest, PAYMENT_MIN + PAY_PER_FEE * self.tariff.receipt_fee)
         return [offer for offer in workers if offer.price_min <= limit]
 
+    def takes_columns(self, takers: Sequence[BatchOffer]) -> bool:
+        """Tell whether rows can travel in columns without shutting out one of these workers."""
+        offers, engine = self._watch.offers, self._chosen.spec.engine
+        if not (offers and self._allows_columns and self._spool.has_columns):
+            return False
+        lists = (offers.engines, *(offer.engines for offer in self.present(takers) or takers))
+        return all(any(listed.covers(engine) for listed in engines) for engines in lists)
+
+    def highest_fee(self, order: SubmitJob) -> Amount:
+        """Bound the fee of an order in either layout, since workers come and go after a quote."""
+        if self._allows_columns and self._spool.has_columns:
+            order = replace(order, arguments=encode_part(replace(part_of(order), in_columns=True)))
+        return self.tariff.fee(order)
+
+    def encode_rows(self, number: int, in_columns: bool) -> bytes:
+        """Make the blob with the rows of a part."""
+        part = replace(self._arguments(number), in_columns=in_columns)
+        rows = self._spool.rows(self._journal.first_row(number), part.rows)
+        return PartCodec(part).encode_rows(rows)
+
     def write_order(self, number: int, rows: Cid, workers: Sequence[BatchOffer]) -> SubmitJob:
-        """Choose the payment, the window and the avoided workers of a part.
+        """Choose the payment, the window, the layout and the avoided workers of a part.
 
         workers: from `find_workers`. Raises Invalid(`price_too_low`) if none takes the payment.
         """
@@ -159,32 +181,23 @@ class PartOrders:
         inputs, payment = (rows, *arguments.spec.blobs), self._terms.payment(part)
         window = self._window(part, 0)
         first = SubmitJob(JobKind.BATCH, inputs, encode_part(arguments), payment, window)
-        # The price follows from a first attempt, so that it stays as it was quoted.
+        # The price follows from a first attempt in rows, so that it stays as it was quoted.
         if self._terms.price is None:
             able = [offer for offer in workers if offer.cover >= payment]
             wanted = self.tariff.usual_payment(first)
             covers = list_covers(self.present(able), wanted) or list_covers(able, wanted)
             payment = self.tariff.usual_payment(first, max(covers, default=None))
         if not (takers := find_takers(workers, payment)):
+            advice = advise_price(self._journal.parts, self.present(workers) or workers)
             raise Invalid(
                 "price_too_low",
                 f"part {number + 1} would pay {format_amount(payment)} AIOS, and all workers whose "
-                f"bonds cover that ask for more; {self._advise_price(workers)}",
+                f"bonds cover that ask for more; {advice}",
             )
-        encoded = encode_part(replace(arguments, avoided=self._avoided(number, takers)))
+        avoided, in_columns = self._avoided(number, takers), self.takes_columns(takers)
+        encoded = encode_part(replace(arguments, avoided=avoided, in_columns=in_columns))
         window = self._window(part, self._doublings)
         return SubmitJob(JobKind.BATCH, inputs, encoded, payment, window)
-
-    def _advise_price(self, workers: Sequence[BatchOffer]) -> str:
-        """Name the lowest price at which each unordered part finds a worker."""
-        by_rows = {part.rows: part for part in self._journal.parts if not part.job}
-        workers = self.present(workers) or workers
-        for asked in sorted({offer.price_min for offer in workers}):
-            price = Amount(-(-1000 * asked // min(by_rows)))
-            payments = map(BatchTerms(price).payment, by_rows.values())
-            if price and all(find_takers(workers, payment) for payment in payments):
-                return f"--price {format_amount(price)} would do, which is for 1,000 rows"
-        return "no one --price suits all parts, so see `aios worker list`, and change --part-rows"
 
     def _arguments(self, number: int) -> EnginePart:
         batch = Hash(self._journal.read("fact", "identity"))
@@ -203,84 +216,140 @@ class PartOrders:
         if self._chain_avoids:
             absent = [address for address in absent if address in self._missed_s]
         # Declining is free, so a few workers could otherwise use up all orders of a part.
-        decliners = wanted & {decline.worker for decline in self._declined[number]}
+        decliners = wanted & {decline.worker for decline in self._declined.get(number, ())}
         unwilling = sorted(decliners) if decliners != wanted else []
         return (*sorted(self._struck), *unwilling, *absent)[:AVOIDED_MAX]
 
     async def run(
         self, key: KeyPair, on_rows: Callable[[int, int], None], approve: OnOrder
     ) -> None:
-        """Order and collect until the journal has all results.
+        """Order and collect until the journal has all results. Limits only make it wait.
 
         Raises Invalid: `job_refunded`, `job_cancelled`; and as `find_workers` and `write_order`.
         """
-        parts, answered_s = self._journal.parts, trio.current_time()
-        request = cancel_request(self._journal.path, key.address)
+        journal, failed_s = self._journal, math.inf
+        request = cancel_request(journal.path, key.address)
         if request.exists():  # It may be left over. Whoever still waits asks again.
             request.unlink(missing_ok=True)
             await trio.sleep(self._block_s)
-        while not all(part.is_fetched for part in parts):
-            if request.exists():
-                raise Invalid("job_cancelled", "the batch was cancelled")
+        while journal.fetched_parts < len(journal.parts):
             try:
-                await self._send_again(await self.collect())
-                await self._order_more(key, approve)
-                answered_s = trio.current_time()
-            except Unavailable:
-                if trio.current_time() > answered_s + PATIENCE_S:
+                await self._step(key, approve, request)
+                failed_s = math.inf
+            except Unavailable as fault:
+                now_s = trio.current_time()
+                failed_s = math.inf if self._pacing.excuses(fault) else min(failed_s, now_s)
+                if now_s >= failed_s + PATIENCE_S:
                     raise
-            on_rows(sum(part.rows for part in parts if part.is_fetched), self._spool.count)
-            left = sum(not part.is_fetched for part in parts)
+            on_rows(journal.fetched_rows, self._spool.count)
+            if self._refusal and not journal.open_parts:
+                raise self._refusal
+            left = len(journal.parts) - journal.fetched_parts
             await trio.sleep(self._block_s * min(1, left / LOOKS_PER_BLOCK))
 
-    async def collect(self) -> list[int]:
-        """Look at each open part, and send nothing. Returns those that the chain lacks so far."""
-        lacking = []
+    async def _step(self, key: KeyPair, approve: OnOrder, request: Path) -> None:
+        def check() -> None:
+            is_done = self._journal.fetched_parts == len(self._journal.parts)
+            if not is_done and (self._is_cancelled or request.exists()):
+                raise Invalid("job_cancelled", "the batch was cancelled")
+
+        check()
+        lacking = await self.collect(check)
+        check()
+        await self._send_again(lacking)
+        if not (self._refusal or self._pacing.is_waiting):
+            await self._order_more(key, approve)
+
+    async def collect(self, check: Callable[[], None] = lambda: None) -> list[int]:
+        """Look at each open part, and send nothing. Returns the orders to be sent again.
+
+        check: may raise between two parts.
+        """
+        lacking, parts, numbers = [], self._journal.parts, self.open_parts()
+        due_s = trio.current_time() - RESENDING_BLOCKS * self._block_s
         self._placed.clear()
-        for number in self.open_parts():
-            if (job := await find_job(self._client, self._journal.parts[number])) is not None:
+        await self._watch.look([parts[number] for number in numbers])
+        for number in numbers:
+            check()
+            if (job := await self._watch.find(parts[number])) is not None:
                 await self._follow(number, job)
-            elif await is_void(self._client, self._journal.parts[number]):
-                self._discard(number, "its transaction has failed or expired")
+            elif self._sent_s.get(number, due_s) > due_s:
+                continue
+            elif await is_void(self._client, parts[number]):
+                await self._drop_void(number)
             else:
                 lacking.append(number)
-        for number, part in enumerate(self._journal.parts if self._struck else ()):
-            if part.worker in self._struck:
-                self._discard(number, "its worker has cheated")
+        self._discard_struck()
         return lacking
 
     async def _send_again(self, lacking: Sequence[int]) -> None:
         for number in sorted(self._lost_inputs):
-            await self._upload(number)
-            self._lost_inputs.remove(number)
-        due_s = trio.current_time() - RESENDING_BLOCKS * self._block_s
+            if await self._upload_again(number):
+                self._lost_inputs.remove(number)
         for number in lacking:
-            part = self._journal.parts[number]
-            if part.signed and self._sent_s.get(number, due_s) <= due_s:
-                await self._upload(number)
-                await resend(self._client, part)
+            if await self._upload_again(number):
+                await resend(self._client, self._journal.parts[number])
                 self._sent_s[number] = trio.current_time()
 
+    async def _upload_again(self, number: int) -> bool:
+        """Restore the inputs of a signed order, in its layout. False if that has to wait."""
+        part = self._journal.parts[number]
+        order = part.read_signed().action if part.signed else None
+        if not isinstance(order, SubmitJob):
+            return True
+        if all([await self._client.has_blob(cid) for cid in order.inputs]):
+            return True
+        return not self._pacing.is_waiting and await self._upload(number, order) is not None
+
+    async def _upload(self, number: int, order: SubmitJob) -> Cid | None:
+        """Give the node the model and the rows of a part. None if that has to wait."""
+        rows = self.encode_rows(number, part_of(order).in_columns)
+        journal, cid = self._journal, cid_of(rows)
+        later = max(0, len(journal.parts) - journal.fetched_parts - len(journal.open_parts) - 1)
+        later_bytes = later * max(len(rows), UPLOAD_BYTES_MIN)
+        is_sent = await self._pacing.upload(self.model_blobs | {cid: rows}, later_bytes)
+        return cid if is_sent else None
+
     async def _order_more(self, key: KeyPair, approve: OnOrder) -> None:
-        """Fill the free places. If other batches take them all, one part waits for its turn."""
-        for number, part in enumerate(self._journal.parts):
-            if part.job:
-                continue
-            if self._failures[number] == ORDERS_MAX:
-                raise self._give_up(number)
-            workers = await self.find_workers(self._terms.payment(part), key.address)
-            payment = self.write_order(number, cid_of(b""), workers).payment
-            takers = find_takers(workers, payment)
-            able = self.present(takers) or takers
-            free = sum(max(0, offer.capacity - offer.held) for offer in able)
-            ordered = set(self.open_parts())
-            if len(ordered) >= OPEN_MAX or (ordered and len(ordered - self._placed) >= free):
+        """Fill the free places, as one look at the workers and at the queue shows them."""
+        journal = self._journal
+        is_full = len(journal.open_parts) >= OPEN_MAX or trio.current_time() < self._full_until_s
+        if (number := journal.find_unordered()) is None or is_full:
+            return
+        workers = await self.find_workers(self._terms.payment(journal.parts[number]), key.address)
+        queue: list[Amount] = []
+        end_s = trio.current_time() + ORDERING_S
+        while number is not None and not self._refusal and trio.current_time() < end_s:
+            order = self.write_order(number, _ANY_ROWS, workers)
+            if not self._has_place(number, find_takers(workers, order.payment)):
+                self._full_until_s = trio.current_time() + RESENDING_BLOCKS * self._block_s
                 return
-            order = self.write_order(number, await self._upload(number), workers)
+            if self._failures[number] >= ORDERS_MAX:
+                raise self._give_up(number)
+            queue = queue or await read_queue(self._client)
+            if sum(payment >= order.payment for payment in queue) >= JOBS_OPEN_MAX:
+                self._pacing.pause(FULL_QUEUE)  # The order would fail, and still cost its fee.
+                return
+            if (rows := await self._upload(number, order)) is None:
+                return
+            order = replace(order, inputs=(rows, *order.inputs[1:]))
             await self._order(key, number, order, approve)
+            queue.append(order.payment)
+            number = journal.find_unordered()
+
+    def _has_place(self, number: int, takers: Sequence[BatchOffer]) -> bool:
+        """If other jobs take all places, one part waits on the chain for its turn. When its time
+        there is over, it waits here, which costs no fees."""
+        free = sum(max(0, offer.capacity - offer.held) for offer in self.present(takers) or takers)
+        if not free and number in self._crowded:
+            self._failures[number] = min(self._failures[number], ORDERS_MAX - 1)
+            self._pacing.pause("all workers for this model are busy")
+            return False
+        ordered = self._journal.open_parts
+        return not ordered or (len(ordered) < OPEN_MAX and len(ordered - self._placed) < free)
 
     def _give_up(self, number: int) -> Invalid:
-        remedy = advise_on_declines(self._declined[number], "--price")
+        remedy = advise_on_declines(self._declined.get(number, ()), "--price")
         return Invalid(
             "job_refunded",
             f"part {number + 1} was ordered {ORDERS_MAX} times in vain ({self._causes[number]}); "
@@ -292,15 +361,16 @@ class PartOrders:
             if self._journal.parts[number].job is None:  # Else only its nonce was taken.
                 approve(order.payment, self.tariff.fee(order))
             self._journal.note(number, job=signed.id, signed=signed.raw)
+            self._wanted.add(number)
+            self._crowded.discard(number)
 
-        await self._client.sender(key).send_recorded(order, record)
+        try:
+            await self._client.sender(key).send_recorded(order, record)
+        except Invalid as refusal:
+            if self._journal.parts[number].job:
+                raise
+            self._refusal = refusal
         self._sent_s[number] = trio.current_time()
-
-    async def _upload(self, number: int) -> Cid:
-        model = zip(self._chosen.spec.blobs, self._chosen.blobs, strict=True)
-        await upload_missing(self._client, dict(model))
-        rows = self._spool.rows(self._journal.parts[number])
-        return await self._client.put_blob(PartCodec(self._arguments(number)).encode_rows(rows))
 
     async def _follow(self, number: int, job: JobView) -> None:
         for late in set(job.missed) - self._late:
@@ -312,6 +382,10 @@ class PartOrders:
         self._note_declines(number, job)
         if job.state in (JobStatus.ASSIGNED, JobStatus.DELIVERED):
             self._placed.add(number)
+        if not is_cancelled(job):
+            self._wanted.add(number)
+        elif number in self._wanted:
+            self._is_cancelled = True
         if job.state.is_open:
             return
         if (part := self._journal.parts[number]).signed:
@@ -321,20 +395,33 @@ class PartOrders:
             self._journal.note(
                 number, signed=b"", fees=fees, paid=paid, worker=worker, is_audited=is_audited
             )
-        if job.receipt and job.worker:
+        if job.receipt and job.worker in self._struck:
+            self._discard(number, _CHEATED)
+        elif job.receipt and job.worker:
             await self._fetch(number, job.id, job.worker, job.receipt.output)
         else:
-            self._discard(number, f"refunded with {job.code}")
+            self._discard(number, f"refunded with {job.code}", describe_limit(job.code))
             self._doublings = max(self._doublings, self._failures[number] if job.missed else 0)
+            if had_no_turn(job):
+                self._crowded.add(number)
+
+    async def _drop_void(self, number: int) -> None:
+        part = self._journal.parts[number]
+        if (code := await find_failure(self._client, part)) is None:
+            self._discard(number, "its order has expired", "an order has got into no block")
+        else:
+            fee = part.read_signed().fee
+            self._discard(number, f"its order has failed with {code}", describe_limit(code), fee)
 
     def _note_declines(self, number: int, job: JobView) -> None:
         """Tell each reason of each worker once in a run."""
-        declines = job.declined[self._seen_declines[job.id] :]
-        self._seen_declines[job.id] += len(declines)
+        declines = job.declined[self._seen_declines[number] :]
         for decline in declines:
-            if not any(decline in earlier for earlier in self._declined.values()):
+            if decline not in self._told_declines:
                 self._tell(describe_decline(decline, f"part {number + 1}"))
-            self._declined[number].append(decline)
+            self._told_declines.add(decline)
+            self._seen_declines[number] += 1
+            self._declined.setdefault(number, []).append(decline)
         if job.state.is_open and lacks_inputs(declines):
             self._lost_inputs.add(number)
 
@@ -351,16 +438,35 @@ class PartOrders:
             self._distrust(number, worker)
         else:
             self._journal.note(number, blob)
+            self._forget_order(number)
 
     def _distrust(self, number: int, *workers: Address) -> None:
         if new := set(workers) - self._struck:
             self._journal.note(number, struck=(*self._journal.parts[number].struck, *sorted(new)))
-            self._struck |= new
+            self._struck, self._has_new_struck = self._struck | new, True
             self._tell(f"a worker of part {number + 1} has cheated; others repeat its parts")
 
-    def _discard(self, number: int, cause: str) -> None:
-        paid = self._journal.parts[number].paid
-        self._journal.note(number, job=None, signed=b"", worker=None, lost=paid)
-        self._failures[number] += 1
-        self._causes[number] = cause
-        self._tell(f"part {number + 1} must be ordered again ({cause})")
+    def _discard_struck(self) -> None:
+        for number, part in enumerate(self._journal.parts if self._has_new_struck else ()):
+            if part.worker in self._struck:
+                self._discard(number, _CHEATED)
+        self._has_new_struck = False
+
+    def _discard(self, number: int, cause: str, limit: str = "", fee: int = 0) -> None:
+        """Have a part ordered again. If a limit is to blame, that counts as no failure."""
+        part = self._journal.parts[number]
+        fees = part.fees + fee
+        self._journal.note(number, job=None, signed=b"", worker=None, lost=part.paid, fees=fees)
+        self._forget_order(number)
+        if limit:
+            self._pacing.pause(limit)
+        elif not self._is_cancelled:
+            self._failures[number] += 1
+            self._causes[number] = cause
+            self._tell(f"part {number + 1} must be ordered again ({cause})")
+
+    def _forget_order(self, number: int) -> None:
+        self._sent_s.pop(number, None)
+        self._seen_declines.pop(number, None)
+        self._wanted.discard(number)
+        self._full_until_s = -math.inf

@@ -3,7 +3,6 @@
 Until that is known, only the same bytes are sent again, so that nothing is paid twice.
 """
 
-from collections.abc import Mapping
 from contextlib import suppress
 from typing import Final
 
@@ -18,7 +17,7 @@ from p2p_aios.sdk.client import Client
 from p2p_aios.types.action import Action
 from p2p_aios.types.transaction import CheckedTransaction, TransactionBody, transaction_id
 from p2p_aios.types.views import TransactionState, TransactionStatus
-from p2p_aios.units import Cid, Hash, Height
+from p2p_aios.units import Hash, Height
 
 OPEN_MAX: Final = 60
 """A node accepts 64 waiting transactions of an account."""
@@ -49,6 +48,15 @@ async def is_void(client: Client, part: PartEntry) -> bool:
     return _is_decided(body, account) and await find_job(client, part, account.height) is None
 
 
+async def find_failure(client: Client, part: PartEntry) -> str | None:
+    """Read the code with which a void order has failed in a block. None if it has cost no fee."""
+    try:
+        receipt = (await client.transaction(require(part.job, "it is ordered"))).receipt
+    except Invalid:  # It has reached no block, or the node has dropped that block.
+        return None
+    return None if receipt is None else receipt.code
+
+
 async def find_trials(client: Client, journal: PartJournal) -> dict[int, TrainingJob]:
     """Read the trials of a journal that the chain has, by their places."""
     trials = {}
@@ -58,17 +66,10 @@ async def find_trials(client: Client, journal: PartJournal) -> dict[int, Trainin
     return trials
 
 
-async def upload_missing(client: Client, blobs: Mapping[Cid, bytes]) -> None:
-    """Give the node those inputs of an order that it lacks."""
-    for cid, blob in blobs.items():
-        if not await client.has_blob(cid):
-            await client.blobs.put(blob, cid)
-
-
 async def send_noted(
     client: Client, key: KeyPair, journal: PartJournal, number: int, id: Hash, action: Action
 ) -> None:
-    """Send the order or the cancellation of a trial, after the journal has it on disk."""
+    """Send the order of a trial, after the journal has it on disk."""
 
     def record(signed: CheckedTransaction) -> None:
         journal.note(number, job=id, signed=signed.raw)

@@ -12,6 +12,7 @@ import trio
 from compute.fitting.api import FitPlan, PlannedTrial, read_state
 from compute.sdk.buying.journal import PartJournal, cancel_request
 from compute.sdk.buying.outcomes import (
+    FULL_QUEUE,
     describe_decline,
     describe_wait,
     explain_refund,
@@ -19,6 +20,7 @@ from compute.sdk.buying.outcomes import (
     find_training,
     lacks_inputs,
 )
+from compute.sdk.buying.pacing import Pacing
 from compute.sdk.buying.signed import (
     OPEN_MAX,
     PATIENCE_S,
@@ -26,14 +28,19 @@ from compute.sdk.buying.signed import (
     count_fees,
     send_again,
     send_noted,
-    upload_missing,
 )
+from compute.sdk.buying.watching import count_trainings
 from p2p_aios.codec.cid import format_cid, matches
 from p2p_aios.crypto.keys import KeyPair, format_address
 from p2p_aios.errors import Invalid, Unavailable, require
 from p2p_aios.ledger.compute.records import JobDecline
 from p2p_aios.ledger.compute.trainings.queries import ListPassedParts, list_passed_parts
-from p2p_aios.ledger.compute.trainings.records import PassedPart, TrainingJob, TrainingStatus
+from p2p_aios.ledger.compute.trainings.records import (
+    TRAININGS_OPEN_MAX,
+    PassedPart,
+    TrainingJob,
+    TrainingStatus,
+)
 from p2p_aios.progress import ProgressEvent, ProgressListener
 from p2p_aios.sdk.client import Client
 from p2p_aios.sdk.transactions import require_success
@@ -64,6 +71,8 @@ class BoughtTrial:
     wait: str = ""
     """For what it waits, since `wait_s`. That is None once it is told."""
     wait_s: float | None = None
+    may_lack_inputs: bool = True
+    """Whether the node must be asked for them again."""
 
     @property
     def paid_parts(self) -> int:
@@ -97,14 +106,16 @@ class TrialOrders:
     _journal: PartJournal
     _trials: list[BoughtTrial]
     _on_progress: ProgressListener
+    _pacing: Pacing = field(init=False)
 
     async def run(self) -> None:
-        """Go on until all trials have ended, and the journal has their states.
+        """Go on until all trials have ended, and the journal has their states. Limits make it wait.
 
         Raises Invalid: `job_refunded`, `job_cancelled`. Raises Unavailable after `PATIENCE_S`.
         """
         params = await self._client.params()
         block_s = params.block_interval_ms / 1000
+        self._pacing = Pacing(self._client, params, self._tell_delay)
         request = cancel_request(self._journal.path, self._key.address)
         request.unlink(missing_ok=True)  # It may be left over. Whoever still waits asks again.
         looks, failed_s = 0, None
@@ -116,9 +127,11 @@ class TrialOrders:
                 await self._look(left, looks)
                 looks, failed_s = looks + 1, None
             except Unavailable as fault:
-                if failed_s is None:
+                if self._pacing.excuses(fault):
+                    failed_s = None
+                elif failed_s is None:
                     failed_s = trio.current_time()
-                    self._on_progress(ProgressEvent("waiting", f"trying again: {fault.message}"))
+                    self._tell_delay(f"trying again: {fault.message}")
                 elif trio.current_time() > failed_s + PATIENCE_S:
                     raise
                 looks = 0
@@ -130,12 +143,9 @@ class TrialOrders:
 
     async def _look(self, trials: list[BoughtTrial], looks: int) -> None:
         """looks: since the start or the last failure, after which another node may answer."""
-        if looks == 0 and any(trial.order or trial.is_open for trial in trials):
-            await upload_missing(self._client, self._plan.blobs)
-        if looks % RESENDING_BLOCKS == 0:
-            await send_again(self._client, self._journal)
         decided = await count_fees(self._client, self._journal)
         for trial in trials:
+            trial.may_lack_inputs |= looks == 0
             await self._follow(trial)
             status = decided.get(trial.number)
             if (
@@ -144,25 +154,42 @@ class TrialOrders:
                 and isinstance(status.transaction.body.action, SubmitTraining)
             ):
                 require_success(status)
+        # Sending comes last, so that no refusal keeps a passed part from being collected.
+        for trial in trials:
+            if trial.may_lack_inputs and (trial.order or trial.is_open):
+                await self._upload(trial)
+        if looks % RESENDING_BLOCKS == 0:
+            await send_again(self._client, self._journal)
+        for trial in trials:
             await self._order(trial)
 
     async def _order(self, trial: BoughtTrial) -> None:
         """A trial that was cancelled must end first."""
         entries = self._journal.parts
-        is_full = sum(bool(entry.signed) for entry in entries) >= OPEN_MAX
+        pending = sum(bool(entry.signed) for entry in entries)
+        is_full = pending >= OPEN_MAX or self._pacing.is_waiting
         if trial.order is None or trial.is_open or entries[trial.number].signed or is_full:
             return
-        await self._upload(trial)
-        await send_noted(
-            self._client, self._key, self._journal, trial.number, trial.id, trial.order
-        )
+        if await count_trainings(self._client) + pending >= TRAININGS_OPEN_MAX:
+            self._pacing.pause(FULL_QUEUE)  # The order might fail in its block, and cost its fee.
+        elif await self._upload(trial):
+            try:
+                await send_noted(
+                    self._client, self._key, self._journal, trial.number, trial.id, trial.order
+                )
+            except Invalid as fault:
+                if not self._pacing.excuses(fault):
+                    raise
 
-    async def _upload(self, trial: BoughtTrial) -> None:
-        """Give the node what it lacks of the inputs of the current part."""
+    async def _upload(self, trial: BoughtTrial) -> bool:
+        """Give the node what it lacks of the inputs of the current part. False if that waits."""
+        if self._pacing.is_waiting:
+            return False
         blobs = {cid: self._plan.blobs[cid] for cid in trial.planned.work.blobs}
         if trial.passed:
             blobs[trial.passed[-1].state] = await self._fetch(trial.passed[-1].state)
-        await upload_missing(self._client, blobs)
+        trial.may_lack_inputs = not await self._pacing.upload(blobs)
+        return not trial.may_lack_inputs
 
     async def _follow(self, trial: BoughtTrial) -> None:
         before, training = trial.training, await find_training(self._client, trial.id)
@@ -182,8 +209,7 @@ class TrialOrders:
             self._note_decline(trial, decline)
         if len(trial.passed) < training.part:
             await self._collect(trial)
-        if trial.is_open and lacks_inputs(declines):
-            await self._upload(trial)
+        trial.may_lack_inputs |= lacks_inputs(declines)
         self._tell_wait(trial, describe_wait(training))
 
     async def _collect(self, trial: BoughtTrial) -> None:
@@ -241,6 +267,9 @@ class TrialOrders:
         worker, reason = format_address(decline.worker), decline.reason.name.lower()
         text = describe_decline(decline, "its seat")
         self._tell(trial, "declined", text, worker=worker, reason=reason)
+
+    def _tell_delay(self, text: str) -> None:
+        self._on_progress(ProgressEvent("waiting", text))
 
     def _tell_wait(self, trial: BoughtTrial, wait: str) -> None:
         now_s = trio.current_time()

@@ -6,6 +6,7 @@ filled it. Accounts without a bond are the first to be refused, and seats in rou
 last quarter is never given to guests.
 """
 
+from collections import Counter
 from collections.abc import AsyncIterator, Callable
 from contextlib import asynccontextmanager
 from functools import partial
@@ -19,14 +20,13 @@ from p2p_aios.rpc.chain.backend import Backend
 from p2p_aios.rpc.client_limits import Rates
 from p2p_aios.rpc.config import RpcLimits
 from p2p_aios.rpc.guests.standing import GuestAccount, Standings
+from p2p_aios.types.retention import HOUR_S, UPLOAD_BYTES_MIN, Retention, UploadAllowance
+from p2p_aios.units import Address
 
-HOUR_S: Final = 3600
 ACCOUNT_QUARTERS: Final = 1
 """An account may upload while the needed blobs fill at most so many quarters of the store."""
 BONDED_QUARTERS: Final = 2
 SEAT_QUARTERS: Final = 3
-BLOB_BYTES_MIN: Final = 1 << 16
-"""A smaller blob counts as so many bytes of an account, because it needs a file and a pin."""
 
 
 class UploadQuotas:
@@ -38,26 +38,41 @@ class UploadQuotas:
             is_bonded: Rates(max(1, size) / HOUR_S, size)
             for is_bonded, size in self._hourly.items()
         }
+        self._blob_bytes_max = limits.blob_bytes_max
+        self._seats: dict[SeatKey, Address] = {}
         self._used: set[SeatKey] = set()
         """Open seats that have had their blob."""
         self._arriving = 0
         """Bytes of the uploads that run now."""
 
+    def allow(
+        self, store: Retention, guest: GuestAccount | None, *, is_operator: bool
+    ) -> UploadAllowance:
+        """Say what a caller may upload now, apart from the blobs of its seats."""
+        if is_operator:
+            return UploadAllowance(self._blob_bytes_max, store.quota_bytes)
+        is_bonded = guest is not None and guest.is_bonded
+        room = store.quota_bytes * (BONDED_QUARTERS if is_bonded else ACCOUNT_QUARTERS) // 4
+        left = hourly = self._hourly[is_bonded]
+        if guest is not None:
+            left = int(self._rates[is_bonded].left(guest.address.hex(), trio.current_time()))
+        return UploadAllowance(self._blob_bytes_max, room, hourly, left)
+
     @asynccontextmanager
     async def reserve(self, guest: GuestAccount, size: int) -> AsyncIterator[None]:
         """The context of one upload. If it fails, it does not count.
 
-        Beyond its quota, an account may upload one blob for each of its seats in a round.
+        Beyond its quota, an account may upload one blob for each of its seats and parts.
 
         Raises Unavailable: `upload_quota_used`, `storage_full`.
         """
         store = await self._backend.retention(())
         seats = (await self._standings.open_seats()).seats
-        self._used.intersection_update(seats)
-        needed = store.held_bytes - store.archived_bytes + self._arriving + size
+        self._follow_seats(seats)
+        needed = store.needed_bytes + self._arriving + size
         quarters = -(-4 * needed // store.quota_bytes)
         try:
-            give_back = self._take(guest, max(size, BLOB_BYTES_MIN), quarters)
+            give_back = self._take(guest, max(size, UPLOAD_BYTES_MIN), quarters)
         except Unavailable:
             own = (key for key, holder in seats.items() if holder == guest.address)
             seat = next((key for key in own if key not in self._used), None)
@@ -73,6 +88,18 @@ class UploadQuotas:
             raise
         finally:
             self._arriving -= size
+
+    def _follow_seats(self, seats: dict[SeatKey, Address]) -> None:
+        """An upload does not say for which seat it is. So a seat that closes without one takes
+        over a blob that was counted for another seat of its holder."""
+        closed = self._seats.keys() - seats.keys()
+        spare = Counter(self._seats[seat] for seat in closed - self._used)
+        self._used -= closed
+        self._seats = seats
+        for seat in list(self._used):
+            if spare[seats[seat]]:
+                spare[seats[seat]] -= 1
+                self._used.remove(seat)
 
     def _take(self, guest: GuestAccount, size: int, quarters: int) -> Callable[[], object]:
         """Take bytes from the quota of an account. Returns what gives them back."""

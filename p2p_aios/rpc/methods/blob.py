@@ -7,7 +7,7 @@ import base64
 import binascii
 import os
 from collections.abc import AsyncIterator
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from typing import Annotated, BinaryIO, Final
 
 from p2p_aios.codec.limits import Size
@@ -161,8 +161,12 @@ class GetRetention:
 
 @method("blob.retention", GetRetention, Retention)
 async def get_retention(service: Service, asked: GetRetention) -> Retention:
-    """Until when this node keeps these blobs, and how full its store is."""
-    return await service.backend.retention(asked.cids)
+    """Until when this node keeps these blobs, how full its store is, and what you may upload."""
+    store, caller = await service.backend.retention(asked.cids), service.caller
+    if service.quotas is None:
+        return store
+    uploads = service.quotas.allow(store, caller.guest, is_operator=caller.is_operator)
+    return replace(store, uploads=replace(uploads, asks_peers=_may_fetch(service)))
 
 
 METHODS: Final = (put_blob, get_blob, has_blob, get_retention)

@@ -1,0 +1,176 @@
+"""Makes a batch or a training wait for the limits of its node and of the chain, instead of failing.
+
+Nothing here sleeps. A run that waits only sends nothing new, so it still collects its results, and
+can be cancelled. It asks the node before each upload, so that no bytes travel in vain.
+"""
+
+import math
+import re
+from collections.abc import Callable, Mapping, Sequence
+from typing import Final
+
+import trio
+
+from compute.sdk.buying.journal import JournalUnwritable
+from compute.sdk.buying.outcomes import FULL_STORE, describe_limit
+from p2p_aios.errors import AiosError, Invalid, Unavailable
+from p2p_aios.params import Params
+from p2p_aios.progress import describe_duration
+from p2p_aios.sdk.client import Client
+from p2p_aios.types.retention import HOUR_S, UPLOAD_BYTES_MIN, Retention, UploadAllowance
+from p2p_aios.units import Cid
+
+PAUSE_BLOCKS_MAX: Final = 120
+"""Pauses double up to this, if their end is unknown. So often a node frees its store."""
+RETELLING_S: Final = 1800.0
+_HOURLY: Final = re.compile(r"may upload ([0-9]{1,18}) bytes in an hour")
+"""A node of 0.13.1 names its quota only in its refusal."""
+
+
+class Pacing:
+    """When one run may send again, and why not before."""
+
+    def __init__(self, client: Client, params: Params, tell: Callable[[str], None]) -> None:
+        self._client, self._params, self._tell = client, params, tell
+        self._resume_s, self._pause_blocks = -math.inf, 1
+        self._told_s: dict[str, float] = {}
+        self._room_bytes: int | None = None
+        self._named_hourly: int | None = None
+        """From the refusal of an old node. We then count its quota, which was 0 at `_empty_s`."""
+        self._empty_s = 0.0
+
+    @property
+    def is_waiting(self) -> bool:
+        """Whether nothing new should be uploaded or ordered now."""
+        return trio.current_time() < self._resume_s
+
+    async def upload(self, blobs: Mapping[Cid, bytes], later_bytes: int = 0) -> bool:
+        """Give the node those inputs of an order that it lacks. False if that has to wait.
+
+        They wait together, because a node soon deletes a blob that no order names.
+        later_bytes: what the job will upload after them. Raises as `require_fit`.
+        """
+        if self.is_waiting:
+            return False
+        missing = await find_missing(self._client, blobs)
+        if missing and not await self._has_room([*map(len, missing.values())], later_bytes):
+            return False
+        for cid, blob in missing.items():
+            try:
+                await self._client.blobs.put(blob, cid)
+            except Unavailable as fault:
+                if named := _HOURLY.search(fault.message):
+                    self._named_hourly, self._empty_s = int(named[1]), trio.current_time()
+                elif not self.excuses(fault):
+                    raise
+                return False
+            self._pause_blocks = 1
+            if self._named_hourly:
+                self._empty_s += HOUR_S * count_uploads([len(blob)]) / self._named_hourly
+        return True
+
+    def excuses(self, fault: AiosError) -> bool:
+        """Tell whether a fault is only a limit, and if so begin to wait.
+
+        Raises a `JournalUnwritable` again, since no patience with the node helps against it.
+        """
+        if isinstance(fault, JournalUnwritable):
+            raise fault
+        if cause := describe_limit(fault.code):
+            self.pause(cause)
+        return bool(cause)
+
+    def pause(self, cause: str) -> None:
+        """Wait for a limit whose end nobody knows."""
+        outlook = "it goes on by itself when there is room"
+        if cause == FULL_STORE:
+            outlook = f"those of jobs give way after {describe_duration(pinned_s(self._params))}"
+        self._wait(self._pause_blocks * self._params.block_interval_ms / 1000, cause, outlook)
+        self._pause_blocks = min(2 * self._pause_blocks, PAUSE_BLOCKS_MAX)
+
+    async def _has_room(self, sizes: Sequence[int], later_bytes: int) -> bool:
+        store = await self._client.blobs.read_room()
+        allowance = store.uploads or self._guess_allowance(store)
+        require_fit(allowance, sizes)
+        if wait_s := allowance.wait_s(counted := count_uploads(sizes)):
+            total = describe_duration(allowance.wait_s(counted + later_bytes))
+            outlook = f"the remaining {describe_bytes(counted + later_bytes)} take about {total}"
+            self._wait(wait_s, describe_quota(allowance), outlook)
+            return False
+        if self._room_bytes is None:
+            self._room_bytes = fair_room(store)
+        room = min(allowance.room_bytes, self._room_bytes + sum(sizes))
+        if is_full := store.needed_bytes + sum(sizes) > room:
+            self.pause(FULL_STORE)
+        return not is_full
+
+    def _guess_allowance(self, store: Retention) -> UploadAllowance:
+        hourly = self._named_hourly
+        hours = min(1, max(0, trio.current_time() - self._empty_s) / HOUR_S)
+        left = math.ceil(hours * (hourly or 0))
+        return UploadAllowance(self._params.blob_bytes_max, store.quota_bytes, hourly, left)
+
+    def _wait(self, wait_s: float, cause: str, outlook: str) -> None:
+        now_s = trio.current_time()
+        self._resume_s = max(self._resume_s, now_s + wait_s)
+        if now_s >= self._told_s.get(cause, -math.inf) + RETELLING_S:
+            self._told_s[cause] = now_s
+            self._tell(f"the job waits, because {cause}; {outlook}")
+
+
+async def find_missing(client: Client, blobs: Mapping[Cid, bytes]) -> dict[Cid, bytes]:
+    """Keep the blobs that the node lacks."""
+    return {cid: blob for cid, blob in blobs.items() if not await client.has_blob(cid)}
+
+
+def count_uploads(sizes: Sequence[int]) -> int:
+    """Add up what blobs of these sizes take of an hourly quota."""
+    return sum(max(size, UPLOAD_BYTES_MIN) for size in sizes)
+
+
+def describe_misfit(allowance: UploadAllowance, sizes: Sequence[int]) -> str:
+    """Name the limit that the blobs of one order exceed however long they wait. Empty if none."""
+    hourly = "account_bytes_per_hour (for workers and members, worker_bytes_per_hour)"
+    for size, limit, where, setting in (
+        (max(sizes, default=0), allowance.blob_bytes_max, "one blob", "rpc.limits.blob_bytes_max"),
+        (count_uploads(sizes), allowance.hourly_bytes, "an hour", f"rpc.limits.{hourly}"),
+        (sum(sizes), allowance.room_bytes, "its store", "store.blob_quota_bytes"),
+    ):
+        if limit is not None and size > limit:
+            return (
+                f"one order needs {describe_bytes(size)}, but the node allows you "
+                f"{describe_bytes(limit)} in {where}; ask its operator to raise {setting}"
+            )
+    return ""
+
+
+def require_fit(allowance: UploadAllowance, sizes: Sequence[int], remedy: str = "") -> None:
+    """Refuse an order whose blobs the node can never take. Raises Invalid(`job_too_large`)."""
+    if misfit := describe_misfit(allowance, sizes):
+        raise Invalid("job_too_large", f"{misfit}, {remedy}or use another --rpc, or --local")
+
+
+def fair_room(store: Retention) -> int:
+    """Choose how far a job that begins now may fill the store, even with the operator's token.
+
+    Above three quarters, the node would refuse the results of workers. A store that is more than
+    half full may stay so, and must not stop all jobs.
+    """
+    free = store.quota_bytes - store.needed_bytes
+    return max(store.quota_bytes // 2, store.needed_bytes + free // 8)
+
+
+def pinned_s(params: Params) -> float:
+    """Estimate for how long a node needs a blob after its last use."""
+    return (params.challenge_blocks + PAUSE_BLOCKS_MAX) * params.block_interval_ms / 1000
+
+
+def describe_quota(allowance: UploadAllowance) -> str:
+    """Name the hourly quota as a cause of waiting."""
+    hourly = describe_bytes(allowance.hourly_bytes or 0)
+    return f"the node lets your account upload {hourly} an hour"
+
+
+def describe_bytes(size: int) -> str:
+    """Write a size in the unit of the node's limits."""
+    return f"{size / 2**20:,.0f} MiB" if size >= 10 << 20 else f"{size / 2**10:,.0f} KiB"
