@@ -5,6 +5,7 @@ and may never ask it for a part. A hand-back has its own line (`contributor.decl
 """
 
 import logging
+from collections.abc import Callable
 from contextlib import suppress
 from typing import Final
 
@@ -38,14 +39,20 @@ class PartOutcomes:
         if (job.id, job.nonce) not in self._told:
             self._awaited.setdefault(job.id, job)
 
-    async def follow(self, orders: ProvenOrders) -> None:
-        """Until cancelled. A node that fails only delays the lines."""
+    async def follow(
+        self, orders: ProvenOrders, is_held: Callable[[ComputeJob], bool] = lambda _: False
+    ) -> None:
+        """Until cancelled. A node that fails only delays the lines.
+
+        is_held: whether another task keeps proving that the worker has this part.
+        """
         searched_s = trio.current_time()
         while True:
             await trio.sleep(LOOK_S)
             with trio.move_on_after(LOOK_S_MAX), suppress(Invalid, Unavailable):
                 for given in list(self._awaited.values()):
-                    await self._tell(given, orders)
+                    if not is_held(given):
+                        await self._tell(given, orders)
                 if trio.current_time() >= searched_s + SEARCH_S:
                     searched_s = trio.current_time()
                     await self._search(orders)

@@ -29,6 +29,8 @@ from p2p_aios.units import Millis
 
 DEATHS_MAX: Final = 3
 """Of actors, for each core and part. Its rows may be what ends them."""
+LIGHT_WORK_MAX: Final = 1 << 32
+"""Rows of a table, times the bytes of their model. One core needs about a second for that."""
 
 log = logging.getLogger(__name__)
 
@@ -42,7 +44,7 @@ class ModelWork:
     allowed: AllowedBases
     checked_rows: int = field(default=0, compare=False)
 
-    def __call__(self, rows: Sequence[bytes], part_rows: int) -> list[RowResult]:
+    def __call__(self, rows: Sequence[bytes], part_rows: int) -> Sequence[RowResult]:
         """Answer some rows of a part. Without any, it only loads the model."""
         from compute.batch.calculating import answer_rows, check_rows
 
@@ -63,20 +65,27 @@ def share_part(
     shown = RunningPart(part.batch, part.part, part.rows, title, Millis(time.time_ns() // 10**6))
     work = ModelWork(part.spec, tuple(inputs[1:]), allowed)
     run = PartRun(WorkKind.BATCH, (part.batch, part.spec), work, shown)
-    return codec.encode_results(_SharedPart(pool, run, codec.decode_rows(inputs[0])).calculate())
+    rows, is_cut = codec.decode_rows(inputs[0]), pool.machines.is_ray and not _is_light(part, work)
+    return codec.encode_results(_SharedPart(pool, run, rows, is_cut).calculate())
+
+
+def _is_light(part: EnginePart, work: ModelWork) -> bool:
+    """Tell whether a part stays whole, because the calls for its pieces would take longer."""
+    is_table = part.spec.engine.format == "trained" and part.spec.base is None
+    return is_table and part.rows * sum(map(len, work.blobs)) <= LIGHT_WORK_MAX
 
 
 class _SharedPart:
-    def __init__(self, pool: ActorPool, run: PartRun, rows: Sequence[bytes]) -> None:
+    def __init__(self, pool: ActorPool, run: PartRun, rows: Sequence[bytes], is_cut: bool) -> None:
         self._pool, self._run, self._rows = pool, run, len(rows)
-        self._pieces = PartPieces(rows, sum(pool.cores.values()) if pool.machines.is_ray else 0)
+        self._pieces = PartPieces(rows, sum(pool.cores.values()) if is_cut else 0)
         self._given: dict[object, RowPiece] = {}
         """By call."""
         self._deaths: Counter[PoolMachine] = Counter()
         self._faults: defaultdict[PoolMachine, list[AiosError]] = defaultdict(list)
         """Each takes one actor from the part's share of the machine."""
 
-    def calculate(self) -> list[RowResult]:
+    def calculate(self) -> Sequence[RowResult]:
         pool = self._pool
         with pool.running(self._run):
             pool.machines.is_giving_way(True)

@@ -162,7 +162,9 @@ async def follow_chain(
                     nursery.start_soon(keep_names, client)
                     nursery.start_soon(keep_blocks, agent.log, agent.address, orders.connect)
                     if JobKind.BATCH in agent.kinds:
-                        nursery.start_soon(agent.outcomes.follow, orders)
+                        nursery.start_soon(
+                            agent.outcomes.follow, orders, lambda job: watch.jobs.get(job.id) == job
+                        )
                 await performer.run(client, params)
         except (Invalid, Unavailable) as fault:
             await contact.leave(fault)
