@@ -20,11 +20,13 @@ from compute.batch.sequences import PackedSequence
 from p2p_aios.codec import schema
 from p2p_aios.codec.limits import Size
 from p2p_aios.errors import Invalid
+from p2p_aios.tables.scanning import map_values
 from p2p_aios.types.batches import PART_BYTES_MAX
 
 COLUMNS_MAX: Final = 1 << 16
 SEPARATOR: Final = b"\xff"
 """No text in UTF-8 has this byte."""
+_TEXT_TYPES: Final = (pa.string(), pa.dictionary(pa.int32(), pa.string()))
 _MARKS: Final = len('"":"",')
 """What JSON adds to the name and the text of a cell."""
 
@@ -41,8 +43,16 @@ _Columns = Annotated[tuple[PartColumn, ...], Size(1, COLUMNS_MAX)]
 
 class ColumnRows(PackedSequence[bytes]):
     def __init__(self, table: pa.Table) -> None:
-        """table: its columns have different names, the type `string`, and no nulls."""
         self.table = table
+
+    @classmethod
+    def of(cls, table: pa.Table) -> Self | None:
+        """None unless its columns are strings or dictionaries of them, without nulls."""
+        are_texts = all(
+            column.type in _TEXT_TYPES and not pc.count(column, "only_null").as_py()
+            for column in table.columns
+        )
+        return cls(table) if are_texts and 0 < table.num_columns <= COLUMNS_MAX else None
 
     def __len__(self) -> int:
         return len(self.table)
@@ -65,10 +75,14 @@ class ColumnRows(PackedSequence[bytes]):
             return None
         return type(self)(pa.concat_tables(rows.table for rows in (self, *others)))
 
-    @property
+    @cached_property
     def sizes(self) -> NDArray[np.int64]:
         """The bytes of each row, as JSON."""
-        return np.asarray(pc.binary_length(self._objects), np.int64)
+        names = sum(len(encode_basestring(it)[1:-1].encode()) for it in self.table.column_names)
+        sizes = np.full(len(self), 1 + names + _MARKS * self.table.num_columns)
+        for column in self.table.columns:
+            sizes += _measure(map_values(column, _escape))
+        return sizes
 
     @property
     def joined(self) -> bytes:
@@ -78,15 +92,16 @@ class ColumnRows(PackedSequence[bytes]):
     @property
     def cell_bytes(self) -> int:
         """Its room in a blob, without the names."""
-        sizes = (pc.sum(pc.binary_length(column)).as_py() or 0 for column in self.table.columns)
-        return sum(size + len(self) for size in sizes)
+        return sum(int(_measure(column).sum()) + len(self) for column in self.table.columns)
 
     @cached_property
-    def _objects(self) -> pa.Array:
+    def _objects(self) -> pa.ChunkedArray:
+        if not self:
+            return pa.chunked_array([], pa.binary())
         pieces, before = [], "{"
         for name, column in zip(self.table.column_names, self.table.columns, strict=True):
             key = pa.scalar(f'{before}{encode_basestring(name)}:"', pa.string())
-            pieces += [key, _escape(column.combine_chunks())]
+            pieces += [key, map_values(column, _escape).cast(pa.string())]
             before = '",'
         return pc.binary_join_element_wise(*pieces, '"}', "").cast(pa.binary())
 
@@ -100,7 +115,7 @@ def encode_columns(rows: Sequence[bytes]) -> bytes:
     """Write the blob of a part. Raises Invalid(`part_malformed`) for other rows than these."""
     table = rows.table if isinstance(rows, ColumnRows) else _parse_rows(rows)
     columns = (
-        PartColumn(name.encode(), _join_cells(column.combine_chunks(), SEPARATOR))
+        PartColumn(name.encode(), _join_cells(column, SEPARATOR))
         for name, column in zip(table.column_names, table.columns, strict=True)
     )
     return schema.encode_as(_Columns, tuple(columns))
@@ -124,16 +139,23 @@ def decode_columns(blob: bytes, count: int) -> ColumnRows:
         raise _malformed("a text is not UTF-8") from None
 
 
-def _escape(texts: pa.Array) -> pa.Array:
+def _measure(column: pa.ChunkedArray) -> NDArray[np.int32]:
+    if not len(column):
+        return np.zeros(0, np.int32)
+    return np.asarray(map_values(column, pc.binary_length).cast(pa.int32()))
+
+
+def _escape(texts: pa.ChunkedArray) -> pa.ChunkedArray:
     codes = np.frombuffer(_join_cells(texts, b""), np.uint8)
     if not ((codes < ord(" ")) | (codes == ord('"')) | (codes == ord("\\"))).any():
         return texts
-    return pa.array([encode_basestring(text)[1:-1] for text in texts.to_pylist()], pa.string())
+    escaped = [encode_basestring(text)[1:-1] for text in texts.to_pylist()]
+    return pa.chunked_array([escaped], pa.string())
 
 
-def _join_cells(cells: pa.Array, separator: bytes) -> bytes:
+def _join_cells(cells: pa.ChunkedArray, separator: bytes) -> bytes:
     bounds = pa.array([0, len(cells)], pa.int32())
-    as_list = pa.ListArray.from_arrays(bounds, cells.cast(pa.binary()))
+    as_list = pa.ListArray.from_arrays(bounds, cells.cast(pa.binary()).combine_chunks())
     return bytes(pc.binary_join(as_list, pa.scalar(separator, pa.binary()))[0].as_py())
 
 
@@ -146,7 +168,7 @@ def _parse_rows(rows: Sequence[bytes]) -> pa.Table:
         records = [json.loads(row) for row in rows]
         columns = {name: [record[name] for record in records] for name in records[0]}
         table = pa.table({name: pa.array(cells, pa.string()) for name, cells in columns.items()})
-        if columns and not any(it.null_count for it in table.columns) and ColumnRows(table) == rows:
+        if ColumnRows.of(table) == rows:
             return table
     except (LookupError, TypeError, ValueError):
         pass

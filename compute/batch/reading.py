@@ -25,7 +25,7 @@ from compute.batch.blocks import (
     gather_rows,
     other_places,
 )
-from compute.batch.column_rows import COLUMNS_MAX, ColumnRows, copy_cells
+from compute.batch.column_rows import ColumnRows, copy_cells
 from compute.batch.progress import named_pass, tell_share
 from compute.batch.record import ReadingOptions
 from compute.batch.shard_files import has_shards
@@ -43,7 +43,7 @@ from p2p_aios.tables.reader import TablePurpose
 from p2p_aios.tables.scanning import ScannedTable, UntypedTable
 from p2p_aios.tables.texts import cell_texts, is_text
 
-CELLS_AT_ONCE: Final = 1 << 19
+CELLS_AT_ONCE: Final = 1 << 21
 _Asked = Iterable[bytes | RowError]
 _NO_OBJECTS: Final = (
     'each line must be one JSON object, such as {"text": "a text"}; a file with an array of such '
@@ -66,13 +66,20 @@ class OpenedTable:
     """The columns that go to the output."""
     notes: list[str]
 
-    def slice(self, scanned: ScannedTable, names: list[str]) -> Iterator[pa.Table]:
-        """Read these columns and the kept ones, in slices of bounded size."""
+    def slice(
+        self, scanned: ScannedTable, names: list[str], rows_max: int, *, is_coded: bool = False
+    ) -> Iterator[pa.Table]:
+        """Read these columns and the kept ones, in slices of bounded size.
+
+        is_coded: they may come as dictionaries, for `map_values`.
+        """
+        coded = set(names) - set(self.kept) if is_coded else ()
         names = [*names, *self.kept]
         self.notes.extend(note for name, note in scanned.doubts.items() if name in names)
-        step = 1 + CELLS_AT_ONCE // (len(names) + 16)
-        for part in scanned.parts([*names, BROKEN]):
-            yield from (part.slice(start, step) for start in range(0, len(part), step))
+        step = min(rows_max, 1 + CELLS_AT_ONCE // (len(names) + 16))
+        for part in scanned.source.read():
+            for start in range(0, len(part), step):
+                yield scanned.convert(part.slice(start, step), [*names, BROKEN], coded)
 
     def scan(self, must_be_clear: Callable[[str], bool], codes: Sequence[str]) -> ScannedTable:
         """Find the types of its columns, with the arguments of `ScannedTable`."""
@@ -83,8 +90,7 @@ class OpenedTable:
         """Read slices in which these columns are texts. Their results may be large."""
         options = replace(self.cells.options, text=(*self.cells.options.text, *names))
         with_texts = replace(self, cells=replace(self.cells, options=options))
-        for part in self.slice(with_texts.scan(lambda _: False, ()), names):
-            yield from (part.slice(at, GATHERED_ROWS) for at in range(0, len(part), GATHERED_ROWS))
+        return self.slice(with_texts.scan(lambda _: False, ()), names, GATHERED_ROWS)
 
     def block_of_rows(self, part: pa.Table, asked: _Asked) -> RowBlock:
         """Make the block of a slice, from the question or the error of each row."""
@@ -94,12 +100,9 @@ class OpenedTable:
         self, part: pa.Table, sent: pa.Table, errors: Mapping[int, RowError]
     ) -> RowBlock:
         """Make the block of a slice, whose questions have the cells of `sent`."""
-        are_texts = all(is_text(it.type) and not it.null_count for it in sent.columns)
-        if not are_texts or sent.num_columns > COLUMNS_MAX:
+        if (rows := ColumnRows.of(sent)) is None:
             records = enumerate(sent.to_pylist())
             return self.block_of_rows(part, (errors.get(n) or encode_row(it) for n, it in records))
-        texts = [column.cast(pa.string()) for column in sent.columns]
-        rows = ColumnRows(pa.table(texts, sent.column_names))
         large = dict.fromkeys(np.flatnonzero(rows.sizes > ROW_BYTES_MAX).tolist(), TOO_LARGE)
         broken = dict.fromkeys(np.flatnonzero(part[BROKEN].to_numpy()).tolist(), BROKEN_LINE)
         if errors := {**large, **errors, **broken}:
@@ -123,8 +126,7 @@ class TableInput:
         """Open it as a table."""
         with open_cells(self.path, self.options.table, self.notes, self.purpose) as cells:
             with named_pass("finding the columns"):
-                names = {name: () for part in cells.read() for name in part.column_names}
-            names.pop(BROKEN, None)
+                names = dict.fromkeys(cells.names or _list_columns(cells), ())
             if not names:
                 why = _NO_OBJECTS if any(cells.read()) else "it is empty"
                 raise faults.malformed(self.path, why)
@@ -202,6 +204,10 @@ def _telling(paths: Sequence[str]) -> Iterator[str]:
     for done, path in enumerate(paths):
         tell_share(done / len(paths))
         yield path
+
+
+def _list_columns(cells: UntypedTable) -> Iterator[str]:
+    return (name for part in cells.read() for name in part.column_names if name != BROKEN)
 
 
 def _find_columns(header: pa.Table, *names: str) -> list[str]:

@@ -22,6 +22,7 @@ from p2p_aios.tables.layout import name_columns
 from p2p_aios.tables.lines import LineFile, open_csv, open_json
 from p2p_aios.tables.loading import load_cells, load_dataset, parse_json
 from p2p_aios.tables.merging import has_long_digits
+from p2p_aios.tables.names import default_name
 from p2p_aios.tables.opening import open_file
 from p2p_aios.tables.options import TableOptions
 from p2p_aios.tables.parquet import ParquetParts
@@ -33,6 +34,9 @@ from p2p_aios.tables.unpacking import PlainFile
 BROKEN: Final = ""
 """An added column, which is true in broken rows. No column of a file has this name."""
 GAP_ROWS_MAX: Final = 1 << 16
+_SEARCHED_BYTES: Final = 4 << 20
+_LONG_DIGITS: Final = b"0" * 16
+_DIGITS_AS_ZERO: Final = bytes.maketrans(b"123456789", b"0" * 9)
 _MarkedParts = Iterator[tuple[pa.Table, list[int]]]
 """Each with the places of its broken rows, which are empty."""
 
@@ -72,7 +76,11 @@ def open_marked(
     with open_plain(path, options, notes) as (file, form):
         if form == "csv":
             records = open_csv(file, options, notes, keeps_apart=keeps_apart)
-            yield table(partial(_mend_csv, records), True, records.form.separator)
+            written = table(partial(_mend_csv, records), True, records.form.separator)
+            # A column without a name counts only if it has a value.
+            names = records.form.names
+            are_named = all(name != default_name(number) for number, name in enumerate(names))
+            yield replace(written, names=names) if are_named else written
         elif form == "jsonl":
             yield table(partial(_mend_json, open_json(file, options, notes), options, keeps_apart))
         elif form == "parquet":
@@ -90,12 +98,20 @@ def needs_keeping_apart(path: Path, options: TableOptions) -> bool:
     """Tell whether release 0.13.1 may give other rows. Raises as `load_table`."""
     old, new = list[str](), list[str]()
     with open_marked(path, options, new, TablePurpose()) as table:
-        if any(map(has_long_digits, table.read())):
+        if _may_have_long_digits(path, options) and any(map(has_long_digits, table.read())):
             return True
     if not new:  # Shared labels and a row of units get a note.
         return False
     with open_marked(path, options, old, TablePurpose(keeps_apart=False)):
         return old != new
+
+
+def _may_have_long_digits(path: Path, options: TableOptions) -> bool:
+    """Searching the bytes of a CSV file takes a tenth of the time of parsing it."""
+    with open_plain(path, options, []) as (file, form):
+        starts, length = range(0, file.size, _SEARCHED_BYTES), _SEARCHED_BYTES + len(_LONG_DIGITS)
+        pieces = (file.read(start, min(file.size, start + length)) for start in starts)
+        return form != "csv" or any(_LONG_DIGITS in it.translate(_DIGITS_AS_ZERO) for it in pieces)
 
 
 def _mend_csv(records: LineFile[CsvFormat]) -> _MarkedParts:

@@ -21,7 +21,7 @@ from p2p_aios.tables.names import quoted
 from p2p_aios.tables.writer import CsvWriter, write_json_lines
 
 GROUP_ROWS: Final = 2048
-"""Written at once, and in a row group of Parquet."""
+"""In a row group of Parquet."""
 ROW_MISSING: Final = RowResult(error="row_missing")
 """It stands for the result of a row that a cancelled or failed batch has not got."""
 _CODE: Final = re.compile(r"[a-z][a-z0-9_]*")
@@ -84,7 +84,8 @@ class TableOutput:
     def write(self, file: BinaryIO, suffix: str, blocks: AnsweredBlocks) -> WrittenOutput:
         """Write it as Parquet, CSV or JSON Lines."""
         written, is_csv = WrittenOutput(), suffix == ".csv"
-        groups = _regroup(self._table(*answered, written, is_csv) for answered in blocks)
+        tables = (self._table(*answered, written, is_csv) for answered in blocks)
+        groups = _regroup(tables) if suffix == ".parquet" else tables
         if (first := next(groups, None)) is None:
             first = self._table(RowBlock((), {}, [()] * len(self._kept)), (), written, is_csv)
         notes = _write_tables(file, suffix, chain([first], groups), self._escapes)

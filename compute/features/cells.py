@@ -8,6 +8,7 @@ Python looks only at the distinct values of a column. All that is done for each 
 
 import re
 from collections.abc import Callable, Collection
+from contextlib import suppress
 from dataclasses import dataclass
 from datetime import datetime, timedelta
 from decimal import Context, Decimal
@@ -116,6 +117,9 @@ def words_of(key: str) -> list[str]:
 
 def read_texts(column: pa.ChunkedArray) -> DistinctTexts:
     """Raises CellUnfit if the cells are lists, records, or bytes that are no text."""
+    if coded := _split_dictionary(column):
+        distinct = read_texts(coded[0])
+        return DistinctTexts(distinct.texts, distinct.indices[coded[1]])
     encoded = as_text(column).combine_chunks().dictionary_encode()
     return DistinctTexts(
         encoded.dictionary.to_pylist(), encoded.indices.to_numpy().astype(np.int64)
@@ -130,12 +134,16 @@ def map_cells(column: pa.ChunkedArray, number_of: Callable[[str], int]) -> Int64
 
 def read_numbers(column: pa.ChunkedArray, missing: Collection[str]) -> Float64s:
     """(rows,), NaN where a value is missing. missing: `value_key`s. Raises CellUnfit."""
+    if coded := _split_dictionary(column):
+        with suppress(CellUnfit):  # The long way finds its row.
+            return read_numbers(coded[0], missing)[coded[1]]
     if pa.types.is_integer(column.type) or pa.types.is_float64(column.type):
         numbers = _floats(column)
     else:
         # Also float32 goes through its shortest text: its 0.1 must equal the 0.1 of a CSV file.
         texts = pc.ascii_lower(pc.ascii_trim_whitespace(as_text(column)))
-        is_plain = pc.match_substring_regex(texts, f"^{_NUMBER_FORM}$")
+        if not pc.all(is_plain := pc.ascii_is_decimal(texts)).as_py():
+            is_plain = pc.match_substring_regex(texts, f"^{_NUMBER_FORM}$")
         numbers = _floats(pc.if_else(is_plain, texts, None))
         rows = np.flatnonzero(np.isnan(numbers))
         if len(rows):
@@ -180,6 +188,15 @@ def number_users(users: DistinctTexts, missing: Collection[str]) -> Int64s:
         for name in map(literal_key, users.texts)
     ]
     return np.array(numbers, np.int64)[users.indices]
+
+
+def _split_dictionary(column: pa.ChunkedArray) -> tuple[pa.ChunkedArray, Int64s] | None:
+    """The texts of a dictionary in the order of their first use, and the place of each row's."""
+    if column.type != pa.dictionary(pa.int32(), pa.string()) or column.num_chunks != 1:
+        return None
+    (chunk,) = column.chunks
+    used = chunk.indices.dictionary_encode("encode")
+    return pa.chunked_array([chunk.dictionary.take(used.dictionary)]), used.indices.to_numpy()
 
 
 def _other_numbers(distinct: DistinctTexts, missing: Collection[str]) -> Float64s:

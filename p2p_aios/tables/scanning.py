@@ -62,6 +62,8 @@ class UntypedTable:
     codebooks: Codebooks = field(default_factory=dict)
     keeps_apart: bool = True
     """As for `load_cells`."""
+    names: tuple[str, ...] = ()
+    """Of all columns, if they are known without a pass."""
 
     def locate(self, _row: int, column: str) -> str:
         return f"{self.path}, column {quoted(column)}"
@@ -182,9 +184,18 @@ class ScannedTable:
         self.notes += self.doubts.values()
 
     def parts(self, names: list[str]) -> Iterator[pa.Table]:
-        for part in self.source.read():
-            columns, gaps = self._columns(part), pa.chunked_array([pa.nulls(part.num_rows)])
-            yield pa.table({name: self._typed(name, columns.get(name, gaps)) for name in names})
+        return (self.convert(part, names) for part in self.source.read())
+
+    def convert(self, part: pa.Table, names: list[str], coded: Collection[str] = ()) -> pa.Table:
+        """Give columns of a part their types. coded: those that may come as dictionaries."""
+        columns, gaps = self._columns(part), pa.chunked_array([pa.nulls(part.num_rows)])
+        typed = {}
+        for name in names:
+            column = columns.get(name, gaps)
+            if name in coded and column.type == pa.string():
+                column = pa.chunked_array([column.combine_chunks().dictionary_encode("encode")])
+            typed[name] = map_values(column, partial(self._typed, name))
+        return pa.table(typed)
 
     def _find(self, row: int, name: str) -> str:
         return self.source.find(name, self._samples[name][row].as_py())
@@ -259,6 +270,19 @@ def map_distinct(
     """Convert a column by its distinct values. `convert` gets each once, and no null."""
     coded = column.combine_chunks().dictionary_encode()
     return convert(pa.chunked_array([coded.dictionary])).take(coded.indices)
+
+
+def map_values(
+    column: pa.ChunkedArray, convert: Callable[[pa.ChunkedArray], pa.ChunkedArray]
+) -> pa.ChunkedArray:
+    """Convert a column, or only its dictionary if it has one."""
+    if not pa.types.is_dictionary(column.type):
+        return convert(column)
+    chunks = []
+    for chunk in column.chunks:
+        values = convert(pa.chunked_array([chunk.dictionary])).combine_chunks()
+        chunks.append(pa.DictionaryArray.from_arrays(chunk.indices, values, safe=False))
+    return pa.chunked_array(chunks)
 
 
 def _joined(first: pa.ChunkedArray, second: pa.ChunkedArray) -> pa.ChunkedArray:

@@ -32,7 +32,7 @@ from p2p_aios.tables.columns import bare_values, guess_types
 from p2p_aios.tables.names import column_key
 from p2p_aios.tables.notations import TEXT, Notation, matches
 from p2p_aios.tables.reader import is_number
-from p2p_aios.tables.scanning import ScannedTable, map_distinct
+from p2p_aios.tables.scanning import ScannedTable, map_distinct, map_values
 
 _LIKE_NUMBER: Final = r"^[-+]?(\d{1,3}([.,' ]\d{3})+|\d+)([.,]\d+)?$"
 _LIKE_DATE: Final = r"^\d+[-/. ]\w+[-/. ]\d+( [\d:]+)?$"
@@ -86,6 +86,11 @@ class SentColumn:
 
         Raises CellUnfit for lists, records and bytes, and as `check_literal`.
         """
+        spelled = map_values(column, self._spell)
+        is_coded_number = getattr(spelled.type, "value_type", None) == pa.float64()
+        return spelled.cast(pa.float64()) if is_coded_number else spelled
+
+    def _spell(self, column: pa.ChunkedArray) -> pa.ChunkedArray:
         use = self._use
         if isinstance(use, CategoryFeature):
             check_literal(use, column)
@@ -96,7 +101,7 @@ class SentColumn:
             column = column.cast(pa.timestamp(column.type.unit))
         elif self._notation != TEXT:
             column = map_distinct(column, self._respell)
-        return as_text(column)
+        return as_text(column).cast(pa.string())
 
     def encode(self, spelled: pa.ChunkedArray) -> pa.ChunkedArray:
         """Write the cells of `spell` as `features_for_workers` reads them."""
@@ -107,6 +112,8 @@ class SentColumn:
 
     def find_unfit(self, spelled: pa.ChunkedArray) -> dict[Any, str]:
         """Find the cells that the model would refuse, and why."""
+        if pa.types.is_dictionary(spelled.type):
+            return dict(self._unfit(pa.chunked_array([it.dictionary for it in spelled.chunks])))
         return dict(self._unfit(pa.chunked_array([pc.unique(spelled)])))
 
     def _unfit(self, cells: pa.ChunkedArray) -> Iterator[tuple[Any, str]]:

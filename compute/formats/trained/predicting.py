@@ -35,7 +35,8 @@ from compute.formats.trained.cells import SentColumn, find_inputs
 from compute.formats.trained.model import TrainedFolder
 from p2p_aios.tables.names import column_key, quoted
 
-ROWS_TOGETHER: Final = 1 << 14
+OUTPUTS_AT_ONCE: Final = 1 << 17
+ROWS_TOGETHER: Final = 1 << 16
 """Of a model without a base."""
 
 
@@ -112,7 +113,8 @@ def _read_inputs(table: OpenedTable, model: TrainedModel, notes: list[str]) -> Q
     scanned = table.scan(unsettled.__contains__, codes)
     columns = [SentColumn(scanned, name, use, features.missing) for name, _, use in inputs]
     odd, start = OddValueTally(features, model.traits.ignores_tails), 0
-    for part in table.slice(scanned, [name for name, _, _ in inputs]):
+    rows_max = 1 + OUTPUTS_AT_ONCE // max(1, len(model.classes))
+    for part in table.slice(scanned, [name for name, _, _ in inputs], rows_max, is_coded=True):
         spelled, sent = {}, {}
         errors: dict[int, RowError] = {}
         for (name, key, _), column in zip(inputs, columns, strict=True):

@@ -63,6 +63,8 @@ from p2p_aios.system.files import flush_path, sync_folder
 from p2p_aios.tables.s3 import exists, local_copy
 from p2p_aios.units import Address, Amount, Hash
 
+LOCAL_STEP_S: Final = 5
+"""The work between two signs of progress."""
 _USUAL_TERMS: Final = BatchTerms()
 _TOO_DEAR: Final = "the workers with the newer one ask for more than the usual price"
 OnBatchRows = Callable[[int, int], None]
@@ -153,15 +155,19 @@ class FileBatch:
         """Calculate on this machine. The output has the same bytes as that of `run`."""
 
         def calculate() -> Iterator[Sequence[RowResult]]:
-            done, spec, blobs = 0, self.task.spec, self.task.blobs
-            for part in divide_rows(self._spool, (), _USUAL_TERMS):
-                on_rows(done, self._spool.count)
-                yield answer_rows(spec, blobs, self._spool.rows(done, part.rows), None)
-                done += part.rows
+            done, spool, spec, blobs = 0, self._spool, self.task.spec, self.task.blobs
+            for block, (_, work_s) in zip(spool.blocks(), spool.estimates(), strict=True):
+                rows = block.questions
+                steps = 1 + int(work_s.sum() / LOCAL_STEP_S)
+                step = max(self.task.rows_together, -(-len(rows) // steps))
+                for start in range(0, len(rows), step):
+                    on_rows(done + start, spool.count)
+                    yield answer_rows(spec, blobs, rows[start : start + step], None)
+                done += len(rows)
 
         output = self._open_output()
         output.require_place()
-        self._read()
+        self._read(is_sent=False)
         self._warn(*self._reading_notes)
         written = output.write(calculate())
         self._close_output(self._record, written)
@@ -361,7 +367,7 @@ class FileBatch:
             *(self._spool, self._journal, self.on_step),
         )
 
-    def _read(self, check: Callable[[], None] = lambda: None) -> None:
+    def _read(self, check: Callable[[], None] = lambda: None, *, is_sent: bool = True) -> None:
         def tell(step: str, share: float) -> None:
             check()
             self.on_step(step, share)
@@ -372,11 +378,11 @@ class FileBatch:
         self._too_new_rows, self._reading_notes = 0, []
         options = self._record.options
         with following_passes(tell):
-            digest = hash_source(self._file)
+            digest = hash_source(self._file) if is_sent else b""
             for block in read_blocks(self._file, self.task, options, self._reading_notes.append):
                 check()
                 self._too_new_rows += sum(error.needs_upgrade for error in block.errors.values())
-                self._spool.add(block)
+                self._spool.add(block, is_sent=is_sent)
                 if (most := self.input_bytes_max) is not None and self._spool.file_bytes > most:
                     why = f"its rows need more than the {most >> 20:,} MiB that are free for them"
                     raise Invalid("job_too_large", why)
@@ -389,15 +395,15 @@ class FileBatch:
             sync_folder(Path(self._out).parent)
         counts = b"%d %d %d" % (written.rows, written.failed, written.cut)
         self._journal.finish(self._fingerprint(), counts)
+        with suppress(OSError, AiosError):
+            if hash_source(self._file) == self._digest:
+                return
+        self._warn("the input has changed meanwhile; the output has its rows from before")
 
     def _close_output(self, record: JobRecord, written: WrittenOutput) -> None:
         write_record(self._out, record)
         self._open_output().remove_partial()
         self.notes += written.notes
-        with suppress(OSError, AiosError):
-            if hash_source(self._file) == self._digest:
-                return
-        self._warn("the input has changed meanwhile; the output has its rows from before")
 
     def _fingerprint(self) -> bytes:
         """Differs if the input, the options or the output do."""

@@ -50,15 +50,20 @@ class RowSpool:
         """Whether its parts can be `in_columns`."""
         self._json_bytes = self._cell_bytes = 0
 
-    def add(self, block: RowBlock) -> None:
-        """Store a block with its estimates. Raises Unavailable(`file_unwritable`)."""
+    def add(self, block: RowBlock, *, is_sent: bool = True) -> None:
+        """Store a block with its estimates. Raises Unavailable(`file_unwritable`).
+
+        is_sent: it also counts for the hash and the bytes, which a local run does not need.
+        """
         questions = block.questions
         sizes, results, work = self._task.estimate_rows(questions).T
         estimates = np.maximum(sizes, results), work / ROW_WORK_PER_S
         self._stored.append(_Stored(self.count, self._store(block), self._store(estimates)))
-        self.hasher.update(block.joined)
         self.count += len(questions)
         self.input_rows += len(block)
+        if not is_sent:
+            return
+        self.hasher.update(block.joined)
         self.result_bytes += int(results.sum())
         self._json_bytes += int(sizes.sum())
         if isinstance(questions, ColumnRows):
