@@ -13,8 +13,8 @@ import trio
 
 from compute.service.batch_api.calls import BatchApi
 from compute.service.book import JobBook
-from compute.service.course import describe_fault
 from compute.service.desk import JobDesk
+from compute.service.faults import describe_fault
 from p2p_aios.codec import schema
 from p2p_aios.codec.frames import encode_frame
 from p2p_aios.crypto.keys import KeyPair
@@ -24,6 +24,7 @@ from p2p_aios.node.config import LogSection
 from p2p_aios.node.logs import configure_logging
 from p2p_aios.node.streams import FrameReader
 from p2p_aios.sdk import Client
+from p2p_aios.system.job_disk import JobDisk
 from p2p_aios.types.node_jobs import (
     JOB_FRAME_BYTES_MAX,
     JOBS_STOPPED,
@@ -73,7 +74,8 @@ def _open_desk(settings: JobSettings, client: Client, nursery: trio.Nursery) -> 
     try:
         key = _open_wallet(settings)
         book = JobBook(Path(settings.folder), settings.limit, settings.api_keys)
-        return BatchApi(JobDesk(client, key, book, settings.models, nursery), nursery)
+        disk = JobDisk(book.root, settings.file_bytes_max, settings.disk_bytes_max)
+        return BatchApi(JobDesk(client, key, book, disk, settings.models, nursery), nursery)
     except Exception as error:  # noqa: BLE001
         # Boundary: callers learn the cause, instead of waiting for a child that ends at each start.
         fault = describe_fault(error)

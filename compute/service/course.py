@@ -1,10 +1,9 @@
 """One job, from its stored input to its end. After a crash it goes on from its journal."""
 
 import json
-import logging
 import math
-from collections.abc import Awaitable, Callable
-from contextlib import AsyncExitStack, ExitStack
+from collections.abc import AsyncIterator, Awaitable, Callable
+from contextlib import AsyncExitStack, ExitStack, asynccontextmanager, nullcontext, suppress
 from dataclasses import dataclass, replace
 from functools import partial
 from typing import TYPE_CHECKING, Any, Final, TypeVar
@@ -13,42 +12,67 @@ import trio
 
 from compute.batch.api import ReadingOptions
 from compute.fitting.api import FitOptions
-from compute.sdk.batches import FileBatch, cancel_batch, open_batch
+from compute.sdk.batches import BatchTerms, FileBatch, cancel_batch, open_batch
 from compute.sdk.buying.cancelling import cancel_training
-from compute.sdk.buying.journal import journal_place, training_journal_place
+from compute.sdk.buying.journal import journal_place, open_part_journal, training_journal_place
+from compute.sdk.buying.quotes import BatchQuote
 from compute.sdk.buying.trial_prices import TrainingTerms
-from compute.service.book import BookedJob, JobBook
+from compute.service.book import BookedJob, JobBook, SavedRows
+from compute.service.faults import describe_fault, reword
 from compute.service.models import ServedModels
+from compute.service.phases import JobPhase
 from compute.service.readings import JobReadings
-from compute.service.rows import check_format, check_input, index_output
-from compute.service.trainings import name_options, pack_model
+from compute.service.rows import (
+    SMALL_BYTES_MAX,
+    SMALL_ROWS_MAX,
+    check_format,
+    check_input,
+    index_output,
+)
+from compute.service.trainings import pack_model
 from p2p_aios.crypto.keys import KeyPair
-from p2p_aios.errors import AiosError, Corrupt, Invalid, Unavailable
+from p2p_aios.errors import Corrupt, Invalid, Unavailable, require
 from p2p_aios.progress import ProgressEvent
 from p2p_aios.sdk import Client
-from p2p_aios.system.refusal import tell_refusal
+from p2p_aios.system.job_disk import JobDisk
 from p2p_aios.types.node_jobs import (
     INPUT,
+    JOB_FILES,
+    MISSING_RANGES_MAX,
     MODEL,
     NOTES_MAX,
     OUTPUT,
-    SENTENCE_CHARACTERS_MAX,
     JobFault,
     JobProgress,
+    JobQuote,
     JobTrial,
     NodeJobState,
+    RowRange,
 )
 from p2p_aios.units import Amount, Hash, format_amount
 
 if TYPE_CHECKING:
-    from compute.sdk.trainings import FileTraining
+    from compute.sdk.trainings import FileTraining, TrainingQuote
 
 PATIENCE_S: Final = 600.0
 """How long a job that has begun waits for the network, as after a restart."""
 RETRY_S: Final = 2.0
+SALVAGE_PAUSES_S: Final = (0, 5, 30)
+"""Before each attempt to fetch all paid results of a job that has stopped."""
+SPOOL_RATIO: Final = 8
+"""How many times `jobs.file_mib` the rows of a file may take once they are read."""
+RESULT_RATIO: Final = 7
+"""Bytes on disk for one of a result: the journal has it, and a float32 takes up to 24 as JSON."""
+LINE_BYTES: Final = 64
+"""What a row takes beyond that, in the output and its index."""
+NOT_SECRET: Final = (
+    "the rows and results of a job are not secret: everybody can read and keep them, or on a "
+    "private network every member"
+)
+_UNSAVED: Final = "the finished rows could not be saved yet; ask again later"
+_OUTDATED: Final = (_UNSAVED, "only a finished job has a result")
+"""Words of the notes that are wrong once the rows are saved. AIOS 0.13.1 wrote the second."""
 _T = TypeVar("_T")
-
-log = logging.getLogger(__name__)
 
 
 @dataclass(frozen=True, slots=True)
@@ -58,14 +82,19 @@ class JobMeans:
     client: Client
     key: KeyPair
     book: JobBook
+    disk: JobDisk
     models: ServedModels
     turns: trio.CapacityLimiter
+    large_turns: trio.CapacityLimiter
+    """A large file needs one of these first, so that turns are left for small ones."""
     readings: JobReadings
 
 
 class ServedJob:
     def __init__(self, means: JobMeans, id: Hash, *, is_resumed: bool) -> None:
-        self.ended = trio.Event()
+        self.ended, self.phase = trio.Event(), JobPhase()
+        self.outcome: BookedJob | None = None
+        """Its entry at the end, which the book forgets if it is a quote."""
         self._means, self._book, self._id = means, means.book, id
         self._folder = means.book.folder(id)
         self._is_resumed = is_resumed
@@ -78,16 +107,26 @@ class ServedJob:
     def _job(self) -> BookedJob:
         return self._book.get(self._id)
 
+    @property
+    def _is_large(self) -> bool:
+        job, source = self._job, self._folder / INPUT
+        size = source.stat().st_size if source.exists() else 0
+        return size > SMALL_BYTES_MAX or job.progress.total > SMALL_ROWS_MAX
+
     def cancel(self) -> None:
         if self._job.state.is_open:
             self._book.note(self._id, state=NodeJobState.CANCELLING)
             self._buying.cancel()
 
     async def run(self) -> None:
-        if self._job.state is not NodeJobState.CANCELLING:
+        """Bring an open job to its end. Of one that has ended, save the finished rows."""
+        if not self._job.state.is_open:
+            await self._salvage()
+        elif self._job.state is not NodeJobState.CANCELLING:
             try:
                 with self._buying:
-                    async with self._means.turns, self._reading:
+                    large_turn = self._means.large_turns if self._is_large else nullcontext()
+                    async with large_turn, self._means.turns, self._reading:
                         turn = self._means.readings.counted(self._id)
                         await self._reading.enter_async_context(turn)
                         options = self._job.options
@@ -97,20 +136,41 @@ class ServedJob:
                 self._book.note(self._id, state=NodeJobState.CANCELLING, error=self._fault(error))
         if self._job.state is NodeJobState.CANCELLING:
             await self._withdraw()
+        self.outcome = self._job
         self.ended.set()
 
     async def _run_batch(self) -> None:
-        job, source = self._job, self._folder / INPUT
-        task, options = job.task.name.lower(), ReadingOptions(text=job.text)
-        name, chosen = await self._keep_trying(partial(self._means.models.open, task, job.model))
-        if job.state is NodeJobState.PREPARING:
-            check = trio.from_thread.check_cancelled
-            await trio.to_thread.run_sync(check_input, source, chosen, options, check)
-        out = self._folder / OUTPUT
-        with ExitStack() as stack:
-            opening = open_batch(task, source, name, out, options, overwrite=True, chosen=chosen)
-            batch: FileBatch = await trio.to_thread.run_sync(stack.enter_context, opening)
+        async with self._open_batch() as batch:
             await self._keep_trying(partial(self._buy_batch, batch))
+
+    @asynccontextmanager
+    async def _open_batch(self) -> AsyncIterator[FileBatch]:
+        job, source, disk = self._job, self._folder / INPUT, self._means.disk
+        task, options = job.task.name.lower(), ReadingOptions(text=job.text)
+        self.phase.tell("loading the model")
+        name, chosen = await self._keep_trying(partial(self._means.models.open, task, job.model))
+        self.phase.tell("checking the input")
+        spool_bytes_max = None
+        if job.state is NodeJobState.PREPARING:
+            room = max(SMALL_BYTES_MAX, await trio.to_thread.run_sync(disk.find_room))
+            spool_bytes_max = min(room, SPOOL_RATIO * disk.file_bytes_max)
+            unpacked_max = min(room, disk.file_bytes_max)
+            await trio.to_thread.run_sync(check_input, source, chosen, unpacked_max)
+        out, step = self._folder / OUTPUT, self._step
+        opening = open_batch(
+            task, source, name, out, options, overwrite=True, on_progress=step, chosen=chosen
+        )
+        with ExitStack() as stack:
+            batch: FileBatch = await trio.to_thread.run_sync(stack.enter_context, opening)
+            batch.on_step, batch.input_bytes_max = step, spool_bytes_max
+            # `aios verify job` of 0.13.1 must still check the jobs that its node would have taken.
+            batch.allows_columns = self._is_large
+            yield batch
+
+    def _step(self, name: str, share: float) -> None:
+        self.phase.tell(reword(name, self._folder), share)
+        with suppress(RuntimeError):  # It may be called outside a worker thread.
+            trio.from_thread.check_cancelled()
 
     async def _run_training(self, options: FitOptions) -> None:
         # Imported here: the planners would delay the first answer for a batch.
@@ -118,11 +178,15 @@ class ServedJob:
 
         source = self._folder / INPUT
         if options.base:
+            self.phase.tell("loading the model")
             await self._keep_trying(partial(self._means.models.fetch_base, options.base))
+        self.phase.tell("reading the input")
         if self._job.state is NodeJobState.PREPARING:
             await trio.to_thread.run_sync(check_format, source)
         with ExitStack() as stack:
-            opening = open_training(source, self._folder / MODEL, options, overwrite=True)
+            opening = open_training(
+                source, self._folder / MODEL, options, overwrite=True, on_progress=self._step
+            )
             training: FileTraining = await trio.to_thread.run_sync(stack.enter_context, opening)
             self._tell(*training.notes)
             await self._keep_trying(partial(self._buy_training, training))
@@ -146,22 +210,29 @@ class ServedJob:
             cost = batch.cost()
             self._book.reserve(self._id, cost.paid + cost.fees + cost.locked + payment + fee)
 
-        def count(done: int, _sent: int) -> None:
+        def count(done: int, sent: int) -> None:
             progress = JobProgress(quote.bad_rows + done, quote.rows)
             if progress != self._job.progress:
                 self._given_up_s = math.inf
-                self._book.note(self._id, progress=progress)
+            self._book.note(self._id, progress=progress, batch=batch.first_job)
+            self.phase.tell("calculating", done / max(1, sent))
             self._tell(*batch.notes)
             batch.notes.clear()
 
-        quote = await batch.quote(client, key.address)
+        terms = BatchTerms(max_cost=self._job.max_cost)
+        quote = await self._quote_batch(batch, terms)
         await self._reading.aclose()
+        if self._job.is_quote:
+            return self._end_quote()
         # The whole price at once: otherwise two jobs could both run out of coins halfway.
         approve(quote.payment, quote.fees)
         if self._job.state is NodeJobState.PREPARING:
             progress = JobProgress(quote.bad_rows, quote.rows)
             self._book.note(self._id, state=NodeJobState.RUNNING, progress=progress)
-        summary = await batch.run(client, key, on_rows=count, approve=approve)
+        self.phase.tell("calculating")
+        summary = await batch.run(client, key, terms, on_rows=count, approve=approve)
+        self._book.note(self._id, batch=batch.first_job)
+        self.phase.tell("writing the output")
         await trio.to_thread.run_sync(index_output, self._folder)
         self._tell(*batch.notes)
         if summary.unaudited_parts:
@@ -172,18 +243,49 @@ class ServedJob:
         progress, cost = JobProgress(summary.rows, summary.rows), summary.paid + summary.fees
         self._book.note(self._id, state=NodeJobState.DONE, progress=progress, cost=cost)
 
+    async def _quote_batch(self, batch: FileBatch, terms: BatchTerms) -> BatchQuote:
+        """Price it, and keep room on the disk for its results."""
+        means, job = self._means, self._job
+        ask = partial(batch.quote, means.client, means.key.address, terms, price_only=job.is_quote)
+        quote = await ask()
+        has_grown = quote.rows > SMALL_ROWS_MAX or batch.sent_bytes > SMALL_BYTES_MAX
+        if has_grown and not batch.allows_columns:
+            batch.allows_columns = True
+            quote = await ask()
+        self._tell(*batch.notes)
+        if job.state is NodeJobState.PREPARING:
+            sizes = quote.rows, quote.bad_rows, quote.upload_bytes
+            self._book.note(self._id, quote=_show_quote(quote, *sizes))
+            more = batch.sent_bytes + RESULT_RATIO * batch.result_bytes + LINE_BYTES * quote.rows
+            claim = partial(means.disk.claim, self._folder, more, is_certain=has_grown)
+            await trio.to_thread.run_sync(claim)
+        return quote
+
+    def _end_quote(self) -> None:
+        try:
+            self._book.require_room(require(self._job.quote, "it is priced").cost, "")
+        except Invalid as fault:
+            self._tell(fault.message)
+        self._book.note(self._id, state=NodeJobState.DONE)
+
     async def _buy_training(self, training: "FileTraining") -> None:
         client, key = self._means.client, self._means.key
         # Two jobs with the same rows must not share a training, which either could cancel.
-        terms = TrainingTerms(attempt=int.from_bytes(self._id[:4]))
-        quote = await training.quote(client, key, terms)
+        terms = TrainingTerms(attempt=int.from_bytes(self._id[:4]), max_cost=self._job.max_cost)
+        quote = await training.quote(client, key, terms, price_only=self._job.is_quote)
         self._tell(*training.notes)
         await self._reading.aclose()
+        if self._job.state is NodeJobState.PREPARING:
+            self._book.note(self._id, quote=_show_quote(quote))
+        if self._job.is_quote:
+            return self._end_quote()
         self._book.reserve(self._id, quote.spent + quote.payment + quote.fees)
         if self._job.state is NodeJobState.PREPARING:
             progress, trials = JobProgress(0, quote.parts), tuple(map(JobTrial, quote.trainings))
             self._book.note(self._id, state=NodeJobState.RUNNING, progress=progress, trials=trials)
+        self.phase.tell("training", self._job.progress.done / max(1, quote.parts))
         summary = await training.run(client, key, terms, self._follow_training)
+        self.phase.tell("writing the model")
         await trio.to_thread.run_sync(pack_model, self._folder)
         self._tell(*training.notes)
         self._note_trial(summary.best_trial, validation_loss=json.dumps(summary.validation_loss))
@@ -199,6 +301,7 @@ class ServedJob:
             if figures["done"] > self._job.progress.done:  # A new run tells old parts again.
                 self._given_up_s = math.inf
                 self._book.note(self._id, progress=JobProgress(figures["done"], figures["total"]))
+                self.phase.tell("training", figures["done"] / figures["total"])
         elif event.event != "ordered":
             self._tell(event.text)
 
@@ -209,6 +312,7 @@ class ServedJob:
 
     async def _withdraw(self) -> None:
         """End the job when the chain has closed all its parts, so that its cost is final."""
+        self.phase.tell("waiting for the parts that workers hold")
         try:
             while (cost := await self._try_to_cancel()) is None:
                 await trio.sleep(RETRY_S)
@@ -216,6 +320,8 @@ class ServedJob:
             # Boundary: nobody knows what it has spent, so all that was set aside counts.
             cost = self._job.cost
             self._book.note(self._id, error=self._job.error or self._fault(error))
+        if needs_salvage(self._book, self._job):
+            await self._salvage()
         state = NodeJobState.FAILED if self._job.error else NodeJobState.CANCELLED
         self._book.note(self._id, state=state, cost=cost)
 
@@ -239,30 +345,80 @@ class ServedJob:
             self._tell(f"cancelling had to wait: {fault.message}")
             return None
         if ended.paid and not ended.locked:
-            paid = f"{format_amount(ended.paid)} AIOS went to workers for parts that they delivered"
-            self._tell(f"{paid}; `progress` may lack these, and only a finished job has a result")
+            paid = format_amount(ended.paid)
+            self._tell(f"{paid} AIOS went to workers for parts that they delivered")
         return None if ended.locked else ended.paid + ended.fees
 
+    async def _salvage(self) -> None:
+        """Write the rows that were paid for."""
+        self._given_up_s = math.inf
+        try:
+            for pause_s in SALVAGE_PAUSES_S:
+                await trio.sleep(pause_s)
+                async with self._means.readings.counted(self._id), self._open_batch() as batch:
+                    saved, first_job = await self._save_rows(batch), batch.first_job
+                if not await trio.to_thread.run_sync(self._has_unfetched_parts):
+                    break
+            else:
+                self._tell(
+                    "the node cannot get the results of some parts, so their rows are missing"
+                )
+        except Exception as error:  # noqa: BLE001
+            # Boundary: the journal keeps them, and a later call tries again.
+            return self._tell(f"{_UNSAVED}: {self._fault(error).message}")
+        job = self._job
+        total = job.progress.total
+        progress = JobProgress(total - saved.missing_rows, total) if saved else job.progress
+        notes = tuple(note for note in job.notes if not any(words in note for words in _OUTDATED))
+        self._book.note(
+            self._id, is_salvaged=True, saved=saved, progress=progress, notes=notes, batch=first_job
+        )
+        if saved and saved.missing_rows:
+            self._tell(
+                f"{saved.missing_rows:,} of {total:,} rows were not finished, and have the error "
+                "row_missing"
+            )
+
+    def _has_unfetched_parts(self) -> bool:
+        if (self._folder / OUTPUT).exists():
+            return False
+        with open_part_journal(journal_place(self._folder / OUTPUT)) as journal:
+            return any(part.job and not part.is_fetched for part in journal.parts)
+
+    async def _save_rows(self, batch: FileBatch) -> SavedRows | None:
+        client, missing_rows, ranges = self._means.client, 0, list[RowRange]()
+        if not all((self._folder / name).exists() for name in JOB_FILES):
+            if (finished := await batch.save_finished(client)) is None:
+                return None
+            missing_rows = finished.missing_rows
+            ranges = [RowRange(*ends) for ends in finished.missing[:MISSING_RANGES_MAX]]
+            if not missing_rows:
+                with suppress(Invalid):  # With a record, it can be verified.
+                    await batch.run(client, self._means.key, approve=_refuse_orders)
+        await trio.to_thread.run_sync(index_output, self._folder)
+        return SavedRows(missing_rows, tuple(ranges), batch.task.version, batch.task.request_reader)
+
     def _tell(self, *sentences: str) -> None:
-        notes = dict.fromkeys((*self._job.notes, *map(self._for_caller, sentences)))
-        self._book.note(self._id, notes=tuple(notes)[-NOTES_MAX:])
+        told = (reword(sentence, self._folder) for sentence in sentences)
+        notes = list(dict.fromkeys((*self._job.notes, *told)))
+        del notes[1 : 1 - NOTES_MAX]  # The first says who can read the rows.
+        self._book.note(self._id, notes=tuple(notes))
 
     def _fault(self, error: Exception) -> JobFault:
-        fault = describe_fault(error)
-        return replace(fault, message=self._for_caller(fault.message))
-
-    def _for_caller(self, sentence: str) -> str:
-        return _fit(name_options(sentence.replace(f"{self._folder}/", "")))
+        return describe_fault(error, self._folder)
 
 
-def describe_fault(error: Exception) -> JobFault:
-    if not isinstance(error, AiosError | OSError):
-        log.error("the job service has a fault", exc_info=error)
-        error = Unavailable("internal_error", "the node failed; its log shows the reason")
-    kind, code, message = tell_refusal(error)
-    return JobFault(kind, code, _fit(message))
+def needs_salvage(book: JobBook, job: BookedJob) -> bool:
+    """Tell whether the journal of a job that orders no more may hold rows that no output has."""
+    if job.has_rows or job.is_salvaged:
+        return False
+    return journal_place(book.folder(job.id) / OUTPUT).exists()
 
 
-def _fit(sentence: str) -> str:
-    """It may quote a row, which can be long, or hold half a surrogate pair."""
-    return sentence[:SENTENCE_CHARACTERS_MAX].encode(errors="replace").decode()
+def _show_quote(quote: "BatchQuote | TrainingQuote", *sizes: int) -> JobQuote:
+    price = Amount(quote.payment + quote.fees), quote.payment, quote.fees
+    return JobQuote(*price, quote.parts, quote.workers, quote.is_private, *sizes)
+
+
+def _refuse_orders(_payment: Amount, _fee: Amount) -> None:
+    raise Invalid("job_cancelled", "the job has ended, and orders nothing more")

@@ -39,7 +39,7 @@ class ServedModels:
             return name
         offered = ", ".join(
             [
-                *map(_short_name, self._allowed.names),
+                *map(short_name, self._allowed.names),
                 "the models of its chain and its finished trainings",
             ]
         )
@@ -69,7 +69,7 @@ class ServedModels:
         """Find the base of a training in the operator's list. Raises Invalid(`unknown_model`)."""
         if listed := self._find_listed(name):
             return listed
-        offered = ", ".join(map(_short_name, self._allowed.names)) or "none"
+        offered = ", ".join(map(short_name, self._allowed.names)) or "none"
         raise Invalid("unknown_model", f"the bases that this node allows are: {offered}")
 
     async def fetch_base(self, resolved: str) -> None:
@@ -80,7 +80,7 @@ class ServedModels:
 
     def _find_listed(self, name: str) -> str | None:
         for listed in self._allowed.models:
-            if name in (listed, _short_name(listed)):
+            if name in (listed, short_name(listed)):
                 return listed
         if (owned := _OWNED.fullmatch(name)) and owned[1] in self._allowed.owners:
             return name
@@ -114,5 +114,6 @@ def _refuse_images(base: Pretrained) -> None:
         raise Invalid("pretrained_misfit", "job.run takes no images")
 
 
-def _short_name(listed: str) -> str:
+def short_name(listed: str) -> str:
+    """Name a model as callers do, who are not told the paths of the node."""
     return os.path.basename(listed) if os.path.isabs(listed) else listed.partition("@")[0]

@@ -3,25 +3,32 @@
 import json
 import re
 import struct
-from collections.abc import Callable
 from contextlib import closing
 from dataclasses import replace
 from itertools import accumulate, islice
 from pathlib import Path
 from typing import Final
 
-from compute.batch.api import BROKEN_LINE, ReadingOptions, RowTask, read_rows
+from compute.batch.api import BROKEN_LINE, RowTask
 from compute.engines import TASKS
 from p2p_aios.errors import Invalid
-from p2p_aios.system.files import replace_file
+from p2p_aios.system.files import flush_path, open_result, sync_folder
 from p2p_aios.tables.faults import malformed
 from p2p_aios.tables.opening import open_file
 from p2p_aios.tables.options import DEFAULT_OPTIONS
-from p2p_aios.types.node_jobs import KEPT_DAYS, OUTPUT, JobResults, JsonValue, NodeJobTask, RunRows
+from p2p_aios.types.node_jobs import (
+    KEPT_DAYS,
+    OUTPUT,
+    PARTIAL_OUTPUT,
+    JobResults,
+    JsonValue,
+    NodeJobTask,
+    RunRows,
+)
 
-ROWS_MAX: Final = 100_000
-INPUT_BYTES_MAX: Final = 64 << 20
-"""Of a file, also when it is unpacked, and of what workers get of it."""
+SMALL_ROWS_MAX: Final = 100_000
+SMALL_BYTES_MAX: Final = 64 << 20
+"""AIOS 0.13.1 took jobs up to these sizes. No larger file is ever held in memory."""
 PAGE_BYTES: Final = 2 << 20
 INDEX: Final = "output.index"
 """Where each line of the output begins."""
@@ -61,48 +68,43 @@ def reword_inline(results: JobResults) -> JobResults:
     return replace(results, rows=rows, notes=notes)
 
 
-def check_input(
-    path: Path, task: RowTask, options: ReadingOptions, check: Callable[[], None]
-) -> None:
-    """Refuse an input that the node does not take. check: is called for each row.
+def check_input(path: Path, task: RowTask, bytes_max: int) -> None:
+    """Refuse an input that the node does not take.
 
-    Raises Invalid: `pretrained_misfit`, `job_too_large`, and as `read_rows`.
+    Raises Invalid(`pretrained_misfit`), and as `check_format`.
     """
     if task.model.image is not None:  # Its rows would be paths on the node's disk.
         raise Invalid("pretrained_misfit", "job.run takes no images; use `aios job run`")
-    check_format(path)
-    size = 0
-    for row in read_rows(path, task, options):
-        check()
-        size += len(row.question or b"")
-        if row.number > ROWS_MAX or size > INPUT_BYTES_MAX:
-            raise Invalid(
-                "job_too_large",
-                f"a job of job.run has at most {ROWS_MAX:,} rows and {INPUT_BYTES_MAX >> 20} MiB; "
-                "divide it, or use `aios job run`",
-            )
+    check_format(path, bytes_max=bytes_max)
 
 
-def check_format(path: Path, advice: str = _FILE_FORM) -> None:
+def check_format(path: Path, advice: str = _FILE_FORM, bytes_max: int = SMALL_BYTES_MAX) -> None:
     """Refuse other formats, and what unpacks to too much. Raises Invalid."""
-    file, form = open_file(path, DEFAULT_OPTIONS, [], INPUT_BYTES_MAX, INPUT_BYTES_MAX)
+    file, form = open_file(path, DEFAULT_OPTIONS, [], bytes_max, SMALL_BYTES_MAX)
     with closing(file):
         if form not in ("csv", "jsonl", "parquet") or _JSON_ARRAY.match(file.read(0, 1024)):
             raise malformed(path, advice)
 
 
+def find_output(folder: Path) -> Path:
+    """Name the whole output of a job, or else the one with missing rows."""
+    return folder / (OUTPUT if (folder / OUTPUT).exists() else PARTIAL_OUTPUT)
+
+
 def index_output(folder: Path) -> None:
     """Store where each line of an output begins, for `read_page`."""
-    with (folder / OUTPUT).open("rb") as output:
-        offsets = accumulate(map(len, output), initial=0)
-        replace_file(folder / INDEX, b"".join(map(_OFFSET.pack, offsets)))
+    with find_output(folder).open("rb") as output, open_result(folder / INDEX) as index:
+        index.writelines(map(_OFFSET.pack, accumulate(map(len, output), initial=0)))
+    flush_path(find_output(folder))
+    flush_path(folder / INDEX)
+    sync_folder(folder)
 
 
 def read_page(folder: Path, offset: int, limit: int) -> tuple[JsonValue, ...]:
     """Read rows of an output. offset: at most their number. Raises Invalid(`job_expired`)."""
     rows, size = [], 0
     try:
-        with (folder / INDEX).open("rb") as index, (folder / OUTPUT).open("rb") as output:
+        with (folder / INDEX).open("rb") as index, find_output(folder).open("rb") as output:
             index.seek(offset * _OFFSET.size)
             output.seek(*_OFFSET.unpack(index.read(_OFFSET.size)))
             for line in islice(output, limit):

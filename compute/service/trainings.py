@@ -39,9 +39,10 @@ def name_options(sentence: str) -> str:
 
     def rename(flag: re.Match[str]) -> str:
         name = flag[1].replace("-", "_")
-        return f"`{name}`" if name in _OPTIONS else flag[0]
+        return f"`{name}`" if name in (*_OPTIONS, "max_cost") else flag[0]
 
     sentence = _PRICE_ADVICE.sub("; only `aios job run` can choose a price", sentence)
+    sentence = sentence.replace("raise it to go on", "order a new job with a higher one")
     return re.sub(r"--([a-z-]+)", rename, sentence)
 
 

@@ -69,6 +69,7 @@ from p2p_aios.errors import Invalid, Unavailable
 from p2p_aios.rpc.config import URLS_MAX, DefaultSchema, RpcLimits
 from p2p_aios.system.paths import expand_home, with_folders
 from p2p_aios.types.batch_api import API_KEYS_MAX, KEY_NAME_BYTES_MAX
+from p2p_aios.types.node_jobs import DISK_MIB, FILE_MIB
 from p2p_aios.types.pretrained import OWNER_PARAMETERS, AllowedBases
 from p2p_aios.types.storage import PRICED_LEAVES
 from p2p_aios.units import Address, Amount, parse_amount
@@ -211,6 +212,10 @@ class JobsSection:
     """What callers may name besides the models of the chain. By default `compute.bases`."""
     api_keys: tuple[ApiKeySection, ...] = ()
     """Without any, the Batch API is off."""
+    file_mib: Annotated[int, Range(1, 1 << 20)] = FILE_MIB
+    """The largest input of a job, also when it is unpacked."""
+    disk_mib: Annotated[int, Range(1, 1 << 30)] = DISK_MIB
+    """What uploads, jobs and their results may keep on the disk together."""
 
 
 @dataclass(frozen=True, slots=True)

@@ -34,7 +34,7 @@ from p2p_aios.rpc.methods import make_methods
 from p2p_aios.rpc.probes import Probes
 from p2p_aios.rpc.transfer.blobs import BlobRoutes
 from p2p_aios.rpc.transfer.ipfs import IpfsGateway
-from p2p_aios.rpc.transfer.job_files import answer_job_file
+from p2p_aios.rpc.transfer.job_files import answer_job_file, take_job_file
 from p2p_aios.rpc.websocket import WebSocketSession
 
 BODY_S_MAX: Final = 10
@@ -148,6 +148,7 @@ def make_app(
         Route("/blob", blobs.put, methods=["PUT"]),
         Route("/blob/{cid}", blobs.put, methods=["PUT"]),
         Route("/blob/{cid}", blobs.get, methods=["GET"]),
+        Route("/job/file", partial(take_job_file, service), methods=["PUT"]),
         Route("/job/{id}/{file}", partial(answer_job_file, service, access), methods=["GET"]),
         *batch_api_routes(service.jobs, access),
         Route("/ipfs/{cid}", gateway.get, methods=["GET", "OPTIONS"]),

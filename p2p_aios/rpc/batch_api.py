@@ -22,7 +22,7 @@ from p2p_aios.errors import Invalid, Unavailable
 from p2p_aios.rpc.http.access import AccessControl, caller_of
 from p2p_aios.rpc.http.bodies import JSON_TYPE, http_status, read_body, take
 from p2p_aios.rpc.jsonrpc.registry import JobService
-from p2p_aios.rpc.transfer.job_files import send_private_file
+from p2p_aios.rpc.transfer.job_files import open_draft_folder, send_private_file
 from p2p_aios.system.files import replace_file
 from p2p_aios.system.refusal import attempting
 from p2p_aios.types.batch_api import (
@@ -123,13 +123,11 @@ async def _download(jobs: JobService, request: Request) -> Response:
 async def _upload(uploads: trio.CapacityLimiter, jobs: JobService, request: Request) -> Response:
     take(uploads)
     try:
-        with attempting("file_unwritable", "store the file"):
-            await trio.Path(jobs.folder).mkdir(mode=0o700, exist_ok=True)
-            with TemporaryDirectory(prefix="draft-", dir=jobs.folder) as draft:
-                await trio.Path(draft, ENDED).touch()  # so that it is swept after a crash
-                fields = await _receive_file(request, Path(draft, FILE_CONTENT))
-                owner, action = caller_of(request).key_name, BatchApiAction.CREATE_FILE
-                return await _ask(jobs, BatchApiCall(owner, action, draft, fields))
+        size = min(int(request.headers.get("content-length", FILE_BYTES_MAX)), FILE_BYTES_MAX)
+        async with open_draft_folder(jobs.disk, size) as draft:
+            fields = await _receive_file(request, draft / FILE_CONTENT)
+            owner, action = caller_of(request).key_name, BatchApiAction.CREATE_FILE
+            return await _ask(jobs, BatchApiCall(owner, action, str(draft), fields))
     finally:
         uploads.release()
 

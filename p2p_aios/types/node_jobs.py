@@ -1,10 +1,11 @@
-"""Jobs that a node orders and pays for its clients: `job.run`, `job.results` and `job.cancel`.
+"""Jobs that a node orders and pays for its clients: `job.run` and the methods around it.
 
 The RPC process passes these calls to its child, the job service (`compute.service`). The child
 reads a `JobSettings`, writes an empty frame when it is ready, and then answers each `JobCall`.
 
 Each job has a folder, whose name is its id. It gets the file `ENDED` at the end of the job, and is
-removed `KEPT_DAYS` later.
+removed `KEPT_DAYS` later. An upload has a folder too, and is kept while the `INPUT` of a job is a
+link to it, or for `UNUSED_DAYS`.
 """
 
 from dataclasses import dataclass, field
@@ -12,7 +13,7 @@ from enum import IntEnum
 from typing import Annotated, Final, NewType
 
 from p2p_aios.codec.limits import Range, Size, Variants
-from p2p_aios.codec.versions import members_since
+from p2p_aios.codec.versions import Since, members_since
 from p2p_aios.types.batch_api import BatchApiCall, BatchApiReply, SpendingKeys
 from p2p_aios.types.pretrained import AllowedBases
 from p2p_aios.types.views import Natural
@@ -21,18 +22,33 @@ from p2p_aios.units import Amount, Cid, Hash
 INLINE_ROWS_MAX: Final = 10_000
 PAGE_ROWS_MAX: Final = 1000
 WAIT_MS_MAX: Final = 25_000
+PAGE_JOBS_MAX: Final = 100
+MISSING_RANGES_MAX: Final = 1000
 NOTES_MAX: Final = 16
 SENTENCE_CHARACTERS_MAX: Final = 1024
 JOB_FRAME_BYTES_MAX: Final = 16 << 20
 KEPT_DAYS: Final = 7
+UNUSED_DAYS: Final = 1
+FILE_MIB: Final = 4 << 10
+DISK_MIB: Final = 64 << 10
+"""These two are the defaults of `[jobs]`."""
+UPLOAD_PREFIX: Final = "upload-"
+"""The folder of an upload is named by this and the bytes of its CID."""
+DRAFT_PREFIX: Final = "draft-"
+"""Of the folder of a file that is arriving."""
 INPUT: Final = "input"
 OUTPUT: Final = "output.jsonl"
 JOB_FILES: Final = (INPUT, OUTPUT, f"{OUTPUT}.job.json")
 """What `aios verify job` needs, and `GET /job/{id}/{file}` serves."""
+PARTIAL_OUTPUT: Final = "output.partial.jsonl"
+"""In place of `OUTPUT`, if the job was cancelled or has failed. It is served, too."""
+PLACE: Final = "place"
+"""The `JobPlace` of a job whose id cannot be guessed."""
 MODEL: Final = "model"
 MODEL_ARCHIVE: Final = f"{MODEL}.zip"
 """The folder `MODEL` of a training. It is served, too."""
 ENDED: Final = "ended"
+JOBS_BOOK: Final = "jobs.sqlite"
 JOBS_LOCK: Final = "jobs.lock"
 """Beside the folders of the jobs. The service holds it while it lives."""
 JOBS_STOPPED: Final = "stopped"
@@ -65,13 +81,29 @@ class RunRows:
     rows: Annotated[tuple[JsonValue, ...], Size(1, INLINE_ROWS_MAX)] | None = None
     """Texts to embed, prompts or bodies of chats, or objects with the columns of a table."""
     file: Cid | None = None
-    """In place of `rows`: CSV, JSON Lines or Parquet, uploaded with `PUT /blob`."""
+    """In place of `rows`: CSV, JSON Lines or Parquet, from `PUT /job/file` or `PUT /blob`."""
     text: Annotated[str, Size(0, 256)] = ""
     """The column with the texts. By default the only one, or `text`; for `rerank`, `document`."""
     request_id: Annotated[str, Size(1, 256)] | None = None
     """A name of your choice. The same call with it returns the same job, and pays once."""
     options: JsonValue = JSON_NULL
     """For `train`: an object with options of `aios job run train`, such as `label` and `base`."""
+    max_cost: Annotated[Amount | None, Since(5)] = None
+    """The most that the job may cost, with its fees and all that it repeats."""
+
+
+@dataclass(frozen=True, slots=True)
+class QuoteRows:
+    job: RunRows
+
+
+@dataclass(frozen=True, slots=True)
+class ListNodeJobs:
+    before: Hash | None = None
+    """`next` of the previous page."""
+    limit: Annotated[int, Range(1, PAGE_JOBS_MAX)] = PAGE_JOBS_MAX
+    is_open: bool | None = None
+    """Only the jobs that have not ended, or only the others."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -118,6 +150,51 @@ class JobProgress:
     """Rows that have a result or an error. Of a training: parts that have passed."""
     total: Natural
     """0 until the rows are read."""
+    phase: Annotated[JobText, Since(5)] = ""
+    """What an open job does now, such as `reading the input`. The words may change."""
+    percent: Annotated[Natural | None, Since(5)] = None
+    """Of this phase, if that is known."""
+    left_s: Annotated[Natural | None, Since(5)] = None
+    """Estimated seconds until this phase ends."""
+
+
+@dataclass(frozen=True, slots=True)
+class JobQuote:
+    """The price of a job, before its first order."""
+
+    cost: Amount
+    """`payment` and `fees` together."""
+    payment: Amount
+    fees: Amount
+    parts: Natural
+    workers: Natural
+    """Those that can take its parts now."""
+    is_private: bool
+    """Whether only members of the network can read the rows. Otherwise everybody can."""
+    rows: Natural | None = None
+    """Null for a training, as are the next two."""
+    bad_rows: Natural | None = None
+    """Those that are not sent, and cost nothing."""
+    upload_bytes: Natural | None = None
+
+
+@dataclass(frozen=True, slots=True)
+class QuotedJob:
+    quote: JobQuote | None
+    """Null while the model and the rows are read. Repeat the same call until it is there."""
+    progress: JobProgress
+    notes: JobNotes
+
+
+@dataclass(frozen=True, slots=True)
+class RowRange:
+    """Rows of the input, counted from 1. Both ends belong to it."""
+
+    first: Natural
+    last: Natural
+
+
+RowRanges = Annotated[tuple[RowRange, ...], Size(0, MISSING_RANGES_MAX)]
 
 
 @dataclass(frozen=True, slots=True)
@@ -149,21 +226,58 @@ class JobResults:
     notes: JobNotes
     """Warnings about the input and the workers."""
     rows: Annotated[tuple[JsonValue, ...], Size(0, PAGE_ROWS_MAX)] = ()
-    """One for each row of the input, in order. Empty unless the state is `done`."""
+    """One for each row of the input, in order, when the job is `done`. Also when it is
+    `cancelled` or `failed` after a finished part: the other rows have the error `row_missing`."""
     next: Natural | None = None
     """The `offset` of the next page, if there is one."""
     trials: JobTrials = ()
     """A training has these in place of rows."""
+    task: Annotated[NodeJobTask | None, Since(5)] = None
+    model: Annotated[JobText, Since(5)] = ""
+    """As `job.run` takes it. Of a training: its base, if it has one."""
+    created_s: Annotated[Natural | None, Since(5)] = None
+    """Seconds since 1970. Null for a job that AIOS 0.13.1 has taken."""
+    batch: Annotated[Hash | None, Since(5)] = None
+    """A part of its batch, for `batch.get`. Null before the first order, and for a training."""
+    quote: Annotated[JobQuote | None, Since(5)] = None
+    """Null until the rows are read."""
+    missing_rows: Annotated[Natural, Since(5)] = 0
+    """Rows that a cancelled or failed job has read, but not finished."""
+    missing: Annotated[RowRanges, Since(5)] = ()
+    """The first 1,000 ranges of these."""
 
 
-JobQuestion = Annotated[
-    RunRows | GetJobResults | JobTicket | BatchApiCall,
-    Variants({1: RunRows, 2: GetJobResults, 3: JobTicket, 4: BatchApiCall}),
-]
+@dataclass(frozen=True, slots=True)
+class NodeJobs:
+    jobs: Annotated[tuple[JobResults, ...], Size(0, PAGE_JOBS_MAX)]
+    """The newest first, without `rows`, `notes` and `missing`."""
+    next: Hash | None
+    """`before` of the next page, if there is one."""
+
+
+@dataclass(frozen=True, slots=True)
+class JobPlace:
+    """Where the chain has a job of `job.run`. Both are empty before its first order."""
+
+    batch: Hash | None = None
+    """For `batch.get`."""
+    trainings: Annotated[tuple[Hash, ...], Size(0, 256)] = ()
+    """For `training.get`: one for each trial."""
+
+
+DeskQuestion = RunRows | GetJobResults | JobTicket | QuoteRows | ListNodeJobs
 """A ticket alone cancels its job."""
+JobQuestion = Annotated[
+    DeskQuestion | BatchApiCall,
+    Variants(
+        {1: RunRows, 2: GetJobResults, 3: JobTicket, 4: BatchApiCall, 5: QuoteRows, 6: ListNodeJobs}
+    ),
+]
 JobAnswer = Annotated[
-    JobTicket | JobResults | JobFault | BatchApiReply,
-    Variants({1: JobTicket, 2: JobResults, 3: JobFault, 4: BatchApiReply}),
+    JobTicket | JobResults | JobFault | BatchApiReply | NodeJobs | QuotedJob,
+    Variants(
+        {1: JobTicket, 2: JobResults, 3: JobFault, 4: BatchApiReply, 5: NodeJobs, 6: QuotedJob}
+    ),
 ]
 
 
@@ -193,3 +307,5 @@ class JobSettings:
     log_level: JobText = "INFO"
     log_format: JobText = "text"
     api_keys: SpendingKeys = ()
+    file_bytes_max: Annotated[Natural, Since(5)] = FILE_MIB << 20
+    disk_bytes_max: Annotated[Natural, Since(5)] = DISK_MIB << 20

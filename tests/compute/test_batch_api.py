@@ -27,10 +27,10 @@ from p2p_aios.system.refusal import read_refusal
 from p2p_aios.types.batch_api import SpendingKey
 from p2p_aios.types.node_jobs import JobFault
 from p2p_aios.types.pretrained import AllowedBases
-from tests.live.openai_batches import chat, has_ended, order, request, retrieve, upload
+from tests.compute.serving_jobs import TOKEN, serving_jobs
+from tests.live.openai_batches import chat, has_ended, lines_of, order, request, retrieve, upload
 from tests.rpc.serving import serving
 
-TOKEN = "the-token-of-the-operator"
 KEYS = tuple(SpendingKey(name, sha256(name.encode()), 25) for name in ("alice", "bob"))
 PRICE = 10
 GOOD = request("a", input="a")
@@ -44,8 +44,8 @@ def as_alice(tmp_path, monkeypatch):
         job._book.reserve(job._id, PRICE)
         await trio.sleep_forever()
 
-    async def run(use, **options):
-        async with serving_batches(tmp_path, **options) as url:
+    async def run(use, keys=KEYS, **options):
+        async with serving_jobs(tmp_path, keys, **options) as url:
             http = openai.DefaultHttpxClient(trust_env=False)
             with openai.OpenAI(base_url=f"{url}/v1", api_key="alice", http_client=http) as client:
                 await trio.to_thread.run_sync(use, client.with_options(max_retries=0))
@@ -53,23 +53,6 @@ def as_alice(tmp_path, monkeypatch):
     monkeypatch.setattr(ServedJob, "_run_batch", wait)
     monkeypatch.setattr(batches, "FOLLOW_S", 0.01)
     return run
-
-
-@asynccontextmanager
-async def serving_batches(folder, keys=KEYS, is_private=False):
-    async def ask(question):
-        if isinstance(answer := await api.answer(question), JobFault):
-            raise read_refusal((answer.kind, answer.code, answer.message))
-        return answer
-
-    async with serving() as served, Client(served.url) as client, trio.open_nursery() as nursery:
-        book, models = JobBook(folder, 1000, keys), AllowedBases(("/models/encoder",))
-        api = BatchApi(JobDesk(client, None, book, models, nursery), nursery)
-        serve = partial(serve_rpc, jobs=SimpleNamespace(folder=folder, api_keys=keys, ask=ask))
-        config = RpcConfig(port=0, token=TOKEN, is_private=is_private)
-        yield await nursery.start(serve, served.backend, served.backend.feed, config)
-        nursery.cancel_scope.cancel()
-    book.database.close()
 
 
 def refusal(call, *arguments, **options):
@@ -237,6 +220,17 @@ async def test_others_order_while_a_file_is_checked(as_alice, monkeypatch):
     await as_alice(use)
 
 
+async def test_an_expired_batch_lists_its_requests_as_errors(as_alice, monkeypatch):
+    def use(alice):
+        batch = ended(alice, order(alice, upload(alice, GOOD)))
+        assert (batch.output_file_id, batch.request_counts.failed) == (None, 1)
+        line = lines_of(alice, batch.error_file_id)["a"]
+        assert (line["response"], line["error"]["code"]) == (None, "batch_expired")
+
+    monkeypatch.setattr(batches, "WINDOW_S", 0)
+    await as_alice(use)
+
+
 async def test_time_and_room_are_bounded(as_alice, monkeypatch):
     def use(alice):
         file = upload(alice, GOOD)
@@ -253,7 +247,7 @@ async def test_time_and_room_are_bounded(as_alice, monkeypatch):
         upload(alice, GOOD)
 
     monkeypatch.setattr(batches, "KEY_OPEN_BATCHES_MAX", 1)
-    monkeypatch.setattr(shelf, "KEY_BYTES_MAX", 3 * len(GOOD))
+    monkeypatch.setattr(shelf, "KEY_BYTES_MAX", 3 * len(GOOD) + 8)
     monkeypatch.setattr(batch_api, "FILE_BYTES_MAX", len(GOOD))
     await as_alice(use)
 

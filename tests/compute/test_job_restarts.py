@@ -32,7 +32,7 @@ def life(tmp_path, monkeypatch):
     async def live():
         book = books[-1]
         async with trio.open_nursery() as nursery:
-            JobDesk(None, None, book, NONE_ALLOWED, nursery)
+            JobDesk(None, None, book, None, NONE_ALLOWED, nursery)
             await wait_all_tasks_blocked()
             yield book
             books.append(JobBook(shutil.copytree(book.root, book.root / "next"), 1, ()))

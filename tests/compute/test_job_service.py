@@ -3,7 +3,6 @@
 import pytest
 
 from compute.batch.api import choose_model
-from compute.batch.record import ReadingOptions
 from compute.service.models import ServedModels
 from compute.service.rows import check_input
 from compute.service.trainings import name_options
@@ -42,4 +41,4 @@ def test_rows_cannot_name_images_on_the_disk_of_the_node(tmp_path):
     chosen = choose_model("embed", write_image_model(tmp_path / "model"))
     (tmp_path / "input").write_text("file\nphoto.png\n")
     with pytest.raises(Invalid, match="takes no images"):
-        check_input(tmp_path / "input", chosen, ReadingOptions(), lambda: None)
+        check_input(tmp_path / "input", chosen, 100)

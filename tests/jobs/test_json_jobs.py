@@ -9,6 +9,8 @@ from dataclasses import replace
 
 import httpx
 import openai
+import pyarrow as pa
+import pyarrow.parquet as pq
 import pytest
 from openai.types import CreateEmbeddingResponse
 from openai.types.chat import ChatCompletion
@@ -33,7 +35,7 @@ pytestmark = [pytest.mark.slow, pytest.mark.usefixtures("worker")]
 def funds(net):
     """Give the node an API key. Returns what its wallet has before the first job."""
     with net.rpc_down():
-        configure(net.layout, "jobs", api_keys=[API_KEY])
+        configure(net.layout, "jobs", api_keys=[API_KEY], file_mib=1)
     caller = JsonCaller(net)
     with caller.http:
         return caller.wallet().balance
@@ -115,11 +117,13 @@ def test_bad_requests_cost_nothing(node, net, tmp_path):
         *(("unknown_model", {"rows": ["a"], "model": name}) for name in (unlisted, "..", "a/b")),
     ):
         assert node.call("job.run", **EMBEDDING | params) == code
+    swelling = pa.BufferOutputStream()
+    pq.write_table(pa.table({"text": ["a" * 1000] * 20_000}), swelling)
     for code, content in (
         ("column_missing", b"a,b\nx,y\n"),
         ("data_file_malformed", b'[{"text": "a"}]'),
-        ("data_file_too_large", gzip.compress(b"a\n" * (33 << 20), 1)),
-        ("job_too_large", b"text\n" + b"a\n" * 100_001),
+        ("data_file_too_large", gzip.compress(b"a\n" * (1 << 20), 1)),
+        ("job_too_large", swelling.getvalue().to_pybytes()),
     ):
         job = node.end(node.start(file=node.upload(content)))
         assert (job["state"], job["error"]["code"], job["cost"]) == ("failed", code, "0")
@@ -129,7 +133,7 @@ def test_bad_requests_cost_nothing(node, net, tmp_path):
     assert node.wallet().next_nonce == before.next_nonce
 
 
-def test_a_cancelled_job_costs_only_what_was_earned(node, aios):
+def test_a_cancelled_job_costs_and_returns_what_was_earned(node, aios):
     before = node.wallet()
     # Room for long answers makes many parts, though this model's context ends them soon.
     chat = {"messages": [{"role": "user", "content": "a"}], "max_tokens": 4000}
@@ -139,7 +143,13 @@ def test_a_cancelled_job_costs_only_what_was_earned(node, aios):
     wait_until(lambda: node.call("job.results", id=id)["progress"]["done"])
     assert aios("job", "cancel", id)["state"] == "cancelled"
     job = node.call("job.cancel", id=id)
-    assert (job["state"], job["rows"]) == ("cancelled", [])
+    rows = [*map(json.loads, node.http.get(f"/job/{id}/output.partial.jsonl").iter_lines())]
+    assert node.call("job.results", id=id, offset=5, limit=900)["rows"] == rows[5:905]
+    missing = [n for span in job["missing"] for n in range(span["first"], span["last"] + 1)]
+    assert missing == [n for n, row in enumerate(rows, 1) if row["response"] is None]
+    assert {rows[n - 1]["error"]["code"] for n in missing} == {"row_missing"}
+    assert job["missing_rows"] == len(missing) == 2000 - job["progress"]["done"] < len(rows)
+    assert "job_unfinished" in str(aios.run("verify", "job", id))
     assert before.balance - node.wallet().balance == int(job["cost"]) < price
     (paid,) = re.findall(r"([\d.]+) AIOS went to workers for parts", " ".join(job["notes"]))
     assert 0 < float(paid) * AIOS < int(job["cost"])

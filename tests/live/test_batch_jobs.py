@@ -112,7 +112,7 @@ def working(net, number):
 
 
 def test_workers_write_the_bytes_of_a_local_run(net, aios):
-    before, summary = account(net), aios(*EMBED, "-o", "a.parquet", "--yes")
+    before, summary = account(net), aios(*EMBED, "-o", "a.parquet", "--part-rows", "2", "--yes")
     assert (summary["rows"], summary["bad_rows"], summary["unaudited_parts"]) == (12, 1, 0)
     assert summary["workers"] == [*map(format_address, addresses_of(net.layout, net.plan))]
     aios("verify", "job", "a.parquet", "--all")
@@ -125,11 +125,12 @@ def test_the_curl_lines_of_the_manual_give_a_result_that_verifies(node, aios):
         environment = {"PATH": os.environ["PATH"]} | aios.variables
         return subprocess.check_output(["sh", "-c", line], env=environment)
 
-    pages = text_of("computing/jobs.md") + text_of("reference/jobs.md")
-    run, results, upload, fetch = re.findall(r"^curl .*(?:\n  .*)*", pages, re.M)
+    pages = text_of("computing/json-jobs.md")
+    run, results, upload, *_, fetch = re.findall(r"^curl .*(?:\n  .*)*", pages, re.M)
     id = json.loads(curl(run))["result"]["id"]
     assert node.end(id) == json.loads(curl(results, id))["result"]
     assert aios("verify", "job", id)["repeated"] == 1
+    assert node.call("batch.get", id=id)["id"] == node.end(id)["batch"]
 
     job = node.end(node.start(file=json.loads(curl(upload))["cid"]))
     curl(fetch, job["id"])

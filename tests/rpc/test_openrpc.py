@@ -82,6 +82,9 @@ WITHOUT_PARAMETERS = (
 )
 OWN_TESTS = (
     "job.run",
+    "job.quote",
+    "job.runs",
+    "job.locate",
     "job.results",
     "job.cancel",
     "learn.budget",

@@ -43,6 +43,8 @@ def test_every_method_has_a_summary_and_expressible_types() -> None:
         "object.release",
         "object.list",
         "job.run",
+        "job.quote",
+        "job.runs",
         "job.results",
         "job.cancel",
     }

@@ -103,6 +103,7 @@ async def test_every_rpc_method_is_used_by_the_client(monkeypatch: pytest.Monkey
     elsewhere |= {"object.keep", "object.release", "object.list"}  # by `storage.objects`
     elsewhere |= {"worker.totals", "job.history", "batch.get"}  # `sdk.earnings`, and the explorer
     elsewhere |= {"job.run", "job.results", "job.cancel"}  # test_json_jobs
+    elsewhere |= {"job.quote", "job.runs", "job.locate"}  # test_job_desk
     queries = {query.name for query in RULEBOOK.queries}  # `client.read` serves all of them
     assert set(METHODS) - asked - queries == elsewhere
     assert batch is Transport.batch

@@ -1,27 +1,30 @@
 """Makes a job of each batch, and lets the batch follow it until the files of results are there."""
 
 import logging
+import math
 import re
 import secrets
 import time
 from collections import defaultdict
-from dataclasses import replace
 from pathlib import Path
 from typing import Final
 
 import trio
 
 from compute.answers.skills import Json, canonical, malformed
-from compute.batch.api import ENDPOINTS, check_requests, read_record, split_output
+from compute.batch.api import ENDPOINTS, check_requests
+from compute.service.batch_api.results import DRAFTS, list_unfinished, split_results
 from compute.service.batch_api.shelf import KEPT_S, BatchShelf
 from compute.service.book import BookedJob
-from compute.service.course import describe_fault
+from compute.service.course import NOT_SECRET, needs_salvage
 from compute.service.desk import JobDesk
-from compute.service.rows import check_format
+from compute.service.faults import describe_fault
+from compute.service.inputs import store_input
+from compute.service.rows import check_format, find_output
 from p2p_aios.crypto.hashing import sha256
 from p2p_aios.errors import Invalid, Unavailable
 from p2p_aios.types.batch_api import BATCH_PREFIX
-from p2p_aios.types.node_jobs import INPUT, OUTPUT, JobFault, NodeJobState, NodeJobTask
+from p2p_aios.types.node_jobs import INPUT, JobFault, NodeJobState, NodeJobTask
 from p2p_aios.units import Hash
 
 KEY_OPEN_BATCHES_MAX: Final = 32
@@ -36,8 +39,9 @@ _STATUS: Final = {
     NodeJobState.CANCELLED: "cancelled",
     NodeJobState.FAILED: "failed",
 }
-_WITHOUT_RESULTS: Final = ("cancelling", "cancelled", "failed", "expired")
-_TIMED: Final = ("in_progress", "finalizing", "completed", *_WITHOUT_RESULTS)
+_ENDED_EARLY: Final = ("cancelled", "failed", "expired")
+_STOPPED: Final = ("cancelling", *_ENDED_EARLY)
+_TIMED: Final = ("in_progress", "finalizing", "completed", *_STOPPED)
 _OPERATORS_MODEL: Final = re.compile("/.*|[0-9a-f]{64}")
 """`job.run` also takes the whole path of a listed folder, and the id of a training."""
 
@@ -59,13 +63,29 @@ class KeyBatches:
 
     async def create(self, owner: str, order: Json, is_retry: bool) -> Json:
         """OpenAI's clients repeat a request without an idempotency key. So the same order gives
-        the same batch, unless that brings no results, and the user asks again."""
+        the same batch, unless that was stopped, and the user asks again."""
         async with self._creating[owner]:
             for batch in self._shelf.entries(owner, "batch"):
                 is_same = all(batch[name] == value for name, value in order.items())
-                if is_same and (is_retry or batch["status"] not in _WITHOUT_RESULTS):
+                if is_same and (is_retry or batch["status"] not in _STOPPED):
                     return batch
             return await self._take(owner, order)
+
+    async def retrieve(self, owner: str, id: str) -> Json:
+        """A batch that has ended without its finished rows gets them now. Raises as `cancel`."""
+        if self._lacks_rows(self._shelf.get(owner, "batch", id)):
+            async with self._creating[owner]:
+                await self._desk.wait(_job_of(id), math.inf)
+                batch = self._shelf.get(owner, "batch", id)
+                if self._lacks_rows(batch) and self._book.get(_job_of(id)).is_salvaged:
+                    await self._close(owner, batch)
+        return self._shelf.get(owner, "batch", id)
+
+    def _lacks_rows(self, batch: Json) -> bool:
+        if batch["status"] not in _ENDED_EARLY or batch["output_file_id"] or batch["error_file_id"]:
+            return False
+        job = self._book.get(_job_of(batch["id"]))
+        return bool(job.saved) or needs_salvage(self._book, job)
 
     def cancel(self, owner: str, id: str) -> Json:
         """A batch that has ended stays as it is. Raises Invalid(`unknown_job`)."""
@@ -85,14 +105,14 @@ class KeyBatches:
             name, total, content = await trio.to_thread.run_sync(_read_input, path, endpoint)
         if _OPERATORS_MODEL.fullmatch(name):
             raise Invalid("unknown_model", "`model` must be a name, not a path or the id of a job")
-        notes: list[str] = []
+        notes = [NOT_SECRET]
         model = await self._models.resolve(name, notes.append)
         id, task = Hash(secrets.token_bytes(32)), NodeJobTask[ENDPOINTS[endpoint].upper()]
         job = BookedJob(id, sha256(canonical(order)), task, model, "", tuple(notes), owner=owner)
         batch = _with_job(_new_batch(id, order, name, total), job)
         async with self._desk.taking:
             self._require_room(owner, len(content))  # It may have been taken meanwhile.
-            await trio.to_thread.run_sync(self._desk.store_input, id, content)
+            await store_input(self._desk.means.disk, self._book.folder(id), content)
             # The batch first: no job may spend that its owner cannot see.
             self._shelf.put(owner, batch, len(content))
             self._desk.add(job)
@@ -113,7 +133,10 @@ class KeyBatches:
                     if time.time() >= self._refresh(owner, id)["expires_at"]:
                         self._desk.cancel(_job_of(id))
                     await trio.sleep(FOLLOW_S)
-                return await self._close(owner, self._refresh(owner, id))
+                batch = _with_job(self._shelf.get(owner, "batch", id), self._book.get(_job_of(id)))
+                if batch["status"] == "finalizing":  # Any other end is told with its files.
+                    self._shelf.update(batch)
+                return await self._close(owner, batch)
             except Exception as error:  # noqa: BLE001
                 # Boundary: results that are paid for must outlast a full disk.
                 log.error("%s has to wait: %s", id, describe_fault(error).message)
@@ -132,27 +155,31 @@ class KeyBatches:
                 batch = _with_status(batch | await self._deliver(job, batch), "completed")
             except Invalid as fault:
                 batch = _with_status(batch | _errors(describe_fault(fault)), "failed")
+        else:
+            batch["request_counts"]["completed"], batch["aios"]["notes"] = 0, list(job.notes)
+            try:
+                if job.saved or not (job.error or needs_salvage(self._book, job)):
+                    batch |= await self._deliver(job, batch)
+            except Invalid as fault:
+                batch |= _errors(describe_fault(fault, self._book.folder(job.id)))
         size = sum(file.stat().st_size for file in self._book.folder(job.id).glob("*"))
         self._shelf.put(owner, batch, size, int(time.time()) + KEPT_S)
 
     async def _deliver(self, job: BookedJob, batch: Json) -> Json:
         """Write the files of results. Returns the fields of the batch that tell of them."""
-        folder = self._book.folder(job.id)
-        if not (folder / OUTPUT).exists():
+        folder, status = self._book.folder(job.id), batch["status"]
+        if not (find_output(folder) if job.has_rows else folder / INPUT).exists():
             raise Invalid("job_expired", "the node no longer has the rows of this job")
-        drafts = {kind: folder / f"{kind}.draft" for kind in ("output", "error")}
-        _, chosen = await self._models.open(ENDPOINTS[batch["endpoint"]], job.model)
-        record = read_record(folder / OUTPUT)
-        version = record.spec.engine.task_version
-        chosen = replace(chosen, version=version, request_reader=record.request_reader)
-        failed = await trio.to_thread.run_sync(
-            split_output, chosen, folder / INPUT, folder / OUTPUT, drafts["output"], drafts["error"]
-        )
+        if job.has_rows:
+            _, task = await self._models.open(ENDPOINTS[batch["endpoint"]], job.model)
+            failed = await trio.to_thread.run_sync(split_results, folder, job, task, status)
+        else:
+            failed = await trio.to_thread.run_sync(list_unfinished, folder, status)
         total = batch["request_counts"]["total"]
         counts = {"total": total, "completed": total - failed, "failed": failed}
         fields: Json = {"request_counts": counts}
-        for kind, draft in drafts.items():
-            if draft.stat().st_size:
+        for kind in DRAFTS:
+            if (draft := folder / DRAFTS[kind]).exists() and draft.stat().st_size:
                 name = f"{batch['id']}_{kind}.jsonl"
                 id = f"file-{sha256(name.encode()).hex()[:32]}"  # the same after a crash
                 self._shelf.add_file(job.owner, id, draft, name, "batch_output")
@@ -199,9 +226,8 @@ def _with_job(batch: Json, job: BookedJob) -> Json:
         status = batch["status"]  # Its owner has not cancelled it, so it will fail or expire.
     elif status == "cancelled" and is_late:
         status = "expired"
-    done = 0 if status in _WITHOUT_RESULTS else job.progress.done
     # The job counts texts, and a request may have several.
-    done = done * batch["request_counts"]["total"] // max(1, job.progress.total)
+    done = job.progress.done * batch["request_counts"]["total"] // max(1, job.progress.total)
     changes = {
         "request_counts": batch["request_counts"] | {"completed": done},
         "aios": {"job": job.id.hex(), "cost": str(job.cost), "notes": list(job.notes)},

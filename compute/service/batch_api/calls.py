@@ -12,8 +12,8 @@ from compute.answers.skills import Json, canonical, check_names, malformed, pars
 from compute.batch.api import ENDPOINTS
 from compute.service.batch_api.batches import KeyBatches
 from compute.service.batch_api.shelf import BatchShelf, Kind
-from compute.service.course import describe_fault
 from compute.service.desk import JobDesk
+from compute.service.faults import describe_fault
 from p2p_aios.types.batch_api import FILE_CONTENT, BatchApiAction, BatchApiCall, BatchApiReply
 from p2p_aios.types.node_jobs import JobAnswer, JobQuestion
 
@@ -61,7 +61,7 @@ class BatchApi:
             case BatchApiAction.CREATE_BATCH:
                 return await self._batches.create(owner, _read_order(arguments), call.is_retry)
             case BatchApiAction.GET_BATCH:
-                return self._shelf.get(owner, "batch", call.id)
+                return await self._batches.retrieve(owner, call.id)
             case BatchApiAction.LIST_BATCHES:
                 check_names(arguments, ("after", "limit"))
                 query = {"limit": PAGE_BATCHES} | arguments

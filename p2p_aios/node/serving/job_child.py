@@ -11,6 +11,7 @@ import shutil
 import subprocess
 import time
 from contextlib import suppress
+from functools import partial
 from pathlib import Path
 from typing import Final
 
@@ -22,19 +23,26 @@ from p2p_aios.errors import Invalid, Trait, Unavailable, require
 from p2p_aios.node.streams import FrameReader
 from p2p_aios.node.supervision import Supervisor
 from p2p_aios.system.children import public_environment, python_command
+from p2p_aios.system.job_disk import JobDisk
 from p2p_aios.system.process import ONE_THREAD
 from p2p_aios.types.node_jobs import (
+    DRAFT_PREFIX,
     ENDED,
+    INPUT,
     JOB_FRAME_BYTES_MAX,
     JOBS_LOCK,
     JOBS_STOPPED,
     KEPT_DAYS,
+    UNUSED_DAYS,
+    UPLOAD_PREFIX,
     JobAnswer,
     JobCall,
     JobFault,
     JobQuestion,
     JobReply,
     JobSettings,
+    JobTicket,
+    RunRows,
 )
 
 PROGRAM: Final = "compute.service"
@@ -47,7 +55,9 @@ class JobChild:
     def __init__(self, settings: JobSettings) -> None:
         self.folder = Path(settings.folder)
         self.api_keys = settings.api_keys
+        self.disk = JobDisk(self.folder, settings.file_bytes_max, settings.disk_bytes_max)
         self._settings = settings
+        self._broken_uploads = list(self.folder.glob(f"{DRAFT_PREFIX}*"))
         self._needed = trio.Event()
         self._numbers = itertools.count()
         # Without a buffer: a call that gives up while the child starts must order nothing later.
@@ -67,6 +77,10 @@ class JobChild:
         await self._calls.send((number, call, reply))
         try:
             answer = await replies.receive()
+        except trio.Cancelled:
+            if isinstance(question, RunRows) and question.request_id is None:
+                replies.close()  # The caller never learns the id, and would pay again.
+            raise
         except trio.EndOfChannel:
             why = "the job service starts again; repeat the call, with the same request_id"
             raise Unavailable("jobs_interrupted", why, Trait.UNDECIDED) from None
@@ -84,6 +98,8 @@ class JobChild:
             await Supervisor("job service", self._start, self._serve).run()
 
     async def _sweep(self) -> None:
+        for draft in self._broken_uploads:
+            await trio.to_thread.run_sync(partial(shutil.rmtree, draft, ignore_errors=True))
         while True:
             try:
                 if await trio.to_thread.run_sync(sweep_jobs, self.folder):
@@ -113,12 +129,20 @@ class JobChild:
                 nursery.start_soon(self._send_calls, pipe)
                 async for frame in frames:
                     reply = schema.decode(JobReply, frame, JOB_FRAME_BYTES_MAX)
-                    self._sent.pop(reply.number).send_nowait(reply.answer)
+                    try:
+                        self._sent.pop(reply.number).send_nowait(reply.answer)
+                    except trio.BrokenResourceError:
+                        nursery.start_soon(self._cancel_orphan, reply.answer)
                 nursery.cancel_scope.cancel()
         finally:
             note_clean_stop(self.folder)
             while self._sent:
                 self._sent.popitem()[1].close()
+
+    async def _cancel_orphan(self, answer: JobAnswer) -> None:
+        if isinstance(answer, JobTicket):
+            with suppress(Invalid, Unavailable):
+                await self.ask(answer)
 
     async def _send_calls(self, pipe: trio.abc.SendStream) -> None:
         with suppress(trio.BrokenResourceError):
@@ -143,10 +167,22 @@ def note_clean_stop(root: Path) -> None:
 
 def sweep_jobs(root: Path) -> bool:
     """Remove the folders whose time is over. Returns whether a job is unfinished."""
-    has_unfinished = False
+    has_unfinished, used = False, set()
+    uploads = set(root.glob(f"{UPLOAD_PREFIX}*/"))
     for folder in root.glob("*/"):
+        if folder.name.startswith((UPLOAD_PREFIX, DRAFT_PREFIX)):
+            continue
         if not (folder / ENDED).exists():
             has_unfinished = True
-        elif time.time() > (folder / ENDED).stat().st_mtime + KEPT_DAYS * 86_400:
+        elif _is_older(folder, KEPT_DAYS):
+            shutil.rmtree(folder)
+        with suppress(OSError):  # Most inputs are no links.
+            used.add(root / (folder / INPUT).readlink().parent.name)
+    for folder in uploads - used:
+        if not (folder / ENDED).exists() or _is_older(folder, UNUSED_DAYS):
             shutil.rmtree(folder)
     return has_unfinished
+
+
+def _is_older(folder: Path, days: int) -> bool:
+    return time.time() > (folder / ENDED).stat().st_mtime + days * 86_400

@@ -56,4 +56,6 @@ def job_settings_of(config: NodeConfig, host: str, port: int) -> JobSettings | N
             SpendingKey(entry.name, sha256(entry.key.encode()), parse_amount(entry.limit))
             for entry in config.jobs.api_keys
         ),
+        config.jobs.file_mib << 20,
+        config.jobs.disk_mib << 20,
     )

@@ -45,6 +45,8 @@ RATE_LIMITED_S: Final = 0.5
 much work as to answer them."""
 MESSAGE_S_MAX: Final = 30
 """Time limit for all calls of a message together."""
+WALLET_MESSAGE_S_MAX: Final = 600
+"""The same with a call of the operator to the job service, which may have to start first."""
 _NOTIFICATION: Final = object()
 _ENCODER: Final = json.JSONEncoder(separators=(",", ":"), default=str)
 
@@ -136,7 +138,7 @@ class CallDispatcher:
         return None if answers is None else b"[" + answers + b"]"
 
     async def _answer_calls(self, requests: list[Any]) -> bytes | None:
-        deadline = trio.current_time() + MESSAGE_S_MAX
+        begun_s = trio.current_time()
         turn = _Turn(self.take_turn, self.is_awaited)
         calls: list[ParsedCall] = []
         for request in requests:
@@ -144,7 +146,10 @@ class CallDispatcher:
             await turn.pass_on()
         answers: list[bytes | None] = []
         room = ANSWER_BYTES_MAX
-        with trio.move_on_at(deadline):
+        uses_wallet = any(call.method and call.method.uses_wallet for call in calls)
+        is_patient = uses_wallet and self.service.caller.has_token
+        seconds_max = WALLET_MESSAGE_S_MAX if is_patient else MESSAGE_S_MAX
+        with trio.move_on_at(begun_s + seconds_max):
             refusals = await self._prepare(calls)
             for call in calls:
                 if call.prepare and (refusal := refusals.get(call.prepare)):
@@ -154,7 +159,7 @@ class CallDispatcher:
                 answers.append(answer)
                 room -= len(answer or b"")
                 await turn.pass_on()
-        late = Unavailable("deadline_exceeded", f"no answer within {MESSAGE_S_MAX} s; ask again")
+        late = Unavailable("deadline_exceeded", f"no answer within {seconds_max} s; ask again")
         answers += [self._refuse(call, late) for call in calls[len(answers) :]]
         return b",".join(filter(None, answers)) or None
 

@@ -30,9 +30,10 @@ from p2p_aios.rpc.chain.feed import Feed
 from p2p_aios.rpc.chain.fetches import Fetches
 from p2p_aios.rpc.guests.uploads import UploadQuotas
 from p2p_aios.rpc.http.caller import Caller
+from p2p_aios.system.job_disk import JobDisk
 from p2p_aios.types.batch_api import SpendingKeys
 from p2p_aios.types.node_jobs import JobAnswer, JobQuestion
-from p2p_aios.units import Height
+from p2p_aios.units import Hash, Height
 
 P = TypeVar("P")
 V = TypeVar("V")
@@ -42,6 +43,7 @@ class JobService(Protocol):
     """Runs the jobs that the node pays: see `types.node_jobs`."""
 
     folder: Path
+    disk: JobDisk
     api_keys: SpendingKeys
 
     async def ask(self, question: JobQuestion) -> JobAnswer: ...
@@ -181,10 +183,24 @@ def read_parameters(kind: type[P], value: Any) -> P:
         return schema.from_json(kind, _with_defaults(kind, value))
     except Invalid as error:
         if error.code == "schema_mismatch":
-            raise Invalid("params_invalid", error.message) from None
+            why = _describe_bad_hash(kind, _with_defaults(kind, value)) or error.message
+            raise Invalid("params_invalid", why) from None
         raise
     except UnicodeEncodeError:
         raise Invalid("params_invalid", "a text contains half a surrogate pair") from None
+
+
+def _describe_bad_hash(kind: type, given: dict[str, Any]) -> str:
+    """Ids are pasted, or come from a variable of the shell that may be empty."""
+    for own in record_fields(kind):
+        text = given.get(own.name)
+        if own.annotation in (Hash, Hash | None) and isinstance(text, str):
+            rule = f"{own.name} must have 64 hexadecimal digits"
+            if len(text) != 64:
+                return f"{rule}, but it " + (f"has {len(text)} characters" if text else "is empty")
+            if not re.fullmatch("[0-9a-fA-F]*", text):
+                return f"{rule}, but it has other characters"
+    return ""
 
 
 def _with_defaults(kind: type, value: Any) -> dict[str, Any]:

@@ -82,5 +82,5 @@ class _Writing:
 
 
 async def _on_disk(work: Callable[..., T], *arguments: object) -> T:
-    with attempting("storage_failed", "write the blob"):
+    with attempting("storage_failed", "write the upload"):
         return await trio.to_thread.run_sync(work, *arguments)

@@ -1,18 +1,106 @@
-"""`GET /job/{id}/{file}`: input, output, record or model of a job of `job.run`."""
+"""The files of `job.run`: `PUT /job/file` takes an input, and `GET /job/{id}/{file}` gives one."""
 
 import re
+import shutil
+from collections.abc import AsyncGenerator, AsyncIterator
+from contextlib import aclosing, asynccontextmanager
 from pathlib import Path
+from tempfile import mkdtemp
+from typing import Final
 
 import trio
 from starlette.requests import Request
 from starlette.responses import FileResponse, Response
 
+from p2p_aios.codec import schema
 from p2p_aios.errors import Invalid, Unavailable
 from p2p_aios.rpc.http.access import AccessControl, caller_of
-from p2p_aios.rpc.http.bodies import refuse
+from p2p_aios.rpc.http.bodies import JSON_TYPE, refuse
+from p2p_aios.rpc.jsonrpc.dispatch import write_json
 from p2p_aios.rpc.jsonrpc.registry import Service
-from p2p_aios.types.batch_api import BATCH_PREFIX, BatchApiAction, BatchApiCall
-from p2p_aios.types.node_jobs import JOB_FILES, KEPT_DAYS, MODEL_ARCHIVE
+from p2p_aios.rpc.transfer.drafts import Draft, open_draft
+from p2p_aios.system.files import sync_folder
+from p2p_aios.system.job_disk import CLAIM, JobDisk
+from p2p_aios.system.refusal import attempting
+from p2p_aios.types.batch_api import BATCH_PREFIX, FILE_CONTENT, BatchApiAction, BatchApiCall
+from p2p_aios.types.node_jobs import (
+    DRAFT_PREFIX,
+    ENDED,
+    JOB_FILES,
+    KEPT_DAYS,
+    MODEL_ARCHIVE,
+    PARTIAL_OUTPUT,
+    UPLOAD_PREFIX,
+)
+from p2p_aios.types.views import BlobView
+
+SILENCE_S_MAX: Final = 120
+"""An upload may be slow, but one that has stopped must give its room back."""
+
+
+async def take_job_file(service: Service, request: Request) -> Response:
+    """Stream the body to the disk of the job service. The answer is that of `PUT /blob`."""
+    try:
+        disk = service.for_client(caller_of(request)).require_jobs().disk
+        if "transfer-encoding" in request.headers or "content-length" not in request.headers:
+            raise Invalid("length_required", "send Content-Length, as `curl -T FILE` does")
+        if (size := int(request.headers["content-length"])) > disk.file_bytes_max:
+            most = f"a file may have {disk.file_bytes_max >> 20:,} MiB"
+            raise Invalid("body_too_large", f"{most}; the operator can raise jobs.file_mib")
+        async with (
+            open_draft_folder(disk, size) as folder,
+            aclosing(_receive(request)) as pieces,
+            open_draft(folder, pieces, size) as draft,
+        ):
+            await trio.to_thread.run_sync(_keep_upload, draft)
+    except (Invalid, Unavailable) as fault:
+        return refuse(fault)
+    view = BlobView(draft.cid, draft.size)
+    return Response(write_json(schema.to_json(view)), media_type=JSON_TYPE)
+
+
+@asynccontextmanager
+async def open_draft_folder(disk: JobDisk, size: int) -> AsyncIterator[Path]:
+    """Make a temporary folder with room for an upload.
+
+    Raises Unavailable(`file_unwritable`), and as `JobDisk.claim`.
+    """
+    with attempting("file_unwritable", "store the file"):
+        await trio.Path(disk.root).mkdir(mode=0o700, exist_ok=True)
+        folder = Path(mkdtemp(prefix=DRAFT_PREFIX, dir=disk.root))
+        try:
+            await trio.to_thread.run_sync(disk.claim, folder, size)
+            yield folder
+        finally:
+            shutil.rmtree(folder, ignore_errors=True)
+
+
+async def _receive(request: Request) -> AsyncGenerator[bytes, None]:
+    async with aclosing(request.stream()) as stream:
+        while True:
+            with trio.move_on_after(SILENCE_S_MAX) as waiting:
+                piece = await anext(stream, None)
+            if waiting.cancelled_caught:
+                raise Unavailable("body_too_slow", f"nothing has arrived for {SILENCE_S_MAX} s")
+            if piece is None:
+                return
+            yield piece
+
+
+def _keep_upload(draft: Draft) -> None:
+    folder = draft.path.parent
+    kept = folder.with_name(UPLOAD_PREFIX + draft.cid.hex())
+    draft.path.rename(folder / FILE_CONTENT)
+    (folder / CLAIM).unlink()
+    (folder / ENDED).touch()
+    sync_folder(folder)
+    try:
+        folder.rename(kept)
+    except OSError:
+        if not (kept / FILE_CONTENT).exists():
+            raise
+        (kept / ENDED).touch()  # The earlier copy stays, because a job may be reading it.
+    sync_folder(kept.parent)
 
 
 async def answer_job_file(service: Service, access: AccessControl, request: Request) -> Response:
@@ -28,11 +116,19 @@ async def answer_job_file(service: Service, access: AccessControl, request: Requ
         else:
             jobs = service.for_client(caller).require_jobs()
         path = jobs.folder / id / name
-        is_named = re.fullmatch("[0-9a-f]{64}", id) and name in (*JOB_FILES, MODEL_ARCHIVE)
+        names = (*JOB_FILES, PARTIAL_OUTPUT, MODEL_ARCHIVE)
+        is_named = re.fullmatch("[0-9a-f]{64}", id) and name in names
         if not (is_named and await trio.Path(path).is_file()):
+            if is_named and await trio.Path(path.with_name(PARTIAL_OUTPUT)).exists():
+                raise Invalid(
+                    "job_unfinished",
+                    "this job was cancelled or has failed, and only a whole output can be "
+                    f"verified; job.results and its file {PARTIAL_OUTPUT} have the finished rows",
+                )
             raise Invalid(
                 "unknown_job",
-                f"there is no such file; for {KEPT_DAYS} days, a job of job.run that is done has "
+                "there is no such file: the job is unknown, too old, or not done, as job.results "
+                f"tells. For {KEPT_DAYS} days, a job of job.run that is done has "
                 f"{', '.join(JOB_FILES)}; a training has {MODEL_ARCHIVE}, for `aios verify model`",
             )
     except (Invalid, Unavailable) as fault:
