@@ -14,7 +14,7 @@ import pyarrow as pa
 import pyarrow.compute as pc
 from numpy.typing import NDArray
 
-from p2p_aios.tables import faults
+from p2p_aios.tables import faults, notations
 from p2p_aios.tables.columns import bare_values, trimmed
 from p2p_aios.tables.names import column_key, quoted
 from p2p_aios.tables.notations import grouped_number, matches, plain_numbers
@@ -29,7 +29,17 @@ _WHOLE, _POINT, _COMMA, _OPEN_POINT, _OPEN_COMMA, _DATE, _WORD = (1 << bit for b
 _PROOF: Final = _POINT | _COMMA
 _OPEN: Final = _OPEN_POINT | _OPEN_COMMA
 _NUMBERS: Final = {mark: f"^({grouped_number(mark).pattern})$" for mark in ".,"}
-_DOTTED: Final = r"^([0-3]\d)\.(0\d|1[0-2])\.(\d{4})( \d\d:[\d:]+)?$"
+_DATES: Final = (
+    notations.ROUNDED_TIMES,
+    notations.CLEAR_DATES[:2],
+    notations.CLEAR_DATES[2:],
+    notations.DOTTED_DATES,
+    notations.DAY_FIRST,
+    notations.MONTH_FIRST,
+)
+_ISO, _YEAR_FIRST, _NAMED, _DOTTED, _DAY_FIRST, _MONTH_FIRST = range(len(_DATES))
+_ONLY_ISO: Final = frozenset({_ISO})
+_ANY_DATE: Final = f"^({'|'.join(way.pattern for ways in _DATES for way in ways)})$"
 
 
 @dataclass(slots=True)
@@ -39,6 +49,8 @@ class _SeenColumn:
     types: set[pa.DataType] = field(default_factory=set)
     surplus: int = 0
     """Cells that are numbers, less those that are not."""
+    dates: dict[int, frozenset[int]] = field(default_factory=dict)
+    """For shards with dates: the places in `_DATES` that read all of them."""
 
 
 class ShardHabits:
@@ -49,7 +61,7 @@ class ShardHabits:
         self._names, self._options, self._texts = names, options, texts
         self._columns: dict[str, _SeenColumn] = {}
         self._commas: dict[str, NDArray[np.bool_]] = {}
-        self._dates: set[str] = set()
+        self._dates: dict[str, NDArray[np.int64]] = {}
 
     def look(self, part: pa.Table, shards: ShardNumbers) -> None:
         """Note how each shard writes each column."""
@@ -63,6 +75,8 @@ class ShardHabits:
                 starts = np.flatnonzero(np.diff(shards, prepend=-1))
                 seen.signs[shards[starts]] |= np.bitwise_or.reduceat(signs, starts)
                 seen.surplus += int((signs > 0).sum() - 2 * (signs >= _DATE).sum())
+                if np.bitwise_or.reduce(seen.signs) == _DATE:
+                    self._try_dates(seen, column.filter(signs > 0), shards[signs > 0])
 
     def settle(self, separators: dict[int, str]) -> TableOptions:
         """Decide what is rewritten, and return the options with which to read that.
@@ -70,6 +84,10 @@ class ShardHabits:
         separators: of each shard with rows; empty unless it is CSV.
         Raises Invalid(`data_file_ambiguous`).
         """
+        for name, seen in self._columns.items():
+            has_dates = np.bitwise_or.reduce(seen.signs) == _DATE and all(seen.dates.values())
+            if has_dates and not frozenset.intersection(*seen.dates.values()):
+                self._dates[name] = self._choose_dates(name, seen.dates)
         options, used = self._options, set(separators.values())
         numeric = {name: seen.signs for name, seen in self._columns.items() if seen.surplus > 0}
         if len(used) < 2 and not any({_POINT, _COMMA} <= {*s & _PROOF} for s in numeric.values()):
@@ -89,9 +107,6 @@ class ShardHabits:
             # Beside 1,2,3 and without any point, 1,2 may be a list.
             if _COMMA in marks and (_POINT in marks or signs.max() < _DATE):
                 self._commas[name] = marks == _COMMA
-        if options.day_first is not False:
-            columns = self._columns.items()
-            self._dates = {name for name, seen in columns if {*seen.signs} - {0} == {_DATE}}
         return replace(options, separator="", decimal=options.decimal and ".")
 
     def rewrite(self, part: pa.Table, shards: ShardNumbers) -> pa.Table:
@@ -101,14 +116,34 @@ class ShardHabits:
                 if name in self._columns and len(self._columns[name].types) > 1:
                     columns[name] = cell_texts(column).cast(pa.string())
             elif name in self._dates:
-                dates = pc.replace_substring_regex(self._bare(column), _DOTTED, r"\3-\2-\1\4")
-                columns[name] = pc.coalesce(dates, column)
+                columns[name] = _write_dates(self._bare(column), self._dates[name][shards])
             elif name in self._commas:
                 texts = self._bare(column)
                 is_other = pc.and_(matches(texts, _NUMBERS[","]), self._commas[name][shards])
                 points = plain_numbers(",", texts)
                 columns[name] = pc.if_else(is_other.fill_null(False), points, column)
         return pa.table(columns)
+
+    def _try_dates(self, seen: _SeenColumn, cells: pa.ChunkedArray, shards: ShardNumbers) -> None:
+        is_iso = cells.type != pa.string() or _read_dates(trimmed(cells), _ISO) is not None
+        for shard in np.unique(shards).tolist():
+            fits = _ONLY_ISO if is_iso else _find_fits(trimmed(cells.filter(shards == shard)))
+            seen.dates[shard] = fits & seen.dates[shard] if shard in seen.dates else fits
+
+    def _choose_dates(self, name: str, fits: dict[int, frozenset[int]]) -> NDArray[np.int64]:
+        """(shards,), places in `_DATES`. 01/02/2024 is read by the option, or by other shards."""
+        both, day_first = {_DAY_FIRST, _MONTH_FIRST}, self._options.day_first
+        proven = both & {min(own) for own in fits.values() if len(own) == 1}
+        chosen = np.full(len(self._names), _ISO)
+        for shard, own in fits.items():
+            if both <= own and day_first is not None:
+                chosen[shard] = _DAY_FIRST if day_first else _MONTH_FIRST
+            elif own == both and len(proven) != 1:
+                why = "the day or the month may come first: say --day-first or --month-first"
+                raise faults.ambiguous(f"{self._names[shard]}, column {quoted(name)}", why)
+            else:
+                chosen[shard] = min(proven if own == both else own)
+        return chosen
 
     def _choose_mark(self, name: str, shard: int, separator: str, hints: Sequence[int]) -> int:
         """Read 1.234 by the shard's other columns, --decimal, or shards with its separator."""
@@ -136,7 +171,7 @@ class ShardHabits:
             return np.where(column.is_valid().to_numpy(), sign, 0).astype(np.uint8)
         coded = column.combine_chunks().dictionary_encode("encode")
         texts = self._bare(pa.chunked_array([coded.dictionary]))
-        patterns = (*_NUMBERS.values(), r"\.", ",", rf"{_DOTTED}|^\d{{4}}-\d\d-\d\d([T ]\d\S+)?$")
+        patterns = (*_NUMBERS.values(), r"\.", ",", _ANY_DATE)
         by_point, by_comma, has_point, has_comma, is_date = (
             matches(texts, pattern).fill_null(False).to_numpy() for pattern in patterns
         )
@@ -151,3 +186,22 @@ class ShardHabits:
         }
         signs = np.select([*tests.values()], [*tests]).astype(np.uint8)
         return np.asarray(signs[coded.indices.to_numpy()])
+
+
+def _read_dates(texts: pa.ChunkedArray, place: int) -> pa.ChunkedArray | None:
+    readings = (notation.read(texts) for notation in _DATES[place])
+    return next((values for values in readings if values is not None), None)
+
+
+def _find_fits(texts: pa.ChunkedArray) -> frozenset[int]:
+    first = texts[0].as_py()
+    places = (n for n, ways in enumerate(_DATES) if any(way.allows(first) for way in ways))
+    return frozenset(place for place in places if _read_dates(texts, place) is not None)
+
+
+def _write_dates(texts: pa.ChunkedArray, places: NDArray[np.int64]) -> pa.ChunkedArray:
+    """Write dates as ISO 8601 does. places: in `_DATES`, for each row."""
+    for place in set(places.tolist()) - {_ISO}:
+        dates = _read_dates(pc.if_else(places == place, texts, None), place)
+        texts = pc.coalesce(cell_texts(dates).cast(pa.string()), texts)
+    return texts

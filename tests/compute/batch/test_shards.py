@@ -124,6 +124,16 @@ def test_no_decimal_mark_is_guessed_from_a_shard_of_another_kind(bert):
     assert kept("in", bert, "n") == [1.5, 1.234, 1000.5]
 
 
+def test_each_shard_has_its_notation_of_dates(bert):
+    days = ("2024-02-01", "1.2.2024", "01 Feb 2024", "2024/2/1", "NA", "02/01/2024")
+    put({f"{n}.csv": f"day,text\n{day},a\n" for n, day in enumerate(days)})
+    with pytest.raises(Invalid, match=r"ambiguous: .*in/5.csv, column 'day'"):
+        run("in", bert)
+    assert kept("in", bert, "day", day_first=True)[-1] == "2024-01-02"
+    put({"6.csv": "day,text\n02/13/2024,a\n"})
+    assert kept("in", bert, "day") == [*["2024-02-01"] * 4, None, "2024-02-01", "2024-02-13"]
+
+
 def test_all_rows_decide_a_type(bert):
     put({"1.csv": 'id,tags,text\n7,"1,2",a\n8,3,a\n', "2.csv": "id;tags;text\n007;1,2,3;b\n"})
     assert kept("in", bert) == ["7", "8", "007"]
