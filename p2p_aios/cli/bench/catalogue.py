@@ -7,7 +7,15 @@ from typing import Annotated, Any, Final
 
 import typer
 
-from testnet.lab.bench.api import FitPart, ImagesPart, PrivatePart, StudyPart, TrainWork, TreesPart
+from testnet.lab.bench.api import (
+    BatchBenchPart,
+    FitPart,
+    ImagesPart,
+    PrivatePart,
+    StudyPart,
+    TrainWork,
+    TreesPart,
+)
 
 
 class Bench:
@@ -226,12 +234,14 @@ BENCHES: Final = {
         _option("decoder", str, "Default: SmolLM2-135M-Instruct.", metavar="MODEL"),
     ),
     "batch": Bench(
-        "batch",
-        "embeddings by one and two workers, beside a local run",
-        _BANKING,
+        "batch.parts",
+        "embeddings and predictions by workers, beside local runs",
+        _data("Has the folders banking77 and adult."),
+        _only("part", BatchBenchPart),
         _ENCODER,
-        _option("texts", int, "Rows of the file.", 10_000, min=1000),
-        _option("validators", int, "Nodes of the testnet.", 4, min=1, max=7),
+        _option("texts", int, "Texts to embed.", 10_000, min=1000),
+        _option("rows", int, "Table rows to predict; for memory, ten times that.", 300_000, min=1),
+        _option("validators", int, "Nodes of the testnet for the texts.", 4, min=1, max=7),
     ),
     "fit": Bench(
         "fit.parts",

@@ -55,6 +55,13 @@ class ImagesPart(StrEnum):
     MEMORY = "memory"
 
 
+class BatchBenchPart(StrEnum):
+    """What `aios bench batch` can measure."""
+
+    TEXTS = "texts"
+    TABLES = "tables"
+
+
 class FitPart(StrEnum):
     """What `aios bench fit` can measure."""
 

@@ -7,7 +7,15 @@ from inspect import iscoroutinefunction, signature
 from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
-from testnet.lab.bench import FitPart, ImagesPart, PrivatePart, StudyPart, TrainWork, TreesPart
+from testnet.lab.bench import (
+    BatchBenchPart,
+    FitPart,
+    ImagesPart,
+    PrivatePart,
+    StudyPart,
+    TrainWork,
+    TreesPart,
+)
 
 if TYPE_CHECKING:
     from rich.table import Table

@@ -16,7 +16,7 @@ from p2p_aios.system.tls import client_context
 from testnet.data.samples import invent_texts
 from testnet.folder.layout import DEFAULT_ROOT, layout_at, read_plan, variables
 from testnet.folder.opening import find_open_rpc
-from testnet.lab.bench.batch import ENCODER
+from testnet.lab.bench.batch.texts import ENCODER
 from testnet.lab.qa.testbed import PATIENCE_S, HostProcess, Testbed
 from testnet.lab.qa.users import HostUser, side_by_side
 

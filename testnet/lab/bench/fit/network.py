@@ -27,7 +27,7 @@ from p2p_aios.units import AIOS, Amount, Cid
 from testnet.ensemble.guests import Guest, joined
 from testnet.folder.layout import Layout
 from testnet.lab.bench import Measured
-from testnet.lab.bench.batch import ENCODER, FUNDS
+from testnet.lab.bench.batch.texts import ENCODER, FUNDS
 from testnet.lab.bench.scratch import only_validators, scratch_folder
 from testnet.lab.bench.usage import WATCH_S, family_usage, node_pids
 from testnet.network import LocalNetwork, NetworkSpec, open_local_network

@@ -1,0 +1,4 @@
+"""`aios bench batch`: batch jobs. `parts` runs the chosen measurements, `texts` and `tables`.
+
+Both use `timing` (a command in its own process) and `prices` (quotes with many workers).
+"""
