@@ -4,6 +4,7 @@ from typing import Final
 
 from p2p_aios.errors import Invalid
 from p2p_aios.ledger.activation.queries import list_chapters
+from p2p_aios.ledger.activation.records import ACTIVE
 from p2p_aios.ledger.query import NoParameters
 from p2p_aios.sdk.client import Client
 
@@ -14,7 +15,10 @@ ADOPTING: Final = (
 
 async def follows_chapter(client: Client, chapter: str, version: int) -> bool:
     """Whether the chain follows this version, or a later one."""
-    active = (await client.read(list_chapters, NoParameters())).active
+    if client.trusted is None:
+        active = (await client.read(list_chapters, NoParameters())).active
+    else:  # The query would also need a proof of each validator's vote.
+        active = chapters.active if (chapters := await client.record(ACTIVE)) else ()
     editions = (dated.edition for dated in active)
     return any(edition.chapter == chapter and edition.version >= version for edition in editions)
 

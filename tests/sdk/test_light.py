@@ -17,6 +17,7 @@ from p2p_aios.ledger.registry.queries import GetCommittee, get_committee
 from p2p_aios.ledger.registry.records import CHAIN, COMMITTEES, VALIDATORS, epoch_key
 from p2p_aios.node.chain.local_chain import Chain
 from p2p_aios.sdk import Client, Trusted, trust_genesis
+from p2p_aios.sdk.chapters import follows_chapter
 from p2p_aios.types.committee import Committee
 from p2p_aios.types.genesis import Genesis
 from p2p_aios.types.money import Transfer
@@ -279,3 +280,20 @@ async def test_nothing_is_proven_without_something_trusted(chain: Chain) -> None
         assert caught.value.code == "nothing_trusted"
         assert (await client.prove_block()).headers[0].height == 34
     assert trust_genesis(FOUNDERS.genesis).committee.epoch == 0
+
+
+async def test_the_version_of_a_chapter_takes_one_proof(chain: Chain) -> None:
+    node, keys = Liar(chain), []
+
+    def note(proof: StateProof) -> StateProof:
+        keys.append(proof.key)
+        return proof
+
+    async with (
+        serving(backend=node) as served,  # type: ignore[arg-type]
+        Client(served.url, checked=FOUNDERS.genesis) as client,
+    ):
+        assert not await follows_chapter(client, "compute", 255)
+        node.on_state = note
+        assert await follows_chapter(client, "compute", 1)
+    assert len(keys) == 1

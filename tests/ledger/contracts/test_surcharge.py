@@ -108,7 +108,7 @@ async def test_a_client_preloads_an_earlier_policy_at_the_price_of_the_day():
     async def read(query, asked):
         return query.answer(world.state, world.params, asked)
 
-    client = SimpleNamespace(read=read)
+    client = SimpleNamespace(read=read, trusted=None)
     earlier = await name_policies(client, [gate.address])
     assert earlier.preloads == (preload(gate.wasm),)
     upgrade(world)
