@@ -14,7 +14,7 @@ from p2p_aios.types.compute import DeclineReason, JobId, JobKind
 from p2p_aios.types.engines import EngineId
 from p2p_aios.types.event import Code
 from p2p_aios.types.views import LISTING_MAX, PAGE_MAX, Natural, Text
-from p2p_aios.units import Address, Amount, Height, Millis
+from p2p_aios.units import Address, Amount, Hash, Height, Millis
 
 ATTEMPTS_KEPT: Final = 32
 _NOTHING: Final = Amount(0)
@@ -144,13 +144,6 @@ class JobCourse:
 
 
 @dataclass(frozen=True, slots=True)
-class JobCourses:
-    jobs: Annotated[tuple[JobCourse, ...], Size(0, PAGE_MAX)]
-    """Newest first."""
-    blocks: CountedBlocks
-
-
-@dataclass(frozen=True, slots=True)
 class BatchShare:
     """What one worker has done for a batch."""
 
@@ -188,6 +181,31 @@ class BatchTotals:
     """Of the submitter's orders."""
     engine: Annotated[EngineId | None, Since(5)] = None
     """That of its first job."""
+    batch: Annotated[Hash | None, Since(5)] = None
+    """The id that its parts and its quote name. The same rows and model have it again."""
+
+    @property
+    def open(self) -> int:
+        """The parts that are neither paid nor refunded."""
+        return self.ordered - self.paid - self.refunded
+
+
+@dataclass(frozen=True, slots=True)
+class ListedBatch:
+    totals: BatchTotals
+    workers: Natural
+    """How many have got a part."""
+    share: BatchShare | None
+    """In the list of a worker."""
+
+
+@dataclass(frozen=True, slots=True)
+class JobCourses:
+    jobs: Annotated[tuple[JobCourse, ...], Size(0, PAGE_MAX)]
+    """Newest first."""
+    blocks: CountedBlocks
+    batches: Annotated[tuple[ListedBatch, ...], Size(0, PAGE_MAX), Since(5)] = ()
+    """With `by_batch`: one for each of these jobs that stands for a batch."""
 
 
 @dataclass(frozen=True, slots=True)

@@ -5,6 +5,7 @@ from dataclasses import replace
 import pytest
 
 from p2p_aios.crypto.keys import format_address
+from p2p_aios.ledger.compute.parts import part_of
 from p2p_aios.sdk.datasets.client import registered_id
 from p2p_aios.solo.chain import open_solo
 from p2p_aios.types.audit import PartFinding
@@ -18,6 +19,7 @@ from tests.explorer.proving import proving, training_reads, verdicts
 from tests.explorer.test_dao_pages import see
 from tests.explorer.test_fairness_pages import READ
 from tests.explorer.visiting import needs_chromium, visit
+from tests.ledger.compute.test_batch_parts import part_order
 from tests.ledger.compute.test_training_lineage import publishing
 from tests.ledger.compute.trainings import WORK
 from tests.ledger.datasets.test_datasets import record
@@ -34,6 +36,7 @@ from tests.rpc.test_work_history import (
 from tests.rpc.world import ALICE, GENESIS, VALIDATOR, WORKER, await_histories, keeping_histories
 
 pytestmark = [pytest.mark.slow, needs_chromium]
+BATCH = part_of(part_order()).batch.hex()
 
 
 async def test_a_part_is_shown_with_its_model_and_its_audit(tmp_path):
@@ -49,7 +52,9 @@ async def test_a_part_is_shown_with_its_model_and_its_audit(tmp_path):
             await solo.act((VALIDATOR, audit.report(PartFinding.UNABLE)))
             await see(browser, "paid unchecked")
             await visit(browser, "work")
-            await see(browser, "keeps no histories", "Closed jobs", audit.job.hex()[:8])
+            await see(browser, "keeps no histories", "Batch, 1 part", BATCH[:8])
+            await visit(browser, f"search/{BATCH}")
+            await see(browser, "Closed parts", audit.job.hex()[:8])
 
 
 async def test_a_batch_and_its_worker_are_shown_with_times_and_coins(backend, tmp_path):
@@ -59,20 +64,22 @@ async def test_a_batch_and_its_worker_are_shown_with_times_and_coins(backend, tm
         )
 
     async with keeping_histories(backend, tmp_path / "index"):
-        first, second = await run_batch(backend, NAMED_OFFER)
+        _, second = await run_batch(backend, NAMED_OFFER)
         await backend.act((WORKER, ReportWorker(is_running=False)))
         await await_histories(backend)
         earned = format_amount((await totals_of(backend.work_history())).earned)
         async with proving(tmp_path / "browser", backend) as browser:
             assert await verdicts(browser, READ, [("worker.list", {})]) == [{"value": "proven"}]
             await visit(browser, "work")
-            await see(browser, "Off (stopped)", "2 machines, 12 cores", "part 2")
+            await see(browser, "Off (stopped)", "2 machines, 12 cores", "Chat, 2 of 2 parts paid")
             listed = await texts("td[data-title=Job]")
-            assert [id[:8] for id in listed] == [second.hex()[:8], first.hex()[:8]]
+            assert [id[:8] for id in listed] == [BATCH[:8]]
             await visit(browser, f"worker/{format_address(WORKER.address)}")
-            await see(browser, earned, "200 rows", "makers/small", "own word")
-            await visit(browser, f"search/{second.hex()[:16]}")
-            await see(browser, first.hex(), "2 audited, 0 open", "Part 2")
+            await see(browser, earned, "200 rows", "makers/small", "own word", "1 part missed")
+            assert await texts("td[data-title=Job]") == listed
+            for page in (f"search/{BATCH}", f"job/{BATCH}", f"search/{second.hex()[:16]}"):
+                await visit(browser, page)
+                await see(browser, BATCH, "2 audited, 0 open", "Part 2")
             assert await texts("td[data-title=Audited]") == ["0:02.0", "0:06.5"]
             assert [text[:14] for text in await texts(".lanes .lost")] == ["Part 2: Missed"]
             assert browser.complaints == []

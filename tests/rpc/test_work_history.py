@@ -19,7 +19,7 @@ from p2p_aios.rpc.work.history import BEHIND_BLOCKS_MAX, WorkHistory
 from p2p_aios.rpc.work.tables import ALL_JOBS, FILE, WorkTables
 from p2p_aios.sdk.client import Client
 from p2p_aios.types.audit import PartFinding
-from p2p_aios.types.compute import DeclineJob, DeclineReason, JobKind
+from p2p_aios.types.compute import DeclineJob, DeclineReason, JobKind, ReportWorker
 from p2p_aios.types.engines import EngineId, EngineSpec, ListEngines
 from p2p_aios.types.money import Transfer
 from p2p_aios.types.pretrained import AcceptedBases
@@ -165,6 +165,25 @@ async def test_a_batch_has_its_parts_with_their_times(backend, work):
     newest = (await work.jobs(ALL_JOBS, None, 3)).jobs
     assert [job.part.batch for job in newest] == [foreign, again, first]
     assert (await work.jobs(WORKER.address, second, 3)).jobs == (early,)
+
+
+async def test_a_batch_is_listed_once_also_for_a_worker_that_came_later(backend, work):
+    async def listed(worker, before=None, limit=9):
+        return [job.id for job in (await work.jobs_by_batch(worker, before, limit)).jobs]
+
+    first, _ = await run_batch(backend)
+    await backend.act((ALICE, OFFER), (WORKER, ReportWorker(is_running=False)))
+    await finish_part(backend, await order_part(backend, 3), worker=ALICE)
+    again = await order_part(backend, 1)
+    await totals_of(work)
+    for worker in (None, ALICE.address):
+        assert await listed(worker) == [again, first]
+        assert (await listed(worker, limit=1), await listed(worker, again)) == ([again], [first])
+    assert await listed(VALIDATOR.address) == []
+    (batch,) = (page := await work.jobs_by_batch(WORKER.address, None, 9)).batches
+    assert (batch.totals.paid, batch.workers, batch.share.parts) == (3, 2, 2)
+    assert batch.totals.batch == part_of(part_order()).batch
+    assert "batches" not in schema.to_json(page, version=4)
 
 
 async def test_a_wrong_part_earns_nothing_and_its_other_parts_are_not_missed(backend, work):

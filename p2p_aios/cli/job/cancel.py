@@ -1,15 +1,23 @@
 """`aios job cancel`: ends a batch, a training or a single job."""
 
 import re
+from collections.abc import Awaitable, Callable
 from dataclasses import asdict, replace
-from typing import TYPE_CHECKING, Annotated
+from functools import partial
+from typing import TYPE_CHECKING, Annotated, Any
 
 import typer
 
-from p2p_aios.cli.shell.arguments import KeyOption, PassphraseOption, checked, parse_id, unlock
+from p2p_aios.cli.job.finished import save_finished
+from p2p_aios.cli.job.options import parse_job_id
+from p2p_aios.cli.job.result import tell_node_rows
+from p2p_aios.cli.shell.arguments import KeyOption, PassphraseOption, unlock
 from p2p_aios.cli.shell.display import emit_fields
-from p2p_aios.cli.shell.session import ask
+from p2p_aios.cli.shell.progress import open_phases
+from p2p_aios.cli.shell.session import ask, current
 from p2p_aios.cli.shell.signing import show_amount
+from p2p_aios.crypto.keys import KeyPair
+from p2p_aios.errors import Unavailable, require
 from p2p_aios.system.terminal import warn
 from p2p_aios.units import Hash, format_amount
 
@@ -20,7 +28,7 @@ if TYPE_CHECKING:
 
 def cancel(
     job: Annotated[
-        str, typer.Argument(metavar="JOB", help="The --out of `aios job run`, or the id of a job.")
+        str, typer.Argument(metavar="JOB", help="The --out of `aios job run`, or an id.")
     ],
     timeout_s: Annotated[
         float, typer.Option("--timeout", min=0, help="Seconds to wait for what workers hold.")
@@ -31,6 +39,7 @@ def cancel(
     """End a batch, a training or a single job, and get back what is not yet earned.
 
     A running `aios job run` stops. What a worker already holds is paid if it is delivered in time.
+    Given the output of a batch, it writes the finished rows to NAME.partial.SUFFIX.
     An id of the RPC's job.run needs $AIOS_TOKEN instead of a key.
 
     \b
@@ -38,39 +47,95 @@ def cancel(
     aios job cancel model
     aios job cancel 3f9c...
     """
-    from compute.sdk.buying.cancelling import (
-        cancel_batch,
-        cancel_job,
-        cancel_training,
-        cancel_trial,
-    )
+    if re.fullmatch("(0x|batch_)?[0-9a-fA-F]{64}", job):
+        _cancel_id(parse_job_id(job), partial(unlock, key, passphrase_file), timeout_s)
+    else:
+        _cancel_output(job, unlock(key, passphrase_file), timeout_s)
+
+
+def _cancel_output(out: str, key: KeyPair, timeout_s: float) -> None:
+    from compute.sdk.buying.cancelling import cancel_batch, cancel_training
     from compute.sdk.buying.journal import training_journal_place
-    from compute.sdk.buying.outcomes import find_training
+
+    if training_journal_place(out).is_file():
+        _tell_end(_end(cancel_training, key, out, timeout_s))
+        return
+    try:
+        ended = _end(cancel_batch, key, out, timeout_s)
+    except Unavailable as fault:
+        fault.details["finished"] = _save_rows(out)
+        raise
+    _tell_end(ended, finished=_save_rows(out))
+    if ended.locked:
+        warn("Repeat this command later to get those rows, too.")
+
+
+def _save_rows(out: str) -> dict[str, Any] | None:
+    # Imported here: the cancellation must not wait for the readers of tables.
+    from compute.sdk.batches import reopen_batch
+    from compute.sdk.buying.journal import journal_place
+
+    return save_finished(partial(reopen_batch, out)) if journal_place(out).is_file() else None
+
+
+def _cancel_id(id: Hash, open_key: Callable[[], KeyPair], timeout_s: float) -> None:
+    from compute.sdk.buying.cancelling import cancel_job, cancel_trial
+    from compute.sdk.ordered_batches import OrderedBatch, cancel_ordered_batch
+    from p2p_aios.cli.job.finding import find_paying_job, find_work, needs_token
+    from p2p_aios.ledger.api import TrainingJob
+    from p2p_aios.types.node_jobs import JobPlace, JobResults
+
+    match work := ask(lambda client: find_work(client, id)):
+        case JobResults():
+            _cancel_at_node(id, timeout_s)
+        case JobPlace():
+            raise needs_token("cancel")
+        case OrderedBatch() as batch:
+            if paying := ask(lambda client: find_paying_job(client, batch)):
+                _cancel_at_node(paying.id, timeout_s)
+                return
+            key = open_key()
+            with open_phases("cancelling"):
+                ended = ask(lambda client: cancel_ordered_batch(client, key, batch, timeout_s))
+            _tell_end(ended)
+            warn(
+                "An id reaches only the open parts. `aios job cancel OUTPUT` also writes the rows."
+            )
+        case _:
+            end = cancel_trial if isinstance(work, TrainingJob) else cancel_job
+            _tell_end(_end(end, open_key(), id, timeout_s))
+
+
+def _cancel_at_node(id: Hash, timeout_s: float) -> None:
     from p2p_aios.sdk.node_jobs import cancel_node_job
 
-    id = Hash(checked(parse_id)(job)) if re.fullmatch("(0x)?[0-9a-fA-F]{64}", job) else None
-    is_trial = id and ask(lambda client: find_training(client, id))
-    if (
-        id
-        and not is_trial
-        and (of_node := ask(lambda client: cancel_node_job(client, id, timeout_s)))
-    ):
-        emit_fields({"state": of_node.state.name.lower(), "cost": show_amount(of_node.cost)})
-        return
-    signer = unlock(key, passphrase_file)
+    with open_phases("cancelling"):
+        ended = ask(lambda client: cancel_node_job(client, id, timeout_s))
+    job = require(ended, "the chain has no such job")
+    told: dict[str, Any] = {"state": job.state.name.lower(), "cost": show_amount(job.cost)}
+    if current().is_json:
+        told |= {"missing_rows": job.missing_rows, "missing": [*map(asdict, job.missing)]}
+    emit_fields(told)
+    tell_node_rows(job)
 
-    async def end(client: "Client", wait_s: float) -> "Cancellation":
-        if id is not None:
-            return await (cancel_trial if is_trial else cancel_job)(client, signer, id, wait_s)
-        if training_journal_place(job).is_file():
-            return await cancel_training(client, signer, job, wait_s)
-        return await cancel_batch(client, signer, job, wait_s)
 
-    ended = ask(lambda client: end(client, 0))
-    if ended.locked and timeout_s:
+def _end(
+    end: Callable[["Client", KeyPair, Any, float], Awaitable["Cancellation"]],
+    key: KeyPair,
+    work: str | Hash,
+    timeout_s: float,
+) -> "Cancellation":
+    with open_phases("cancelling"):
+        ended = ask(lambda client: end(client, key, work, 0))
+        if not (ended.locked and timeout_s):
+            return ended
         warn(f"Waiting for work of {format_amount(ended.locked)} AIOS that is under way.")
-        later = ask(lambda client: end(client, timeout_s))
-        ended = replace(later, fees=max(ended.fees, later.fees))
-    emit_fields({name: show_amount(amount) for name, amount in asdict(ended).items()})
+        later = ask(lambda client: end(client, key, work, timeout_s))
+    return replace(later, fees=max(ended.fees, later.fees))
+
+
+def _tell_end(ended: "Cancellation", **for_json: Any) -> None:
+    coins = {name: show_amount(amount) for name, amount in asdict(ended).items()}
+    emit_fields(coins | for_json if current().is_json else coins)
     if ended.locked:
         warn("What is locked is paid if it is delivered in time, and else comes back by itself.")

@@ -8,13 +8,13 @@ import typer
 from p2p_aios.cli.job import order as joborder
 from p2p_aios.cli.job import run as jobrun
 from p2p_aios.cli.job.cancel import cancel
-from p2p_aios.cli.job.result import tell_job, tell_result, tell_training
+from p2p_aios.cli.job.options import JobIdArgument
+from p2p_aios.cli.job.result import tell_result
 from p2p_aios.cli.shell.arguments import AfterOption, IdArgument, checked, parse_id
-from p2p_aios.cli.shell.display import emit, emit_table
+from p2p_aios.cli.shell.display import emit
 from p2p_aios.cli.shell.files import write_file
 from p2p_aios.cli.shell.plugins import new_group
 from p2p_aios.cli.shell.session import ask, current
-from p2p_aios.system.terminal import say
 from p2p_aios.units import Hash
 
 app = new_group("Pay workers to run or train a model, or for a single calculation.")
@@ -24,37 +24,30 @@ app.command()(cancel)
 
 
 @app.command()
-def show(id: IdArgument) -> None:
-    """Show a job or a training, its workers, for what it waits, and its result.
+def show(id: JobIdArgument) -> None:
+    """Show a batch, a training or a job, also one of the RPC's job.run or of the Batch API.
 
     \b
     aios job show 3f9c...
     """
-    from compute.sdk.buying.outcomes import find_progress, find_training
+    from p2p_aios.cli.job.following import show_work
 
-    if training := ask(lambda client: find_training(client, Hash(id))):
-        tell_training(training, ask(lambda client: find_progress(client, Hash(id))))
-    else:
-        tell_job(ask(lambda client: client.job(Hash(id))))
+    show_work(Hash(id))
 
 
 @app.command()
 def wait(
-    id: IdArgument,
+    id: JobIdArgument,
     timeout_s: Annotated[float, typer.Option("--timeout", help="Seconds to wait.")] = 600,
 ) -> None:
-    """Wait until a job is done, then show its output.
+    """Wait until a batch, a training or a job is done, then show it.
 
     \b
     aios job wait 3f9c...
     """
-    from compute.sdk.buying.outcomes import find_training, wait_for_training
-    from compute.sdk.jobs import wait_for_output
+    from p2p_aios.cli.job.following import wait_for_work
 
-    if training := ask(lambda client: find_training(client, Hash(id))):
-        emit(ask(lambda client: wait_for_training(client, training, timeout_s)))
-        return
-    tell_result(*ask(lambda client: wait_for_output(client, Hash(id), timeout_s)))
+    wait_for_work(Hash(id), max(0, timeout_s))
 
 
 @app.command()
@@ -90,27 +83,25 @@ def list_all(
         typer.Option("--trainings", help="List only open trainings. --json needs it for these."),
     ] = False,
 ) -> None:
-    """List waiting, running and delivered jobs, and open trainings, at most 100 at a time.
+    """List open batches, trainings and jobs, at most 100 at a time.
+
+    With $AIOS_TOKEN, it also lists those of the RPC's job.run. --json lists only the jobs of the
+    chain, where each part of a batch is one.
 
     \b
     aios job list
     aios job list --closed --json
     """
     from compute.sdk.buying.outcomes import find_open_trainings
+    from p2p_aios.cli.job.listing import tell_jobs
     from p2p_aios.ledger.api import Jobs, TrainingJobs
 
     if is_closed and only_trainings:
         raise typer.BadParameter("the chain lists no closed trainings; the explorer shows them")
     last = None if after is None else checked(parse_id)(after)
-    lists_trainings = only_trainings or not (is_closed or current().is_json)
-    trainings = ask(lambda client: find_open_trainings(client, last)) if lists_trainings else ()
-    if not only_trainings:
-        jobs = ask(lambda client: client.jobs(last, is_closed=is_closed))
-        columns = ("id", "specification.kind", "state", "code", "specification.payment", "worker")
-        if jobs or not trainings:
-            emit_table(jobs, Jobs, columns)
-        if trainings:
-            say("", "trainings")
-    if trainings or only_trainings:
-        columns = ("id", "status", "code", "part", "order.work.parts", "paid")
-        emit_table(trainings, TrainingJobs, columns)
+    if not current().is_json:
+        tell_jobs(last, is_closed=is_closed, only_trainings=only_trainings)
+    elif only_trainings:
+        emit(ask(lambda client: find_open_trainings(client, last)), TrainingJobs)
+    else:
+        emit(ask(lambda client: client.jobs(last, is_closed=is_closed)), Jobs)

@@ -1,8 +1,8 @@
 """`aios job run TASK`: a model calculates each row of a file, on the workers of the network."""
 
-import sys
+import shlex
 from collections.abc import Callable, Iterator
-from contextlib import ExitStack, contextmanager
+from contextlib import ExitStack, contextmanager, nullcontext
 from dataclasses import asdict, dataclass
 from itertools import takewhile
 from typing import TYPE_CHECKING, Annotated, Any
@@ -11,21 +11,23 @@ import typer
 from typer.core import TyperGroup
 
 from compute.engines import TASKS, TaskEntry, list_tasks
-from p2p_aios.cli.job.result import tell_notes
+from p2p_aios.cli.job.finished import save_finished
+from p2p_aios.cli.job.options import MaxCostOption, QuoteOption, check_quoting, parse_coins
+from p2p_aios.cli.job.result import describe_quota, quote_fields, tell_notes
 from p2p_aios.cli.job.train import train
 from p2p_aios.cli.model.options import ModelPositiveOption, ModelThresholdOption
-from p2p_aios.cli.shell.arguments import KeyOption, PassphraseOption, checked, is_confirmed, unlock
-from p2p_aios.cli.shell.display import emit_fields
+from p2p_aios.cli.shell.arguments import KeyOption, PassphraseOption, is_confirmed, unlock
+from p2p_aios.cli.shell.display import emit_either, emit_fields
 from p2p_aios.cli.shell.optiongroup import spread
 from p2p_aios.cli.shell.plugins import make_command, new_group
-from p2p_aios.cli.shell.progress import open_row_progress, open_steps
+from p2p_aios.cli.shell.progress import open_phases
 from p2p_aios.cli.shell.session import ask, current
 from p2p_aios.cli.shell.signing import show_amount
 from p2p_aios.cli.shell.table_options import FormulasOption, TableReading
 from p2p_aios.crypto.keys import KeyPair, format_address
 from p2p_aios.errors import AiosError, Invalid
 from p2p_aios.system.terminal import warn
-from p2p_aios.units import Amount, format_amount, parse_amount
+from p2p_aios.units import Amount, Hash, format_amount
 
 if TYPE_CHECKING:
     from compute.sdk.batches import BatchQuote, BatchSummary, BatchTerms, FileBatch
@@ -38,8 +40,9 @@ KeptOption = Annotated[
 
 @dataclass(frozen=True, slots=True)
 class BatchFlags:
-    source: Annotated[
-        str, typer.Argument(metavar="INPUT", help="A file, images, or s3://BUCKET/KEY.")
+    sources: Annotated[
+        list[str],
+        typer.Argument(metavar="INPUT...", help="Files, a folder of tables or images, or s3://…."),
     ]
     model: Annotated[
         str,
@@ -53,12 +56,14 @@ class BatchFlags:
     overwrite: Annotated[bool, typer.Option("--overwrite", help="Replace the output.")] = False
     is_local: Annotated[bool, typer.Option("--local", help="Calculate here, for free.")] = False
     yes: Annotated[bool, typer.Option("--yes", help="Send and pay without asking.")] = False
+    is_quote: QuoteOption = False
+    max_cost: MaxCostOption = None
     price: Annotated[
         str | None,
         typer.Option(metavar="AMOUNT", help="AIOS for 1,000 rows. Default: by work and fees."),
     ] = None
     part_rows: Annotated[
-        int | None, typer.Option(metavar="N", help="Rows of a part. Default: about 5 s of work.")
+        int | None, typer.Option(metavar="N", help="Rows of a part. Default: by work.")
     ] = None
     window: Annotated[
         int | None, typer.Option(metavar="BLOCKS", help="Time limit for a part. Default: by work.")
@@ -126,79 +131,134 @@ app.command()(train)
 def _run(task: str, flags: BatchFlags, **options: Any) -> None:
     from compute.sdk.batches import BatchTerms, ReadingOptions, open_batch, require_batches
 
-    price = None if flags.price is None else checked(parse_amount)(flags.price)
+    check_quoting(is_quote=flags.is_quote, is_local=flags.is_local)
+    price, max_cost = parse_coins(flags.price), parse_coins(flags.max_cost)
+    terms = BatchTerms(price, flags.part_rows, flags.window, max_cost)
     key = None if flags.is_local else unlock(flags.key, flags.passphrase_file)
     if key is not None:
         ask(require_batches)  # before a model is downloaded
-    named = (task, flags.source, flags.model, flags.out, ReadingOptions(**options))
+    named = (task, flags.sources, flags.model, flags.out, ReadingOptions(**options))
     with ExitStack() as stack:
-        with open_steps() as show:
-            opening = open_batch(*named, overwrite=flags.overwrite, on_progress=show)
+        with open_phases("opening the input and the model") as phases:
+            opening = open_batch(*named, overwrite=flags.overwrite, on_progress=phases.show)
             batch = stack.enter_context(opening)
         if key is None:
-            with _show_rows(batch) as on_rows:
+            with _show_progress(batch, "checking the input") as on_rows:
                 summary = batch.run_here(on_rows)
+            _tell_summary(summary, None)
+        elif flags.is_quote:
+            quote = _quote(batch, key, terms, price_only=True)
+            lines = _describe_quote(quote, terms, bool(batch.task.blobs))
+            emit_either(quote_fields(quote) | {"batch": quote.batch.hex()}, *lines)
         else:
-            summary = _buy(batch, key, BatchTerms(price, flags.part_rows, flags.window), flags.yes)
-    tell_notes(batch.notes)
-    told = asdict(summary)
-    for name in ("workers", "struck"):
-        addresses = [*map(format_address, told[name])]
-        told[name] = addresses if current().is_json else len(addresses)
-    told |= {name: show_amount(told[name]) for name in ("paid", "fees", "repeated_cost")}
-    is_short = flags.is_local and not current().is_json
-    emit_fields(dict(takewhile(lambda pair: not is_short or pair[0] != "parts", told.items())))
+            _tell_summary(_buy(batch, key, terms, flags), batch.id)
 
 
-def _buy(batch: "FileBatch", key: KeyPair, terms: "BatchTerms", yes: bool) -> "BatchSummary":
-    quote = ask(lambda client: batch.quote(client, key.address, terms))
-    tell_notes(batch.notes)
+def _quote(
+    batch: "FileBatch", key: KeyPair, terms: "BatchTerms", *, price_only: bool
+) -> "BatchQuote":
+    with _show_progress(batch, "asking for the price"):
+        return ask(lambda client: batch.quote(client, key.address, terms, price_only=price_only))
+
+
+def _buy(
+    batch: "FileBatch", key: KeyPair, terms: "BatchTerms", flags: BatchFlags
+) -> "BatchSummary":
+    with _saving_rows(batch, key, flags.out):
+        quote = _quote(batch, key, terms, price_only=False)
     if quote.done_parts == quote.parts:
         warn("No part is left to calculate, so this run sends and pays nothing.")
     else:
-        _tell_quote(quote, bool(batch.task.blobs))
-        if not yes and not is_confirmed():
+        warn(*_describe_quote(quote, terms, bool(batch.task.blobs)))
+        if not flags.yes and not is_confirmed():
             raise Invalid("batch_unconfirmed", "nothing was sent; --yes agrees to this")
     try:
-        with _show_rows(batch) as on_rows:
+        with (
+            _saving_rows(batch, key, flags.out),
+            _show_progress(batch, "sending the first parts", quote.quota_wait_s) as on_rows,
+        ):
             return ask(lambda client: batch.run(client, key, terms, on_rows))
-    except (AiosError, KeyboardInterrupt):
-        warn("Repeat the command to go on: nothing paid is lost. `aios job cancel` ends a batch.")
+    except BaseException:
+        warn(
+            "Repeat the command to go on: nothing paid is lost. `aios job cancel "
+            f"{shlex.quote(flags.out)}` ends the batch, and writes its finished rows."
+        )
         raise
 
 
-def _tell_quote(quote: "BatchQuote", has_weights: bool) -> None:
+@contextmanager
+def _saving_rows(batch: "FileBatch", key: KeyPair, out: str) -> Iterator[None]:
+    """Write the finished rows after an error, which stays the one that is reported."""
+    from compute.sdk.buying.journal import cancel_request, journal_place
+
+    try:
+        yield
+    except (AiosError, OSError) as fault:
+        # `aios job cancel` waits for the journal, and writes the rows itself.
+        if not cancel_request(journal_place(out), key.address).exists():
+            finished = save_finished(lambda _: nullcontext(batch))
+            if finished and isinstance(fault, AiosError):
+                fault.details["finished"] = finished
+        raise
+
+
+def _describe_quote(quote: "BatchQuote", terms: "BatchTerms", has_weights: bool) -> Iterator[str]:
     from compute.sdk.batches import ORDERS_MAX
 
     ordered, total = quote.parts - quote.unpaid_parts, Amount(quote.payment + quote.fees)
-    readers = "All members of this private network" if quote.is_private else "Everybody"
-    warn(
-        f"Rows: {quote.rows:,}"
-        + (f" (bad, and not sent: {quote.bad_rows:,})" if quote.bad_rows else ""),
-        f"Parts: {quote.parts:,}" + (f" (ordered earlier: {ordered:,})" if ordered else ""),
-        *([f"Workers: {quote.workers}"] if quote.unpaid_parts else []),
-        f"Price: about {format_amount(total)} AIOS, of which {format_amount(quote.fees)} are fees"
-        if total
-        else "Price: nothing more",
+    yield f"Batch: {quote.batch.hex()}"
+    bad = f" (bad, and not sent: {quote.bad_rows:,})" if quote.bad_rows else ""
+    yield f"Rows: {quote.rows:,}{bad}"
+    yield f"Parts: {quote.parts:,}" + (f" (ordered earlier: {ordered:,})" if ordered else "")
+    if quote.unpaid_parts:
+        yield f"Workers: {quote.workers}"
+    yield from describe_quota(quote)
+    price = f"about {format_amount(total)} AIOS, of which {format_amount(quote.fees)} are fees"
+    earlier = f" (earlier runs: {format_amount(quote.spent)} AIOS)" if quote.spent else ""
+    yield f"Price: {price if total else 'nothing more'}{earlier}"
+    bound = f"This run orders a part at most {ORDERS_MAX} times."
+    if terms.max_cost is not None:
+        bound = f"--max-cost allows {format_amount(terms.max_cost)} AIOS in all."
+    yield (
         "If a worker is caught cheating, its parts that had passed are ordered and paid again, and "
-        f"so is a lost result. This run orders a part at most {ORDERS_MAX} times.",
-        f"{readers} can read and keep the model's inputs and its outputs"
-        + (", and the model with its weights" if has_weights else "")
-        + ". Other columns stay here.",
+        f"so is a lost result. {bound}"
+    )
+    readers = "All members of this private network" if quote.is_private else "Everybody"
+    weights = ", and the model with its weights" if has_weights else ""
+    yield (
+        f"{readers} can read and keep the model's inputs and its outputs{weights}. "
+        "Other columns stay here."
     )
 
 
 @contextmanager
-def _show_rows(batch: "FileBatch") -> Iterator[Callable[[int, int], None]]:
-    """A bar on a terminal, and a line for each tenth in a log."""
-    shown = {0}
+def _show_progress(
+    batch: "FileBatch", first: str, quota_wait_s: float = 0
+) -> Iterator[Callable[[int, int], None]]:
+    """Show the phases and the notes of a batch. Gives the listener for its rows."""
+    is_calculating = False
 
-    def show(done: int, rows: int) -> None:
+    def show_step(step: str, share: float) -> None:
+        if not is_calculating:  # The output is written meanwhile.
+            phases.show(step, share)
+
+    def show_rows(done: int, rows: int) -> None:
+        nonlocal is_calculating
         tell_notes(batch.notes)
-        bar(done, rows)
-        if not (sys.stderr.isatty() or current().is_json or 10 * done // rows in shown):
-            shown.add(10 * done // rows)
-            warn(f"{done:,} of {rows:,} rows are done")
+        if is_calculating := done < rows:
+            phases.show("calculating", done / rows, f"{done:,} of {rows:,} rows", quota_wait_s)
 
-    with open_row_progress("calculating") as bar:
-        yield show
+    with open_phases(first) as phases:
+        batch.on_step = show_step
+        yield show_rows
+    tell_notes(batch.notes)
+
+
+def _tell_summary(summary: "BatchSummary", id: Hash | None) -> None:
+    told = asdict(summary) | {"batch": id.hex() if id else None}
+    for name in ("workers", "struck"):
+        addresses = [*map(format_address, told[name])]
+        told[name] = addresses if current().is_json else len(addresses)
+    told |= {name: show_amount(told[name]) for name in ("paid", "fees", "repeated_cost")}
+    is_short = id is None and not current().is_json
+    emit_fields(dict(takewhile(lambda pair: not is_short or pair[0] != "parts", told.items())))

@@ -2,14 +2,16 @@
 
 import shlex
 import time
-from contextlib import ExitStack
+from collections.abc import Iterator
+from contextlib import ExitStack, contextmanager
 from dataclasses import asdict, dataclass
 from itertools import takewhile
 from typing import TYPE_CHECKING, Annotated, Any, ClassVar
 
 import typer
 
-from p2p_aios.cli.job.result import tell_notes
+from p2p_aios.cli.job.options import MaxCostOption, QuoteOption, check_quoting, parse_coins
+from p2p_aios.cli.job.result import describe_quota, quote_fields, tell_notes
 from p2p_aios.cli.shell.arguments import (
     KeyOption,
     PassphraseOption,
@@ -18,10 +20,10 @@ from p2p_aios.cli.shell.arguments import (
     parse_id,
     unlock,
 )
-from p2p_aios.cli.shell.display import emit_fields
+from p2p_aios.cli.shell.display import emit_either, emit_fields
 from p2p_aios.cli.shell.model_options import parse_choice
 from p2p_aios.cli.shell.optiongroup import spread
-from p2p_aios.cli.shell.progress import LINE_S, open_steps, print_progress
+from p2p_aios.cli.shell.progress import open_phases, print_progress
 from p2p_aios.cli.shell.session import ask, current
 from p2p_aios.cli.shell.signing import show_amount
 from p2p_aios.cli.shell.table_options import TableReading
@@ -31,7 +33,7 @@ from p2p_aios.errors import AiosError, Invalid
 from p2p_aios.progress import ProgressEvent, ProgressListener
 from p2p_aios.system.terminal import warn
 from p2p_aios.types.datasets import PROMISES, DataUse, Purpose
-from p2p_aios.units import Amount, Hash, format_amount, parse_amount
+from p2p_aios.units import Amount, Hash, format_amount
 
 if TYPE_CHECKING:
     from compute.sdk.trainings import (
@@ -98,6 +100,8 @@ class TrainingOrderFlags:
         str | None,
         _option("price", "AMOUNT", "AIOS for a part, to each worker. Default: by work and fees."),
     ] = None
+    max_cost: MaxCostOption = None
+    is_quote: QuoteOption = False
     window: Annotated[
         int | None, _option("window", "BLOCKS", "Time limit for a part. Default: by work.")
     ] = None
@@ -119,8 +123,8 @@ class TrainingOrderFlags:
     def terms(self) -> "TrainingTerms":
         from compute.sdk.trainings import TrainingTerms
 
-        price = None if self.price is None else checked(parse_amount)(self.price)
-        return TrainingTerms(price, self.window, self._data_use(), self.attempt)
+        price, max_cost = parse_coins(self.price), parse_coins(self.max_cost)
+        return TrainingTerms(price, self.window, self._data_use(), self.attempt, max_cost)
 
     def _data_use(self) -> DataUse | None:
         if self.dataset is None:
@@ -166,19 +170,28 @@ def train(
     from compute.sdk.trainings import open_training, require_trainings
 
     options, terms = fit.options(label, reading), order.terms()
+    check_quoting(is_quote=order.is_quote, is_local=is_local)
     if is_local and terms.data:
         raise typer.BadParameter("--dataset is checked by the chain, so it does not fit --local")
     signer = None if is_local else unlock(key, passphrase_file)
     if signer is not None:
         ask(require_trainings)  # before a base is downloaded
     with ExitStack() as stack:
-        with open_steps() as show:
-            opening = open_training(source, out, options, overwrite=overwrite, on_progress=show)
+        with open_phases("reading the input") as phases:
+            opening = open_training(
+                source, out, options, overwrite=overwrite, on_progress=phases.show
+            )
             training = stack.enter_context(opening)
         warn(*training.plan.notes)
         tell_notes(training.notes)
         if signer is None:
-            summary = training.run_here(_open_printer())
+            with _show_events() as show:
+                summary = training.run_here(show)
+        elif order.is_quote:
+            quote = _quote(training, signer, terms, price_only=True)
+            ids = {"trainings": [id.hex() for id in quote.trainings]}
+            emit_either({"event": "quote"} | quote_fields(quote) | ids, *_describe_quote(quote))
+            return
         else:
             summary = _buy(training, signer, terms, out, yes)
     tell_notes(training.notes)
@@ -188,16 +201,16 @@ def train(
 def _buy(
     training: "FileTraining", key: KeyPair, terms: "TrainingTerms", out: str, yes: bool
 ) -> "TrainingSummary":
-    quote = ask(lambda client: training.quote(client, key, terms))
-    tell_notes(training.notes)
+    quote = _quote(training, key, terms, price_only=False)
     if quote.unordered_parts:
-        _tell_quote(quote)
+        warn(*_describe_quote(quote))
         if not yes and not is_confirmed():
             raise Invalid("batch_unconfirmed", "nothing was sent; --yes agrees to this")
     else:
         warn("All parts were ordered earlier, so this run costs nothing more.")
     try:
-        return ask(lambda client: training.run(client, key, terms, _open_printer()))
+        with _show_events() as show:
+            return ask(lambda client: training.run(client, key, terms, show))
     except (AiosError, KeyboardInterrupt):
         cost = training.cost()
         warn(f"Paid so far: {format_amount(Amount(cost.paid + cost.fees))} AIOS, with fees.")
@@ -209,29 +222,51 @@ def _buy(
         raise
 
 
-def _tell_quote(quote: "TrainingQuote") -> None:
+def _quote(
+    training: "FileTraining", key: KeyPair, terms: "TrainingTerms", *, price_only: bool
+) -> "TrainingQuote":
+    with open_phases("asking for the price"):
+        quote = ask(lambda client: training.quote(client, key, terms, price_only=price_only))
+    tell_notes(training.notes)
+    return quote
+
+
+def _describe_quote(quote: "TrainingQuote") -> tuple[str, ...]:
     ordered, total = quote.parts - quote.unordered_parts, Amount(quote.payment + quote.fees)
     readers = "All members of this private network" if quote.is_private else "Everybody"
-    warn(
+    return (
         f"Parts: at most {quote.parts:,}" + (f" (ordered earlier: {ordered:,})" if ordered else ""),
         f"Workers: {quote.workers}. Two calculate each part, and both are paid.",
+        *describe_quota(quote),
         f"Price: at most {format_amount(total)} AIOS, "
         f"of which {format_amount(quote.fees)} are fees",
         f"{readers} can read and keep the rows with their labels, and the model.",
     )
 
 
-def _open_printer() -> ProgressListener:
-    """Print all events, but of the steps of a local run only one from time to time."""
-    due_s, pause_s = 0.0, 1.0 if current().is_json else LINE_S
+@contextmanager
+def _show_events() -> Iterator[ProgressListener]:
+    """Show the time left, and print all events. Only programs get steps, one each second."""
+    due_s = 0.0
 
     def show(event: ProgressEvent) -> None:
         nonlocal due_s
-        if event.event != "step" or time.monotonic() >= due_s:
-            due_s = time.monotonic() + pause_s
-            print_progress(event, is_aside=True)
+        figures = event.figures
+        if event.event == "step":
+            phases.show("training", figures["share"], event.text)
+            if not current().is_json or time.monotonic() < due_s:
+                return
+            due_s = time.monotonic() + 1
+        elif "total" in figures:
+            done, total = figures["done"], figures["total"]
+            if done < total:
+                phases.show("training", done / total, f"{done:,} of at most {total:,} parts")
+            else:
+                phases.show("writing the model", 0)
+        print_progress(event, is_aside=True)
 
-    return show
+    with open_phases("training the first part") as phases:
+        yield show
 
 
 def _tell_summary(summary: "TrainingSummary") -> None:
@@ -252,6 +287,8 @@ def _tell_summary(summary: "TrainingSummary") -> None:
         "workers": len(summary.workers),
         "struck": len(summary.struck),
     }
+    if not summary.audited_parts:
+        told["audited_parts"] = "0 (normal: two workers agreed on each part)"
     del told["warnings"]  # They were printed as notes.
     if not summary.trainings:
         told = dict(takewhile(lambda pair: pair[0] != "trainings", told.items()))

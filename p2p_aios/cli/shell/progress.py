@@ -10,15 +10,36 @@ from typing import TYPE_CHECKING, Final
 from p2p_aios.cli.shell.display import emit_json
 from p2p_aios.cli.shell.session import current
 from p2p_aios.progress import LongStep, ProgressEvent, describe_duration
+from p2p_aios.system.phases import LINE_S, PhaseProgress, ticking
 from p2p_aios.system.terminal import escape, say
 
 if TYPE_CHECKING:
     from rich.progress import Progress, ProgressColumn
 
-LINE_S: Final = 10.0
-"""Between two lines about a `LongStep`."""
 _SHOWN: Final = threading.Lock()
 """Held while there is a bar: two would write over each other."""
+
+
+@contextmanager
+def open_phases(first: str) -> Iterator[PhaseProgress]:
+    """Show the phases of long work on stderr: as a bar on a terminal, and else as a few lines.
+
+    A thread does that, so that work which waits, or cannot report, is not silent either.
+    """
+    progress = PhaseProgress(first)
+
+    def follow() -> None:
+        if bar is None:
+            progress.log()
+        else:
+            text = escape(progress.describe())
+            bar.update(bar.task_ids[0], description=text, completed=progress.phase.share)
+
+    with _open_bar(_phase_columns) as bar:
+        if bar is not None:
+            bar.add_task(first, total=1.0)
+        with ticking(follow):
+            yield progress
 
 
 def print_progress(event: ProgressEvent, *, is_aside: bool = False, with_text: bool = True) -> None:
@@ -126,6 +147,12 @@ def _share_columns() -> list["ProgressColumn"]:
 
     description = TextColumn("{task.description}", markup=False)
     return [description, BarColumn(), TaskProgressColumn(), TimeRemainingColumn()]
+
+
+def _phase_columns() -> list["ProgressColumn"]:
+    from rich.progress import BarColumn, TextColumn
+
+    return [BarColumn(20), TextColumn("{task.description}", markup=False)]
 
 
 def _row_columns() -> list["ProgressColumn"]:

@@ -7,6 +7,7 @@ import { memberName, memberRoles, readMembers } from "../frame/names.js";
 import { Card, Page } from "../frame/parts.js";
 import { goInstead, to } from "../frame/router.js";
 import { html, useEffect, useState } from "../frame/view.js";
+import { isListed } from "./jobs/orders.js";
 
 /** Reads that know a hash: [method, parameter, page, what it is]. */
 const BY_HASH = [
@@ -57,17 +58,18 @@ async function find(text) {
   const named = MODEL_NAME.exec(text.toLowerCase());
   if (named?.groups.owner) return findNamed(named.groups);
   if (/^aios1/i.test(text)) return findAddress(text.toLowerCase());
-  const hash = text.toLowerCase().replace(/^0x/, "");
+  const hash = text.toLowerCase().replace(/^(0x|batch_)/, "");
   if (!/^[0-9a-f]{64}$/.test(hash)) {
     const lists = await Promise.all([findMember(text), findBegun(hash), findPeer(text), named ? findNamed(named.groups) : []]);
     return [...numbered, ...lists.flat()];
   }
+  if (await connection.call("job.locate", { id: hash }).catch(() => null)) return [{ name: "Job", path: ["job", hash] }];
   const hits = await Promise.all(BY_HASH.map(async ([method, parameter, page, name]) => {
     try {
       await connection.call(method, { [parameter]: hash });
       return [{ name, path: [page, hash] }];
-    } catch {
-      return [];  // it is none of these
+    } catch ({ code }) {
+      return page === "batch" && code === "history_off" && await isListed(hash) ? [{ name, path: [page, hash] }] : [];
     }
   }));
   return hits.flat();
@@ -88,7 +90,7 @@ async function findBegun(digits) {
     .filter((id) => id.startsWith(digits))
     .map((id) => ({ name: `${words(page)} ${id}`, path: [page, id] }))));
   const batch = await connection.call("batch.get", { id: digits.match(/../g).join("") }).catch(() => null);
-  return [...hits.flat(), ...(batch ? [{ name: `Batch ${batch.totals.id}`, path: ["batch", batch.totals.id] }] : [])];
+  return [...hits.flat(), ...(batch ? [{ name: `Batch ${batch.totals.batch ?? batch.totals.id}`, path: ["batch", batch.totals.id] }] : [])];
 }
 
 async function findAddress(address) {

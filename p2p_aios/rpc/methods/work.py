@@ -4,8 +4,10 @@ from dataclasses import dataclass
 from typing import Annotated, Final
 
 from p2p_aios.codec.limits import Range, Size
+from p2p_aios.codec.versions import Since
 from p2p_aios.errors import Invalid
 from p2p_aios.rpc.jsonrpc.registry import Service, method
+from p2p_aios.rpc.methods.node_jobs import read_place
 from p2p_aios.rpc.work.tables import ALL_JOBS
 from p2p_aios.types.compute import JobId
 from p2p_aios.types.views import PAGE_MAX
@@ -28,13 +30,15 @@ class ListJobCourses:
     before: JobId | None = None
     """Last id of the previous page."""
     limit: Annotated[int, Range(1, PAGE_MAX)] = PAGE_MAX
+    by_batch: Annotated[bool, Since(5)] = False
+    """List a batch once: as its first job, with its totals in `batches`."""
 
 
 @dataclass(frozen=True, slots=True)
 class GetBatchCourse:
     id: Annotated[bytes, Size(4, 32)]
     """Any job of the batch, or the first digits of one. The `batch` in the arguments of a part
-    gives the latest batch that anybody has named so."""
+    gives the latest batch that anybody has named so. The id from `job.run` gives its batch."""
 
 
 @method("worker.totals", GetWorkTotals, WorkTotals)
@@ -46,19 +50,23 @@ async def get_totals(service: Service, asked: GetWorkTotals) -> WorkTotals:
 @method("job.history", ListJobCourses, JobCourses)
 async def list_courses(service: Service, asked: ListJobCourses) -> JobCourses:
     """Ordered jobs with their times, workers and batches, newest first."""
-    if asked.worker and asked.batch:
-        raise Invalid("params_invalid", "name a worker or a batch, but not both")
+    if asked.batch and (asked.worker or asked.by_batch):
+        raise Invalid("params_invalid", "batch goes with neither worker nor by_batch")
+    history = service.backend.work_history()
+    if asked.by_batch:
+        return await history.jobs_by_batch(asked.worker, asked.before, asked.limit)
     name = asked.worker or asked.batch or ALL_JOBS
-    return await service.backend.work_history().jobs(name, asked.before, asked.limit)
+    return await history.jobs(name, asked.before, asked.limit)
 
 
 @method("batch.get", GetBatchCourse, BatchCourse)
 async def get_batch(service: Service, asked: GetBatchCourse) -> BatchCourse:
     """The totals of a batch, and the share of each worker."""
-    batch = await service.backend.work_history().batch(asked.id)
+    place = await read_place(service, asked.id)
+    batch = await service.backend.work_history().batch((place and place.batch) or asked.id)
     if batch is None:
         why = f"no batch has the job {asked.id.hex()} in the blocks that this node has counted"
-        raise Invalid("unknown_job", why)
+        raise Invalid("unknown_job", f"{why}; for an id of job.run, ask job.results")
     return batch
 
 

@@ -135,7 +135,7 @@ class WorkCounter:
         part that was paid is ordered again."""
         part = part_of(job.order)
         batch = self._tables.latest_batch(part.batch, job.submitter)
-        is_idle = batch is not None and batch.ordered == batch.paid + batch.refunded
+        is_idle = batch is not None and not batch.open
         if batch is None or (is_idle and self._tables.is_paid(batch.id, part.part)):
             model, now_ms = part.spec.base.title if part.spec.base else "", self._now_ms
             task = task_of(part.spec.engine) or OTHER_TASK

@@ -23,11 +23,18 @@ from p2p_aios.ledger.state import State
 from p2p_aios.rpc.accounts.blocks import load_block
 from p2p_aios.rpc.accounts.index import Coverage
 from p2p_aios.rpc.work.counting import WorkCounter
-from p2p_aios.rpc.work.tables import WorkTables, delete_tables
+from p2p_aios.rpc.work.tables import ALL_JOBS, WorkTables, delete_tables
 from p2p_aios.store.snapshot import Snapshot
 from p2p_aios.store.states import FinalizedState
 from p2p_aios.types.compute import JobId
-from p2p_aios.types.work_history import BatchCourse, CountedBlocks, JobCourses, WorkTotals
+from p2p_aios.types.work_history import (
+    BatchCourse,
+    BatchTotals,
+    CountedBlocks,
+    JobCourses,
+    ListedBatch,
+    WorkTotals,
+)
 from p2p_aios.units import ZERO_HASH, Address, Height
 
 BEHIND_BLOCKS_MAX: Final = 64
@@ -84,16 +91,33 @@ class WorkHistory:
             lambda tables, _, blocks: JobCourses(tuple(tables.listed(name, before, limit)), blocks)
         )
 
+    async def jobs_by_batch(
+        self, worker: Address | None, before: JobId | None, limit: int
+    ) -> JobCourses:
+        """List the jobs of all or of one worker, with one entry for each batch."""
+
+        def read(tables: WorkTables, state: State, blocks: CountedBlocks) -> JobCourses:
+            jobs = tables.listed_by_batch(worker or ALL_JOBS, before, limit)
+            batches = (
+                ListedBatch(
+                    _named(totals, state),
+                    tables.count_workers(job.id),
+                    tables.share(job.id, worker) if worker else None,
+                )
+                for job in jobs
+                if (totals := tables.batch(job.id))
+            )
+            return JobCourses(tuple(jobs), blocks, tuple(batches))
+
+        return await self._read(read)
+
     async def batch(self, start: bytes) -> BatchCourse | None:
         """As `WorkTables.find_batch`."""
 
         def read(tables: WorkTables, state: State, blocks: CountedBlocks) -> BatchCourse | None:
             if (totals := tables.find_batch(start)) is None:
                 return None
-            # It is not stored, so that this program and AIOS 0.13 read each other's index.
-            engine = part_of(state.require(JOBS, totals.id).order).spec.engine
-            shares = tuple(tables.shares(totals.id))
-            return BatchCourse(replace(totals, engine=engine), shares, blocks)
+            return BatchCourse(_named(totals, state), tuple(tables.shares(totals.id)), blocks)
 
         return await self._read(read)
 
@@ -160,6 +184,12 @@ class WorkHistory:
         tables, self._tables, self._due = self._tables, None, BEHIND_BLOCKS_MAX
         if tables is not None:
             tables.close()
+
+
+def _named(totals: BatchTotals, state: State) -> BatchTotals:
+    """Add what is not stored, so that this program and AIOS 0.13 read each other's index."""
+    part = part_of(state.require(JOBS, totals.id).order)
+    return replace(totals, engine=part.spec.engine, batch=part.batch)
 
 
 def _registered(state: State) -> list[Address]:

@@ -32,17 +32,31 @@ CREATE TABLE IF NOT EXISTS workers (address PRIMARY KEY, record);
 CREATE TABLE IF NOT EXISTS batches (id PRIMARY KEY, identity, submitter, record);
 CREATE INDEX IF NOT EXISTS batches_by_identity ON batches (identity, submitter);
 CREATE TABLE IF NOT EXISTS shares (batch, worker, record, PRIMARY KEY (batch, worker));
+CREATE INDEX IF NOT EXISTS shares_by_worker ON shares (worker);
 CREATE TABLE IF NOT EXISTS jobs (
     number INTEGER PRIMARY KEY, id UNIQUE, batch, paid_part, holder, deadline, record
 );
 CREATE INDEX IF NOT EXISTS jobs_by_part ON jobs (batch, paid_part) WHERE paid_part IS NOT NULL;
 CREATE INDEX IF NOT EXISTS jobs_by_holder ON jobs (holder) WHERE holder IS NOT NULL;
 CREATE INDEX IF NOT EXISTS jobs_by_deadline ON jobs (deadline) WHERE deadline IS NOT NULL;
+CREATE INDEX IF NOT EXISTS whole_jobs ON jobs (number) WHERE nullif(batch, id) IS NULL;
 CREATE TABLE IF NOT EXISTS lists (list, number INTEGER, PRIMARY KEY (list, number)) WITHOUT ROWID;
 """
 ALL_JOBS: Final = b""
 """The name of a list of jobs. The others are named by a worker's address or a batch's id."""
 _AFTER_ALL: Final = 2**63 - 1
+_BY_BATCH: Final = """
+jobs WHERE number IN (
+    SELECT * FROM (
+        SELECT number FROM jobs CROSS JOIN lists USING (number)
+        WHERE nullif(batch, id) IS NULL AND list = ? AND number < ?
+            AND number >= (SELECT min(number) FROM lists WHERE list = ?)
+        ORDER BY number DESC LIMIT ?
+    )
+    UNION SELECT number FROM shares JOIN jobs ON id = shares.batch WHERE worker = ? AND number < ?
+) ORDER BY number DESC LIMIT ?
+"""
+"""It reads no later part of a batch. `shares` adds the batches that another worker has begun."""
 
 T = TypeVar("T")
 
@@ -96,6 +110,11 @@ class WorkTables:
         page = "WHERE list = ? AND lists.number < ? ORDER BY lists.number DESC LIMIT ?"
         return self._all(JobCourse, f"lists JOIN jobs USING (number) {page}", name, end, limit)
 
+    def listed_by_batch(self, name: bytes, before: JobId | None, limit: int) -> list[JobCourse]:
+        """As `listed`, but the first job of a batch stands for all its parts."""
+        end = _AFTER_ALL if before is None else self._number_of(before)
+        return self._all(JobCourse, _BY_BATCH, name, end, name, limit, name, end, limit)
+
     def put_job(self, job: JobCourse) -> None:
         """Standing work is in no list, and is kept only while it is open."""
         is_standing = job.kind is JobKind.STANDING
@@ -147,6 +166,9 @@ class WorkTables:
     def shares(self, batch: JobId) -> list[BatchShare]:
         by_worker = "shares WHERE batch = ? ORDER BY worker LIMIT ?"
         return self._all(BatchShare, by_worker, batch, LISTING_MAX)
+
+    def count_workers(self, batch: JobId) -> int:
+        return int(self._run("SELECT count(*) FROM shares WHERE batch = ?", batch).fetchone()[0])
 
     def share(self, batch: JobId, worker: Address) -> BatchShare:
         share = self._one(BatchShare, "shares WHERE batch = ? AND worker = ?", batch, worker)

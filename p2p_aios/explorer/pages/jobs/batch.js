@@ -1,14 +1,15 @@
 // A whole batch: its totals, its workers, and when each part waited, ran and was audited.
 
 import { useBlocks } from "../../frame/chain.js";
-import { amount, count, duration, plural, short, words } from "../../frame/format.js";
+import { amount, count, duration, plural, short } from "../../frame/format.js";
 import { declineText } from "../../frame/happenings.js";
 import { Amount, Answer, Card, Fields, Figure, Figures, Id, Moment, Page, Quote, Table } from "../../frame/parts.js";
 import { onBlock, useRead } from "../../frame/reading.js";
 import { to } from "../../frame/router.js";
 import { html } from "../../frame/view.js";
-import { Counted, Outcome, PAYMENT, WORKER, isLost, useCourses } from "./courses.js";
+import { Counted, Outcome, PAYMENT, WORKER, isLost, openParts, taskOf, useCourses } from "./courses.js";
 import { engineTitle } from "./offers.js";
+import { StateJobs } from "./orders.js";
 
 const PARTS_SHOWN = 100;
 /** With more lanes, they are thin and have no numbers. */
@@ -17,16 +18,29 @@ const STAGES = { waiting: "Waits for a worker", running: "At its worker", audit:
 
 export function BatchPage({ path: [id = ""] }) {
   const found = useRead("batch.get", { id }, onBlock);
+  if (found.fault?.code === "history_off") return html`<${PartsOfState} id=${id} why=${found.fault.message} />`;
   return html`<${Answer} of=${found}>${(batch) => html`<${Batch} ...${batch} />`}<//>`;
+}
+
+function PartsOfState({ id, why }) {
+  const open = useRead("job.list", {}, onBlock);
+  const closed = useRead("job.list", { closed: true }, onBlock);
+  return html`
+    <${Page} title="Batch" id=${id}>
+      <p class="note">There are no times and sums: ${why}.</p>
+      <${StateJobs} title="Open parts" found=${open} batch=${id} />
+      <${StateJobs} title="Closed parts" found=${closed} batch=${id} />
+    <//>
+  `;
 }
 
 function Batch({ totals, workers, blocks }) {
   const { found, isFirst, turns } = useCourses({ batch: totals.id }, PARTS_SHOWN);
-  const open = totals.ordered - totals.paid - totals.refunded;
+  const open = openParts(totals);
   const now = Math.max(totals.changed_ms, useBlocks().at(-1)?.header.timestamp_ms ?? 0);
   const ms = (open > 0 ? now : totals.changed_ms) - totals.begun_ms;
   return html`
-    <${Page} kind="Batch" title=${words(totals.engine?.name.split("/")[0] ?? totals.task)} id=${totals.id}>
+    <${Page} kind="Batch" title=${taskOf(totals)} id=${totals.batch ?? totals.id}>
       <${Figures}>
         <${Figure} name="Parts paid" value=${count(totals.paid)} unit=${`of ${count(totals.ordered)} ordered`}
           note=${`${count(totals.audited)} audited, ${count(open)} open, ${count(totals.refunded)} refunded`} />

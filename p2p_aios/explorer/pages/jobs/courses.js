@@ -1,6 +1,6 @@
 // Lists of jobs with their times, from the node's index of work.
 
-import { ago, moment, plural, words } from "../../frame/format.js";
+import { ago, count, moment, plural, short, words } from "../../frame/format.js";
 import { declineText } from "../../frame/happenings.js";
 import { usePages } from "../../frame/paging.js";
 import { Amount, Answer, Card, Height, Id, State, Table } from "../../frame/parts.js";
@@ -50,26 +50,51 @@ export const listWorkers = (addresses) => (
 export const WORKER = ["Worker", ({ attempts, training }) => listWorkers(training?.workers ?? [attempts.at(-1)?.worker])];
 export const PAYMENT = ["Payment", ({ payment }) => html`<${Amount} units=${payment} decimals=${4} />`, "number"];
 
-function describeKind({ kind, part, training }) {
+export const taskOf = (totals) => words(totals.engine?.name.split("/")[0] ?? totals.task);
+export const openParts = ({ ordered, paid, refunded }) => ordered - paid - refunded;
+
+function describeKind({ kind, training, batch }) {
   if (training) return `Training, ${training.passed} of ${plural(training.parts, "part")}`;
-  return part ? html`<a class="id" href=${to("batch", part.batch)}>${part.batch.slice(0, 8)} part ${part.number}</a>` : words(kind);
+  if (!batch) return words(kind);
+  const { totals, share } = batch;
+  return html`<div>
+    ${taskOf(totals)}, ${count(share?.parts ?? totals.paid)} of ${plural(totals.ordered, "part")} paid
+    <div class="note">${plural((share ?? totals).rows, "row")}${share?.missed > 0 && `, ${plural(share.missed, "part")} missed`}</div>
+  </div>`;
 }
 
+function linkTo({ id, training, batch }) {
+  if (!batch) return html`<${Id} page=${training ? "training" : "job"} id=${id} />`;
+  // Its first job tells it from other runs of the same rows.
+  return html`<a class="id" href=${to("batch", id)} title=${batch.totals.batch}>${short(batch.totals.batch)}</a>`;
+}
+
+function BatchState({ totals }) {
+  if (openParts(totals) > 0) return html`<${State} name="open" />`;
+  if (totals.refunded > 0) return html`<${State} name=${totals.paid > 0 ? "partly_refunded" : "refunded"} />`;
+  return totals.audited < totals.paid ? html`<${State} name="partly_unchecked" />` : html`<${State} name="paid" kind="good" />`;
+}
+
+const hasManyParts = ({ batch }) => batch?.totals.ordered > 1;
+
+/** A batch is its first job, with `batch`. For a worker, the parts and the pay are its own. */
 const columnsFor = (worker) => [
-  ["Job", ({ id, training }) => html`<${Id} page=${training ? "training" : "job"} id=${id} />`],
+  ["Job", linkTo],
   ["Ordered", ({ ordered_ms: ms }) => html`<${Ago} ms=${ms} />`],
-  ["Batch or kind", describeKind],
+  ["Work", describeKind],
   ["Submitted by", ({ submitter }) => html`<${Id} page="account" id=${submitter} />`, "minor"],
-  ...(worker ? [] : [WORKER]),
-  PAYMENT,
-  ["State", (job) => html`<${Outcome} job=${job} worker=${worker} />`],
+  ...(worker ? [] : [["Worker", (job) => (hasManyParts(job) ? plural(job.batch.workers, "worker") : WORKER[1](job))]]),
+  ["Payment", ({ batch, payment }) => html`<${Amount} units=${(batch?.share ?? batch?.totals)?.pay ?? payment} decimals=${4} />`, "number"],
+  ["State", (job) => (hasManyParts(job) ? html`<${BatchState} ...${job.batch} />` : html`<${Outcome} job=${job} worker=${worker} />`)],
 ];
 
-/** `pages` comes from `useCourses`. */
+const withBatches = (jobs, batches) => jobs.map((job) => ({ ...job, batch: batches.find(({ totals }) => totals.id === job.id) }));
+
+/** `pages` comes from `useCourses`, with `by_batch`. */
 export const Courses = ({ pages: { found, isFirst, turns }, worker }) => html`
   <${Card} title="Jobs" note="newest first, without the chain's standing work">
-    <${Answer} of=${found}>${({ jobs }) => html`
-      <${Table} label="Jobs" rows=${jobs} columns=${columnsFor(worker)} keyOf=${({ id }) => id}
+    <${Answer} of=${found}>${({ jobs, batches }) => html`
+      <${Table} label="Jobs" rows=${withBatches(jobs, batches)} columns=${columnsFor(worker)} keyOf=${({ id }) => id}
         empty=${isFirst ? "There is no job yet." : "There is nothing older."} />
       ${turns(jobs)}
     `}<//>

@@ -1,20 +1,17 @@
 // One job: what was asked, who ran it, and its receipt.
 
-import { connection } from "../../frame/connection.js";
 import { count, words } from "../../frame/format.js";
-import { Answer, Card, Fields, Page, Plain, Quote } from "../../frame/parts.js";
+import { Answer, Card, Fields, Id, Page, Plain, Quote } from "../../frame/parts.js";
 import { onBlock, useModule, useRead } from "../../frame/reading.js";
 import { goInstead, to } from "../../frame/router.js";
 import { Value } from "../../frame/values.js";
 import { html, useEffect } from "../../frame/view.js";
 import { FormerWorkers, engineTitle } from "./offers.js";
+import { loadReader } from "./orders.js";
 
 export function JobPage({ path: [id = ""] }) {
   const found = useRead("job.get", { id }, onBlock);
-  // Events and actions, such as a cancellation, call a training a job.
-  useEffect(() => {
-    if (found.fault) connection.call("training.get", { id }).then(() => goInstead("training", id), () => {});
-  }, [Boolean(found.fault)]);
+  if (found.fault && !found.value) return html`<${OtherWork} id=${id} found=${found} />`;
   return html`<${Answer} of=${found}>${({ specification, receipt, declined, missed, struck, id: _, ...rest }) => html`
     <${Page} kind="Job" title=${words(specification.kind)} id=${id}>
       ${specification.kind === "batch" && html`<${BatchPart} order=${specification} id=${id} job=${rest} />`}
@@ -28,6 +25,31 @@ export function JobPage({ path: [id = ""] }) {
   `}<//>`;
 }
 
+/** People also call a training or a batch a job, and `job.run` has ids of its own. */
+function OtherWork({ id, found }) {
+  const { value: place, fault, mark } = useRead("job.locate", { id }, onBlock);
+  const batch = useRead("batch.get", { id: place?.batch ?? id }, onBlock).value?.totals.id;
+  const training = place?.trainings.length === 1 ? place.trainings[0] : id;
+  const isTraining = Boolean(useRead("training.get", { id: training }, onBlock).value);
+  useEffect(() => {
+    if (batch) goInstead("batch", batch);
+    else if (isTraining) goInstead("training", training);
+  }, [batch, isTraining]);
+  if (!place) return html`<${Answer} of=${fault ? found : {}} />`;
+  return html`
+    <${Page} kind="Job" title="A job of job.run" id=${id}>
+      <${Card} title="On the chain" mark=${mark}>
+        <${Fields} rows=${[
+          ["A part of its batch", place.batch && html`<${Id} page="job" id=${place.batch} />`],
+          ...place.trainings.map((trial, index) => [`Trial ${index + 1}`, html`<${Id} page="training" id=${trial} />`]),
+        ]} />
+        ${!place.batch && place.trainings.length === 0 && html`<p>It has ordered nothing so far.</p>`}
+        <p class="note">With the node's token, <code>aios job show</code> tells its state.</p>
+      <//>
+    <//>
+  `;
+}
+
 const AUDITS = { delivered: "Validators repeat a sample of its rows", settled: "Passed on a sample of its rows" };
 
 function BatchPart({ order: { arguments: encoded, inputs: [, ...blobs] }, id, job }) {
@@ -39,29 +61,9 @@ function BatchPart({ order: { arguments: encoded, inputs: [, ...blobs] }, id, jo
     ["Pretrained model", base && (base.name ? html`<${Quote} text=${base.name} />` : html`<${Plain} id=${base.id} />`)],
     ["Files of the model", blobs.length > 0 ? html`<${Value} value=${blobs} />` : null],
     ["Batch", html`<a href=${to("batch", id)}>All its parts, with times</a>`],
-    ["Name of the batch", html`<${Plain} id=${batch} />`],
+    ["Id of the batch", html`<${Id} page="batch" id=${batch} />`],
     ["Part", count(part)],
     ["Rows", count(rows)],
     ["Audit", job.code === "not_audited" ? "No verdict: it was paid unchecked" : AUDITS[job.state]],
   ]} /><//>`;
-}
-
-async function loadReader() {
-  const [{ Shapes }, { decode, hexToBytes }, described] = await Promise.all([
-    import("../../proof/shapes.js"), import("../../proof/codec.js"), fetch("explorer/proof/shapes.json"),
-  ]);
-  const shapes = new Shapes(await described.json());
-  return {
-    decode(digits) {
-      const data = hexToBytes(digits);
-      const namesEngine = Array.isArray(decode(data)[0][0]);
-      return namesEngine ? shapes.decode("EnginePart", data) : translate(shapes.decode("BatchArguments", data));
-    },
-  };
-}
-
-/** A part in the form of AIOS 0.13: `types/legacy_batches.py`. */
-function translate({ model: { task, pretrained, trained, answers, arithmetic }, ...place }) {
-  const engine = { name: `${task}/${trained ? "trained" : "transformers"}`, task_version: answers, format_version: arithmetic };
-  return { ...place, spec: { engine, base: pretrained ?? trained.spec.recipe?.pretrained } };
 }

@@ -1,10 +1,11 @@
 // Jobs, and the workers that run them.
 
-import { count, words } from "../../frame/format.js";
-import { Amount, Answer, Card, Command, Figure, Figures, Id, Page, State, Table } from "../../frame/parts.js";
+import { count } from "../../frame/format.js";
+import { Answer, Card, Command, Figure, Figures, Id, Page, Table } from "../../frame/parts.js";
 import { onBlock, useRead } from "../../frame/reading.js";
 import { html, useMemo } from "../../frame/view.js";
 import { Ago, Counted, Courses, useCourses } from "./courses.js";
+import { StateJobs } from "./orders.js";
 import { Condition, Earned, claimed } from "./worker.js";
 
 const PAGE_MAX = 100;
@@ -14,14 +15,14 @@ export function WorkPage() {
   const counted = useRead("worker.totals", {}, onBlock);
   const open = useRead("job.list", {}, onBlock);
   const trainings = useRead("training.list", {}, onBlock);
-  const pages = useCourses({});
+  const pages = useCourses({ by_batch: true });
   const mark = useMemo(() => workers.mark && { ...workers.mark, except: ["deliveries", "misses", "earnings"] }, [workers.mark]);
   const totals = new Map(counted.value?.workers.map((each) => [each.address, each]));
   return html`
     <${Page} title="Jobs and workers">
       <${Figures}>
         <${Figure} name="Workers ready" mark=${workers.mark} value=${workers.value?.filter(({ condition }) => condition === "ready").length ?? "–"} />
-        <${Figure} name="Open jobs, with standing work" mark=${open.mark} value=${open.value?.length ?? "–"} unit=${open.value?.length === PAGE_MAX && "or more"} />
+        <${Figure} name="Open jobs and parts, with standing work" mark=${open.mark} value=${open.value?.length ?? "–"} unit=${open.value?.length === PAGE_MAX && "or more"} />
         <${Figure} name="Open trainings" mark=${trainings.mark} value=${trainings.value?.length ?? "–"} unit=${trainings.value?.length === PAGE_MAX && "or more"} />
       <//>
       ${counted.value && html`<${Counted} blocks=${counted.value.blocks} />`}
@@ -51,18 +52,10 @@ function JobsOfState({ open, why }) {
   const closed = useRead("job.list", { closed: true }, onBlock);
   return html`
     <p class="note">There are no times and sums: ${why}.</p>
-    <${Jobs} title="Open jobs" found=${open} empty="No job waits or runs." />
-    <${Jobs} title="Closed jobs" found=${closed} empty="No job is closed yet." />
+    <${StateJobs} title="Open jobs" found=${open} empty="No job waits or runs." />
+    <${StateJobs} title="Closed jobs" found=${closed} empty="No job is closed yet." />
   `;
 }
-
-const Jobs = ({ title, found, empty }) => html`
-  <${Card} title=${title}>
-    <${Answer} of=${found}>${(rows) => html`
-      <${Table} label=${title} rows=${rows} columns=${JOBS} keyOf=${(each) => each.id} empty=${empty} />
-    `}<//>
-  <//>
-`;
 
 function workerColumns(totals) {
   const counted = (cell) => ({ address }) => (totals.has(address) ? cell(totals.get(address)) : "–");
@@ -77,12 +70,3 @@ function workerColumns(totals) {
     ["Earned less fees", counted((own) => html`<${Earned} totals=${own} decimals=${4} />`), "number"],
   ];
 }
-
-const JOBS = [
-  ["Job", ({ id }) => html`<${Id} page="job" id=${id} />`],
-  ["Kind", ({ specification }) => words(specification.kind)],
-  ["Submitted by", ({ submitter }) => html`<${Id} page="account" id=${submitter} />`],
-  ["Worker", ({ worker }) => html`<${Id} page="worker" id=${worker} />`],
-  ["Payment", ({ specification }) => html`<${Amount} units=${specification.payment} />`, "number"],
-  ["State", ({ state, code }) => html`<${State} name=${code === "not_audited" ? code : state} />`],
-];

@@ -23,7 +23,7 @@ export function Earned({ totals: { pay, rewards, fees }, decimals }) {
 export function WorkerPage({ path: [address = ""] }) {
   const workers = useRead("worker.list", {}, onBlock);
   const counted = useRead("worker.totals", { address }, onBlock);
-  const pages = useCourses({ worker: address });
+  const pages = useCourses({ worker: address, by_batch: true });
   return html`
     <${Page} title="Worker" id=${address}>
       <${Answer} of=${counted}>${({ workers: [totals], blocks }) => html`

@@ -1,0 +1,39 @@
+"""Long work writes few lines into a log, with the time left, and is never silent for long."""
+
+import threading
+from types import SimpleNamespace
+
+from p2p_aios.cli.shell import progress
+from p2p_aios.system.phases import PhaseProgress
+
+
+def test_the_time_left_follows_from_this_run_and_from_a_known_wait():
+    now_s = 0
+    phases = PhaseProgress("opening", lambda: now_s)
+    now_s = 5
+    assert phases.describe() == "opening: 5 s so far"
+    phases.show("reading", 0.5)
+    now_s = 25
+    phases.show("reading", 0.75)
+    assert phases.describe() == "reading: 75 %, about 20 s left"
+    phases.show("reading", 0.75, "3 of 4 rows", least_s=620)
+    assert phases.describe() == "reading: 3 of 4 rows, about 10 minutes left"
+
+
+def test_lines_become_rarer_down_to_one_a_minute(capsys):
+    now_s, told = 0, []
+    phases = PhaseProgress("reading", lambda: now_s)
+    for now_s in range(220):
+        phases.show("reading" if now_s < 200 else "writing", 0)
+        phases.log()
+        told += [now_s] if capsys.readouterr().err else []
+    assert told == [10, 30, 70, 130, 190, 210]
+
+
+def test_work_that_reports_nothing_gets_lines_too(monkeypatch):
+    said = threading.Event()
+    monkeypatch.setattr("p2p_aios.system.phases.LINE_S", 0)
+    monkeypatch.setattr(progress, "current", lambda: SimpleNamespace(is_json=True))
+    monkeypatch.setattr("p2p_aios.system.phases.say", lambda _, is_aside: is_aside and said.set())
+    with progress.open_phases("waiting"):
+        assert said.wait(60)
