@@ -150,10 +150,12 @@ def _open_source(
     kept = [*dict.fromkeys(kept)]
     _check_kept(task, options, [str(table.labels[place]) for place in kept])
     rows = request.choose(table, task, options)
+    needed = {*map(column_key, rows.needed)}
+    if request.wishes.local:
+        rows = replace(rows, needed=())  # Digests would take as long as a cheap model.
     folder = name_folder(*job, rows.identity.columns, rows.identity.unordered)
     call.copy = copy = folder / f"input{suffix}"
     find_places(table, options.table.text)
-    needed = {*map(column_key, rows.needed)}
     texts = tuple(name for name in options.table.text if column_key(name) in needed)
     options = replace(options, text="", keep=(), table=replace(options.table, text=texts))
     return _Source([str(copy)], folder / f"output{suffix}", options, table, rows, kept)
@@ -213,8 +215,9 @@ def _buy(call: PythonCall, batch: FileBatch, source: _Source) -> int:
                 raise unfinished from fault
         raise
     cost = f"{in_aios(summary.paid + summary.fees):f} AIOS{'' if is_open else ', paid earlier'}"
-    check = f" To check them: `aios verify job {shlex.quote(summary.out)}`" if summary.parts else ""
-    call.tell(f"{summary.rows:,} rows are done for {cost}.{check}")
+    if summary.parts:
+        check = f"`aios verify job {shlex.quote(summary.out)}` checks it"
+        call.tell(f"The job is done for {cost}. {check}.")
     return summary.bad_rows
 
 

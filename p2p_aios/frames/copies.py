@@ -43,14 +43,15 @@ class ModelRows:
 
     blocks: Callable[[], Iterator[pa.Table]]
     needed: Sequence[str]
-    """Those on which the results depend."""
+    """Those on which the results depend. Without any, no later call can know the rows again."""
 
     @cached_property
     def identity(self) -> RowsIdentity:
         """Hashes that do not depend on the division into blocks."""
         total, ordered, rows = 0, sha256(), 0
-        for digests in map(self._digest, self._read()):
-            rows += len(digests)
+        for block in self._read():
+            digests = self._digest(block)
+            rows += len(block)
             total += sum(map(int.from_bytes, digests))
             ordered.update(b"".join(digests))
         kinds = [(name, self._schema.field(name).type) for name in self.needed]
@@ -116,9 +117,12 @@ class ModelRows:
 
     def _digest(self, block: pa.Table) -> list[bytes]:
         """Each cell comes after its length, so that no two rows are spelled alike."""
-        pieces = []
+        if not self.needed:
+            return []
+        pieces: list[pa.ChunkedArray] = []
         for name in self.needed:
-            texts = cell_texts(block[name]).cast(_TEXT)
+            cells = block[name]
+            texts = (cells if pa.types.is_floating(cells.type) else cell_texts(cells)).cast(_TEXT)
             pieces += pc.binary_length(texts).cast(_TEXT), texts
         rows = pc.binary_join_element_wise(*pieces, pa.scalar(":", _TEXT), null_handling="replace")
         spelled = rows.cast(pa.large_binary()).to_numpy()

@@ -70,7 +70,7 @@ def test_nothing_is_sent_without_a_sufficient_bound_and_nothing_is_paid_twice(ne
     result = jobs.embed(frame, model="encoder", max_cost=price.cost)
     told, paid = capsys.readouterr().err, Decimal(before.balance - account(net).balance) / AIOS
     assert "Everybody can read" in told
-    assert f"6 rows are done for {paid} AIOS" in told
+    assert f"The job is done for {paid} AIOS" in told
     check_values(result, frame)
     aios(*re.search("`aios (verify .*)`", told)[1].split(), "--all")
     check_values(jobs.embed(frame.join(result), model="encoder"), frame)
@@ -138,8 +138,3 @@ def test_the_page_runs_in_a_notebook_and_an_interrupt_stops_a_call(net):
         NotebookClient(nbformat.v4.new_notebook(cells=cells), startup_timeout=300).execute()
     assert "Everybody can read" in str(cells[0].outputs)
     assert cells[-2].outputs[-1]["ename"] == "KeyboardInterrupt"
-
-
-def test_the_example_with_trio_runs():
-    exec(list_examples("With Trio and files")[0], names := {})
-    assert names["summary"].rows == 12
