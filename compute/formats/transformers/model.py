@@ -23,7 +23,14 @@ from p2p_aios.codec import schema
 from p2p_aios.errors import Invalid
 from p2p_aios.types.answers import Skill
 from p2p_aios.types.engines import EngineSpec
-from p2p_aios.types.pretrained import HUB_PART, AllowedBases, EmbeddingRule, Pooling, PretrainedBase
+from p2p_aios.types.pretrained import (
+    FILE_UNSUPPORTED,
+    HUB_PART,
+    AllowedBases,
+    EmbeddingRule,
+    Pooling,
+    PretrainedBase,
+)
 
 _HUB_NAME: Final = re.compile(rf"{HUB_PART}/{HUB_PART}(@.+)?", re.ASCII)
 _Settings = EmbeddingRule | None
@@ -41,6 +48,8 @@ class TransformersModel(OpenedModel):
     def open(cls, name: str, use: ModelUse) -> Self:
         """Download it if necessary. Raises Invalid(`unknown_model`), and as `check_use`."""
         if use.skill is Skill.CLASSIFY and not (cls.recognizes(name) or _HUB_NAME.fullmatch(name)):
+            if os.path.isfile(name):
+                raise Invalid("unknown_model", f"{name}: {FILE_UNSUPPORTED}")
             why = f"{name} is no model folder, and no OWNER/NAME of a classifier on Hugging Face"
             missing = "" if os.path.exists(name) else "; no such file exists"
             raise Invalid("unknown_model", why + missing)
@@ -52,6 +61,8 @@ class TransformersModel(OpenedModel):
         model = cls._of(
             pretrained, _find_rule(pretrained, stated) if skill is Skill.EMBED else None
         )
+        if not model.base.name:
+            model = replace(model, title=f"{Path(name).resolve().name} ({model.title})")
         if recorded and recorded.base and pretrained.with_id(recorded.base.id):
             # The same files may have several names.
             return replace(model, base=recorded.base)
