@@ -6,11 +6,22 @@ import { usePages } from "../../frame/paging.js";
 import { Amount, Answer, Card, Height, Id, State, Table } from "../../frame/parts.js";
 import { useNow } from "../../frame/reading.js";
 import { to } from "../../frame/router.js";
-import { html } from "../../frame/view.js";
+import { html, useEffect, useState } from "../../frame/view.js";
 
 export const useCourses = (params, rows = 25) => (
   usePages("job.history", params, { cursor: "before", placeOf: ({ id }) => id, rows })
 );
+
+/** With one entry for each batch. `aios explorer` may show a node of AIOS 0.13, which can only list parts. */
+export function useWholeJobs(params) {
+  const [isOld, setOld] = useState(false);
+  const pages = useCourses(isOld ? params : { ...params, by_batch: true });
+  const isRefused = pages.found.fault?.code === "params_invalid";
+  useEffect(() => {
+    if (isRefused) setOld(true);
+  }, [isRefused]);
+  return pages;
+}
 
 export function Ago({ ms }) {
   const now = useNow();
@@ -90,10 +101,10 @@ const columnsFor = (worker) => [
 
 const withBatches = (jobs, batches) => jobs.map((job) => ({ ...job, batch: batches.find(({ totals }) => totals.id === job.id) }));
 
-/** `pages` comes from `useCourses`, with `by_batch`. */
+/** `pages` comes from `useWholeJobs`. */
 export const Courses = ({ pages: { found, isFirst, turns }, worker }) => html`
   <${Card} title="Jobs" note="newest first, without the chain's standing work">
-    <${Answer} of=${found}>${({ jobs, batches }) => html`
+    <${Answer} of=${found}>${({ jobs, batches = [] }) => html`
       <${Table} label="Jobs" rows=${withBatches(jobs, batches)} columns=${columnsFor(worker)} keyOf=${({ id }) => id}
         empty=${isFirst ? "There is no job yet." : "There is nothing older."} />
       ${turns(jobs)}

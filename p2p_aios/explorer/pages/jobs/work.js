@@ -4,7 +4,7 @@ import { count } from "../../frame/format.js";
 import { Answer, Card, Command, Figure, Figures, Id, Page, Table } from "../../frame/parts.js";
 import { onBlock, useRead } from "../../frame/reading.js";
 import { html, useMemo } from "../../frame/view.js";
-import { Ago, Counted, Courses, useCourses } from "./courses.js";
+import { Ago, Counted, Courses, useWholeJobs } from "./courses.js";
 import { StateJobs } from "./orders.js";
 import { Condition, Earned, claimed } from "./worker.js";
 
@@ -15,14 +15,14 @@ export function WorkPage() {
   const counted = useRead("worker.totals", {}, onBlock);
   const open = useRead("job.list", {}, onBlock);
   const trainings = useRead("training.list", {}, onBlock);
-  const pages = useCourses({ by_batch: true });
+  const pages = useWholeJobs({});
   const mark = useMemo(() => workers.mark && { ...workers.mark, except: ["deliveries", "misses", "earnings"] }, [workers.mark]);
   const totals = new Map(counted.value?.workers.map((each) => [each.address, each]));
   return html`
     <${Page} title="Jobs and workers">
       <${Figures}>
         <${Figure} name="Workers ready" mark=${workers.mark} value=${workers.value?.filter(({ condition }) => condition === "ready").length ?? "–"} />
-        <${Figure} name="Open jobs and parts, with standing work" mark=${open.mark} value=${open.value?.length ?? "–"} unit=${open.value?.length === PAGE_MAX && "or more"} />
+        <${Figure} name="Open jobs and parts" note="with standing work" mark=${open.mark} value=${open.value?.length ?? "–"} unit=${open.value?.length === PAGE_MAX && "or more"} />
         <${Figure} name="Open trainings" mark=${trainings.mark} value=${trainings.value?.length ?? "–"} unit=${trainings.value?.length === PAGE_MAX && "or more"} />
       <//>
       ${counted.value && html`<${Counted} blocks=${counted.value.blocks} />`}

@@ -4,7 +4,7 @@ import { count, plural, words } from "../../frame/format.js";
 import { Amount, Answer, Card, Fields, Figure, Figures, Height, Id, Page, State } from "../../frame/parts.js";
 import { onBlock, useRead } from "../../frame/reading.js";
 import { html } from "../../frame/view.js";
-import { Ago, Counted, Courses, useCourses } from "./courses.js";
+import { Ago, Counted, Courses, useWholeJobs } from "./courses.js";
 import { listEngines, listModels } from "./offers.js";
 
 const CONDITIONS = { missed: "just missed", silent: "off (silent)", stopped: "off (stopped)" };
@@ -23,7 +23,7 @@ export function Earned({ totals: { pay, rewards, fees }, decimals }) {
 export function WorkerPage({ path: [address = ""] }) {
   const workers = useRead("worker.list", {}, onBlock);
   const counted = useRead("worker.totals", { address }, onBlock);
-  const pages = useCourses({ worker: address, by_batch: true });
+  const pages = useWholeJobs({ worker: address });
   return html`
     <${Page} title="Worker" id=${address}>
       <${Answer} of=${counted}>${({ workers: [totals], blocks }) => html`
