@@ -20,12 +20,13 @@ from p2p_aios.node.work.duties import DutyBook
 from p2p_aios.node.work.duty_queue import DutyQueue
 from p2p_aios.node.work.kinds import Duty, Kinds, Tools, describe
 from p2p_aios.types.views import WorkView
-from p2p_aios.units import Hash
+from p2p_aios.units import Address, Hash
 
 SHOWN_BLOCKS_MAX: Final = 12
 """A duty that was done is begun again if the state does not show it after so many blocks."""
 BACKLOG_MAX: Final = 64
 """Final blocks not yet looked at; where there are more, the whole state is read again."""
+TOLD_MAX: Final = 1024
 log = logging.getLogger(__name__)
 
 
@@ -42,6 +43,8 @@ class Dispatcher:
         self._under_way: Counter[type[Duty]] = Counter()
         self._done: Counter[type[Duty]] = Counter()
         self._failed: Counter[type[Duty]] = Counter()
+        self._told: dict[Address | None, str] = {}
+        """The latest fault of each worker since its last success."""
         self._backlog: list[Mapping[bytes, bytes | None]] | None = None
         """What final blocks wrote, not yet looked at; None where the whole state must be read."""
         self._block = trio.Event()
@@ -97,8 +100,9 @@ class Dispatcher:
         try:
             await self._until_shown(duty, await kind.perform(self._tools, duty))
             is_over = True
+            self._told.pop(duty.worker, None)
         except (Invalid, Unavailable) as error:
-            log.info("duty %s failed: %s", describe(kind, duty), error)
+            self._tell(duty, str(error))
         except Corrupt:
             raise
         except Exception:  # what a gateway answers must not end the node
@@ -110,6 +114,15 @@ class Dispatcher:
             self._queue.finish(duty)
         else:
             self._queue.fail(duty, trio.current_time(), kind.rest_s_max)
+
+    def _tell(self, duty: Duty, fault: str) -> None:
+        """A standalone worker is in no cluster, which would be logged with each standing job."""
+        if len(self._told) >= TOLD_MAX:
+            self._told.clear()
+        is_known = duty.worker is not None and self._told.get(duty.worker) == fault
+        self._told[duty.worker] = fault
+        name = describe(self._kinds[type(duty)], duty)
+        log.log(logging.DEBUG if is_known else logging.INFO, "duty %s failed: %s", name, fault)
 
     def _count(self, duty: Duty, is_over: bool) -> None:
         """A transaction that was lost has done nothing."""
