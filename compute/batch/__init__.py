@@ -8,5 +8,5 @@ A `record` in its `record_file` says how an output was made. `legacy` has the fo
 Rows flow in `blocks`. Those of a table are `column_rows`, which `sequences` cuts and joins.
 `sources` finds the files of an input, `shards` reads several as one, and `progress` follows that.
 
-Other packages use `api`. Workers and validators need only `parts` and `calculating`.
+Other packages use `api`. Workers and validators need only `parts`, `sequences` and `calculating`.
 """
