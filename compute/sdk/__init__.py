@@ -21,7 +21,7 @@ aliases.attach_modules(
     batch_ledger="buying.signed",
     batch_orders="buying.parts",
     batch_prices="buying.prices buying.offers",
-    batch_rows="buying.rows",
+    batch_rows="buying.rows buying.division",
     training_ledger="buying.outcomes buying.signed buying.cancelling buying.journal",
     training_orders="buying.trials",
     training_prices="buying.trial_prices",

@@ -19,7 +19,7 @@ from p2p_aios.ledger.state import State
 from p2p_aios.ledger.storage.records import FAILED_BEFORE
 from p2p_aios.types.activation import AdoptChapter, Edition
 from p2p_aios.types.agents import FundDeposit
-from p2p_aios.types.compute import JobKind, SubmitJob
+from p2p_aios.types.compute import CancelJob, JobKind, SubmitJob
 from p2p_aios.types.datasets import DataUse, Purpose
 from p2p_aios.types.engines import ListEngines
 from p2p_aios.types.governance import DelegateVotes, Support
@@ -136,6 +136,12 @@ def check_trainings() -> set[bytes]:
     return check_records(world)
 
 
+def check_cancellations():
+    world, id = assigned(engine_order())
+    world.last_id(ALICE, CancelJob(id))
+    return check_records(world)
+
+
 def check_engines_and_declines() -> set[bytes]:
     world, id = assigned(engine_order())
     decline(world, id)
@@ -210,7 +216,7 @@ def test_every_record_is_written_as_the_schema_writes_it(monkeypatch: pytest.Mon
     studied = Consortium()
     studied.advance(4)
     found |= check_records(studied) | check_records(world_of_one(replace(OFFER, models=(BASE,))))
-    found |= check_trainings() | check_engines_and_declines()
+    found |= check_trainings() | check_engines_and_declines() | check_cancellations()
     assert found | {INFLUENCE_UNITS.prefix} == RULEBOOK.tables.keys()
 
 

@@ -5,12 +5,13 @@ changes nothing: a block may not hold a free transaction that fails, and the sen
 transactions would wait for its nonce.
 """
 
+from contextlib import suppress
 from dataclasses import dataclass
 from typing import Final
 
 from p2p_aios.errors import Invalid
 from p2p_aios.ledger.compute.jobs import cancel_job, find_own_job
-from p2p_aios.ledger.compute.records import JOB_CANCELLED, ComputeJob
+from p2p_aios.ledger.compute.records import ComputeJob
 from p2p_aios.ledger.compute.trainings.records import TrainingJob
 from p2p_aios.ledger.environment import Environment
 from p2p_aios.ledger.state import State
@@ -45,5 +46,5 @@ def cancel_once(env: Environment, sender: Address, action: CancelJob) -> None:
     """Use up the cancellation of an order. Raises as `check_first_cancel`."""
     job = check_first_cancel(env.state, sender, action)
     env.state.put(CANCELLED_ORDERS, job.id, CancelledOrder(job.submitted))
-    if job.status.is_open and job.code != JOB_CANCELLED:
+    with suppress(Invalid):  # The work has ended, or was cancelled under version 4.
         cancel_job(env, sender, action)
