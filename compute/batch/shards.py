@@ -27,7 +27,7 @@ from p2p_aios.system.steady import watch_file
 from p2p_aios.tables import faults
 from p2p_aios.tables.columns import clean_texts
 from p2p_aios.tables.formats import unpacked_name
-from p2p_aios.tables.layout import name_columns
+from p2p_aios.tables.layout import UNITS_NOTE, name_columns
 from p2p_aios.tables.names import column_key, listed, quoted
 from p2p_aios.tables.options import TableOptions
 from p2p_aios.tables.reader import PANDAS_INDEX, TablePurpose, plain_column
@@ -151,6 +151,8 @@ class _JoinedShards:
         self._rows = [0] * len(shards.files)
         self._waiting: list[tuple[int, pa.Table]] = []
         self._waiting_bytes = 0
+        self._has_units = False
+        """Whether the first shard with rows has a row of units. Only then others may."""
         self._stored: list[tuple[int, int, list[tuple[int, int]]]] = []
         """Of each joined part: its start and size in the file, and its shards with their rows."""
 
@@ -172,14 +174,19 @@ class _JoinedShards:
         options = self._habits.settle(self._separators)
         counted = list(zip(files, self._rows, strict=True))
         notes += self._shards.summarize(remarks, [file.name for file, rows in counted if not rows])
-        apart = self._purpose.keeps_apart
         return ShardedTable(
-            Path(title), self._read, options, keeps_apart=apart, title=title, shards=counted
+            Path(title),
+            self._read,
+            options,
+            keeps_apart=self._purpose.keeps_apart,
+            names=tuple(self._columns.owners),
+            title=title,
+            shards=counted,
         )
 
     def _add_shard(self, number: int, path: Path, notes: list[str]) -> None:
         shard, filled, sound = self._shards.files[number], dict[str, int](), 0
-        with _open_shard(path, self._options, notes, self._purpose) as cells:
+        with self._open_shard(number, path, notes) as cells:
             for part in cells.read():
                 columns = self._name_cells(part, shard)
                 for name, column in columns.items():
@@ -194,6 +201,24 @@ class _JoinedShards:
         if filled or sound:
             is_json = unpacked_name(path.name).suffix.lower() in _JSON_ENDINGS
             self._columns.layouts.setdefault((frozenset(filled), is_json), shard.name)
+
+    @contextmanager
+    def _open_shard(self, number: int, path: Path, notes: list[str]) -> Iterator[UntypedTable]:
+        options, is_first = self._options, not self._separators
+        if path.suffix.lower() in ARROW_ENDINGS:
+            with watch_file(path):
+                yield UntypedTable(path, lambda: _read_arrow(path, options), TableOptions())
+            return
+        with open_marked(
+            path,
+            options,
+            notes,
+            self._purpose,
+            keeps_first=not (is_first or self._has_units),
+            keeps_last=number < len(self._rows) - 1,
+        ) as cells:
+            self._has_units |= is_first and any(note.endswith(UNITS_NOTE) for note in notes)
+            yield cells
 
     def _name_cells(self, part: pa.Table, shard: ShardFile) -> dict[str, pa.ChunkedArray]:
         names = [name for name in part.column_names if name != BROKEN]
@@ -245,18 +270,6 @@ class _JoinedShards:
 
 def _number_rows(runs: Sequence[tuple[int, int]]) -> ShardNumbers:
     return np.repeat([number for number, _ in runs], [rows for _, rows in runs])
-
-
-@contextmanager
-def _open_shard(
-    path: Path, options: TableOptions, notes: list[str], purpose: TablePurpose
-) -> Iterator[UntypedTable]:
-    if path.suffix.lower() in ARROW_ENDINGS:
-        with watch_file(path):
-            yield UntypedTable(path, lambda: _read_arrow(path, options), TableOptions())
-    else:
-        with open_marked(path, options, notes, purpose) as cells:
-            yield cells
 
 
 def _read_arrow(path: Path, options: TableOptions) -> Iterator[pa.Table]:

@@ -7,7 +7,7 @@ import hashlib
 import json
 import os
 from collections.abc import Callable, Iterator, Sequence
-from contextlib import contextmanager
+from contextlib import contextmanager, suppress
 from dataclasses import replace
 from functools import partial
 from itertools import islice
@@ -28,7 +28,6 @@ from compute.batch.shard_files import (
 )
 from compute.batch.shard_files import has_shards as has_shards
 from compute.images.folders import ENTRIES_MAX, endangered, is_image_folder, list_images
-from compute.planning.api import refuse_overwriting
 from compute.pretrained.api import OnStep, quietly
 from p2p_aios.crypto.hashing import sha256
 from p2p_aios.errors import AiosError, Invalid
@@ -69,7 +68,8 @@ def open_sources(
         return
     has_images = len(names) == 1 and not is_s3(first) and is_image_folder(Path(first))
     if has_images and (takes_images() or not _list_folder(first, out).files):
-        refuse_overwriting(Path(out), endangered(Path(first), Path(out)))
+        if os.path.exists(out) and endangered(Path(first), Path(out)):
+            raise _is_input(out)
         yield Path(first)
         return
     shards = _list_sources(names, out)
@@ -137,7 +137,8 @@ def _list_sources(names: Sequence[str], out: str) -> ShardList:
 
 def _list_folder(folder: str, out: str) -> ShardList:
     if os.path.isfile(f"{folder}/{MANIFEST}") and os.path.isdir(f"{folder}/{CHUNKS}"):
-        refuse_overwriting(Path(out), Path(folder), Path(folder, CHUNKS))
+        if os.path.exists(out) and Path(out).resolve().parent == Path(folder, CHUNKS).resolve():
+            raise _is_input(out)
         return ShardList(folder, [ShardFile(folder, folder)])
     entries = list_objects(folder) if is_s3(folder) else walk_folder(Path(folder))
     if len(paths := set(islice(entries, ENTRIES_MAX + 1))) > ENTRIES_MAX:
@@ -154,13 +155,16 @@ def _list_folder(folder: str, out: str) -> ShardList:
 def _check_file(name: str, out: str) -> None:
     """Refuse a file that cannot be read, or that the batch would replace."""
     for written in (out, out + RECORD_SUFFIX, partial_name(out)):
-        if name == written:
-            why = f"this command reads {written}; choose another name for --out"
-            raise Invalid("output_is_input", why)
-        refuse_overwriting(Path(written), Path(name))
+        with suppress(OSError):  # What does not exist cannot be lost.
+            if name == written or os.path.samefile(written, name):
+                raise _is_input(written)
     if not (is_s3(name) or os.path.isfile(name)):
         why = "is no regular file; a batch reads it twice" if os.path.exists(name) else "is missing"
         raise Invalid("data_file_missing", f"{name} {why}")
+
+
+def _is_input(out: str) -> Invalid:
+    return Invalid("output_is_input", f"this command reads {out}; choose another name for --out")
 
 
 def _locate(name: str) -> str:

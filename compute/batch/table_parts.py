@@ -54,10 +54,18 @@ def open_plain(
 
 @contextmanager
 def open_marked(
-    path: Path, options: TableOptions, notes: list[str], purpose: TablePurpose
+    path: Path,
+    options: TableOptions,
+    notes: list[str],
+    purpose: TablePurpose,
+    *,
+    keeps_first: bool = False,
+    keeps_last: bool = False,
 ) -> Iterator[UntypedTable]:
     """Open a table, and mark its broken lines. Only CSV, JSON and Parquet are read in parts.
 
+    keeps_first, keeps_last: for a shard amid others. The first row of CSV is never one of units,
+    and empty cells at the end of an only column are rows.
     Raises as `load_table`.
     """
     keeps_apart = purpose.keeps_apart
@@ -65,9 +73,9 @@ def open_marked(
     def table(
         read: Callable[[], _MarkedParts], is_written: bool = False, separator: str = ""
     ) -> UntypedTable:
-        rows = partial(_written_rows if is_written else _typed_rows, path, options)
+        rows = partial(_written_rows, keeps_last) if is_written else _typed_rows
         own = replace(options, separator=separator)
-        return UntypedTable(path, lambda: rows(read()), own, keeps_apart=keeps_apart)
+        return UntypedTable(path, lambda: rows(path, options, read()), own, keeps_apart=keeps_apart)
 
     if path.is_dir():
         cells = load_dataset(path, options.sheet)
@@ -75,7 +83,7 @@ def open_marked(
         return
     with open_plain(path, options, notes) as (file, form):
         if form == "csv":
-            records = open_csv(file, options, notes, keeps_apart=keeps_apart)
+            records = open_csv(file, options, notes, is_strict=keeps_first, keeps_apart=keeps_apart)
             written = table(partial(_mend_csv, records), True, records.form.separator)
             # A column without a name counts only if it has a value.
             names = records.form.names
@@ -174,7 +182,9 @@ def _typed_rows(path: Path, options: TableOptions, parts: _MarkedParts) -> Itera
         yield pa.table([*part.columns, np.isin(np.arange(len(part)), broken)], [*names, BROKEN])
 
 
-def _written_rows(path: Path, options: TableOptions, parts: _MarkedParts) -> Iterator[pa.Table]:
+def _written_rows(
+    keeps_last: bool, path: Path, options: TableOptions, parts: _MarkedParts
+) -> Iterator[pa.Table]:
     header: list[pa.Table] = []
     gaps = 0
     for part, broken in parts:
@@ -185,6 +195,7 @@ def _written_rows(path: Path, options: TableOptions, parts: _MarkedParts) -> Ite
         if part.num_columns == 1:
             # An empty line is a row only if a value follows, perhaps in a later part.
             is_kept = np.logical_or.accumulate(cells[0].is_valid().to_numpy()[::-1])[::-1]
+            is_kept |= keeps_last
             while gaps and is_kept.any():
                 gaps -= (rows := min(gaps, GAP_ROWS_MAX))
                 yield pa.table({BROKEN: np.zeros(rows, np.bool_)})

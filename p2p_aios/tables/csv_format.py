@@ -177,9 +177,9 @@ class CsvFormat:
             return np.zeros(0, np.intp)
         octets = np.frombuffer(block, np.uint8)
         quotes = np.flatnonzero(octets == ord('"'))
-        borders = [*f"{self.separator}\r\n".encode()]
+        borders = f"{self.separator}\r\n".encode()
         opening = quotes[::2]
-        if np.isin(octets[opening[opening > 0] - 1], [*borders, ord('"')]).all():
+        if not octets[opening[opening > 0] - 1].tobytes().translate(None, borders + b'"'):
             return quotes
         enclosing, last = array("q"), -2
         for at in quotes.data:

@@ -20,6 +20,7 @@ from p2p_aios.tables.options import TableOptions
 
 HEAD_ROWS: Final = 60
 """Rows that decide the separator and the header."""
+UNITS_NOTE: Final = "this row of units is left out"
 _NUMBER: Final = re.compile(r"[-+\u2212]?[.,]?\d[\d.,' \u00a0]*([eE][-+]?\d+)?")
 _DATE: Final = re.compile(r"\d{1,4}[-/.:]\d\d?[-/.:]\d{1,4}([T ].*)?|\d\d?:\d\d")
 _YEAR: Final = re.compile(r"(19|20)\d\d")
@@ -96,7 +97,7 @@ def find_layout(
     is_kept = options.exact or is_strict or is_again
     if not is_kept and len(body) > 1 and _has_units(body[0], body[1:], keeps_apart):
         top = body[0]
-        notes.append(f"{place(path, top.line, unit=unit)}: this row of units is left out")
+        notes.append(f"{place(path, top.line, unit=unit)}: {UNITS_NOTE}")
     return TableLayout(names, head.index(top) + 1)
 
 

@@ -134,6 +134,15 @@ def test_each_shard_has_its_notation_of_dates(bert):
     assert kept("in", bert, "day") == [*["2024-02-01"] * 4, None, "2024-02-01", "2024-02-13"]
 
 
+def test_no_row_is_lost_where_shards_meet(bert):
+    put({"a/1.csv": ONE, "a/2.csv": "id,text\nunknown,\n3,c\n"})
+    assert kept("in/a", bert) == ["1", "unknown", "3"]
+    put({"b/1.csv": 'text\na\n""\n', "b/2.csv": "text\nb\n\n"})
+    assert kept("in/b", bert, "text") == ["a", None, "b"]
+    put({f"c/{n}.csv": f"mass,text\nkg,\n{n},a\n" for n in (1, 2)})
+    assert kept("in/c", bert, "mass") == [1, 2]
+
+
 def test_all_rows_decide_a_type(bert):
     put({"1.csv": 'id,tags,text\n7,"1,2",a\n8,3,a\n', "2.csv": "id;tags;text\n007;1,2,3;b\n"})
     assert kept("in", bert) == ["7", "8", "007"]
