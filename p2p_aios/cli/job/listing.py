@@ -108,7 +108,11 @@ def _tell_next_page(page: Sequence[JobView | JobCourse]) -> None:
 def _describe_own(job: JobResults) -> _Line:
     task, detail = text_of(job.task, None), describe_done(job)
     return _Line(
-        job.id, task, _state(job.state.name, job.error and job.error.code), detail, job.cost
+        job.id,
+        task,
+        _state(job.state.name, job.error.code if job.error else None),
+        detail,
+        job.cost,
     )
 
 
