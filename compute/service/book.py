@@ -14,7 +14,7 @@ from itertools import islice
 from pathlib import Path
 from typing import Annotated, Any, Final
 
-from compute.batch.record import RequestReader
+from compute.batch.api import RequestReader
 from compute.fitting.api import FitOptions
 from p2p_aios.codec import schema
 from p2p_aios.codec.versions import Since

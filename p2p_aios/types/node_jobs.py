@@ -270,13 +270,22 @@ DeskQuestion = RunRows | GetJobResults | JobTicket | QuoteRows | ListNodeJobs
 JobQuestion = Annotated[
     DeskQuestion | BatchApiCall,
     Variants(
-        {1: RunRows, 2: GetJobResults, 3: JobTicket, 4: BatchApiCall, 5: QuoteRows, 6: ListNodeJobs}
+        {
+            1: RunRows,
+            2: GetJobResults,
+            3: JobTicket,
+            4: BatchApiCall,
+            5: QuoteRows,
+            6: ListNodeJobs,
+        },
+        since={5: 5, 6: 5},
     ),
 ]
 JobAnswer = Annotated[
     JobTicket | JobResults | JobFault | BatchApiReply | NodeJobs | QuotedJob,
     Variants(
-        {1: JobTicket, 2: JobResults, 3: JobFault, 4: BatchApiReply, 5: NodeJobs, 6: QuotedJob}
+        {1: JobTicket, 2: JobResults, 3: JobFault, 4: BatchApiReply, 5: NodeJobs, 6: QuotedJob},
+        since={5: 5, 6: 5},
     ),
 ]
 

@@ -6,18 +6,19 @@ expiration" in OpenAI's guide to the Batch API.
 
 import json
 from collections.abc import Iterator
+from contextlib import closing
 from dataclasses import replace
 from pathlib import Path
 from typing import Final
 
 from compute.answers.skills import Json
-from compute.batch.api import RowTask, read_record, split_output
-from compute.batch.requests import read_requests
-from compute.batch.writing import ROW_MISSING
+from compute.batch.api import ROW_MISSING, RowTask, read_record, split_output
 from compute.service.book import BookedJob
-from compute.service.rows import find_output
+from compute.service.rows import SMALL_BYTES_MAX, find_output
 from p2p_aios.crypto.hashing import sha256
 from p2p_aios.system.files import open_result
+from p2p_aios.tables.lines import open_json
+from p2p_aios.tables.opening import open_file
 from p2p_aios.tables.options import DEFAULT_OPTIONS
 from p2p_aios.types.node_jobs import INPUT, OUTPUT
 
@@ -50,9 +51,18 @@ def list_unfinished(folder: Path, status: str) -> int:
             "response": None,
             "error": {"code": ROW_MISSING.error},
         }
-        for _, name in read_requests(folder / INPUT, len, DEFAULT_OPTIONS, [])
+        for name in _list_ids(folder / INPUT)
     )
     return _write_errors(folder / DRAFTS["error"], lines, status)
+
+
+def _list_ids(source: Path) -> Iterator[str]:
+    """It has passed `check_requests`."""
+    file, _ = open_file(source, DEFAULT_OPTIONS, [], SMALL_BYTES_MAX, SMALL_BYTES_MAX)
+    with closing(file):
+        for span in open_json(file, DEFAULT_OPTIONS).ranges():
+            for line in filter(bytes.strip, file.read(*span).splitlines()):
+                yield json.loads(line)["custom_id"]
 
 
 def _write_errors(path: Path, lines: Iterator[Json], status: str) -> int:
