@@ -19,12 +19,11 @@ from compute.batch.files import (
     read_rows,
     rebuild_results,
     write_blocks,
-    write_output,
 )
 from compute.batch.legacy import ChosenModel
 from compute.batch.openai_files import ENDPOINTS, check_requests, compare_downloads, split_output
 from compute.batch.parts import EvenResults, RowResult
-from compute.batch.progress import following_passes
+from compute.batch.progress import counting_passes, following_passes
 from compute.batch.reading import BROKEN_LINE, OpenedTable
 from compute.batch.record import (
     RECORD_SUFFIX,

@@ -24,6 +24,8 @@ from p2p_aios.tables.scanning import map_values
 from p2p_aios.types.batches import PART_BYTES_MAX
 
 COLUMNS_MAX: Final = 1 << 16
+PACKED_COLUMNS_MAX: Final = 1 << 9
+"""A part with more is read as single rows. Arrow would spend its time on the calls for columns."""
 SEPARATOR: Final = b"\xff"
 """No text in UTF-8 has this byte."""
 _TEXT_TYPES: Final = (pa.string(), pa.dictionary(pa.int32(), pa.string()))
@@ -121,7 +123,7 @@ def encode_columns(rows: Sequence[bytes]) -> bytes:
     return schema.encode_as(_Columns, tuple(columns))
 
 
-def decode_columns(blob: bytes, count: int) -> ColumnRows:
+def decode_columns(blob: bytes, count: int) -> Sequence[bytes]:
     """Read a blob that a stranger may have made. Raises Invalid(`part_malformed`)."""
     try:
         columns: tuple[PartColumn, ...] = schema.decode_as(_Columns, blob, PART_BYTES_MAX)
@@ -134,9 +136,20 @@ def decode_columns(blob: bytes, count: int) -> ColumnRows:
     if sum(count * (len(it.name) + _MARKS) + len(it.cells) for it in columns) > PART_BYTES_MAX:
         raise _malformed(f"with their names, its rows have more than {PART_BYTES_MAX >> 20} MiB")
     try:
+        if len(columns) > PACKED_COLUMNS_MAX:
+            return _write_objects(columns, count)
         return ColumnRows(pa.table({it.name.decode(): _split_cells(it.cells) for it in columns}))
     except (UnicodeError, pa.ArrowInvalid):
         raise _malformed("a text is not UTF-8") from None
+
+
+def _write_objects(columns: Sequence[PartColumn], count: int) -> list[bytes]:
+    rows = [bytearray() for _ in range(count)]
+    for column in columns:
+        key = encode_basestring(column.name.decode())
+        for row, cell in zip(rows, column.cells.split(SEPARATOR), strict=True):
+            row.extend(f",{key}:{encode_basestring(cell.decode())}".encode())
+    return [b"{%b}" % row[1:] for row in rows]
 
 
 def _measure(column: pa.ChunkedArray) -> NDArray[np.int32]:

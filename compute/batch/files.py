@@ -2,11 +2,10 @@
 
 import csv
 from collections.abc import Callable, Iterable, Iterator, Sequence
-from itertools import tee
 from pathlib import Path
 from typing import Any, Final
 
-from compute.batch.blocks import InputRow, RowBlock, gather_rows
+from compute.batch.blocks import InputRow, RowBlock
 from compute.batch.parts import RowResult
 from compute.batch.record import ReadingOptions
 from compute.batch.sequences import PieceReader
@@ -69,19 +68,6 @@ def check_output(out: str | Path, task: RowTask, options: ReadingOptions) -> Non
         why = f"the output's name must end in {' or '.join(task.suffixes)}"
         raise Invalid("table_option_wrong", why)
     task.check_options(options)
-
-
-def write_output(
-    out: str | Path,
-    task: RowTask,
-    options: ReadingOptions,
-    pairs: Iterable[tuple[InputRow, RowResult | None]],
-) -> WrittenOutput:
-    """Write single rows with `write_blocks`."""
-    rows, again = tee(pairs)
-    blocks = gather_rows((row.error or row.question or b"", row.kept) for row, _ in rows)
-    results = ([result or RowResult()] for row, result in again if row.question)
-    return write_blocks(out, task, options, pair_blocks(blocks, results))
 
 
 def write_blocks(

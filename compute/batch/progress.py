@@ -26,6 +26,20 @@ def following_passes(on_step: _Listener) -> Iterator[None]:
         _LISTENER.reset(token)
 
 
+def counting_passes(name: str, on_step: _Listener) -> AbstractContextManager[None]:
+    """Follow passes that serve one purpose. Each gets a number, as their count is not known."""
+    number, last_step, last_share = 0, "", 0.0
+
+    def tell(step: str, share: float) -> None:
+        nonlocal number, last_step, last_share
+        share = round(share, 6)  # Else it could seem to fall where two files meet.
+        number += step != last_step or share < last_share
+        last_step, last_share = step, share
+        on_step(name if number == 1 else f"{name}, pass {number}", share)
+
+    return following_passes(tell)
+
+
 def named_pass(step: str) -> AbstractContextManager[None]:
     """Name a pass that comes before the one that reads the rows."""
     outer = _LISTENER.get()

@@ -244,8 +244,8 @@ class TableTask(RowTask):
             except Invalid as fault:
                 if len(own) == 1:
                     pieces.append([RowResult(error=fault.code)])
-                else:
-                    pieces.append(self._answer_slices(own, -(-len(own) // 4)))
+                else:  # Each slice of packed rows would be unpacked anew.
+                    pieces.append(self._answer_slices(list(own), -(-len(own) // 4)))
         return join_pieces(pieces)
 
 

@@ -21,7 +21,7 @@ from compute.batch.api import (
     RowTask,
     check_output,
     choose_model,
-    following_passes,
+    counting_passes,
     has_shards,
     name_sources,
     open_sources,
@@ -116,7 +116,7 @@ def open_batch(
             raise Invalid(
                 "pretrained_misfit", f"{sources[0]} has images, and this model takes none"
             )
-        with following_passes(lambda _, share: on_progress("checking the input", share)):
+        with counting_passes("checking the input", on_progress):
             own = choose_rules(own, journal, file, given)
             options = own.complete_options(file, given)
         check_output(out, own, options)

@@ -7,6 +7,7 @@ from typing import Final
 from compute.batch.calculating import answer_rows, check_rows, open_engine
 from compute.batch.parts import PartCodec, RowResult
 from compute.engines import require_engine
+from compute.models.overtime import dropping_when
 from p2p_aios.codec.cid import cid_of
 from p2p_aios.errors import Invalid, Unavailable
 from p2p_aios.ledger.compute.parts import drawn_rows
@@ -56,7 +57,14 @@ def _repeat(asked: AuditPart, blobs: Sequence[bytes], rows: Sequence[bytes]) -> 
     spec, deadline = asked.part.spec, time.monotonic() + asked.time_s
     check_rows(spec, blobs, asked.part.rows, asked.bases)
     step = open_engine(spec, tuple(blobs), asked.bases).rows_together
-    for first in range(0, len(rows), step):
+
+    def check_time() -> bool:
         if time.monotonic() >= deadline:
             raise Unavailable("compute_timeout", f"the part takes more than {asked.time_s} s")
-        yield from answer_rows(spec, blobs, rows[first : first + step], asked.bases)
+        return False
+
+    for first in range(0, len(rows), step):
+        check_time()
+        with dropping_when(check_time):  # Bad rows are found one by one, which takes long.
+            results = answer_rows(spec, blobs, rows[first : first + step], asked.bases)
+        yield from results

@@ -3,12 +3,14 @@
 from pathlib import Path
 
 import pytest
+import trio
 
 from compute.batch.api import read_record
+from compute.sdk.batches import open_batch
 from compute.sdk.buying.journal import PartJournal
 from compute.sdk.buying.output import BatchOutput
 from p2p_aios.ledger.compute.parts import part_of
-from tests.jobs.buying import account, ask, check_run
+from tests.jobs.buying import account, alice, ask, check_run
 from tests.jobs.inputs import PREDICT
 
 pytestmark = [pytest.mark.slow, pytest.mark.usefixtures("worker", "table_model")]
@@ -41,3 +43,14 @@ def test_an_input_that_vanishes_after_the_quote_loses_nothing(aios, monkeypatch)
     code, _, told = aios.run(*PREDICT[:3], source.name, *PREDICT[4:], "-o", "kept.csv", "--yes")
     assert (code, "the input has changed" in told) == (0, True)
     aios("verify", "job", "kept.csv", "--input", "new.csv")
+
+
+@pytest.mark.usefixtures("aios")
+def test_a_waiting_writer_takes_no_thread_from_other_batches(net):
+    def look(*_):
+        taken.append(trio.to_thread.current_default_thread_limiter().borrowed_tokens)
+
+    taken = []
+    with open_batch("predict", "new.csv", "model", "threads.csv") as batch:
+        ask(net, lambda client: batch.run(client, alice(net), on_rows=look))
+    assert {*taken} == {0}

@@ -67,9 +67,9 @@ def test_parts_have_equal_work_in_whatever_blocks_the_rows_came(task, seed):
 
 @pytest.mark.parametrize(
     ("cores", "cover", "parts"),
-    [([0], AIOS, 16), ([2, 64], AIOS, 16), ([8, 64], AIOS, 4), ([8], AIOS // 10, 16)],
+    [([0], AIOS, 16), ([8], AIOS, 4), ([1, 8], AIOS, 4), ([8], AIOS // 10, 16)],
 )
-def test_parts_grow_with_the_cores_of_the_smallest_worker(task, cores, cover, parts):
+def test_parts_grow_with_the_cores_of_the_largest_worker(task, cores, cover, parts):
     offers = [BatchOffer(bytes(20), bytes(20), 3, 0, 0, cover, 0, cores=count) for count in cores]
     with spooled(task, [b"x" * 70] * 8000) as spool:
         assert len(divide_rows(spool, offers, BatchTerms())) == parts

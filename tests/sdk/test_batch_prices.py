@@ -128,6 +128,19 @@ async def test_the_price_does_not_depend_on_the_number_of_workers(tmp_path, seed
     assert len(costs) == 1
 
 
+async def test_a_small_worker_makes_no_batch_dearer_and_can_take_its_parts(tmp_path):
+    terms, prices = BatchTerms(), []
+    with planned(tmp_path, 5, 16_000, terms) as (_, orders, (offer,)):
+        small, large = replace(offer, cores=1), replace(offer, cores=64, cover=9 * AIOS)
+        for workers in [large], [large, replace(small, cover=AIOS // 10)], [large, small]:
+            orders._journal.begin(ZERO_HASH, parts := divide_rows(orders._spool, workers, terms))
+            prices.append(price_parts(orders, dict(enumerate(parts)), terms, workers))
+        order = orders.write_order(0, ROWS, workers)
+    assert prices == [prices[0]] * 3
+    assert order.payment <= small.cover
+    assert order.window_blocks < REAL.window_blocks_max
+
+
 @pytest.mark.parametrize(
     ("terms", "cover"),
     [

@@ -18,8 +18,9 @@ from p2p_aios.types.batches import AUDITED_ONE_ROW_OF, PART_BYTES_MAX
 
 PART_S: Final = 5
 """Seconds of one core."""
-CORES_MAX: Final = 32
-"""Parts grow up to so many cores. Larger ones would have windows of a quarter of an hour."""
+CORES_MAX: Final = 20
+"""Parts grow up to so many cores. The usual bond covers them, and the longest window still lets a
+slow worker with one core deliver."""
 SLOW_PART_S: Final = 30
 """Validators repeat at least one row of each part. So slow rows get longer parts."""
 _BYTES_MAX: Final = PART_BYTES_MAX // 2
@@ -32,7 +33,7 @@ _Sums = NDArray[np.int64]
 def divide_rows(
     spool: RowSpool, workers: Sequence[BatchOffer], terms: BatchTerms
 ) -> list[PartEntry]:
-    """Make parts of equal work that each of these workers can take, or parts of `part_rows`."""
+    """Make parts of equal work for these workers, or parts of `part_rows`."""
     usual_s = usual_part_s(workers)
     rows_max = min(terms.part_rows or spool.rows_max, spool.rows_max)
     left = sum(int(shares[-1]) for shares, _, _ in _add_up(spool, usual_s))
@@ -64,11 +65,11 @@ def usual_part_s(workers: Sequence[BatchOffer]) -> float:
     """Choose the seconds of work in a part.
 
     It holds its place for some blocks, so short ones would leave many cores idle.
-    Any of the workers may get it. So it fits the fewest cores, and half of the lowest cover.
+    It fits the cores and half of the cover of the strongest worker, so a further one never makes
+    parts shorter, and thus dearer.
     """
-    cores = min((worker.cores for worker in workers), default=0)
-    covered_s = min((worker.cover for worker in workers), default=0) / PRICE_PER_S
-    return max(PART_S, min(PART_S * min(cores, CORES_MAX) / 2, covered_s / 2))
+    fitting_s = (min(PART_S * min(it.cores, CORES_MAX), it.cover / PRICE_PER_S) for it in workers)
+    return max(PART_S, max(fitting_s, default=0) / 2)
 
 
 def _add_up(spool: RowSpool, usual_s: float) -> Iterator[list[_Sums]]:

@@ -7,6 +7,7 @@ import glob
 from collections.abc import Awaitable, Callable, Iterable, Iterator, Sequence
 from contextlib import suppress
 from dataclasses import dataclass
+from functools import partial
 from pathlib import Path
 
 import trio
@@ -81,13 +82,15 @@ class BatchOutput:
             self._is_bought = True
             self.wake()
 
+        # Writers wait for hours. Those of many batches must not take all of Trio's usual threads.
+        in_thread = partial(trio.to_thread.run_sync, limiter=trio.CapacityLimiter(1))
         written = None
         try:
             async with trio.open_nursery() as nursery:
                 nursery.start_soon(buy_all)
                 while written is None:
                     with suppress(_ResultsReplaced):
-                        written = await trio.to_thread.run_sync(self.write, self._arriving())
+                        written = await in_thread(self.write, self._arriving())
         except BaseExceptionGroup as group:
             raise first_error(group, KeyboardInterrupt, Exception) from None
         return written

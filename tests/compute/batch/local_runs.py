@@ -5,8 +5,9 @@ from dataclasses import replace
 
 import numpy as np
 
+from compute.batch.blocks import gather_rows
 from compute.batch.calculating import answer_rows, make_task
-from compute.batch.files import read_rows, write_output
+from compute.batch.files import pair_blocks, read_rows, write_blocks
 from compute.batch.record import ReadingOptions
 from compute.export.model import AllowedFamily, TrainedModel
 from compute.features.encoding import stamp_features
@@ -29,8 +30,9 @@ def run_file(source, out, chosen, options=PLAIN, fakes=()):
     rows = list(read_rows(source, chosen, options, notes.append))
     questions = [row.question for row in rows if row.question]
     results = answer_rows(chosen.spec, chosen.blobs, questions, None)
-    given = iter(results := [dict(fakes).get(place, own) for place, own in enumerate(results)])
-    write_output(out, chosen, options, ((row, row.question and next(given)) for row in rows))
+    results = [dict(fakes).get(place, own) for place, own in enumerate(results)]
+    blocks = gather_rows((row.error or row.question, row.kept) for row in rows)
+    write_blocks(out, chosen, options, pair_blocks(blocks, [results]))
     return questions, results, notes
 
 

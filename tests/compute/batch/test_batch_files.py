@@ -12,8 +12,8 @@ import pytest
 import trio
 
 from compute.batch.api import check_output, choose_model, read_rows
-from compute.batch.parts import RowResult
 from compute.batch.blocks import ROW_BYTES_MAX
+from compute.batch.parts import RowResult
 from compute.batch.record import ReadingOptions
 from compute.export.model import as_table, write_predictions
 from compute.features.document import AmountNotation, DateNotation, VectorFeature
@@ -245,3 +245,16 @@ def test_a_workbook_with_a_date_serial_gives_the_rows_of_the_last_release(tmp_pa
     dated, serial = read_rows(path, predictor(replace(DOCUMENT, features=(JOINED,))), PLAIN)
     assert b"2020-01-01" in dated.question
     assert (serial.question, serial.error.code) == (None, "cell_unfit")
+
+
+def test_each_pass_that_checks_the_input_has_its_own_progress(tmp_path, monkeypatch):
+    def note(step, share):
+        if step.startswith("checking the input"):
+            passes.setdefault(step, []).append(share)
+
+    passes, model = {}, write_pretrained(tmp_path / "checking", BERT)
+    (source := tmp_path / "in.jsonl").write_text('{"text": "a text"}\n' * 20)
+    monkeypatch.setattr("p2p_aios.tables.lines.FIRST_BYTES", 100)
+    with open_batch("embed", source, model, tmp_path / "out.jsonl", on_progress=note):
+        assert [*passes][:2] == ["checking the input", "checking the input, pass 2"]
+    assert all(shares == sorted(shares) and shares[0] < 1 for shares in passes.values())

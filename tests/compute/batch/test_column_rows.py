@@ -2,7 +2,9 @@
 
 import json
 import pickle
+from itertools import count as counting
 from random import Random
+from types import SimpleNamespace
 
 import pyarrow as pa
 import pyarrow.csv
@@ -11,12 +13,18 @@ import pytest
 from compute.batch import reading
 from compute.batch.api import ReadingOptions, choose_model, encode_row, read_blocks
 from compute.batch.calculating import answer_rows
-from compute.batch.column_rows import ColumnRows, decode_columns, encode_columns
+from compute.batch.column_rows import PACKED_COLUMNS_MAX, ColumnRows, decode_columns, encode_columns
 from compute.batch.parts import EvenResults, RowResult, decode_results, decode_rows, encode_results
 from compute.batch.sequences import PieceReader
 from compute.sdk.batches import open_batch
+from compute.verify import batch_audit
 from p2p_aios.codec import cbor
-from p2p_aios.errors import Invalid
+from p2p_aios.codec.cid import cid_of
+from p2p_aios.errors import Invalid, Unavailable
+from p2p_aios.types.engines import EnginePart
+from p2p_aios.types.job_work import AuditPart
+from p2p_aios.types.pretrained import AllowedBases
+from p2p_aios.units import ZERO_HASH
 from tests.compute.batch.local_runs import run_file
 from tests.compute.export.training import TEST, export
 
@@ -80,6 +88,24 @@ def test_rows_are_the_same_in_each_form(seed):
 def test_a_malformed_blob_is_refused(columns):
     with pytest.raises(Invalid, match="part_malformed"):
         decode_columns(cbor.encode(columns), 2)
+
+
+def test_a_wide_part_is_read_as_the_same_single_rows():
+    names = [*TEXTS, *(f"c{number}" for number in range(PACKED_COLUMNS_MAX))]
+    single = [encode_row(dict.fromkeys(names, cell)) for cell in TEXTS]
+    rows = decode_columns(blob := encode_columns(single), len(single))
+    assert (type(rows), rows) == (list, single)
+    with pytest.raises(Invalid, match="not UTF-8"):
+        decode_columns(blob.replace(b"1,5", b"\xed\xa0\x80"), len(single))
+
+
+def test_bad_rows_hold_a_validator_only_until_its_time_is_over(model, monkeypatch):
+    task, blob = choose_model("predict", model), encode_columns([b'{"a":""}'] * 100)
+    part = EnginePart(task.spec, 100, ZERO_HASH, 1, in_columns=True)
+    asked = AuditPart(part, cid_of(b""), None, AllowedBases(()), 10)
+    monkeypatch.setattr(batch_audit, "time", SimpleNamespace(monotonic=counting().__next__))
+    with pytest.raises(Unavailable, match="compute_timeout"):
+        batch_audit.check_output(asked, [blob, *task.blobs])
 
 
 def test_neither_layout_is_taken_for_the_other():
