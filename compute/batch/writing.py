@@ -22,12 +22,13 @@ from p2p_aios.tables.writer import CsvWriter, write_json_lines
 
 GROUP_ROWS: Final = 2048
 """In a row group of Parquet."""
-ROW_MISSING: Final = RowResult(error="row_missing")
+_MISSING: Final = RowError("row_missing", "the job has ended before this row was calculated")
+ROW_MISSING: Final = RowResult(error=_MISSING.code)
 """It stands for the result of a row that a cancelled or failed batch has not got."""
 _CODE: Final = re.compile(r"[a-z][a-z0-9_]*")
 _MALFORMED: Final = RowError("result_malformed", "the worker's result has an impossible form")
 _MESSAGES: Final = {
-    ROW_MISSING.error: "the job has ended before this row was calculated",
+    _MISSING.code: _MISSING.message,
     "context_exceeded": "it has more tokens than the model reads; shorten it",
     "question_too_large": "it is too large for a worker; shorten it",
     "question_malformed": "the model cannot take this text or these arguments",

@@ -109,6 +109,8 @@ listen = {rpc_listen}
 # limit = "100"                     # AIOS that all jobs together may cost
 # models = ["sentence-transformers/*"]      # by default compute.bases
 # api_keys = []                     # for OpenAI's Batch API: tables with name, key and limit
+# file_mib = 4096                   # the largest input of a job
+# disk_mib = 65536                  # for all uploads, jobs and results together
 
 # [bitcoin]                         # for a validator that reports dormant bitcoin
 # blocks = "~/.bitcoin/blocks"      # files of Bitcoin Core

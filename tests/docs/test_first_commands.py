@@ -14,6 +14,7 @@ from testnet.data.samples import write_samples
 from tests.sources import ROOT, shown
 
 WITH_OTHER_FILES = {
+    "docs/computing/json-jobs.md": "checks the files that it has just downloaded",
     "docs/reference/batch-api.md": "checks the files of the program above it",
     "docs/reference/jobs.md": "checks the outputs of the guide's jobs",
     "docs/reference/reports/papers.md": "measures real trials",

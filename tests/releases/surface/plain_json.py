@@ -20,7 +20,13 @@ INTERFACES = {
 """Each with its page of the manual, and with the modules that read and write it."""
 SINCE_ENGINES = {
     "the Batch API": ("batch.requests", "batch.embedding_requests"),
-    "the rows of jobs": ("batch.requests", "batch.tasks", "trained.predicting", "compute.engines"),
+    "the rows of jobs": (
+        "batch.requests",
+        "batch.blocks",
+        "batch.tasks",
+        "trained.predicting",
+        "compute.engines",
+    ),
 }
 """The modules that have taken over parts of that after release 0.13.1."""
 

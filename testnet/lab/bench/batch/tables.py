@@ -57,7 +57,7 @@ class _AdultCommands:
     async def run_job(
         self, title: str, source: Path, *options: str, **roles: Sequence[int]
     ) -> TimedCommand:
-        arguments = ("job", "run", "predict", source, f"--model={self.model}", *options)
+        arguments = ("job", "run", "predict", str(source), f"--model={self.model}", *options)
         return await self.timer.run(f"{title}, {source.name}", *arguments, **roles)
 
 

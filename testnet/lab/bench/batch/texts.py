@@ -52,7 +52,7 @@ class _EmbedCommands:
         self, title: str, name: str, *options: str, **roles: Sequence[int]
     ) -> TimedCommand:
         source, model = self.timer.layout.root / name, f"--model={self.encoder}"
-        arguments = ("job", "run", "embed", source, "--text=text", model, *options)
+        arguments = ("job", "run", "embed", str(source), "--text=text", model, *options)
         return await self.timer.run(f"{title}.parquet", *arguments, **roles)
 
     def spread(self, workers: int) -> str:
@@ -164,7 +164,7 @@ async def _count_blocks(commands: _EmbedCommands, client: Client, key: KeyPair) 
     for number in range(ONE_ROW_JOBS):
         (source := folder / "row.csv").write_text(f"text\nWhere is my card {number}?\n")
         out = folder / f"row-{number}.parquet"
-        with open_batch("embed", source, commands.encoder, out, options) as batch:
+        with open_batch("embed", str(source), commands.encoder, out, options) as batch:
             before = (await client.status()).height
             await batch.run(client, key)
             blocks.append((await client.status()).height - before)
