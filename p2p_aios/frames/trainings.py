@@ -157,7 +157,7 @@ def _quote(call: PythonCall, training: FileTraining, *, price_only: bool) -> Job
         spent=in_aios(own.spent),
         parts=own.parts,
         workers=own.workers,
-        quota_wait_s=0,
+        quota_wait_s=own.quota_wait_s,
         is_private=own.is_private,
     )
 

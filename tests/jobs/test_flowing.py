@@ -10,7 +10,7 @@ from compute.sdk.batches import open_batch
 from compute.sdk.buying.journal import PartJournal
 from compute.sdk.buying.output import BatchOutput
 from p2p_aios.ledger.compute.parts import part_of
-from tests.jobs.buying import account, alice, ask, check_run
+from tests.jobs.buying import account, alice, ask, check_run, refusal
 from tests.jobs.inputs import PREDICT
 
 pytestmark = [pytest.mark.slow, pytest.mark.usefixtures("worker", "table_model")]
@@ -54,3 +54,14 @@ def test_a_waiting_writer_takes_no_thread_from_other_batches(net):
     with open_batch("predict", "new.csv", "model", "threads.csv") as batch:
         ask(net, lambda client: batch.run(client, alice(net), on_rows=look))
     assert {*taken} == {0}
+
+
+def test_the_quote_of_other_rows_forgets_no_paid_batch(net, aios):
+    Path("few.csv").write_text("".join(Path("new.csv").read_text().splitlines(True)[:9]))
+    few, out = (*PREDICT[:3], "few.csv", *PREDICT[4:]), ("-o", "quoted.csv", "--overwrite")
+    summary, before = aios(*PREDICT, *out, "--yes"), account(net)
+    aios(*few, *out, "--quote")
+    assert "max_cost_exceeded" in refusal(aios, *few, *out, "--yes", "--max-cost", "0")
+    assert (aios(*PREDICT, *out, "--yes"), account(net).balance) == (summary, before.balance)
+    for _ in range(2):
+        check_run(net, aios, few, aios(*few, *out, "--yes"), before)

@@ -129,6 +129,13 @@ def test_a_training_is_cancelled_goes_on_and_is_paid_once(net):
     assert account(net).nonce == before.nonce
 
 
+def test_the_quote_of_a_training_tells_the_wait_for_the_quota(net, monkeypatch):
+    monkeypatch.setattr("compute.sdk.buying.limits.refill_s", lambda *_: 7200)
+    with net.working():
+        price = jobs.train(pd.read_csv("houses.csv")[:140], label="price", quote=True)
+    assert price.quota_wait_s == 7200
+
+
 def test_the_page_runs_in_a_notebook_and_an_interrupt_stops_a_call(net):
     shown = [own for own in list_examples() if not re.search("import (ray|trio)", own)]
     check = "assert predicted['error'].isna().all() and answers['error'].null_count == 1"

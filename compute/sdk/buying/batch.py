@@ -115,6 +115,8 @@ class FileBatch:
         self.input_bytes_max: int | None = None
         """How much of the disk the copy of the rows may take."""
         self._digest, self._is_written = b"", False
+        self._on_disk = self._journal
+        """If it has another batch's paid results, `_journal` is a draft until `run` orders."""
         self._wanted = self.task
         """As a local run has it. For a network with older programs, `task` falls back."""
         self._too_new_rows, self._why_older = 0, ""
@@ -209,8 +211,11 @@ class FileBatch:
         Batches of one key can run at the same time, with one `client`.
         Raises Invalid: `job_refunded`, `job_cancelled`; and as `quote` and `approve`.
         """
-        journal = self._journal
         await self.quote(client, key.address, terms)
+        if (journal := self._on_disk) is not self._journal:
+            journal.begin(self.id, self._journal.parts)
+            note_rules(journal, self.task)
+            self._journal = journal
         if not self._is_written:
             for ending in ("written", "cancelled"):
                 if journal.read("fact", ending):
@@ -281,6 +286,8 @@ class FileBatch:
         journal, (chain, _) = self._journal, await client.chain()
         is_begun = journal.has_orders and await self._resume(chain)
         if not is_begun:
+            if journal.has_orders:
+                self._journal = journal = journal.make_draft()
             await self._choose_version(client, terms)  # before a large file is read
             await trio.to_thread.run_sync(self._read, trio.from_thread.check_cancelled)
         self._warn(*self._reading_notes)

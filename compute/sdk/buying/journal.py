@@ -16,6 +16,7 @@ from itertools import accumulate
 from pathlib import Path
 from tempfile import TemporaryFile
 from typing import Annotated, Any, Final
+from weakref import finalize
 
 from p2p_aios.codec import schema
 from p2p_aios.codec.limits import Size
@@ -35,6 +36,7 @@ from p2p_aios.units import Address, Amount, Cid, Hash
 JOURNAL_SUFFIX: Final = ".parts"
 TRAINING_SUFFIX: Final = ".training"
 _TABLES: Final = ("part", "results", "fact")
+_CREATING: Final = "".join(f"CREATE TABLE {table} (key PRIMARY KEY, value);" for table in _TABLES)
 _APPLICATION: Final = int.from_bytes(b"AIOS")
 _GROWTH_BYTES: Final = 1 << 16
 """What a change may add to the file beside its results."""
@@ -143,6 +145,13 @@ class PartJournal:
                 self._put("part", number, schema.encode(part))
         self._other_fees = 0
         self._take(parts)
+
+    def make_draft(self) -> "PartJournal":
+        """Make an empty one in memory, to plan other work without forgetting this."""
+        database = sqlite3.connect(":memory:", check_same_thread=False)
+        database.executescript(_CREATING)
+        finalize(draft := PartJournal(self.path, database), database.close)
+        return draft
 
     def note(self, number: int, results: bytes = b"", **changes: Any) -> None:
         """Change fields of an entry, and replace its results."""
@@ -268,8 +277,7 @@ def _prepare(path: Path, database: sqlite3.Connection) -> None:
     if database.execute("PRAGMA application_id").fetchone() != (_APPLICATION,):
         if path.stat().st_size:
             raise _damaged(path)
-        tables = "".join(f"CREATE TABLE {table} (key PRIMARY KEY, value);" for table in _TABLES)
-        database.executescript(f"BEGIN; PRAGMA application_id = {_APPLICATION}; {tables} COMMIT")
+        database.executescript(f"BEGIN; PRAGMA application_id = {_APPLICATION}; {_CREATING} COMMIT")
 
 
 def _unwritable(path: Path, error: sqlite3.Error, size: int = 0) -> JournalUnwritable:
