@@ -56,11 +56,6 @@ class UploadAllowance:
     asks_peers: bool = True
     """Whether the node fetches blobs that it lacks for the caller, such as results."""
 
-    def wait_s(self, size: int) -> float:
-        """Calculate how long the quota needs for so many bytes."""
-        lacking = max(0, size - self.left_bytes)
-        return HOUR_S * lacking / self.hourly_bytes if self.hourly_bytes else 0.0
-
 
 @dataclass(frozen=True, slots=True)
 class Retention:

@@ -11,6 +11,7 @@ import pyarrow.csv
 import pytest
 import trio
 
+from compute.contributor.standalone.performing import DutyPerformer
 from compute.sdk.batches import BatchTerms, open_batch
 from compute.sdk.buying import limits, pacing, parts, trials
 from compute.sdk.buying.journal import cancel_request, journal_place
@@ -104,7 +105,7 @@ def limit(net, monkeypatch):
     """Restart the RPC with these limits. Workers can upload only the results of their parts."""
 
     def restart(hour_s=retention.HOUR_S, **values):
-        for module in (uploads, retention, pacing):
+        for module in (uploads, pacing):
             monkeypatch.setattr(module, "HOUR_S", hour_s)
         with net.rpc_down():
             values |= {"worker_bytes_per_hour": 0}
@@ -247,6 +248,19 @@ def test_results_that_the_disk_cannot_hold_are_not_paid(buyer, monkeypatch):
 def test_a_batch_passes_a_rate_limit(buyer, limit):
     limit(limits_loopback=True, calls_per_s=40, calls_burst=20)
     buyer.finish()
+
+
+def test_a_worker_that_reconnects_uploads_no_result_twice(buyer, monkeypatch):
+    async def lose_answer(performer, client, blob):
+        await upload(performer, client, blob)
+        sent.append(blob)
+        if len(sent) == 1:
+            raise Unavailable("node_unreachable", "the answer is lost")
+
+    sent, upload = [], DutyPerformer.upload
+    monkeypatch.setattr(DutyPerformer, "upload", lose_answer)
+    buyer.finish()
+    assert len(sent) == len(set(sent)) == 6
 
 
 def test_open_parts_cost_no_proofs_and_another_machine_can_cancel(net, buyer, worker, monkeypatch):

@@ -286,7 +286,7 @@ class DutyPerformer:
         outcome = await trainings.calculate(part, partial(self._inputs.fetch, client))
         state = await trio.to_thread.run_sync(trainings.store.load, outcome.state)
         self.log.record(read_state(part, outcome.state), len(state))
-        await self._upload(client, state)
+        await self._upload_result(client, state)
         if await self._is_unrevealed(duty):
             reveal = RevealPart(part.training, part.number, outcome)
             await self.sender.send(client, params, reveal, is_free=False)
@@ -348,8 +348,9 @@ class DutyPerformer:
         answer = self._handlers[type(asked)]
         with nullcontext() if job is None else calculating(job):
             signed = await answer(asked, inputs)
+        upload = self._upload_result if job and job.is_part else self._upload
         for blob in signed.blobs:
-            await self._upload(client, blob)
+            await upload(client, blob)
 
         async def sign(latest: Terms) -> bytes:
             again = signed if latest == terms else await answer(order(latest), inputs)
@@ -367,6 +368,13 @@ class DutyPerformer:
     @property
     def has_bond_at_stake(self) -> bool:
         return any(isinstance(duty, BONDED) for duty in self._progress)
+
+    async def _upload_result(self, client: Client, blob: bytes) -> None:
+        """Beyond the quota each part has one upload, so a repeated one would take another's."""
+        with self._contact.patiently():
+            is_there = await client.has_blob(cid_of(blob))
+        if not is_there:
+            await self._upload(client, blob)
 
     async def _upload(self, client: Client, blob: bytes) -> None:
         if (cid := cid_of(blob)) not in self._uploaded:

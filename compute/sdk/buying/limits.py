@@ -18,6 +18,7 @@ from compute.sdk.buying.pacing import (
     fair_room,
     find_missing,
     pinned_s,
+    refill_s,
     require_fit,
 )
 from p2p_aios.errors import Invalid, Unavailable
@@ -124,7 +125,7 @@ class _NodeRoom:
 
     def forecast_wait_s(self, counted_bytes: int, stored_bytes: int) -> int:
         """The warnings name no time, so that a second quote does not repeat them."""
-        if quota_s := self.likely.wait_s(counted_bytes):
+        if quota_s := refill_s(self.likely, counted_bytes):
             guess = "" if self.store.uploads else ", unless its operator has changed that"
             self.warn(f"the job will wait, because {describe_quota(self.likely)}{guess}")
         room = max(1, min(self.likely.room_bytes, fair_room(self.store)))

@@ -92,8 +92,8 @@ class Pacing:
         store = await self._client.blobs.read_room()
         allowance = store.uploads or self._guess_allowance(store)
         require_fit(allowance, sizes)
-        if wait_s := allowance.wait_s(counted := count_uploads(sizes)):
-            total = describe_duration(allowance.wait_s(counted + later_bytes))
+        if wait_s := refill_s(allowance, counted := count_uploads(sizes)):
+            total = describe_duration(refill_s(allowance, counted + later_bytes))
             outlook = f"the remaining {describe_bytes(counted + later_bytes)} take about {total}"
             self._wait(wait_s, describe_quota(allowance), outlook)
             return False
@@ -126,6 +126,12 @@ async def find_missing(client: Client, blobs: Mapping[Cid, bytes]) -> dict[Cid, 
 def count_uploads(sizes: Sequence[int]) -> int:
     """Add up what blobs of these sizes take of an hourly quota."""
     return sum(max(size, UPLOAD_BYTES_MIN) for size in sizes)
+
+
+def refill_s(allowance: UploadAllowance, size: int) -> float:
+    """Calculate how long an hourly quota needs for so many bytes."""
+    lacking = max(0, size - allowance.left_bytes)
+    return HOUR_S * lacking / allowance.hourly_bytes if allowance.hourly_bytes else 0.0
 
 
 def describe_misfit(allowance: UploadAllowance, sizes: Sequence[int]) -> str:

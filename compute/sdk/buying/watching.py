@@ -69,13 +69,12 @@ class ChainWatch:
 
     async def read_offers(self, asked: GetOffers) -> BatchOffers:
         """Read the workers. All but the number of their taken places is proven."""
-        told = None
-        if self.offers and self._client.trusted:
-            told = await self._client.unproven.read(get_offers, asked, None)
-            if _when_idle(told) != _when_idle(self.offers):
-                told = None
-        self.offers = told or await self._client.read(get_offers, asked)
-        return self.offers
+        offers = await self._client.unproven.read(get_offers, asked, None)
+        is_known = self.offers is not None and _when_idle(offers) == _when_idle(self.offers)
+        if self._client.trusted and not is_known:
+            offers = await self._client.read(get_offers, asked)
+        self.offers = offers
+        return offers
 
 
 async def read_queue(client: Client) -> list[Amount]:
