@@ -22,6 +22,14 @@ def ignore_progress(_: ProgressEvent) -> None:
     """The listener of a caller who wants only the result."""
 
 
+OnStep = Callable[[str, float], None]
+"""Gets the name of a step, and which share of it is done."""
+
+
+def quietly(_step: str, _share: float) -> None:
+    """The `OnStep` of a caller who wants only the result."""
+
+
 class LongStep(str):
     """The name of a step that commands also print where they show no bar, such as a download."""
 

@@ -5,13 +5,20 @@
 
 import logging
 from abc import ABC, abstractmethod
-from collections.abc import Callable
+from collections.abc import Callable, Mapping
 from dataclasses import dataclass, field, replace
 from functools import cached_property
 from typing import TYPE_CHECKING, Self
 
 from compute.answers.skills import ModelSkill
-from compute.engines import DEFAULT_FORMAT, find_format, list_formats, load_code
+from compute.engines import (
+    DEFAULT_FORMAT,
+    FORMATS,
+    FormatEntry,
+    find_format,
+    list_formats,
+    load_code,
+)
 from compute.features.document import ImageFeature
 from p2p_aios.codec.cid import cid_of, format_cid, matches
 from p2p_aios.errors import Invalid
@@ -107,7 +114,12 @@ class OpenedModel(ABC):
 
 def recognize_format(name: str) -> str | None:
     """Find the format of the model that a user names. A broken one is logged and left out."""
-    for format, entry in list_formats().items():
+    # Looking for those of other packages takes a tenth of a second.
+    return _recognize(name, FORMATS) or _recognize(name, list_formats())
+
+
+def _recognize(name: str, formats: Mapping[str, FormatEntry]) -> str | None:
+    for format, entry in formats.items():
         try:
             if load_code(entry.code).recognizes(name):
                 return format

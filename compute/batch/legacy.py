@@ -8,7 +8,6 @@ from compute.batch.task import RowTask, TableTask
 from compute.export.api import TrainedModel
 from compute.features.document import ImageFeature
 from compute.images.formats import ReaderVersion
-from compute.pretrained.api import find_base
 from p2p_aios.codec import schema
 from p2p_aios.codec.limits import Range, Size
 from p2p_aios.codec.versions import version_of
@@ -80,6 +79,8 @@ class ChosenModel:
 
     @property
     def oldest_arithmetic(self) -> int:
+        from compute.pretrained.api import find_base  # A batch of tables needs no transformer.
+
         base = self.model.pretrained
         return find_base(base).oldest_arithmetic if base else 1
 

@@ -28,9 +28,9 @@ from compute.batch.shard_files import (
 )
 from compute.batch.shard_files import has_shards as has_shards
 from compute.images.folders import ENTRIES_MAX, endangered, is_image_folder, list_images
-from compute.pretrained.api import OnStep, quietly
 from p2p_aios.crypto.hashing import sha256
 from p2p_aios.errors import AiosError, Invalid
+from p2p_aios.progress import OnStep, quietly
 from p2p_aios.tables import faults
 from p2p_aios.tables.dataset import CHUNKS, MANIFEST
 from p2p_aios.tables.s3 import download_all, full_name, is_prefix, is_s3, list_objects, local_copy

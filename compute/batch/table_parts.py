@@ -200,6 +200,7 @@ def _written_rows(
                 gaps -= (rows := min(gaps, GAP_ROWS_MAX))
                 yield pa.table({BROKEN: np.zeros(rows, np.bool_)})
             gaps += int((~is_kept).sum())
-        yield cells.append_column(BROKEN, [is_broken]).filter(is_kept | is_broken)
+        marked = cells.append_column(BROKEN, [is_broken])
+        yield marked if is_kept.all() else marked.filter(is_kept | is_broken)
     if options.skip_footer is None:
         check_total(cells.filter(is_kept), lambda *_: f"{path}, last row")

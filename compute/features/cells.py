@@ -195,6 +195,10 @@ def _split_dictionary(column: pa.ChunkedArray) -> tuple[pa.ChunkedArray, Int64s]
     if column.type != pa.dictionary(pa.int32(), pa.string()) or column.num_chunks != 1:
         return None
     (chunk,) = column.chunks
+    if len(chunk) and not chunk.null_count:
+        places = chunk.indices.to_numpy()
+        if np.diff(np.maximum.accumulate(places), prepend=-1).max() == 1:  # It has that order.
+            return pa.chunked_array([chunk.dictionary[: places.max() + 1]]), places
     used = chunk.indices.dictionary_encode("encode")
     return pa.chunked_array([chunk.dictionary.take(used.dictionary)]), used.indices.to_numpy()
 

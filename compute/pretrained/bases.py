@@ -2,7 +2,7 @@
 
 import os
 import threading
-from collections.abc import Callable, Iterable
+from collections.abc import Iterable
 from dataclasses import replace
 from pathlib import Path
 from typing import Final
@@ -10,17 +10,13 @@ from typing import Final
 from compute.pretrained.files import CheckModel, Pretrained, open_pretrained
 from compute.pretrained.text import TextCoder
 from p2p_aios.errors import Invalid
+from p2p_aios.progress import OnStep as OnStep
+from p2p_aios.progress import quietly as quietly
 from p2p_aios.types.pretrained import BASES_MAX, AcceptedBases, AllowedBases, PretrainedBase
 
-OnStep = Callable[[str, float], None]
-"""Gets the name of a step, and which share of it is done."""
 FOLDERS_VARIABLE: Final = "AIOS_BASES"
 _BY_NAME: Final[dict[str, Pretrained]] = {}
 _TURN: Final = threading.RLock()
-
-
-def quietly(_step: str, _share: float) -> None:
-    pass
 
 
 def open_base(

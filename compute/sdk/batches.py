@@ -28,7 +28,6 @@ from compute.batch.api import (
 )
 from compute.export.api import own_paths
 from compute.planning.api import refuse_overwriting
-from compute.pretrained.api import OnStep, quietly
 from compute.sdk.buying.batch import BatchSummary as BatchSummary
 from compute.sdk.buying.batch import FileBatch as FileBatch
 from compute.sdk.buying.batch import OnBatchRows as OnBatchRows
@@ -54,6 +53,7 @@ from compute.sdk.buying.versions import (
     choose_rules,
 )
 from p2p_aios.errors import Invalid
+from p2p_aios.progress import OnStep, quietly
 from p2p_aios.system.paths import with_folders
 from p2p_aios.tables.s3 import exists
 from p2p_aios.types.batches import BatchTask

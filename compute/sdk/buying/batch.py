@@ -25,7 +25,6 @@ from compute.batch.api import (
 )
 from compute.batch.calculating import answer_rows
 from compute.batch.parts import RowResult
-from compute.pretrained.api import OnStep, quietly
 from compute.sdk.buying.division import divide_rows
 from compute.sdk.buying.journal import (
     BatchCost,
@@ -57,6 +56,7 @@ from p2p_aios.crypto.hashing import sha256
 from p2p_aios.crypto.keys import KeyPair
 from p2p_aios.errors import AiosError, Invalid, Unavailable, require
 from p2p_aios.ledger.compute.queries import GetOffers, get_offers
+from p2p_aios.progress import OnStep, quietly
 from p2p_aios.sdk.chapters import require_chapter
 from p2p_aios.sdk.client import Client
 from p2p_aios.system.files import flush_path, sync_folder

@@ -25,10 +25,10 @@ from compute.batch.api import (
     write_blocks,
 )
 from compute.batch.parts import PartCodec
-from compute.pretrained.api import OnStep
 from compute.sdk.buying.journal import PartJournal
 from compute.sdk.buying.rows import RowSpool
 from p2p_aios.errors import Invalid, first_error
+from p2p_aios.progress import OnStep
 from p2p_aios.tables.s3 import exists, is_s3
 from p2p_aios.types.engines import EnginePart
 from p2p_aios.units import Hash
