@@ -1,8 +1,10 @@
 """The events with which long work says how far it is. `cli.shell.progress` prints them."""
 
-from collections.abc import Callable, Mapping
+from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass, field
-from typing import Any
+from typing import Any, Final
+
+_RANGES_SHOWN: Final = 8
 
 
 @dataclass(frozen=True, slots=True)
@@ -41,3 +43,10 @@ def describe_duration(seconds: float) -> str:
         if seconds >= 2 * size:
             return f"{seconds / size:.0f} {unit}"
     return f"{seconds:.0f} s"
+
+
+def describe_ranges(ranges: Sequence[tuple[int, int]]) -> str:
+    """Name the first ranges of rows, such as `3, 11-25`."""
+    shown = ranges[:_RANGES_SHOWN]
+    named = (f"{first}-{last}" if last > first else f"{first}" for first, last in shown)
+    return ", ".join(named) + (", …" if len(ranges) > len(shown) else "")

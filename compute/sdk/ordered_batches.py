@@ -63,7 +63,7 @@ async def find_batch(client: Client, id: Hash) -> OrderedBatch | None:
 async def wait_for_batch(
     client: Client, batch: OrderedBatch, timeout_s: float, on_look: Callable[[OrderedBatch], None]
 ) -> OrderedBatch:
-    """Wait until no part is open, and none follows.
+    """Wait until no part is open, and none has followed for `QUIET_BLOCKS`.
 
     Raises Unavailable: `job_pending`, `job_refunded`. Raises Invalid(`job_cancelled`).
     """
@@ -74,10 +74,11 @@ async def wait_for_batch(
         on_look(batch)
         await trio.sleep(POLL_S)
         before, batch = batch, await find_batch(client, id) or OrderedBatch(batch.id, 0, None)
-        if batch.open_parts or _count_orders(batch) != _count_orders(before):
+        if before.open_parts or batch.open_parts or _count_orders(batch) != _count_orders(before):
             busy_s = trio.current_time()
-    if batch.open_parts:
-        raise Unavailable("job_pending", f"the batch still runs after {timeout_s:g} s")
+    is_between_parts = begun_s < busy_s and trio.current_time() < busy_s + quiet_s
+    if batch.open_parts or is_between_parts:
+        raise Unavailable("job_pending", f"the batch may still run after {timeout_s:g} s")
     if batch.course and batch.course.totals.refunded:
         await _require_delivered(client, batch.course.totals.id)
     return batch

@@ -32,7 +32,7 @@ from compute.service.rows import (
 from compute.service.trainings import pack_model
 from p2p_aios.crypto.keys import KeyPair
 from p2p_aios.errors import Corrupt, Invalid, Unavailable, require
-from p2p_aios.progress import ProgressEvent
+from p2p_aios.progress import ProgressEvent, describe_ranges
 from p2p_aios.sdk import Client
 from p2p_aios.system.job_disk import JobDisk
 from p2p_aios.types.node_jobs import (
@@ -374,9 +374,10 @@ class ServedJob:
             self._id, is_salvaged=True, saved=saved, progress=progress, notes=notes, batch=first_job
         )
         if saved and saved.missing_rows:
+            ranges = describe_ranges([(gap.first, gap.last) for gap in saved.missing])
             self._tell(
                 f"{saved.missing_rows:,} of {total:,} rows were not finished, and have the error "
-                "row_missing"
+                f"row_missing: {ranges}"
             )
 
     def _has_unfetched_parts(self) -> bool:

@@ -8,7 +8,6 @@ from collections.abc import AsyncGenerator, Awaitable, Callable
 from contextlib import aclosing
 from functools import partial
 from pathlib import Path
-from tempfile import TemporaryDirectory
 from typing import Final, cast
 
 import trio
@@ -24,7 +23,6 @@ from p2p_aios.rpc.http.bodies import JSON_TYPE, http_status, read_body, take
 from p2p_aios.rpc.jsonrpc.registry import JobService
 from p2p_aios.rpc.transfer.job_files import open_draft_folder, send_private_file
 from p2p_aios.system.files import replace_file
-from p2p_aios.system.refusal import attempting
 from p2p_aios.types.batch_api import (
     FILE_BYTES_MAX,
     FILE_CONTENT,
@@ -32,7 +30,6 @@ from p2p_aios.types.batch_api import (
     BatchApiCall,
     BatchApiReply,
 )
-from p2p_aios.types.node_jobs import ENDED
 
 ARGUMENT_BYTES_MAX: Final = 128 << 10
 ARGUMENT_S_MAX: Final = 10
@@ -123,7 +120,9 @@ async def _download(jobs: JobService, request: Request) -> Response:
 async def _upload(uploads: trio.CapacityLimiter, jobs: JobService, request: Request) -> Response:
     take(uploads)
     try:
-        size = min(int(request.headers.get("content-length", FILE_BYTES_MAX)), FILE_BYTES_MAX)
+        size = FILE_BYTES_MAX
+        if "transfer-encoding" not in request.headers:  # It overrides a stated length.
+            size = min(int(request.headers.get("content-length", size)), size)
         async with open_draft_folder(jobs.disk, size) as draft:
             fields = await _receive_file(request, draft / FILE_CONTENT)
             owner, action = caller_of(request).key_name, BatchApiAction.CREATE_FILE

@@ -247,9 +247,12 @@ class JobResults:
     """The first 1,000 ranges of these."""
 
 
+ListedJobs = Annotated[tuple[JobResults, ...], Size(0, PAGE_JOBS_MAX)]
+
+
 @dataclass(frozen=True, slots=True)
 class NodeJobs:
-    jobs: Annotated[tuple[JobResults, ...], Size(0, PAGE_JOBS_MAX)]
+    jobs: ListedJobs
     """The newest first, without `rows`, `notes` and `missing`."""
     next: Hash | None
     """`before` of the next page, if there is one."""

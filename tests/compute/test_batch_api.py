@@ -2,9 +2,7 @@
 
 import gzip
 import time
-from contextlib import asynccontextmanager
 from functools import partial
-from types import SimpleNamespace
 
 import httpx
 import openai
@@ -12,24 +10,14 @@ import pytest
 import trio
 
 from compute.service.batch_api import batches, shelf
-from compute.service.batch_api.calls import BatchApi
-from compute.service.book import JobBook
 from compute.service.course import ServedJob
-from compute.service.desk import JobDesk
 from p2p_aios.crypto.hashing import sha256
 from p2p_aios.errors import Invalid
 from p2p_aios.node.config import load_config
 from p2p_aios.rpc import batch_api
-from p2p_aios.rpc.config import RpcConfig
-from p2p_aios.rpc.server import serve_rpc
-from p2p_aios.sdk import Client
-from p2p_aios.system.refusal import read_refusal
 from p2p_aios.types.batch_api import SpendingKey
-from p2p_aios.types.node_jobs import JobFault
-from p2p_aios.types.pretrained import AllowedBases
 from tests.compute.serving_jobs import TOKEN, serving_jobs
 from tests.live.openai_batches import chat, has_ended, lines_of, order, request, retrieve, upload
-from tests.rpc.serving import serving
 
 KEYS = tuple(SpendingKey(name, sha256(name.encode()), 25) for name in ("alice", "bob"))
 PRICE = 10
@@ -228,6 +216,15 @@ async def test_an_expired_batch_lists_its_requests_as_errors(as_alice, monkeypat
         assert (line["response"], line["error"]["code"]) == (None, "batch_expired")
 
     monkeypatch.setattr(batches, "WINDOW_S", 0)
+    await as_alice(use)
+
+
+async def test_a_file_in_chunks_gets_no_room_by_its_stated_length(as_alice):
+    def use(alice):
+        headers = {"transfer-encoding": "chunked", "content-length": "1"}
+        asked = {"file": ("requests.jsonl", GOOD), "purpose": "batch", "extra_headers": headers}
+        assert "jobs_storage_full" in refusal(alice.files.create, **asked)
+
     await as_alice(use)
 
 

@@ -91,7 +91,7 @@ def test_a_batch_is_one_line_and_is_cancelled_by_its_id(net, aios, worker):
         assert "job_pending" in refusal(aios, "job", "wait", id, "--timeout", "0")
         other = net.layout.wallet("bob")
         assert "not_submitter" in refusal(aios, "job", "cancel", id, "--key", other)
-        aios("job", "cancel", id, "--timeout", "0")
+        assert "may order more" in aios.run("job", "cancel", id, "--timeout", "0")[2]
         assert {job["code"] for job in aios("job", "list")} == {"job_cancelled"}
         net.advance_until(lambda: not net.read(list_open_jobs))
     assert "job_cancelled" in refusal(aios, "job", "wait", id)
@@ -163,6 +163,8 @@ def test_the_id_of_job_run_works_in_each_command(aios, node, worker, monkeypatch
         assert aios("job", command, f"batch_{id}")["state"] == "done"
     assert "2 of 2 rows" in aios.run("job", "show", id)[1]
     assert len(lines_with(aios, id, "--closed")) == 1
+    assert aios("job", "list", "--runs", "--closed")[0]["id"] == id
+    assert lines_with(aios, id, "--runs") == []
     assert lines_with(aios, "batch", "--closed") == batches
     with worker.paused():
         stopped = node.start(rows=["to be stopped"])
@@ -177,6 +179,7 @@ def test_the_id_of_job_run_works_in_each_command(aios, node, worker, monkeypatch
     assert aios("job", "show", id)["totals"]["rows"] == 2
     assert lines_with(aios, id, "--closed") == []
     assert "$AIOS_TOKEN" in refusal(aios, "job", "cancel", id)
+    assert "token" in refusal(aios, "job", "list", "--runs")
 
 
 @needs_chromium

@@ -149,6 +149,9 @@ def test_a_cancelled_job_costs_and_returns_what_was_earned(node, aios):
     assert missing == [n for n, row in enumerate(rows, 1) if row["response"] is None]
     assert {rows[n - 1]["error"]["code"] for n in missing} == {"row_missing"}
     assert job["missing_rows"] == len(missing) == 2000 - job["progress"]["done"] < len(rows)
+    plain = node.http.post("/", json=message("job.results", id=id, offset=missing[0] - 1)).json()
+    assert plain["result"]["rows"][0]["error"]["code"] == "row_missing"
+    assert f"row_missing: {missing[0]}-" in plain["result"]["notes"][-1]
     assert "job_unfinished" in str(aios.run("verify", "job", id))
     assert before.balance - node.wallet().balance == int(job["cost"]) < price
     (paid,) = re.findall(r"([\d.]+) AIOS went to workers for parts", " ".join(job["notes"]))

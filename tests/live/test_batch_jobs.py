@@ -130,7 +130,7 @@ def test_the_curl_lines_of_the_manual_give_a_result_that_verifies(node, aios):
     id = json.loads(curl(run))["result"]["id"]
     assert node.end(id) == json.loads(curl(results, id))["result"]
     assert aios("verify", "job", id)["repeated"] == 1
-    assert node.call("batch.get", id=id)["id"] == node.end(id)["batch"]
+    assert node.call("batch.get", id=id)["totals"]["id"] == node.end(id)["batch"]
 
     job = node.end(node.start(file=json.loads(curl(upload))["cid"]))
     curl(fetch, job["id"])

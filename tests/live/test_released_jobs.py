@@ -269,7 +269,8 @@ def test_a_worker_of_the_release_runs_batches_and_trains_beside_one_of_today(old
         for name in (*EACH_TASK[:-1], "answers.jsonl"):
             buy_from(address, name)
         # As if no worker had the wider grammars.
-        with patch("compute.sdk.batches.choose_offered", lambda task, *_: replace(task, version=3)):
+        choice = "compute.sdk.buying.batch.choose_offered"
+        with patch(choice, lambda task, *_: replace(task, version=3)):
             buy_from(address, "calls.jsonl")
         assert address not in buy_engine_parts("beside.jsonl")["workers"]
         summary = buyer(f"{TRAIN} {FOR_THE_GUEST_AND_EAST} --yes -o mixed")

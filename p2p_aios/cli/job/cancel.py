@@ -38,8 +38,9 @@ def cancel(
 ) -> None:
     """End a batch, a training or a single job, and get back what is not yet earned.
 
-    A running `aios job run` stops. What a worker already holds is paid if it is delivered in time.
-    Given the output of a batch, it writes the finished rows to NAME.partial.SUFFIX.
+    What a worker already holds is paid if it is delivered in time. Given an output, a running
+    `aios job run` stops, and a batch writes its finished rows to NAME.partial.SUFFIX.
+    The id of a batch reaches only its open parts.
     An id of the RPC's job.run needs $AIOS_TOKEN instead of a key.
 
     \b
@@ -99,7 +100,8 @@ def _cancel_id(id: Hash, open_key: Callable[[], KeyPair], timeout_s: float) -> N
                 ended = ask(lambda client: cancel_ordered_batch(client, key, batch, timeout_s))
             _tell_end(ended)
             warn(
-                "An id reaches only the open parts. `aios job cancel OUTPUT` also writes the rows."
+                "An id reaches only the open parts, so a running `aios job run` may order more. "
+                "`aios job cancel OUTPUT` stops it, and writes the finished rows."
             )
         case _:
             end = cancel_trial if isinstance(work, TrainingJob) else cancel_job

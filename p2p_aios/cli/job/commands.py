@@ -40,7 +40,7 @@ def wait(
     id: JobIdArgument,
     timeout_s: Annotated[float, typer.Option("--timeout", help="Seconds to wait.")] = 600,
 ) -> None:
-    """Wait until a batch, a training or a job is done, then show it.
+    """Wait until a job or a training is done, or a batch has no open part, then show it.
 
     \b
     aios job wait 3f9c...
@@ -82,10 +82,13 @@ def list_all(
         bool,
         typer.Option("--trainings", help="List only open trainings. --json needs it for these."),
     ] = False,
+    only_runs: Annotated[
+        bool, typer.Option("--runs", help="List only jobs of job.run. --json needs it for these.")
+    ] = False,
 ) -> None:
     """List open batches, trainings and jobs, at most 100 at a time.
 
-    With $AIOS_TOKEN, it also lists those of the RPC's job.run. --json lists only the jobs of the
+    With $AIOS_TOKEN, it also lists those of the RPC's job.run. --json alone lists the jobs of the
     chain, where each part of a batch is one.
 
     \b
@@ -93,13 +96,17 @@ def list_all(
     aios job list --closed --json
     """
     from compute.sdk.buying.outcomes import find_open_trainings
-    from p2p_aios.cli.job.listing import tell_jobs
+    from p2p_aios.cli.job.listing import tell_jobs, tell_runs
     from p2p_aios.ledger.api import Jobs, TrainingJobs
 
     if is_closed and only_trainings:
         raise typer.BadParameter("the chain lists no closed trainings; the explorer shows them")
+    if only_runs and only_trainings:
+        raise typer.BadParameter("give --runs or --trainings, but not both")
     last = None if after is None else checked(parse_id)(after)
-    if not current().is_json:
+    if only_runs:
+        tell_runs(last, is_closed=is_closed)
+    elif not current().is_json:
         tell_jobs(last, is_closed=is_closed, only_trainings=only_trainings)
     elif only_trainings:
         emit(ask(lambda client: find_open_trainings(client, last)), TrainingJobs)

@@ -81,7 +81,7 @@ def _wait_for_batch(batch: OrderedBatch, timeout_s: float) -> None:
     with open_phases("waiting for the batch") as phases:
         ended = ask(lambda client: wait_for_batch(client, batch, timeout_s, show))
     tell_batch(ended)
-    warn("No part is open. Only its `aios job run` knows whether all parts were ordered.")
+    warn("No part is open now. More may follow: only its buyer knows whether the batch is done.")
 
 
 def _wait_for_node_job(id: Hash, timeout_s: float) -> None:

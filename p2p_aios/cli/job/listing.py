@@ -9,13 +9,14 @@ from compute.sdk.jobs import read_part
 from compute.sdk.ordered_batches import find_batch, group_parts, list_open_jobs
 from p2p_aios.cli.job.finding import list_own_jobs
 from p2p_aios.cli.job.result import describe_done, describe_passed
-from p2p_aios.cli.shell.display import print_table, text_of
-from p2p_aios.cli.shell.session import ask
+from p2p_aios.cli.shell.display import emit, print_table, text_of
+from p2p_aios.cli.shell.session import ask, current
 from p2p_aios.errors import Invalid, Unavailable
 from p2p_aios.ledger.api import JobView, TrainingJob
 from p2p_aios.sdk.client import Client
+from p2p_aios.sdk.node_jobs import list_node_jobs
 from p2p_aios.system.terminal import say, warn
-from p2p_aios.types.node_jobs import JobResults
+from p2p_aios.types.node_jobs import JobResults, ListedJobs
 from p2p_aios.types.views import PAGE_MAX
 from p2p_aios.types.work_history import BatchTotals, JobCourse, JobCourses
 from p2p_aios.units import Address, Amount, Hash
@@ -50,6 +51,15 @@ def tell_jobs(after: Hash | None, *, is_closed: bool, only_trainings: bool) -> N
         say("", "other jobs")
     if lines or not own:
         _print_lines(lines, "payment")
+
+
+def tell_runs(after: Hash | None, *, is_closed: bool) -> None:
+    """Print a page of the node's own jobs, also as JSON. It fails without the token."""
+    jobs = ask(lambda client: list_node_jobs(client, after, is_open=not is_closed)).jobs
+    if current().is_json:
+        emit(jobs, ListedJobs)
+    else:
+        _print_lines([*map(_describe_own, jobs)], "cost")
 
 
 async def _list_chain_ids(client: Client, own: Sequence[JobResults]) -> set[Hash]:

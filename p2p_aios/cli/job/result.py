@@ -2,7 +2,7 @@
 
 from collections.abc import Sequence
 from dataclasses import asdict
-from typing import TYPE_CHECKING, Any, Final
+from typing import TYPE_CHECKING, Any
 
 from p2p_aios.cli.shell.display import (
     emit,
@@ -17,7 +17,7 @@ from p2p_aios.codec import schema
 from p2p_aios.codec.cid import format_cid
 from p2p_aios.crypto.keys import format_address
 from p2p_aios.errors import Invalid
-from p2p_aios.progress import describe_duration
+from p2p_aios.progress import describe_duration, describe_ranges
 from p2p_aios.system.terminal import say, warn
 from p2p_aios.types.compute import JOB_FORMS
 from p2p_aios.units import Amount, Hash, Millis
@@ -28,8 +28,6 @@ if TYPE_CHECKING:
     from compute.sdk.trainings import TrainingQuote
     from p2p_aios.ledger.api import JobView, TrainingJob, TrainingProgress
     from p2p_aios.types.node_jobs import JobResults
-
-_RANGES_SHOWN: Final = 8
 
 
 def tell_result(job: "JobView", output: bytes, file: str | None = None) -> None:
@@ -172,6 +170,9 @@ def tell_node_rows(job: "JobResults") -> None:
     """Say where the rows of a job of `job.run` are after its end, and which are missing."""
     if job.state.is_open or job.trials or not job.progress.done:
         return
+    if job.missing_rows == job.progress.total:  # Bad rows count as done from the start.
+        warn("The RPC's job.results has no rows of this job.")
+        return
     warn("The RPC's job.results returns the finished rows.")
     if job.missing_rows:
         warn(describe_missing(job.missing_rows, [(gap.first, gap.last) for gap in job.missing]))
@@ -181,9 +182,7 @@ def describe_missing(rows: int, ranges: Sequence[tuple[int, int]]) -> str:
     """Name the rows of the input that have no result."""
     if not rows:
         return "No row is missing."
-    named = [f"{first}-{last}" if last > first else f"{first}" for first, last in ranges]
-    listed = ", ".join(named[:_RANGES_SHOWN]) + (", …" if len(named) > _RANGES_SHOWN else "")
-    return f"Missing rows: {rows:,} ({listed}). They have the error row_missing."
+    return f"Missing rows: {rows:,} ({describe_ranges(ranges)}). They have the error row_missing."
 
 
 def _emit_with(record: Any, **added: Any) -> None:
