@@ -177,6 +177,8 @@ class FileTraining:
         """What the user should know about the rows, the workers and the model."""
         self._trials: list[BoughtTrial] = []
         self._quoted: tuple[Hash, Address, TrainingTerms] | None = None
+        self._on_disk = self._journal
+        """If it has another training's states, `_journal` is a draft until `run` orders."""
 
     @property
     def has_passed(self) -> bool:
@@ -267,6 +269,11 @@ class FileTraining:
         """
         if self._quoted != ((await client.chain())[0], key.address, terms):
             await self.quote(client, key, terms)
+        if (draft := self._journal) is not self._on_disk:
+            self._journal = self._on_disk
+            self._journal.begin(draft.read("fact", "identity"), draft.parts)
+            for fact in ("submitter", "chain"):
+                self._journal.note_fact(fact, draft.read("fact", fact))
         journal, trials, self._quoted = self._journal, self._trials, None
         await TrialOrders(client, key, self.plan, journal, trials, on_progress).run()
         states = [[part.state for part in trial.passed] for trial in trials]
@@ -289,6 +296,7 @@ class FileTraining:
 
     async def _find_trials(self, client: Client, account: Address, terms: TrainingTerms) -> None:
         """Find out how far earlier runs have come."""
+        self._journal = self._on_disk
         await self._resume_legacy(client, account, terms)
         ids = _list_ids(self.plan, account, terms)
         await self._claim_journal(client, account, ids)
@@ -339,6 +347,8 @@ class FileTraining:
                     "the unfinished training for this output has other rows, other options or "
                     f"another key; restore them, or end it with `aios job cancel {self._out}`",
                 )
+        if journal.has_orders:
+            self._journal = journal = journal.make_draft()
         journal.begin(identity, [PartEntry(0, 0, trial.part_ms) for trial in self.plan.trials])
         journal.note_fact("submitter", account)
         journal.note_fact("chain", chain)

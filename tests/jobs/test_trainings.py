@@ -141,6 +141,7 @@ def test_a_training_is_interrupted_and_cancelled_and_pays_each_part_once(net, ai
     ended = aios("job", "cancel", listed["id"])
     assert (int(ended["paid"]), int(ended["returned"])) == (2 * AIOS // 10, 4 * AIOS // 10)
     assert "job_cancelled" in refusal(aios, "job", "wait", listed["id"])
+    aios(*line, "--seed", "2", "--quote")  # It must not make the journal forget its fees.
 
     done = events_of(aios, *line)[-1]
     assert (done["parts"], int(done["paid"])) == (3, 6 * AIOS // 10)

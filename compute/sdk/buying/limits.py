@@ -75,7 +75,8 @@ async def check_limits(
         raise Invalid("job_too_large", why)
     share = sum(parts[number].rows for number in unordered) / spool.count
     results = math.ceil(share * spool.result_bytes)
-    _check_disk(journal.path, results, spool.result_bytes, warn)
+    wanted = results + OUTPUT_PER_RESULT * spool.result_bytes
+    _check_disk(journal.path, math.ceil(share * spool.value_bytes), wanted, warn)
 
     room = await _read_room(client, params, warn)
     model = [*map(len, (await find_missing(client, orders.model_blobs)).values())]
@@ -151,8 +152,8 @@ async def _read_room(client: Client, params: Params, warn: Callable[[str], None]
     return _NodeRoom(store, allowance, likely, pinned_s(params), warn)
 
 
-def _check_disk(journal: Path, due_bytes: int, all_bytes: int, warn: Callable[[str], None]) -> None:
-    """The journal holds all results until the output is complete."""
+def _check_disk(journal: Path, due_bytes: int, wanted: int, warn: Callable[[str], None]) -> None:
+    """The journal holds all results until the output is complete. Only `due_bytes` are sure."""
     disk = shutil.disk_usage(journal.parent)
     if not disk.total:  # Some network disks tell no sizes.
         return
@@ -162,7 +163,7 @@ def _check_disk(journal: Path, due_bytes: int, all_bytes: int, warn: Callable[[s
             f"{journal} needs about {describe_bytes(due_bytes)} more for the results, but its disk "
             f"has {describe_bytes(disk.free)} free; free some space, or use another disk",
         )
-    if disk.free < (wanted := due_bytes + OUTPUT_PER_RESULT * all_bytes):
+    if disk.free < wanted:
         warn(
             f"results and output may need {describe_bytes(wanted)}, more than the disk has free; "
             "if it fills up, the job stops, and can go on later"

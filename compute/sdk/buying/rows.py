@@ -15,7 +15,7 @@ from typing import Any, BinaryIO
 import numpy as np
 from numpy.typing import NDArray
 
-from compute.batch.api import ROW_WORK_PER_S, ColumnRows, PieceReader, RowBlock, RowTask
+from compute.batch.api import ROW_WORK_PER_S, ColumnRows, PieceReader, RowBlock, RowTask, TableTask
 from p2p_aios.system.refusal import attempting
 from p2p_aios.types.batches import PART_ROWS_MAX
 
@@ -74,6 +74,11 @@ class RowSpool:
     def sent_bytes(self, in_columns: bool) -> int:
         """Add up its questions in one layout, without the frames of parts."""
         return self._cell_bytes if in_columns else self._json_bytes
+
+    @property
+    def value_bytes(self) -> int:
+        """What its results will have at least. `result_bytes` is the most."""
+        return self.count * self._task.value_bytes if isinstance(self._task, TableTask) else 0
 
     def blocks(self) -> Iterator[RowBlock]:
         return (self._load(stored.block) for stored in self._stored)
