@@ -2,6 +2,7 @@
 
 import os
 import pickle
+import os
 import time
 from collections.abc import Callable, Iterator, Sequence
 from concurrent.futures import ThreadPoolExecutor
@@ -80,7 +81,7 @@ class _CheckedCache(FunctionCache):  # type: ignore[misc]
 
     Numba's own cache runs damaged code, fails on a full disk, and numbers its files in an index
     that processes which compile at the same time can mix up. Here, the first process that misses
-    a file locks it and compiles, and the others wait for its code.
+    a file takes a lock and compiles, and the others wait for its code.
     """
 
     def __init__(self, function: Callable[..., Any], sources: bytes) -> None:
@@ -97,9 +98,11 @@ class _CheckedCache(FunctionCache):  # type: ignore[misc]
         return None if code is None else self._impl.rebuild(context, pickle.loads(code))
 
     def _take_turn(self, path: Path) -> None:
+        """Each priority has its own lock: on a busy machine, a lower one hardly gets on."""
+        lock = path.with_suffix(f".{os.nice(0)}.lock")
         with suppress(OSError, Unavailable):  # Without a lock, each process compiles for itself.
-            file, end_s = self.turn.enter_context(path.open("ab")), time.monotonic() + TURN_S_MAX
-            while not try_lock(file.fileno(), path):
+            file, end_s = self.turn.enter_context(lock.open("ab")), time.monotonic() + TURN_S_MAX
+            while not try_lock(file.fileno(), lock):
                 if time.monotonic() >= end_s or self._read(path) is not None:
                     return
                 time.sleep(POLL_S)

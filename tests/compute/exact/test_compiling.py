@@ -42,10 +42,15 @@ def test_it_waits_for_the_code_of_another_process_but_not_for_ever(tmp_path, mon
     code = path.read_bytes()
     clock = SimpleNamespace(monotonic=lambda: 0, sleep=lambda _: path.write_bytes(code))
     monkeypatch.setattr(compiling, "time", clock)
-    with path.open("wb") as other:
+    path.unlink()
+    with next(tmp_path.rglob("*.lock")).open("wb") as other:
         fcntl.flock(other, fcntl.LOCK_EX | fcntl.LOCK_NB)
         assert is_loaded()
-        other.truncate()
+        path.unlink()
+        with monkeypatch.context() as patch:
+            patch.setattr(compiling, "os", SimpleNamespace(nice=lambda _: -20))
+            assert not is_loaded()  # A process of another priority does not wait.
+        path.unlink()
         monkeypatch.setattr(compiling, "TURN_S_MAX", 0)
         assert not is_loaded()
 
@@ -56,7 +61,7 @@ def test_a_file_is_locked_only_while_the_compiler_runs_even_if_that_fails(tmp_pa
 
     class Looking(event.RecordingListener):
         def on_start(self, _):
-            with next(tmp_path.rglob("*double*.nbc")).open() as file:
+            with next(tmp_path.rglob("*double*.lock")).open() as file:
                 were_free.append(try_lock(file.fileno(), tmp_path))
 
     with event.install_listener("numba:compile", Looking()), suppress(numba.TypingError):
