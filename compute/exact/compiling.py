@@ -2,7 +2,6 @@
 
 import os
 import pickle
-import os
 import time
 from collections.abc import Callable, Iterator, Sequence
 from concurrent.futures import ThreadPoolExecutor
