@@ -70,8 +70,14 @@ NOT_SECRET: Final = (
     "private network every member"
 )
 _UNSAVED: Final = "the finished rows could not be saved yet; ask again later"
-_OUTDATED: Final = (_UNSAVED, "only a finished job has a result")
-"""Words of the notes that are wrong once the rows are saved. AIOS 0.13.1 wrote the second."""
+UNFETCHED: Final = "the node cannot get some paid results now; job.cancel tries again"
+_OUTDATED: Final = (
+    _UNSAVED,
+    UNFETCHED,
+    "rows were not finished",
+    "only a finished job has a result",
+)
+"""Words of the notes that are wrong once the rows are saved. AIOS 0.13.1 wrote the last."""
 _T = TypeVar("_T")
 
 
@@ -357,12 +363,9 @@ class ServedJob:
                 await trio.sleep(pause_s)
                 async with self._means.readings.counted(self._id), self._open_batch() as batch:
                     saved, first_job = await self._save_rows(batch), batch.first_job
-                if not await trio.to_thread.run_sync(self._has_unfetched_parts):
+                lacks_parts = await trio.to_thread.run_sync(self._has_unfetched_parts)
+                if not lacks_parts:
                     break
-            else:
-                self._tell(
-                    "the node cannot get the results of some parts, so their rows are missing"
-                )
         except Exception as error:  # noqa: BLE001
             # Boundary: the journal keeps them, and a later call tries again.
             return self._tell(f"{_UNSAVED}: {self._fault(error).message}")
@@ -373,6 +376,8 @@ class ServedJob:
         self._book.note(
             self._id, is_salvaged=True, saved=saved, progress=progress, notes=notes, batch=first_job
         )
+        if lacks_parts:
+            self._tell(UNFETCHED)
         if saved and saved.missing_rows:
             ranges = describe_ranges([(gap.first, gap.last) for gap in saved.missing])
             self._tell(

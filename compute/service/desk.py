@@ -11,7 +11,7 @@ import trio
 
 from compute.batch.api import read_record
 from compute.service.book import BookedJob, JobBook
-from compute.service.course import NOT_SECRET, JobMeans, ServedJob, needs_salvage
+from compute.service.course import NOT_SECRET, UNFETCHED, JobMeans, ServedJob, needs_salvage
 from compute.service.faults import describe_fault
 from compute.service.inputs import find_input, store_input
 from compute.service.models import ServedModels, short_name
@@ -25,6 +25,7 @@ from p2p_aios.errors import Invalid, Unavailable, require
 from p2p_aios.sdk import Client
 from p2p_aios.system.job_disk import JobDisk
 from p2p_aios.types.node_jobs import (
+    INPUT,
     OUTPUT,
     DeskQuestion,
     GetJobResults,
@@ -115,6 +116,9 @@ class JobDesk:
     def cancel(self, id: Hash) -> None:
         if id in self._open:
             self._open[id].cancel()
+        elif (job := self._book.find(id)) and UNFETCHED in job.notes:
+            if (self._book.folder(id) / INPUT).exists():
+                self._begin(id, is_resumed=False)
 
     async def wait(self, id: Hash, timeout_ms: float) -> None:
         """Wait for the end of a job. Raises Invalid(`unknown_job`).

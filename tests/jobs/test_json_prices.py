@@ -12,6 +12,7 @@ import openai
 import pytest
 
 from compute.service.book import BookedJob
+from compute.service.course import UNFETCHED
 from p2p_aios.codec import schema
 from p2p_aios.types.node_jobs import JOBS_BOOK, PARTIAL_OUTPUT
 from tests.jobs.buying import wait_until
@@ -86,7 +87,7 @@ def test_a_crash_and_a_lost_answer_leave_no_draft_and_no_job(node, net, worker):
         wait_until(lambda: list_states() in (["cancelling", *before], ["cancelled", *before]))
 
 
-def test_a_job_whose_parts_all_arrive_after_its_cancellation_verifies(node, aios, worker):
+def test_a_job_whose_parts_all_arrive_after_its_cancellation_verifies(node, net, aios, worker):
     with worker.paused():
         id = node.start(rows=["a", "late"])
         wait_until(lambda: any(part["worker"] for part in node.call("job.list")))
@@ -94,6 +95,15 @@ def test_a_job_whose_parts_all_arrive_after_its_cancellation_verifies(node, aios
     job = node.end(id)
     assert (job["state"], job["missing"], len(job["rows"])) == ("cancelled", [], 2)
     assert aios("verify", "job", id)["verified"]
+
+    book, key = net.layout.node("node-0") / "data/jobs" / JOBS_BOOK, bytes.fromhex(id)
+    with closing(sqlite3.connect(book)) as database, database:
+        (entry,) = database.execute("SELECT entry FROM job WHERE id = ?", [key]).fetchone()
+        unfetched = replace(schema.decode(BookedJob, entry), saved=None, notes=(UNFETCHED,))
+        database.execute("UPDATE job SET entry = ? WHERE id = ?", [schema.encode(unfetched), key])
+    assert not node.end(id)["rows"]
+    wait_until(lambda: UNFETCHED not in node.call("job.cancel", id=id)["notes"])
+    assert node.end(id)["rows"] == job["rows"]
 
 
 def test_a_cancelled_batch_has_its_paid_rows_also_if_it_ended_without_them(node, net):
