@@ -4,7 +4,9 @@ import threading
 from types import SimpleNamespace
 
 from p2p_aios.cli.shell import progress
+from p2p_aios.cli.testnet import commands
 from p2p_aios.system.phases import PhaseProgress
+from testnet.folder.layout import layout_at
 
 
 def test_the_time_left_follows_from_this_run_and_from_a_known_wait():
@@ -37,3 +39,20 @@ def test_work_that_reports_nothing_gets_lines_too(monkeypatch):
     monkeypatch.setattr("p2p_aios.system.phases.say", lambda _, is_aside: is_aside and said.set())
     with progress.open_phases("waiting"):
         assert said.wait(60)
+
+
+def test_a_slow_start_of_a_testnet_is_not_silent_in_a_log(monkeypatch, tmp_path):
+    def start_slowly(_, tell):
+        tell("waiting for the warm-up")
+        assert said.wait(60)
+
+    said = threading.Event()
+    monkeypatch.setattr("p2p_aios.system.phases.LINE_S", 0)
+    monkeypatch.setattr(
+        "p2p_aios.system.phases.say", lambda line, **_: "warm-up" in line and said.set()
+    )
+    monkeypatch.setattr("testnet.starting.start_detached", start_slowly)
+    monkeypatch.setattr(commands, "status", lambda _: None)
+    for module in (progress, commands):
+        monkeypatch.setattr(module, "current", lambda: SimpleNamespace(is_json=True))
+    commands._start(layout_at(tmp_path), is_detached=True)

@@ -18,6 +18,7 @@ from p2p_aios.cli.shell.arguments import JsonOption
 from p2p_aios.cli.shell.bases import allowed_bases, allowed_batches, fetch_allowed
 from p2p_aios.cli.shell.display import emit_either, emit_json
 from p2p_aios.cli.shell.plugins import new_group
+from p2p_aios.cli.shell.progress import open_phases
 from p2p_aios.cli.shell.session import current
 from p2p_aios.cli.testnet import guests
 from p2p_aios.cli.testnet.demo import demo
@@ -272,8 +273,8 @@ def _start(layout: Layout, *, is_detached: bool) -> None:
         run_attached(layout, console, emit_json if is_json else None)
         console.print("stopped; nothing is left running")
         return
-    with TextConsole(stderr=True).status("starting") as shown:
-        start_detached(layout, shown.update)
+    with open_phases("starting") as phases:
+        start_detached(layout, partial(phases.show, share=0))
     status(layout.root)
     if not is_json:
         say(invite(read_plan(layout)))
