@@ -210,7 +210,7 @@ def _buy(call: PythonCall, batch: FileBatch, source: _Source) -> int:
         summary = call.ask(lambda client: batch.run(client, call.access.key, terms, show))
     except (AiosError, KeyboardInterrupt) as fault:
         if count_spent(batch.cost()):
-            advise_going_on(source.out)
+            advise_going_on(call, source.out)
             if isinstance(fault, AiosError) and (unfinished := _rescue(call, batch, source, fault)):
                 raise unfinished from fault
         raise

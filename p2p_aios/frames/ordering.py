@@ -13,7 +13,7 @@ from typing import Any, TypeVar
 import trio
 
 from compute.sdk.batches import Cancellation
-from compute.sdk.buying.journal import journal_place, training_journal_place
+from compute.sdk.buying.journal import is_cancel_waiting, journal_place, training_journal_place
 from p2p_aios.errors import AiosError, Invalid
 from p2p_aios.frames.access import NodeAccess, find_access
 from p2p_aios.frames.folders import make_root
@@ -158,8 +158,10 @@ def open_call(wishes: JobWishes) -> Iterator[PythonCall]:
         call.tell()
 
 
-def advise_going_on(out: Path) -> None:
+def advise_going_on(call: PythonCall, out: Path) -> None:
     """Say what becomes of a job whose call has stopped."""
+    if is_cancel_waiting(out, call.access.key.address):
+        return
     warn(
         "Repeat the call to go on: nothing is paid twice. What is ordered is still calculated and "
         f"paid, until `cancel=True` or `aios job cancel {shlex.quote(str(out))}` ends it."

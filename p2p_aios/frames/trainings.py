@@ -173,7 +173,7 @@ def _buy(call: PythonCall, training: FileTraining, folder: Path, out: Path) -> T
     try:
         summary = call.ask(lambda node: training.run(node, call.access.key, terms, _listen(call)))
     except (AiosError, KeyboardInterrupt):
-        advise_going_on(out)
+        advise_going_on(call, out)
         raise
     call.tell(f"The model is trained for {in_aios(summary.paid + summary.fees):f} AIOS in all.")
     return summary

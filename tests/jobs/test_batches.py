@@ -183,7 +183,9 @@ def test_a_running_batch_is_cancelled_and_its_output_is_free_again(net, aios, wo
             with worker.paused():
                 wait_until(lambda: account(net).nonce > before.nonce)
                 cancelling = pool.submit(aios, "job", "cancel", "i.csv")
-                assert b"job_cancelled" in run.stderr.read()
+                told = run.stderr.read()
+                assert b"job_cancelled" in told
+                assert b"aios job cancel" not in told
             ended = cancelling.result()
         finally:
             run.kill()

@@ -245,6 +245,12 @@ def cancel_request(journal: Path, account: Address) -> Path:
     return journal.with_name(f".cancel-{sha256(os.fsencode(journal.name) + account).hex()[:32]}")
 
 
+def is_cancel_waiting(out: str | Path, account: Address) -> bool:
+    """Tell whether another program waits for the journal of this output, to cancel its job."""
+    places = journal_place(out), training_journal_place(out)
+    return any(cancel_request(place, account).exists() for place in places)
+
+
 @contextmanager
 def open_part_journal(path: Path) -> Iterator[PartJournal]:
     """Open and lock a journal. Raises Unavailable: `account_busy`, `file_unwritable`; Corrupt."""

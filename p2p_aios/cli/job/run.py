@@ -164,6 +164,8 @@ def _quote(
 def _buy(
     batch: "FileBatch", key: KeyPair, terms: "BatchTerms", flags: BatchFlags
 ) -> "BatchSummary":
+    from compute.sdk.buying.journal import is_cancel_waiting
+
     with _saving_rows(batch, key, flags.out):
         quote = _quote(batch, key, terms, price_only=False)
     if quote.done_parts == quote.parts:
@@ -179,23 +181,24 @@ def _buy(
         ):
             return ask(lambda client: batch.run(client, key, terms, on_rows))
     except BaseException:
-        warn(
-            "Repeat the command to go on: nothing paid is lost. `aios job cancel "
-            f"{shlex.quote(flags.out)}` ends the batch, and writes its finished rows."
-        )
+        if not is_cancel_waiting(flags.out, key.address):
+            warn(
+                "Repeat the command to go on: nothing paid is lost. `aios job cancel "
+                f"{shlex.quote(flags.out)}` ends the batch, and writes its finished rows."
+            )
         raise
 
 
 @contextmanager
 def _saving_rows(batch: "FileBatch", key: KeyPair, out: str) -> Iterator[None]:
     """Write the finished rows after an error, which stays the one that is reported."""
-    from compute.sdk.buying.journal import cancel_request, journal_place
+    from compute.sdk.buying.journal import is_cancel_waiting
 
     try:
         yield
     except (AiosError, OSError) as fault:
         # `aios job cancel` waits for the journal, and writes the rows itself.
-        if not cancel_request(journal_place(out), key.address).exists():
+        if not is_cancel_waiting(out, key.address):
             finished = save_finished(lambda _: nullcontext(batch))
             if finished and isinstance(fault, AiosError):
                 fault.details["finished"] = finished

@@ -201,6 +201,8 @@ def train(
 def _buy(
     training: "FileTraining", key: KeyPair, terms: "TrainingTerms", out: str, yes: bool
 ) -> "TrainingSummary":
+    from compute.sdk.buying.journal import is_cancel_waiting
+
     quote = _quote(training, key, terms, price_only=False)
     if quote.unordered_parts:
         warn(*_describe_quote(quote))
@@ -214,7 +216,7 @@ def _buy(
     except (AiosError, KeyboardInterrupt):
         cost = training.cost()
         warn(f"Paid so far: {format_amount(Amount(cost.paid + cost.fees))} AIOS, with fees.")
-        if not training.has_passed:
+        if not training.has_passed and not is_cancel_waiting(out, key.address):
             warn(
                 "Repeat the command to go on: no part is paid twice. What is still ordered is "
                 f"trained and paid without you, until `aios job cancel {shlex.quote(out)}` ends it."
