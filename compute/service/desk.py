@@ -116,9 +116,8 @@ class JobDesk:
     def cancel(self, id: Hash) -> None:
         if id in self._open:
             self._open[id].cancel()
-        elif (job := self._book.find(id)) and UNFETCHED in job.notes:
-            if (self._book.folder(id) / INPUT).exists():
-                self._begin(id, is_resumed=False)
+        elif (self._book.folder(id) / INPUT).exists() and UNFETCHED in self._book.get(id).notes:
+            self._begin(id, is_resumed=False)
 
     async def wait(self, id: Hash, timeout_ms: float) -> None:
         """Wait for the end of a job. Raises Invalid(`unknown_job`).
