@@ -149,7 +149,7 @@ def _write_objects(columns: Sequence[PartColumn], count: int) -> list[bytes]:
         key = encode_basestring(column.name.decode())
         for row, cell in zip(rows, column.cells.split(SEPARATOR), strict=True):
             row.extend(f",{key}:{encode_basestring(cell.decode())}".encode())
-    return [b"{%b}" % row[1:] for row in rows]
+    return [b"{%b}" % bytes(row[1:]) for row in rows]
 
 
 def _measure(column: pa.ChunkedArray) -> NDArray[np.int32]:
