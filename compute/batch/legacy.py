@@ -67,7 +67,8 @@ class ChosenModel:
 
     @property
     def title(self) -> str:
-        return self.task.model.title
+        base = self.spec.base
+        return base.title if base and not self.spec.blobs else self.task.model.title
 
     @property
     def image(self) -> ImageFeature | None:

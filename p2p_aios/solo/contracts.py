@@ -112,6 +112,8 @@ class _Runner:
 class _SoloClient:
     """As much of a `Client` as the SDK needs for contracts."""
 
+    trusted = None
+
     def __init__(self, solo: Solo) -> None:
         self._solo = solo
 

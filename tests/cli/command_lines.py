@@ -65,6 +65,7 @@ SAMPLES: Final[dict[str, str]] = {
     "DATA": "data.npz",
     "TABLE": "table.csv",
     "INPUT": "table.csv",
+    "INPUT...": "table.csv",
     "TABLE...": "table.csv",
     "[TABLE...]": " ".join(f"--site={format_address(key.address)}" for key in (ALICE, BOB)),
     "--formula": "y ~ x",

@@ -43,27 +43,31 @@ def fill_disk():
 
 
 async def buy(full_at=None):
-    """full_at: a phase, or a number of finished rows."""
-
-    def on_rows(done, _total):
-        if isinstance(full_at, int) and done >= full_at:
+    def approve(payment, _fee):
+        orders.append(payment)
+        if full_at == "third order" and len(orders) == 3:
             fill_disk()
 
+    def on_rows(done, total):
+        if full_at == "last result" and done == total:
+            fill_disk()
+
+    orders = []
     BALLAST.unlink(missing_ok=True)
     key, terms = load_keystore(Path(os.environ["AIOS_KEY"]), None), BatchTerms(part_rows=20)
     with open_batch("predict", "new.csv", "model", "small/out.csv") as batch:
         async with Client(os.environ["AIOS_RPC"]) as client:
             if full_at == "spool":
                 fill_disk()
-            return await batch.run(client, key, terms, on_rows)
+            return await batch.run(client, key, terms, on_rows, approve)
 
 
 def main():
     """Be the buyer, in the namespace."""
     for full_at, words in (
         ("spool", "copy of the rows in .*small: the disk is full"),
-        (1, r"small/out\.csv\.parts: the disk is full.*pays nothing twice"),
-        (120, r"small/out\.csv.*the disk is full"),
+        ("third order", r"small/out\.csv\.parts: the disk is full.*pays nothing twice"),
+        ("last result", r"small/out\.csv.*the disk is full"),
     ):
         with pytest.raises(Unavailable, match=words):
             trio.run(buy, full_at)
