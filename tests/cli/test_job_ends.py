@@ -12,8 +12,7 @@ from p2p_aios.types.node_jobs import JobProgress, JobResults, NodeJobState
 from p2p_aios.units import ZERO_HASH
 
 
-@pytest.mark.usefixtures("autojump_clock")
-async def test_a_timeout_between_two_parts_is_no_end(monkeypatch):
+async def test_a_timeout_between_two_parts_is_no_end(monkeypatch, autojump_clock):
     async def find_idle(*_):
         return idle
 
