@@ -24,6 +24,7 @@ async def test_a_timeout_between_two_parts_is_no_end(monkeypatch, autojump_clock
     monkeypatch.setattr(ordered_batches, "find_batch", find_idle)
     with pytest.raises(Unavailable, match="job_pending"):
         await wait_for_batch(client, busy, 5, lambda _: None)
+    assert autojump_clock.current_time() >= 5
     for batch, timeout_s in ((busy, 20), (idle, 0)):
         assert await wait_for_batch(client, batch, timeout_s, lambda _: None) == idle
 
