@@ -6,6 +6,7 @@ from pathlib import Path
 import pytest
 
 from compute.batch.api import read_record
+from compute.contributor import registration
 from p2p_aios.ledger.compute.parts import part_of
 from p2p_aios.ledger.lookup import read_job
 from tests.jobs.buying import account, check_run, refusal
@@ -75,7 +76,14 @@ def test_a_liar_loses_its_bond(net, aios, worker):
     check_run(net, aios, line, summary, before)
 
 
-def test_nothing_is_paid_for_an_engine_that_workers_or_validators_lack(net, aios, tmp_path):
+def test_nothing_is_paid_for_an_engine_that_workers_or_validators_lack(
+    net, aios, tmp_path, monkeypatch
+):
+    async def state_once(client, offer, price_min, state=registration._state_engines):
+        """The running worker shares this process, and would soon list the package, too."""
+        return offer if offer.engines else await state(client, offer, price_min)
+
+    monkeypatch.setattr(registration, "_state_engines", state_once)
     line, before = (*command("late", "tex.letters"), "-o", "c.csv", "--yes"), account(net)
     with installed(tmp_path / "late", LATE):
         assert "do not list the engine late/letters 1.1" in refusal(aios, *line)
