@@ -89,7 +89,7 @@ class ColumnRows(PackedSequence[bytes]):
     @property
     def joined(self) -> bytes:
         """All rows as JSON, one after the other."""
-        return _join_cells(self._objects, b"")
+        return b"".join(map(_view_cells, self._objects.chunks))
 
     @property
     def cell_bytes(self) -> int:
@@ -117,7 +117,7 @@ def encode_columns(rows: Sequence[bytes]) -> bytes:
     """Write the blob of a part. Raises Invalid(`part_malformed`) for other rows than these."""
     table = rows.table if isinstance(rows, ColumnRows) else _parse_rows(rows)
     columns = (
-        PartColumn(name.encode(), _join_cells(column, SEPARATOR))
+        PartColumn(name.encode(), _join_cells(column))
         for name, column in zip(table.column_names, table.columns, strict=True)
     )
     return schema.encode_as(_Columns, tuple(columns))
@@ -159,17 +159,26 @@ def _measure(column: pa.ChunkedArray) -> NDArray[np.int32]:
 
 
 def _escape(texts: pa.ChunkedArray) -> pa.ChunkedArray:
-    codes = np.frombuffer(_join_cells(texts, b""), np.uint8)
+    codes = np.frombuffer(b"".join(map(_view_cells, texts.chunks)), np.uint8)
     if not ((codes < ord(" ")) | (codes == ord('"')) | (codes == ord("\\"))).any():
         return texts
     escaped = [encode_basestring(text)[1:-1] for text in texts.to_pylist()]
     return pa.chunked_array([escaped], pa.string())
 
 
-def _join_cells(cells: pa.ChunkedArray, separator: bytes) -> bytes:
+def _view_cells(cells: pa.Array) -> memoryview:
+    """The bytes of all cells, without a copy. Arrow holds them one after the other."""
+    if not len(cells):
+        return memoryview(b"")
+    _, offsets, data = cells.buffers()
+    bounds = np.frombuffer(offsets, np.int32, cells.offset + len(cells) + 1)
+    return memoryview(data or b"")[bounds[cells.offset] : bounds[-1]]
+
+
+def _join_cells(cells: pa.ChunkedArray) -> bytes:
     bounds = pa.array([0, len(cells)], pa.int32())
     as_list = pa.ListArray.from_arrays(bounds, cells.cast(pa.binary()).combine_chunks())
-    return bytes(pc.binary_join(as_list, pa.scalar(separator, pa.binary()))[0].as_py())
+    return bytes(pc.binary_join(as_list, pa.scalar(SEPARATOR, pa.binary()))[0].as_py())
 
 
 def _split_cells(cells: bytes) -> pa.Array:
