@@ -28,8 +28,8 @@ def require_workers(
         raise Invalid(
             "no_worker",
             f"no worker takes batches of {title}{others}; start one with "
-            f"`aios worker join --allow-batch {'MODEL' if spec.base else TABLES_ONLY}`, "
-            "or calculate here with --local",
+            f"`aios worker join --allow-batch {'MODEL' if spec.base else TABLES_ONLY}` and let it "
+            "warm up until it says `waiting for work`, or calculate here with --local",
         )
     only_here = "this batch runs only with --local now"
     if not (workers := [offer for offer in workers if offer.runs(spec)]):
