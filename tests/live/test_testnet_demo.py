@@ -23,7 +23,8 @@ PROMISED = {
 }  # fmt: skip
 
 
-def test_the_demo_trains_and_checks_and_leaves_nothing(tmp_path: Path) -> None:
+def test_the_demo_trains_and_checks_and_leaves_nothing(tmp_path: Path, monkeypatch) -> None:
+    monkeypatch.delenv("AIOS_WARM_UP")
     root = tmp_path / "net"
     command = [*AIOS, "testnet", "demo", "--rounds", "4", "--dir", str(root), "--json"]
     done = subprocess.run(command, capture_output=True, text=True, timeout=500)
@@ -43,6 +44,7 @@ def test_the_demo_trains_and_checks_and_leaves_nothing(tmp_path: Path) -> None:
     assert figures["honest_paid"] > 0.8
     assert figures["hostile_income"] < 0.05
     assert "round 3 (4 of 4 done)" in done.stderr
+    assert "warm-up" not in done.stderr
     assert "on all 900 test rows; each round above used only 225" in done.stderr
     assert find_processes(read_plan(layout_at(root)).id) == ()
 

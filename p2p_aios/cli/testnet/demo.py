@@ -1,5 +1,6 @@
 """`aios testnet demo`."""
 
+import os
 from dataclasses import dataclass
 from pathlib import Path
 from typing import Annotated, Final
@@ -84,6 +85,7 @@ def demo(
     aios testnet demo --govern --census adult
     aios testnet demo --keep && aios testnet status
     """
+    from compute.contributor.offering import WARM_UP
     from p2p_aios.cli.shell.console import TextConsole
     from testnet.demo.api import DemoOptions, play_demo
 
@@ -100,6 +102,8 @@ def demo(
         is_opened=flags.is_opened,
         census=flags.census,
     )
+    if not options.is_kept:  # No story runs a batch, for which workers would compile kernels.
+        os.environ.setdefault(WARM_UP, "0")
     stories = {"full": flags.is_full, "govern": flags.is_governed, "data": flags.has_data}
     story = next((name for name, is_chosen in stories.items() if is_chosen), "digits")
     figures, problems = play_demo(story, options, TextConsole(stderr=is_json))
