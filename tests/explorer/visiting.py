@@ -55,8 +55,9 @@ async def visit(browser: Browser, path: str) -> str:
     await browser.run(f"location.hash = '#/{path}'")
     await browser.run("new Promise((resolve) => setTimeout(resolve, 50))")
     ready = "document.querySelector('main h1') && !document.querySelector('main [role=status]')"
-    await browser.until(ready)
-    return str(await browser.run("document.querySelector('main h1').innerText"))
+    # The heading is kept, because a search may replace its page before the next call.
+    await browser.until(f"{ready} && (window.seenHeading = document.querySelector('main h1'))")
+    return str(await browser.run("window.seenHeading.innerText"))
 
 
 async def make_life(solo: Solo) -> dict[str, str]:
