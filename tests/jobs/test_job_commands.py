@@ -210,5 +210,7 @@ def test_a_training_is_quoted_bounded_and_counted_from_one(net, aios, worker):
                 refusal(aios, *line)
             assert aios("job", "show", id)["part"] == 0
             assert "it is at part 1" in aios.run("job", "show", id)[1]
-        assert "0 (normal: " in aios.run(*line, "--max-cost", "5")[1]
+        summary = " ".join(aios.run(*line, "--max-cost", "5")[1].split())
+        # The chain draws whether its only part is audited.
+        assert "audited parts 0 (normal: " in summary or "audited parts 1 workers" in summary
     assert "passed" in lines_with(aios, id, "--closed")[0]
