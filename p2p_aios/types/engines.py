@@ -11,6 +11,7 @@ from p2p_aios.codec.limits import Range, Size
 from p2p_aios.lazy_dataclass import dataclass
 from p2p_aios.types.action import Action
 from p2p_aios.types.batches import AVOIDED_MAX, PART_ROWS_MAX
+from p2p_aios.types.confidential import Envelope
 from p2p_aios.types.pretrained import PretrainedBase
 from p2p_aios.units import Address, Cid, Hash
 
@@ -86,6 +87,8 @@ class EnginePart:
     """Workers that shall not get this part."""
     in_columns: bool = False
     """Whether its blob of rows names each column once. AIOS 0.13.1 cannot read that."""
+    envelope: Envelope | None = None
+    """Only for a confidential part. Its `spec` then has no settings, and names encrypted blobs."""
 
 
 @dataclass(frozen=True, slots=True)

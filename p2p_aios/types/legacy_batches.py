@@ -75,6 +75,6 @@ def translate_part(old: BatchArguments) -> EnginePart:
 
 def released_part(part: EnginePart) -> BatchArguments | None:
     """Translate back a part that AIOS 0.13.1 can run. None for all others."""
-    if part.in_columns or (model := released_model(part.spec)) is None:
+    if part.in_columns or part.envelope or (model := released_model(part.spec)) is None:
         return None
     return BatchArguments(model, part.rows, part.batch, part.part, part.avoided)
