@@ -105,7 +105,7 @@ def encode_spec(spec: EngineSpec) -> bytes:
 
 def write_first_record(record: JobRecord) -> dict[str, Any] | None:
     """Write a record as JSON of version 1. None if that cannot name its engine or its inputs."""
-    if (model := _find_model(record.spec)) is None or record.more_inputs:
+    if (model := _find_model(record.spec)) is None or record.more_inputs or record.is_confidential:
         return None
     old = BatchRecord(
         model, record.model_name, record.input, record.options, record.chain, record.parts

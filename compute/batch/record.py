@@ -7,6 +7,7 @@ from typing import Annotated, Final
 
 from compute.images.formats import ReaderVersion
 from p2p_aios.codec.limits import Range, Size
+from p2p_aios.codec.versions import Since
 from p2p_aios.tables.options import DEFAULT_OPTIONS, OptionText, OptionTexts, TableOptions
 from p2p_aios.types.batches import PART_ROWS_MAX
 from p2p_aios.types.engines import EngineSpec
@@ -45,6 +46,8 @@ class ReadingOptions:
 class RecordedPart:
     job: Hash
     rows: Annotated[int, Range(1, PART_ROWS_MAX)]
+    second: Annotated[Hash | None, Since(5)] = None
+    """The job in which another worker has given the same results, for `--twice`."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -64,6 +67,10 @@ class JobRecord:
     request_reader: RequestReader = RequestReader.FIRST
     more_inputs: Annotated[tuple[OptionText, ...], Size(0, 1 << 20)] = ()
     """Those that the user has named after `input`."""
+    is_confidential: bool = False
+    """Whether the parts are encrypted. `spec` is the true one even then."""
+    sealed_key: Annotated[bytes, Size(48, 48)] | None = None
+    """In place of a key file, for a job that a node has bought: see `key_file.seal_key`."""
     version: Annotated[int, Range(2, 2)] = 2
 
 

@@ -321,3 +321,4 @@ class JobSettings:
     api_keys: SpendingKeys = ()
     file_bytes_max: Annotated[Natural, Since(5)] = FILE_MIB << 20
     disk_bytes_max: Annotated[Natural, Since(5)] = DISK_MIB << 20
+    confidential: Annotated[bool, Since(5)] = False

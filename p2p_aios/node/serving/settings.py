@@ -58,4 +58,5 @@ def job_settings_of(config: NodeConfig, host: str, port: int) -> JobSettings | N
         ),
         config.jobs.file_mib << 20,
         config.jobs.disk_mib << 20,
+        config.jobs.confidential,
     )
