@@ -115,12 +115,7 @@ def copy_cells(column: pa.ChunkedArray) -> pa.Array:
 
 def encode_columns(rows: Sequence[bytes]) -> bytes:
     """Write the blob of a part. Raises Invalid(`part_malformed`) for other rows than these."""
-    table = rows.table if isinstance(rows, ColumnRows) else _parse_rows(rows)
-    columns = (
-        PartColumn(name.encode(), _join_cells(column))
-        for name, column in zip(table.column_names, table.columns, strict=True)
-    )
-    return schema.encode_as(_Columns, tuple(columns))
+    return schema.encode_as(_Columns, _make_columns(rows))
 
 
 def decode_columns(blob: bytes, count: int) -> Sequence[bytes]:
@@ -129,6 +124,39 @@ def decode_columns(blob: bytes, count: int) -> Sequence[bytes]:
         columns: tuple[PartColumn, ...] = schema.decode_as(_Columns, blob, PART_BYTES_MAX)
     except Invalid as fault:
         raise _malformed(fault.message) from None
+    return _read_columns(columns, count)
+
+
+def encode_groups(rows: Sequence[bytes], group_rows: int) -> tuple[tuple[bytes, ...], list[bytes]]:
+    """Write the names of the columns, and for each group its cells, row by row."""
+    columns = _make_columns(rows)
+    width = len(columns)
+    cells, step = [b""] * (len(rows) * width), group_rows * width
+    for place, column in enumerate(columns):
+        cells[place::width] = column.cells.split(SEPARATOR)
+    groups = [SEPARATOR.join(cells[first : first + step]) for first in range(0, len(cells), step)]
+    return tuple(column.name for column in columns), groups
+
+
+def decode_groups(names: Sequence[bytes], groups: Sequence[tuple[bytes, int]]) -> Sequence[bytes]:
+    """Read groups, each with its number of rows. Raises Invalid(`part_malformed`)."""
+    width = len(names)
+    if any(group.count(SEPARATOR) + 1 != count * width for group, count in groups):
+        raise _malformed("a group has too many or too few cells")
+    cells = SEPARATOR.join(group for group, _ in groups).split(SEPARATOR)
+    columns = [PartColumn(name, SEPARATOR.join(cells[at::width])) for at, name in enumerate(names)]
+    return _read_columns(columns, len(cells) // width)
+
+
+def _make_columns(rows: Sequence[bytes]) -> tuple[PartColumn, ...]:
+    table = rows.table if isinstance(rows, ColumnRows) else _parse_rows(rows)
+    return tuple(
+        PartColumn(name.encode(), _join_cells(column))
+        for name, column in zip(table.column_names, table.columns, strict=True)
+    )
+
+
+def _read_columns(columns: Sequence[PartColumn], count: int) -> Sequence[bytes]:
     if any(column.cells.count(SEPARATOR) != count - 1 for column in columns):
         raise _malformed(f"a column does not have {count:,} cells")
     if len({column.name for column in columns}) < len(columns):

@@ -61,7 +61,7 @@ _Results = Annotated[tuple[RowResult, ...], Size(1, PART_ROWS_MAX)]
 class PartCodec:
     """Writes and reads the blobs of one part, for buyer, worker, auditor and `aios verify job`.
 
-    Only it knows how they are encoded. Raises Invalid: `part_too_large`, `part_malformed`.
+    A confidential one has `PartCipher`. Raises Invalid: `part_too_large`, `part_malformed`.
     """
 
     part: EnginePart
@@ -71,7 +71,7 @@ class PartCodec:
             return encode_rows(rows)
         from compute.batch.column_rows import encode_columns
 
-        return _bounded(encode_columns(rows))
+        return bound_part(encode_columns(rows))
 
     def decode_rows(self, blob: bytes) -> Sequence[bytes]:
         if not self.part.in_columns:
@@ -90,14 +90,14 @@ class PartCodec:
 
 def encode_rows(rows: Sequence[bytes]) -> bytes:
     """Write the plain array. Raises Invalid(`part_too_large`)."""
-    return _bounded(schema.encode_as(_Rows, tuple(rows)))
+    return bound_part(schema.encode_as(_Rows, tuple(rows)))
 
 
 def encode_results(results: Sequence[RowResult]) -> bytes:
     """Write the plain array. Raises Invalid(`part_too_large`)."""
     if isinstance(results, EvenResults):
-        return _bounded(_encode_even(results))
-    return _bounded(schema.encode_as(_Results, tuple(results)))
+        return bound_part(_encode_even(results))
+    return bound_part(schema.encode_as(_Results, tuple(results)))
 
 
 def decode_rows(blob: bytes, count: int) -> tuple[bytes, ...]:
@@ -122,7 +122,7 @@ def _decode_even(blob: bytes, count: int) -> EvenResults | None:
     """None unless `_encode_even` gives exactly this blob."""
     with suppress(Invalid):
         head = len(_array_head(count))
-        step = (len(_bounded(blob)) - head) // count
+        step = (len(bound_part(blob)) - head) // count
         if size := len(schema.decode_as(RowResult, blob[head : head + step], len(blob)).value):
             starts = range(head + len(_frame(size)[0]), len(blob), step)[:count]
             results = EvenResults(b"".join([blob[at : at + size] for at in starts]), size)
@@ -152,7 +152,8 @@ def _decode(kind: Any, blob: bytes, count: int) -> tuple[Any, ...]:
     return entries
 
 
-def _bounded(blob: bytes) -> bytes:
+def bound_part(blob: bytes) -> bytes:
+    """Pass on a blob that a part may have. Raises Invalid(`part_too_large`)."""
     if len(blob) > PART_BYTES_MAX:
         raise Invalid("part_too_large", f"a part may have at most {PART_BYTES_MAX >> 20} MiB")
     return blob
