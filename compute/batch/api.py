@@ -20,7 +20,16 @@ from compute.batch.files import (
     rebuild_results,
     write_blocks,
 )
-from compute.batch.legacy import ChosenModel
+from compute.batch.key_file import (
+    KEY_SUFFIX,
+    name_key,
+    read_key,
+    read_recorded_key,
+    seal_key,
+    unseal_key,
+    write_key,
+)
+from compute.batch.legacy import ChosenModel, name_sealed_input
 from compute.batch.openai_files import ENDPOINTS, check_requests, compare_downloads, split_output
 from compute.batch.parts import EvenResults, RowResult
 from compute.batch.progress import counting_passes, following_passes

@@ -1,5 +1,6 @@
 """What AIOS 0.13 stored and offered around a `BatchModel`: its record, and `FileBatch.chosen`."""
 
+import re
 from dataclasses import dataclass, replace
 from typing import Annotated, Any, Final
 
@@ -22,6 +23,7 @@ from p2p_aios.units import Hash
 _IMAGE_READER: Final = "image_reader"
 _REQUEST_READER: Final = "request_reader"
 """Keys beside the fields of `BatchRecord`, whose released form cannot change."""
+_SEALED_INPUT: Final = re.compile(r"(.*)-chain-([0-9a-f]{64})-sealed-([0-9a-f]{96})", re.DOTALL)
 
 
 @dataclass(frozen=True, slots=True)
@@ -104,9 +106,17 @@ def encode_spec(spec: EngineSpec) -> bytes:
 
 
 def write_first_record(record: JobRecord) -> dict[str, Any] | None:
-    """Write a record as JSON of version 1. None if that cannot name its engine or its inputs."""
-    if (model := _find_model(record.spec)) is None or record.more_inputs or record.is_confidential:
+    """Write a record as JSON of version 1. None if that cannot hold it.
+
+    AIOS 0.13 cannot read confidential parts, and refuses unknown fields. So a record with a sealed
+    key names no chain to it, and it calculates every row again, as for a local run.
+    """
+    if (model := _find_model(record.spec)) is None or record.more_inputs:
         return None
+    if record.is_confidential and record.parts:
+        if not record.sealed_key or any(part.second for part in record.parts):
+            return None
+        record = replace(record, input=name_sealed_input(record), chain=None)
     old = BatchRecord(
         model, record.model_name, record.input, record.options, record.chain, record.parts
     )
@@ -131,7 +141,16 @@ def read_first_record(fields: dict[str, Any]) -> JobRecord:
     record = JobRecord(
         spec_of(old.model), old.model_name, old.input, old.options, old.chain, old.parts
     )
+    if old.chain is None and old.parts and (named := _SEALED_INPUT.fullmatch(old.input)):
+        chain, key = Hash(bytes.fromhex(named[2])), bytes.fromhex(named[3])
+        record = replace(record, input=named[1], chain=chain, is_confidential=True, sealed_key=key)
     return replace(record, image_reader=images, request_reader=requests)
+
+
+def name_sealed_input(record: JobRecord) -> str:
+    """Give the input a second name that holds what version 1 has no fields for."""
+    chain, key = require(record.chain, "it has parts"), require(record.sealed_key, "it is sealed")
+    return f"{record.input}-chain-{chain.hex()}-sealed-{key.hex()}"
 
 
 def _find_model(spec: EngineSpec) -> BatchModel | None:

@@ -69,6 +69,8 @@ class JobRecord:
     """Those that the user has named after `input`."""
     is_confidential: bool = False
     """Whether the parts are encrypted. `spec` is the true one even then."""
+    key_id: Hash | None = None
+    """Recognises the key file of a confidential batch, and tells nothing of the key."""
     sealed_key: Annotated[bytes, Size(48, 48)] | None = None
     """In place of a key file, for a job that a node has bought: see `key_file.seal_key`."""
     version: Annotated[int, Range(2, 2)] = 2

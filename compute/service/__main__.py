@@ -75,7 +75,8 @@ def _open_desk(settings: JobSettings, client: Client, nursery: trio.Nursery) -> 
         key = _open_wallet(settings)
         book = JobBook(Path(settings.folder), settings.limit, settings.api_keys)
         disk = JobDisk(book.root, settings.file_bytes_max, settings.disk_bytes_max)
-        return BatchApi(JobDesk(client, key, book, disk, settings.models, nursery), nursery)
+        desk = JobDesk(client, key, book, disk, settings.models, nursery, settings.confidential)
+        return BatchApi(desk, nursery)
     except Exception as error:  # noqa: BLE001
         # Boundary: callers learn the cause, instead of waiting for a child that ends at each start.
         fault = describe_fault(error)

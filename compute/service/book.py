@@ -35,6 +35,7 @@ from p2p_aios.types.node_jobs import (
     JobQuote,
     JobText,
     JobTrials,
+    JsonValue,
     NodeJobState,
     NodeJobTask,
     RowRanges,
@@ -92,6 +93,8 @@ class BookedJob:
     """Whether its finished parts were looked for, after a cancellation or a failure."""
     saved: Annotated[SavedRows | None, Since(5)] = None
     """None if there were none."""
+    confidential: Annotated[JsonValue | None, Since(5)] = None
+    """From `choose_confidential`. None for a public job."""
 
     @property
     def has_rows(self) -> bool:

@@ -18,6 +18,12 @@ from compute.sdk.buying.journal import journal_place, open_part_journal, trainin
 from compute.sdk.buying.quotes import BatchQuote
 from compute.sdk.buying.trial_prices import TrainingTerms
 from compute.service.book import BookedJob, JobBook, SavedRows
+from compute.service.confidential import (
+    HOW_TO_BE_PUBLIC,
+    OPERATOR_READS,
+    link_sealed_input,
+    read_choice,
+)
 from compute.service.faults import describe_fault, reword
 from compute.service.models import ServedModels
 from compute.service.phases import JobPhase
@@ -65,10 +71,6 @@ RESULT_RATIO: Final = 7
 """Bytes on disk for one of a result: the journal has it, and a float32 takes up to 24 as JSON."""
 LINE_BYTES: Final = 64
 """What a row takes beyond that, in the output and its index."""
-NOT_SECRET: Final = (
-    "the rows and results of a job are not secret: everybody can read and keep them, or on a "
-    "private network every member"
-)
 _UNSAVED: Final = "the finished rows could not be saved yet; ask again later"
 UNFETCHED: Final = "the node cannot get some paid results now; job.cancel tries again"
 _OUTDATED: Final = (
@@ -78,6 +80,7 @@ _OUTDATED: Final = (
     "only a finished job has a result",
 )
 """Words of the notes that are wrong once the rows are saved. AIOS 0.13.1 wrote the last."""
+_UNOFFERED: Final = ("no_worker", "unknown_action", "confidential_unsupported")
 _T = TypeVar("_T")
 
 
@@ -118,6 +121,12 @@ class ServedJob:
         job, source = self._job, self._folder / INPUT
         size = source.stat().st_size if source.exists() else 0
         return size > SMALL_BYTES_MAX or job.progress.total > SMALL_ROWS_MAX
+
+    @property
+    def _terms(self) -> BatchTerms:
+        job = self._job
+        confidential = read_choice(job.confidential) if job.confidential else None
+        return BatchTerms(max_cost=job.max_cost, confidential=confidential)
 
     def cancel(self) -> None:
         if self._job.state.is_open:
@@ -170,7 +179,7 @@ class ServedJob:
             batch: FileBatch = await trio.to_thread.run_sync(stack.enter_context, opening)
             batch.on_step, batch.input_bytes_max = step, spool_bytes_max
             # `aios verify job` of 0.13.1 must still check the jobs that its node would have taken.
-            batch.allows_columns = self._is_large
+            batch.allows_columns, batch.seals_key = self._is_large, True
             yield batch
 
     def _step(self, name: str, share: float) -> None:
@@ -225,7 +234,7 @@ class ServedJob:
             self._tell(*batch.notes)
             batch.notes.clear()
 
-        terms = BatchTerms(max_cost=self._job.max_cost)
+        terms = self._terms
         quote = await self._quote_batch(batch, terms)
         await self._reading.aclose()
         if self._job.is_quote:
@@ -241,7 +250,9 @@ class ServedJob:
         self.phase.tell("writing the output")
         await trio.to_thread.run_sync(index_output, self._folder)
         self._tell(*batch.notes)
-        if summary.unaudited_parts:
+        if terms.confidential:
+            await trio.to_thread.run_sync(link_sealed_input, self._folder)
+        elif summary.unaudited_parts:
             self._tell(
                 f"{summary.unaudited_parts:,} of {summary.parts:,} parts were paid without a "
                 "verdict of the validators; `aios verify job --all` checks them"
@@ -260,12 +271,26 @@ class ServedJob:
             quote = await ask()
         self._tell(*batch.notes)
         if job.state is NodeJobState.PREPARING:
-            sizes = quote.rows, quote.bad_rows, quote.upload_bytes
-            self._book.note(self._id, quote=_show_quote(quote, *sizes))
+            self._book.note(self._id, quote=self._show_quote(quote))
             more = batch.sent_bytes + RESULT_RATIO * batch.result_bytes + LINE_BYTES * quote.rows
             claim = partial(means.disk.claim, self._folder, more, is_certain=has_grown)
             await trio.to_thread.run_sync(claim)
         return quote
+
+    def _show_quote(self, quote: "BatchQuote | TrainingQuote") -> JobQuote:
+        price = Amount(quote.payment + quote.fees), quote.payment, quote.fees
+        shown = JobQuote(*price, quote.parts, quote.workers, quote.is_private)
+        if not isinstance(quote, BatchQuote):
+            return replace(shown, readers=self._job.notes[:1])
+        readers = tuple(reword(sentence, self._folder) for sentence in quote.readers)
+        return replace(
+            shown,
+            rows=quote.rows,
+            bad_rows=quote.bad_rows,
+            upload_bytes=quote.upload_bytes,
+            confidential=quote.confidential is not None,
+            readers=(OPERATOR_READS, *readers) if quote.confidential else readers,
+        )
 
     def _end_quote(self) -> None:
         try:
@@ -282,7 +307,7 @@ class ServedJob:
         self._tell(*training.notes)
         await self._reading.aclose()
         if self._job.state is NodeJobState.PREPARING:
-            self._book.note(self._id, quote=_show_quote(quote))
+            self._book.note(self._id, quote=self._show_quote(quote))
         if self._job.is_quote:
             return self._end_quote()
         self._book.reserve(self._id, quote.spent + quote.payment + quote.fees)
@@ -400,7 +425,9 @@ class ServedJob:
             ranges = [RowRange(*ends) for ends in finished.missing[:MISSING_RANGES_MAX]]
             if not missing_rows:
                 with suppress(Invalid):  # With a record, it can be verified.
-                    await batch.run(client, self._means.key, approve=_refuse_orders)
+                    terms = replace(self._terms, max_cost=None)
+                    await batch.run(client, self._means.key, terms, approve=_refuse_orders)
+                    await trio.to_thread.run_sync(link_sealed_input, self._folder)
         await trio.to_thread.run_sync(index_output, self._folder)
         return SavedRows(missing_rows, tuple(ranges), batch.task.version, batch.task.request_reader)
 
@@ -411,7 +438,12 @@ class ServedJob:
         self._book.note(self._id, notes=tuple(notes))
 
     def _fault(self, error: Exception) -> JobFault:
-        return describe_fault(error, self._folder)
+        fault = describe_fault(error, self._folder)
+        if self._job.confidential and fault.code in _UNOFFERED:
+            return replace(
+                fault, message=reword(f"{fault.message}; {HOW_TO_BE_PUBLIC}", self._folder)
+            )
+        return fault
 
 
 def needs_salvage(book: JobBook, job: BookedJob) -> bool:
@@ -419,11 +451,6 @@ def needs_salvage(book: JobBook, job: BookedJob) -> bool:
     if job.has_rows or job.is_salvaged:
         return False
     return journal_place(book.folder(job.id) / OUTPUT).exists()
-
-
-def _show_quote(quote: "BatchQuote | TrainingQuote", *sizes: int) -> JobQuote:
-    price = Amount(quote.payment + quote.fees), quote.payment, quote.fees
-    return JobQuote(*price, quote.parts, quote.workers, quote.is_private, *sizes)
 
 
 def _refuse_orders(_payment: Amount, _fee: Amount) -> None:

@@ -1,5 +1,6 @@
 """Takes and prices jobs, tells their state, and cancels them."""
 
+import json
 import logging
 import secrets
 import time
@@ -11,7 +12,14 @@ import trio
 
 from compute.batch.api import read_record
 from compute.service.book import BookedJob, JobBook
-from compute.service.course import NOT_SECRET, UNFETCHED, JobMeans, ServedJob, needs_salvage
+from compute.service.confidential import (
+    NOT_SECRET,
+    PUBLIC_TRAINING,
+    STILL_SHARED,
+    choose_confidential,
+    describe_readers,
+)
+from compute.service.course import UNFETCHED, JobMeans, ServedJob, needs_salvage
 from compute.service.faults import describe_fault
 from compute.service.inputs import find_input, store_input
 from compute.service.models import ServedModels, short_name
@@ -69,9 +77,12 @@ class JobDesk:
         disk: JobDisk,
         allowed: AllowedBases,
         nursery: trio.Nursery,
+        is_confidential: bool = False,
     ) -> None:
         """The open jobs of the book go on in `nursery`."""
         self._client, self._book, self._nursery = client, book, nursery
+        self.is_confidential = is_confidential
+        """The default for new batches."""
         models = ServedModels(client, allowed, book.root)
         turns = trio.CapacityLimiter(RUNNING_JOBS_MAX), trio.CapacityLimiter(LARGE_JOBS_MAX)
         self.means = JobMeans(client, key, book, disk, models, *turns, JobReadings(book))
@@ -160,14 +171,21 @@ class JobDesk:
         return job
 
     async def _resolve(self, asked: RunRows, request: Hash) -> BookedJob:
-        notes, model, options = [NOT_SECRET], "", None
+        model, options, choice = "", None, None
+        notes = [PUBLIC_TRAINING if self.is_confidential else NOT_SECRET]
         if asked.task is not NodeJobTask.TRAIN:
+            choice = choose_confidential(json.loads(asked.confidential), self.is_confidential)
+            notes = [describe_readers(choice)]
+            if choice and asked.file and await self._client.has_blob(asked.file):
+                notes.append(STILL_SHARED)
             model = await self.means.models.resolve(asked.model, notes.append)
         elif (options := read_options(asked.options)).base:
             options = replace(options, base=self.means.models.resolve_base(options.base))
         # Nobody can guess the id, so whoever has it may be told the batch.
         id = Hash(secrets.token_bytes(32))
-        job = BookedJob(id, request, asked.task, model, asked.text, tuple(notes))
+        job = BookedJob(
+            id, request, asked.task, model, asked.text, tuple(notes), confidential=choice
+        )
         return replace(job, is_inline=asked.file is None, options=options, max_cost=asked.max_cost)
 
     async def _quote(self, asked: RunRows) -> QuotedJob | JobFault:
@@ -230,6 +248,7 @@ class JobDesk:
             created_s=job.created_s,
             batch=job.batch or self._find_old_batch(job),
             quote=job.quote,
+            confidential=job.confidential is not None,
         )
         if job.saved:
             return replace(shown, missing_rows=job.saved.missing_rows, missing=job.saved.missing)

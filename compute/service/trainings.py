@@ -15,6 +15,11 @@ from p2p_aios.types.node_jobs import MODEL, MODEL_ARCHIVE, JsonValue
 
 _PRICE_ADVICE: Final = re.compile(r"(; |, so )(?:(?!, so )[^;])*--price[^;]*")
 _OPTIONS: Final = tuple(field.name for field in fields(FitOptions) if field.name != "reading")
+_PARAMETERS: Final = {
+    **{name: name for name in (*_OPTIONS, "max_cost", "confidential", "check", "twice")},
+    "worker": "workers",
+    "no_dispute": "dispute: false",
+}
 
 
 def read_options(text: JsonValue) -> FitOptions:
@@ -39,7 +44,7 @@ def name_options(sentence: str) -> str:
 
     def rename(flag: re.Match[str]) -> str:
         name = flag[1].replace("-", "_")
-        return f"`{name}`" if name in (*_OPTIONS, "max_cost") else flag[0]
+        return f"`{_PARAMETERS[name]}`" if name in _PARAMETERS else flag[0]
 
     sentence = _PRICE_ADVICE.sub("; only `aios job run` can choose a price", sentence)
     sentence = sentence.replace("raise it to go on", "order a new job with a higher one")

@@ -1,6 +1,7 @@
 """Checks the output of a batch: it is written again from the committed results, and compared.
 
 The record only says where to look. The chain has the model, the rows and the results of each part.
+Those of a confidential batch are encrypted again, so that the node is asked only for the jobs.
 """
 
 import filecmp
@@ -24,12 +25,10 @@ from compute.batch.api import (
     JobRecord,
     PieceReader,
     ReadingOptions,
-    RecordedPart,
     RowBlock,
     RowTask,
     compare_downloads,
     following_passes,
-    identify_batch,
     join_pieces,
     name_sources,
     open_recorded,
@@ -38,28 +37,26 @@ from compute.batch.api import (
     read_blocks,
     read_entries,
     read_record,
+    read_recorded_key,
     rebuild_results,
+    unseal_key,
     without_message,
     write_blocks,
 )
 from compute.batch.calculating import answer_rows
-from compute.batch.parts import PartCodec, RowResult
-from p2p_aios.codec.cid import matches
-from p2p_aios.crypto.keys import format_address
+from compute.batch.parts import RowResult
+from compute.verify.batch_parts import CheckEnded, PartProver, ProvenPart
 from p2p_aios.errors import Invalid, Unavailable, require
-from p2p_aios.ledger.compute.parts import part_of
-from p2p_aios.ledger.compute.queries import JobView
-from p2p_aios.ledger.compute.records import JobStatus
 from p2p_aios.sdk import Client
 from p2p_aios.sdk.node_jobs import fetch_job_files
+from p2p_aios.storage.objects.part_keys import JobKey
 from p2p_aios.system.files import open_spool
 from p2p_aios.system.refusal import attempting
 from p2p_aios.tables.options import DEFAULT_OPTIONS
 from p2p_aios.tables.s3 import exists, is_prefix, is_s3, local_copy
 from p2p_aios.types.batches import PART_BYTES_MAX
-from p2p_aios.types.compute import JobKind
 from p2p_aios.types.node_jobs import INPUT, OUTPUT
-from p2p_aios.units import Cid, Hash
+from p2p_aios.units import Hash
 
 SAMPLE_ROWS: Final = 64
 DIFFERENCES_MAX: Final = 20
@@ -87,6 +84,14 @@ class JobVerification:
     unaudited_parts: int = 0
     differences: tuple[str, ...] = ()
     """The first `DIFFERENCES_MAX`."""
+    is_confidential: bool = False
+    """Then all its parts count as unaudited."""
+    workers: tuple[str, ...] = ()
+    """Those that have signed the results."""
+    compared_rows: int = 0
+    """Rows for which a second worker has signed the same result."""
+    recalculated_parts: int = 0
+    """Those that were repeated whole, because their exact results were not at hand."""
 
     @property
     def confirmed(self) -> str:
@@ -96,6 +101,8 @@ class JobVerification:
             told = f"a local run: {told}"
             if self.repeated < self.sent:
                 told += "; the others are not checked"
+        elif self.is_confidential:
+            told = self._confirm_confidential(told)
         else:
             told = (
                 f"all {self.rows:,} rows follow from the input and from what the workers have "
@@ -104,9 +111,24 @@ class JobVerification:
         told += "; of errors, only the codes are checked" if self.bad_rows else ""
         return told + (f"; this assumes {', '.join(self.assumed)}" if self.assumed else "")
 
-
-class _CheckEnded(Exception):
-    """A difference after which nothing more can be compared."""
+    def _confirm_confidential(self, repeated: str) -> str:
+        told = [
+            f"a confidential batch: all {self.rows:,} rows follow from the input and from exactly "
+            "the results that its workers have signed"
+        ]
+        if self.compared_rows:
+            told.append(f"a second worker has signed the same for {self.compared_rows:,} rows")
+        told.append(repeated)
+        if self.recalculated_parts:
+            told.append(
+                f"{self.recalculated_parts:,} of {self.parts:,} parts were calculated whole, "
+                "because the output does not hold their exact results"
+            )
+        told.append(
+            "only your own repetition shows that results are right, because no validator vouches "
+            "for them, and the buyer may own the workers"
+        )
+        return "; ".join(told)
 
 
 async def verify_job(
@@ -125,7 +147,7 @@ async def verify_job(
     downloaded: files of results from the Batch API, which must follow from this output.
 
     Raises Invalid: `job_record_unfit`, `data_file_missing`, `unknown_job`, and as `open_sources`,
-    `read_blocks` and `open_recorded`.
+    `read_blocks`, `open_recorded` and `read_key`.
     """
 
     def on_download(_step: str, _share: float) -> None:
@@ -139,6 +161,8 @@ async def verify_job(
             raise Invalid("job_record_unfit", why)
         names = name_sources(source or (record.input, *record.more_inputs))
         _require_files(names, output)
+        needs_key = record.is_confidential and record.parts and not record.sealed_key
+        key = read_recorded_key(output, record) if needs_key else None
         task = open_recorded(record, model or record.model_name)
         with (
             open_sources(names, output, on_download, lambda: bool(task.model.image)) as rows,
@@ -146,10 +170,11 @@ async def verify_job(
         ):
             assumed = _list_assumed(record.options)
             outcome = JobVerification(is_local, len(record.parts), assumed, *task.model.identity)
-            check = _OutputCheck(client, record, task, rows, written, outcome, on_progress)
+            outcome.is_confidential = record.is_confidential
+            check = _OutputCheck(client, record, task, rows, written, outcome, on_progress, key)
             try:
                 check.run((None if is_local else SAMPLE_ROWS) if sample == "auto" else sample)
-            except _CheckEnded as end:
+            except CheckEnded as end:
                 check.differ(str(end))
             if downloaded and not outcome.differences:
                 outcome.differences = compare_downloads(task, rows, written, downloaded)
@@ -199,12 +224,12 @@ class _OutputCheck:
     output: Path
     outcome: JobVerification
     on_progress: Callable[[float], None]
+    key: JobKey | None
+    """From the key file."""
     drawn: set[int] | None = None
     """Numbers of the rows to repeat. None: all."""
     origins: list[tuple[int, str]] = field(default_factory=lambda: [(0, "")])
     """The first row of each part, and who has calculated it."""
-    batches: set[Hash] = field(default_factory=set)
-    """To which the parts belong."""
     is_sent: bytearray = field(default_factory=bytearray)
     """For each row, whether it has a question."""
     asks_node_first: bool = False
@@ -219,14 +244,13 @@ class _OutputCheck:
                 places = set(secrets.SystemRandom().sample(range(outcome.sent), sample))
                 self.drawn = {row for place, row in enumerate(self._numbers()) if place in places}
             questions = PieceReader(block.questions for block in blocks())
-            results = self._local(questions) if outcome.is_local else self._committed(questions)
+            prover = self._open_prover(digest)
+            results = self._committed(questions, prover) if prover else self._local(questions)
             expected, pairs = Path(folder, self.output.name), pair_blocks(blocks(), results)
             outcome.bad_rows = write_blocks(expected, self.task, options, pairs).failed
             if not filecmp.cmp(expected, self.output, shallow=False):
                 self._compare(read_entries(expected), self._entries())
-        if (id := self.record.chain) and self.batches - {
-            identify_batch(id, self.task.spec, digest)
-        }:
+        if prover and not prover.has_only_batch(digest):
             self.differ("the batch had other rows: whole parts are missing, added or swapped")
 
     def differ(self, difference: str) -> None:
@@ -235,6 +259,15 @@ class _OutputCheck:
     @property
     def _node(self) -> Client:
         return require(self.client, "a batch with parts has a chain")
+
+    def _open_prover(self, digest: bytes) -> PartProver | None:
+        record, key = self.record, self.key
+        if record.chain is None:
+            return None
+        is_sealed = record.is_confidential and record.parts and not key
+        if is_sealed and not (key := unseal_key(record, digest)):
+            raise CheckEnded("the job had other rows than this input gives, or another record")
+        return PartProver(self._node, record.chain, self.task, key)
 
     def _numbers(self) -> Iterator[int]:
         """Those of the rows with a question."""
@@ -245,7 +278,7 @@ class _OutputCheck:
             with attempting("file_unreadable", f"read {self.output}"):
                 yield from read_entries(self.output)
         except Invalid as fault:
-            raise _CheckEnded(fault.message) from None
+            raise CheckEnded(fault.message) from None
 
     def _read(self, spool: BinaryIO) -> tuple[bytes, Callable[[], Iterator[RowBlock]]]:
         """Parse the input once. Returns the digest of all questions, and a reader of its blocks."""
@@ -277,7 +310,7 @@ class _OutputCheck:
             self.differ(f"the output has {rows:,} rows, but the input has {outcome.rows:,}")
         held = sum(part.rows for part in self.record.parts)
         if not outcome.is_local and held != outcome.sent:
-            raise _CheckEnded(f"the parts have {held:,} rows, but the input gives {outcome.sent:,}")
+            raise CheckEnded(f"the parts have {held:,} rows, but the input gives {outcome.sent:,}")
 
     def _reach(self, row: int) -> None:
         trio.from_thread.check_cancelled()
@@ -316,68 +349,60 @@ class _OutputCheck:
                 own = self._repeat_drawn(numbers, questions)
                 yield [own.get(place, unchecked) for place in range(len(numbers))]
 
-    def _committed(self, sent: PieceReader[bytes]) -> Iterator[_Results]:
-        waiting = self._numbers()
+    def _committed(self, sent: PieceReader[bytes], prover: PartProver) -> Iterator[_Results]:
+        waiting, outcome = self._numbers(), self.outcome
         entries = compress(chain(islice(self._entries(), 1, None), repeat(b"")), self.is_sent)
         for place, part in enumerate(self.record.parts, 1):
             numbers, questions = [*islice(waiting, part.rows)], sent.take(part.rows)
-            name = f"part {place}, job {part.job.hex()}"
             span = f"rows {numbers[0]:,} to {numbers[-1]:,}"
-            job = self._prove(part, questions, f"{span} ({name})")
-            origin = f" ({name}, worker {format_address(require(job.worker, 'it is settled'))})"
+            proven = prover.prove(part.job, place, span, questions)
+            origin = proven.origin
             self.origins.append((numbers[0], origin))
-            self.outcome.unaudited_parts += bool(job.code)
-            cid = require(job.receipt, "it is settled").output
-            codec = PartCodec(part_of(job.specification))
-            if results := self._find_results(codec, cid, [*islice(entries, part.rows)]):
+            outcome.unaudited_parts += not proven.is_audited
+            outcome.workers = tuple(sorted({*outcome.workers, proven.worker}))
+            if results := self._find_results(proven, [*islice(entries, part.rows)]):
                 for at, own in self._repeat_drawn(numbers, questions).items():
                     if own != results[at]:
                         self.differ(f"row {numbers[at]:,}{origin}: the worker's result is wrong")
             else:
                 results = self._repeat(numbers, questions)
-                if not matches(cid, codec.encode_results(results)):
+                outcome.recalculated_parts += 1
+                if not proven.confirm(results):
                     self.differ(f"{span}{origin}: the worker has committed a wrong result")
+            if part.second:
+                second = prover.prove(part.second, place, span, questions)
+                if second.worker != proven.worker and second.confirm(results):
+                    outcome.compared_rows += part.rows
+                    outcome.workers = tuple(sorted({*outcome.workers, second.worker}))
+                else:
+                    self.differ(f"{span}{second.origin}: no second worker has signed the same")
             self._reach(numbers[-1])
             yield results
 
-    def _prove(self, part: RecordedPart, questions: Sequence[bytes], name: str) -> JobView:
-        job = trio.from_thread.run(self._node.job, part.job)
-        order = job.specification
-        if order.kind is not JobKind.BATCH or job.state is not JobStatus.SETTLED:
-            raise _CheckEnded(f"{name}: the job is no settled part of a batch")
-        if (terms := part_of(order)).spec != self.task.spec:
-            raise _CheckEnded(f"{name}: the job has another model")
-        self.batches.add(terms.batch)
-        with suppress(Invalid):  # Other rows may not even fit into such a part.
-            rows = PartCodec(terms).encode_rows(questions)
-            if terms.rows == part.rows and matches(order.inputs[0], rows):
-                return job
-        raise _CheckEnded(f"{name}: the job had other rows than this input gives")
-
-    def _find_results(self, codec: PartCodec, cid: Cid, entries: Sequence[Any]) -> _Results:
+    def _find_results(self, part: ProvenPart, entries: Sequence[Any]) -> _Results:
         """From the output, or else from the node. Empty if neither has them."""
-        if self.asks_node_first and (fetched := self._fetch_results(codec, cid)):
+        if self.asks_node_first and (fetched := self._fetch_results(part)):
             return fetched
         claimed = rebuild_results(self.task, entries, self.output.suffix.lower())
         with suppress(Invalid, ValueError):
-            if claimed and matches(cid, blob := codec.encode_results(claimed)):
+            if claimed and (blob := part.confirm(claimed)):
                 self.asks_node_first = False
-                return codec.decode_results(blob)
+                return part.codec.decode_results(blob)
         has_asked, self.asks_node_first = self.asks_node_first, True
-        return () if has_asked else self._fetch_results(codec, cid)
+        return () if has_asked else self._fetch_results(part)
 
-    def _fetch_results(self, codec: PartCodec, cid: Cid) -> _Results:
+    def _fetch_results(self, part: ProvenPart) -> _Results:
+        if self.record.is_confidential:
+            return ()  # Nodes drop them when the part is paid.
         try:
-            blob = trio.from_thread.run(self._node.get_blob, cid, PART_BYTES_MAX)
-            return codec.decode_results(blob)
+            blob = trio.from_thread.run(self._node.get_blob, part.output, PART_BYTES_MAX)
+            return part.codec.decode_results(blob)
         except (Invalid, Unavailable):
             return ()
 
     def _compare(self, expected: Iterator[Any], found: Iterator[Any]) -> None:
         if next(expected) != next(found, None):
-            raise _CheckEnded(
-                "the output has other columns than the batch gives, or was saved anew"
-            )
+            raise CheckEnded("the output has other columns than the batch gives, or was saved anew")
         known, suffix = self.drawn if self.outcome.is_local else None, self.output.suffix.lower()
         for row, is_sent, right, entry in zip(
             count(1), self.is_sent, expected, found, strict=False

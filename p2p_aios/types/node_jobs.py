@@ -90,6 +90,15 @@ class RunRows:
     """For `train`: an object with options of `aios job run train`, such as `label` and `base`."""
     max_cost: Annotated[Amount | None, Since(5)] = None
     """The most that the job may cost, with its fees and all that it repeats."""
+    confidential: Annotated[JsonValue, Since(5)] = JSON_NULL
+    """Whether a batch is encrypted for its workers: true, false, or null for the node's default. In
+    place of true, an object with any of `workers`, `check`, `twice` and `dispute`."""
+
+    def is_confidential(self, by_default: bool) -> bool:
+        """Apply the node's default, which concerns only batches."""
+        if self.confidential == JSON_NULL:
+            return by_default and self.task is not NodeJobTask.TRAIN
+        return self.confidential != "false"
 
 
 @dataclass(frozen=True, slots=True)
@@ -170,12 +179,15 @@ class JobQuote:
     workers: Natural
     """Those that can take its parts now."""
     is_private: bool
-    """Whether only members of the network can read the rows. Otherwise everybody can."""
+    """Whether only members can read the network, and thus the rows of a public job."""
     rows: Natural | None = None
     """Null for a training, as are the next two."""
     bad_rows: Natural | None = None
     """Those that are not sent, and cost nothing."""
     upload_bytes: Natural | None = None
+    confidential: bool = False
+    readers: JobNotes = ()
+    """Sentences that say who can read what."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -224,7 +236,7 @@ class JobResults:
     error: JobFault | None
     """Why the job has failed. A bad row has its own `error` instead."""
     notes: JobNotes
-    """Warnings about the input and the workers."""
+    """Who can read the rows, and then warnings about the input and the workers."""
     rows: Annotated[tuple[JsonValue, ...], Size(0, PAGE_ROWS_MAX)] = ()
     """One for each row of the input, in order, when the job is `done`. Also when it is
     `cancelled` or `failed` after a finished part: the other rows have the error `row_missing`."""
@@ -245,6 +257,8 @@ class JobResults:
     """Rows that a cancelled or failed job has read, but not finished."""
     missing: Annotated[RowRanges, Since(5)] = ()
     """The first 1,000 ranges of these."""
+    confidential: Annotated[bool, Since(5)] = False
+    """Whether its rows are encrypted for its workers. That is fixed when the job is accepted."""
 
 
 ListedJobs = Annotated[tuple[JobResults, ...], Size(0, PAGE_JOBS_MAX)]

@@ -24,7 +24,7 @@ DISK_BYTES = 5 << 20
 
 
 @asynccontextmanager
-async def serving_jobs(folder, keys=(), is_private=False):
+async def serving_jobs(folder, keys=(), is_private=False, is_confidential=False):
     """Yields the URL."""
 
     async def ask(question):
@@ -35,8 +35,9 @@ async def serving_jobs(folder, keys=(), is_private=False):
     async with serving() as served, Client(served.url) as client, trio.open_nursery() as nursery:
         book, models = JobBook(folder, 1000, keys), AllowedBases(("/models/encoder",))
         disk = JobDisk(folder, FILE_BYTES, DISK_BYTES)
-        api = BatchApi(JobDesk(client, None, book, disk, models, nursery), nursery)
+        api = BatchApi(JobDesk(client, None, book, disk, models, nursery, is_confidential), nursery)
         jobs = SimpleNamespace(folder=folder, disk=disk, api_keys=keys, ask=ask)
+        jobs.is_confidential = is_confidential
         config = RpcConfig(port=0, token=TOKEN, is_private=is_private)
         serve = partial(serve_rpc, jobs=jobs)
         yield await nursery.start(serve, served.backend, served.backend.feed, config)

@@ -41,10 +41,10 @@ def endless_loading(monkeypatch):
 
 
 @asynccontextmanager
-async def calling(folder):
+async def calling(folder, **settings):
     headers = {"authorization": f"Bearer {TOKEN}"}
     async with (
-        serving_jobs(folder) as url,
+        serving_jobs(folder, **settings) as url,
         Client(url, TOKEN) as client,
         httpx.AsyncClient(base_url=url, headers=headers, timeout=60, trust_env=False) as http,
     ):

@@ -58,9 +58,9 @@ def test_a_part_that_was_paid_without_a_verdict_gets_a_note(node, monkeypatch):
     async def refuse(*_):
         raise Invalid("base_not_allowed", "the validator no longer has this model")
 
-    assert "verdict" not in str(node.end(node.start(rows=["audited"]))["notes"])
+    assert "verdict" not in str(node.end(node.start(rows=["audited"], confidential=False))["notes"])
     monkeypatch.setattr("p2p_aios.node.work.part_audits._check", refuse)
-    job = node.end(node.start(rows=["not audited"]))
+    job = node.end(node.start(rows=["not audited"], confidential=False))
     assert job["state"] == "done"
     assert job["notes"][-1].startswith("1 of 1 parts were paid without a verdict")
 
@@ -176,7 +176,7 @@ def test_jobs_request_ids_and_the_limit_outlast_a_crash(node, net, worker, funds
             node.call("job.run", **EMBEDDING, rows=["c"], request_id="new") == "request_id_reused"
         )
         assert node.call("job.results", id=old["id"]) == "job_expired"
-        assert (node.end(id)["state"], node.wallet().nonce) == ("done", before.nonce + 1)
+        assert (node.end(id)["state"], node.wallet().nonce) == ("done", before.nonce + 2)
 
         jobs = map(node.end, [node.start(rows=[text]) for text in "def"])
         outcomes = sorted(job["error"]["code"] if job["error"] else "done" for job in jobs)

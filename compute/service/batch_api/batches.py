@@ -16,7 +16,8 @@ from compute.batch.api import ENDPOINTS, check_requests
 from compute.service.batch_api.results import DRAFTS, list_unfinished, split_results
 from compute.service.batch_api.shelf import KEPT_S, BatchShelf
 from compute.service.book import BookedJob
-from compute.service.course import NOT_SECRET, needs_salvage
+from compute.service.confidential import choose_confidential, describe_readers
+from compute.service.course import needs_salvage
 from compute.service.desk import JobDesk
 from compute.service.faults import describe_fault
 from compute.service.inputs import store_input
@@ -24,7 +25,7 @@ from compute.service.rows import check_format, find_output
 from p2p_aios.crypto.hashing import sha256
 from p2p_aios.errors import Invalid, Unavailable
 from p2p_aios.types.batch_api import BATCH_PREFIX
-from p2p_aios.types.node_jobs import INPUT, JobFault, NodeJobState, NodeJobTask
+from p2p_aios.types.node_jobs import INPUT, JobFault, JsonValue, NodeJobState, NodeJobTask
 from p2p_aios.units import Hash
 
 KEY_OPEN_BATCHES_MAX: Final = 32
@@ -64,12 +65,15 @@ class KeyBatches:
     async def create(self, owner: str, order: Json, is_retry: bool) -> Json:
         """OpenAI's clients repeat a request without an idempotency key. So the same order gives
         the same batch, unless that was stopped, and the user asks again."""
+        choice = choose_confidential(order.get("confidential"), self._desk.is_confidential)
         async with self._creating[owner]:
             for batch in self._shelf.entries(owner, "batch"):
-                is_same = all(batch[name] == value for name, value in order.items())
+                is_same = all(
+                    batch.get(name) == order.get(name) for name in (*order, "confidential")
+                )
                 if is_same and (is_retry or batch["status"] not in _STOPPED):
                     return batch
-            return await self._take(owner, order)
+            return await self._take(owner, order, choice)
 
     async def retrieve(self, owner: str, id: str) -> Json:
         """A batch that has ended without its finished rows gets them now. Raises as `cancel`."""
@@ -95,7 +99,7 @@ class KeyBatches:
         self._desk.cancel(_job_of(id))
         return self._refresh(owner, id)
 
-    async def _take(self, owner: str, order: Json) -> Json:
+    async def _take(self, owner: str, order: Json, choice: JsonValue | None) -> Json:
         file = self._shelf.get(owner, "file", order["input_file_id"])
         if file["purpose"] != "batch":
             raise malformed("`input_file_id` must name a file with the purpose batch")
@@ -105,10 +109,11 @@ class KeyBatches:
             name, total, content = await trio.to_thread.run_sync(_read_input, path, endpoint)
         if _OPERATORS_MODEL.fullmatch(name):
             raise Invalid("unknown_model", "`model` must be a name, not a path or the id of a job")
-        notes = [NOT_SECRET]
+        notes = [describe_readers(choice)]
         model = await self._models.resolve(name, notes.append)
         id, task = Hash(secrets.token_bytes(32)), NodeJobTask[ENDPOINTS[endpoint].upper()]
-        job = BookedJob(id, sha256(canonical(order)), task, model, "", tuple(notes), owner=owner)
+        request = sha256(canonical(order))
+        job = BookedJob(id, request, task, model, "", (*notes,), owner=owner, confidential=choice)
         batch = _with_job(_new_batch(id, order, name, total), job)
         async with self._desk.taking:
             self._require_room(owner, len(content))  # It may have been taken meanwhile.
@@ -162,7 +167,7 @@ class KeyBatches:
                     batch |= await self._deliver(job, batch)
             except Invalid as fault:
                 batch |= _errors(describe_fault(fault, self._book.folder(job.id)))
-        size = sum(file.stat().st_size for file in self._book.folder(job.id).glob("*"))
+        size = sum(file.lstat().st_size for file in self._book.folder(job.id).glob("*"))
         self._shelf.put(owner, batch, size, int(time.time()) + KEPT_S)
 
     async def _deliver(self, job: BookedJob, batch: Json) -> Json:
@@ -230,7 +235,12 @@ def _with_job(batch: Json, job: BookedJob) -> Json:
     done = job.progress.done * batch["request_counts"]["total"] // max(1, job.progress.total)
     changes = {
         "request_counts": batch["request_counts"] | {"completed": done},
-        "aios": {"job": job.id.hex(), "cost": str(job.cost), "notes": list(job.notes)},
+        "aios": {
+            "job": job.id.hex(),
+            "cost": str(job.cost),
+            "notes": list(job.notes),
+            "confidential": job.confidential is not None,
+        },
     }
     return _with_status(batch | changes | (_errors(job.error) if job.error else {}), status)
 

@@ -102,7 +102,9 @@ class BatchApi:
 
 def _read_order(body: Json) -> Json:
     """The parameters of a new batch. Raises Invalid(`question_malformed`)."""
-    check_names(body, ("input_file_id", "endpoint", "completion_window", "metadata"))
+    check_names(
+        body, ("input_file_id", "endpoint", "completion_window", "metadata", "confidential")
+    )
     if not isinstance(body.get("input_file_id"), str):
         raise malformed("`input_file_id` must be the id of a file")
     if body.get("endpoint") not in list(ENDPOINTS):

@@ -273,7 +273,8 @@ def verify_job(
     """Check the output of a batch, and calculate random rows again. Status 1 means a difference.
 
     The node must prove the job of each part. Every cell must follow from the input and from the
-    results that the workers have committed. The output of --local needs no node.
+    results that the workers have committed. The output of --local needs no node. That of
+    --confidential needs OUTPUT.job.key beside it; neither the key nor a row is sent.
 
     \b
     aios verify job vectors.parquet
@@ -300,6 +301,8 @@ def verify_job(
     result = {"verified": not found.differences, **asdict(found)}
     if not current().is_json:
         say(f"model: {found.model}, with the hash {found.model_hash}")
+        if found.is_confidential and found.workers:
+            say(f"workers: {', '.join(found.workers)}")
     tell_verdict(result, found.confirmed, found.differences)
     if trusted is not None and not current().is_json:
         tell_trust("client", trusted.chain_id)

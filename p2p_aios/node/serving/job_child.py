@@ -55,6 +55,7 @@ class JobChild:
     def __init__(self, settings: JobSettings) -> None:
         self.folder = Path(settings.folder)
         self.api_keys = settings.api_keys
+        self.is_confidential = settings.confidential
         self.disk = JobDisk(self.folder, settings.file_bytes_max, settings.disk_bytes_max)
         self._settings = settings
         self._broken_uploads = list(self.folder.glob(f"{DRAFT_PREFIX}*"))

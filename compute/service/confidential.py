@@ -1,0 +1,87 @@
+"""Reads the parameter `confidential`, and tells a caller who can read its rows."""
+
+import json
+from contextlib import suppress
+from pathlib import Path
+from typing import Any, Final
+
+from compute.batch.api import name_sealed_input, read_record
+from compute.sdk.batches import Confidentiality
+from compute.service.trainings import name_options
+from p2p_aios.crypto.keys import parse_address
+from p2p_aios.errors import Invalid
+from p2p_aios.types.node_jobs import OUTPUT, JsonValue
+
+NAMED_WORKERS_MAX: Final = 1024
+NOT_SECRET: Final = (
+    "the rows and results of a job are not secret: everybody can read and keep them, or on a "
+    "private network every member"
+)
+PUBLIC_TRAINING: Final = (
+    "this training is public, because the node's default concerns only batches; its rows and its "
+    "model are not secret: everybody can read and keep them, or on a private network every member"
+)
+OPERATOR_READS: Final = (
+    "this node is the buyer, so its operator and whoever has its token can read all rows and "
+    "results"
+)
+STILL_SHARED: Final = (
+    "the file is also in the node's shared store, because others have stored or used it too; "
+    "whoever knows its CID can read it there, unlike a file from PUT /job/file"
+)
+HOW_TO_BE_PUBLIC: Final = 'if everybody may read the rows, order anew with "confidential": false'
+_FORM: Final = (
+    "`confidential` is true, false, null, or an object with any of workers (a list of up to "
+    f"{NAMED_WORKERS_MAX:,} addresses), check (a number), twice and dispute (true or false)"
+)
+_KINDS: Final = {"workers": (list,), "check": (int, float), "twice": (bool,), "dispute": (bool,)}
+
+
+def choose_confidential(given: Any, by_default: bool) -> JsonValue | None:
+    """Fix the choice of a new batch. None means public. Raises Invalid(`params_invalid`)."""
+    given = by_default if given is None else given
+    if given is False:
+        return None
+    choice = JsonValue(json.dumps({} if given is True else given))
+    read_choice(choice)
+    return choice
+
+
+def read_choice(choice: JsonValue) -> Confidentiality:
+    """Turn a choice into the buyer's terms. Raises Invalid(`params_invalid`)."""
+    given = json.loads(choice)
+    if not isinstance(given, dict) or any(
+        type(value) not in _KINDS.get(name, ()) for name, value in given.items()
+    ):
+        raise Invalid("params_invalid", _FORM)
+    if given.get("workers") == []:
+        raise Invalid("params_invalid", "`workers` is empty; leave it out to allow any worker")
+    names, may_dispute = given.pop("workers", []), given.pop("dispute", True)
+    if len(names) > NAMED_WORKERS_MAX or not all(isinstance(name, str) for name in names):
+        raise Invalid("params_invalid", _FORM)
+    try:
+        return Confidentiality(tuple(map(parse_address, names)), may_dispute=may_dispute, **given)
+    except Invalid as fault:
+        raise Invalid("params_invalid", f"`confidential`: {name_options(fault.message)}") from None
+
+
+def describe_readers(choice: JsonValue | None) -> str:
+    """Write the first note of a batch, which callers of every schema get."""
+    if choice is None:
+        return NOT_SECRET
+    terms = read_choice(choice)
+    told = ["this job is confidential", OPERATOR_READS]
+    if terms.workers:
+        told.append("each named worker reads the rows of its parts")
+    else:
+        told.append("a worker reads the rows of its parts, and anybody can become a worker")
+    if terms.may_dispute:
+        told.append("in a dispute, validators read one row, or a group of cheap ones")
+    return "; ".join(told)
+
+
+def link_sealed_input(folder: Path) -> None:
+    """Let AIOS 0.13.1 on the node's machine find the input under the name in the record."""
+    if (record := read_record(folder / OUTPUT)).sealed_key:
+        with suppress(OSError):  # It exists, or else --input helps.
+            Path(name_sealed_input(record)).symlink_to(Path(record.input).name)

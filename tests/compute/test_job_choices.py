@@ -1,0 +1,56 @@
+"""The parameter `confidential` and the node's default. No job gets beyond loading its model."""
+
+import pytest
+
+from compute.sdk.batches import Confidentiality
+from compute.service.confidential import choose_confidential, read_choice
+from compute.service.faults import describe_fault
+from p2p_aios.crypto.keys import format_address
+from p2p_aios.errors import Invalid
+from p2p_aios.sdk.node_jobs import list_node_jobs, read_node_job
+from tests.compute.test_job_desk import calling, endless_loading, run  # noqa: F401
+
+WORKERS = (bytes(20), b"\1" * 20)
+NAMES = [*map(format_address, WORKERS)]
+TRAINING = {"task": "train", "model": "", "rows": [{"a": 1}], "options": {"label": "a"}}
+
+
+@pytest.mark.parametrize("default", [False, True])
+async def test_the_default_concerns_batches_that_do_not_choose(tmp_path, default):
+    async with calling(tmp_path, is_confidential=default) as (client, _):
+        for given, expected in ((None, default), (True, True), (False, False), ({}, True)):
+            job = await read_node_job(client, await run(client, rows=["a"], confidential=given))
+            assert job.confidential == expected == ("its operator" in job.notes[0])
+            assert ("not secret" in job.notes[0]) != expected
+        for given in (True, {}):
+            with pytest.raises(Invalid, match="confidential_unsupported"):
+                await run(client, **TRAINING, confidential=given)
+        job = await read_node_job(client, await run(client, **TRAINING))
+        assert not job.confidential
+        assert job.notes[0].startswith("this training is public") == default
+
+
+def test_an_object_has_the_choices_of_the_command():
+    given = {"workers": NAMES, "check": 0.5, "twice": True, "dispute": False}
+    terms = Confidentiality(WORKERS, 0.5, twice=True, may_dispute=False)
+    assert read_choice(choose_confidential(given, by_default=False)) == terms
+
+
+async def test_a_choice_that_is_not_understood_orders_nothing(tmp_path):
+    async with calling(tmp_path) as (client, _):
+        for given in (
+            *(0, 1, "", "true", "false", [], {"worker": NAMES}, {"twice": 1}, {"dispute": False}),
+            *({"check": share} for share in (2, -1, "1", True)),
+            *({"workers": names} for names in ([], NAMES[0], [7], ["bob"])),
+            {"workers": NAMES[:1] * 2, "twice": True},
+        ):
+            with pytest.raises(Invalid, match="params_invalid") as refusal:
+                await run(client, rows=["a"], confidential=given)
+            assert "--" not in refusal.value.message
+        assert not (await list_node_jobs(client)).jobs
+
+
+def test_the_log_of_a_fault_quotes_no_row(caplog):
+    fault = describe_fault(ExceptionGroup("several", [KeyError("a private row")]))
+    assert "KeyError" in caplog.text
+    assert "private" not in caplog.text + fault.message
