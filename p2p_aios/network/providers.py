@@ -215,7 +215,8 @@ class ProviderRecords:
         if (announce := self._host.config.announce) is not None:
             listening.insert(0, announce.partition("/p2p/")[0])
         for remote in self._remotes_of(server):
-            own = _address_towards(remote.rpartition(":")[0])
+            own = address_towards(remote.rpartition(":")[0])
+            own = "127.0.0.1" if ":" in own else own
             listening = [each.replace("/ip4/0.0.0.0/", f"/ip4/{own}/") for each in listening]
         return [Multiaddr(each).to_bytes() for each in listening]
 
@@ -240,10 +241,11 @@ def _read_addresses(given: Iterable[bytes], scope: Scope) -> Addresses:
     return tuple(found[:ADDRESSES_MAX])
 
 
-def _address_towards(remote: str) -> str:
+def address_towards(remote: str) -> str:
     """The address of this machine that others see, if there is no NAT. Sends nothing."""
+    family = socket.AF_INET6 if ":" in remote else socket.AF_INET
     try:
-        with socket.socket(socket.AF_INET, socket.SOCK_DGRAM) as probe:
+        with socket.socket(family, socket.SOCK_DGRAM) as probe:
             probe.connect((remote, 9))
             return str(probe.getsockname()[0])
     except OSError:

@@ -1,7 +1,9 @@
 """Connections that are needed only for a short time, for example to a provider of a file."""
 
 import logging
-from collections.abc import Iterable
+import math
+from collections.abc import Iterable, Iterator
+from contextlib import contextmanager
 from dataclasses import replace
 from typing import Final
 
@@ -30,14 +32,29 @@ class Visits:
         self._host = host
         self._until_s: dict[bytes, float] = {}
         """For each visited peer, how long the connection is needed."""
-        self._away_until_s: dict[str, float] = {}
-        """Addresses that did not answer."""
+        self._failed_s: dict[str, float] = {}
+        """Addresses that did not answer, and when."""
+        self._used: list[bytes] = []
 
-    async def connect(self, addresses: Iterable[PeerAddress]) -> None:
-        """Connect to these peers, as far as this is quickly possible."""
+    async def connect(self, addresses: Iterable[PeerAddress], away_s: float = AWAY_S) -> None:
+        """Connect to these peers, as far as this is quickly possible.
+
+        away_s: for how long an address that did not answer is left alone.
+        """
         async with trio.open_nursery() as nursery:
             for address in addresses:
-                nursery.start_soon(self._connect, address)
+                nursery.start_soon(self._connect, address, away_s)
+
+    @contextmanager
+    def using(self, peer: bytes) -> Iterator[None]:
+        """Keep a visit from ending during a transfer, and for the usual time after it."""
+        self._used.append(peer)
+        try:
+            yield
+        finally:
+            self._used.remove(peer)
+            if peer in self._until_s:
+                self._until_s[peer] = trio.current_time() + VISIT_S
 
     def allows(self, address: PeerAddress) -> bool:
         """Whether to connect to an address that a stranger has written on the chain.
@@ -54,6 +71,8 @@ class Visits:
             await trio.sleep(VISIT_S / 4)
             now_s = trio.current_time()
             for peer in [peer for peer, until_s in self._until_s.items() if until_s < now_s]:
+                if peer in self._used:
+                    continue
                 del self._until_s[peer]
                 if not self._host.is_known(peer):
                     await self._host.disconnect(peer)
@@ -72,21 +91,22 @@ class Visits:
             return Scope.WORLD
         return scope_of_address(config.listen[0]) or Scope.MACHINE
 
-    async def _connect(self, address: PeerAddress) -> None:
+    async def _connect(self, address: PeerAddress, away_s: float) -> None:
         now_s = trio.current_time()
         if not self._host.is_connected(address.peer):
-            if self._away_until_s.get(address.address, 0.0) > now_s:
+            if self._failed_s.get(address.address, -math.inf) + away_s > now_s:
                 return
             self._until_s[address.peer] = now_s + VISIT_S
             with trio.move_on_after(CONNECT_S_MAX):
                 try:
-                    await self._host.dial(replace(address, scope=self._network_scope()))
+                    scope = max(address.scope, self._network_scope())
+                    await self._host.dial(replace(address, scope=scope))
                     return
                 except Unavailable as error:
                     log.debug("%s", error)
-            self._away_until_s.pop(address.address, None)
-            self._away_until_s[address.address] = now_s + AWAY_S
-            if len(self._away_until_s) > AWAY_MAX:
-                del self._away_until_s[next(iter(self._away_until_s))]
+            self._failed_s.pop(address.address, None)
+            self._failed_s[address.address] = now_s
+            if len(self._failed_s) > AWAY_MAX:
+                del self._failed_s[next(iter(self._failed_s))]
         elif address.peer in self._until_s:
             self._until_s[address.peer] = now_s + VISIT_S

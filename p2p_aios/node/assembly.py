@@ -30,6 +30,8 @@ from p2p_aios.node.peers.introductions import Introductions
 from p2p_aios.node.peers.ipfs import Announcements, PublicBlocks
 from p2p_aios.node.pool.transactions import TransactionPool
 from p2p_aios.node.program import PROGRAM, NodeProgram
+from p2p_aios.node.transit.links import PeerLinks
+from p2p_aios.node.transit.service import TransitService
 from p2p_aios.node.voting.beacon import Beacon
 from p2p_aios.node.voting.committee_map import CommitteeMap
 from p2p_aios.node.voting.driver import Voting
@@ -79,29 +81,20 @@ async def open_parts(
         transactions = TransactionPool(chain, network.gossip)
         committee = CommitteeMap(chain, network)
         introductions = Introductions(network, committee)
-        _serve_peers(network, chain, blob_store, introductions, columns)
+        transit = _serve_peers(network, chain, finality, blob_store, introductions, columns)
         catchup = SyncDriver(chain, network, transactions, finality)
         beacon, voting = None, None
-        if identity.validator is not None:
+        if (key := identity.validator) is not None:
             journal = stack.enter_context(closing(open_journal(config.node.data / "journal")))
             beacon = Beacon(chain, transactions, identity.validator)
             await beacon.follow()
-            voting = Voting(
-                chain,
-                committee,
-                transactions,
-                finality,
-                catchup,
-                identity.validator,
-                beacon,
-                journal,
-            )
+            voting = Voting(chain, committee, transactions, finality, catchup, key, beacon, journal)
         gateway = await _open_gateway(stack, config)
         blobs = BlobService(chain, blob_store, network, columns)
         dispatcher, storage, reveals, calculator, bases = None, None, None, None, None
-        if (key := identity.validator) is not None:
+        if key is not None:
             calculator = await _open_calculator(stack, config, gateway)
-            means = config.allowed_modules, calculator, config.allowed_bases
+            means = config.allowed_modules, calculator, config.allowed_bases, transit
             tools = make_tools(key, chain, transactions, blobs, gateway, *means)
             reveals, bases = WaitingReveals(tools), BasesWork(tools)
             storage = StorageWork(columns, config.provider, _provider_address(config, network))
@@ -115,6 +108,7 @@ async def open_parts(
             catchup=catchup,
             finality=finality,
             blobs=blobs,
+            transit=transit,
             key=identity.validator,
             beacon=beacon,
             voting=voting,
@@ -150,14 +144,19 @@ async def _begin_at_checkpoint(
 def _serve_peers(
     network: Network,
     chain: Chain,
+    finality: Finality,
     blobs: BlobStore,
     introductions: Introductions,
     columns: ColumnStore,
-) -> None:
+) -> TransitService:
     network.requests.serve(Answering(chain, blobs, introductions, columns).answer)
     network.bitswap.serve(PublicBlocks(blobs))
     offering = Offering(chain.snapshot, chain.params.epoch_blocks, network.host.strangers.charge)
     network.snapshots.serve(offering.answer)
+    links = PeerLinks(network, introductions)
+    transit = TransitService(chain, finality, blobs, links)
+    links.serve(transit.read_chunk)
+    return transit
 
 
 def _open_store(config: NodeConfig, genesis: Genesis, program: NodeProgram) -> ChainStore:

@@ -12,6 +12,7 @@ from p2p_aios.node.peers.catchup import SyncDriver
 from p2p_aios.node.peers.introductions import Introductions
 from p2p_aios.node.peers.ipfs import Announcements
 from p2p_aios.node.pool.transactions import TransactionPool
+from p2p_aios.node.transit.service import TransitService
 from p2p_aios.node.voting.beacon import Beacon
 from p2p_aios.node.voting.committee_map import CommitteeMap
 from p2p_aios.node.voting.driver import Voting
@@ -34,6 +35,7 @@ class Parts:
     catchup: SyncDriver
     finality: Finality
     blobs: BlobService
+    transit: TransitService
     key: KeyPair | None
     """Key of the validator. None for an observer."""
     beacon: Beacon | None

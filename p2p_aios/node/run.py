@@ -162,6 +162,7 @@ async def serve_node(
         nursery.start_soon(parts.catchup.run)
         nursery.start_soon(run_scout, parts)
         nursery.start_soon(spreader.run)
+        nursery.start_soon(parts.transit.run)
         nursery.start_soon(Checkup(parts, config, program.rulebook).run)
         if parts.announcements is not None:
             nursery.start_soon(parts.announcements.run)

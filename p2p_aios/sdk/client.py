@@ -80,6 +80,7 @@ from p2p_aios.sdk.reading import ChainReader, PlainReader
 from p2p_aios.sdk.sender import Sender
 from p2p_aios.sdk.subscription import Notifications
 from p2p_aios.sdk.transactions import Transactions, require_success
+from p2p_aios.sdk.transit import TransitCalls
 from p2p_aios.types.action import Action
 from p2p_aios.types.block import Header
 from p2p_aios.types.committee import Committee
@@ -148,6 +149,7 @@ class Client:
             self._calls, self._origin, self._reader, outboxes, rulebook
         )
         self._blobs = Blobs(self._calls)
+        self.transit = TransitCalls(self._calls)
         self._subscriptions = Subscriptions(self._calls, token)
 
     async def __aenter__(self) -> "Client":
@@ -461,8 +463,7 @@ class Client:
         return self._blobs
 
     async def put_blob(self, data: bytes) -> Cid:
-        """Store a blob of up to 64 MiB. Raises Invalid(`blob_mismatch`) if the node returns a wrong
-        CID."""
+        """Store a blob of up to 64 MiB. Raises Invalid(`blob_mismatch`) for a wrong answer."""
         return await self._blobs.put(data)
 
     async def get_blob(self, cid: Cid, bytes_max: int = BLOB_BYTES_MAX) -> bytes:

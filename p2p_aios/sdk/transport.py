@@ -27,6 +27,7 @@ from p2p_aios.sdk.outbound import open_pool
 from p2p_aios.system.proxies import find_proxy
 from p2p_aios.system.shortcuts import find_shortcut
 from p2p_aios.types.sign_in import members_only
+from p2p_aios.types.transit import PULL_S_MAX
 
 ANSWER_BYTES_MAX: Final = 64 << 20
 """Largest JSON answer that is accepted."""
@@ -116,7 +117,10 @@ class Transport:
 
         cid: needed if it is not that of raw bytes.
         """
-        path, headers = "/blob" if cid is None else f"/blob/{cid}", {}
+        return await self.upload("/blob" if cid is None else f"/blob/{cid}", data)
+
+    async def upload(self, path: str, data: Bytes | BinaryIO) -> Any:
+        headers = {}
         content: Body
         if isinstance(data, bytes):
             content = data
@@ -138,7 +142,10 @@ class Transport:
         if shortcut and (blob := shortcut.read_blob(parse_cid(cid))):
             _require_size(len(blob), bytes_max)
             return blob
-        status, body = await self._request("GET", f"/blob/{cid}", None, {}, bytes_max)
+        return await self.read(f"/blob/{cid}", bytes_max)
+
+    async def read(self, path: str, bytes_max: int) -> bytes:
+        status, body = await self._request("GET", path, None, {}, bytes_max)
         if status != 200:
             _result(_parse(body))
             raise _malformed(f"HTTP {status}")
@@ -201,9 +208,9 @@ class Transport:
         _, answer = await self._request("POST", f"/{SCHEMA_QUERY}", body, headers, ANSWER_BYTES_MAX)
         return _parse(answer)
 
-    async def is_ready(self) -> bool:
+    async def is_ready(self, *, is_fresh: bool = False) -> bool:
         """Whether the node answers, and does not say that it is stalled or behind."""
-        if trio.current_time() >= self._probed_s + READY_S:
+        if is_fresh or trio.current_time() >= self._probed_s + READY_S:
             try:
                 await self._probe()
             except Unavailable:
@@ -320,8 +327,9 @@ class Transport:
         take: Callable[[AsyncIterable[bytes]], Awaitable[None]] | None = None,
     ) -> tuple[Head, bytes]:
         content = body() if callable(body) else body
+        wait_s = ANSWER_S_MAX + (PULL_S_MAX if path.startswith("/transit/") else 0)
         with self._failures():
-            async with self._stream(verb, path, content, headers, ANSWER_S_MAX) as response:
+            async with self._stream(verb, path, content, headers, wait_s) as response:
                 is_success = 200 <= response.status < 300
                 head = response.status, {name.lower(): value for name, value in response.headers}
                 meet(head)

@@ -21,6 +21,7 @@ from p2p_aios.crypto.keys import KeyPair
 from p2p_aios.errors import require
 from p2p_aios.ledger.environment import epoch_of
 from p2p_aios.ledger.lookup import read_beacon_position, read_committee
+from p2p_aios.network.identity import peer_id_of
 from p2p_aios.node.chain.candidate import Candidate, Slot
 from p2p_aios.node.chain.finality import Finality
 from p2p_aios.node.chain.local_chain import Chain, open_chain
@@ -29,6 +30,7 @@ from p2p_aios.node.peers.blobs import BlobService
 from p2p_aios.node.peers.catchup import SyncDriver
 from p2p_aios.node.pool.transactions import TransactionPool
 from p2p_aios.node.serving.running import LocalNode
+from p2p_aios.node.transit.service import NoLinks, TransitService
 from p2p_aios.rpc.chain.feed import Feed
 from p2p_aios.rpc.chain.stored import StoredBackend
 from p2p_aios.sdk.client import require_success
@@ -78,6 +80,8 @@ class Solo(StoredBackend):
         self.finality.listen(lambda final, _: self.transactions.forget_finalized(final))
         self.finality.listen(self._publish)
         self.blob_service = BlobService(self.chain, self.blobs, NOBODY)
+        links = NoLinks(peer_id_of(self.key.secret))
+        self._transit = TransitService(self.chain, self.finality, self.blobs, links)
         absent: Any = None
         # What `LocalNode` reads of `node.parts.Parts`, whose module loads libp2p and consensus.
         parts: Any = SimpleNamespace(
@@ -87,6 +91,7 @@ class Solo(StoredBackend):
             catchup=SyncDriver(self.chain, NOBODY, self.transactions, self.finality),
             finality=self.finality,
             blobs=self.blob_service,
+            transit=self._transit,
             key=self.key,
             voting=None,
             gateway=None,
@@ -94,6 +99,10 @@ class Solo(StoredBackend):
             problems=Problems(),
         )
         super().__init__(self.chain.snapshot, LocalNode(parts, absent))
+
+    @property
+    def transit(self) -> TransitService:
+        return self._transit
 
     @property
     def waiting(self) -> tuple[CheckedTransaction, ...]:
@@ -115,6 +124,7 @@ class Solo(StoredBackend):
             self.transactions.drop(rejected)
             certificate = self._certify(candidate)
             await self.finality.finalize([candidate.hash], certificate)
+            await self._transit.held.sweep()
             return FinalizedBlock(candidate.block, certificate)
 
     async def act(self, *signed: tuple[KeyPair, Action]) -> list[Hash]:

@@ -27,6 +27,11 @@ def uploads_of(root: Path) -> Path:
     return root / "uploads"
 
 
+def transit_of(root: Path) -> Path:
+    """The root of the encrypted blobs of confidential parts (`storage.transit`)."""
+    return root / "transit"
+
+
 def scan_blobs(folder: Path) -> Iterator[tuple[Cid, int]]:
     """CID and size of each blob."""
     for shard in sorted(filter(Path.is_dir, folder.iterdir())):

@@ -4,6 +4,7 @@
     <root>/incoming/                  incomplete files; deleted when the store opens
     <root>/uploads/                   files for other processes: see `adopt` and `lend`
     <root>/quarantine/                damaged files
+    <root>/transit/                   not part of this store: see `storage.transit`
     <root>/pins.sqlite                until which height each blob must be kept
     <root>/retention.sqlite           which blobs are models or belong to rounds
 

@@ -40,9 +40,9 @@ BESIDE: Final = ("*.pem", "*.pub", "entry.json", "founding.json", "tls/*")
 """Files in the node's folder that no setting names, such as the key of the validator's owner."""
 LEFT_OUT: Final = (
     *(JOURNAL, "history", "bitcoin", "chain/compacting"),
-    *("blobs/incoming", "blobs/uploads", "blobs/quarantine"),
+    *("blobs/incoming", "blobs/uploads", "blobs/quarantine", "blobs/transit"),
 )
-"""Folders in `data`. Except for the journal, the node makes them again."""
+"""Folders in `data`. Except for the journal, the node makes them again, or its clients do."""
 ALWAYS: Final = ("archive",)
 """Folders in `data` that go even with the keys only. The index of an archive names what is paid."""
 PASSING: Final = ("lock.mdb", ".lock", "-wal", "-shm", "gateway.log")

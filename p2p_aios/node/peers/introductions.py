@@ -50,7 +50,7 @@ class Introductions:
         pause_s = FIRST_ASK_S
         while True:
             await self._drop_former()
-            if self._network.peer in self._committee.peers and self._missing():
+            if self._network.peer in self._committee.peers and self.missing():
                 await self._find_missing()
             await trio.sleep(pause_s)
             pause_s = min(2 * pause_s, ASK_S)
@@ -66,7 +66,8 @@ class Introductions:
         known = [address for member in members for address in self._addresses_of(member, scope)]
         return MemberAddresses(tuple(known[:ADDRESSES_MAX]))
 
-    def _missing(self) -> frozenset[bytes]:
+    def missing(self) -> frozenset[bytes]:
+        """List the members to which there is no connection."""
         connected = {connection.peer for connection in self._network.peers.connected()}
         return self._committee.peers - connected - {self._network.peer}
 
@@ -81,8 +82,13 @@ class Introductions:
 
     async def _find_missing(self) -> None:
         """Try to connect to members: at once with the book, then with what the known peers name."""
+        self._learn(self.missing() - self._network.peers.learned(), {})
+        named = await self.ask_for_missing()
+        self._learn(self.missing(), named)
+
+    async def ask_for_missing(self) -> dict[bytes, list[PeerAddress]]:
+        """Ask the known peers where the missing members are."""
         named: dict[bytes, list[PeerAddress]] = {}
-        self._learn(self._missing() - self._network.peers.learned(), named)
 
         async def collect(teller: bytes) -> None:
             for address in self._choose(teller, await self._ask(teller)):
@@ -93,7 +99,7 @@ class Introductions:
                 # Anybody can connect to this node. It does not ask strangers.
                 if self._network.host.is_known(connection.peer):
                     nursery.start_soon(collect, connection.peer)
-        self._learn(self._missing(), named)
+        return named
 
     def _learn(self, members: Iterable[bytes], named: dict[bytes, list[PeerAddress]]) -> None:
         for member in members:
@@ -126,7 +132,7 @@ class Introductions:
 
     def _choose(self, teller: bytes, addresses: Sequence[str]) -> list[PeerAddress]:
         """At most one address for each missing member."""
-        scope, missing = self._network.discovery.scope_of(teller), self._missing()
+        scope, missing = self._network.discovery.scope_of(teller), self.missing()
         usable = [address for text in addresses if (address := read_told(text, scope))]
         return list({each.peer: each for each in usable if each.peer in missing}.values())
 

@@ -45,6 +45,7 @@ from p2p_aios.units import Address, Cid
 
 if TYPE_CHECKING:  # A chain without peers does not load libp2p.
     from p2p_aios.network.node import Network
+    from p2p_aios.network.requests import Requests
 
 CHUNK_S_MAX: Final = 6.0
 """Time limit for the first chunk. It is half of the usual time for attestations in a learning
@@ -67,10 +68,22 @@ log = logging.getLogger(__name__)
 class Puller:
     """Fetches blobs of at most `blob_bytes_max` from the peers of a network."""
 
-    def __init__(self, network: "Network", blob_bytes_max: int) -> None:
+    def __init__(
+        self,
+        network: "Network",
+        blob_bytes_max: int,
+        requests: "Requests | None" = None,
+        slowness: int = 1,
+    ) -> None:
+        """requests: another protocol for `pull_from`. slowness: lowers the minimum speed."""
+        self._requests, self._slowness = requests, slowness
         self._network = network
         self._blob_bytes_max = blob_bytes_max
         self._speeds = Speeds()
+
+    @property
+    def _chunk_s_max(self) -> float:
+        return CHUNK_S_MAX + (self._slowness - 1) * CHUNK_BYTES_MAX / BYTES_PER_S_MIN
 
     async def pull_into(
         self,
@@ -91,7 +104,7 @@ class Puller:
             search = Search(self._network, self._speeds, cid, holders, too_slow, limit)
             while (peer := await search.next_peer()) is not None:
                 try:
-                    return await self._pull_from(peer, cid, file, limit)
+                    return await self.pull_from(peer, cid, file, limit)
                 except OSError as error:
                     raise Unavailable("storage_failed", f"cannot store a blob: {error}") from error
                 except (Invalid, Unavailable) as error:
@@ -134,12 +147,12 @@ class Puller:
         pairs = zip(cids, found.blobs, strict=True)
         return {cid: data for cid, data in pairs if data is not None}
 
-    async def _pull_from(self, peer: bytes, cid: Cid, file: BinaryIO, bytes_max: int) -> None:
-        """Raises Unavailable if the peer has no such blob or is too slow.
+    async def pull_from(self, peer: bytes, cid: Cid, file: BinaryIO, bytes_max: int) -> None:
+        """Write a blob from one peer to `file`, and check it.
 
-        Raises Invalid if the peer sends wrong data.
+        Raises Unavailable if the peer lacks it or is too slow, and Invalid if it sends wrong data.
         """
-        with trio.move_on_after(CHUNK_S_MAX) as patience:
+        with trio.move_on_after(self._chunk_s_max) as patience:
             digest = await self._pull_chunks(peer, cid, file, bytes_max, patience)
             if digest != digest_of(cid):
                 raise self.blame(peer, "blob_mismatch", "the data does not match the CID")
@@ -165,16 +178,16 @@ class Puller:
             file.write(piece)
 
         while True:
-            answer = await self._network.requests.request(
+            answer = await (self._requests or self._network.requests).request(
                 peer,
                 encode_request(GetBlob(cid, size)),
                 # `patience` ends earlier. This limit is only a safeguard.
-                deadline_s=2 * CHUNK_S_MAX,
+                deadline_s=2 * self._chunk_s_max,
                 bytes_max=RESPONSE_BYTES_MAX,
             )
             chunk = decode_response(answer)
             if isinstance(chunk, RequestRefused):
-                raise Unavailable(chunk.code, chunk.message)
+                raise Unavailable(chunk.code, chunk.message, Trait.UNSERVED)
             if isinstance(chunk, BlobChunk) and chunk.size > bytes_max:
                 raise Unavailable(
                     "blob_too_large",
@@ -184,7 +197,7 @@ class Puller:
             if not isinstance(chunk, BlobChunk) or not _is_next(chunk, size):
                 raise self.blame(peer, "answer_malformed", "the answer is not the requested chunk")
             if size == 0:
-                patience.deadline += chunk.size / BYTES_PER_S_MIN
+                patience.deadline += self._slowness * chunk.size / BYTES_PER_S_MIN
                 self._speeds.note(peer, trio.current_time() - begun_s)
             await trio.to_thread.run_sync(take, chunk.data)
             size += len(chunk.data)

@@ -23,6 +23,7 @@ from p2p_aios.node.serving.messages import (
     FRAME_BYTES_MAX,
     Accepted,
     AdoptBlob,
+    AskAddress,
     AskMetrics,
     AskPeers,
     AskRetention,
@@ -32,6 +33,7 @@ from p2p_aios.node.serving.messages import (
     KeepBlobs,
     Kept,
     LendBlob,
+    LendTransit,
     Lent,
     ListObjects,
     LookFor,
@@ -40,7 +42,9 @@ from p2p_aios.node.serving.messages import (
     NextNonces,
     NodeAnswer,
     NodeFrame,
+    OwnAddress,
     PeerList,
+    PutTransit,
     Question,
     QuestionFrame,
     Refusal,
@@ -165,6 +169,9 @@ class ChildLink:
                     | ReleaseObject()
                     | ListObjects()
                     | AskRetention()
+                    | AskAddress()
+                    | PutTransit()
+                    | LendTransit()
                 ):
                     await blobs.send(asked)
                 case AskPeers():
@@ -215,6 +222,8 @@ class ChildLink:
                     return CidList(tuple(await self._node.list_objects(after, limit)))
                 case AskRetention(cids):
                     return await self._node.retention(cids)
+                case AskAddress() | PutTransit() | LendTransit():
+                    return await self._answer_transit(question)
             assert_never(question)
         except (Invalid, Unavailable) as error:
             return refusal_of(error)
@@ -231,6 +240,19 @@ class ChildLink:
                     Trait.UNDECIDED,
                 )
             )
+
+    async def _answer_transit(self, question: AskAddress | PutTransit | LendTransit) -> NodeAnswer:
+        transit = self._node.transit
+        match question:
+            case AskAddress():
+                return OwnAddress(await transit.node())
+            case LendTransit(job, cid, account):
+                return Lent(str(await transit.lend(job, cid, account)))
+            case PutTransit(upload, sender, name):
+                if name is None:
+                    return CidList((upload.cid,) if await transit.offer(upload, sender) else ())
+                await transit.adopt(self._node.uploads / Path(name).name, upload, sender)
+                return CidList(())
 
     async def _watch(self, scope: trio.CancelScope) -> None:
         """Cancel `scope` if the child hangs.

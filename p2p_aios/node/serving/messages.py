@@ -13,8 +13,10 @@ from p2p_aios.codec.limits import Range, Size, Variants
 from p2p_aios.errors import AiosError, Invalid, Trait, Unavailable
 from p2p_aios.rpc.chain.running import Submission, Undecided
 from p2p_aios.rpc.config import RpcConfig
+from p2p_aios.types.confidential import NodeAddress
 from p2p_aios.types.node_jobs import JobSettings
 from p2p_aios.types.retention import AskedCids, Retention
+from p2p_aios.types.transit import TransitSender, TransitUpload
 from p2p_aios.types.views import CID_PAGE_MAX, CidPage, NodeStatus, Peers
 from p2p_aios.units import Address, Cid, Hash, Height
 
@@ -122,6 +124,28 @@ class AskRetention:
     cids: AskedCids
 
 
+@dataclass(frozen=True, slots=True)
+class AskAddress:
+    pass
+
+
+@dataclass(frozen=True, slots=True)
+class PutTransit:
+    """Answered by CidList with the blob, if the node needs its bytes."""
+
+    upload: TransitUpload
+    sender: TransitSender
+    name: Annotated[str, Size(1, 64)] | None
+    """Of a file in the `uploads` folder. None for an offer."""
+
+
+@dataclass(frozen=True, slots=True)
+class LendTransit:
+    job: Hash
+    cid: Cid
+    account: Address | None
+
+
 Question = Annotated[
     AskStatus
     | AskPeers
@@ -133,7 +157,10 @@ Question = Annotated[
     | KeepBlobs
     | ReleaseObject
     | ListObjects
-    | AskRetention,
+    | AskRetention
+    | AskAddress
+    | PutTransit
+    | LendTransit,
     Variants(
         {
             1: AskStatus,
@@ -147,6 +174,9 @@ Question = Annotated[
             9: ReleaseObject,
             10: ListObjects,
             11: AskRetention,
+            12: AskAddress,
+            13: PutTransit,
+            14: LendTransit,
         }
     ),
 ]
@@ -221,6 +251,11 @@ class Kept:
     pass
 
 
+@dataclass(frozen=True, slots=True)
+class OwnAddress:
+    address: NodeAddress
+
+
 NodeAnswer = Annotated[
     NodeStatus
     | PeerList
@@ -231,7 +266,8 @@ NodeAnswer = Annotated[
     | Kept
     | Refusal
     | CidList
-    | Retention,
+    | Retention
+    | OwnAddress,
     Variants(
         {
             1: NodeStatus,
@@ -244,6 +280,7 @@ NodeAnswer = Annotated[
             8: Refusal,
             9: CidList,
             10: Retention,
+            11: OwnAddress,
         }
     ),
 ]

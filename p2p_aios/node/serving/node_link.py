@@ -1,15 +1,15 @@
 """The child's end of the socket to its node. Implements `rpc.chain.running.RunningNode`."""
 
-from collections.abc import Callable, Sequence
+from collections.abc import Awaitable, Callable, Sequence
 from contextlib import suppress
 from pathlib import Path
-from typing import Final, TypeVar
+from typing import Any, Final, TypeVar
 
 import trio
 
 from p2p_aios.codec import schema
 from p2p_aios.codec.frames import encode_frame
-from p2p_aios.errors import AiosError, invariant
+from p2p_aios.errors import AiosError, invariant, require
 from p2p_aios.node.serving.messages import (
     BEAT_S,
     FRAME_BYTES_MAX,
@@ -18,6 +18,7 @@ from p2p_aios.node.serving.messages import (
     SUBMISSIONS_MAX,
     Accepted,
     AdoptBlob,
+    AskAddress,
     AskMetrics,
     AskPeers,
     AskRetention,
@@ -27,6 +28,7 @@ from p2p_aios.node.serving.messages import (
     KeepBlobs,
     Kept,
     LendBlob,
+    LendTransit,
     Lent,
     ListObjects,
     LookFor,
@@ -34,7 +36,9 @@ from p2p_aios.node.serving.messages import (
     NewHeight,
     NextNonces,
     NodeFrame,
+    OwnAddress,
     PeerList,
+    PutTransit,
     Question,
     QuestionFrame,
     Refusal,
@@ -47,8 +51,9 @@ from p2p_aios.node.serving.messages import (
 from p2p_aios.node.serving.sharing import SharedQuestion
 from p2p_aios.node.streams import FrameReader
 from p2p_aios.rpc.chain.running import PULLS_MAX, Submission, Undecided
-from p2p_aios.storage.blob_files import path_of, uploads_of
+from p2p_aios.storage.blob_files import path_of, transit_of, uploads_of
 from p2p_aios.types.retention import Retention
+from p2p_aios.types.transit import TransitSender, TransitUpload
 from p2p_aios.types.views import NodeStatus, PeerView
 from p2p_aios.units import Address, Cid, Hash, Height
 
@@ -73,6 +78,7 @@ class NodeLink:
         """Only one question that only reads is sent at a time."""
         self._pulls = trio.Semaphore(PULLS_MAX)
         self._kept = trio.Semaphore(KEPT_MAX)
+        self.transit = TransitLink(self._ask, transit_of(blobs), self._kept, self._pulls)
         self._status = SharedQuestion(self._ask_status)
         self._peers = SharedQuestion(self._ask_peers)
         self._metrics = SharedQuestion(self._ask_metrics)
@@ -232,3 +238,39 @@ class NodeLink:
             result.id if isinstance(result, Accepted) else error_of(result)
             for result in submitted.results
         ]
+
+
+class TransitLink:
+    """Implements `rpc.chain.running.TransitNode`, within the link's limits for blob questions."""
+
+    def __init__(
+        self,
+        ask: Callable[[Question, type[Any]], Awaitable[Any]],
+        root: Path,
+        kept: trio.Semaphore,
+        pulls: trio.Semaphore,
+    ) -> None:
+        self._ask, self._root, self._kept, self._pulls = ask, root, kept, pulls
+
+    async def node(self) -> str:
+        async with self._kept:
+            own: OwnAddress = await self._ask(AskAddress(), OwnAddress)
+        return own.address
+
+    async def has(self, cid: Cid) -> bool:
+        return await trio.to_thread.run_sync(path_of(self._root, cid).exists)
+
+    async def offer(self, upload: TransitUpload, sender: TransitSender) -> bool:
+        async with self._kept:
+            needed: CidList = await self._ask(PutTransit(upload, sender, None), CidList)
+        return bool(needed.cids)
+
+    async def adopt(self, draft: Path, upload: TransitUpload, sender: TransitSender) -> None:
+        async with self._kept:
+            with trio.CancelScope(shield=True):
+                await self._ask(PutTransit(upload, sender, draft.name), CidList)
+
+    async def lend(self, job: Hash, cid: Cid, account: Address | None) -> Path:
+        async with self._kept if await self.has(cid) else self._pulls:
+            lent: Lent = await self._ask(LendTransit(job, cid, account), Lent)
+        return Path(require(lent.path, "the node raises an error for a missing blob"))

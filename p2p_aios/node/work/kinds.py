@@ -25,11 +25,13 @@ from typing import Any, Final, Generic, Protocol, TypeVar
 
 from p2p_aios.crypto.hashing import signing_digest
 from p2p_aios.crypto.keys import KeyPair, format_address
+from p2p_aios.errors import require
 from p2p_aios.ledger.state import StateReader
 from p2p_aios.ledger.table import Table
 from p2p_aios.node.chain.local_chain import Chain
 from p2p_aios.node.peers.blobs import BlobService
 from p2p_aios.node.pool.transactions import TransactionPool
+from p2p_aios.node.transit.service import TransitService
 from p2p_aios.node.work.calculator import Calculator
 from p2p_aios.node.work.contributors import Contributors
 from p2p_aios.node.work.fair_queue import FairSlots
@@ -127,6 +129,12 @@ class Tools:
     modules: tuple[str, ...]
     """PyTorch modules that the operator allows."""
     bases: AllowedBases = NONE_ALLOWED
+    _transit: TransitService | None = None
+
+    @property
+    def transit(self) -> TransitService:
+        """For the encrypted blobs of confidential parts."""
+        return require(self._transit, "tools for confidential parts are made with `transit`")
 
 
 def make_tools(
@@ -138,6 +146,7 @@ def make_tools(
     modules: tuple[str, ...] = (),
     calculator: Calculator | None = None,
     bases: AllowedBases = NONE_ALLOWED,
+    transit: TransitService | None = None,
 ) -> Tools:
     """`gateway`: None for a node without Ray. `calculator`: by default, it uses only `gateway`."""
     gateway = gateway or Gateway(None)
@@ -156,6 +165,7 @@ def make_tools(
         SealedResults(),
         modules,
         bases,
+        transit,
     )
 
 

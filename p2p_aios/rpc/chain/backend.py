@@ -13,7 +13,7 @@ from typing import BinaryIO, Protocol, TypeVar
 from p2p_aios.errors import AiosError
 from p2p_aios.ledger.compute.queries import JobView
 from p2p_aios.ledger.query import Query
-from p2p_aios.rpc.chain.running import Submission
+from p2p_aios.rpc.chain.running import Submission, TransitNode
 from p2p_aios.rpc.work.history import WorkHistory
 from p2p_aios.types.block import FinalizedBlock
 from p2p_aios.types.compute import JobId
@@ -34,6 +34,9 @@ class Backend(Protocol):
 
     @property
     def chain_id(self) -> Hash: ...
+
+    @property
+    def transit(self) -> TransitNode: ...
 
     async def status(self) -> NodeStatus: ...
 

@@ -37,6 +37,8 @@ class Fetches:
         self._strangers = FetchBudget(limits.fetched_bytes_per_s)
         self._accounts = FetchBudget(limits.account_fetched_bytes_per_s)
         self._workers = FetchBudget(limits.worker_fetched_bytes_per_s)
+        self.parties = FetchBudget(CLIENT_SHARE * limits.worker_fetched_bytes_per_s)
+        """For buyers and workers of confidential parts. Their blobs need no search."""
         self.is_for_guests = limits.sign_in and (
             self._accounts.is_allowed or self._workers.is_allowed
         )

@@ -12,6 +12,7 @@ from typing import Final, Protocol
 from p2p_aios.errors import AiosError
 from p2p_aios.types.retention import Retention
 from p2p_aios.types.transaction import RawTransaction
+from p2p_aios.types.transit import TransitSender, TransitUpload
 from p2p_aios.types.views import NodeStatus, PeerView
 from p2p_aios.units import Address, Cid, Hash
 
@@ -40,6 +41,36 @@ class Submission:
     """The only waiting transaction that it may replace."""
 
 
+class TransitNode(Protocol):
+    """What a node does for the encrypted blobs of confidential parts (`node.transit`)."""
+
+    async def node(self) -> str:
+        """Name this node for orders and contacts."""
+        ...
+
+    async def has(self, cid: Cid) -> bool: ...
+
+    async def offer(self, upload: TransitUpload, sender: TransitSender) -> bool:
+        """Tell whether the node needs the bytes of an upload. If not, it counts as done.
+
+        Raises Unavailable: `upload_quota_used`, `storage_full`, `part_not_open`; Invalid:
+        `part_not_yours`, `blob_too_large`.
+        """
+        ...
+
+    async def adopt(self, draft: Path, upload: TransitUpload, sender: TransitSender) -> None:
+        """Take over a checked file from `uploads`. Raises as `offer`."""
+        ...
+
+    async def lend(self, job: Hash, cid: Cid, account: Address | None) -> Path:
+        """Find a blob of a part, here or with one attempt at other nodes.
+
+        account: None for the operator. If the file is in `uploads`, the caller removes it. Raises
+        Unavailable: `node_unreachable`, `blob_absent`, `part_not_open`; Invalid(`part_not_yours`).
+        """
+        ...
+
+
 class RunningNode(Protocol):
     """The running node. Its methods can raise Invalid and Unavailable, and the client gets the same
     codes."""
@@ -48,6 +79,9 @@ class RunningNode(Protocol):
     def uploads(self) -> Path:
         """Folder for files that `adopt_blob` takes over."""
         ...
+
+    @property
+    def transit(self) -> TransitNode: ...
 
     async def status(self) -> NodeStatus: ...
 

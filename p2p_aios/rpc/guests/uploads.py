@@ -21,6 +21,7 @@ from p2p_aios.rpc.client_limits import Rates
 from p2p_aios.rpc.config import RpcLimits
 from p2p_aios.rpc.guests.standing import GuestAccount, Standings
 from p2p_aios.types.retention import HOUR_S, UPLOAD_BYTES_MIN, Retention, UploadAllowance
+from p2p_aios.types.transit import HELD_BYTES_MAX, TransitSender
 from p2p_aios.units import Address
 
 ACCOUNT_QUARTERS: Final = 1
@@ -57,6 +58,10 @@ class UploadQuotas:
         if guest is not None:
             left = int(self._rates[is_bonded].left(guest.address.hex(), trio.current_time()))
         return UploadAllowance(self._blob_bytes_max, room, hourly, left)
+
+    def transit_sender(self, guest: GuestAccount) -> TransitSender:
+        """Say what a guest may hold of encrypted blobs. A lower hourly quota lowers that, too."""
+        return TransitSender(guest.address, min(HELD_BYTES_MAX, self._hourly[guest.is_bonded]))
 
     @asynccontextmanager
     async def reserve(self, guest: GuestAccount, size: int) -> AsyncIterator[None]:

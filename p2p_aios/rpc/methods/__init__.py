@@ -16,6 +16,7 @@ from p2p_aios.rpc.methods import (
     objects,
     proof,
     transaction,
+    transit,
     work,
 )
 
@@ -27,6 +28,7 @@ _FAMILIES: Final = (
     compute,
     work,
     blob,
+    transit,
     objects,
     proof,
     topics,

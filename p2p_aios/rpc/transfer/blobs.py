@@ -2,12 +2,15 @@
 
 They are copied between socket and disk in pieces, so that many transfers need little memory.
 Clients can ask for a part of a blob with the header `Range`.
+
+The encrypted blobs of confidential parts go the same way under `/transit/<cid>[/<job>]`.
 """
 
 import os
 import re
 from collections.abc import AsyncIterator, Awaitable, Callable
 from contextlib import AbstractContextManager, ExitStack
+from dataclasses import replace
 from functools import partial
 from typing import BinaryIO, Final, NamedTuple
 
@@ -18,7 +21,7 @@ from starlette.types import Receive, Scope, Send
 
 from p2p_aios.codec import schema
 from p2p_aios.codec.cid import format_cid, parse_cid
-from p2p_aios.errors import Invalid, Unavailable
+from p2p_aios.errors import Invalid, Unavailable, require
 from p2p_aios.rpc.chain.reading import count_reading
 from p2p_aios.rpc.client_limits import ConnectionLimits
 from p2p_aios.rpc.config import RpcLimits
@@ -28,10 +31,12 @@ from p2p_aios.rpc.http.caller import Caller, unauthorized
 from p2p_aios.rpc.jsonrpc.dispatch import write_json
 from p2p_aios.rpc.jsonrpc.registry import Service, read_schema
 from p2p_aios.rpc.methods.blob import find_blob, outdone
+from p2p_aios.rpc.methods.transit import open_transit, sender_of
 from p2p_aios.rpc.transfer.drafts import open_draft
 from p2p_aios.types.request import BLOB_BYTES_MAX
+from p2p_aios.types.transit import TransitUpload
 from p2p_aios.types.views import BlobView
-from p2p_aios.units import Cid
+from p2p_aios.units import Cid, Hash
 
 BLOCK_BYTES_MAX: Final = 2 << 20
 """Largest block that IPFS programs accept."""
@@ -70,7 +75,7 @@ class BlobRoutes:
         self._bytes_max = limits.blob_bytes_max
         self._slots = ConnectionLimits(TRANSFERS_MAX, CLIENT_TRANSFERS_MAX)
 
-    async def put(self, request: Request) -> Response:
+    async def put(self, request: Request, *, is_transit: bool = False) -> Response:
         """`PUT /blob`: the body is the blob; the answer is a BlobView.
 
         `PUT /blob/<cid>` refuses other bytes than those of the CID. Only so can a client store
@@ -79,7 +84,7 @@ class BlobRoutes:
         try:
             caller = caller_of(request)
             if not caller.is_operator and caller.guest is None:
-                raise unauthorized("PUT /blob")
+                raise unauthorized("PUT /transit" if is_transit else "PUT /blob")
             named = request.path_params.get("cid")
             expected = None if named is None else parse_cid(named)
             version = read_schema(request.query_params, self._service.schema)
@@ -87,14 +92,14 @@ class BlobRoutes:
             view: BlobView | None = None
             await self._queue_up(caller)
             with self.hold(request):
-                view = await self._store(request, expected)
+                view = await self._store(request, expected, is_transit)
             if view is None:
                 raise outdone()
         except (Invalid, Unavailable) as fault:
             return refuse(fault)
         return Response(write_json(schema.to_json(view, version=version)), media_type=JSON_TYPE)
 
-    async def _store(self, request: Request, expected: Cid | None) -> BlobView:
+    async def _store(self, request: Request, expected: Cid | None, is_transit: bool) -> BlobView:
         service = self._service.for_client(caller_of(request))
         backend = service.backend
         is_chunked = (
@@ -108,6 +113,9 @@ class BlobRoutes:
         seconds_max = BLOB_S_MAX + size / BLOB_BYTES_PER_S_MIN
         with trio.move_on_after(seconds_max):
             try:
+                if is_transit and expected is not None:
+                    upload = TransitUpload(expected, size, _job_of(request))
+                    return await _store_transit(service, request, upload)
                 async with (
                     service.uploading(size),
                     open_draft(
@@ -128,6 +136,28 @@ class BlobRoutes:
             cid = parse_cid(request.path_params["cid"])
             self._access.charge(caller_of(request), 1)
             return await self.answer(request, cid)
+        except (Invalid, Unavailable) as fault:
+            return refuse(fault)
+
+    async def get_transit(self, request: Request) -> Response:
+        """`GET /transit/<cid>/<job>`: a blob of a confidential part, for its buyer or worker."""
+        try:
+            caller, cid = caller_of(request), parse_cid(request.path_params["cid"])
+            if not caller.is_operator and caller.guest is None:
+                raise unauthorized("GET /transit")
+            job = require(_job_of(request), "the route names a job")
+            self._access.charge(caller, 1)
+            await self._slots.wait(caller.name)
+            with ExitStack() as stack:
+                stack.enter_context(self.hold(request))
+                service = self._service.for_client(caller)
+                file = stack.enter_context(await open_transit(service, job, cid))
+                calls = BLOB_PIECE_BYTES // BONDED_BYTES_PER_CALL
+                pace = partial(self._access.pace_download, caller, calls)
+                answer = _Sending(stack.pop_all(), cid, file, file.seek(0, os.SEEK_END), None, pace)
+                answer.headers["cache-control"] = "no-store"
+                return answer
+            raise outdone()
         except (Invalid, Unavailable) as fault:
             return refuse(fault)
 
@@ -176,6 +206,21 @@ class BlobRoutes:
             service = self._service.for_client(caller_of(request))
             return await find_blob(service, cid, fetched_bytes_max)
         raise Unavailable("deadline_exceeded", "the blob was not found in time; try later")
+
+
+async def _store_transit(service: Service, request: Request, upload: TransitUpload) -> BlobView:
+    backend, sender = service.backend, sender_of(service)
+    await backend.transit.offer(upload, sender)  # It refuses before a byte is on the disk.
+    async with open_draft(backend.uploads, request.stream(), upload.size, upload.cid) as draft:
+        await backend.transit.adopt(draft.path, replace(upload, size=draft.size), sender)
+    return BlobView(draft.cid, draft.size)
+
+
+def _job_of(request: Request) -> Hash | None:
+    text = request.path_params.get("job")
+    if text is not None and not re.fullmatch("[0-9a-f]{64}", text):
+        raise Invalid("request_malformed", "the id of a part has 64 hexadecimal digits")
+    return None if text is None else Hash(bytes.fromhex(text))
 
 
 def blob_headers(cid: Cid, size: int, part: ByteRange | None) -> dict[str, str]:

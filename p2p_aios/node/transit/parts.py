@@ -1,0 +1,146 @@
+"""The confidential parts whose blobs may be needed, and the nodes between which these travel."""
+
+from collections.abc import Iterable, Mapping
+from dataclasses import dataclass
+from typing import Final
+
+from p2p_aios.errors import Trait, Unavailable
+from p2p_aios.ledger.compute.audits import AUDITS
+from p2p_aios.ledger.compute.confidential.records import accusation_of, contact_of
+from p2p_aios.ledger.compute.parts import envelope_of
+from p2p_aios.ledger.compute.records import JOBS, ComputeJob, JobStatus
+from p2p_aios.ledger.lookup import read_committee
+from p2p_aios.ledger.state import State
+from p2p_aios.network.identity import address_of
+from p2p_aios.node.chain.local_chain import Chain
+from p2p_aios.types.batches import PART_BYTES_MAX
+from p2p_aios.types.confidential import NOT_CHECKED, NodeAddress
+from p2p_aios.types.request import BLOB_BYTES_MAX
+from p2p_aios.units import Address, Cid, Hash, Height
+
+UNCOLLECTED_BLOCKS: Final = 172_800
+"""A day. For so long, a buyer that was away can still fetch an output that the chain has paid."""
+
+
+@dataclass(frozen=True, slots=True)
+class TransitPart:
+    id: Hash
+    buyer: Address
+    worker: Address
+    buyer_node: NodeAddress
+    inputs: tuple[Cid, ...]
+    """The rows, and then the model. Empty if the part is closed."""
+    output: Cid | None
+    kept_until: Height | None
+    """None while it is open."""
+
+    @property
+    def blobs(self) -> tuple[Cid, ...]:
+        return self.inputs if self.output is None else (*self.inputs, self.output)
+
+    def is_model(self, cid: Cid) -> bool:
+        return cid in self.inputs[1:]
+
+    def bytes_max(self, cid: Cid) -> int:
+        return BLOB_BYTES_MAX if self.is_model(cid) else PART_BYTES_MAX
+
+
+@dataclass(frozen=True, slots=True)
+class PartNodes:
+    """Who has or wants the blobs of a part now."""
+
+    buyer: tuple[NodeAddress, ...]
+    """That of an accusation comes before that of the order."""
+    worker: tuple[NodeAddress, ...]
+    """Empty if the worker has left."""
+    panel: tuple[NodeAddress, ...]
+    """Empty without a dispute."""
+    is_accused: bool
+
+    def sources(self, is_output: bool) -> tuple[NodeAddress, ...]:
+        """List whom to ask for a blob. The party that owes it comes first, so that the other one
+        cannot use up the time with slow answers."""
+        is_workers = is_output and not self.is_accused
+        owing, other = (self.worker, self.buyer) if is_workers else (self.buyer, self.worker)
+        return (*owing, *self.panel, *other) if self.panel else owing
+
+
+class NeededParts:
+    """Reads all jobs at the start, and then only those that blocks write."""
+
+    def __init__(self, chain: Chain) -> None:
+        self._chain = chain
+        self._parts: dict[bytes, TransitPart] = {}
+        self._naming: dict[Cid, set[Hash]] = {}
+        with chain.snapshot() as snapshot:
+            for key, value in snapshot.state_items(JOBS.prefix, JOBS.prefix):
+                self._enter(key, value)
+
+    def follow(self, writes: Iterable[Mapping[bytes, bytes | None]]) -> None:
+        for block in writes:
+            for key, value in block.items():
+                if key.startswith(JOBS.prefix):
+                    self._enter(key, value)
+
+    def find(self, id: Hash) -> TransitPart | None:
+        part = self._parts.get(id)
+        if part is None or part.kept_until is None:
+            return part
+        return part if self._chain.tip.height <= part.kept_until else None
+
+    def require(self, id: Hash) -> TransitPart:
+        """Find a part. Raises Unavailable(`part_not_open`), which is EARLY if it may still come."""
+        if (part := self.find(id)) is not None:
+            return part
+        with self._chain.state() as reader:
+            job = State(reader).get(JOBS, id)
+        is_early = job is None or (job.status.is_open and _read_part(job) is not None)
+        raise Unavailable(
+            "part_not_open",
+            f"this node knows no open confidential part {id.hex()}",
+            Trait.EARLY if is_early else Trait.GONE,
+        )
+
+    def naming(self, cid: Cid) -> list[TransitPart]:
+        return [part for id in self._naming.get(cid, ()) if (part := self.find(id))]
+
+    def nodes_of(self, part: TransitPart) -> PartNodes:
+        with self._chain.state() as reader:
+            state = State(reader)
+            contact, audit = contact_of(state, part.worker), state.get(AUDITS, part.id)
+            accusation = accusation_of(state, part.id)
+            panel = None if audit is None else read_committee(reader, audit.panel)
+            if audit is not None and panel is None:  # The state forgets old committees.
+                panel = read_committee(reader, self._chain.tip.epoch)
+        return PartNodes(
+            (part.buyer_node,) if accusation is None else (accusation.node, part.buyer_node),
+            () if contact is None else (contact.node,),
+            () if panel is None else tuple(address_of("", it.peer_id) for it in panel.members),
+            accusation is not None,
+        )
+
+    def _enter(self, key: bytes, value: bytes | None) -> None:
+        if (former := self._parts.pop(key.removeprefix(JOBS.prefix), None)) is not None:
+            for cid in set(former.blobs):
+                self._naming[cid].remove(former.id)
+                if not self._naming[cid]:
+                    del self._naming[cid]
+        if value is not None and (part := _read_part(JOBS.decode(value))) is not None:
+            self._parts[part.id] = part
+            for cid in part.blobs:
+                self._naming.setdefault(cid, set()).add(part.id)
+
+
+def _read_part(job: ComputeJob) -> TransitPart | None:
+    is_uncollected = job.status is JobStatus.SETTLED and job.code == NOT_CHECKED
+    if not (job.status.is_open or is_uncollected) or (envelope := envelope_of(job.order)) is None:
+        return None
+    return TransitPart(
+        job.id,
+        job.submitter,
+        envelope.worker,
+        envelope.node,
+        () if is_uncollected else job.order.inputs,
+        None if job.receipt is None else job.receipt.output,
+        Height(job.deadline + UNCOLLECTED_BLOCKS) if is_uncollected else None,
+    )
