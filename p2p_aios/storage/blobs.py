@@ -147,17 +147,19 @@ class BlobStore:
             self._write(cid, data, is_synced=not is_copy)
         return cid
 
-    def adopt(self, draft: Path, cid: Cid, until: Height | None = None) -> None:
+    def adopt(
+        self, draft: Path, cid: Cid, until: Height | None = None, is_own: bool = False
+    ) -> None:
         """Make a file in `uploads` the blob `cid`. The file must already be synced to disk.
 
         Its content is checked when it is read, as for every blob. The draft is moved or deleted in
-        any case. Raises as `put`.
+        any case. is_own: it comes from the operator, who may `withdraw` it. Raises as `put`.
         """
         try:
             with disk_errors("take over a blob"):
                 size = draft.stat().st_size
             self._require_size(size)
-            if self._reserve(cid, size, until):
+            if self._reserve(cid, size, until, is_own):
                 self._place(cid, draft, size)
         except FileNotFoundError as error:
             raise Unavailable(
@@ -186,7 +188,7 @@ class BlobStore:
                 f"{size} bytes are more than the limit of {self._blob_bytes_max}; split the blob",
             )
 
-    def _reserve(self, cid: Cid, size: int, until: Height | None) -> bool:
+    def _reserve(self, cid: Cid, size: int, until: Height | None, is_own: bool = False) -> bool:
         """Reserve space for a new blob and pin it. Returns False if the store has it already."""
         with self._lock:
             is_new = cid not in self._sizes
@@ -199,6 +201,8 @@ class BlobStore:
             if is_new and (lacking := self._bytes + size - self.quota_bytes) > 0:
                 headroom = self.quota_bytes // HEADROOM_PARTS
                 self._give_way(lacking + headroom, "store.blob_quota_bytes is used up")
+            if not is_own or (is_new and self._pins.until(cid) is None):
+                self._pins.mark([cid], is_own=is_own)
             if until is not None:
                 self._pin([cid], until)
             self._bytes += size if is_new else 0
@@ -241,14 +245,24 @@ class BlobStore:
         """Keep a blob at least until this height. The blob may still be missing."""
         self.pin_all([cid], until)
 
-    def pin_all(self, cids: Iterable[Cid], until: Height, needed_max: int | None = None) -> None:
+    def pin_all(
+        self,
+        cids: Iterable[Cid],
+        until: Height,
+        needed_max: int | None = None,
+        *,
+        is_read: bool = False,
+    ) -> None:
         """Pin several blobs in one step. After a crash, all are pinned or none.
 
         needed_max: archived blobs stay archived if they would raise `bytes_needed` above this.
         Otherwise, whoever names all of them could fill the store.
+        is_read: a client has only read them, which does not prevent `withdraw`.
         """
         with self._lock:
             wanted = dict.fromkeys(cids)
+            if not is_read:
+                self._pins.mark(wanted, is_own=False)
             archived = [cid for cid in wanted if self._archive.holds(cid)]
             needed = self.bytes_needed + sum(self._sizes[cid] for cid in archived)
             if needed_max is not None and needed > needed_max:
@@ -300,6 +314,13 @@ class BlobStore:
             existed = bool(self._delete([cid]))
             self._pins.drop([cid])
         return existed
+
+    def withdraw(self, cid: Cid) -> None:
+        """Delete an upload of the operator, unless somebody else has stored or needed it."""
+        with self._lock:
+            if self._pins.is_own(cid) and self._archive.present(cid, ()).role is BlobRole.OTHER:
+                self._delete([cid])
+                self._pins.drop([cid])
 
     def collect(self, height: Height, now_ms: int = 0) -> tuple[Cid, ...]:
         """Delete all blobs whose pins expired before `height`, or archive them. Delete archived

@@ -39,6 +39,8 @@ class Pins:
                 " WITHOUT ROWID"
             )
             self._database.execute("CREATE INDEX IF NOT EXISTS kept_cids ON kept (cid)")
+            self._database.execute("CREATE TABLE IF NOT EXISTS own (cid BLOB PRIMARY KEY)")
+            self._own = {Cid(cid) for (cid,) in self._database.execute("SELECT cid FROM own")}
             (verdict,) = self._database.execute("PRAGMA quick_check").fetchone()
         except sqlite3.DatabaseError as error:
             raise Corrupt("pins_corrupt", f"{path} cannot be read: {error}") from None
@@ -72,7 +74,24 @@ class Pins:
         )
         return [Cid(cid) for (cid,) in rows]
 
-    def drop(self, cids: Iterable[Cid]) -> None:
+    def is_own(self, cid: Cid) -> bool:
+        """Tell whether the operator has uploaded a blob, and nobody else has needed it since."""
+        return cid in self._own and not self._read("SELECT 1 FROM kept WHERE cid = ?", (cid,))
+
+    def mark(self, cids: Iterable[Cid], *, is_own: bool) -> None:
+        """Note whose blobs these are. It reaches the disk with the next pin, and adds no wait."""
+        if not (changed := {cid for cid in cids if (cid in self._own) != is_own}):
+            return
+        statement = "INSERT INTO own VALUES (?)" if is_own else "DELETE FROM own WHERE cid = ?"
+        self._read("PRAGMA synchronous = NORMAL", ())
+        try:
+            self._change(statement, [(cid,) for cid in changed])
+        finally:
+            self._read("PRAGMA synchronous = FULL", ())
+        self._own ^= changed
+
+    def drop(self, cids: Sequence[Cid]) -> None:
+        self.mark(cids, is_own=False)
         self._change("DELETE FROM pins WHERE cid = ?", [(cid,) for cid in cids])
 
     def keep(self, owner: Cid, cids: Iterable[Cid]) -> None:

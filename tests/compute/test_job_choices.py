@@ -5,6 +5,7 @@ import pytest
 from compute.sdk.batches import Confidentiality
 from compute.service.confidential import choose_confidential, read_choice
 from compute.service.faults import describe_fault
+from p2p_aios.codec.cid import format_cid
 from p2p_aios.crypto.keys import format_address
 from p2p_aios.errors import Invalid
 from p2p_aios.sdk.node_jobs import list_node_jobs, read_node_job
@@ -48,6 +49,18 @@ async def test_a_choice_that_is_not_understood_orders_nothing(tmp_path):
                 await run(client, rows=["a"], confidential=given)
             assert "--" not in refusal.value.message
         assert not (await list_node_jobs(client)).jobs
+
+
+async def test_a_blob_leaves_the_shared_store_and_still_serves_jobs(tmp_path):
+    async with calling(tmp_path, is_confidential=True) as (client, http):
+        for _ in range(2):
+            cid = await client.put_blob(b"text\na\n")
+            await run(client, file=format_cid(cid), confidential=False)
+            assert await client.has_blob(cid)
+            for choice in (None, True, False):
+                id = await run(client, file=format_cid(cid), confidential=choice)
+                assert (await http.get(f"/job/{id.hex()}/input")).content == b"text\na\n"
+                assert not await client.has_blob(cid)
 
 
 def test_the_log_of_a_fault_quotes_no_row(caplog):

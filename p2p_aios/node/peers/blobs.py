@@ -148,9 +148,9 @@ class BlobService:
             except Unavailable as error:
                 log.info("model %s is not kept: %s", format_cid(cid), error)
 
-    async def adopt(self, draft: Path, cid: Cid) -> None:
+    async def adopt(self, draft: Path, cid: Cid, is_own: bool = False) -> None:
         """Store a client's file for a challenge window. Raises as `BlobStore.adopt`."""
-        await trio.to_thread.run_sync(self.store.adopt, draft, cid, self._needed_until())
+        await trio.to_thread.run_sync(self.store.adopt, draft, cid, self._needed_until(), is_own)
 
     async def lend(self, cid: Cid, fetched_bytes_max: int = BLOB_BYTES_MAX) -> Path | None:
         """A file with the blob, for a client. None if no peer has the blob.
@@ -340,7 +340,7 @@ class BlobService:
     def _lend(self, cid: Cid) -> Path | None:
         path = self.store.lend(cid)
         if path is not None:
-            self._pin((cid,), quarters=0)
+            self.store.pin_all((cid,), self._needed_until(), 0, is_read=True)
         return path
 
     def _pin(self, cids: Sequence[Cid], quarters: int) -> None:

@@ -52,6 +52,7 @@ from p2p_aios.node.serving.messages import (
     Reply,
     Submit,
     Submitted,
+    WithdrawBlob,
     refusal_of,
 )
 from p2p_aios.node.streams import FrameReader
@@ -164,6 +165,7 @@ class ChildLink:
                     await submissions.send(asked)
                 case (
                     AdoptBlob()
+                    | WithdrawBlob()
                     | LendBlob()
                     | KeepBlobs()
                     | ReleaseObject()
@@ -208,8 +210,11 @@ class ChildLink:
                 case Submit(submissions):
                     results = await self._node.submit_all(submissions)
                     return Submitted(tuple([_outcome_of(result) for result in results]))
-                case AdoptBlob(name, cid):
-                    await self._node.adopt_blob(self._node.uploads / Path(name).name, cid)
+                case AdoptBlob(name, cid, is_own):
+                    await self._node.adopt_blob(self._node.uploads / Path(name).name, cid, is_own)
+                    return Kept()
+                case WithdrawBlob(cid):
+                    await self._node.withdraw_blob(cid)
                     return Kept()
                 case LendBlob(cid, fetched_bytes_max):
                     path = await self._node.lend_blob(cid, fetched_bytes_max)

@@ -89,6 +89,12 @@ class AdoptBlob:
 
     name: Annotated[str, Size(1, 64)]
     cid: Cid
+    is_own: bool = False
+
+
+@dataclass(frozen=True, slots=True)
+class WithdrawBlob:
+    cid: Cid
 
 
 @dataclass(frozen=True, slots=True)
@@ -153,6 +159,7 @@ Question = Annotated[
     | LookFor
     | Submit
     | AdoptBlob
+    | WithdrawBlob
     | LendBlob
     | KeepBlobs
     | ReleaseObject
@@ -177,6 +184,7 @@ Question = Annotated[
             12: AskAddress,
             13: PutTransit,
             14: LendTransit,
+            15: WithdrawBlob,
         }
     ),
 ]

@@ -46,6 +46,7 @@ from p2p_aios.node.serving.messages import (
     Reply,
     Submit,
     Submitted,
+    WithdrawBlob,
     error_of,
 )
 from p2p_aios.node.serving.sharing import SharedQuestion
@@ -112,10 +113,10 @@ class NodeLink:
     async def has_blob(self, cid: Cid) -> bool:
         return await trio.to_thread.run_sync(path_of(self._root, cid).exists)
 
-    async def adopt_blob(self, draft: Path, cid: Cid) -> None:
+    async def adopt_blob(self, draft: Path, cid: Cid, is_own: bool = False) -> None:
         async with self._kept:
             with trio.CancelScope(shield=True):
-                await self._ask(AdoptBlob(draft.name, cid), Kept)
+                await self._ask(AdoptBlob(draft.name, cid, is_own), Kept)
 
     async def retention(self, cids: Sequence[Cid]) -> Retention:
         async with self._kept:
@@ -133,6 +134,10 @@ class NodeLink:
     async def _ask_for_cids(self, question: Question) -> Sequence[Cid]:
         async with self._kept:
             return (await self._ask(question, CidList)).cids
+
+    async def withdraw_blob(self, cid: Cid) -> None:
+        async with self._kept:
+            await self._ask(WithdrawBlob(cid), Kept)
 
     async def lend_blob(self, cid: Cid, fetched_bytes_max: int) -> Path | None:
         async with self._kept if await self.has_blob(cid) else self._pulls:

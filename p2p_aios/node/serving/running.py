@@ -99,8 +99,8 @@ class LocalNode:
     async def has_blob(self, cid: Cid) -> bool:
         return self._parts.blobs.store.has(cid)
 
-    async def adopt_blob(self, draft: Path, cid: Cid) -> None:
-        await self._parts.blobs.adopt(draft, cid)
+    async def adopt_blob(self, draft: Path, cid: Cid, is_own: bool = False) -> None:
+        await self._parts.blobs.adopt(draft, cid, is_own)
 
     async def retention(self, cids: Sequence[Cid]) -> Retention:
         return await trio.to_thread.run_sync(self._parts.blobs.archivist.retention, cids)
@@ -113,6 +113,9 @@ class LocalNode:
 
     async def list_objects(self, after: Cid | None, limit: int) -> Sequence[Cid]:
         return await trio.to_thread.run_sync(self._parts.blobs.store.objects, after, limit)
+
+    async def withdraw_blob(self, cid: Cid) -> None:
+        await trio.to_thread.run_sync(self._parts.blobs.store.withdraw, cid)
 
     async def lend_blob(self, cid: Cid, fetched_bytes_max: int) -> Path | None:
         return await self._parts.blobs.lend(cid, fetched_bytes_max)

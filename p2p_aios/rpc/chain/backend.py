@@ -154,12 +154,16 @@ class Backend(Protocol):
         """Folder for the files that `put_blob` takes over."""
         ...
 
-    async def put_blob(self, draft: Path, cid: Cid) -> None:
+    async def put_blob(self, draft: Path, cid: Cid, is_own: bool = False) -> None:
         """Store a file from `uploads` that has the content of `cid` and is flushed to disk.
 
         Peers can then fetch the blob. Raises Invalid(`blob_too_large`), Unavailable(`storage_full`,
         `storage_failed`).
         """
+        ...
+
+    async def withdraw_blob(self, cid: Cid) -> None:
+        """Delete a blob that was stored only with `is_own`, and that nobody else needs."""
         ...
 
     async def open_blob(self, cid: Cid, fetched_bytes_max: int = 0) -> BinaryIO | None:

@@ -111,7 +111,7 @@ class RunningNode(Protocol):
         """Whether this node itself has the blob."""
         ...
 
-    async def adopt_blob(self, draft: Path, cid: Cid) -> None:
+    async def adopt_blob(self, draft: Path, cid: Cid, is_own: bool = False) -> None:
         """Store a file from `uploads` that has the content of `cid`. It is moved away from there.
 
         Raises Invalid(`blob_too_large`), Unavailable(`storage_full`, `storage_failed`).
@@ -132,6 +132,10 @@ class RunningNode(Protocol):
 
     async def list_objects(self, after: Cid | None, limit: int) -> Sequence[Cid]:
         """Objects that this node keeps, in order of CID."""
+        ...
+
+    async def withdraw_blob(self, cid: Cid) -> None:
+        """Delete a blob that was stored only with `is_own`, and that nobody else needs."""
         ...
 
     async def lend_blob(self, cid: Cid, fetched_bytes_max: int) -> Path | None:

@@ -229,8 +229,11 @@ class StoredBackend:
         prover = partial(prove_block, epoch_blocks=self._params.epoch_blocks)
         return await trio.to_thread.run_sync(self._prove, prover, height)
 
-    async def put_blob(self, draft: Path, cid: Cid) -> None:
-        await self._node.adopt_blob(draft, cid)
+    async def put_blob(self, draft: Path, cid: Cid, is_own: bool = False) -> None:
+        await self._node.adopt_blob(draft, cid, is_own)
+
+    async def withdraw_blob(self, cid: Cid) -> None:
+        await self._node.withdraw_blob(cid)
 
     async def open_blob(self, cid: Cid, fetched_bytes_max: int = 0) -> BinaryIO | None:
         path = await self._node.lend_blob(cid, fetched_bytes_max)

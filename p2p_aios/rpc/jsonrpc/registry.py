@@ -45,6 +45,8 @@ class JobService(Protocol):
     folder: Path
     disk: JobDisk
     api_keys: SpendingKeys
+    is_confidential: bool
+    """The default for batches."""
 
     async def ask(self, question: JobQuestion) -> JobAnswer: ...
 

@@ -49,7 +49,7 @@ async def put_blob(service: Service, asked: PutBlob) -> Cid:
         service.uploading(len(data)),
         open_draft(service.backend.uploads, _whole(data), SMALL_BLOB_BYTES_MAX) as draft,
     ):
-        await service.backend.put_blob(draft.path, draft.cid)
+        await service.backend.put_blob(draft.path, draft.cid, service.caller.is_operator)
     return draft.cid
 
 

@@ -7,6 +7,7 @@ import trio
 from p2p_aios.codec import schema
 from p2p_aios.errors import Invalid
 from p2p_aios.rpc.jsonrpc.registry import Service, method
+from p2p_aios.rpc.transfer.job_files import hide_blob
 from p2p_aios.types.node_jobs import (
     JOBS_BOOK,
     JSON_NULL,
@@ -28,15 +29,21 @@ from p2p_aios.types.node_jobs import (
 @method("job.run", RunRows, JobTicket, uses_wallet=True)
 async def run_job(service: Service, asked: RunRows) -> JobAnswer:
     """Let workers run a model on each row, or train one. The node pays from its wallet."""
-    _check_job(asked)
+    await _prepare_job(service, asked)
     return await service.require_jobs().ask(asked)
 
 
 @method("job.quote", RunRows, QuotedJob, uses_wallet=True)
 async def quote_job(service: Service, asked: RunRows) -> JobAnswer:
     """What `job.run` would cost with these parameters. It orders nothing, and sends no rows."""
-    _check_job(asked)
+    await _prepare_job(service, asked)
     return await service.require_jobs().ask(QuoteRows(asked))
+
+
+async def _prepare_job(service: Service, asked: RunRows) -> None:
+    _check_job(asked)
+    if asked.file and asked.is_confidential(service.require_jobs().is_confidential):
+        await hide_blob(service, asked.file)
 
 
 def _check_job(asked: RunRows) -> None:

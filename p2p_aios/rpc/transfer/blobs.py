@@ -122,7 +122,7 @@ class BlobRoutes:
                         backend.uploads, request.stream(), self._bytes_max, expected
                     ) as draft,
                 ):
-                    await backend.put_blob(draft.path, draft.cid)
+                    await backend.put_blob(draft.path, draft.cid, service.caller.is_operator)
                     return BlobView(draft.cid, draft.size)
             except ClientDisconnect:
                 raise Unavailable(

@@ -1,12 +1,13 @@
 """The files of `job.run`: `PUT /job/file` takes an input, and `GET /job/{id}/{file}` gives one."""
 
+import os
 import re
 import shutil
 from collections.abc import AsyncGenerator, AsyncIterator
 from contextlib import aclosing, asynccontextmanager
 from pathlib import Path
 from tempfile import mkdtemp
-from typing import Final
+from typing import BinaryIO, Final
 
 import trio
 from starlette.requests import Request
@@ -18,7 +19,7 @@ from p2p_aios.rpc.http.access import AccessControl, caller_of
 from p2p_aios.rpc.http.bodies import JSON_TYPE, refuse
 from p2p_aios.rpc.jsonrpc.dispatch import write_json
 from p2p_aios.rpc.jsonrpc.registry import Service
-from p2p_aios.rpc.transfer.drafts import Draft, open_draft
+from p2p_aios.rpc.transfer.drafts import WRITE_BYTES, Draft, open_draft
 from p2p_aios.system.files import sync_folder
 from p2p_aios.system.job_disk import CLAIM, JobDisk
 from p2p_aios.system.refusal import attempting
@@ -33,6 +34,7 @@ from p2p_aios.types.node_jobs import (
     UPLOAD_PREFIX,
 )
 from p2p_aios.types.views import BlobView
+from p2p_aios.units import Cid
 
 SILENCE_S_MAX: Final = 120
 """An upload may be slow, but one that has stopped must give its room back."""
@@ -45,8 +47,7 @@ async def take_job_file(service: Service, request: Request) -> Response:
         if "transfer-encoding" in request.headers or "content-length" not in request.headers:
             raise Invalid("length_required", "send Content-Length, as `curl -T FILE` does")
         if (size := int(request.headers["content-length"])) > disk.file_bytes_max:
-            most = f"a file may have {disk.file_bytes_max >> 20:,} MiB"
-            raise Invalid("body_too_large", f"{most}; the operator can raise jobs.file_mib")
+            raise Invalid("body_too_large", _describe_limit(disk))
         async with (
             open_draft_folder(disk, size) as folder,
             aclosing(_receive(request)) as pieces,
@@ -57,6 +58,36 @@ async def take_job_file(service: Service, request: Request) -> Response:
         return refuse(fault)
     view = BlobView(draft.cid, draft.size)
     return Response(write_json(schema.to_json(view)), media_type=JSON_TYPE)
+
+
+async def hide_blob(service: Service, cid: Cid) -> None:
+    """Turn a blob of this node into an upload, which only jobs can read. No peer is asked.
+
+    Raises as `open_draft_folder` and `open_draft`.
+    """
+    disk, backend = service.require_jobs().disk, service.backend
+    if not await backend.has_blob(cid) or (file := await backend.open_blob(cid)) is None:
+        return
+    with file:
+        if (size := os.fstat(file.fileno()).st_size) > disk.file_bytes_max:
+            raise Invalid("job_too_large", _describe_limit(disk))
+        async with (
+            open_draft_folder(disk, size) as folder,
+            aclosing(_read_pieces(file)) as pieces,
+            open_draft(folder, pieces, size, cid) as draft,
+        ):
+            await trio.to_thread.run_sync(_keep_upload, draft)
+    await backend.withdraw_blob(cid)
+
+
+async def _read_pieces(file: BinaryIO) -> AsyncGenerator[bytes, None]:
+    while piece := await trio.to_thread.run_sync(file.read, WRITE_BYTES):
+        yield piece
+
+
+def _describe_limit(disk: JobDisk) -> str:
+    most = f"a file may have {disk.file_bytes_max >> 20:,} MiB"
+    return f"{most}; the operator can raise jobs.file_mib"
 
 
 @asynccontextmanager

@@ -71,7 +71,7 @@ class CountingNode:
             results.append(sha256(raw))
         return results
 
-    async def adopt_blob(self, draft: Path, _: bytes) -> None:
+    async def adopt_blob(self, draft: Path, *_: object) -> None:
         self.asked[f"adopt {draft.relative_to(self.uploads)}"] += 1
 
     async def lend_blob(self, _: bytes, _fetched: int) -> Path | None:
