@@ -10,6 +10,7 @@ from typing import Final
 from weakref import WeakSet
 
 from compute.answers.api import ModelUse, OpenedModel, load_spec, open_model
+from compute.batch.concealing import is_concealing
 from compute.batch.parts import RowResult
 from compute.batch.task import RowTask, one_for_each
 from compute.engines import find_format, find_task, load_code, require_engine
@@ -100,5 +101,5 @@ def _naming_defects(spec: EngineSpec) -> Iterator[None]:
         yield
     except _DEFECTS as defect:
         why = f"the engine {spec.engine.title} has a defect"
-        log.exception(why)
+        log.error(why, exc_info=not is_concealing())
         raise Invalid("engine_broken", f"{why}: {type(defect).__name__}") from defect

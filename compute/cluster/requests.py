@@ -15,7 +15,7 @@ from p2p_aios.types.gateway import (
     StoreBlobs,
     WorkRequest,
 )
-from p2p_aios.types.job_work import AuditPart, RepeatJob, RepeatPart
+from p2p_aios.types.job_work import AuditPart, CheckAccusation, RepeatJob, RepeatPart
 from p2p_aios.types.learning_work import InspectRound, JudgeRound, OpenBases
 from p2p_aios.types.standards import CountGroups
 
@@ -73,6 +73,7 @@ HANDLERS: Final[dict[type[WorkRequest], ClusterHandler]] = {
     OpenBases: computed(NamedWork("compute.verify.panel:open_bases")),
     RepeatJob: computed(NamedWork("compute.verify.panel:repeat_job")),
     AuditPart: computed(NamedWork("compute.verify.batch_audit:check_output")),
+    CheckAccusation: computed(NamedWork("compute.verify.batch_audit:check_accusation")),
     RepeatPart: computed(NamedWork("compute.verify.training_audit:repeat_part")),
     CountGroups: computed(NamedWork("compute.verify.audits:answer_audit")),
     RepeatAnswer: computed(NamedWork("compute.verify.answers:repeat_answer")),

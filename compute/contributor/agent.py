@@ -29,6 +29,7 @@ import trio
 from compute.contributor.approval.desk import RequestDesk
 from compute.contributor.approval.request import UsedData
 from compute.contributor.approval.task_gate import TaskGate
+from compute.contributor.batches.kept_outputs import KeptOutputs
 from compute.contributor.batches.outcomes import PartOutcomes
 from compute.contributor.data.origin import DataOrigin, find_table
 from compute.contributor.log.store import SiteLog
@@ -47,8 +48,10 @@ from compute.training.trainer import RowSource
 from p2p_aios.codec.cid import format_cid, matches
 from p2p_aios.crypto.keys import KeyPair, format_address
 from p2p_aios.errors import Invalid, Unavailable
+from p2p_aios.storage.objects.part_keys import PartKey, unwrap_part_key
 from p2p_aios.types.action import Action
 from p2p_aios.types.compute import JobKind, JobKinds, RegisterWorker, Submitters
+from p2p_aios.types.engines import EnginePart
 from p2p_aios.types.gateway import Answered, Signed, Terms, WorkRequest
 from p2p_aios.types.job_work import RunJob
 from p2p_aios.types.learning_work import TrainRound
@@ -56,7 +59,7 @@ from p2p_aios.types.privacy import UNBOUNDED, BudgetStatement, add_costs
 from p2p_aios.types.protection import Protection
 from p2p_aios.types.sites import DEFAULT_TABLE
 from p2p_aios.types.transaction import TransactionBody, sign_transaction
-from p2p_aios.units import Address, Amount, Cid, Hash, Height
+from p2p_aios.units import Address, Amount, Cid, Hash, Height, PublicKey
 
 REFUSED_MAX: Final = 1024
 """Refusals kept; those of rounds and jobs long over go first."""
@@ -111,6 +114,7 @@ class Agent:
         self.pool = WorkPool(policy.batches or BatchConsent(), folder)
         self.trainings = TrainingParts(self.pool)
         self.outcomes = PartOutcomes(key.address)
+        self.outputs = KeptOutputs(folder)
         self.log = SiteLog(folder, key.address)
         self.desk, consent = RequestDesk(folder), policy.consent
         if policy.kinds or policy.studies.kinds:
@@ -143,6 +147,10 @@ class Agent:
     @property
     def address(self) -> Address:
         return self._key.address
+
+    @property
+    def public_key(self) -> PublicKey:
+        return self._key.public_key
 
     @property
     def kinds(self) -> JobKinds:
@@ -328,6 +336,10 @@ class Agent:
         """
         self._check_terms(terms)
         return self.sign(terms, offer).answer
+
+    def unwrap_part_key(self, buyer: Address, part: EnginePart) -> PartKey:
+        """Open the key of a part, for its own process alone. Raises Invalid(`part_locked`)."""
+        return unwrap_part_key(self.chain_id, buyer, part, self._key)
 
     def _check_terms(self, terms: Terms) -> None:
         if terms.chain_id != self._policy.chain_id:

@@ -11,7 +11,7 @@ from typing import Final
 import trio
 
 from compute.contributor.agent import Agent, check_blobs, without_terms
-from compute.contributor.batches.turns import PartTurns
+from compute.contributor.batches.turns import PartTurns, rank_part
 from compute.contributor.commitments import CommittedUpdate, make_committed
 from compute.contributor.outbox import ResultOutbox
 from compute.jobs import JobOutput, run_job
@@ -72,7 +72,7 @@ class AssignedJobs:
         return self._agent.sign(asked.terms, SubmitReceipt(receipt), output.blob)
 
     async def _rank_part(self, asked: RunJob) -> tuple[Hashable, tuple[int, int]]:
-        """Its batch, then the height of its assignment and its number. Raises as `Orders`."""
+        """Prove a part, and place it as `rank_part` does. Raises as `Orders`."""
         agent, part = self._agent, decode_part(asked.arguments)
         if agent.orders is None:
             return part.batch, (0, part.part)
@@ -80,8 +80,7 @@ class AssignedJobs:
         agent.outcomes.expect(job)
         submitter = await agent.orders.confirm_submitter(asked.job, job.submitter, job.order)
         agent.log.note_submitter(asked.job, submitter)
-        # Anybody can copy the id of a batch.
-        return (job.submitter, part.batch), (job.deadline - job.order.window_blocks, part.part)
+        return rank_part(job)
 
     async def _train(self, asked: RunJob, blobs: Sequence[bytes]) -> JobOutput:
         agent, outbox = self._agent, self._outbox

@@ -17,6 +17,7 @@ BECAUSE: Final = {
     DeclineReason.INPUTS_MISSING: "no node has its inputs",
     DeclineReason.PRICE_TOO_LOW: "it pays less than this worker's fees or lowest price",
     DeclineReason.CANNOT_RUN: "this worker cannot run it",
+    DeclineReason.NODE_UNREACHABLE: "this worker's node and the buyer's cannot reach each other",
 }
 
 log = logging.getLogger(__name__)

@@ -19,6 +19,7 @@ from p2p_aios.errors import AiosError, Invalid, Trait
 from p2p_aios.ledger.chapter import Chapter
 from p2p_aios.ledger.compute.audits import COVER
 from p2p_aios.ledger.compute.chapter import COMPUTE_2, COMPUTE_4, COMPUTE_5
+from p2p_aios.ledger.compute.confidential.records import CONFIDENTIAL_WORKERS
 from p2p_aios.ledger.compute.presence import MISS_AVOIDED_BLOCKS
 from p2p_aios.ledger.compute.queries import WorkerView, view_worker
 from p2p_aios.ledger.compute.records import ABSENCES, WORKER_CLAIMS, WORKER_TERMS, WORKERS
@@ -40,6 +41,7 @@ from p2p_aios.types.compute import (
     ReportWorker,
     WorkerCondition,
 )
+from p2p_aios.types.confidential import WorkerContact
 from p2p_aios.types.model import Activation, ModelKind, ModelSpec
 from p2p_aios.types.pretrained import AcceptedBases
 from p2p_aios.types.sites import DescribeSite
@@ -141,7 +143,7 @@ async def try_register(
     if (models or offer.machines) and await _follows(client, COMPUTE_4):
         action = replace(action, models=models, machines=offer.machines, cores=offer.cores)
     action = await _state_arithmetic(client, action)
-    action = await _state_engines(client, action, offer.price_min)
+    action = await _state_terms(agent, client, action, offer.price_min)
     if listed is None:
         await _require_ready(agent, client, bond)
     if listed is None or not _is_same(listed, action):
@@ -161,16 +163,26 @@ async def _state_arithmetic(client: Client, offer: RegisterWorker) -> RegisterWo
     return offer
 
 
-async def _state_engines(
-    client: Client, offer: RegisterWorker, price_min: Amount
+async def _state_terms(
+    agent: Agent, client: Client, offer: RegisterWorker, price_min: Amount
 ) -> RegisterWorker:
-    """Add its engines and its lowest price, if it takes batches and the chain has these rules."""
-    if JobKind.BATCH not in offer.kinds:
+    """Add its engines, price and contact, if it takes batches and the chain has these rules."""
+    if JobKind.BATCH not in offer.kinds or not await _follows(client, COMPUTE_5):
         return offer
     from compute.engines import list_engines
 
-    stated = replace(offer, engines=list_engines(), price_min=price_min)
-    return stated if stated == offer or await _follows(client, COMPUTE_5) else offer
+    contact = await _find_contact(agent, client)
+    return replace(offer, engines=list_engines(), price_min=price_min, contact=contact)
+
+
+async def _find_contact(agent: Agent, client: Client) -> WorkerContact:
+    return WorkerContact(agent.public_key, await client.transit.node())
+
+
+async def move_contact(agent: Agent, client: Client) -> RegisterWorker | None:
+    """Make its present offer with the node in use. None if it is retired."""
+    contact, listed = await _find_contact(agent, client), await find_place(agent, client)
+    return None if listed is None else replace(_offer_of(listed), contact=contact)
 
 
 def _name_models(offer: RegisterWorker) -> NamedBases:
@@ -255,7 +267,7 @@ async def watch_place(
 ) -> None:
     """Write a warning to the log when the agent is no longer registered.
 
-    Until then, state its least protection, arithmetic, engines and lowest price as soon as the
+    Until then, state its least protection, arithmetic, engines, price and contact as soon as the
     chain has the rules for this, and report that it runs whenever the chain takes it for absent.
     """
     while True:
@@ -269,10 +281,12 @@ async def watch_place(
             if listed.protection is None and await _takes_protection(client):
                 offer = replace(offer, protection=agent.protection, bases=bases)
             offer = await _state_arithmetic(client, offer)
-            offer = await _state_engines(client, offer, price_min)
+            offer = await _state_terms(agent, client, offer, price_min)
             if not _is_same(listed, offer):
                 await _submit(agent, client, offer)
-                log.info("registered again, to state what the chain's new rules take")
+                log.info(
+                    "registered again, to state what the chain's new rules take, or a new node"
+                )
             else:
                 await report_return(agent, client, listed, is_start=False)
         except AiosError as error:
@@ -322,8 +336,14 @@ async def find_place(agent: Agent, client: Client) -> WorkerView | None:
         named = await client.record(WORKER_CLAIMS, agent.address)
         absences = await client.record(ABSENCES)
         terms = await client.record(WORKER_TERMS, agent.address)
-        return view_worker(worker, absences, named, terms)
-    return next((w for w in await client.workers() if w.address == agent.address), None)
+        own = await client.record(CONFIDENTIAL_WORKERS, agent.address) if terms else None
+        contact = own.contact if own and own.is_offered else None
+        return view_worker(worker, absences, named, terms, contact)
+    # Only the page that begins with this address, since every worker asks again and again.
+    before = Address((int.from_bytes(agent.address) - 1).to_bytes(len(agent.address)))
+    return next(
+        (w for w in await client.workers(before, limit=1) if w.address == agent.address), None
+    )
 
 
 def _is_same(worker: WorkerView, offer: RegisterWorker) -> bool:
@@ -348,6 +368,7 @@ def _offer_of(worker: WorkerView) -> RegisterWorker:
         worker.arithmetic,
         worker.engines,
         worker.price_min,
+        worker.contact,
     )
 
 

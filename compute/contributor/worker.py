@@ -51,6 +51,7 @@ from compute.contributor.site import RunningSite
 from compute.contributor.standalone.contact import NodeContact
 from compute.contributor.standalone.own_cluster import OwnCluster
 from compute.contributor.standalone.running import follow_chain
+from compute.contributor.standalone.unpaid_parts import warn_of_unpaid
 from p2p_aios.progress import ProgressEvent
 from p2p_aios.sdk.client import Client
 from p2p_aios.system.children import python_command
@@ -78,6 +79,7 @@ async def work_over_ray(site: RunningSite, cluster: OperatorCluster) -> None:
         with naming_cluster(agent.folder, cluster.address, cluster.token_file):
             await _run(site, machine, cluster.address)
     finally:
+        warn_of_unpaid(agent)
         agent.pool.close()
         shutil.rmtree(machine.folder, ignore_errors=True)
         with trio.CancelScope(shield=True):
@@ -124,13 +126,16 @@ async def _run(site: RunningSite, machine: RayletConfig, address: str) -> None:
             if site.config.batches:
                 nursery.start_soon(agent.outcomes.follow, site.orders)
         if site.config.batches:
-            nursery.start_soon(_take_trainings, site, machine, has_joined)
+            nursery.start_soon(_follow_rpc, site, machine, has_joined)
         async with open_agent_socket(default_answers(agent), machine.folder / SOCKET):
             await supervise_raylet(raylet, HeadContact(address, machine.token_file).wait, join)
 
 
-async def _take_trainings(site: RunningSite, machine: RayletConfig, has_joined: trio.Event) -> None:
-    """Follow its seats over the RPC. Through Ray, the node could ask for only two parts at once."""
+async def _follow_rpc(site: RunningSite, machine: RayletConfig, has_joined: trio.Event) -> None:
+    """Take trainings and confidential parts over the RPC.
+
+    Through Ray, the node could ask for only two parts of trainings at once.
+    """
     await has_joined.wait()
     source = site.source
     if not site.config.checks_orders:  # An unproven committee is not kept for the next start.
@@ -138,7 +143,7 @@ async def _take_trainings(site: RunningSite, machine: RayletConfig, has_joined: 
     contact = NodeContact(source, site.key)
     contact.is_established = True
     orders, price_min = ProvenOrders(source), site.config.price_min
-    await follow_chain(site.agent, orders, contact, is_trainings_only=True, price_min=price_min)
+    await follow_chain(site.agent, orders, contact, is_behind_gateway=True, price_min=price_min)
 
 
 async def _join(config: RayletConfig, address: str, name: str) -> None:

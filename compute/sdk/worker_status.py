@@ -29,7 +29,9 @@ from compute.contributor.owner.api import (
 )
 from p2p_aios.crypto.keys import parse_address
 from p2p_aios.errors import Invalid, Unavailable
+from p2p_aios.ledger.compute.confidential.records import CONFIDENTIAL_WORKERS
 from p2p_aios.ledger.compute.queries import WorkerView
+from p2p_aios.ledger.compute.records import JobStatus
 from p2p_aios.sdk.client import Client
 from p2p_aios.sdk.earnings import describe_gaps, read_totals
 from p2p_aios.system.files import try_lock
@@ -56,6 +58,8 @@ class WorkerStatus:
     blocks: CountedBlocks | None = None
     notes: list[str] = field(default_factory=list)
     trainings: list[RunningTraining] = field(default_factory=list)
+    unpaid: list[Amount] | None = None
+    """The payments for its delivered confidential parts that are still open."""
 
 
 def find_start(folder: Path) -> WorkerStart:
@@ -110,6 +114,13 @@ async def _ask_node(status: WorkerStatus, folder: Path, client: Client) -> None:
     counted = await read_totals(client, status.address)
     status.totals, status.blocks = next(iter(counted.workers), None), counted.blocks
     status.notes += describe_gaps(counted.blocks)
+    status.unpaid = await _list_unpaid(client, status.address)
+
+
+async def _list_unpaid(client: Client, worker: Address) -> list[Amount]:
+    own = (await client.prove_state(CONFIDENTIAL_WORKERS.prefix + worker)).value
+    jobs = [await client.job(id) for id in CONFIDENTIAL_WORKERS.decode(own).parts] if own else []
+    return [job.specification.payment for job in jobs if job.state is JobStatus.DELIVERED]
 
 
 @contextmanager

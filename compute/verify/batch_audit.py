@@ -1,10 +1,13 @@
-"""A validator's check of one part of a batch: the gateway's answer to `AuditPart`."""
+"""A validator's check of a part: the gateway's answers to `AuditPart` and `CheckAccusation`."""
 
 import time
 from collections.abc import Iterator, Sequence
+from dataclasses import replace
 from typing import Final
 
 from compute.batch.calculating import answer_rows, check_rows, open_engine
+from compute.batch.concealing import concealing
+from compute.batch.encryption import open_disputed
 from compute.batch.parts import PartCodec, RowResult
 from compute.engines import require_engine
 from compute.models.overtime import dropping_when
@@ -13,7 +16,7 @@ from p2p_aios.errors import Invalid, Unavailable
 from p2p_aios.ledger.compute.parts import drawn_rows
 from p2p_aios.types.batches import PART_BYTES_MAX
 from p2p_aios.types.gateway import Answered
-from p2p_aios.types.job_work import AuditPart, PartChecked
+from p2p_aios.types.job_work import AuditPart, CheckAccusation, PartChecked
 
 _WRONG: Final = Answered(PartChecked(is_right=False))
 
@@ -39,6 +42,25 @@ def check_output(asked: AuditPart, inputs: Sequence[bytes]) -> Answered[PartChec
     return Answered(PartChecked(is_right))
 
 
+def check_accusation(asked: CheckAccusation, inputs: Sequence[bytes]) -> Answered[PartChecked]:
+    """Repeat the disputed row of a confidential part, and compare it with the worker's result.
+
+    Raises as `check_output`, and Invalid(`part_locked`) if the buyer's keys or inputs are unfit.
+    """
+    require_engine(asked.part.spec.engine)
+    with concealing():
+        opened, delivered = open_disputed(
+            asked.part, asked.row, asked.keys, inputs[:-1], inputs[-1]
+        )
+        if delivered is None:
+            return _WRONG
+        plain = replace(asked, part=opened.part)
+        # A worker reads a row of columns as JSON if its neighbour is bad, which nobody sees here.
+        forms = [opened.rows, list(opened.rows)] if asked.part.in_columns else [opened.rows]
+        is_right = any(delivered in _repeat(plain, opened.blobs, rows) for rows in forms)
+    return Answered(PartChecked(is_right))
+
+
 def _check_whole(
     asked: AuditPart, blobs: Sequence[bytes], rows: Sequence[bytes]
 ) -> Answered[PartChecked]:
@@ -53,7 +75,9 @@ def _check_whole(
     return Answered(PartChecked(is_right), (output,)) if is_right else _WRONG
 
 
-def _repeat(asked: AuditPart, blobs: Sequence[bytes], rows: Sequence[bytes]) -> Iterator[RowResult]:
+def _repeat(
+    asked: AuditPart | CheckAccusation, blobs: Sequence[bytes], rows: Sequence[bytes]
+) -> Iterator[RowResult]:
     spec, deadline = asked.part.spec, time.monotonic() + asked.time_s
     check_rows(spec, blobs, asked.part.rows, asked.bases)
     step = open_engine(spec, tuple(blobs), asked.bases).rows_together

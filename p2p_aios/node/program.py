@@ -17,6 +17,7 @@ from p2p_aios.node.work.kinds import Kinds
 from p2p_aios.node.work.learning import EXAMINE, MASK, REVEAL, TRAIN
 from p2p_aios.node.work.panel import ATTEST, INSPECT, SEAL
 from p2p_aios.node.work.part_audits import AUDIT_PART
+from p2p_aios.node.work.part_disputes import DISPUTE_PART
 from p2p_aios.node.work.reads import CHECK_READS
 from p2p_aios.node.work.returning import RETURN
 from p2p_aios.node.work.training_audits import AUDIT_TRAINING
@@ -33,6 +34,7 @@ WORK: Final[Kinds] = (
     AUDIT,
     REPORT,
     AUDIT_PART,
+    DISPUTE_PART,
     AUDIT_TRAINING,
     COUNT,
     TESTIFY,

@@ -1,10 +1,11 @@
 """What a node has contributors and its own compute gateway do for compute jobs."""
 
+from dataclasses import field
 from typing import Annotated
 
 from p2p_aios.codec.limits import Range, Size
 from p2p_aios.lazy_dataclass import dataclass
-from p2p_aios.types.batches import BatchArguments
+from p2p_aios.types.batches import PART_ROWS_MAX, BatchArguments
 from p2p_aios.types.compute import DeclineReason, JobId, JobKind
 from p2p_aios.types.engines import EnginePart
 from p2p_aios.types.gateway import Terms, WorkAnswer, WorkRequest
@@ -76,6 +77,19 @@ class AuditPart(WorkRequest, tag=20, since=5):
     output: Cid
     seed: Hash | None
     """Of the rows to repeat. None: all, because the output cannot be fetched."""
+    bases: AllowedBases
+    time_s: Annotated[int, Range(0, 2**32)]
+
+
+@dataclass(frozen=True, slots=True)
+class CheckAccusation(WorkRequest, tag=22, since=5):
+    """Repeat the disputed row of a confidential part. Inputs: those of its job, and the worker's
+    output. Answer: `PartChecked`."""
+
+    part: EnginePart
+    row: Annotated[int, Range(0, PART_ROWS_MAX - 1)]
+    keys: Annotated[bytes, Size(64, 64)] = field(repr=False)
+    """From `open_disclosure`."""
     bases: AllowedBases
     time_s: Annotated[int, Range(0, 2**32)]
 

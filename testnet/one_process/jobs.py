@@ -49,6 +49,7 @@ async def run_duties(
         modules=config.allowed_modules,
         calculator=calculator,
         bases=config.allowed_bases,
+        transit=solo.transit,
     )
     dispatcher = Dispatcher(tools, WORK)
     solo.finality.listen(lambda final, _: dispatcher.wake(final))

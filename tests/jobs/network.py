@@ -18,10 +18,12 @@ import trio
 from compute.contributor import registration, running
 from compute.contributor.agent import Agent
 from compute.contributor.api import BatchConsent, SiteConfig
+from compute.contributor.standalone.confidential import ConfidentialParts
 from compute.contributor.standalone.performing import DutyPerformer
 from p2p_aios.crypto.keys import format_address
 from p2p_aios.crypto.keystore import generate_key, load_keystore, save_keystore
 from p2p_aios.ledger.lookup import read_worker
+from p2p_aios.node.work import part_disputes
 from p2p_aios.params import PRESETS
 from p2p_aios.types.compute import JobKind, RetireWorker
 from p2p_aios.types.money import Transfer
@@ -182,14 +184,36 @@ class JobWorker:
             self._net.loop.run_sync_soon(resumed.set)
 
     @contextmanager
-    def lying(self, share=1):
-        """Let it fake this share of the rows of each part, and one label of each training."""
+    def lying(self, share=1, containing=b""):
+        """Let it fake this share of the rows of each part, and one label of each training.
+
+        containing: as for `faking_rows`.
+        """
         try:
-            with faking_rows(share, self.agent.pool), changing_a_label(self.agent.pool):
+            with faking_rows(share, self.agent.pool, containing), changing_a_label(self.agent.pool):
                 self._net.call(self._end_actors)
                 yield
         finally:
             self._net.call(self._end_actors)
+
+    def returning_rubbish(self, output=b"rubbish"):
+        """Let it deliver these bytes for each part, in a `with` block."""
+        return patch.object(self.agent.pool, "answer", lambda *_: output)
+
+    @contextmanager
+    def withholding(self, patience_s=1):
+        """Let it sign confidential parts, but upload no output. patience_s: of the validator."""
+        upload = ConfidentialParts.upload
+
+        async def upload_of_others(parts, *arguments):
+            if parts._agent.address != self.key.address:
+                await upload(parts, *arguments)
+
+        with (
+            patch.object(ConfidentialParts, "upload", upload_of_others),
+            patch.object(part_disputes, "PATIENCE_S", patience_s),
+        ):
+            yield
 
     async def _end_actors(self):
         self.agent.pool.close()

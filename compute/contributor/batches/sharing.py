@@ -8,11 +8,12 @@ import logging
 import time
 from collections import Counter, defaultdict
 from collections.abc import Sequence
-from dataclasses import dataclass, field
 from typing import Final
 
+from compute.batch.encryption import OpenedPart, PartCipher
 from compute.batch.parts import PartCodec, RowResult
 from compute.contributor.batches.activity import RunningPart
+from compute.contributor.batches.model_work import ActorKey, EncryptedWork, ModelWork
 from compute.contributor.batches.pieces import PartPieces, RowPiece
 from compute.contributor.pool.actors import (
     ActorAnswer,
@@ -23,7 +24,8 @@ from compute.contributor.pool.actors import (
     WorkKind,
 )
 from p2p_aios.errors import AiosError, Unavailable
-from p2p_aios.types.engines import EnginePart, EngineSpec
+from p2p_aios.storage.objects.part_keys import PartKey
+from p2p_aios.types.engines import EnginePart
 from p2p_aios.types.pretrained import AllowedBases
 from p2p_aios.units import Millis
 
@@ -35,38 +37,37 @@ LIGHT_WORK_MAX: Final = 1 << 32
 log = logging.getLogger(__name__)
 
 
-@dataclass(slots=True)
-class ModelWork:
-    """Answers rows in an actor. Only that imports the models."""
-
-    spec: EngineSpec
-    blobs: tuple[bytes, ...] = field(compare=False)
-    allowed: AllowedBases
-    checked_rows: int = field(default=0, compare=False)
-
-    def __call__(self, rows: Sequence[bytes], part_rows: int) -> Sequence[RowResult]:
-        """Answer some rows of a part. Without any, it only loads the model."""
-        from compute.batch.calculating import answer_rows, check_rows
-
-        if part_rows > self.checked_rows:
-            check_rows(self.spec, self.blobs, part_rows, self.allowed)
-            self.checked_rows = part_rows
-        return answer_rows(self.spec, self.blobs, rows, self.allowed)
-
-
 def share_part(
-    pool: ActorPool, part: EnginePart, inputs: Sequence[bytes], allowed: AllowedBases
+    pool: ActorPool,
+    part: EnginePart,
+    inputs: Sequence[bytes],
+    allowed: AllowedBases,
+    key: PartKey | None,
 ) -> bytes:
-    """Calculate the output of a part.
+    """Calculate the output of a part. key: that of a confidential one.
 
-    Raises as `PartCodec` and `ActorPool.wait`, and as `ModelWork` if no machine succeeds.
+    Raises as `PartCodec`, `PartCipher` and `ActorPool.wait`, and as `ModelWork` if no machine
+    succeeds.
     """
-    codec, title = PartCodec(part), part.spec.base.title if part.spec.base else ""
+    if key is None:
+        codec = PartCodec(part)
+        opened = OpenedPart(part, codec.decode_rows(inputs[0]), tuple(inputs[1:]))
+        return codec.encode_results(_calculate(pool, opened, allowed, None))
+    cipher = PartCipher(part, key)
+    return cipher.encode_results(_calculate(pool, cipher.open(inputs), allowed, ActorKey()))
+
+
+def _calculate(
+    pool: ActorPool, opened: OpenedPart, allowed: AllowedBases, key: ActorKey | None
+) -> Sequence[RowResult]:
+    part = opened.part
+    title = part.spec.base.title if part.spec.base else ""
     shown = RunningPart(part.batch, part.part, part.rows, title, Millis(time.time_ns() // 10**6))
-    work = ModelWork(part.spec, tuple(inputs[1:]), allowed)
-    run = PartRun(WorkKind.BATCH, (part.batch, part.spec), work, shown)
-    rows, is_cut = codec.decode_rows(inputs[0]), pool.machines.is_ray and not _is_light(part, work)
-    return codec.encode_results(_SharedPart(pool, run, rows, is_cut).calculate())
+    work = ModelWork(part.spec, opened.blobs, allowed)
+    sent = work if key is None else EncryptedWork(part.spec, key.encrypt(work))
+    run = PartRun(WorkKind.BATCH, (part.batch, part.spec), sent, shown)
+    is_cut = pool.machines.is_ray and not _is_light(part, work)
+    return _SharedPart(pool, run, opened.rows, is_cut, key).calculate()
 
 
 def _is_light(part: EnginePart, work: ModelWork) -> bool:
@@ -76,8 +77,15 @@ def _is_light(part: EnginePart, work: ModelWork) -> bool:
 
 
 class _SharedPart:
-    def __init__(self, pool: ActorPool, run: PartRun, rows: Sequence[bytes], is_cut: bool) -> None:
-        self._pool, self._run, self._rows = pool, run, len(rows)
+    def __init__(
+        self,
+        pool: ActorPool,
+        run: PartRun,
+        rows: Sequence[bytes],
+        is_cut: bool,
+        key: ActorKey | None,
+    ) -> None:
+        self._pool, self._run, self._rows, self._key = pool, run, len(rows), key
         self._pieces = PartPieces(rows, sum(pool.cores.values()) if is_cut else 0)
         self._given: dict[object, RowPiece] = {}
         """By call."""
@@ -117,11 +125,16 @@ class _SharedPart:
             # In Ray's queue, it would wait for the other batch.
             actor.has_core = not any(other.has_core for other in others)
             if actor.work != run.work:
-                pool.ask(actor, run, (), self._rows)
+                self._ask(actor, ())
             elif (piece := self._pieces.take(machine.id, time.monotonic())) is not None:
-                self._given[pool.ask(actor, run, piece.rows, self._rows)] = piece
+                self._given[self._ask(actor, piece.rows)] = piece
             else:
                 return
+
+    def _ask(self, actor: PlacedActor, rows: Sequence[bytes]) -> object:
+        if self._key is None:
+            return self._pool.ask(actor, self._run, rows, self._rows)
+        return self._pool.ask(actor, self._run, self._key.encrypt(rows), self._rows, self._key)
 
     def _is_own(self, actor: PlacedActor) -> bool:
         """Also if it has a call of an ended part, which a further actor would not make faster."""
@@ -144,6 +157,7 @@ class _SharedPart:
                 log.warning("machine %s (%s) cannot calculate this batch: %s", *machine[1:], fault)
             pool.told[machine] = str(fault)
         elif piece is not None:
-            self._pieces.finish(piece, answer.value, now_s - given_s)
+            results = answer.value if self._key is None else self._key.decrypt(answer.value)
+            self._pieces.finish(piece, results, now_s - given_s)
             pool.useful_s[machine] = now_s
             pool.activity.count_rows((machine.host, machine.ip), len(piece.rows))

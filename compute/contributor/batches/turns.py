@@ -6,6 +6,9 @@ from weakref import WeakValueDictionary
 
 import trio
 
+from p2p_aios.ledger.compute.parts import part_of
+from p2p_aios.ledger.compute.records import ComputeJob
+
 T = TypeVar("T")
 
 
@@ -42,3 +45,10 @@ class PartTurns:
                         )
         finally:
             queue.ranks.remove(rank)
+
+
+def rank_part(job: ComputeJob) -> tuple[Hashable, tuple[int, int]]:
+    """Place an assigned part: its batch, then the height of its assignment and its number."""
+    part = part_of(job.order)
+    # Anybody can copy the id of a batch.
+    return (job.submitter, part.batch), (job.deadline - job.order.window_blocks, part.part)

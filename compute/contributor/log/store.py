@@ -1,7 +1,7 @@
 """The log on disk. An entry is durable before its message leaves, and is never changed.
 
-`Agent.sign` is the only place that signs, and `DutyPerformer.upload` the only one that uploads.
-Both write here first. SQLite makes each write whole or absent, also after a crash.
+`Agent.sign` is the only place that signs, and only `DutyPerformer` and `ConfidentialParts` upload.
+All write here first. SQLite makes each write whole or absent, also after a crash.
 """
 
 import json

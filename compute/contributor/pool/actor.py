@@ -83,9 +83,13 @@ class WorkActor:
         return threads == 0
 
 
-def reserve_core(actor: Any, arguments: tuple[object, ...]) -> bytes:
-    """Hold a core of Ray during a call, as a task. With `ray.get`, Ray would lend it to others."""
-    answer: bytes = actor.run.remote(*arguments).future().result()
+def reserve_core(actor: Any, *arguments: tuple[object]) -> bytes:
+    """Hold a core of Ray during a call, as a task. With `ray.get`, Ray would lend it to others.
+
+    Each argument comes in a tuple of its own. So Ray fetches no stored work for this task, and puts
+    no key into its object store together with large rows.
+    """
+    answer: bytes = actor.run.remote(*(value for (value,) in arguments)).future().result()
     return answer
 
 

@@ -15,6 +15,7 @@ from compute.contributor.pool.process import BatchConsent, JoinedMachine
 from compute.contributor.pool.warming import warm_machines
 from compute.contributor.trainings.placing import TrainingPlacer
 from compute.contributor.trainings.store import TrainingStore
+from p2p_aios.storage.objects.part_keys import PartKey
 from p2p_aios.types.engines import EnginePart
 from p2p_aios.types.job_work import TrainingPart
 
@@ -42,8 +43,10 @@ class PoolChild:
     def warm_up(self) -> None:
         warm_machines(self._open_pool())
 
-    def answer(self, part: EnginePart, inputs: Sequence[bytes]) -> bytes:
-        return share_part(self._open_pool(), part, inputs, self._consent.bases)
+    def answer(
+        self, part: EnginePart, inputs: Sequence[bytes], key: PartKey | None = None
+    ) -> bytes:
+        return share_part(self._open_pool(), part, inputs, self._consent.bases, key)
 
     def train(self, part: TrainingPart) -> None:
         self._trainings.calculate(self._open_pool(), part)

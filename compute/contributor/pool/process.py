@@ -22,6 +22,7 @@ from p2p_aios.types.pretrained import NONE_ALLOWED, AllowedBases
 
 if TYPE_CHECKING:
     from compute.contributor.standalone.own_cluster import OwnCluster
+    from p2p_aios.storage.objects.part_keys import PartKey
 
 CHILD: Final = "compute.contributor.pool.child"
 DROPPING_S_MAX: Final = 600.0
@@ -63,9 +64,11 @@ class WorkPool:
         self._calls: PipedCalls | None = None
         self._dropped_s: dict[Future[bytes], float] = {}
 
-    def answer(self, part: EnginePart, inputs: Sequence[bytes]) -> bytes:
+    def answer(
+        self, part: EnginePart, inputs: Sequence[bytes], key: "PartKey | None" = None
+    ) -> bytes:
         """Wait for the output of a batch's part. Raises as `begin`, and `compute_timeout`."""
-        call = self.begin("answer", part, inputs)
+        call = self.begin("answer", part, inputs, key)
         try:
             while not wait([call], POLL_S).done:
                 check_overtime()

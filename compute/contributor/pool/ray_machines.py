@@ -59,7 +59,8 @@ class RayMachines:
 
     def call(self, actor: PlacedActor, method: str, *arguments: object) -> Future[bytes]:
         if method == "run" and actor.has_core:
-            answer = _place(_TASK, actor.machine).remote(actor.handle, arguments)
+            wrapped = [(value,) for value in arguments]
+            answer = _place(_TASK, actor.machine).remote(actor.handle, *wrapped)
         else:
             answer = getattr(actor.handle, method).remote(*arguments)
         return cast(Future[bytes], answer.future())

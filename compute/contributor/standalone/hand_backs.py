@@ -25,6 +25,7 @@ from p2p_aios.node.work.worker_duties import JobDuty
 from p2p_aios.params import Params
 from p2p_aios.sdk.chapters import follows_chapter
 from p2p_aios.sdk.client import Client
+from p2p_aios.sdk.transit import is_unreachable
 from p2p_aios.types.compute import DeclineJob, DeclineReason
 from p2p_aios.units import Amount, format_amount
 
@@ -97,9 +98,11 @@ class HandBacks:
         if not fault.has(Trait.UNSERVED):
             raise fault
         is_late = is_urgent(work, duty.worker, self._watch.height)
-        search = work.submitted, _name_work(duty, DeclineReason.INPUTS_MISSING)
+        is_apart = is_unreachable(fault)
+        reason = DeclineReason.NODE_UNREACHABLE if is_apart else DeclineReason.INPUTS_MISSING
+        search = work.submitted, _name_work(duty, reason)
         if self._patience.is_spent(work.submitter, search, trio.current_time(), is_urgent=is_late):
-            return HandBack(duty, DeclineReason.INPUTS_MISSING)
+            return HandBack(duty, reason)
         return None
 
     async def send(self, client: Client, params: Params, decided: HandBack) -> None:

@@ -24,6 +24,7 @@ from compute.contributor.data.slices import OFFERED, SliceStore
 from compute.contributor.log.kinds import read_state
 from compute.contributor.orders import ProvenOrders
 from compute.contributor.requests import default_handlers
+from compute.contributor.standalone.confidential import ConfidentialParts
 from compute.contributor.standalone.contact import NodeContact
 from compute.contributor.standalone.hand_backs import HandBack, HandBacks, OrderedDuty, calculating
 from compute.contributor.standalone.inputs import InputFetcher
@@ -43,6 +44,7 @@ from compute.contributor.trainings.seats import (
 )
 from p2p_aios.codec.cid import cid_of
 from p2p_aios.errors import Corrupt, Invalid, Trait, Unavailable, require
+from p2p_aios.ledger.compute.parts import envelope_of
 from p2p_aios.ledger.compute.records import ComputeJob
 from p2p_aios.ledger.compute.trainings.records import TrainingStatus
 from p2p_aios.ledger.learning.records import ROW_OFFERS, RoundPhase
@@ -108,6 +110,7 @@ class DutyPerformer:
         self._progress: dict[OwnDuty, DutyProgress] = {}
         self._looked = trio.Event()
         self.sender = TransactionSender(agent, orders, contact, watch)
+        self.confidential = ConfidentialParts(agent, contact, self.sender)
         self._inputs = InputFetcher(contact)
         self._hand_backs = HandBacks(contact, watch, self.sender, price_min)
         self._uploaded: set[Cid] = set()
@@ -250,6 +253,10 @@ class DutyPerformer:
         if job.is_part:
             self._agent.outcomes.expect(job)
         self.log.note_submitter(duty.job, await self._find_submitter(duty, job))
+        if envelope_of(job.order) is not None:
+            await self.confidential.deliver(client, params, duty, job, self._progress[duty].inputs)
+            await self._await_proof(duty)
+            return
         with calculating(job):
             inputs = await self._fetch_inputs(client, duty, job.order.inputs)
         if job.is_part:

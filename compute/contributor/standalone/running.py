@@ -21,6 +21,7 @@ from compute.contributor.standalone.own_head import ComingCluster, open_cluster
 from compute.contributor.standalone.performing import DutyPerformer
 from compute.contributor.standalone.place import PlaceKeeper
 from compute.contributor.standalone.presence import PresenceKeeper
+from compute.contributor.standalone.unpaid_parts import OutputKeeper, warn_of_unpaid
 from compute.contributor.standalone.watch import DutyWatch
 from compute.contributor.studies.opening import SiteOpening
 from compute.contributor.training_table import BUDGET
@@ -82,6 +83,7 @@ async def _run(site: RunningSite, coming: ComingCluster) -> None:
 
     async with open_tasks() as nursery, AsyncExitStack() as stack:
         stack.callback(agent.pool.close)
+        stack.callback(warn_of_unpaid, agent)
         # After a crash, a reveal may be due. It must not wait for the data.
         nursery.start_soon(follow)
         await coming.wait()
@@ -130,15 +132,16 @@ async def follow_chain(
     keep_place: Callable[[Client], Awaitable[None]] | None = None,
     attend: Callable[[NodeVisit], Awaitable[None]] | None = None,
     *,
-    is_trainings_only: bool = False,
+    is_behind_gateway: bool = False,
     price_min: Amount = ANY_PRICE,
 ) -> None:
     """Do the duties of the agent until cancelled, through one node after the other.
 
-    is_trainings_only: as for `DutyWatch`. Raises Corrupt, and as `NodeContact.leave`.
+    is_behind_gateway: as for `DutyWatch`. Raises Corrupt, and as `NodeContact.leave`.
     """
-    watch = DutyWatch(agent, orders, contact, is_trainings_only)
+    watch = DutyWatch(agent, orders, contact, is_behind_gateway)
     performer = DutyPerformer(agent, orders, contact, watch, price_min)
+    outputs = OutputKeeper(agent)
     params: Params | None = None
     while True:
         try:
@@ -154,11 +157,13 @@ async def follow_chain(
                     contact.is_established = True
                 else:
                     nursery.start_soon(keep_place, client)
+                visit = NodeVisit(client, params, contact, orders, watch, performer)
+                if JobKind.BATCH in agent.kinds or agent.outputs.cids():
+                    nursery.start_soon(outputs.errand.run, visit)
                 if attend is not None:
-                    visit = NodeVisit(client, params, contact, orders, watch, performer)
                     nursery.start_soon(attend, visit)
                 nursery.start_soon(watch.listen, client)
-                if not is_trainings_only:
+                if not is_behind_gateway:
                     nursery.start_soon(keep_names, client)
                     nursery.start_soon(keep_blocks, agent.log, agent.address, orders.connect)
                     if JobKind.BATCH in agent.kinds:

@@ -20,6 +20,7 @@ from compute.contributor.standalone.contact import NodeContact
 from compute.contributor.trainings.seats import TrainingDuty, TrainingSeats, name_part
 from p2p_aios.crypto.keys import format_address
 from p2p_aios.errors import Invalid, Trait, Unavailable, require
+from p2p_aios.ledger.compute.parts import envelope_of
 from p2p_aios.ledger.compute.records import JOB_INDEX, JOBS, WORKERS, ComputeJob
 from p2p_aios.ledger.learning.records import (
     ROUNDS,
@@ -57,7 +58,7 @@ from p2p_aios.units import Address, Cid, Height
 LOOK_S: Final = 2.0
 """Time between two checks whether anything is missing. Less while a round has short windows."""
 SEATLESS_LOOK_S: Final = 10.0
-"""The same for a watch that looks only for trainings, while it has none."""
+"""The same for a watch behind a gateway, while nothing is due."""
 GAP_S: Final = 0.05
 """Least time between two looks."""
 READS_MAX: Final = 16
@@ -96,13 +97,14 @@ class DutyWatch:
     """What is due from one account. It outlives the change to another node."""
 
     def __init__(
-        self, agent: Agent, orders: ProvenOrders, contact: NodeContact, is_trainings_only: bool
+        self, agent: Agent, orders: ProvenOrders, contact: NodeContact, is_behind_gateway: bool
     ) -> None:
-        """is_trainings_only: whether the node of an operator sees to all its other duties."""
+        """is_behind_gateway: whether an operator's node sees to all its duties except trainings
+        and confidential parts."""
         self._address = agent.address
         self._offered = agent.folder / OFFERED
         self._takes_trainings = JobKind.BATCH in agent.kinds
-        self._is_trainings_only = is_trainings_only
+        self._is_behind_gateway = is_behind_gateway
         self._orders = orders
         self._contact = contact
         self.height = Height(0)
@@ -149,7 +151,7 @@ class DutyWatch:
     async def listen(self, client: Client) -> None:
         """Note what the node's events say, until cancelled. Without them, duties begin later."""
         # Events do not name examiners.
-        is_examiner = self._offered.exists() and not self._is_trainings_only
+        is_examiner = self._offered.exists() and not self._is_behind_gateway
         subject = None if is_examiner else format_address(self._address)
         # A node of 0.13.0 refuses the names of the events of trainings, so this asks for all.
         kinds = () if subject and self._takes_trainings else HEARD
@@ -169,10 +171,10 @@ class DutyWatch:
         match event:
             case PartAssigned() | PartSealed() | PartPassed() if self._takes_trainings:
                 self._training_hints[event.training] = None
-            case _ if self._is_trainings_only:
-                return
             case JobAssigned() if event.worker == self._address:
                 self._hints[event.job] = None
+            case _ if self._is_behind_gateway:
+                return
             case RoundOpened() | RevealOpened() | MaskStepOpened() if self._address in event.seats:
                 self._hints[event.task, event.round] = None
             case RevealOpened() if self._examined.get(event.task, True):
@@ -205,7 +207,7 @@ class DutyWatch:
             await self.trainings.read(id)
 
     def _interval_s(self, block_s: float) -> float:
-        if self._is_trainings_only and not self.trainings.records:
+        if self._is_behind_gateway and not self.trainings.records and not self.jobs:
             return SEATLESS_LOOK_S
         specs = (watched.spec for watched in self.rounds.values())
         blocks = (min(spec.reveal_blocks / 4, spec.attest_blocks / 8) for spec in specs)
@@ -214,13 +216,13 @@ class DutyWatch:
     async def _check(self) -> None:
         worker = (await self.prove(WORKERS, self._address)).record
         seats, held = (0, 0) if worker is None else (worker.seats, worker.held)
-        if self._is_trainings_only:
+        for id in dict.fromkeys((*self.jobs, *(worker.parts if worker else ()))):
+            await self.read_job(id)
+        if self._is_behind_gateway:
             await self._check_trainings(seats)
             return
         for task, number in list(self.rounds):
             await self._read_round(task, number)
-        for id in dict.fromkeys((*self.jobs, *(worker.parts if worker else ()))):
-            await self.read_job(id)
         if self._takes_trainings:
             await self._check_trainings(seats - self._count_seats())
             seats -= len(self.trainings.records)
@@ -301,10 +303,15 @@ class DutyWatch:
     async def read_job(self, id: JobId) -> None:
         """Bring one job up to date. Raises as `look`."""
         job = (await self.prove(JOBS, id)).record
-        if job is not None and job.worker == self._address and find_job(job):
+        if job is not None and self._is_due(job):
             self.jobs[id] = job
         else:
             self.jobs.pop(id, None)
+
+    def _is_due(self, job: ComputeJob) -> bool:
+        if job.worker != self._address or not find_job(job):
+            return False
+        return not self._is_behind_gateway or envelope_of(job.order) is not None
 
     async def prove(self, table: Table[Record], key: bytes = b"") -> ProvenRecord[Record]:
         """One at a time, so that no proof overtakes another. Raises as `look`."""

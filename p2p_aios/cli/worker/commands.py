@@ -60,8 +60,8 @@ def retire(
 ) -> None:
     """Retire a worker: it gets no new work, but must finish what it has.
 
-    The bond comes back when this is done: at once, or at the end of a round. Then stop `aios worker
-    join`. If you start it again, it registers again.
+    The bond comes back when this is done: at once, at the end of a round, or when its confidential
+    parts are paid. Then stop `aios worker join`. If you start it again, it registers again.
 
     \b
     aios worker retire --key alice --drain

@@ -92,6 +92,8 @@ def _to_json(found: "WorkerStatus") -> dict[str, Any]:
         "registration": found.registration and schema.to_json(found.registration),
         "balance": None if found.balance is None else str(found.balance),
         "earned": found.totals and str(found.totals.earned),
+        "unpaid_parts": None if found.unpaid is None else len(found.unpaid),
+        "unpaid": None if found.unpaid is None else str(sum(found.unpaid)),
         "totals": found.totals and schema.to_json(found.totals),
         "blocks": found.blocks and schema.to_json(found.blocks),
         "notes": found.notes,
@@ -100,6 +102,9 @@ def _to_json(found: "WorkerStatus") -> dict[str, Any]:
 
 def _print(found: "WorkerStatus") -> None:
     fields = _describe_worker(found) | (_describe_totals(found.totals) if found.totals else {})
+    if found.unpaid:
+        parts = f"{len(found.unpaid)} confidential {'part' if len(found.unpaid) == 1 else 'parts'}"
+        fields["not paid yet"] = f"{text_of(sum(found.unpaid), Amount)} for {parts}"
     if found.balance is not None:
         fields["balance"] = text_of(found.balance, Amount)
     if found.registration is not None:

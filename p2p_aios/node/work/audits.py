@@ -6,6 +6,7 @@ from typing import ClassVar, Final
 
 from p2p_aios.errors import Invalid, Trait, Unavailable
 from p2p_aios.ledger.compute.audits import AUDIT_INDEX, AUDITS, JobAudit
+from p2p_aios.ledger.compute.confidential.disputes import open_disputes
 from p2p_aios.ledger.compute.reports import panel_of
 from p2p_aios.ledger.lookup import read_job
 from p2p_aios.ledger.state import State, StateReader
@@ -109,6 +110,8 @@ def _list_audits(reader: StateReader) -> Iterator[tuple[bytes, JobAudit]]:
     state = State(reader)
     for due in state.require(AUDIT_INDEX).open:
         yield due.id, state.require(AUDITS, due.id)
+    for dispute in open_disputes(state):
+        yield dispute.job, dispute
 
 
 OPEN_AUDITS: Final = Source(AUDITS, _list_audits)

@@ -10,7 +10,7 @@ import trio
 from p2p_aios.errors import AiosError, Invalid, Trait, Unavailable
 from p2p_aios.ledger.activation.records import active_version
 from p2p_aios.ledger.compute.chapter import COMPUTE_5
-from p2p_aios.ledger.compute.parts import part_of
+from p2p_aios.ledger.compute.parts import envelope_of, part_of
 from p2p_aios.ledger.compute.records import JOBS, ComputeJob
 from p2p_aios.ledger.compute.workers import terms_of
 from p2p_aios.ledger.lookup import list_open_jobs, read_job
@@ -19,12 +19,18 @@ from p2p_aios.node.peers.blobs import JOBS_QUARTERS
 from p2p_aios.node.work.audits import hold_inputs
 from p2p_aios.node.work.gateway import CALL_S, Inputs
 from p2p_aios.node.work.hand_backs import is_hopeless, is_urgent, lowest_payment
-from p2p_aios.node.work.kinds import DutyKind, Source, Tools
+from p2p_aios.node.work.kinds import DutyKind, Seen, Source, Tools
 from p2p_aios.node.work.worker_duties import JobDuty, find_job, order_job
 from p2p_aios.types.compute import DeclineReason, JobKind
 from p2p_aios.types.gateway import Terms
 from p2p_aios.types.job_work import HandBackJob
 from p2p_aios.units import Hash
+
+
+def _find(seen: Seen[ComputeJob]) -> list[JobDuty]:
+    """A worker fetches its confidential parts by itself, also in the node's cluster."""
+    duties = find_job(seen.record)
+    return [] if duties and envelope_of(seen.record.order) else duties
 
 
 def _read_job(tools: Tools, duty: JobDuty) -> ComputeJob:
@@ -103,6 +109,4 @@ def _list_jobs(state: StateReader) -> Iterator[tuple[bytes, ComputeJob]]:
 
 
 OPEN_JOBS: Final = Source(JOBS, _list_jobs)
-RUN_JOB: Final = DutyKind(
-    JobDuty, "job", OPEN_JOBS, lambda seen: find_job(seen.record), _run_or_hand_back
-)
+RUN_JOB: Final = DutyKind(JobDuty, "job", OPEN_JOBS, _find, _run_or_hand_back)

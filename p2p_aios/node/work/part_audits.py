@@ -1,8 +1,10 @@
 """The duty of a committee member for a delivered part of a batch: check it, and report."""
 
 import logging
+from collections.abc import Awaitable, Callable
 from contextlib import suppress
 from dataclasses import dataclass
+from functools import partial
 from typing import ClassVar, Final
 
 import trio
@@ -10,7 +12,7 @@ import trio
 from p2p_aios.codec.cid import cid_of
 from p2p_aios.errors import Invalid, Unavailable
 from p2p_aios.ledger.compute.audits import AUDITS, JobAudit
-from p2p_aios.ledger.compute.parts import part_of
+from p2p_aios.ledger.compute.parts import envelope_of, part_of
 from p2p_aios.ledger.compute.records import JOBS, ComputeJob
 from p2p_aios.ledger.state import State
 from p2p_aios.node.peers.blobs import JOBS_QUARTERS
@@ -41,18 +43,28 @@ class PartDuty:
     worker: ClassVar[None] = None
 
 
-def _find(seen: Seen[JobAudit]) -> list[PartDuty]:
+def find_unreported(seen: Seen[JobAudit], *, is_confidential: bool = False) -> list[PartDuty]:
+    """Find the part on which this validator still has to report."""
     audit = seen.record
     if audit.seed is None or audit.is_decided or audit.finding(seen.validator).has_reported:
         return []
-    return [PartDuty(audit.job, audit.seed)] if is_on_panel(seen) else []
+    order = State(seen.state).require(JOBS, audit.job).order
+    is_due = (envelope_of(order) is not None) == is_confidential and is_on_panel(seen)
+    return [PartDuty(audit.job, audit.seed)] if is_due else []
 
 
 async def _audit(tools: Tools, duty: PartDuty) -> Hash | None:
+    return await report_part(tools, duty, partial(_examine, tools, duty))
+
+
+async def report_part(
+    tools: Tools, duty: PartDuty, examine: Callable[[ComputeJob, JobAudit], Awaitable[PartFinding]]
+) -> Hash | None:
+    """Examine a part once, and submit the finding if the chain still needs it."""
     if (opened := _read_open(tools, duty)) is None:
         return None
     job, audit = opened
-    report = tools.reports.find(duty.seed) or audit.report(await _examine(tools, duty, job, audit))
+    report = tools.reports.find(duty.seed) or audit.report(await examine(job, audit))
     tools.reports.keep(duty.seed, report)
     if _read_open(tools, duty) is None:
         return None
@@ -120,4 +132,6 @@ async def _check(
     return PartFinding.RIGHT if checked.answer.is_right else PartFinding.WRONG
 
 
-AUDIT_PART: Final = DutyKind(PartDuty, "part", OPEN_AUDITS, _find, _audit, needs_gateway=False)
+AUDIT_PART: Final = DutyKind(
+    PartDuty, "part", OPEN_AUDITS, find_unreported, _audit, needs_gateway=False
+)

@@ -98,6 +98,6 @@ async def test_a_node_without_ray_does_what_needs_none(tmp_path: Path) -> None:
         assert balance() == 1 + GIFT
         nursery.cancel_scope.cancel()
     assert [each.kind for each in work.figures()] == [
-        *("inspect", "seal", "attest", "audit", "report", "part", "training"),
+        *("inspect", "seal", "attest", "audit", "report", "part", "dispute", "training"),
         *("count", "testify", "repeat", "rule", "read", "return", "give"),
     ]

@@ -1,0 +1,118 @@
+"""The duty of a committee member in the dispute about a confidential part.
+
+Only the worker's own fault counts against it. Whatever is wrong with the buyer's keys and blobs, or
+with this node, is UNABLE, or a reason to try again.
+"""
+
+import logging
+from dataclasses import dataclass
+from typing import Final
+
+import trio
+
+from p2p_aios.errors import Invalid, Trait, Unavailable
+from p2p_aios.ledger.compute.audits import JobAudit
+from p2p_aios.ledger.compute.confidential.records import accusation_of
+from p2p_aios.ledger.compute.parts import part_of
+from p2p_aios.ledger.compute.records import ComputeJob
+from p2p_aios.ledger.compute.reports import panel_of
+from p2p_aios.ledger.state import State
+from p2p_aios.node.work.audits import OPEN_AUDITS
+from p2p_aios.node.work.fair_queue import HEAVY_WORK
+from p2p_aios.node.work.gateway import Inputs
+from p2p_aios.node.work.kinds import DutyKind, Seen, Tools
+from p2p_aios.node.work.part_audits import PartDuty, find_unreported, report_part, time_to_check_s
+from p2p_aios.node.work.worker_duties import gather_inputs
+from p2p_aios.storage.objects.part_keys import open_disclosure
+from p2p_aios.types.audit import PartFinding
+from p2p_aios.types.compute import JobId
+from p2p_aios.types.confidential import DEMAND_BLOCKS
+from p2p_aios.types.job_work import CheckAccusation, PartChecked
+from p2p_aios.types.workload import BYTE_WORK
+from p2p_aios.units import Cid, Hash
+
+PATIENCE_S: Final = 60.0
+"""For so long a blob is asked for again, so that its node can restart, or its worker take another.
+At most a third of a demand's time."""
+PAUSE_S: Final = 1.0
+
+log = logging.getLogger(__name__)
+
+
+@dataclass(frozen=True, slots=True)
+class PartDisputeDuty(PartDuty):
+    """A kind of its own, so that disputes which wait for blobs take no place from audits."""
+
+
+def _find(seen: Seen[JobAudit]) -> list[PartDisputeDuty]:
+    return [PartDisputeDuty(it.job, it.seed) for it in find_unreported(seen, is_confidential=True)]
+
+
+async def _report(tools: Tools, duty: PartDisputeDuty) -> Hash | None:
+    async def examine(job: ComputeJob, audit: JobAudit) -> PartFinding:
+        with trio.move_on_after(time_to_check_s(tools, job.deadline)):
+            return await _examine(tools, job, audit)
+        return PartFinding.UNABLE
+
+    return await report_part(tools, duty, examine)
+
+
+async def _examine(tools: Tools, job: ComputeJob, audit: JobAudit) -> PartFinding:
+    """Look for a demanded output, or repeat an accused row.
+
+    Raises Unavailable if a later try may find more.
+    """
+    with tools.chain.state() as reader:
+        accusation = accusation_of(State(reader), job.id)
+        seat = list(panel_of(State(reader), audit)).index(tools.key.address)
+    try:
+        if accusation is not None:
+            keys = open_disclosure(job.id, accusation.keys[seat], tools.key)
+            return await _repeat_row(tools, job, audit, accusation.row, keys)
+        if await _await_blob(tools, job.id, audit.output) is None:
+            return PartFinding.WITHHELD
+        return PartFinding.RIGHT if await tools.transit.has(audit.output) else PartFinding.UNABLE
+    except Invalid as fault:
+        log.warning("the dispute about job %s cannot be decided here: %s", job.id.hex(), fault)
+        return PartFinding.UNABLE
+
+
+async def _await_blob(tools: Tools, job: JobId, cid: Cid) -> int | None:
+    """Fetch a blob, and return its size. None if the other node has failed all the time."""
+    demand_s = DEMAND_BLOCKS * tools.chain.params.block_interval_ms / 1000
+    deadline_s = trio.current_time() + min(PATIENCE_S, demand_s / 3)
+    while True:
+        try:
+            return len(await tools.transit.fetch(job, cid))
+        except Unavailable as fault:
+            if not fault.has(Trait.UNSERVED) or not tools.blobs.can_tell_absence():
+                raise
+        if trio.current_time() >= deadline_s:
+            return None
+        await trio.sleep(PAUSE_S)
+
+
+async def _repeat_row(
+    tools: Tools, job: ComputeJob, audit: JobAudit, row: int, keys: bytes
+) -> PartFinding:
+    async def hold(cid: Cid, _bytes_max: int = 0) -> int:
+        if (size := await _await_blob(tools, job.id, cid)) is None:
+            raise Invalid("blob_absent", "the buyer does not show the inputs and the output")
+        return size
+
+    tools.calculator.prepare()
+    part, output = part_of(job.order), audit.output
+    size = await hold(output) + await gather_inputs(job.order.inputs, hold)
+    work = BYTE_WORK * size + (0 if part.spec.base is None else HEAVY_WORK)
+    # The turns go by worker, because each costs a bond. Accounts of buyers cost nothing.
+    async with tools.slots.take(audit.worker, work):
+        time_s = int(max(1, trio.current_effective_deadline() - trio.current_time()))
+        request = CheckAccusation(part, row, keys, tools.bases, time_s)
+        inputs = Inputs((*job.order.inputs, output), lambda cid: tools.transit.fetch(job.id, cid))
+        checked = await tools.calculator.ask(request, PartChecked, inputs, time_s)
+    return PartFinding.RIGHT if checked.answer.is_right else PartFinding.WRONG
+
+
+DISPUTE_PART: Final = DutyKind(
+    PartDisputeDuty, "dispute", OPEN_AUDITS, _find, _report, needs_gateway=False
+)
