@@ -2,13 +2,14 @@
 
 import trio
 
+from compute.sdk.buying.confidential.advice import describe_check
 from compute.sdk.buying.offers import asked_price
 from compute.sdk.buying.outcomes import POLL_S, advise_on_declines
 from compute.sdk.buying.prices import read_tariff
 from p2p_aios.codec import schema
 from p2p_aios.errors import Invalid, Trait, Unavailable
 from p2p_aios.ledger.compute.escrow import WAIT_BLOCKS_MAX
-from p2p_aios.ledger.compute.parts import part_of
+from p2p_aios.ledger.compute.parts import envelope_of, part_of
 from p2p_aios.ledger.compute.queries import JobView
 from p2p_aios.ledger.compute.records import JOB_CANCELLED, REASSIGNMENTS_MAX, JobStatus
 from p2p_aios.sdk import Client
@@ -21,7 +22,13 @@ __all__: list[str] = []
 
 
 async def wait_for_output(client: Client, id: Hash, timeout_s: float) -> tuple[JobView, bytes]:
-    """Wait until a job is settled, and return it with its output.
+    """Return a job with its output. Raises as `wait_for_job` and `fetch_output`."""
+    job = await wait_for_job(client, id, timeout_s)
+    return job, await fetch_output(client, job)
+
+
+async def wait_for_job(client: Client, id: Hash, timeout_s: float) -> JobView:
+    """Wait until a job is settled.
 
     Raises Unavailable: `job_refunded` if no worker delivered it, `job_pending` after the time-out.
     Raises Invalid(`job_cancelled`).
@@ -30,9 +37,11 @@ async def wait_for_output(client: Client, id: Hash, timeout_s: float) -> tuple[J
     while True:
         job = await client.job(id)
         if job.state is JobStatus.SETTLED:
-            return job, await fetch_output(client, job)
+            return job
         if job.state is JobStatus.REFUNDED and job.code == JOB_CANCELLED:
             raise Invalid("job_cancelled", "the job was cancelled, and the payment came back")
+        if job.state is JobStatus.REFUNDED and (end := describe_check(job)):
+            raise Unavailable("job_refunded", f"the part has no result: {end}")
         if job.state is JobStatus.REFUNDED:
             option = "--price" if job.specification.kind is JobKind.BATCH else "--payment"
             remedy = advise_on_declines(job.declined, option)
@@ -52,8 +61,14 @@ async def wait_for_output(client: Client, id: Hash, timeout_s: float) -> tuple[J
 async def fetch_output(client: Client, job: JobView) -> bytes:
     """Fetch the output of a job.
 
-    Raises Invalid(`job_unsettled`), Unavailable(`blob_unavailable`).
+    Raises Invalid: `job_unsettled`, `output_encrypted`; Unavailable(`blob_unavailable`).
     """
+    if envelope_of(job.specification):
+        raise Invalid(
+            "output_encrypted",
+            "this part is confidential, so no node has readable results; its buyer gets them from "
+            "`aios job run` or job.results",
+        )
     if job.state is JobStatus.DELIVERED:
         raise Invalid("job_unsettled", "the job is delivered, but validators still check it")
     if job.receipt is None:

@@ -11,6 +11,7 @@ from p2p_aios.codec.versions import Since, members_since
 from p2p_aios.lazy_dataclass import dataclass
 from p2p_aios.types.batches import BatchTask
 from p2p_aios.types.compute import DeclineReason, JobId, JobKind
+from p2p_aios.types.confidential import CheckStage
 from p2p_aios.types.engines import EngineId
 from p2p_aios.types.event import Code
 from p2p_aios.types.views import LISTING_MAX, PAGE_MAX, Natural, Text
@@ -56,7 +57,7 @@ class WorkerTotals:
     fees: Amount = _NOTHING
     """Of all transactions of the account."""
     bond_lost: Amount = _NOTHING
-    """For wrong outputs."""
+    """For wrong or withheld outputs."""
     round_bonds: Amount = _NOTHING
     """Bonds of its updates that have not come back: they are still locked, or lost."""
 
@@ -76,7 +77,7 @@ class WorkTotals:
 class AttemptState(IntEnum):
     RUNNING = 1
     DELIVERED = 2
-    """It waits for its audit."""
+    """It waits for its audit, or for the check of its buyer."""
     PAID = 3
     MISSED = 4
     TAKEN_BACK = 5
@@ -121,6 +122,19 @@ class TrainingCourse:
 
 
 @dataclass(frozen=True, slots=True)
+class ConfidentialCourse:
+    """How the check of a confidential part has gone."""
+
+    worker: Address
+    """The one for which it is encrypted."""
+    stage: CheckStage | None = None
+    """The last that it has reached. Null before its delivery."""
+    code: Code | None = None
+    """`not_checked` if it was paid because the buyer's time ran out, and `not_audited` if because
+    an accusation had no verdict."""
+
+
+@dataclass(frozen=True, slots=True)
 class JobCourse:
     """A job with its times."""
 
@@ -141,6 +155,8 @@ class JobCourse:
     """Why it was refunded."""
     training: TrainingCourse | None = None
     """Of a job for `training.get`. It has no attempts, and its payment is what workers have got."""
+    confidential: Annotated[ConfidentialCourse | None, Since(5)] = None
+    """Only of a confidential part."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -175,14 +191,27 @@ class BatchTotals:
     audited: Natural = 0
     refunded: Natural = 0
     rows: Natural = 0
-    """Of the paid parts."""
+    """Of the paid parts, without `copies`."""
     pay: Amount = _NOTHING
     fees: Amount = _NOTHING
     """Of the submitter's orders."""
     engine: Annotated[EngineId | None, Since(5)] = None
     """That of its first job."""
     batch: Annotated[Hash | None, Since(5)] = None
-    """The id that its parts and its quote name. The same rows and model have it again."""
+    """The id that its parts and its quote name. The same public rows and model have it again."""
+    confidential: Annotated[Natural, Since(5)] = 0
+    """The ordered parts that are confidential. The next three fields count only these."""
+    accepted: Annotated[Natural, Since(5)] = 0
+    """Paid by the buyer itself."""
+    disputed: Annotated[Natural, Since(5)] = 0
+    """Demanded, accused, or both."""
+    copies: Annotated[Natural, Since(5)] = 0
+    """Paid for rows that another paid part has too, as with `--twice`."""
+
+    @property
+    def is_confidential(self) -> bool:
+        """Whether no part is public."""
+        return self.confidential == self.ordered
 
     @property
     def open(self) -> int:

@@ -36,7 +36,19 @@ export const CAUSES = new Map(Object.entries({
   read_only: "A policy cannot change anything while it decides",
 }));
 
-const DECLINES = { inputs_missing: "cannot fetch the rows or the model", price_too_low: "the payment is too low", cannot_run: "cannot run it" };
+const DECLINES = {
+  inputs_missing: "cannot fetch the rows or the model",
+  price_too_low: "the payment is too low",
+  cannot_run: "cannot run it",
+  node_unreachable: "its node cannot reach the buyer's",
+};
+
+/** Why a dispute has refunded a confidential part: the codes in `types/confidential.py`. */
+export const REFUNDS = {
+  output_wrong: "its worker has lost its bond",
+  output_doubted: "some validators found a row wrong",
+  output_withheld: "its worker has withheld an output",
+};
 
 /** Why a worker has handed work back: `DeclineReason` in `types/compute.py`. */
 export const declineText = (reason) => DECLINES[reason] ?? reason;
@@ -72,11 +84,16 @@ const HAPPENINGS = {
   WorkerRetired: ["A worker gets no new work"],
   WorkerLeft: ["A worker has left", returned],
   JobSubmitted: ["A job was submitted", ({ escrow }) => `For ${coins(escrow)}`],
-  JobAssigned: ["A worker was drawn for a job", until],
+  JobAssigned: ["A worker has got a job", until],
   JobDeclined: ["A worker has handed work back", ({ reason }) => words(declineText(reason))],
-  JobDelivered: ["A part of a batch waits for its audit"],
+  JobDelivered: ["A part of a batch waits for its check"],
+  PartDisputed: ["A buyer disputes a confidential part", ({ stage, deadline }) => (
+    `Validators ${stage === "accused" ? "read and repeat a row" : "fetch the encrypted output"}, until block ${deadline}`
+  )],
+  DemandEnded: ["Validators did not find an output withheld", ({ deadline }) => `Its buyer can check it until block ${deadline}`],
+  WorkerFined: ["A worker has withheld an output", ({ lost }) => `And lost ${coins(lost)} of its bond`],
   JobSettled: ["A job is done", ({ paid }) => `${coins(paid)} paid`],
-  JobRefunded: ["A job was not done", ({ refunded }) => `${coins(refunded)} came back`],
+  JobRefunded: ["A job was refunded", ({ refunded, code }) => `${coins(refunded)} came back${REFUNDS[code] ? `: ${REFUNDS[code]}` : ""}`],
   TrainingSubmitted: ["A training was ordered", ({ escrow }) => `For at most ${coins(escrow)}`],
   PartAssigned: ["A worker calculates a part of a training", until],
   PartSealed: ["A worker has sealed a part of a training"],

@@ -2,7 +2,7 @@
 
 import { CallData } from "./call_data.js";
 import { parameterText, powerText } from "./dao.js";
-import { allMillionths, bytes, count, duration, textOfHex, words } from "./format.js";
+import { allMillionths, bytes, count, duration, plural, textOfHex, words } from "./format.js";
 import { CAUSES, detail, happening } from "./happenings.js";
 import { Amount, Height, Id, Moment, Plain, Quote } from "./parts.js";
 import { guaranteeText, spentText } from "./privacy.js";
@@ -15,7 +15,7 @@ const OPAQUE = /^([0-9a-f]{40,}|b[a-z2-7]{50,})$/;
 /** Pages of hashes, by the name of the field that holds them. */
 const PAGES = {
   block: "block", parent: "block", hash: "block", transaction: "transaction",
-  transaction_ids: "transaction", replaced_by: "transaction", task: "task", job: "job", deal: "file",
+  transaction_ids: "transaction", replaced_by: "transaction", task: "task", job: "job", jobs: "job", deal: "file",
   dataset: "dataset", datasets: "dataset", sources: "dataset", previous: "dataset", audit: "transaction",
   dispute: "dispute", lost: "dispute", study: "study", training: "training",
 };
@@ -25,7 +25,7 @@ const MILLIONTHS = new Set(["parity_difference", "equalized_odds_difference", "e
 const HEIGHTS = new Set(["height", "deadline", "expires", "opened", "closed", "executed", "ready_from", "ready_until"]);
 const POWERS = new Set(["power", "own", "received", "yes", "no", "abstain", "quorum"]);
 /** Words of the chain for a state or a kind. */
-const WORDS = new Set(["state", "status", "phase", "kind", "verdict", "objective", "fault", "support", "skill", "step"]);
+const WORDS = new Set(["state", "status", "phase", "kind", "verdict", "objective", "fault", "support", "skill", "step", "stage"]);
 /** Texts that people chose: never read as an amount. */
 const TEXTS = new Set(["network", "version", "code", "type", "kind", "chapter"]);
 /** Free texts, such as the names of columns, groups and classes: shown as they are, whatever they look like. */
@@ -76,6 +76,8 @@ function readField(record, key) {
   if (key === "spent" && "limit" in record) return spentText(record);
   if (key === "shares" && record.task) return `${bytes(value.length / 2)} for the masks of its group`;
   if (key === "reason" && record.study) return `${bytes(value.length / 2)}, encrypted to the submitter`;
+  if (key === "accusation" && value === null) return "None: it only demands the encrypted output, and shows no row";
+  if (key === "keys" && "panel" in record) return `Those of this row, encrypted for ${plural(value.length, "validator")}`;
   if (key === "noise" || key === "clip") return String(value / 1e9);
   // What a contract has stored is a record with only a `value`.
   const isCallData = CALL_DATA.has(key) || Object.keys(record).join() === "value";

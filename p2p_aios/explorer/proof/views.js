@@ -46,7 +46,9 @@ export const VIEWS = {
   "job.list": async (state, { after, limit = PAGE_MAX }) => {
     const [{ waiting, assigned, standing }, { fresh, open }] = await Promise.all([state.get("JobIndex"), state.get("AuditIndex")]);
     const dues = [...waiting, ...assigned, ...standing, ...open.filter(({ offer }) => offer !== "0")];
-    const ids = [...fresh, ...dues.map(({ id }) => id)].filter((id) => id > (after ?? "")).sort();
+    const holders = (await state.get("PartHolders"))?.workers ?? [];
+    const held = await Promise.all(holders.map((address) => state.get("ConfidentialWorker", parseAddress(address))));
+    const ids = [...fresh, ...held.flatMap(({ parts }) => parts), ...dues.map(({ id }) => id)].filter((id) => id > (after ?? "")).sort();
     const jobs = [];
     while (jobs.length < limit && ids.length > 0) {
       const next = await getPage(state, "ComputeJob", ids.splice(0, limit - jobs.length), hexToBytes, {}, limit);
@@ -187,7 +189,8 @@ async function viewStatements(state, { address, weight }) {
 async function viewWorker(state, worker, absences) {
   const absent = absences?.workers.find(({ address }) => address === worker.address);
   const claims = worker.bases || worker.kinds.includes("batch") ? await state.get("WorkerClaims", parseAddress(worker.address)) : null;
-  const terms = worker.kinds.includes("batch") ? await state.get("WorkerTerms", parseAddress(worker.address)) : null;
+  const ofBatches = (kind) => (worker.kinds.includes("batch") ? state.get(kind, parseAddress(worker.address)) : null);
+  const [terms, confidential] = await Promise.all(["WorkerTerms", "ConfidentialWorker"].map(ofBatches));
   return {
     ...worker,
     is_retired: worker.kinds.length === 0,
@@ -199,6 +202,7 @@ async function viewWorker(state, worker, absences) {
     arithmetic: claims?.arithmetic ?? 1,
     engines: terms?.engines ?? [],
     price_min: terms?.price_min ?? "0",
+    contact: confidential?.is_offered ? confidential.contact : null,
   };
 }
 
@@ -210,6 +214,7 @@ const viewJob = async (state, job) => job && {
   state: job.status,
   deadline: job.status === "assigned" ? job.deadline : null,
   declined: job.nonce > 0 || job.status === "refunded" ? await getDeclined(state, job.id) : [],
+  check: job.status === "delivered" ? await state.get("PartCheck", hexToBytes(job.id)) : null,
 };
 
 /** Without `until`, which depends on the version of the rules. */

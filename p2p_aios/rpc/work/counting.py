@@ -8,7 +8,7 @@ from dataclasses import replace
 from typing import Any, Final, TypeVar
 
 from p2p_aios.errors import require
-from p2p_aios.ledger.compute.parts import part_of
+from p2p_aios.ledger.compute.parts import envelope_of, part_of
 from p2p_aios.ledger.compute.records import JOBS, ComputeJob
 from p2p_aios.ledger.compute.trainings.records import TRAININGS
 from p2p_aios.ledger.state import State
@@ -27,6 +27,7 @@ from p2p_aios.types.compute import (
     JobSubmitted,
     WorkerRegistered,
 )
+from p2p_aios.types.confidential import CheckStage, DemandEnded, PartDisputed, WorkerFined
 from p2p_aios.types.contribution import RewardPaid
 from p2p_aios.types.event import Event
 from p2p_aios.types.learning_events import BondsReturned, RoundSettled, RoundVoided, UpdateCommitted
@@ -45,6 +46,7 @@ from p2p_aios.types.work_history import (
     AttemptState,
     BatchShare,
     BatchTotals,
+    ConfidentialCourse,
     JobAttempt,
     JobCourse,
     PlaceInBatch,
@@ -54,10 +56,20 @@ from p2p_aios.types.work_history import (
 from p2p_aios.units import UINT64_MAX, Address, Amount, Millis
 
 _OF_JOBS: Final = (JobAssigned, JobDeclined, JobDelivered, JobSettled, JobRefunded, AuditPassed)
+_OF_DISPUTES: Final = (PartDisputed, DemandEnded)
 _OF_TRAININGS: Final = (TrainingSubmitted, PartAssigned, PartPassed, TrainingEnded)
 _OF_ROUNDS: Final = (RoundSettled, RoundVoided, UpdateCommitted, BondsReturned, RowsUsed)
-_OF_WORKERS: Final = (WorkerRegistered, WorkerStruck, RewardPaid, StudyEnded, PartSealed)
-_COUNTED: Final = frozenset((JobSubmitted, *_OF_JOBS, *_OF_TRAININGS, *_OF_ROUNDS, *_OF_WORKERS))
+_OF_WORKERS: Final = (
+    WorkerRegistered,
+    WorkerStruck,
+    WorkerFined,
+    RewardPaid,
+    StudyEnded,
+    PartSealed,
+)
+_COUNTED: Final = frozenset(
+    (JobSubmitted, *_OF_JOBS, *_OF_DISPUTES, *_OF_TRAININGS, *_OF_ROUNDS, *_OF_WORKERS)
+)
 
 Sums = TypeVar("Sums", WorkerTotals, BatchTotals, BatchShare)
 
@@ -79,6 +91,8 @@ class WorkCounter:
                     order_fee = Amount(0)
                 elif isinstance(event, _OF_JOBS):
                     self._advance(event, header.height)
+                elif isinstance(event, _OF_DISPUTES):
+                    self._advance_dispute(event)
                 elif isinstance(event, _OF_TRAININGS):
                     self._advance_training(event)
                 self._credit(event)
@@ -113,6 +127,8 @@ class WorkCounter:
             case UpdateCommitted() | BondsReturned():
                 for worker, units in event.payments():
                     self._add(worker, round_bonds=-units)
+            case WorkerFined():
+                self._add(event.worker, bond_lost=event.lost)
             case WorkerStruck():
                 self._add(event.worker, bond_lost=event.lost)
                 for job in self._tables.held_by(event.worker):
@@ -126,16 +142,18 @@ class WorkCounter:
             return None
         order, part = stored.order, self._place(stored) if stored.is_part else None
         job = JobCourse(id, order.kind, stored.submitter, order.payment, ordered_ms, part)
+        if envelope := envelope_of(order):
+            job = replace(job, confidential=ConfidentialCourse(envelope.worker))
         self._tables.put_job(job)
-        self._add_to_batch(job, ordered=1, fees=fee)
+        self._add_to_batch(job, ordered=1, fees=fee, confidential=envelope is not None)
         return job
 
     def _place(self, job: ComputeJob) -> PlaceInBatch:
-        """All runs of a file name the same batch. So a new one begins if nothing is open, and a
-        part that was paid is ordered again."""
+        """All public runs of a file name the same batch. So a new one begins if nothing is open,
+        and a part that was paid is ordered again. A confidential batch has an id of its own."""
         part = part_of(job.order)
         batch = self._tables.latest_batch(part.batch, job.submitter)
-        is_idle = batch is not None and not batch.open
+        is_idle = batch is not None and not batch.open and part.envelope is None
         if batch is None or (is_idle and self._tables.is_paid(batch.id, part.part)):
             model, now_ms = part.spec.base.title if part.spec.base else "", self._now_ms
             task = task_of(part.spec.engine) or OTHER_TASK
@@ -160,7 +178,7 @@ class WorkCounter:
             case JobDeclined():
                 job = self._decline(job, event)
             case JobDelivered():
-                job = self._deliver(job)
+                job = _note_check(self._deliver(job), stage=CheckStage.CHECKING)
             case AuditPassed():
                 job = replace(job, audited_ms=self._now_ms)
                 self._add_to_batch(job, audited=1)
@@ -171,6 +189,13 @@ class WorkCounter:
                 job = replace(job, closed_ms=self._now_ms, refund=event.code)
                 self._add_to_batch(job, refunded=1)
         self._tables.put_job(job)
+
+    def _advance_dispute(self, event: PartDisputed | DemandEnded) -> None:
+        job = self._tables.job(event.job)
+        if job is not None and job.confidential is not None:
+            stage = event.stage if isinstance(event, PartDisputed) else CheckStage.SERVED
+            self._add_to_batch(job, disputed=job.confidential.stage is CheckStage.CHECKING)
+            self._tables.put_job(_note_check(job, stage=stage))
 
     def _advance_training(
         self, event: TrainingSubmitted | PartAssigned | PartPassed | TrainingEnded
@@ -220,9 +245,15 @@ class WorkCounter:
         return _amend(job, state=AttemptState.DELIVERED, delivered_ms=self._now_ms, ended_ms=None)
 
     def _pay(self, job: JobCourse, paid: Amount) -> JobCourse:
-        if job.part is not None:
-            self._add_to_batch(job, paid=1, rows=job.part.rows, pay=paid)
-            self._add_to_share(job, parts=1, rows=job.part.rows, pay=paid)
+        if (part := job.part) is not None:
+            is_copy = job.confidential is not None and self._tables.is_paid(part.batch, part.number)
+            rows = 0 if is_copy else part.rows
+            self._add_to_batch(job, paid=1, copies=is_copy, rows=rows, pay=paid)
+            self._add_to_share(job, parts=1, rows=part.rows, pay=paid)
+        if job.confidential is not None:
+            code = self._state.require(JOBS, job.id).code
+            self._add_to_batch(job, accepted=code is None and job.audited_ms is None)
+            job = _note_check(job, code=code)
         return replace(self._end(job, AttemptState.PAID), closed_ms=self._now_ms)
 
     def _take_back(self, job: JobCourse, height: int) -> JobCourse:
@@ -270,6 +301,12 @@ class WorkCounter:
 def _amend(job: JobCourse, **changes: Any) -> JobCourse:
     """Change its last attempt."""
     return replace(job, attempts=(*job.attempts[:-1], replace(job.attempts[-1], **changes)))
+
+
+def _note_check(job: JobCourse, **changes: Any) -> JobCourse:
+    """Change the course of a confidential part. Other jobs stay as they are."""
+    own = job.confidential
+    return job if own is None else replace(job, confidential=replace(own, **changes))
 
 
 def _plus(sums: Sums, amounts: dict[str, int]) -> Sums:

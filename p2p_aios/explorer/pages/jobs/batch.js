@@ -7,7 +7,8 @@ import { Amount, Answer, Card, Fields, Figure, Figures, Id, Moment, Page, Quote,
 import { onBlock, useRead } from "../../frame/reading.js";
 import { to } from "../../frame/router.js";
 import { html } from "../../frame/view.js";
-import { Counted, Outcome, PAYMENT, WORKER, isLost, openParts, taskOf, useCourses } from "./courses.js";
+import { PUBLIC_READERS, Readers, numberCopies } from "./confidential.js";
+import { Counted, Outcome, PAYMENT, WORKER, isConfidential, isLost, openParts, taskOf, useCourses } from "./courses.js";
 import { engineTitle } from "./offers.js";
 import { StateJobs } from "./orders.js";
 
@@ -15,6 +16,7 @@ const PARTS_SHOWN = 100;
 /** With more lanes, they are thin and have no numbers. */
 const NUMBERED_MAX = 24;
 const STAGES = { waiting: "Waits for a worker", running: "At its worker", audit: "In audit", lost: "Missed or taken back", declined: "Handed back" };
+const CONFIDENTIAL_STAGES = { ...STAGES, audit: "Buyer's check or dispute", lost: "Missed or refunded" };
 
 export function BatchPage({ path: [id = ""] }) {
   const found = useRead("batch.get", { id }, onBlock);
@@ -39,11 +41,13 @@ function Batch({ totals, workers, blocks }) {
   const open = openParts(totals);
   const now = Math.max(totals.changed_ms, useBlocks().at(-1)?.header.timestamp_ms ?? 0);
   const ms = (open > 0 ? now : totals.changed_ms) - totals.begun_ms;
+  const isSecret = isConfidential(totals);
+  const checked = isSecret ? `${count(totals.accepted)} by the buyer, ${count(totals.disputed)} disputed` : `${count(totals.audited)} audited`;
   return html`
-    <${Page} kind="Batch" title=${taskOf(totals)} id=${totals.batch ?? totals.id}>
+    <${Page} kind=${isSecret ? "Confidential batch" : "Batch"} title=${taskOf(totals)} id=${totals.batch ?? totals.id}>
       <${Figures}>
         <${Figure} name="Parts paid" value=${count(totals.paid)} unit=${`of ${count(totals.ordered)} ordered`}
-          note=${`${count(totals.audited)} audited, ${count(open)} open, ${count(totals.refunded)} refunded`} />
+          note=${`${checked}, ${count(open)} open, ${count(totals.refunded)} refunded`} />
         <${Figure} name="Rows" value=${count(totals.rows)} note=${ms > 0 && `${(1_000 * totals.rows / ms).toFixed(1)} a second`} />
         <${Figure} name=${open > 0 ? "Time so far" : "Time"} value=${duration(ms)} />
         <${Figure} name="Pay" value=${amount(totals.pay, 4)} unit="AIOS" note=${`and ${amount(totals.fees, 4)} in fees for orders`} />
@@ -56,6 +60,8 @@ function Batch({ totals, workers, blocks }) {
             ["Engine", totals.engine && engineTitle(totals.engine)],
             ["Model", totals.model ? html`<${Quote} text=${totals.model} />` : "Its own, without a base"],
             ["Begun", html`<${Moment} ms=${totals.begun_ms} />`],
+            ["Copies", totals.copies > 0 ? `${count(totals.copies)} of the paid parts. Their rows count once.` : null],
+            ["Readers of its rows", isSecret ? null : `${PUBLIC_READERS}${totals.confidential > 0 ? `, except for ${plural(totals.confidential, "confidential part")}` : ""}`],
           ]} />
           <p class="note">The chain does not know whether more parts will follow.</p>
         <//>
@@ -63,10 +69,11 @@ function Batch({ totals, workers, blocks }) {
           <${Table} isNarrow label="Workers" rows=${workers} columns=${SHARES} keyOf=${({ worker }) => worker} empty="No worker has got a part." />
         <//>
       </div>
+      ${isSecret && html`<${Readers} />`}
       <${Card} title="Parts" note=${isFirst && totals.ordered > PARTS_SHOWN ? `the latest ${PARTS_SHOWN}` : "times since the first order"}>
         <${Answer} of=${found}>${({ jobs }) => html`
-          <${Timeline} jobs=${jobs.toReversed()} begun=${totals.begun_ms} now=${now} />
-          <${Table} label="Parts" rows=${jobs.toReversed()} columns=${partColumns(totals.begun_ms)} keyOf=${({ id }) => id} />
+          <${Timeline} jobs=${jobs.toReversed()} begun=${totals.begun_ms} now=${now} stages=${isSecret ? CONFIDENTIAL_STAGES : STAGES} />
+          <${Table} label="Parts" rows=${jobs.toReversed()} columns=${partColumns(totals, numberCopies(jobs.toReversed()))} keyOf=${({ id }) => id} />
           ${turns(jobs)}
         `}<//>
       <//>
@@ -87,15 +94,15 @@ function elapsed(ms) {
   return `${Math.floor(tenths / 600)}:${((tenths % 600) / 10).toFixed(1).padStart(4, "0")}`;
 }
 
-function partColumns(begun) {
-  const since = (ms) => (ms ? elapsed(ms - begun) : "–");
+function partColumns(totals, copies) {
+  const since = (ms) => (ms ? elapsed(ms - totals.begun_ms) : "–");
   return [
-    ["Part", ({ id, part }) => html`<a class="unbroken" href=${to("job", id)}>Part ${part.number}</a>`],
+    ["Part", ({ id, part }) => html`<a class="unbroken" href=${to("job", id)}>Part ${part.number}${copies.get(id) && `, copy ${copies.get(id)}`}</a>`],
     ["Rows", ({ part }) => count(part.rows), "number minor"],
     WORKER,
     ["Ordered", (job) => since(job.ordered_ms), "number"],
     ["Delivered", (job) => since(job.attempts.at(-1)?.delivered_ms), "number"],
-    ["Audited", (job) => since(job.audited_ms), "number"],
+    isConfidential(totals) ? ["Closed", (job) => since(job.closed_ms), "number"] : ["Audited", (job) => since(job.audited_ms), "number"],
     PAYMENT,
     ["State", (job) => html`<${Outcome} job=${job} />`],
   ];
@@ -116,7 +123,7 @@ function spansOf(job, now) {
   return spans.filter(([, from, until]) => from <= until);
 }
 
-function Timeline({ jobs, begun, now }) {
+function Timeline({ jobs, begun, now, stages }) {
   const lanes = jobs.map((job) => spansOf(job, now));
   const times = lanes.flat().flatMap(([, from, until]) => [from, until]);
   if (times.length === 0) return null;
@@ -130,14 +137,14 @@ function Timeline({ jobs, begun, now }) {
         <span>${part.number}</span>
         <svg>${lanes[index].map(([stage, from, until, worker, reason]) => html`
           <rect class=${stage} x=${share(from - first)} width=${share(until - from)} height="100%">
-            <title>Part ${part.number}: ${STAGES[stage]}${worker && `, ${duration(until - from)}, ${short(worker)}`}${reason && `: ${declineText(reason)}`}</title>
+            <title>Part ${part.number}: ${stages[stage]}${worker && `, ${duration(until - from)}, ${short(worker)}`}${reason && `: ${declineText(reason)}`}</title>
           </rect>
         `)}</svg>
       `)}
       <p>${[0, 0.5, 1].map((at) => html`<span>${elapsed(first - begun + at * width)}</span>`)}</p>
     </div>
     <ul class="flat lane-key note">
-      ${Object.entries(STAGES).map(([stage, text]) => html`<li><i class=${stage} /> ${text}</li>`)}
+      ${Object.entries(stages).map(([stage, text]) => html`<li><i class=${stage} /> ${text}</li>`)}
     </ul>
   `;
 }

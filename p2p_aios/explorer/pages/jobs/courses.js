@@ -7,6 +7,7 @@ import { Amount, Answer, Card, Height, Id, State, Table } from "../../frame/part
 import { useNow } from "../../frame/reading.js";
 import { to } from "../../frame/router.js";
 import { html, useEffect, useState } from "../../frame/view.js";
+import { showCheck } from "./confidential.js";
 
 export const useCourses = (params, rows = 25) => (
   usePages("job.history", params, { cursor: "before", placeOf: ({ id }) => id, rows })
@@ -42,7 +43,10 @@ export const isLost = (state) => ["missed", "taken_back", "declined"].includes(s
 const Declined = ({ name, reason }) => html`<div><${State} name=${name} /><div class="note">${words(declineText(reason))}</div></div>`;
 
 /** With `worker`: how the job went for this worker. */
-export function Outcome({ job: { attempts, refund, part, training, audited_ms: audited, closed_ms: closed }, worker }) {
+export function Outcome({ job, worker }) {
+  const check = job.confidential && showCheck(job);
+  if (check) return check;
+  const { attempts, refund, part, training, audited_ms: audited, closed_ms: closed } = job;
   const attempt = attempts.findLast((each) => !worker || each.worker === worker);
   const state = attempt?.state;
   const reason = attempt?.reason ?? training?.declined?.findLast(([who]) => !worker || who === worker)?.[1];
@@ -58,11 +62,12 @@ export const listWorkers = (addresses) => (
   addresses.length > 0 ? html`<div class="workers">${addresses.map((id) => html`<div><${Id} page="worker" id=${id} /></div>`)}</div>` : null
 );
 
-export const WORKER = ["Worker", ({ attempts, training }) => listWorkers(training?.workers ?? [attempts.at(-1)?.worker])];
+export const WORKER = ["Worker", ({ attempts, training, confidential }) => listWorkers(training?.workers ?? [confidential?.worker ?? attempts.at(-1)?.worker])];
 export const PAYMENT = ["Payment", ({ payment }) => html`<${Amount} units=${payment} decimals=${4} />`, "number"];
 
 export const taskOf = (totals) => words(totals.engine?.name.split("/")[0] ?? totals.task);
 export const openParts = ({ ordered, paid, refunded }) => ordered - paid - refunded;
+export const isConfidential = ({ ordered, confidential }) => confidential === ordered;
 
 function describeKind({ kind, training, batch }) {
   if (training) return `Training, ${training.passed} of ${plural(training.parts, "part")}`;
@@ -70,7 +75,7 @@ function describeKind({ kind, training, batch }) {
   const { totals, share } = batch;
   return html`<div>
     ${taskOf(totals)}, ${count(share?.parts ?? totals.paid)} of ${plural(totals.ordered, "part")} paid
-    <div class="note">${plural((share ?? totals).rows, "row")}${share?.missed > 0 && `, ${plural(share.missed, "part")} missed`}</div>
+    <div class="note">${plural((share ?? totals).rows, "row")}${isConfidential(totals) && ", confidential"}${!share && totals.copies > 0 && ", with copies"}${share?.missed > 0 && `, ${plural(share.missed, "part")} missed`}</div>
   </div>`;
 }
 
@@ -83,7 +88,7 @@ function linkTo({ id, training, batch }) {
 function BatchState({ totals }) {
   if (openParts(totals) > 0) return html`<${State} name="open" />`;
   if (totals.refunded > 0) return html`<${State} name=${totals.paid > 0 ? "partly_refunded" : "refunded"} />`;
-  return totals.audited < totals.paid ? html`<${State} name="partly_unchecked" />` : html`<${State} name="paid" kind="good" />`;
+  return totals.audited + (totals.accepted ?? 0) < totals.paid ? html`<${State} name="partly_unchecked" />` : html`<${State} name="paid" kind="good" />`;
 }
 
 const hasManyParts = ({ batch }) => batch?.totals.ordered > 1;

@@ -6,15 +6,16 @@ import { onBlock, useModule, useRead } from "../../frame/reading.js";
 import { goInstead, to } from "../../frame/router.js";
 import { Value } from "../../frame/values.js";
 import { html, useEffect } from "../../frame/view.js";
+import { PUBLIC_READERS, Readers, describeCheck } from "./confidential.js";
 import { FormerWorkers, engineTitle } from "./offers.js";
 import { loadReader } from "./orders.js";
 
 export function JobPage({ path: [id = ""] }) {
   const found = useRead("job.get", { id }, onBlock);
   if (found.fault && !found.value) return html`<${OtherWork} id=${id} found=${found} />`;
-  return html`<${Answer} of=${found}>${({ specification, receipt, declined, missed, struck, id: _, ...rest }) => html`
+  return html`<${Answer} of=${found}>${({ specification, receipt, declined, missed, struck, check, id: _, ...rest }) => html`
     <${Page} kind="Job" title=${words(specification.kind)} id=${id}>
-      ${specification.kind === "batch" && html`<${BatchPart} order=${specification} id=${id} job=${rest} />`}
+      ${specification.kind === "batch" && html`<${BatchPart} order=${specification} id=${id} job=${{ ...rest, check }} />`}
       <${FormerWorkers} declined=${declined} missed=${missed} struck=${struck} />
       <div class="grid">
         <${Card} title="State"><${Value} value=${rest} /><//>
@@ -55,15 +56,25 @@ const AUDITS = { delivered: "Validators repeat a sample of its rows", settled: "
 function BatchPart({ order: { arguments: encoded, inputs: [, ...blobs] }, id, job }) {
   const reader = useModule(loadReader);
   if (reader === null) return null;
-  const { spec: { engine, base }, rows, batch, part } = reader.decode(encoded);
-  return html`<${Card} title="Part of a batch"><${Fields} rows=${[
+  const { spec: { engine, base }, rows, batch, part, envelope } = reader.decode(encoded);
+  const checks = envelope ? [
+    ["Encrypted for", html`<${Id} page="worker" id=${envelope.worker} />`],
+    ["Check", describeCheck(job)],
+  ] : [
+    ["Readers of its rows", PUBLIC_READERS],
+    ["Audit", job.code === "not_audited" ? "No verdict: it was paid unchecked" : AUDITS[job.state]],
+  ];
+  return html`<${Card} title=${envelope ? "Part of a confidential batch" : "Part of a batch"}><${Fields} rows=${[
     ["Engine", engineTitle(engine)],
     ["Pretrained model", base && (base.name ? html`<${Quote} text=${base.name} />` : html`<${Plain} id=${base.id} />`)],
-    ["Files of the model", blobs.length > 0 ? html`<${Value} value=${blobs} />` : null],
+    [envelope ? "Encrypted model" : "Files of the model", blobs.length > 0 ? html`<${Value} value=${blobs} />` : null],
     ["Batch", html`<a href=${to("batch", id)}>All its parts, with times</a>`],
     ["Id of the batch", html`<${Id} page="batch" id=${batch} />`],
     ["Part", count(part)],
     ["Rows", count(rows)],
-    ["Audit", job.code === "not_audited" ? "No verdict: it was paid unchecked" : AUDITS[job.state]],
-  ]} /><//>`;
+    ...checks,
+  ]} />
+    ${envelope && html`<p class="note">The inputs and the output below are encrypted. Nodes hold them only while they are needed.</p>`}
+  <//>
+  ${envelope && html`<${Readers} shown=${envelope.group_rows} />`}`;
 }

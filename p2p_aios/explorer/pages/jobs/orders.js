@@ -51,7 +51,7 @@ const COLUMNS = [
     return workers.length > WORKERS_SHOWN ? plural(workers.length, "worker") : listWorkers(workers) ?? "–";
   }],
   ["Payment", ([, jobs]) => html`<${Amount} units=${jobs.reduce((sum, job) => sum + BigInt(job.specification.payment), 0n)} />`, "number"],
-  ["State", ([, jobs]) => distinct(jobs, ({ state, code }) => (code === "not_audited" ? code : state)).map((name) => html`<${State} name=${name} />`)],
+  ["State", ([, jobs]) => distinct(jobs, ({ state, code }) => (["not_audited", "not_checked"].includes(code) ? code : state)).map((name) => html`<${State} name=${name} />`)],
 ];
 
 /** Its `decode` reads the arguments of a part. */
