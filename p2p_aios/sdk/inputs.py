@@ -5,6 +5,7 @@ from dataclasses import replace
 
 from p2p_aios.aliases import UNSTATED
 from p2p_aios.errors import Invalid
+from p2p_aios.ledger.compute.parts import envelope_of
 from p2p_aios.params import Params
 from p2p_aios.sdk.blobs import Blobs
 from p2p_aios.types.action import Action
@@ -54,6 +55,8 @@ async def check_inputs(blobs: Blobs, params: Params, action: SubmitTask | Submit
             base = await blobs.get(task.base)
             shard = None if task.test_shard is None else await blobs.get(task.test_shard)
             check_task(task, base, shard)
+        case SubmitJob() as job if envelope_of(job) is not None:
+            pass  # No node serves its blobs before the order.
         case SubmitJob(kind=JobKind.BATCH) as job:
             for cid in job.inputs:  # the node checks the order, and a bad row only gets an error
                 await blobs.get(cid)

@@ -2,7 +2,7 @@
 
 They lie beside the blob store, so nothing that archives, announces or serves its blobs sees them.
 A file stays while there is a claim on it. Claims are only in memory: after a restart, they follow
-from the chain.
+from the chain. It cannot list closed parts, so an empty file names the part of each result.
 
 Each purpose has room of its own. So orders that wait for room never keep out the results and the
 disputes that would free it.
@@ -30,8 +30,8 @@ from p2p_aios.units import Address, Cid, Hash
 
 ROOM_PARTS: Final = 8
 """The room of each purpose is 1/8 of the quota of the blob store, and comes on top of it."""
-MODEST_PARTS: Final = 128
-"""Accounts fill half of a room. Those that hold at most 1/128 of it get a further quarter, so that
+MODEST_PARTS: Final = 32
+"""Accounts fill half of a room. Those that hold at most 1/32 of it get a further quarter, so that
 a few greedy ones cannot keep out all others. The last quarter is the operator's."""
 
 
@@ -57,12 +57,16 @@ class TransitClaim(NamedTuple):
 
 
 class TransitStore:
-    """The files and their claims. `place`, `check` and `delete` block, and may run in a thread."""
+    """The files and their claims. Methods that use the disk may run in a thread."""
 
     def __init__(self, beside: BlobStore) -> None:
         self._beside, self._root = beside, transit_of(beside.root)
         self.drafts = beside.uploads
         (self._root / "blobs").mkdir(parents=True, exist_ok=True)
+        self._marks = self._root / "results"
+        self._marks.mkdir(exist_ok=True)
+        self.marked = {Hash(bytes.fromhex(it.name)) for it in self._marks.glob("[0-9a-f]" * 64)}
+        """The parts whose results are here."""
         self.sizes = dict(scan_blobs(self._root / "blobs"))
         self._checked: dict[Cid, int] = {}
         """The time of the last change of each file that was found undamaged."""
@@ -132,6 +136,15 @@ class TransitStore:
             self.path(cid).unlink(missing_ok=True)
         self.sizes.pop(cid, None)
         self._checked.pop(cid, None)
+
+    def mark(self, jobs: set[Hash]) -> None:
+        """Replace `marked`. Raises Unavailable(`storage_failed`)."""
+        with attempting("storage_failed", "note a result"):
+            for job in jobs - self.marked:
+                (self._marks / job.hex()).touch()
+            for job in self.marked - jobs:
+                (self._marks / job.hex()).unlink(missing_ok=True)
+        self.marked = jobs
 
     def _count(self, claim: TransitClaim, size: int) -> None:
         self._used[claim.purpose] += size

@@ -22,6 +22,7 @@ from p2p_aios.node.config import load_config
 from p2p_aios.node.folder import NodeFolder, write_node_folder
 from p2p_aios.node.identity import load_identity
 from p2p_aios.storage.blobs import BlobStore
+from p2p_aios.storage.transit import TransitStore
 from p2p_aios.store.chain import ChainStore
 from p2p_aios.store.journal import open_journal
 from p2p_aios.store.writer import SerialWriter
@@ -62,6 +63,8 @@ def test_all_comes_back_except_the_journal(config, tmp_path):
     aios, new = AiosHere({"AIOS_HOME": str(tmp_path / "home")}), tmp_path / "new"
     with closing(BlobStore(config.parent / "data" / "blobs")) as blobs:
         cid = blobs.put(b"a model", until=77)
+        (blobs.uploads / "draft").write_bytes(b"a model")
+        TransitStore(blobs).place(blobs.uploads / "draft", cid)
         aios("node", "backup", "--config", config, "--out", tmp_path / "saved.zip")
     assert (tmp_path / "saved.zip").stat().st_mode & 0o777 == 0o600
     told = aios("node", "restore", tmp_path / "saved.zip", new)
@@ -72,6 +75,7 @@ def test_all_comes_back_except_the_journal(config, tmp_path):
         assert 77 in pins.execute("SELECT * FROM pins").fetchone()
     with closing(BlobStore(new / "data" / "blobs")) as blobs:
         assert blobs.has(cid)
+        assert not TransitStore(blobs).sizes
     assert aios("db", "check", "--config", new / "node.toml")["height"] == 0
     assert records_of(new) == [Restored()]
     aios("node", "resume", "--config", new / "node.toml", "--height", 9)

@@ -241,6 +241,9 @@ async def test_answers_satisfy_their_schemas(tmp_path: Path) -> None:
             "blob.get": {"cid": cid},
             "blob.has": {"cid": cid},
             "blob.retention": {"cids": [cid]},
+            "transit.node": {},
+            "transit.has": {"cid": cid},
+            "transit.offer": {"cid": cid, "size": 1},
         }
         await await_histories(backend)
         for name, asked in questions.items():

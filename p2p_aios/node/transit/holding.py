@@ -30,10 +30,15 @@ class HeldBlobs:
         self._until_s: dict[TransitClaim, float] = {}
         self._buyers: dict[TransitClaim, set[Address]] = {}
         """Whose parts name each of the operator's uploads."""
+        self._restarted = frozenset(store.marked)
         for cid in store.sizes:
-            claims = [_restore(part, cid) for part in parts.naming(cid)]
-            for claim in claims or [TransitClaim(cid, TransitPurpose.ORDER, None)]:
-                self._add(claim)
+            for part in parts.naming(cid):
+                self._add(_restore(part, cid))
+        for part in filter(None, map(parts.find, store.marked)):
+            if part.output is not None and part.output in store.sizes:
+                self._add(_restore(part, part.output))
+        for cid in store.unclaimed():
+            self._add(TransitClaim(cid, TransitPurpose.ORDER, None))
 
     async def offer(self, claim: TransitClaim, size: int, owned_max: int | None) -> bool:
         """Tell whether the bytes are needed. If not, the claim is made or renewed without them.
@@ -79,8 +84,9 @@ class HeldBlobs:
             part.id: part
             for cid in list(self._store.sizes)
             for part in self._parts.naming(cid)
-            if cid == part.output or not part.is_model(cid)
+            if not part.is_model(cid)
         }
+        parts |= {it.id: it for it in map(self._parts.find, self._store.marked) if it}
         return list(parts.values())
 
     def review(self) -> None:
@@ -97,9 +103,13 @@ class HeldBlobs:
                 await self._delete_unclaimed()
 
     async def _delete_unclaimed(self) -> None:
+        claims = self._store.claims
+        results = {it.job for it in claims if it.job and it.purpose is TransitPurpose.RESULT}
         try:
             for cid in self._store.unclaimed():
                 await trio.to_thread.run_sync(self._store.delete, cid)
+            if results != self._store.marked:
+                await trio.to_thread.run_sync(self._store.mark, results)
         except Unavailable as fault:
             log.warning("%s", fault)
 
@@ -108,6 +118,10 @@ class HeldBlobs:
             part = self._parts.find(claim.job)
             return part is not None and (part.output is None or claim.cid in part.blobs)
         parts = [it for it in self._parts.naming(claim.cid) if claim.owner in (None, it.buyer)]
+        if claim.owner is None and claim.cid in self._store.sizes:
+            for part in parts:  # Its receipt has come after a restart.
+                if part.output == claim.cid and part.id in self._restarted:
+                    self._add(_restore(part, claim.cid))
         if claim.owner is None and self._is_left_to_others(claim, parts):
             return False
         if parts:

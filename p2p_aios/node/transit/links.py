@@ -61,6 +61,7 @@ class PeerLinks:
         self._requests = Requests(network.host, "transit")
         self._puller = Puller(network, BLOB_BYTES_MAX, self._requests, SLOWNESS)
         self._pulling: KeyedLocks[bytes] = KeyedLocks(PEER_PULLS_MAX)
+        self._dialling: KeyedLocks[str] = KeyedLocks()
         self._members: dict[bytes, list[PeerAddress]] = {}
         """Where the known peers say that the committee is."""
         self._asked_s = -math.inf
@@ -113,7 +114,14 @@ class PeerLinks:
             if peer != self._network.peer
             for address in self._addresses_of(node, peer)
         }
-        await self._network.visits.connect(addresses.values(), REDIAL_S)
+
+        async def dial(address: PeerAddress) -> None:
+            async with self._dialling.take(address.address):
+                await self._network.visits.connect([address], REDIAL_S)
+
+        async with trio.open_nursery() as nursery:
+            for address in addresses.values():
+                nursery.start_soon(dial, address)
 
     async def pull(
         self, nodes: Sequence[NodeAddress], cid: Cid, file: BinaryIO, bytes_max: int

@@ -9,7 +9,7 @@ from p2p_aios.ledger.compute.audits import AUDITS
 from p2p_aios.ledger.compute.confidential.records import accusation_of, contact_of
 from p2p_aios.ledger.compute.parts import envelope_of
 from p2p_aios.ledger.compute.records import JOBS, ComputeJob, JobStatus
-from p2p_aios.ledger.lookup import read_committee
+from p2p_aios.ledger.lookup import list_open_jobs, read_committee
 from p2p_aios.ledger.state import State
 from p2p_aios.network.identity import address_of
 from p2p_aios.node.chain.local_chain import Chain
@@ -20,6 +20,8 @@ from p2p_aios.units import Address, Cid, Hash, Height
 
 UNCOLLECTED_BLOCKS: Final = 172_800
 """A day. For so long, a buyer that was away can still fetch an output that the chain has paid."""
+CLOSED_MAX: Final = 1 << 14
+"""So many of these parts stay in memory."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -39,10 +41,10 @@ class TransitPart:
         return self.inputs if self.output is None else (*self.inputs, self.output)
 
     def is_model(self, cid: Cid) -> bool:
-        return cid in self.inputs[1:]
+        return cid in self.inputs[1:] and cid != self.output
 
     def bytes_max(self, cid: Cid) -> int:
-        return BLOB_BYTES_MAX if self.is_model(cid) else PART_BYTES_MAX
+        return BLOB_BYTES_MAX if cid in self.inputs[1:] else PART_BYTES_MAX
 
 
 @dataclass(frozen=True, slots=True)
@@ -66,34 +68,42 @@ class PartNodes:
 
 
 class NeededParts:
-    """Reads all jobs at the start, and then only those that blocks write."""
+    """Reads the open jobs at the start, and then only those that blocks write."""
 
     def __init__(self, chain: Chain) -> None:
         self._chain = chain
-        self._parts: dict[bytes, TransitPart] = {}
+        self._open: dict[Hash, TransitPart] = {}
         self._naming: dict[Cid, set[Hash]] = {}
-        with chain.snapshot() as snapshot:
-            for key, value in snapshot.state_items(JOBS.prefix, JOBS.prefix):
-                self._enter(key, value)
+        self._closed: dict[Hash, TransitPart] = {}
+        """Uncollected ones that were asked for."""
+        with chain.state() as reader:
+            for job in list_open_jobs(reader):
+                self._enter(job)
 
     def follow(self, writes: Iterable[Mapping[bytes, bytes | None]]) -> None:
         for block in writes:
             for key, value in block.items():
-                if key.startswith(JOBS.prefix):
-                    self._enter(key, value)
+                if key.startswith(JOBS.prefix) and value is not None:
+                    self._enter(JOBS.decode(value))
 
     def find(self, id: Hash) -> TransitPart | None:
-        part = self._parts.get(id)
-        if part is None or part.kept_until is None:
-            return part
-        return part if self._chain.tip.height <= part.kept_until else None
+        """Find a part that is open, or whose output its buyer may still collect."""
+        if id in self._open:
+            return self._open[id]
+        if (part := self._closed.get(id)) is None:
+            job = self._read(id)
+            if job is None or job.status.is_open or (part := _read_part(job)) is None:
+                return None
+            self._closed[id] = part
+            if len(self._closed) > CLOSED_MAX:
+                del self._closed[next(iter(self._closed))]
+        return part if self._chain.tip.height <= (part.kept_until or 0) else None
 
     def require(self, id: Hash) -> TransitPart:
         """Find a part. Raises Unavailable(`part_not_open`), which is EARLY if it may still come."""
         if (part := self.find(id)) is not None:
             return part
-        with self._chain.state() as reader:
-            job = State(reader).get(JOBS, id)
+        job = self._read(id)
         is_early = job is None or (job.status.is_open and _read_part(job) is not None)
         raise Unavailable(
             "part_not_open",
@@ -102,7 +112,8 @@ class NeededParts:
         )
 
     def naming(self, cid: Cid) -> list[TransitPart]:
-        return [part for id in self._naming.get(cid, ()) if (part := self.find(id))]
+        """List the open parts that need a blob."""
+        return [self._open[id] for id in self._naming.get(cid, ())]
 
     def nodes_of(self, part: TransitPart) -> PartNodes:
         with self._chain.state() as reader:
@@ -119,14 +130,18 @@ class NeededParts:
             accusation is not None,
         )
 
-    def _enter(self, key: bytes, value: bytes | None) -> None:
-        if (former := self._parts.pop(key.removeprefix(JOBS.prefix), None)) is not None:
+    def _read(self, id: Hash) -> ComputeJob | None:
+        with self._chain.state() as reader:
+            return State(reader).get(JOBS, id)
+
+    def _enter(self, job: ComputeJob) -> None:
+        if (former := self._open.pop(job.id, None)) is not None:
             for cid in set(former.blobs):
                 self._naming[cid].remove(former.id)
                 if not self._naming[cid]:
                     del self._naming[cid]
-        if value is not None and (part := _read_part(JOBS.decode(value))) is not None:
-            self._parts[part.id] = part
+        if job.status.is_open and (part := _read_part(job)) is not None:
+            self._open[part.id] = part
             for cid in part.blobs:
                 self._naming.setdefault(cid, set()).add(part.id)
 

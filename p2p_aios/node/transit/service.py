@@ -31,8 +31,13 @@ from p2p_aios.types.transit import HELD_BYTES_MAX, PULL_S_MAX, TransitSender, Tr
 from p2p_aios.units import Address, Cid, Hash
 
 TICK_S: Final = 1.0
+TRANSIT_PULLS_MAX: Final = 24
+"""As many as may ask strangers at once. Others wait before their time runs, so that slow nodes
+cannot make an honest one seem unreachable."""
 VISITED_MAX: Final = 64
-"""Nodes that this one dials, so that they can fetch from it."""
+"""Nodes that this one dials in a tick, so that they can fetch from it."""
+LOOKED_MAX: Final = 512
+"""Parts that are read for this."""
 
 
 class TransitLinks(Protocol):
@@ -74,8 +79,9 @@ class TransitService:
         self.store = TransitStore(blobs)
         self._parts, self._links = NeededParts(chain), links
         self.held = HeldBlobs(self.store, self._parts)
-        self._fetching: KeyedLocks[tuple[Cid, Address, bool]] = KeyedLocks()
-        """Also by buyer, because a stranger's part may name the same blob at a slow node."""
+        self._fetching: KeyedLocks[tuple[Cid, bytes]] = KeyedLocks()
+        """Also by part, or for a model by buyer: another may name the same blob at a slow node."""
+        self._pulls = trio.Semaphore(TRANSIT_PULLS_MAX)
         finality.listen(lambda final, _: self._follow(final))
 
     async def run(self) -> None:
@@ -168,7 +174,7 @@ class TransitService:
 
     async def _find(self, part: TransitPart, cid: Cid, *, is_duty: bool) -> Path:
         _require_named(part, cid)
-        async with self._fetching.take((cid, part.buyer, is_duty)):
+        async with self._fetching.take((cid, part.buyer if part.is_model(cid) else part.id)):
             nodes, claim = self._parts.nodes_of(part), None
             if is_duty and nodes.panel:
                 # Models are large, and must leave room for the outputs that buyers demand.
@@ -177,7 +183,9 @@ class TransitService:
             elif part.is_model(cid):
                 claim = TransitClaim(cid, TransitPurpose.ORDER, part.buyer)
             if (path := await self.held.find(cid)) is None:
-                path = await self._pull(nodes.sources(cid == part.output), cid, part.bytes_max(cid))
+                sources = nodes.sources(is_output=cid == part.output)
+                async with self._pulls:
+                    path = await self._pull(sources, cid, part.bytes_max(cid))
             elif claim is not None and claim.job is None:
                 return path
             if claim is not None:
@@ -207,16 +215,16 @@ class TransitService:
         """The nodes that may want a blob from this one, but may be unable to dial it."""
         panel: list[NodeAddress] = []
         parties: list[NodeAddress] = []
-        for part in self.held.parts():
+        held = self.held.parts()
+        # By chance, so that the dead addresses of some parts cannot keep out the others.
+        for part in random.sample(held, min(len(held), LOOKED_MAX)):
             nodes = self._parts.nodes_of(part)
             panel += nodes.panel
             if part.output is None:
                 parties += nodes.worker
             elif part.output in self.store.sizes:
                 parties += nodes.buyer
-        distinct = list(set(parties))
-        # By chance, so that the dead addresses of some cannot keep out the others.
-        return [*set(panel), *random.sample(distinct, min(len(distinct), VISITED_MAX))]
+        return [*set(panel), *list(dict.fromkeys(parties))[:VISITED_MAX]]
 
     def _name_draft(self) -> Path:
         return self.store.drafts / secrets.token_hex(16)
