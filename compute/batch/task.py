@@ -20,7 +20,7 @@ from compute.answers.skills import Json, ReadQuestion, parse_object
 from compute.batch.blocks import Questions
 from compute.batch.columns import ResultColumns
 from compute.batch.entries import rebuild_row
-from compute.batch.parts import RowResult
+from compute.batch.parts import EvenResults, RowResult
 from compute.batch.reading import TableInput
 from compute.batch.record import ReadingOptions, RequestReader
 from compute.batch.sequences import join_pieces
@@ -103,6 +103,14 @@ class RowTask(ABC):
         """Estimate many rows. Each gets three numbers: its bytes, its result's, and its work."""
         own = [(len(row), self.estimate_result_bytes(row), self.estimate_work(row)) for row in rows]
         return np.array(own, np.int64).reshape(-1, 3)
+
+    def find_failed(self, results: Sequence[RowResult]) -> list[int]:
+        """List the places of the results for which `write` would give an error."""
+        return [at for at, it in enumerate(results) if it.error or not self.is_sound(it.value)]
+
+    def is_sound(self, _value: bytes, /) -> bool:
+        """Tell whether `write` can use the value of a result."""
+        return True
 
     def load(self) -> None:
         """Load the weights, so that their fault is never taken for that of a row."""
@@ -209,6 +217,18 @@ class TableTask(RowTask):
     def estimate_result_bytes(self, _row: bytes) -> int:
         return self.value_bytes + FRAME_BYTES
 
+    def find_failed(self, results: Sequence[RowResult]) -> list[int]:
+        if (
+            isinstance(results, EvenResults)
+            and results.value_bytes == self.value_bytes
+            and self._usual_columns.is_sound(results.values)
+        ):
+            return []
+        return super().find_failed(results)
+
+    def is_sound(self, value: bytes) -> bool:
+        return len(value) == self.value_bytes and self._usual_columns.is_sound(value)
+
     def check_options(self, options: ReadingOptions) -> None:
         self._output(options).check()
 
@@ -228,7 +248,11 @@ class TableTask(RowTask):
 
     @cached_property
     def value_bytes(self) -> int:
-        return self.columns(ReadingOptions()).value_bytes
+        return self._usual_columns.value_bytes
+
+    @cached_property
+    def _usual_columns(self) -> ResultColumns:
+        return self.columns(ReadingOptions())
 
     def _output(self, options: ReadingOptions) -> TableOutput:
         return TableOutput(self.columns(options), options, has_files=self.model.image is not None)

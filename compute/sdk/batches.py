@@ -7,12 +7,16 @@ with open_batch("embed", "texts.csv", MODEL, "vectors.parquet") as batch:
 
 import os
 from collections.abc import Iterator, Sequence
-from contextlib import AbstractContextManager, ExitStack, contextmanager
+from contextlib import AbstractContextManager, ExitStack, contextmanager, suppress
+from dataclasses import replace
 from functools import cache
 from pathlib import Path
 from tempfile import TemporaryFile
 
+import trio
+
 from compute.batch.api import (
+    KEY_SUFFIX,
     RECORD_SUFFIX,
     BatchSources,
     ChosenModel,
@@ -28,12 +32,15 @@ from compute.batch.api import (
 )
 from compute.export.api import own_paths
 from compute.planning.api import refuse_overwriting
-from compute.sdk.buying.batch import BatchSummary as BatchSummary
 from compute.sdk.buying.batch import FileBatch as FileBatch
 from compute.sdk.buying.batch import OnBatchRows as OnBatchRows
 from compute.sdk.buying.batch import read_last_run
 from compute.sdk.buying.batch import require_batches as require_batches
-from compute.sdk.buying.cancelling import Cancellation, cancel_batch, cancel_job
+from compute.sdk.buying.cancelling import Cancellation, cancel_job, stop_batch
+from compute.sdk.buying.confidential.terms import Confidentiality
+from compute.sdk.buying.confidential.terms import ConfidentialQuote as ConfidentialQuote
+from compute.sdk.buying.confidential.terms import DisputeOutcome as DisputeOutcome
+from compute.sdk.buying.confidential.terms import PartDispute as PartDispute
 from compute.sdk.buying.journal import (
     JOURNAL_SUFFIX,
     BatchCost,
@@ -41,19 +48,20 @@ from compute.sdk.buying.journal import (
     journal_place,
     open_part_journal,
 )
+from compute.sdk.buying.orders import ORDERS_MAX as ORDERS_MAX
+from compute.sdk.buying.output import BatchSummary as BatchSummary
 from compute.sdk.buying.output import FinishedRows as FinishedRows
 from compute.sdk.buying.output import name_taken
-from compute.sdk.buying.parts import ORDERS_MAX as ORDERS_MAX
-from compute.sdk.buying.prices import (
-    BatchTerms,
-)
+from compute.sdk.buying.prices import BatchTerms, OnOrder, approve_all
 from compute.sdk.buying.quotes import BatchQuote as BatchQuote
 from compute.sdk.buying.rows import RowSpool
 from compute.sdk.buying.versions import (
     choose_rules,
 )
-from p2p_aios.errors import Invalid
+from p2p_aios.crypto.keys import KeyPair
+from p2p_aios.errors import AiosError, Invalid
 from p2p_aios.progress import OnStep, quietly
+from p2p_aios.sdk.client import Client
 from p2p_aios.system.paths import with_folders
 from p2p_aios.tables.s3 import exists
 from p2p_aios.types.batches import BatchTask
@@ -63,6 +71,7 @@ __all__ = [
     "BatchTask",
     "BatchTerms",
     "Cancellation",
+    "Confidentiality",
     "ReadingOptions",
     "cancel_batch",
     "cancel_job",
@@ -100,7 +109,7 @@ def open_batch(
         why = "open_batch takes files; for a table in memory, use p2p_aios.jobs"
         raise Invalid("rows_unfit", why)
     sources, out, given = name_sources(source), full_name(out), options or ReadingOptions()
-    for suffix in ("", RECORD_SUFFIX, JOURNAL_SUFFIX):
+    for suffix in ("", RECORD_SUFFIX, KEY_SUFFIX, JOURNAL_SUFFIX):
         refuse_overwriting(Path(out + suffix), *own_paths(Path(model)))
     refuse_overwriting(Path(out + JOURNAL_SUFFIX), *filter(Path.is_file, map(Path, sources)))
     if os.path.isdir(out):
@@ -131,6 +140,32 @@ def open_batch(
         )
         spool = RowSpool(stack.enter_context(TemporaryFile(dir=place.parent)), own, place.parent)
         yield FileBatch(own, record, file, out, overwrite, spool, journal)
+
+
+async def cancel_batch(
+    client: Client,
+    key: KeyPair,
+    out: str | Path,
+    timeout_s: float = 600,
+    approve: OnOrder = approve_all,
+) -> Cancellation:
+    """Stop the batch of this output, cancel its parts, and wait up to `timeout_s` for their ends.
+
+    Paid results stay, so the batch can be run again. Delivered confidential parts are checked, and
+    paid or disputed. If input or model are gone, they stay locked until the chain pays them.
+    Raises Invalid: `unknown_job`, `not_submitter`, `batch_differs`; Unavailable(`account_busy`);
+    and as `Client.send`.
+    """
+    stopped = await stop_batch(client, key, out, approve)
+    if not (stopped.is_confidential and stopped.jobs and timeout_s):
+        return await stopped.await_end(client, timeout_s)
+    with ExitStack() as stack, suppress(AiosError), trio.move_on_after(timeout_s):
+        batch = await trio.to_thread.run_sync(lambda: stack.enter_context(reopen_batch(out)))
+        try:
+            await batch.wind_up(client, key, approve)
+        finally:
+            stopped = replace(stopped, cost=replace(stopped.cost, fees=batch.cost().fees))
+    return await stopped.await_end(client, 0)
 
 
 def reopen_batch(

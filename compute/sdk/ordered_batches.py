@@ -19,6 +19,7 @@ from p2p_aios.errors import Invalid, Unavailable
 from p2p_aios.ledger.compute.queries import JobView
 from p2p_aios.ledger.compute.records import JOB_CANCELLED
 from p2p_aios.sdk.client import Client
+from p2p_aios.types.confidential import OUTPUT_DOUBTED, OUTPUT_WITHHELD, OUTPUT_WRONG
 from p2p_aios.types.views import PAGE_MAX
 from p2p_aios.types.work_history import BatchCourse, JobCourses
 from p2p_aios.units import Address, Amount, Hash
@@ -143,10 +144,14 @@ def _count_orders(batch: OrderedBatch) -> int:
 async def _require_delivered(client: Client, first_job: Hash) -> None:
     """Raise if one of the latest parts was refunded, and not ordered again."""
     latest: JobCourses = await client.request("job.history", JobCourses, batch=first_job.hex())
-    refunds = {job.part.number: job.refund for job in reversed(latest.jobs) if job.part}
+    jobs = [(job.part.number, job.refund) for job in reversed(latest.jobs) if job.part]
+    refunds = dict(jobs)
     if JOB_CANCELLED in refunds.values():
         raise Invalid("job_cancelled", "the batch was cancelled")
     for number, refund in refunds.items():
-        if refund:
-            why = f"no worker delivered part {number} ({refund}); repeat `aios job run` to go on"
+        is_fault = refund in (OUTPUT_WRONG, OUTPUT_DOUBTED, OUTPUT_WITHHELD)
+        # With two copies, the buyer can keep the other one.
+        if refund and not (is_fault and (number, None) in jobs):
+            lack = "has no right result" if is_fault else "was not delivered"
+            why = f"part {number} {lack} ({refund}); repeat `aios job run` to go on"
             raise Unavailable("job_refunded", why)

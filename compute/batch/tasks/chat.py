@@ -164,6 +164,9 @@ class ChatTask(RowTask):
             self._engine.step({}, running)
         return [results[number] for number in range(len(rows))]
 
+    def is_sound(self, value: bytes) -> bool:
+        return write_response(value, "", "") is not None
+
     def check_options(self, options: ReadingOptions) -> None:
         if options.keep:
             raise Invalid("table_option_wrong", "chats have no columns to keep; use `custom_id`")

@@ -20,26 +20,32 @@ from compute.batch.api import (
     following_passes,
     hash_source,
     identify_batch,
+    name_key,
     read_blocks,
+    seal_key,
     write_record,
 )
 from compute.batch.calculating import answer_rows
 from compute.batch.parts import RowResult
+from compute.sdk.buying.confidential import secrecy
+from compute.sdk.buying.confidential.parts import ConfidentialOrders
+from compute.sdk.buying.confidential.summary import add_orders, record_parts
 from compute.sdk.buying.division import divide_rows
 from compute.sdk.buying.journal import (
     BatchCost,
-    PartEntry,
     PartJournal,
     full_name,
 )
 from compute.sdk.buying.offers import explain_engine
-from compute.sdk.buying.output import BatchOutput, FinishedRows
+from compute.sdk.buying.orders import CALCULATING, BatchOrders
+from compute.sdk.buying.output import BatchOutput, BatchSummary, FinishedRows, summarize
 from compute.sdk.buying.parts import PartOrders
 from compute.sdk.buying.prices import (
     BatchTerms,
     OnOrder,
     approve_all,
     bound_cost,
+    read_bound,
     read_tariff,
 )
 from compute.sdk.buying.quotes import BatchQuote, quote_batch
@@ -55,13 +61,13 @@ from p2p_aios.codec import schema
 from p2p_aios.crypto.hashing import sha256
 from p2p_aios.crypto.keys import KeyPair
 from p2p_aios.errors import AiosError, Invalid, Unavailable, require
-from p2p_aios.ledger.compute.queries import GetOffers, get_offers
 from p2p_aios.progress import OnStep, quietly
 from p2p_aios.sdk.chapters import require_chapter
 from p2p_aios.sdk.client import Client
+from p2p_aios.storage.objects.part_keys import JobKey
 from p2p_aios.system.files import flush_path, sync_folder
 from p2p_aios.tables.s3 import exists, local_copy
-from p2p_aios.units import Address, Amount, Hash
+from p2p_aios.units import Address, Hash
 
 LOCAL_STEP_S: Final = 5
 """The work between two signs of progress."""
@@ -69,28 +75,6 @@ _USUAL_TERMS: Final = BatchTerms()
 _TOO_DEAR: Final = "the workers with the newer one ask for more than the usual price"
 OnBatchRows = Callable[[int, int], None]
 """Gets the number of rows that are done, and of all that can be calculated."""
-
-
-@dataclass(frozen=True, slots=True)
-class BatchSummary:
-    """Of all runs that the batch took."""
-
-    out: str
-    record: str
-    rows: int
-    bad_rows: int
-    cut_texts: int
-    parts: int
-    audited_parts: int
-    unaudited_parts: int
-    repeated_parts: int
-    """Those that were paid again, because a result was distrusted or lost."""
-    workers: tuple[Address, ...]
-    struck: tuple[Address, ...]
-    paid: Amount
-    fees: Amount
-    repeated_cost: Amount
-    """It is a part of `paid`."""
 
 
 @dataclass
@@ -112,6 +96,10 @@ class FileBatch:
         """Is told each pass over the input or the output, perhaps in another thread."""
         self.allows_columns = True
         """Without it, AIOS 0.13.1 can verify all batches that it can run."""
+        self.seals_key = False
+        """Whether the record of a confidential batch also gets its key: see `seal_key`."""
+        self.phase = CALCULATING
+        """What `run` is doing when it calls `on_rows`."""
         self.input_bytes_max: int | None = None
         """How much of the disk the copy of the rows may take."""
         self._digest, self._is_written = b"", False
@@ -119,6 +107,8 @@ class FileBatch:
         """If it has another batch's paid results, `_journal` is a draft until `run` orders."""
         self._wanted = self.task
         """As a local run has it. For a network with older programs, `task` falls back."""
+        self._new_key = JobKey.generate()
+        """For a confidential batch that has not begun."""
         self._too_new_rows, self._why_older = 0, ""
         self._reading_notes: list[str] = []
         self._warned: set[str] = set()
@@ -173,7 +163,7 @@ class FileBatch:
         self._warn(*self._reading_notes)
         written = output.write(calculate())
         self._close_output(self._record, written)
-        return self._summarize(written, [])
+        return summarize(self._out, written, None)
 
     async def quote(
         self,
@@ -187,16 +177,17 @@ class FileBatch:
 
         price_only: neither the balance nor `terms.max_cost` must allow it.
         Raises Invalid: `unknown_action`, `no_worker`, `base_not_accepted`, `funds_insufficient`,
-        `max_cost_exceeded`, `batch_differs`, `file_exists`.
+        `max_cost_exceeded`, `batch_differs`, `confidentiality_differs`, `file_exists`.
         """
         orders = await self._plan(client, terms)
-        return await quote_batch(
-            *(client, account, orders, self._journal, self._spool, terms),
-            rows=self._spool.input_rows,
-            is_written=self._is_written,
-            warn=self._warn,
-            price_only=price_only,
-        )
+        with secrecy.naming_open_parts(self._journal):
+            return await quote_batch(
+                *(client, account, orders, self._journal, self._spool, terms),
+                rows=self._spool.input_rows,
+                is_written=self._is_written,
+                warn=self._warn,
+                price_only=price_only,
+            )
 
     async def run(
         self,
@@ -212,17 +203,31 @@ class FileBatch:
         Raises Invalid: `job_refunded`, `job_cancelled`; and as `quote` and `approve`.
         """
         await self.quote(client, key.address, terms)
+        job_key = secrecy.read_job_key(self._journal)
         if (journal := self._on_disk) is not self._journal:
             journal.begin(self.id, self._journal.parts)
             note_rules(journal, self.task)
             self._journal = journal
         if not self._is_written:
+            if job_key and terms.confidential:
+                secrecy.note_secrecy(journal, job_key, terms.confidential)
             for ending in ("written", "cancelled"):
                 if journal.read("fact", ending):
                     journal.note_fact(ending, b"")
             await self._buy(client, key, terms, on_rows, bound_cost(journal, terms, approve))
+        elif job_key:
+            self._warn(*await trio.to_thread.run_sync(secrecy.keep_key, self._out, job_key))
         rows, failed, cut = map(int, journal.read("fact", "counts").split())
-        return self._summarize(WrittenOutput(rows, failed, cut), journal.parts)
+        summary = summarize(self._out, WrittenOutput(rows, failed, cut), journal)
+        return add_orders(summary, journal) if job_key else summary
+
+    async def wind_up(self, client: Client, key: KeyPair, approve: OnOrder = approve_all) -> None:
+        """Check and settle the open parts of a cancelled confidential batch. Raises as `run`."""
+        await self._require_begun((await client.chain())[0])
+        terms = self._last_terms()
+        orders = await self._open_orders(client, terms, self.task)
+        if isinstance(orders, ConfidentialOrders):
+            await orders.wind_up(key, bound_cost(self._journal, terms, approve))
 
     async def save_finished(
         self, client: Client | None, out: str | Path | None = None
@@ -239,18 +244,26 @@ class FileBatch:
             chain, _ = await client.chain()
         else:
             chain = require(read_last_run(journal).chain, "it has orders")
-        if not await self._resume(chain):
-            why = "the input or the model has changed; restore it to get the finished rows"
-            raise Invalid("batch_differs", why)
+        await self._require_begun(chain)
         try:
             if client and (await client.chain())[0] == chain:
-                await (await self._open_orders(client, _USUAL_TERMS, self.task)).collect()
+                orders = await self._open_orders(client, self._last_terms(), self.task)
+                await orders.collect_results()
         except Unavailable as fault:
             self._warn(f"more parts may be finished, but cannot be fetched now: {fault.message}")
         if not any(part.is_fetched for part in journal.parts):
             return None
         name = None if out is None else full_name(out)
         return await trio.to_thread.run_sync(self._open_output().write_finished, name)
+
+    async def _require_begun(self, chain: Hash) -> None:
+        if not await self._resume(chain):
+            why = "the input or the model has changed; restore it to get the finished rows"
+            raise Invalid("batch_differs", why)
+
+    def _last_terms(self) -> BatchTerms:
+        choices = secrecy.read_choices(self._journal)
+        return BatchTerms(max_cost=read_bound(self._journal), confidential=choices)
 
     async def _buy(
         self,
@@ -262,6 +275,7 @@ class FileBatch:
     ) -> None:
         def count(done: int, total: int) -> None:
             output.wake()
+            self.phase = orders.phase
             on_rows(done, total)
 
         journal, output = self._journal, self._open_output()
@@ -269,39 +283,58 @@ class FileBatch:
         journal.note_fact("record", schema.encode(record))
         orders = await self._open_orders(client, terms, self.task)
         written = await output.write_during(partial(orders.run, key, count, approve))
-        parts = tuple(RecordedPart(require(it.job, "settled"), it.rows) for it in journal.parts)
-        await trio.to_thread.run_sync(self._finish, replace(record, parts=parts), written)
+        await trio.to_thread.run_sync(self._finish, record, written)
 
-    async def _open_orders(self, client: Client, terms: BatchTerms, task: RowTask) -> PartOrders:
+    async def _open_orders(self, client: Client, terms: BatchTerms, task: RowTask) -> BatchOrders:
         tariff = await read_tariff(client)
         terms.check(tariff.params)
-        return PartOrders(
-            *(client, tariff, task, self._spool, self._journal, terms, self.notes.append),
-            allows_columns=self.allows_columns,
-        )
+        batch = client, tariff, task, self._spool, self._journal, terms
+        if terms.confidential:
+            return ConfidentialOrders(*batch, self._warn)
+        return PartOrders(*batch, self.notes.append, self.allows_columns)
 
-    async def _plan(self, client: Client, terms: BatchTerms) -> PartOrders:
+    async def _plan(self, client: Client, terms: BatchTerms) -> BatchOrders:
         """Divide the rows, or find out how far an earlier run has come."""
+        secrecy.require_same_secrecy(self._on_disk, terms.confidential)
+        self._warn(*secrecy.describe_change(self._on_disk, terms.confidential))
         await require_batches(client)
-        journal, (chain, _) = self._journal, await client.chain()
-        is_begun = journal.has_orders and await self._resume(chain)
-        if not is_begun:
-            if journal.has_orders:
-                self._journal = journal = journal.make_draft()
+        if terms.confidential:
+            await require_chapter(client, "compute", 5, "a confidential batch")
+        chain, _ = await client.chain()
+        if not (is_begun := await self._can_go_on(chain, terms)):
+            if self._journal.has_orders:
+                self._journal = self._journal.make_draft()
             await self._choose_version(client, terms)  # before a large file is read
             await trio.to_thread.run_sync(self._read, trio.from_thread.check_cancelled)
+            await self._find_written(chain, terms)  # A batch without questions has no orders.
         self._warn(*self._reading_notes)
         orders = await self._open_orders(client, terms, self.task)
-        written = journal.read("fact", "written")
-        is_same = journal.read("fact", "identity") == self._identify(chain)
-        if is_same and written and not self._is_written:
-            self._is_written = written == await trio.to_thread.run_sync(self._fingerprint)
         if not self._is_written:
             self._open_output().require_place()
             if not is_begun:
                 await self._begin(chain, orders, terms)
             await orders.collect()
         return orders
+
+    async def _can_go_on(self, chain: Hash, terms: BatchTerms) -> bool:
+        """Tell whether the orders in the journal serve this run. Raises as `_resume`."""
+        journal = self._journal
+        is_alike = journal.is_confidential == bool(terms.confidential)
+        if not (journal.has_orders and is_alike and await self._resume(chain)):
+            return False
+        await self._find_written(chain, terms)
+        if terms.confidential and journal.read("fact", "written") and not self._is_written:
+            self._warn(secrecy.PAID_ANEW)
+            return False
+        return True
+
+    async def _find_written(self, chain: Hash, terms: BatchTerms) -> None:
+        written = self._journal.read("fact", "written")
+        is_alike = self._journal.is_confidential == bool(terms.confidential)
+        if not (written and is_alike and self._is_in_journal(chain)):
+            self._is_written = False
+        elif not self._is_written:
+            self._is_written = written == await trio.to_thread.run_sync(self._fingerprint)
 
     async def _resume(self, chain: Hash) -> bool:
         """Take the version in which parts were paid for. False if those were of another batch,
@@ -310,7 +343,7 @@ class FileBatch:
         for task in list_begun(self._wanted, journal):
             self._use(task)
             await trio.to_thread.run_sync(self._read, trio.from_thread.check_cancelled)
-            if journal.read("fact", "identity") == self._identify(chain):
+            if self._is_in_journal(chain):
                 if difference := describe_fallback(self._wanted, task):
                     self._warn(f"{difference}: it has begun so")
                 return True
@@ -322,7 +355,7 @@ class FileBatch:
             f"chain; restore them, end it with `aios job cancel`, or delete {journal.path}",
         )
 
-    async def _begin(self, chain: Hash, orders: PartOrders, terms: BatchTerms) -> None:
+    async def _begin(self, chain: Hash, orders: BatchOrders, terms: BatchTerms) -> None:
         """Raises Invalid(`no_worker`), and as `find_workers`."""
         if self._too_new_rows:
             why = f"a schema or tool calls run only with --local: {self._why_older}"
@@ -332,11 +365,18 @@ class FileBatch:
         fitting = await orders.find_workers()
         workers = orders.affordable(orders.present(fitting) or fitting)
         parts = divide_rows(self._spool, workers, terms)
-        self._journal.begin(self._identify(chain), parts)
+        key = self._new_key if terms.confidential else None
+        self._journal.begin(self._identify(chain, key), parts)
         note_rules(self._journal, self.task)
+        if terms.confidential:
+            secrecy.note_secrecy(self._journal, self._new_key, terms.confidential)
 
-    def _identify(self, chain: Hash) -> Hash:
-        return identify_batch(chain, self.task.spec, self._spool.hasher.digest())
+    def _identify(self, chain: Hash, key: JobKey | None) -> Hash:
+        plain = identify_batch(chain, self.task.spec, self._spool.hasher.digest())
+        return key.identify(plain) if key else plain
+
+    def _is_in_journal(self, chain: Hash) -> bool:
+        return self.id == self._identify(chain, secrecy.read_job_key(self._journal))
 
     async def _choose_version(self, client: Client, terms: BatchTerms) -> None:
         """Fall back to a version that the network has, if necessary. Raises as `find_workers`."""
@@ -344,7 +384,7 @@ class FileBatch:
         orders = await self._open_orders(client, terms, wanted.fallbacks[0])
         fitting = await orders.find_workers()
         workers = orders.affordable(orders.present(fitting) or fitting)
-        offers = await client.read(get_offers, GetOffers(wanted.spec.base))
+        offers = await orders.read_offers()
         self._use(choose_offered(wanted, offers, workers))
         explain = partial(
             explain_engine, title=wanted.title, version=orders.tariff.version, offers=offers
@@ -396,6 +436,14 @@ class FileBatch:
         self._digest = digest
 
     def _finish(self, record: JobRecord, written: WrittenOutput) -> None:
+        if key := secrecy.read_job_key(self._journal):
+            record = name_key(replace(record, parts=record_parts(self._journal)), key)
+            if self.seals_key:
+                record = seal_key(record, key, self._spool.hasher.digest())
+            self._warn(*secrecy.keep_key(self._out, key))
+        else:
+            parts = (RecordedPart(require(it.job, "paid"), it.rows) for it in self._journal.parts)
+            record = replace(record, parts=tuple(parts))
         self._close_output(record, written)
         if os.path.isfile(self._out):
             flush_path(Path(self._out))
@@ -418,18 +466,6 @@ class FileBatch:
             return b""
         with local_copy(self._out) as out:
             return sha256(self._digest + hash_source(out) + schema.encode(self._record.options))
-
-    def _summarize(self, written: WrittenOutput, parts: list[PartEntry]) -> BatchSummary:
-        audited = sum(part.is_audited for part in parts)
-        return BatchSummary(
-            *(self._out, self._out + RECORD_SUFFIX, written.rows, written.failed, written.cut),
-            *(len(parts), audited, len(parts) - audited, sum(part.lost > 0 for part in parts)),
-            workers=tuple(sorted({part.worker for part in parts if part.worker})),
-            struck=tuple(sorted({worker for part in parts for worker in part.struck})),
-            paid=Amount(sum(part.paid for part in parts)),
-            fees=self.cost().fees if parts else Amount(0),
-            repeated_cost=Amount(sum(part.lost for part in parts)),
-        )
 
 
 async def require_batches(client: Client) -> None:

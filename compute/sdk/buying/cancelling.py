@@ -17,7 +17,9 @@ from typing import Final, TypeVar
 
 import trio
 
+from compute.sdk.buying.confidential.book import OrderBook
 from compute.sdk.buying.journal import (
+    BatchCost,
     PartEntry,
     PartJournal,
     cancel_request,
@@ -94,6 +96,21 @@ async def cancel_jobs(
     return _add_up_jobs(await await_ends(client, jobs, timeout_s), 0, 0, sum(fees))
 
 
+@dataclass(frozen=True, slots=True)
+class StoppedBatch:
+    """A batch whose parts are cancelled, but may still be open."""
+
+    jobs: Sequence[JobView]
+    cost: BatchCost
+    """Without the payments of `jobs`."""
+    is_confidential: bool
+
+    async def await_end(self, client: Client, timeout_s: float) -> Cancellation:
+        """Wait up to `timeout_s` for its parts."""
+        ended, cost = await await_ends(client, self.jobs, timeout_s), self.cost
+        return _add_up_jobs(ended, cost.paid, cost.locked, cost.fees)
+
+
 async def cancel_batch(
     client: Client,
     key: KeyPair,
@@ -101,17 +118,28 @@ async def cancel_batch(
     timeout_s: float = 600,
     approve: OnOrder = approve_all,
 ) -> Cancellation:
-    """Stop the batch of this output, cancel its parts, and wait up to `timeout_s` for their ends.
+    """Cancel as `sdk.batches.cancel_batch`, but check and pay no confidential part.
 
-    Paid results stay, so the batch can be run again. Before version 4 of `compute`, the parts that
-    are ordered take their course. Raises Invalid: `unknown_job`, `not_submitter`, `batch_differs`;
-    Unavailable(`account_busy`); and as `Client.send`.
+    So it needs neither the readers of tables nor a model.
+    """
+    return await (await stop_batch(client, key, out, approve)).await_end(client, timeout_s)
+
+
+async def stop_batch(
+    client: Client, key: KeyPair, out: str | Path, approve: OnOrder
+) -> StoppedBatch:
+    """Stop the run for this output, and cancel its parts.
+
+    Before version 4 of `compute`, the parts that are ordered take their course.
+    Raises Invalid: `unknown_job`, `not_submitter`, `batch_differs`; Unavailable(`account_busy`);
+    and as `Client.send`.
     """
     (chain, _), tariff = await client.chain(), await read_tariff(client)
     if not (place := journal_place(out)).is_file():
         raise Invalid("unknown_job", f"no batch or training is ordered for the output {out}")
     async with take_journal(place, key.address) as journal:
         uncounted = [part for part in journal.parts if part.signed]
+        uncounted += [order.entry for order in OrderBook(journal).list_open()]
         for body in (part.read_signed() for part in uncounted):
             if body.chain_id != chain:
                 raise Invalid("batch_differs", "this batch runs on another chain; see --rpc")
@@ -124,9 +152,9 @@ async def cancel_batch(
             journal.note_fact("cancelled", b"1")
         ids = {job.id for job in jobs}
         unspent = sum(part.read_signed().fee for part in uncounted if part.job not in ids)
-        cost = journal.cost()
-    ended = await await_ends(client, jobs, timeout_s)
-    return _add_up_jobs(ended, cost.paid, sum(part.locked for part in pending), cost.fees - unspent)
+        cost, locked = journal.cost(), Amount(sum(part.locked for part in pending))
+        cost = BatchCost(cost.paid, Amount(cost.fees - unspent), locked)
+        return StoppedBatch(jobs, cost, journal.is_confidential)
 
 
 async def cancel_training(

@@ -3,6 +3,7 @@
 It is one SQLite file, which also holds the results until the output is written. A batch has an
 entry for each part, and a training one for each trial. The chain refuses a second order of a
 training, so there the journal only finds the trials of an output, and counts their fees.
+Confidential orders are facts beside the entries: see `confidential.book`.
 """
 
 import errno
@@ -10,12 +11,12 @@ import os
 import sqlite3
 from array import array
 from collections.abc import Iterator
-from contextlib import closing, contextmanager, suppress
+from contextlib import closing, contextmanager, nullcontext, suppress
 from dataclasses import dataclass, replace
 from itertools import accumulate
 from pathlib import Path
 from tempfile import TemporaryFile
-from typing import Annotated, Any, Final
+from typing import Annotated, Any, Final, TypeVar
 from weakref import finalize
 
 from p2p_aios.codec import schema
@@ -41,6 +42,8 @@ _APPLICATION: Final = int.from_bytes(b"AIOS")
 _GROWTH_BYTES: Final = 1 << 16
 """What a change may add to the file beside its results."""
 _NOTHING: Final = Amount(0)
+_COSTS: Final = ("paid", "fees", "locked")
+_Record = TypeVar("_Record")
 
 
 @dataclass(frozen=True, slots=True)
@@ -98,22 +101,23 @@ class PartJournal:
 
     def __init__(self, path: Path, database: sqlite3.Connection) -> None:
         self.path, self._database = path, database
-        self._other_fees = int(self.read("fact", "fees") or 0)
-        stored = database.execute("SELECT value FROM part ORDER BY key")
-        try:
-            self._take([schema.decode(PartEntry, value) for (value,) in stored])
-        except Invalid:
-            raise _damaged(path) from None
+        self._is_changing = False
+        self._load()
+
+    @property
+    def is_confidential(self) -> bool:
+        return bool(self.read("fact", "key"))
 
     @property
     def has_orders(self) -> bool:
         """Whether anything was ordered, so that the journal must stay."""
-        return any(part.job or part.fees for part in self.parts)
+        has_cost = any(self._other.values()) and self.is_confidential
+        return has_cost or any(part.job or part.fees for part in self.parts)
 
     def cost(self) -> BatchCost:
         """Add up the payments and the fees of all runs."""
-        fees = self._fees + self._other_fees
-        return BatchCost(Amount(self._paid), Amount(fees), Amount(self._locked))
+        pairs = zip(_COSTS, (self._paid, self._fees, self._locked), strict=True)
+        return BatchCost(*(Amount(own + self._other[name]) for name, own in pairs))
 
     def first_row(self, number: int) -> int:
         """Count the rows before a part."""
@@ -127,13 +131,25 @@ class PartJournal:
 
     def add_fee(self, fee: int) -> None:
         """Count the fee of a transaction that orders no part."""
-        self.note_fact("fees", b"%d" % (self._other_fees + fee))
-        self._other_fees += fee
+        self.add_cost(fees=fee)
+
+    def add_cost(self, *, paid: int = 0, fees: int = 0, locked: int = 0) -> None:
+        """Count coins that no entry has."""
+        with self.together():
+            for name, change in zip(_COSTS, (paid, fees, locked), strict=True):
+                if change:
+                    self._other[name] += change
+                    self._put("fact", name, b"%d" % self._other[name])
 
     def read(self, table: str, key: int | str) -> bytes:
         """Read a `fact`, or the `results` of a part. Empty if there is none."""
         stored = self._database.execute(f"SELECT value FROM {table} WHERE key = ?", (key,))
         return b"".join(value for (value,) in stored)
+
+    def read_records(self, prefix: str, kind: type[_Record]) -> list[_Record]:
+        """Decode the facts whose names begin so. Raises Corrupt."""
+        stored = self._database.execute("SELECT value FROM fact WHERE key GLOB ?", (prefix + "*",))
+        return self._decode(kind, stored)
 
     def begin(self, identity: bytes, parts: list[PartEntry]) -> None:
         """Forget everything, and start the work that has this identity."""
@@ -143,7 +159,7 @@ class PartJournal:
             self._put("fact", "identity", identity)
             for number, part in enumerate(parts):
                 self._put("part", number, schema.encode(part))
-        self._other_fees = 0
+        self._other = dict.fromkeys(_COSTS, 0)
         self._take(parts)
 
     def make_draft(self) -> "PartJournal":
@@ -168,6 +184,21 @@ class PartJournal:
         with self._changing(len(value)):
             self._put("fact", name, value)
 
+    def drop_fact(self, name: str) -> None:
+        with self._changing():
+            self._database.execute("DELETE FROM fact WHERE key = ?", (name,))
+
+    @contextmanager
+    def together(self) -> Iterator[None]:
+        """Store all changes of a block, or none. No other task may run meanwhile."""
+        try:
+            with self._changing():
+                yield
+        except BaseException:
+            if not self._is_changing:
+                self._load()
+            raise
+
     def keep_blob(self, cid: Cid, blob: bytes) -> None:
         """Store a result that is known by its hash, such as a state of a training."""
         with self._changing(len(blob)):
@@ -189,6 +220,17 @@ class PartJournal:
         self._take(parts)
         with suppress(sqlite3.OperationalError):  # It only frees space, and needs some for that.
             self._database.execute("VACUUM")
+
+    def _load(self) -> None:
+        self._other = {name: int(self.read("fact", name) or 0) for name in _COSTS}
+        stored = self._database.execute("SELECT value FROM part ORDER BY key")
+        self._take(self._decode(PartEntry, stored))
+
+    def _decode(self, kind: type[_Record], stored: sqlite3.Cursor) -> list[_Record]:
+        try:
+            return [schema.decode(kind, value) for (value,) in stored]
+        except Invalid:
+            raise _damaged(self.path) from None
 
     def _take(self, parts: list[PartEntry]) -> None:
         self.parts = parts
@@ -216,11 +258,14 @@ class PartJournal:
 
     @contextmanager
     def _changing(self, size: int = 0) -> Iterator[None]:
+        is_inner, self._is_changing = self._is_changing, True
         try:
-            with self._database:
+            with nullcontext() if is_inner else self._database:
                 yield
         except sqlite3.OperationalError as error:
             raise _unwritable(self.path, error, size) from None
+        finally:
+            self._is_changing = is_inner
 
     def _put(self, table: str, key: int | str, value: bytes) -> None:
         self._database.execute(f"REPLACE INTO {table} VALUES (?, ?)", (key, value))

@@ -2,7 +2,7 @@
 
 import math
 import shutil
-from collections.abc import Callable, Mapping, Sequence
+from collections.abc import Callable, Iterable, Mapping, Sequence
 from dataclasses import dataclass, replace
 from pathlib import Path
 from typing import TYPE_CHECKING, Final
@@ -27,10 +27,9 @@ from p2p_aios.progress import describe_duration
 from p2p_aios.sdk.client import Client
 from p2p_aios.types.batches import PART_BYTES_MAX
 from p2p_aios.types.retention import UPLOAD_BYTES_MIN, Retention, UploadAllowance
-from p2p_aios.units import Address, Cid
+from p2p_aios.units import Cid
 
 if TYPE_CHECKING:  # A training loads no tasks of batches.
-    from compute.sdk.buying.parts import PartOrders
     from compute.sdk.buying.rows import RowSpool
 
 PARTS_MAX: Final = 1 << 20
@@ -52,45 +51,56 @@ class LimitForecast:
     """Until the node's quota and store have taken these bytes. Workers calculate meanwhile."""
 
 
-async def check_limits(
-    client: Client,
-    account: Address,
-    orders: "PartOrders",
-    spool: "RowSpool",
+def check_size(
     journal: PartJournal,
+    spool: "RowSpool",
+    unordered: Iterable[int],
+    model_bytes: int,
     warn: Callable[[str], None],
-) -> LimitForecast:
-    """Hold the unordered parts of a batch against the limits of the node and of this machine.
+) -> float:
+    """Hold a batch against the limits that need no node. Returns the unordered share of its rows.
 
-    Raises Invalid(`job_too_large`), Unavailable(`disk_full`), and as `PartOrders.find_workers`.
+    Raises Invalid(`job_too_large`), Unavailable(`disk_full`).
     """
-    parts, params = journal.parts, orders.tariff.params
-    if not (unordered := [number for number, part in enumerate(parts) if not part.job]):
-        return LimitForecast()
+    parts = journal.parts
     if len(parts) > PARTS_MAX:
         why = f"a batch has at most {PARTS_MAX:,} parts; raise --part-rows, or divide the input"
         raise Invalid("job_too_large", why)
-    if sum(map(len, orders.model_blobs.values())) > MODEL_BYTES_MAX:
+    if model_bytes > MODEL_BYTES_MAX:
         why = f"workers take a model of at most {describe_bytes(MODEL_BYTES_MAX)}; use --local"
         raise Invalid("job_too_large", why)
     share = sum(parts[number].rows for number in unordered) / spool.count
     results = math.ceil(share * spool.result_bytes)
     wanted = results + OUTPUT_PER_RESULT * spool.result_bytes
     _check_disk(journal.path, math.ceil(share * spool.value_bytes), wanted, warn)
+    return share
 
+
+async def check_rows(
+    client: Client,
+    params: Params,
+    model_blobs: Mapping[Cid, bytes],
+    warn: Callable[[str], None],
+    *,
+    sizes: Iterable[int],
+    parts: int,
+    rows: int,
+    results: int,
+) -> LimitForecast:
+    """Hold public parts against the node's limits. Raises Invalid(`job_too_large`).
+
+    sizes: of each part, read only if necessary. rows, results: the bytes of all parts.
+    """
     room = await _read_room(client, params, warn)
-    model = [*map(len, (await find_missing(client, orders.model_blobs)).values())]
+    model = [*map(len, (await find_missing(client, model_blobs)).values())]
     require_fit(room.allowance, model)
-    in_columns = orders.takes_columns(orders.affordable(await orders.find_workers(0, account)))
     if describe_misfit(room.allowance, [*model, PART_BYTES_MAX]):
-        for number in unordered:
+        for size in sizes:
             await trio.lowlevel.checkpoint()
-            size = len(orders.encode_rows(number, in_columns))
             require_fit(room.allowance, [*model, size], "lower --part-rows, ")
-    if results / len(unordered) > room.allowance.blob_bytes_max:
+    if results / parts > room.allowance.blob_bytes_max:
         warn("the results of a part may exceed the node's largest blob; lower --part-rows")
-    rows = math.ceil(share * spool.sent_bytes(in_columns))
-    counted = count_uploads(model) + max(rows, len(unordered) * UPLOAD_BYTES_MIN)
+    counted = count_uploads(model) + max(rows, parts * UPLOAD_BYTES_MIN)
     sent = sum(model) + rows
     return LimitForecast(sent, room.forecast_wait_s(counted, sent + results))
 

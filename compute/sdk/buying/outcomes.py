@@ -34,6 +34,10 @@ _DECLINES: Final = {
         "cannot fetch the inputs",
         "upload them again, if need be to another node with --rpc",
     ),
+    DeclineReason.NODE_UNREACHABLE: (
+        "has a node that cannot reach yours, nor yours it",
+        "use the --rpc of a node with an open port",
+    ),
     DeclineReason.PRICE_TOO_LOW: ("asks for a higher payment", "raise {option}"),
     DeclineReason.CANNOT_RUN: (
         "cannot run these inputs or settings",

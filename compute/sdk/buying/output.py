@@ -13,6 +13,7 @@ from pathlib import Path
 import trio
 
 from compute.batch.api import (
+    RECORD_SUFFIX,
     ROW_MISSING,
     AnsweredBlocks,
     EvenResults,
@@ -25,13 +26,43 @@ from compute.batch.api import (
     write_blocks,
 )
 from compute.batch.parts import PartCodec
+from compute.sdk.buying.confidential.terms import PartDispute
 from compute.sdk.buying.journal import PartJournal
 from compute.sdk.buying.rows import RowSpool
 from p2p_aios.errors import Invalid, first_error
 from p2p_aios.progress import OnStep
 from p2p_aios.tables.s3 import exists, is_s3
 from p2p_aios.types.engines import EnginePart
-from p2p_aios.units import Hash
+from p2p_aios.units import Address, Amount, Hash
+
+
+@dataclass(frozen=True, slots=True)
+class BatchSummary:
+    """Of all runs that the batch took."""
+
+    out: str
+    record: str
+    rows: int
+    bad_rows: int
+    cut_texts: int
+    parts: int
+    audited_parts: int
+    unaudited_parts: int
+    repeated_parts: int
+    """Those that were paid again, because a result was distrusted or lost."""
+    workers: tuple[Address, ...]
+    struck: tuple[Address, ...]
+    paid: Amount
+    fees: Amount
+    repeated_cost: Amount
+    """It is a part of `paid`."""
+    key_file: str | None = None
+    """Only a confidential batch has it, and the next three."""
+    checked_rows: int = 0
+    """Those that the buyer has calculated again."""
+    compared_rows: int = 0
+    """Those for which two workers have given the same result."""
+    disputes: tuple[PartDispute, ...] = ()
 
 
 @dataclass(frozen=True, slots=True)
@@ -158,6 +189,21 @@ class BatchOutput:
     def _decode(self, number: int, blob: bytes) -> Sequence[RowResult]:
         part = EnginePart(self.task.spec, self.journal.parts[number].rows, self._batch, number + 1)
         return PartCodec(part).decode_results(blob)
+
+
+def summarize(out: str, written: WrittenOutput, journal: PartJournal | None) -> BatchSummary:
+    """Sum up a written batch. journal: None for a local run."""
+    parts = journal.parts if journal else []
+    audited = sum(part.is_audited for part in parts)
+    return BatchSummary(
+        *(out, out + RECORD_SUFFIX, written.rows, written.failed, written.cut),
+        *(len(parts), audited, len(parts) - audited, sum(part.lost > 0 for part in parts)),
+        workers=tuple(sorted({part.worker for part in parts if part.worker})),
+        struck=tuple(sorted({worker for part in parts for worker in part.struck})),
+        paid=Amount(sum(part.paid for part in parts)),
+        fees=journal.cost().fees if journal else Amount(0),
+        repeated_cost=Amount(sum(part.lost for part in parts)),
+    )
 
 
 def name_taken(out: str) -> Invalid:

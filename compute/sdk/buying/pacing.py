@@ -88,6 +88,10 @@ class Pacing:
         self._wait(self._pause_blocks * self._params.block_interval_ms / 1000, cause, outlook)
         self._pause_blocks = min(2 * self._pause_blocks, PAUSE_BLOCKS_MAX)
 
+    def resume(self) -> None:
+        """End a pause, because the run has just made room itself."""
+        self._resume_s, self._pause_blocks = -math.inf, 1
+
     async def _has_room(self, sizes: Sequence[int], later_bytes: int) -> bool:
         store = await self._client.blobs.read_room()
         allowance = store.uploads or self._guess_allowance(store)

@@ -1,4 +1,4 @@
-"""Orders the parts of a batch, and collects their results.
+"""Orders the parts of a public batch, and collects their results.
 
 A part is signed anew only if its job was refunded, its result is useless, or its transaction can
 never be included. Until that is known, only the same bytes are sent again.
@@ -8,27 +8,31 @@ import math
 from collections import Counter
 from collections.abc import Callable, Sequence
 from dataclasses import replace
+from functools import partial
 from pathlib import Path
 from typing import Final
 
 import trio
 
-from compute.batch.api import RowTask
 from compute.batch.parts import PartCodec
-from compute.sdk.buying.journal import PartEntry, PartJournal, cancel_request
-from compute.sdk.buying.offers import asked_price, find_takers, list_covers
+from compute.sdk.buying.limits import LimitForecast, check_rows, check_size
+from compute.sdk.buying.offers import find_takers
+from compute.sdk.buying.orders import (
+    ANY_ROWS,
+    ORDERS_MAX,
+    BatchOrders,
+    cancelled_batch,
+    name_public,
+)
 from compute.sdk.buying.outcomes import (
     FULL_QUEUE,
-    advise_on_declines,
     describe_decline,
     describe_limit,
     had_no_turn,
     is_cancelled,
     lacks_inputs,
 )
-from compute.sdk.buying.pacing import Pacing
-from compute.sdk.buying.prices import PAY_PER_FEE, PAYMENT_MIN, BatchTerms, JobTariff, OnOrder
-from compute.sdk.buying.rows import RowSpool
+from compute.sdk.buying.prices import OnOrder
 from compute.sdk.buying.signed import (
     OPEN_MAX,
     PATIENCE_S,
@@ -37,56 +41,30 @@ from compute.sdk.buying.signed import (
     is_void,
     resend,
 )
-from compute.sdk.buying.takers import advise_price, require_workers
-from compute.sdk.buying.watching import ChainWatch, read_queue
+from compute.sdk.buying.watching import read_queue
 from p2p_aios.codec.cid import cid_of
 from p2p_aios.crypto.keys import KeyPair, format_address
-from p2p_aios.errors import Invalid, Unavailable
+from p2p_aios.errors import Invalid
 from p2p_aios.ledger.compute.parts import encode_part, part_of
-from p2p_aios.ledger.compute.queries import BatchOffer, GetOffers, JobView
+from p2p_aios.ledger.compute.queries import BatchOffer, JobView
 from p2p_aios.ledger.compute.records import JOBS_OPEN_MAX, JobDecline, JobStatus
-from p2p_aios.sdk.client import Client
 from p2p_aios.types.batches import AVOIDED_MAX
-from p2p_aios.types.compute import JobKind, SubmitJob, WorkerCondition
-from p2p_aios.types.engines import EnginePart
+from p2p_aios.types.compute import SubmitJob
 from p2p_aios.types.retention import UPLOAD_BYTES_MIN
 from p2p_aios.types.transaction import CheckedTransaction
-from p2p_aios.units import Address, Amount, Cid, Hash, format_amount
+from p2p_aios.units import Address, Amount, Cid, Hash
 
-ORDERS_MAX: Final = 3
-"""Of one part in one run."""
-AVOIDING_S: Final = 600.0
-LOOKS_PER_BLOCK: Final = 4
-"""At the last part of a batch. With more parts the looks become rarer, down to one in a block."""
 ORDERING_S: Final = 5.0
 """After so long a series of uploads, the results are collected."""
 _CHEATED: Final = "its worker has cheated"
-_ANY_ROWS: Final = cid_of(b"")
 
 
-class PartOrders:
-    """One run of a batch on the network."""
+class PartOrders(BatchOrders):
+    """One run of a public batch on the network."""
 
-    def __init__(
-        self,
-        client: Client,
-        tariff: JobTariff,
-        chosen: RowTask,
-        spool: RowSpool,
-        journal: PartJournal,
-        terms: BatchTerms,
-        tell: Callable[[str], None],
-        *,
-        allows_columns: bool = True,
-    ) -> None:
-        self._client, self.tariff, self._chosen = client, tariff, chosen
-        self._spool, self._journal, self._terms = spool, journal, terms
-        self._failures: Counter[int] = Counter()
-        self._causes: dict[int, str] = {}
-        self._missed_s: dict[Address, float] = {}
+    def __post_init__(self) -> None:
+        super().__post_init__()
         self._late: set[Address] = set()
-        self._declined: dict[int, list[JobDecline]] = {}
-        """By part, over all its orders in this run."""
         self._told_declines: set[JobDecline] = set()
         self._seen_declines: Counter[int] = Counter()
         self._lost_inputs: set[int] = set()
@@ -94,14 +72,10 @@ class PartOrders:
         self._sent_s: dict[int, float] = {}
         self._placed: set[int] = set()
         """The parts that had a worker at the last look."""
-        self._block_s = tariff.params.block_interval_ms / 1000
-        self._chain_avoids = tariff.version >= 4
+        self._chain_avoids = self.tariff.version >= 4
         self._unserved_s: dict[Hash, float] = {}
-        self._struck = {worker for part in journal.parts for worker in part.struck}
-        self._doublings, self._tell = 0, tell
         self._has_new_struck = bool(self._struck)
-        self._allows_columns = allows_columns and tariff.version >= 5
-        self._watch, self._pacing = ChainWatch(client), Pacing(client, tariff.params, tell)
+        self._allows_columns = self.allows_columns and self.tariff.version >= 5
         self._crowded: set[int] = set()
         """The parts whose last order has waited in vain for a worker."""
         self._full_until_s = -math.inf
@@ -109,8 +83,6 @@ class PartOrders:
         self._wanted: set[int] = set()
         """The open parts that were not cancelled before this run."""
         self._is_cancelled = False
-        self._refusal: Invalid | None = None
-        """Of `approve`. The run ends with it when the open parts have."""
 
     @property
     def model_blobs(self) -> dict[Cid, bytes]:
@@ -121,36 +93,33 @@ class PartOrders:
         """List the parts that are ordered, and whose results are still missing."""
         return sorted(self._journal.open_parts)
 
-    async def find_workers(
-        self, payment: int = 0, account: Address | None = None
-    ) -> list[BatchOffer]:
-        """List the workers that run this engine and model, with the prices they ask of `account`.
+    def count_unordered(self, number: int) -> int:
+        return int(not self._journal.parts[number].job)
 
-        payment: one of their bonds must cover it. Raises Invalid: `no_worker`, `base_not_accepted`.
-        """
-        offers = await self._watch.read_offers(GetOffers(self._chosen.spec.base))
-        workers = require_workers(self._chosen, self.tariff.version, offers, self._struck, payment)
-        fee = self.tariff.receipt_fee
-        return [replace(offer, price_min=asked_price(offer, fee, account)) for offer in workers]
+    def count_unpaid(self, number: int) -> int:
+        """A paid part whose result has not come yet is ordered again if that stays so."""
+        return int(not self._journal.parts[number].signed)
 
-    def present(self, workers: Sequence[BatchOffer]) -> list[BatchOffer]:
-        """Keep the workers that are not off, and have not just missed."""
-        since_s = trio.current_time() - AVOIDING_S
-        return [
-            offer
-            for offer in workers
-            if offer.condition is WorkerCondition.READY
-            and self._missed_s.get(offer.address, since_s) <= since_s
-        ]
+    def describe_readers(self, *, is_private: bool) -> tuple[str, ...]:
+        weights = ", and the model with its weights" if self._chosen.blobs else ""
+        return (
+            f"{name_public(is_private=is_private)} can read and keep the model's inputs and its "
+            f"outputs{weights}. Other columns stay here.",
+        )
 
-    def affordable(self, workers: Sequence[BatchOffer]) -> list[BatchOffer]:
-        """Keep the workers that take any default payment, or else the cheapest ones.
-
-        This is for choices that are made before the payments are known.
-        """
-        cheapest = min((offer.price_min for offer in workers), default=0)
-        limit = max(cheapest, PAYMENT_MIN + PAY_PER_FEE * self.tariff.receipt_fee)
-        return [offer for offer in workers if offer.price_min <= limit]
+    async def check_limits(self, account: Address, warn: Callable[[str], None]) -> LimitForecast:
+        journal, spool = self._journal, self._spool
+        if not (unordered := [*filter(self.count_unordered, range(len(journal.parts)))]):
+            return LimitForecast()
+        share = check_size(journal, spool, unordered, sum(map(len, self._chosen.blobs)), warn)
+        in_columns = self.takes_columns(self.affordable(await self.find_workers(0, account)))
+        return await check_rows(
+            *(self._client, self.tariff.params, self.model_blobs, warn),
+            sizes=(len(self.encode_rows(number, in_columns)) for number in unordered),
+            parts=len(unordered),
+            rows=math.ceil(share * spool.sent_bytes(in_columns)),
+            results=math.ceil(share * spool.result_bytes),
+        )
 
     def takes_columns(self, takers: Sequence[BatchOffer]) -> bool:
         """Tell whether rows can travel in columns without shutting out one of these workers."""
@@ -173,41 +142,10 @@ class PartOrders:
         return PartCodec(part).encode_rows(rows)
 
     def write_order(self, number: int, rows: Cid, workers: Sequence[BatchOffer]) -> SubmitJob:
-        """Choose the payment, the window, the layout and the avoided workers of a part.
-
-        workers: from `find_workers`. Raises Invalid(`price_too_low`) if none takes the payment.
-        """
-        part, arguments = self._journal.parts[number], self._arguments(number)
-        inputs, payment = (rows, *arguments.spec.blobs), self._terms.payment(part)
-        window = self._window(part, 0)
-        first = SubmitJob(JobKind.BATCH, inputs, encode_part(arguments), payment, window)
-        # The price follows from a first attempt in rows, so that it stays as it was quoted.
-        if self._terms.price is None:
-            able = [offer for offer in workers if offer.cover >= payment]
-            wanted = self.tariff.usual_payment(first)
-            covers = list_covers(self.present(able), wanted) or list_covers(able, wanted)
-            payment = self.tariff.usual_payment(first, max(covers, default=None))
-        if not (takers := find_takers(workers, payment)):
-            advice = advise_price(self._journal.parts, self.present(workers) or workers)
-            raise Invalid(
-                "price_too_low",
-                f"part {number + 1} would pay {format_amount(payment)} AIOS, and all workers whose "
-                f"bonds cover that ask for more; {advice}",
-            )
+        order, takers = self._price(number, rows, workers)
         avoided, in_columns = self._avoided(number, takers), self.takes_columns(takers)
-        encoded = encode_part(replace(arguments, avoided=avoided, in_columns=in_columns))
-        window = self._window(part, self._doublings)
-        return SubmitJob(JobKind.BATCH, inputs, encoded, payment, window)
-
-    def _arguments(self, number: int) -> EnginePart:
-        batch = Hash(self._journal.read("fact", "identity"))
-        return EnginePart(self._chosen.spec, self._journal.parts[number].rows, batch, number + 1)
-
-    def _window(self, part: PartEntry, doublings: int) -> int:
-        chosen = self._chosen
-        usual = self.tariff.usual_window(chosen.spec.base, chosen.slowness * part.work_ms)
-        longest = self.tariff.params.window_blocks_max
-        return self._terms.window_blocks or min(usual << doublings, longest)
+        part = replace(self._arguments(number), avoided=avoided, in_columns=in_columns)
+        return replace(order, arguments=encode_part(part))
 
     def _avoided(self, number: int, workers: Sequence[BatchOffer]) -> tuple[Address, ...]:
         """Where the chain avoids a worker, the order does not: the worker may return meanwhile."""
@@ -223,35 +161,12 @@ class PartOrders:
     async def run(
         self, key: KeyPair, on_rows: Callable[[int, int], None], approve: OnOrder
     ) -> None:
-        """Order and collect until the journal has all results. Limits only make it wait.
-
-        Raises Invalid: `job_refunded`, `job_cancelled`; and as `find_workers` and `write_order`.
-        """
-        journal, failed_s = self._journal, math.inf
-        request = cancel_request(journal.path, key.address)
-        if request.exists():  # It may be left over. Whoever still waits asks again.
-            request.unlink(missing_ok=True)
-            await trio.sleep(self._block_s)
-        while journal.fetched_parts < len(journal.parts):
-            try:
-                await self._step(key, approve, request)
-                failed_s = math.inf
-            except Unavailable as fault:
-                now_s = trio.current_time()
-                failed_s = math.inf if self._pacing.excuses(fault) else min(failed_s, now_s)
-                if now_s >= failed_s + PATIENCE_S:
-                    raise
-            on_rows(journal.fetched_rows, self._spool.count)
-            if self._refusal and not journal.open_parts:
-                raise self._refusal
-            left = len(journal.parts) - journal.fetched_parts
-            await trio.sleep(self._block_s * min(1, left / LOOKS_PER_BLOCK))
+        await self._take_steps(key, partial(self._step, key, approve), on_rows, PATIENCE_S)
 
     async def _step(self, key: KeyPair, approve: OnOrder, request: Path) -> None:
         def check() -> None:
-            is_done = self._journal.fetched_parts == len(self._journal.parts)
-            if not is_done and (self._is_cancelled or request.exists()):
-                raise Invalid("job_cancelled", "the batch was cancelled")
+            if not self._has_all_results and (self._is_cancelled or request.exists()):
+                raise cancelled_batch()
 
         check()
         lacking = await self.collect(check)
@@ -320,7 +235,7 @@ class PartOrders:
         queue: list[Amount] = []
         end_s = trio.current_time() + ORDERING_S
         while number is not None and not self._refusal and trio.current_time() < end_s:
-            order = self.write_order(number, _ANY_ROWS, workers)
+            order = self.write_order(number, ANY_ROWS, workers)
             if not self._has_place(number, find_takers(workers, order.payment)):
                 self._full_until_s = trio.current_time() + RESENDING_BLOCKS * self._block_s
                 return
@@ -347,14 +262,6 @@ class PartOrders:
             return False
         ordered = self._journal.open_parts
         return not ordered or (len(ordered) < OPEN_MAX and len(ordered - self._placed) < free)
-
-    def _give_up(self, number: int) -> Invalid:
-        remedy = advise_on_declines(self._declined.get(number, ()), "--price")
-        return Invalid(
-            "job_refunded",
-            f"part {number + 1} was ordered {ORDERS_MAX} times in vain ({self._causes[number]}); "
-            + (remedy or "see `aios worker list`, or use a longer --window"),
-        )
 
     async def _order(self, key: KeyPair, number: int, order: SubmitJob, approve: OnOrder) -> None:
         def record(signed: CheckedTransaction) -> None:

@@ -5,6 +5,7 @@ from collections.abc import Callable
 from dataclasses import dataclass
 from typing import Final
 
+from compute.sdk.buying.confidential.terms import Confidentiality
 from compute.sdk.buying.journal import BatchCost, PartEntry, PartJournal
 from p2p_aios.codec import schema
 from p2p_aios.errors import Invalid
@@ -47,6 +48,8 @@ class BatchTerms:
     window_blocks: int | None = None
     max_cost: Amount | None = None
     """The most that all its runs may spend together, with all fees. None sets no bound."""
+    confidential: Confidentiality | None = None
+    """With it, only the buyer and its workers can read rows, results and a private model."""
 
     def check(self, params: Params) -> None:
         """Refuse terms that the chain forbids. Raises Invalid(`arguments_malformed`)."""

@@ -6,10 +6,10 @@ from dataclasses import dataclass
 from functools import cache
 from typing import Final, NamedTuple
 
+from compute.sdk.buying.confidential.terms import ConfidentialQuote
 from compute.sdk.buying.journal import PartEntry, PartJournal
-from compute.sdk.buying.limits import check_limits
 from compute.sdk.buying.offers import find_takers
-from compute.sdk.buying.parts import PartOrders
+from compute.sdk.buying.orders import BatchOrders
 from compute.sdk.buying.prices import BatchTerms, count_spent, require_funds, require_within
 from compute.sdk.buying.rows import RowSpool
 from p2p_aios.codec import cbor
@@ -49,6 +49,10 @@ class BatchQuote:
     """The id that all its parts name on the chain."""
     spent: Amount = _NOTHING
     """By earlier runs, with their fees, and what is still in escrow."""
+    confidential: ConfidentialQuote | None = None
+    """None for a public batch."""
+    readers: tuple[str, ...] = ()
+    """Sentences that say who can read what."""
 
 
 class PartPrice(NamedTuple):
@@ -61,7 +65,7 @@ class PartPrice(NamedTuple):
 async def quote_batch(
     client: Client,
     account: Address,
-    orders: PartOrders,
+    orders: BatchOrders,
     journal: PartJournal,
     spool: RowSpool,
     terms: BatchTerms,
@@ -78,13 +82,14 @@ async def quote_batch(
     """
     parts = journal.parts
     left = [] if is_written else [n for n, part in enumerate(parts) if not part.is_fetched]
-    unpaid = {number: parts[number] for number in left if not parts[number].signed}
+    unpaid = {number: parts[number] for number in left if orders.count_unpaid(number)}
     workers = []
     if unpaid:
         workers = await orders.find_workers(max(map(terms.payment, unpaid.values())), account)
     prices = price_parts(orders, unpaid, terms, workers)
-    payment = Amount(sum(price.payment for price in prices.values()))
-    fees = Amount(sum(price.fee for price in prices.values()))
+    later = 0 if is_written else await orders.read_later_fees()
+    payment = Amount(sum(orders.count_unpaid(n) * price.payment for n, price in prices.items()))
+    fees = Amount(later + sum(orders.count_unpaid(n) * price.fee for n, price in prices.items()))
     cheapest = Amount(min((price.payment for price in prices.values()), default=0))
     present = len(find_takers(orders.present(workers), cheapest))
     if unpaid and not present:
@@ -93,11 +98,12 @@ async def quote_batch(
         warn(f"on the smallest part, {loss}; raise --price or --part-rows")
     spent = count_spent(journal.cost())
     if not price_only:
-        # A paid part whose result has not come yet is ordered again only if that stays so.
-        certain = sum(sum(prices[number]) for number, part in unpaid.items() if not part.job)
+        certain = sum(orders.count_unordered(n) * sum(price) for n, price in prices.items())
+        certain += later if certain else 0
         require_within(terms.max_cost, spent, certain, "the batch")
         await require_funds(client, account, payment + fees, "batch")
-    forecast = await check_limits(client, account, orders, spool, journal, warn) if left else None
+    forecast = await orders.check_limits(account, warn) if left else None
+    is_private = (await client.read(list_members, NoParameters())).is_private
     return BatchQuote(
         rows=rows,
         bad_rows=rows - spool.count,
@@ -107,16 +113,18 @@ async def quote_batch(
         workers=present,
         payment=payment,
         fees=fees,
-        is_private=(await client.read(list_members, NoParameters())).is_private,
+        is_private=is_private,
         upload_bytes=forecast.upload_bytes if forecast else 0,
         quota_wait_s=forecast.quota_wait_s if forecast else 0,
         batch=Hash(journal.read("fact", "identity")),
         spent=spent,
+        confidential=orders.describe_secrecy(),
+        readers=orders.describe_readers(is_private=is_private),
     )
 
 
 def price_parts(
-    orders: PartOrders,
+    orders: BatchOrders,
     parts: dict[int, PartEntry],
     terms: BatchTerms,
     workers: Sequence[BatchOffer],

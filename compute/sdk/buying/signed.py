@@ -45,7 +45,7 @@ async def is_void(client: Client, part: PartEntry) -> bool:
         return False  # It was settled, so this node is behind.
     body = part.read_signed()
     account = await client.account(address_of(body.sender))
-    return _is_decided(body, account) and await find_job(client, part, account.height) is None
+    return is_decided(body, account) and await find_job(client, part, account.height) is None
 
 
 async def find_failure(client: Client, part: PartEntry) -> str | None:
@@ -89,7 +89,7 @@ async def count_fees(client: Client, journal: PartJournal) -> dict[int, Transact
             continue
         body = entry.read_signed()
         account = await client.account(address_of(body.sender))
-        if not _is_decided(body, account):
+        if not is_decided(body, account):
             continue
         try:
             status = await client.transaction(transaction_id(body))
@@ -117,6 +117,6 @@ async def send_again(client: Client, journal: PartJournal) -> None:
         await resend(client, entry)
 
 
-def _is_decided(body: TransactionBody, sender: AccountView) -> bool:
+def is_decided(body: TransactionBody, sender: AccountView) -> bool:
     """Tell whether no later block can include a transaction."""
     return sender.nonce > body.nonce or sender.height >= body.expires

@@ -30,6 +30,8 @@ from p2p_aios.units import Amount, Hash
 
 PROVING_S: Final = 60.0
 """So often everything is proven, so that the client leaves a node that hides news."""
+PROVEN_OFFERS: Final = 100
+"""Among more workers one always changes, so only so many offers are proven in `PROVING_S`."""
 
 
 class ChainWatch:
@@ -39,7 +41,7 @@ class ChainWatch:
         self._client = client
         self._told: dict[Hash, JobView | AiosError] = {}
         self._proven: dict[Hash, JobView | None] = {}
-        self._proven_s = -math.inf
+        self._proven_s = self._offers_kept_s = -math.inf
         self.offers: BatchOffers | None = None
         """From the last `read_offers`."""
 
@@ -72,7 +74,12 @@ class ChainWatch:
         offers = await self._client.unproven.read(get_offers, asked, None)
         is_known = self.offers is not None and _when_idle(offers) == _when_idle(self.offers)
         if self._client.trusted and not is_known:
-            offers = await self._client.read(get_offers, asked)
+            if self.offers and trio.current_time() < self._offers_kept_s:
+                offers = _with_places(self.offers, offers)
+            else:
+                offers = await self._client.read(get_offers, asked)
+                kept_s = PROVING_S * (len(offers.workers) // PROVEN_OFFERS)
+                self._offers_kept_s = trio.current_time() + kept_s
         self.offers = offers
         return offers
 
@@ -91,4 +98,11 @@ async def count_trainings(client: Client) -> int:
 
 
 def _when_idle(offers: BatchOffers) -> BatchOffers:
-    return replace(offers, workers=tuple(replace(offer, held=0) for offer in offers.workers))
+    return replace(offers, workers=tuple(replace(it, held=0, unpaid=0) for it in offers.workers))
+
+
+def _with_places(proven: BatchOffers, told: BatchOffers) -> BatchOffers:
+    newer = {offer.address: offer for offer in told.workers}
+    pairs = ((offer, newer.get(offer.address, offer)) for offer in proven.workers)
+    workers = (replace(old, held=new.held, unpaid=new.unpaid) for old, new in pairs)
+    return replace(proven, workers=tuple(workers))

@@ -1,0 +1,121 @@
+"""Keeps the key of a confidential batch, and sees that no later run gives it more readers."""
+
+import json
+import secrets
+from collections.abc import Iterator
+from contextlib import contextmanager, suppress
+from dataclasses import asdict
+from pathlib import Path
+from typing import Final
+
+from compute.batch.api import KEY_SUFFIX, read_key, write_key
+from compute.sdk.buying.confidential.terms import Confidentiality
+from compute.sdk.buying.journal import PartJournal
+from compute.sdk.buying.versions import has_ended
+from p2p_aios.crypto.keys import format_address
+from p2p_aios.errors import Invalid
+from p2p_aios.storage.objects.part_keys import JobKey
+from p2p_aios.system.refusal import attempting
+from p2p_aios.tables.s3 import exists, is_s3, local_copy, upload
+
+PAID_ANEW: Final = (
+    "the finished output, its record or its options have changed, and no node keeps confidential "
+    "results; so the batch has to be paid anew"
+)
+_USUAL: Final = Confidentiality()
+
+
+def read_job_key(journal: PartJournal) -> JobKey | None:
+    """None for a public batch."""
+    return JobKey(journal.read("fact", "key")) if journal.is_confidential else None
+
+
+def read_choices(journal: PartJournal) -> Confidentiality | None:
+    """Read those of the last run. None for a public batch."""
+    if not journal.is_confidential:
+        return None
+    stored = json.loads(journal.read("fact", "choices"))
+    return Confidentiality(**stored | {"workers": tuple(map(bytes.fromhex, stored["workers"]))})
+
+
+def note_secrecy(journal: PartJournal, key: JobKey, choices: Confidentiality) -> None:
+    """Store the key and the choices of a run, before it sends anything."""
+    with journal.together():
+        journal.note_fact("key", key.secret)
+        journal.note_fact("choices", json.dumps(asdict(choices), default=bytes.hex).encode())
+
+
+def require_same_secrecy(journal: PartJournal, wanted: Confidentiality | None) -> None:
+    """Refuse a run that lacks an option of the last one. Other values are taken as meant.
+
+    This also holds after the end, since the next batch for an output mostly has similar rows.
+    Raises Invalid(`confidentiality_differs`).
+    """
+    if not journal.has_orders:
+        return
+    if (begun := read_choices(journal)) is None:
+        if wanted and not has_ended(journal):
+            raise Invalid(
+                "confidentiality_differs",
+                "the unfinished batch for this output is public, and its sent rows stay so; finish "
+                "it without --confidential, or end it with `aios job cancel`",
+            )
+    elif lacking := _list_lacking(begun, wanted):
+        cancel = "" if has_ended(journal) else "end it with `aios job cancel`, and "
+        raise Invalid(
+            "confidentiality_differs",
+            f"the batch for this output was ordered with {' '.join(lacking)}; add that. To order "
+            f"anew without it, {cancel}delete {journal.path} or name another output",
+        )
+
+
+def describe_change(journal: PartJournal, wanted: Confidentiality | None) -> list[str]:
+    """Say that new choices cannot change what has happened."""
+    if not (journal.has_orders and wanted) or (begun := read_choices(journal)) == wanted:
+        return []
+    if begun is None:
+        return ["the rows that the earlier batch for this output has sent stay public"]
+    return ["the changed options do not apply to parts that are already ordered or checked"]
+
+
+@contextmanager
+def naming_open_parts(journal: PartJournal) -> Iterator[None]:
+    """Add to a refusal how the open parts can still be checked, before the chain pays them."""
+    try:
+        yield
+    except Invalid as fault:
+        if not (journal.is_confidential and journal.cost().locked):
+            raise
+        remedy = "`aios job cancel` checks and settles the parts that are open"
+        raise Invalid(fault.code, f"{fault.message}; {remedy}") from None
+
+
+def keep_key(out: str, key: JobKey) -> list[str]:
+    """Write the key file, unless it is there. Returns a note if another had to make way."""
+    name, notes = out + KEY_SUFFIX, []
+    if exists(name):
+        with suppress(Invalid):
+            if read_key(out) == key:
+                return []
+        aside = f"{out}.{secrets.token_hex(4)}{KEY_SUFFIX}"
+        with local_copy(name) as path, attempting("file_unwritable", f"write {aside}"):
+            if is_s3(name):
+                upload(path, aside)
+            else:
+                Path(name).rename(aside)
+        notes.append(f"{name} was not the key of this batch, and is kept as {aside}")
+    write_key(out, key)
+    return notes
+
+
+def _list_lacking(begun: Confidentiality, wanted: Confidentiality | None) -> list[str]:
+    lacking, wanted = [] if wanted else ["--confidential"], wanted or _USUAL
+    if not wanted.workers:
+        lacking += [f"--worker {format_address(worker)}" for worker in begun.workers]
+    if wanted.may_dispute and not begun.may_dispute:
+        lacking.append("--no-dispute")
+    if begun.twice and not wanted.twice and wanted.check < 1:
+        lacking.append("--twice")
+    if begun.check > wanted.check == _USUAL.check:
+        lacking.append(f"--check {begun.check:g}")
+    return lacking

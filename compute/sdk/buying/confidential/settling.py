@@ -1,0 +1,245 @@
+"""Ends delivered confidential orders: pays for them, demands their outputs, or accuses a worker.
+
+Each transaction is in the journal before it is sent, and its fee counts until it is known to be
+void. An order has at most one under way.
+"""
+
+import math
+from collections import Counter
+from collections.abc import Callable
+from dataclasses import dataclass
+from typing import Any, Final
+
+import trio
+
+from compute.sdk.buying.confidential.book import ConfidentialOrder, Judgement
+from compute.sdk.buying.confidential.desk import OrderDesk
+from compute.sdk.buying.confidential.terms import DisputeOutcome, PartDispute
+from compute.sdk.buying.journal import PartEntry
+from compute.sdk.buying.prices import OnOrder
+from compute.sdk.buying.signed import RESENDING_BLOCKS, is_decided, resend
+from p2p_aios.codec import schema
+from p2p_aios.crypto.keys import KeyPair, address_of, format_address
+from p2p_aios.errors import Invalid, require
+from p2p_aios.ledger.compute.records import JobStatus
+from p2p_aios.storage.objects.part_keys import JobKey, envelope_of
+from p2p_aios.types.confidential import (
+    NOT_CHECKED,
+    PAID_TOGETHER_MAX,
+    Accusation,
+    CheckStage,
+    DisputePart,
+    PayParts,
+)
+from p2p_aios.types.transaction import CheckedTransaction
+from p2p_aios.types.views import TransactionState
+from p2p_aios.units import Amount, Hash
+
+GATHERING_BLOCKS: Final = 40
+"""So long a payment may wait for others, to share its fee."""
+SHOWING_BLOCKS: Final = 20
+"""So often the evidence of an accusation is offered again, since a node may lose it."""
+FAILURES_MAX: Final = 3
+"""Of the transactions about one order, in one run."""
+_PREFIX: Final = "sent "
+_OUR_TURN: Final = (CheckStage.CHECKING, CheckStage.SERVED)
+_VERDICTS: Final = {
+    DisputeOutcome.STRUCK: "has lost its bond, and its open parts are refunded",
+    DisputeOutcome.REFUNDED: "keeps its bond, as too few validators agreed; the part is refunded",
+    DisputeOutcome.PAID: "is paid, since no verdict went against it; its result is discarded",
+    DisputeOutcome.WITHHELD: "has not given the validators its output; the part is refunded",
+    DisputeOutcome.SERVED: "has handed over its output, and is paid",
+}
+
+
+@dataclass
+class OrderSettler:
+    """Sends what follows from the judgements in the book."""
+
+    desk: OrderDesk
+    job_key: JobKey
+    may_accuse: bool
+    tell: Callable[[str], None]
+
+    def __post_init__(self) -> None:
+        self._client, self._book = self.desk.client, self.desk.book
+        entries = self._book.journal.read_records(_PREFIX, PartEntry)
+        self.pending = {require(entry.job, "it is signed"): entry for entry in entries}
+        """Transactions whose fate is unknown, by their ids."""
+        self._sent_s: dict[Hash, float] = {}
+        self._shown_s: dict[Hash, float] = {}
+        self._failures: Counter[Hash] = Counter()
+        self._gathering_s = math.inf
+
+    def list_unsettled(self) -> list[ConfidentialOrder]:
+        """List the open orders for which no transaction is under way."""
+        busy = set[Hash]().union(*map(_jobs_of, self.pending.values()))
+        return [order for order in self._book.list_open() if order.job not in busy]
+
+    def wants_evidence(self, order: ConfidentialOrder) -> bool:
+        """Tell whether a wrong row of this order would lead to an accusation."""
+        is_first = order.worker not in self._book.accusations and not any(
+            other.worker == order.worker and other.judgement is Judgement.WRONG
+            for other in self._book.list_open()
+        )
+        return self.may_accuse and order.is_open and is_first
+
+    async def look(self) -> None:
+        """Find out what became of the transactions. Raises their Invalid if they keep failing."""
+        for id, entry in [*self.pending.items()]:
+            body, jobs = entry.read_signed(), _jobs_of(entry)
+            if not is_decided(
+                body, await self._client.unproven.account(address_of(body.sender), None)
+            ):
+                continue
+            code = None
+            try:
+                status = await self._client.transaction(id)
+                if status.state is TransactionState.PENDING:
+                    continue
+                is_included = status.state is TransactionState.FINALIZED
+                code = status.receipt.code if status.receipt else None
+            except Invalid:  # It has reached no block, or the node has dropped that block.
+                view = await self._client.job(jobs[0])
+                is_included = not view.state.is_open and view.code != NOT_CHECKED
+            self._drop(id, is_included=is_included)
+            self.desk.forget(jobs)
+            if code:
+                self._count_failure(jobs[0], Invalid(code, "the chain refuses to settle a part"))
+
+    async def send_again(self) -> None:
+        """Repeat the undecided transactions."""
+        due_s = trio.current_time() - RESENDING_BLOCKS * self.desk.block_s
+        for id, entry in sorted(self.pending.items(), key=lambda it: it[1].read_signed().nonce):
+            if self._sent_s.get(id, due_s) <= due_s:
+                if self._book.orders[job := _jobs_of(entry)[0]].shown_rows:
+                    await self._show_again(self._book.orders[job])
+                await resend(self._client, entry)
+                self._sent_s[id] = trio.current_time()
+
+    async def settle(self, key: KeyPair, approve: OnOrder, *, may_gather: bool) -> None:
+        """Send what is due. may_gather: nothing waits for a payment. Raises as `approve`."""
+        await self._pay(key, approve, may_gather)
+        for job in [order.job for order in self.list_unsettled()]:
+            order, stage = self._book.orders[job], self.desk.stage_of(job)
+            if stage is CheckStage.ACCUSED:
+                await self._show_again(order)
+            elif stage in _OUR_TURN and self._is_accusable(order):
+                await self._accuse(key, approve, order)
+            elif stage is CheckStage.CHECKING and order.is_unchecked and job in self.desk.withheld:
+                await self._send(key, approve, DisputePart(job, None), is_demanded=True)
+                self.tell(f"the validators are asked for the output of part {order.number + 1}")
+
+    def _is_accusable(self, order: ConfidentialOrder) -> bool:
+        is_only = self._book.accusations.get(order.worker, order.job) == order.job
+        return self.may_accuse and order.judgement is Judgement.WRONG and is_only
+
+    async def _pay(self, key: KeyPair, approve: OnOrder, may_gather: bool) -> None:
+        """A liar's parts wait for its verdict. Without one, the chain would pay them anyway."""
+        suspects = {
+            order.worker
+            for order in self._book.list_open()
+            if order.worker in self._book.liars
+            and (self._is_accusable(order) or (order.is_unchecked and self.wants_evidence(order)))
+        }
+        due = [
+            order
+            for order in self.list_unsettled()
+            if not (order.is_unchecked or order.worker in suspects)
+            and self.desk.stage_of(order.job) in _OUR_TURN
+        ]
+        now_s = trio.current_time()
+        self._gathering_s = min(self._gathering_s, now_s) if due else math.inf
+        is_early = now_s < self._gathering_s + GATHERING_BLOCKS * self.desk.block_s
+        if may_gather and is_early and len(due) < PAID_TOGETHER_MAX // 4:
+            return
+        self._gathering_s = math.inf
+        for start in range(0, len(due), PAID_TOGETHER_MAX):
+            jobs = sorted(order.job for order in due[start : start + PAID_TOGETHER_MAX])
+            await self._send(key, approve, PayParts(tuple(jobs)))
+
+    async def _accuse(self, key: KeyPair, approve: OnOrder, order: ConfidentialOrder) -> None:
+        client, part = self._client, order.part
+        view = await client.job(order.job)  # No row is shown for a part that has just closed.
+        if view.state is not JobStatus.DELIVERED:
+            return
+        node = await client.transit.node()
+        await self._show(order)
+        if await client.transit.node() != node:
+            return
+        (chain, _), committee = await client.chain(), await client.committee()
+        secret, size = self.job_key.part_key(chain, order.buyer, part), envelope_of(part).group_rows
+        group = order.wrong_row // size
+        keys = tuple(secret.disclose(order.job, group, it.public_key) for it in committee.members)
+        action = DisputePart(order.job, Accusation(order.wrong_row, committee.epoch, keys, node))
+        shown = min(size, part.rows - group * size)
+        await self._send(key, approve, action, shown_rows=shown)
+        rows = "one row" if shown == 1 else f"{shown} rows"
+        name = format_address(order.worker)
+        self.tell(f"{name} is accused, which shows the validators {rows} of part {part.part}")
+
+    async def _show(self, order: ConfidentialOrder) -> None:
+        for blob in self._book.load_output(order.job), *await self.desk.make_inputs(order):
+            await self._client.transit.put(blob, order.job)
+        self._shown_s[order.job] = trio.current_time()
+
+    async def _show_again(self, order: ConfidentialOrder) -> None:
+        due_s = trio.current_time() - SHOWING_BLOCKS * self.desk.block_s
+        if order.is_open and order.output and self._shown_s.get(order.job, due_s) <= due_s:
+            await self._show(order)
+
+    async def _send(
+        self, key: KeyPair, approve: OnOrder, action: PayParts | DisputePart, **changes: Any
+    ) -> None:
+        """changes: of the disputed order."""
+        journal, signings = self._book.journal, list[Hash]()
+
+        def record(signed: CheckedTransaction) -> None:
+            if signings:  # Another program has taken its nonce.
+                self._drop(signings.pop(), is_included=False)
+            approve(Amount(0), signed.body.fee)
+            entry = PartEntry(0, 0, 0, signed.id, signed.raw)
+            with journal.together():
+                journal.note_fact(_PREFIX + signed.id.hex(), schema.encode(entry))
+                journal.add_fee(signed.body.fee)
+                if isinstance(action, DisputePart):
+                    self._book.change(action.job, **changes)
+            self.pending[signed.id] = entry
+            signings.append(signed.id)
+
+        try:
+            id = await self._client.sender(key).send_recorded(action, record)
+        except Invalid as refusal:
+            if not signings:
+                raise
+            jobs = _jobs_of(self.pending[signings[0]])  # They may just have closed.
+            self._drop(signings[0], is_included=False)
+            self.desk.forget(jobs)
+            self._count_failure(jobs[0], refusal)
+        else:
+            self._sent_s[id] = trio.current_time()
+
+    def _drop(self, id: Hash, *, is_included: bool) -> None:
+        journal, entry = self._book.journal, self.pending.pop(id)
+        self._sent_s.pop(id, None)
+        with journal.together():
+            journal.drop_fact(_PREFIX + id.hex())
+            if not is_included:
+                journal.add_fee(-entry.read_signed().fee)
+
+    def _count_failure(self, job: Hash, fault: Invalid) -> None:
+        self._failures[job] += 1
+        if self._failures[job] >= FAILURES_MAX:
+            raise fault
+
+
+def describe_verdict(dispute: PartDispute) -> str:
+    """Say how a dispute has ended."""
+    name = format_address(dispute.worker)
+    return f"the dispute about part {dispute.part} has ended: {name} {_VERDICTS[dispute.outcome]}"
+
+
+def _jobs_of(entry: PartEntry) -> tuple[Hash, ...]:
+    action = entry.read_signed().action
+    assert isinstance(action, PayParts | DisputePart)
+    return action.jobs if isinstance(action, PayParts) else (action.job,)

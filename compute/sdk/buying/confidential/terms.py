@@ -1,0 +1,88 @@
+"""What the buyer of a confidential job chooses, and what it is told before and after."""
+
+import math
+from dataclasses import dataclass
+from enum import StrEnum
+
+from p2p_aios.errors import Invalid
+from p2p_aios.types.batches import AUDITED_ONE_ROW_OF
+from p2p_aios.units import Address, Hash
+
+
+@dataclass(frozen=True, slots=True)
+class Confidentiality:
+    """Who may read the rows, and how sure the buyer is. Raises Invalid(`arguments_malformed`)."""
+
+    workers: tuple[Address, ...] = ()
+    """Only these get parts. Empty: any worker, and anybody can become one."""
+    check: float = 1 / AUDITED_ONE_ROW_OF
+    """The share of each part that the buyer calculates again, from 0 to 1. It is rounded up."""
+    twice: bool = False
+    """Whether a second worker calculates every row."""
+    may_dispute: bool = True
+    """Whether validators may be shown a row whose result is wrong."""
+
+    def __post_init__(self) -> None:
+        if not all(isinstance(worker, bytes) for worker in self.workers):
+            raise Invalid("arguments_malformed", "workers are addresses, as from `parse_address`")
+        object.__setattr__(self, "workers", tuple(dict.fromkeys(self.workers)))
+        is_number = isinstance(self.check, int | float) and not isinstance(self.check, bool)
+        if not (is_number and 0 <= self.check <= 1):
+            raise Invalid("arguments_malformed", "--check must be a share from 0 to 1")
+        if self.twice and len(self.workers) == 1:
+            raise Invalid("arguments_malformed", "--twice needs a second --worker")
+        if not (self.may_dispute or self.workers):
+            why = "--no-dispute needs --worker, because strangers could then cheat for free"
+            raise Invalid("arguments_malformed", why)
+
+    @property
+    def copies(self) -> int:
+        """How many workers calculate each row."""
+        return 2 if self.twice else 1
+
+    def count_sample(self, rows: int) -> int:
+        """Count the rows that the buyer draws from a part of this size."""
+        return max(self.check > 0, math.ceil(round(self.check * rows, 6)))
+
+
+@dataclass(frozen=True, slots=True)
+class ConfidentialQuote:
+    """What a quote adds for a confidential batch."""
+
+    group_rows: int
+    """So many rows are shown to the validators in a dispute."""
+    checked_rows: int
+    """The size of the buyer's secret sample, over all parts."""
+    copies: int
+    """How many workers calculate each row. The price includes them all."""
+    may_dispute: bool
+    workers: tuple[Address, ...]
+    """The named ones."""
+
+
+class DisputeOutcome(StrEnum):
+    """How a complaint about a delivered part has ended."""
+
+    STRUCK = "struck"
+    """The result is wrong. The worker has lost its bond, and the payment has come back."""
+    REFUNDED = "refunded"
+    """The payment has come back, but too few validators agreed to take the bond."""
+    PAID = "paid"
+    """No verdict went against the worker, so it was paid. Its results were discarded."""
+    WITHHELD = "withheld"
+    """The validators did not get the output either, and the payment has come back."""
+    SERVED = "served"
+    """The output was demanded, and the validators did not find it withheld."""
+
+
+@dataclass(frozen=True, slots=True)
+class PartDispute:
+    """An accusation or a demand that has reached the chain."""
+
+    part: int
+    """From 1."""
+    job: Hash
+    worker: Address
+    shown_rows: int
+    """How many rows the validators could read. 0 for a demand."""
+    outcome: DisputeOutcome

@@ -1,0 +1,211 @@
+"""What the buyer of a confidential batch does about workers that cheat or cannot be reached."""
+
+from contextlib import contextmanager
+from pathlib import Path
+from unittest.mock import patch
+
+import pytest
+
+from compute.batch.encryption import PartCipher
+from compute.batch.parts import RowResult
+from compute.sdk.batches import DisputeOutcome, cancel_batch
+from compute.sdk.buying.confidential import desk, draw
+from p2p_aios.errors import Invalid, Trait, Unavailable
+from p2p_aios.ledger.compute.confidential.records import check_of
+from p2p_aios.ledger.compute.parts import envelope_of
+from p2p_aios.ledger.lookup import read_job
+from p2p_aios.sdk.transit import TransitCalls
+from p2p_aios.storage.objects.part_keys import PartKey
+from p2p_aios.types.compute import SubmitJob
+from p2p_aios.types.confidential import CheckStage, DisputePart, PayParts
+from tests.jobs.buying import alice, ask, patch_buyer, wait_until
+from tests.jobs.confidential import Purchase, killed, terms_for
+
+pytestmark = [pytest.mark.slow, pytest.mark.usefixtures("aios", "worker", "table_model")]
+
+
+@pytest.fixture
+def cheat(net, monkeypatch):
+    """A worker that wins every draw in which it takes part."""
+    with net.working() as started:
+
+        def favour(workers):
+            return max(workers, key=lambda offer: offer.address == started.key.address)
+
+        monkeypatch.setattr(draw, "_draw_by_bond", favour)
+        yield started
+
+
+@contextmanager
+def changing(worker, row, change, part=None):
+    """Let it change the result of this row, in one part or in all."""
+    honest = worker.agent.pool.answer
+
+    def answer(ordered, inputs, key):
+        cipher = PartCipher(ordered, key)
+        results = list(cipher.decode_results(honest(ordered, inputs, key)))
+        if part in (None, ordered.part):
+            results[row] = change(results[row])
+        return cipher.encode_results(results)
+
+    with patch.object(worker.agent.pool, "answer", answer):
+        yield
+
+
+def last_digit(result):
+    return RowResult(bytes([result.value[0] ^ 1]) + result.value[1:])
+
+
+def outcomes(summary):
+    return [(dispute.outcome, dispute.shown_rows) for dispute in summary.disputes]
+
+
+@pytest.mark.parametrize(
+    ("out", "check", "cheating"),
+    [
+        ("false.csv", 1e-9, lambda it: it.lying()),
+        ("rubbish.csv", 0, lambda it: it.returning_rubbish()),
+        ("error.csv", 0, lambda it: changing(it, 7, lambda _: RowResult(error="cell_unfit"))),
+        ("short.csv", 0, lambda it: changing(it, 7, lambda _: RowResult(b"?"))),
+    ],
+)
+def test_a_liar_is_accused_once_and_gets_nothing(net, worker, cheat, out, check, cheating):
+    purchase = Purchase(net, out)
+    with cheating(cheat):
+        summary = purchase.finish(terms_for(check=check))
+    assert outcomes(summary) == [(DisputeOutcome.STRUCK, 40)]
+    assert (summary.workers, summary.struck) == ((worker.key.address,), (cheat.key.address,))
+    assert (summary.repeated_cost, cheat.has_bond, worker.has_bond) == (0, False, True)
+    assert purchase.has_told("has lost its bond")
+
+
+def test_twice_finds_one_false_row_among_ten_thousand(net, aios, worker, cheat):
+    header, *lines = Path("new.csv").read_text().splitlines()
+    Path("many.csv").write_text("\n".join([header, *(lines * 84)[:10_000]]))
+    purchase = Purchase(net, "one.csv", ("predict", "many.csv", "model"))
+    with changing(cheat, 4321, last_digit, part=2):
+        summary = purchase.finish(terms_for(twice=True, check=0, part_rows=5000))
+    assert outcomes(summary) == [(DisputeOutcome.STRUCK, 64)]
+    assert (summary.disputes[0].part, cheat.has_bond, worker.has_bond) == (2, False, True)
+    aios("verify", "job", "one.csv")
+
+
+def test_both_copies_may_be_false(net, worker, cheat):
+    purchase = Purchase(net, "both.csv")
+    with net.working() as other, changing(cheat, 3, last_digit), changing(other, 99, last_digit):
+        with pytest.raises(Invalid, match=r"no_worker.*has cheated"):
+            purchase.run(terms_for(cheat, other, twice=True, check=0, part_rows=120))
+        assert (cheat.has_bond, other.has_bond) == (False, False)
+    summary = purchase.finish(terms_for(worker, check=1))
+    assert sorted(outcomes(summary)) == [(DisputeOutcome.STRUCK, 56), (DisputeOutcome.STRUCK, 64)]
+
+
+def test_the_output_of_another_worker_cannot_be_copied(net, worker, cheat):
+    honest, outputs = worker.agent.pool.answer, []
+
+    def answer(*arguments):
+        outputs.append(honest(*arguments))
+        return outputs[0]
+
+    def copy(*_):
+        wait_until(lambda: outputs)
+        return outputs[0]
+
+    with (
+        patch.object(worker.agent.pool, "answer", answer),
+        patch.object(cheat.agent.pool, "answer", copy),
+    ):
+        summary = Purchase(net, "copied.csv").finish(terms_for(twice=True, part_rows=120))
+    assert outcomes(summary) == [(DisputeOutcome.STRUCK, 64)]
+    assert (summary.compared_rows, summary.checked_rows) == (0, 120)
+
+
+def test_paid_parts_of_a_liar_are_bought_again(net, worker, cheat, monkeypatch):
+    monkeypatch.setattr("compute.sdk.buying.confidential.parts.TRANSIT_BYTES", 1)
+    purchase = Purchase(net, "late.csv")
+    with changing(cheat, 0, last_digit), killed(PayParts, is_sent=True):
+        purchase.run(terms_for(check=0))
+    with cheat.returning_rubbish():
+        summary = purchase.finish(terms_for(check=0))
+    assert (summary.repeated_parts, summary.workers) == (1, (worker.key.address,))
+
+
+@pytest.mark.parametrize("is_sent", [False, True])
+def test_an_accusation_outlives_the_buyer_and_the_worker(net, cheat, is_sent):
+    purchase = Purchase(net, f"hidden-{is_sent}.csv", ("embed", "texts.csv", "encoder"))
+    with cheat.lying(), killed(DisputePart, is_sent=is_sent):
+        purchase.run(terms_for())
+    with cheat.withholding():
+        assert outcomes(purchase.finish(terms_for())) == [(DisputeOutcome.STRUCK, 1)]
+
+
+def test_without_a_verdict_a_liar_is_paid_and_its_results_are_discarded(net, cheat, monkeypatch):
+    purchase = Purchase(net, "unable.csv")
+    monkeypatch.setattr(PartKey, "disclose", lambda *_: bytes(145))
+    with cheat.lying():
+        summary = purchase.finish(terms_for())
+    assert outcomes(summary) == [(DisputeOutcome.PAID, 40)]
+    assert summary.repeated_cost > 0
+    assert cheat.has_bond
+    assert not purchase.has_told("has lost its bond")
+
+
+def test_without_disputes_no_row_is_shown(net, worker, cheat, monkeypatch):
+    monkeypatch.setattr(PartKey, "disclose", lambda *_: pytest.fail("a row was shown"))
+    with cheat.lying():
+        summary = Purchase(net, "silent.csv").finish(terms_for(worker, cheat, may_dispute=False))
+    assert (summary.disputes, summary.struck, cheat.has_bond) == ((), (cheat.key.address,), True)
+
+
+def test_a_worker_that_signs_for_nothing_is_fined(net, worker, cheat, monkeypatch):
+    monkeypatch.setattr(desk, "UNSERVED_S", 0)
+    bond, terms = cheat.record.bond, terms_for(worker, cheat, part_rows=120, may_dispute=False)
+    with cheat.withholding():
+        summary = Purchase(net, "withheld.csv").finish(terms)
+    assert outcomes(summary) == [(DisputeOutcome.WITHHELD, 0)]
+    assert bond - cheat.record.bond == summary.paid
+
+
+def test_a_cancellation_lets_no_liar_off(net, cheat):
+    purchase = Purchase(net, "cancelled.csv")
+    with cheat.lying():
+        with killed(SubmitJob, is_sent=True):
+            purchase.run(terms_for())
+        ended = ask(net, lambda client: cancel_batch(client, alice(net), purchase.out))
+    assert (ended.paid, ended.locked, ended.fees, cheat.has_bond) == (0, 0, purchase.spent, False)
+    assert purchase.call(lambda batch, client: batch.save_finished(client)) is None
+
+
+def cut_off():
+    return Unavailable("node_unreachable", "no route", Trait.UNSERVED, Trait.SLOW)
+
+
+def test_a_worker_that_cannot_reach_the_buyer_is_replaced(net, worker, cheat, monkeypatch):
+    purchase, fetch = Purchase(net, "apart.csv"), TransitCalls.fetch
+
+    async def fetch_for_others(calls, job, cid):
+        if net.read(read_job, job).worker == cheat.key.address:
+            raise cut_off()
+        return await fetch(calls, job, cid)
+
+    monkeypatch.setattr(TransitCalls, "fetch", fetch_for_others)
+    summary = purchase.finish(terms_for(part_rows=120))
+    assert (summary.workers, summary.struck) == ((worker.key.address,), ())
+    assert purchase.has_told("cannot reach")
+    assert len({envelope_of(job.order).salt for job in purchase.jobs}) == 2
+
+
+def test_validators_pass_on_an_output_that_the_buyer_cannot_reach(net, worker, monkeypatch):
+    purchase, fetch = Purchase(net, "served.csv"), TransitCalls.fetch
+
+    async def fetch_when_served(calls, job, cid):
+        if net.read(check_of, job).stage is not CheckStage.SERVED:
+            raise cut_off()
+        return await fetch(calls, job, cid)
+
+    monkeypatch.setattr(desk, "UNSERVED_S", 0)
+    patch_buyer(monkeypatch, TransitCalls, "fetch", fetch_when_served)
+    assert outcomes(purchase.finish(terms_for(worker, part_rows=120))) == [
+        (DisputeOutcome.SERVED, 0)
+    ]
+    assert purchase.has_told("cannot reach each other")

@@ -1,0 +1,156 @@
+"""A confidential batch goes on after buyer, worker or node have stopped, and pays nothing twice."""
+
+from concurrent.futures import ThreadPoolExecutor
+from itertools import count
+from unittest.mock import patch
+
+import pytest
+
+from compute.sdk.batches import cancel_batch
+from compute.sdk.buying.confidential import desk
+from compute.sdk.buying.confidential.book import OrderBook
+from p2p_aios.errors import Invalid, Trait, Unavailable
+from p2p_aios.ledger.compute.confidential import orders
+from p2p_aios.ledger.compute.records import JobStatus
+from p2p_aios.sdk.transactions import Transactions
+from p2p_aios.sdk.transit import TransitCalls
+from p2p_aios.types.compute import SubmitJob
+from p2p_aios.types.confidential import NOT_CHECKED, PayParts
+from tests.jobs.buying import alice, ask, patch_buyer, wait_until
+from tests.jobs.confidential import Killed, Purchase, killed, terms_for
+
+pytestmark = [pytest.mark.slow, pytest.mark.usefixtures("aios", "worker", "table_model")]
+
+
+def count_paid(purchase):
+    return sum(job.status is JobStatus.SETTLED for job in purchase.jobs)
+
+
+@pytest.mark.parametrize("is_sent", [False, True])
+@pytest.mark.parametrize("kind", [SubmitJob, PayParts])
+def test_the_buyer_dies_at_a_transaction(net, kind, is_sent):
+    purchase = Purchase(net, f"{kind.__name__}-{is_sent}.csv")
+    quote = purchase.quote(terms_for())
+    terms = terms_for(max_cost=quote.payment + quote.fees)
+    with killed(kind, is_sent=is_sent):
+        purchase.run(terms)
+    assert (purchase.finish(terms).paid, len(purchase.jobs)) == (quote.payment, 3)
+
+
+def test_the_buyer_dies_once_within_each_change_of_an_order(net):
+    purchase, store, seen = Purchase(net, "often.csv"), OrderBook._store, set()
+
+    def store_and_die(book, order):
+        store(book, order)
+        if (state := (order.worker, order.output, order.judgement, order.end)) not in seen:
+            seen.add(state)
+            raise Killed
+
+    with net.working(), patch.object(OrderBook, "_store", store_and_die):
+        terms = terms_for(twice=True, part_rows=120)
+        for _ in range(2 * 4):
+            with pytest.raises(Killed):
+                purchase.run(terms)
+        assert (purchase.finish(terms).compared_rows, len(purchase.jobs)) == (120, 2)
+
+
+def test_the_node_goes_down_and_loses_answers(net, worker, monkeypatch):
+    async def lose_answer(*arguments):
+        await submit(*arguments)
+        raise Unavailable("node_unreachable", "the answer is lost")
+
+    def interrupt():
+        with worker.paused():
+            wait_until(lambda: worker.record.parts)
+            with net.rpc_down():
+                pass
+
+    purchase, submit = Purchase(net, "down.csv"), Transactions.submit
+    patch_buyer(monkeypatch, Transactions, "submit", lose_answer)
+    with ThreadPoolExecutor(1) as thread:
+        interruption = thread.submit(interrupt)
+        purchase.finish(terms_for())
+    interruption.result()
+    assert count_paid(purchase) == 3
+
+
+def test_a_silent_worker_is_replaced(net, worker):
+    purchase = Purchase(net, "silent.csv")
+    with net.working() as silent, silent.paused():
+        with killed(SubmitJob, is_sent=True):
+            purchase.run(terms_for(silent, window=30))
+        net.advance_until(lambda: [job.code for job in purchase.jobs] == ["deadline_missed"])
+        assert purchase.finish(terms_for(silent, worker)).workers == (worker.key.address,)
+    assert purchase.has_told("has not delivered part 1 in time")
+
+
+def test_a_worker_stops_between_the_draw_and_the_order(net, worker, monkeypatch):
+    purchase, place, turns = Purchase(net, "gone.csv"), desk.OrderDesk.place, count()
+
+    async def place_late(*arguments):
+        if next(turns):
+            return await place(*arguments)
+        worker.stop()
+        assert not await place(*arguments)
+        worker.start()
+        return False
+
+    monkeypatch.setattr(desk.OrderDesk, "place", place_late)
+    purchase.finish(terms_for(worker))
+    assert len(purchase.jobs) == 3
+
+
+def test_a_copy_that_cannot_wait_is_calculated_before_it_is_paid(net, monkeypatch):
+    purchase, terms = Purchase(net, "alone.csv"), terms_for(twice=True, part_rows=120)
+    monkeypatch.setattr(desk, "HURRY_BLOCKS", 10**6)
+    with net.working() as slow:
+        with slow.paused(), killed(PayParts, is_sent=True):
+            purchase.run(terms)
+        summary = purchase.finish(terms)
+    assert (summary.checked_rows, summary.compared_rows, count_paid(purchase)) == (120, 120, 2)
+
+
+@pytest.mark.parametrize("is_lost", [False, True])
+def test_the_buyer_comes_back_after_the_chain_has_paid(net, monkeypatch, is_lost):
+    purchase, fetch = Purchase(net, f"away-{is_lost}.csv"), TransitCalls.fetch
+    with patch.object(orders, "CHECK_BLOCKS", 3):
+        with killed(SubmitJob, is_sent=True):
+            purchase.run(terms_for())
+        wait_until(lambda: count_paid(purchase))
+    (first,) = purchase.jobs
+
+    async def fetch_what_is_left(calls, job, cid):
+        if is_lost and job == first.id:
+            raise Unavailable("part_not_open", "it is deleted", Trait.GONE)
+        return await fetch(calls, job, cid)
+
+    patch_buyer(monkeypatch, TransitCalls, "fetch", fetch_what_is_left)
+    summary = purchase.finish(terms_for())
+    assert (first.code, summary.checked_rows, count_paid(purchase)) == (NOT_CHECKED, 3, 3 + is_lost)
+    assert summary.repeated_parts == purchase.has_told("paid it unchecked") == is_lost
+
+
+def test_a_running_batch_is_cancelled_keeps_its_checked_rows_and_goes_on(net, worker, monkeypatch):
+    monkeypatch.setattr("compute.sdk.buying.confidential.parts.TRANSIT_BYTES", 1)
+    purchase = Purchase(net, "ended.csv")
+    with worker.paused(), ThreadPoolExecutor(1) as thread:
+        running = thread.submit(purchase.run, terms_for())
+        wait_until(lambda: worker.record.parts)
+        held = ask(net, lambda client: cancel_batch(client, alice(net), purchase.out, 0))
+        with pytest.raises(Invalid, match="job_cancelled"):
+            running.result()
+    ended = ask(net, lambda client: cancel_batch(client, alice(net), purchase.out))
+    assert (ended.paid, ended.locked, ended.paid + ended.fees) == (held.locked, 0, purchase.spent)
+    assert purchase.call(lambda batch, _: batch.save_finished(None)).missing == ((41, 120),)
+    purchase.finish(terms_for())
+    assert count_paid(purchase) == 3
+
+
+def test_only_checked_rows_are_saved(net):
+    purchase = Purchase(net, "saved.csv")
+    with patch("compute.sdk.buying.confidential.results.check_copies", side_effect=Killed):
+        with pytest.raises(Killed):
+            purchase.run(terms_for(part_rows=120))
+        assert purchase.call(lambda batch, _: batch.save_finished(None)) is None
+    assert purchase.call(lambda batch, client: batch.save_finished(client)).missing == ()
+    purchase.finish(terms_for())
