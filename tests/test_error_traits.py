@@ -20,6 +20,7 @@ BY_CODE = {
     "compute/hub/protocols/http.py": "the HTTP status and OpenAI's name that a code is told with",
     "p2p_aios/cli/account/commands.py": "a receipt's code",
     "p2p_aios/node/doctor/machine.py": "names the remedy for a damaged file",
+    "p2p_aios/node/transit/parts.py": "a job's record says that it was paid unchecked",
     "p2p_aios/cli/key/commands.py": "says which damage of a file it repairs",
     "p2p_aios/ledger/contracts/queries.py": "the code of a contract",
     "p2p_aios/ledger/compute/declines.py": "a job's record says that it is cancelled",

@@ -86,7 +86,7 @@ async def open_parts(
         beacon, voting = None, None
         if (key := identity.validator) is not None:
             journal = stack.enter_context(closing(open_journal(config.node.data / "journal")))
-            beacon = Beacon(chain, transactions, identity.validator)
+            beacon = Beacon(chain, transactions, key)
             await beacon.follow()
             voting = Voting(chain, committee, transactions, finality, catchup, key, beacon, journal)
         gateway = await _open_gateway(stack, config)

@@ -77,7 +77,10 @@ class TransitCalls:
 
     async def _ask(self, question: Callable[[Transport], Awaitable[T]]) -> T:
         async with self._choosing:
-            node = self._chosen = self._chosen or await self._calls.nodes.ask(_greet)
+            if self._chosen is None:
+                greeted: Transport = await self._calls.nodes.ask(_greet)
+                self._chosen = greeted
+            node = self._chosen
         left = self._calls.nodes.tries
         while True:
             try:

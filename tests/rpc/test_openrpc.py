@@ -189,6 +189,18 @@ async def test_answers_about_objects_satisfy_their_schemas() -> None:
             check(name, asked, answer)
 
 
+def blob_questions(cid: str) -> dict[str, dict[str, object]]:
+    return {
+        "blob.put": {"data": "AA=="},
+        "blob.get": {"cid": cid},
+        "blob.has": {"cid": cid},
+        "blob.retention": {"cids": [cid]},
+        "transit.node": {},
+        "transit.has": {"cid": cid},
+        "transit.offer": {"cid": cid, "size": 1},
+    }
+
+
 async def test_answers_satisfy_their_schemas(tmp_path: Path) -> None:
     async with serving() as served, keeping_histories(served.backend, tmp_path):
         backend = served.backend
@@ -237,13 +249,7 @@ async def test_answers_satisfy_their_schemas(tmp_path: Path) -> None:
             "learn.offer": {"id": rows.hex()},
             "model.get": {"number": 1},
             "model.find": {"owner": format_address(ALICE.address), "name": "digits"},
-            "blob.put": {"data": "AA=="},
-            "blob.get": {"cid": cid},
-            "blob.has": {"cid": cid},
-            "blob.retention": {"cids": [cid]},
-            "transit.node": {},
-            "transit.has": {"cid": cid},
-            "transit.offer": {"cid": cid, "size": 1},
+            **blob_questions(cid),
         }
         await await_histories(backend)
         for name, asked in questions.items():

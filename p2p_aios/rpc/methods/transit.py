@@ -40,7 +40,7 @@ def sender_of(service: Service) -> TransitSender:
 async def open_transit(service: Service, job: Hash, cid: Cid) -> BinaryIO:
     """Open a blob of a part for one of its parties, who closes the file.
 
-    Raises as `TransitNode.lend`, and Unavailable: `overloaded`, `rate_limited`.
+    Raises as `TransitNode.lend`, and Unavailable: `overloaded`, `rate_limited`, `fetching_off`.
     """
     caller, fetches = service.caller, service.fetches
     if await service.backend.transit.has(cid):
@@ -48,7 +48,7 @@ async def open_transit(service: Service, job: Hash, cid: Cid) -> BinaryIO:
     if not caller.is_exempt:
         if not fetches.parties.is_allowed:
             why = "this node asks others only for clients with its token"
-            raise Unavailable("blob_unavailable", why)
+            raise Unavailable("fetching_off", why)
         await fetches.parties.begin(caller.name)
     await fetches.slots.wait(caller.name)
     with fetches.slots.hold(caller.name, caller.is_exempt):
