@@ -336,7 +336,7 @@ async def find_place(agent: Agent, client: Client) -> WorkerView | None:
         named = await client.record(WORKER_CLAIMS, agent.address)
         absences = await client.record(ABSENCES)
         terms = await client.record(WORKER_TERMS, agent.address)
-        own = await client.record(CONFIDENTIAL_WORKERS, agent.address) if terms else None
+        own = await client.record(CONFIDENTIAL_WORKERS, agent.address)
         contact = own.contact if own and own.is_offered else None
         return view_worker(worker, absences, named, terms, contact)
     # Only the page that begins with this address, since every worker asks again and again.

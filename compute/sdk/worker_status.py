@@ -111,10 +111,10 @@ async def _ask_node(status: WorkerStatus, folder: Path, client: Client) -> None:
     status.is_registered = status.address in workers
     status.registration = workers.get(status.address)
     status.balance = (await client.account(status.address)).balance
+    status.unpaid = await _list_unpaid(client, status.address)
     counted = await read_totals(client, status.address)
     status.totals, status.blocks = next(iter(counted.workers), None), counted.blocks
     status.notes += describe_gaps(counted.blocks)
-    status.unpaid = await _list_unpaid(client, status.address)
 
 
 async def _list_unpaid(client: Client, worker: Address) -> list[Amount]:

@@ -1,8 +1,10 @@
 """A validator's check of a part: the gateway's answers to `AuditPart` and `CheckAccusation`."""
 
+import re
 import time
 from collections.abc import Iterator, Sequence
 from dataclasses import replace
+from itertools import accumulate
 from typing import Final
 
 from compute.batch.calculating import answer_rows, check_rows, open_engine
@@ -18,6 +20,9 @@ from p2p_aios.types.batches import PART_BYTES_MAX
 from p2p_aios.types.gateway import Answered
 from p2p_aios.types.job_work import AuditPart, CheckAccusation, PartChecked
 
+LEVELS_MAX: Final = 256
+"""Of the JSON of a row that can convict a worker. No reader of inputs makes a deeper one."""
+_NO_BRACKETS: Final = re.compile(rb'"(?:[^"\\]++|\\.)*+"?|[^"\[\]{}]+', re.DOTALL)
 _WRONG: Final = Answered(PartChecked(is_right=False))
 
 
@@ -38,8 +43,8 @@ def check_output(asked: AuditPart, inputs: Sequence[bytes]) -> Answered[PartChec
         return _WRONG
     drawn = drawn_rows(asked.seed, len(rows))
     own = _repeat(asked, inputs[1:-1], [rows[at] for at in drawn])
-    is_right = all(delivered[at] == result for at, result in zip(drawn, own, strict=True))
-    return Answered(PartChecked(is_right))
+    differing = (rows[at] for at, result in zip(drawn, own, strict=True) if delivered[at] != result)
+    return Answered(PartChecked(is_right=all(map(_is_too_deep, differing))))
 
 
 def check_accusation(asked: CheckAccusation, inputs: Sequence[bytes]) -> Answered[PartChecked]:
@@ -58,7 +63,7 @@ def check_accusation(asked: CheckAccusation, inputs: Sequence[bytes]) -> Answere
         # A worker reads a row of columns as JSON if its neighbour is bad, which nobody sees here.
         forms = [opened.rows, list(opened.rows)] if asked.part.in_columns else [opened.rows]
         is_right = any(delivered in _repeat(plain, opened.blobs, rows) for rows in forms)
-    return Answered(PartChecked(is_right))
+    return Answered(PartChecked(is_right or _is_too_deep(opened.rows[0])))
 
 
 def _check_whole(
@@ -72,7 +77,16 @@ def _check_whole(
             break  # `encode_results` refuses them
     output = PartCodec(asked.part).encode_results(results)
     is_right = cid_of(output) == asked.output
+    if not is_right and any(map(_is_too_deep, rows)):
+        raise Invalid("part_malformed", f"a row has more than {LEVELS_MAX} levels")
     return Answered(PartChecked(is_right), (output,)) if is_right else _WRONG
+
+
+def _is_too_deep(row: bytes) -> bool:
+    """Whether Python can parse such a row depends on its version, and on the stack of the caller.
+    So an honest worker may answer it or refuse it."""
+    steps = (1 if mark in b"[{" else -1 for mark in _NO_BRACKETS.sub(b"", row))
+    return any(level > LEVELS_MAX for level in accumulate(steps))
 
 
 def _repeat(

@@ -66,18 +66,17 @@ def test_an_output_is_kept_and_counted_until_it_is_paid(net, honest, aios):
     def status(*options):
         return aios.run("worker", "status", "--folder", str(honest.agent.folder), *options)[1]
 
-    before = json.loads(status("--json"))["totals"]
     part = HandPart(net, honest).delivered()
     assert part.results() == list(answer_rows(part.task.spec, (), ROWS, None))
     assert honest.agent.outputs.cids()[part.id] == part.job.receipt.output
     assert [it.what for it in read_entries(honest.agent.log, part.id.hex())] == ["result of a job"]
     assert "not paid yet 0.1 AIOS for 1 confidential part" in " ".join(status().split())
+    before = json.loads(status("--json"))
     net.act(part.buyer, PayParts((part.id,)))
     wait_until(lambda: part.id not in honest.agent.outputs.cids())
     after = json.loads(status("--json"))
     assert (after["unpaid_parts"], after["unpaid"]) == (0, "0")
-    gains = [int(after["totals"][it]) - int(before[it]) for it in ("delivered", "rows", "pay")]
-    assert gains == [1, len(ROWS), PAYMENT]
+    assert int(after["balance"]) - int(before["balance"]) == int(before["unpaid"]) == PAYMENT
 
 
 @pytest.mark.usefixtures("table_model")

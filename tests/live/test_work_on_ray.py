@@ -17,6 +17,7 @@ from pathlib import Path
 import pytest
 import trio
 
+from compute.batch.encryption import PartCipher, encrypt_model
 from compute.batch.parts import decode_results, encode_results, encode_rows
 from compute.cluster.environment import ensure_token
 from compute.cluster.leftovers import processes_of
@@ -42,6 +43,7 @@ from p2p_aios.codec.cid import cid_of
 from p2p_aios.errors import Invalid, Unavailable
 from p2p_aios.node.work.gateway import GatewayConfig, Inputs, open_gateway
 from p2p_aios.sdk import Client
+from p2p_aios.storage.objects.part_keys import JobKey
 from p2p_aios.types.job_work import AuditPart, PartChecked
 from p2p_aios.types.learning_work import JudgeRound
 from p2p_aios.types.pretrained import NONE_ALLOWED, AllowedBases
@@ -157,6 +159,18 @@ def test_busy_actors_reserve_their_cores_outlive_a_miss_and_let_tasks_run(machin
 
     os.kill(actors.pop(), signal.SIGKILL)
     machines.work_until(lambda: machines.pids(HEAD) > actors and len(machines.pids(HEAD)) == 2)
+
+
+def test_actors_share_a_confidential_part(machines):
+    job_key, spec = JobKey.generate(), machines.arguments.spec
+    part = replace(machines.arguments, spec=encrypt_model(job_key, spec, ()).spec)
+    part = job_key.address(part, CAROL.address, CAROL.public_key, "/p2p/a", 1)
+    cipher = PartCipher(part, job_key.part_key(ZERO_HASH, CAROL.address, part))
+    for _ in range(2):  # The second time, the actors are warm.
+        output = machines.worker.answer(
+            part, [cipher.encrypt_rows(job_key, spec, ROWS)], cipher.key
+        )
+        assert encode_results(cipher.decode_results(output)) == machines.output
 
 
 def test_an_added_machine_gets_rows_and_a_silent_one_holds_up_no_part(machines):

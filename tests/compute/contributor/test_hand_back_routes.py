@@ -19,6 +19,7 @@ from compute.sdk.contributing import BatchConsent, contribute
 from p2p_aios.cli.worker import joining
 from p2p_aios.errors import Invalid, Trait, Unavailable
 from p2p_aios.ledger.chapters import FIRST_EDITIONS
+from p2p_aios.ledger.compute.confidential.records import contact_of
 from p2p_aios.ledger.compute.records import WorkerTerms, declines_of
 from p2p_aios.ledger.compute.workers import terms_of
 from p2p_aios.ledger.lookup import read_account, read_job, read_worker
@@ -101,6 +102,10 @@ async def finish(rig, order):
     return [decline.reason for decline in declines]
 
 
+def contact(rig):
+    return rig.read(lambda state, worker: contact_of(State(state), worker), CAROL.address)
+
+
 def stated(rig):
     return rig.read(lambda state, worker: terms_of(State(state), worker), CAROL.address)
 
@@ -175,6 +180,7 @@ async def test_a_worker_in_a_cluster_states_a_changed_list(tmp_path, monkeypatch
         nursery.start_soon(registration.watch_place, agent, client, None, AIOS)
         await rig.until(lambda: stated(rig).engines)
         assert stated(rig) == WorkerTerms(list_engines(), AIOS)
+        assert contact(rig).node == await client.transit.node()
         nursery.cancel_scope.cancel()
 
 
@@ -214,6 +220,7 @@ async def test_the_price_holds_from_the_adoption_on(tmp_path, monkeypatch, caplo
         await rig.solo.act((VALIDATOR, AdoptChapter(newest, epoch)))
         await rig.until(lambda: stated(rig).engines, 0.01)
         assert stated(rig) == WorkerTerms(list_engines(), PAYMENT)
+        assert contact(rig).key == CAROL.public_key
         assert await finish(rig, cheap) == [DeclineReason.PRICE_TOO_LOW]
     assert caplog.text.count("--min-price has no effect yet") == 1
 
