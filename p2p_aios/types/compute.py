@@ -12,6 +12,7 @@ from p2p_aios.lazy_dataclass import dataclass
 from p2p_aios.types.action import Action
 from p2p_aios.types.aggregation import Aggregation
 from p2p_aios.types.batches import BatchArguments
+from p2p_aios.types.confidential import WorkerContact
 from p2p_aios.types.engines import ListedEngines
 from p2p_aios.types.event import Code, Event, Payment
 from p2p_aios.types.model import ModelSpec, TrainingPlan
@@ -104,6 +105,8 @@ class RegisterWorker(Action, tag=16):
     """Those with which it calculates parts of batches."""
     price_min: Annotated[Amount, Since(5)] = _NOTHING
     """The lowest payment for which it calculates a part of a batch or of a training."""
+    contact: Annotated[WorkerContact | None, Since(5)] = None
+    """Without it, the worker gets no confidential parts."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -152,6 +155,8 @@ class DeclineReason(IntEnum):
     """The payment is below its fees, or its lowest price."""
     CANNOT_RUN = 3
     """The inputs or the settings are unfit."""
+    NODE_UNREACHABLE = 4
+    """Its node cannot reach the one that has the inputs of a confidential part."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -310,7 +315,7 @@ class JobAssigned(Event, tag=19):
 
 @dataclass(frozen=True, slots=True)
 class JobDelivered(Event, tag=27, since=3):
-    """A part of a batch has an output. Its payment waits for the audit."""
+    """A part of a batch has an output. Its payment waits for the audit, or for its buyer."""
 
     job: JobId
     worker: Address

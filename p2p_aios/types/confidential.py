@@ -11,12 +11,23 @@ from p2p_aios.codec.limits import Range, Size
 from p2p_aios.lazy_dataclass import dataclass
 from p2p_aios.types.action import Action
 from p2p_aios.types.batches import PART_ROWS_MAX
+from p2p_aios.types.event import Event
 from p2p_aios.types.vote import SEATS_MAX
-from p2p_aios.units import Address, Epoch, Hash, Height, PublicKey
+from p2p_aios.units import Address, Amount, Epoch, Hash, Height, PublicKey
 
 GROUP_ROWS_MAX: Final = 64
 CHECK_BLOCKS: Final = 1800
 """For so long after its receipt, the buyer can dispute a part. Then the chain pays it."""
+DEMAND_BLOCKS: Final = 600
+"""For so long, validators can report on a demand."""
+NOT_CHECKED: Final = "not_checked"
+"""The code of a part that the chain has paid, because its buyer has let the time pass."""
+OUTPUT_WRONG: Final = "output_wrong"
+"""The code of a part that was refunded because its worker was struck, for this or other work."""
+OUTPUT_DOUBTED: Final = "output_doubted"
+"""The same if at least 1/3 of the weight, but no quorum, has found the accused row wrong."""
+OUTPUT_WITHHELD: Final = "output_withheld"
+"""The same if at least 1/3 of the weight could not get the demanded output."""
 UNPAID_MAX: Final = 64
 """Confidential parts of one worker that are assigned or delivered."""
 PAID_TOGETHER_MAX: Final = 64
@@ -55,7 +66,7 @@ class Envelope:
 
 @dataclass(frozen=True, slots=True)
 class PayParts(Action, tag=48, since=5):
-    """The sender accepts the results of its confidential parts. Closed ones are skipped."""
+    """The sender accepts its confidential parts. Closed and accused ones are skipped."""
 
     jobs: Annotated[tuple[Hash, ...], Size(1, PAID_TOGETHER_MAX)]
 
@@ -88,7 +99,7 @@ class CheckStage(IntEnum):
     CHECKING = 1
     """The buyer may pay, demand the output, or accuse."""
     DEMANDED = 2
-    """Validators look for the output."""
+    """Validators look for the output. The buyer may still pay."""
     SERVED = 3
     """The demand has ended without a refund. The buyer may pay or accuse."""
     ACCUSED = 4
@@ -100,3 +111,33 @@ class PartCheck:
     stage: CheckStage
     until: Height
     """The last height of this stage."""
+
+
+@dataclass(frozen=True, slots=True)
+class PartDisputed(Event, tag=29, since=5):
+    """The buyer of a confidential part has demanded its output, or accused a row."""
+
+    job: Hash
+    worker: Address
+    stage: CheckStage
+    """DEMANDED or ACCUSED."""
+    deadline: Height
+
+
+@dataclass(frozen=True, slots=True)
+class DemandEnded(Event, tag=30, since=5):
+    """Validators have not found the output withheld. The buyer has new time to check it."""
+
+    job: Hash
+    worker: Address
+    deadline: Height
+
+
+@dataclass(frozen=True, slots=True)
+class WorkerFined(Event, tag=31, since=5):
+    """The worker has withheld the output of a confidential part."""
+
+    job: Hash
+    worker: Address
+    lost: Amount
+    """It went from the bond to the reserve."""

@@ -13,6 +13,7 @@ from p2p_aios.ledger.learning.phases import TRANSITIONS
 from p2p_aios.ledger.learning.records import Ending, RoundPhase
 from p2p_aios.system.refusal import REASONS
 from p2p_aios.types.block import Header
+from p2p_aios.types.confidential import OUTPUT_DOUBTED, OUTPUT_WITHHELD, OUTPUT_WRONG
 from p2p_aios.types.contracts import CAUSES
 from p2p_aios.types.learning import Verdict
 from p2p_aios.types.receipt import SUCCESS
@@ -91,6 +92,7 @@ def told_by(node: ast.expr) -> Iterator[str]:
 def source_codes() -> frozenset[str]:
     found = {SUCCESS, JOB_DECLINED, *(code for code, _ in REASONS.values())}
     found |= {cause.value for (_, cause), end in TRANSITIONS.items() if end is RoundPhase.VOIDED}
+    found |= {OUTPUT_DOUBTED, OUTPUT_WITHHELD, OUTPUT_WRONG}
     found |= {ending.value for ending in Ending} | set(CAUSES)
     for path in python_files(*PACKAGES):
         for code in codes_in(tree(path)):

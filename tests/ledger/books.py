@@ -21,6 +21,7 @@ from p2p_aios.types.compute import (
     WorkerLeft,
     WorkerRegistered,
 )
+from p2p_aios.types.confidential import WorkerFined
 from p2p_aios.types.contracts import ContractFailed
 from p2p_aios.types.contribution import EpochClosed, EpochPaid, RewardPaid
 from p2p_aios.types.event import Event
@@ -214,7 +215,7 @@ class Books:
             case WorkerRegistered(worker=worker, bond=bond):
                 self.balances[worker] -= bond - self.places.get(worker, 0)
                 self.places[worker] = bond
-            case WorkerStruck(worker=worker, lost=lost):
+            case WorkerStruck(worker=worker, lost=lost) | WorkerFined(worker=worker, lost=lost):
                 self.places[worker] -= lost
                 self.reserve += lost
             case WorkerLeft(worker, bond):

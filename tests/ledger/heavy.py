@@ -8,10 +8,13 @@ from p2p_aios.crypto.keys import KeyPair
 from p2p_aios.ledger.agents import records as served
 from p2p_aios.ledger.chapters import FIRST_EDITIONS, RULEBOOK
 from p2p_aios.ledger.compute import audits
+from p2p_aios.ledger.compute.confidential.contacts import keep_contact
+from p2p_aios.ledger.compute.confidential.orders import assign_part, deliver_part
 from p2p_aios.ledger.compute.records import (
     ABSENCES,
     JOBS,
     WORKER_INDEX,
+    WORKER_TERMS,
     WORKERS,
     WORKERS_MAX,
     AbsentWorker,
@@ -19,10 +22,12 @@ from p2p_aios.ledger.compute.records import (
     JobStatus,
     Place,
     WorkerIndex,
+    WorkerTerms,
 )
 from p2p_aios.ledger.compute.trainings import records as trained
 from p2p_aios.ledger.datasets import checks
 from p2p_aios.ledger.datasets.records import DATASETS
+from p2p_aios.ledger.environment import Environment
 from p2p_aios.ledger.fairness import records as fairness
 from p2p_aios.ledger.jury import Juror, Jury
 from p2p_aios.ledger.learning import mask_groups
@@ -60,6 +65,7 @@ from p2p_aios.types import (
     trainings,
 )
 from p2p_aios.types.action import Action
+from p2p_aios.types.confidential import PAID_TOGETHER_MAX, PayParts
 from p2p_aios.types.datasets import SOURCES_MAX, DataUse, Purpose
 from p2p_aios.types.fairness import FairnessTerms, SensitiveColumn
 from p2p_aios.types.genesis import GenesisAccount
@@ -67,6 +73,8 @@ from p2p_aios.types.money import Transfer
 from p2p_aios.types.sites import DescribeSite, OfferedTable, ReportPresence
 from p2p_aios.units import AIOS, ZERO_HASH, Amount, Epoch, Hash, Height, PublicKey
 from tests.ledger.agents.entries import LISTING, collection, disputing, entry
+from tests.ledger.compute.confidential import accusing, contact_offer, order_for
+from tests.ledger.compute.test_jobs import receipt_for
 from tests.ledger.compute.test_training_lineage import publishing
 from tests.ledger.datasets.test_datasets import OPEN, record, register
 from tests.ledger.fairness.test_standards import FAIR, MODEL, STANDARD
@@ -125,6 +133,7 @@ class HeavyChain:
             self._studies.append(self._fill_studies(state, number))
             for step in (KEYS, SHARES, UNMASK):
                 self._fill_masked(state, number, step)
+        self._parts = [self._fill_confidential(state, number) for number in range(count)]
         world.state |= {name: value for name, value in state.writes().items() if value}
         # Only the work of transactions counts, not what each block does by itself.
         kernel, *rest = (replace(each, begin_block=lambda _: None) for each in RULEBOOK.chapters)
@@ -180,6 +189,7 @@ class HeavyChain:
             *self._agent_actions(number),
             *self._studies[number],
             *self._trainings[number],
+            *self._parts[number],
             storage.WithdrawStorage(),
             self._cloud.order_for("another", columns=1, needed=1),
             storage.ExtendStorage(deal, 1 + number),
@@ -321,6 +331,24 @@ class HeavyChain:
         declined = (replace(seat, refusal=REFUSAL) for seat in found.seats[2:])
         seats = (*declined, found.seats[1], replace(found.seats[0], worker=sender))
         state.put(ROUNDS, place, replace(found, seats=seats))
+
+    def _fill_confidential(self, state: State, number: int) -> list[Action]:
+        """The sender has a delivered part at each of 64 workers, and orders one from itself."""
+        sender, env = self.senders[number], Environment(self.world.context(), state)
+        offer = contact_offer(sender)
+        ids = tuple(sha256(b"part %d %d" % (number, n)) for n in range(PAID_TOGETHER_MAX))
+        like = replace(state.require(JOBS, sha256(b"job 0")), submitter=sender.address, escrow=0)
+        for at, id in enumerate(ids, number * len(ids)):
+            keep_contact(state, crowd(at), offer.contact)
+            assign_part(env, replace(like, id=id, order=order_for(crowd(at))), crowd(at))
+            job = state.require(JOBS, id)
+            deliver_part(env, job, crowd(at), receipt_for(job).receipt)
+        worker = state.require(WORKERS, sender.address)
+        state.put(WORKERS, sender.address, replace(worker, kinds=offer.kinds, capacity=1))
+        state.put(WORKER_TERMS, sender.address, WorkerTerms(offer.engines, 0))
+        keep_contact(state, sender.address, offer.contact)
+        order = order_for(sender.address, payment=worker.bond // 2)
+        return [order, PayParts(ids), PayParts(ids[:1]), accusing(ids[0])]
 
     def _fill_trainings(self, state: State, number: int) -> list[Action]:
         """Nearly all places are taken. The sender has one training to seal, and one to reveal."""

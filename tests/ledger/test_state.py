@@ -31,6 +31,7 @@ from p2p_aios.types.proposals import CallAsDao, RetireModel
 from p2p_aios.types.registry import RetireValidator
 from p2p_aios.units import Amount, Epoch, Hash, Height
 from tests.ledger.agents.entries import disputing, entry
+from tests.ledger.compute.confidential import Market
 from tests.ledger.compute.test_absent_and_cancelled import BASE, OFFER, world_of_one
 from tests.ledger.compute.test_audits import finish_job
 from tests.ledger.compute.test_declined_jobs import assigned, decline
@@ -136,6 +137,12 @@ def check_trainings() -> set[bytes]:
     return check_records(world)
 
 
+def check_confidential_parts() -> set[bytes]:
+    world = Market()
+    world.accuse(world.delivered())
+    return check_records(world)
+
+
 def check_cancellations():
     world, id = assigned(engine_order())
     world.last_id(ALICE, CancelJob(id))
@@ -217,6 +224,7 @@ def test_every_record_is_written_as_the_schema_writes_it(monkeypatch: pytest.Mon
     studied.advance(4)
     found |= check_records(studied) | check_records(world_of_one(replace(OFFER, models=(BASE,))))
     found |= check_trainings() | check_engines_and_declines() | check_cancellations()
+    found |= check_confidential_parts()
     assert found | {INFLUENCE_UNITS.prefix} == RULEBOOK.tables.keys()
 
 

@@ -10,9 +10,10 @@ from typing import Final
 
 from p2p_aios.errors import require
 from p2p_aios.ledger.compute.audits import cover_of, value_of
+from p2p_aios.ledger.compute.confidential.orders import assign_part
 from p2p_aios.ledger.compute.escrow import queue_again, refund_job
 from p2p_aios.ledger.compute.fitting import FittingWorkers
-from p2p_aios.ledger.compute.parts import take_back_part
+from p2p_aios.ledger.compute.parts import envelope_of, take_back_part
 from p2p_aios.ledger.compute.presence import find_absent, note_absence
 from p2p_aios.ledger.compute.records import (
     JOB_INDEX,
@@ -183,8 +184,12 @@ def _draw_worker(env: Environment, job: ComputeJob, candidates: list[Address]) -
 def hand_over(env: Environment, job: ComputeJob, address: Address) -> None:
     """Assign a job to a worker."""
     state, deadline = env.state, Height(env.context.height + job.order.window_blocks)
-    change_duties(env, address, jobs=1)
     index = state.require(JOB_INDEX).without(job.id)
+    if envelope_of(job.order) is not None:
+        state.put(JOB_INDEX, b"", index)
+        assign_part(env, job, address)
+        return
+    change_duties(env, address, jobs=1)
     due = Due(deadline, job.id, job.escrow)
     if job.is_standing:
         index = replace(index, standing=with_due(index.standing, due))

@@ -5,6 +5,7 @@ from typing import Final
 
 from p2p_aios.ledger.blobs import Keeper, KeptBlobs, Uploader
 from p2p_aios.ledger.compute.audits import AUDIT_INDEX
+from p2p_aios.ledger.compute.parts import envelope_of
 from p2p_aios.ledger.compute.records import JOB_INDEX, JOBS, ComputeJob
 from p2p_aios.ledger.compute.trainings.records import (
     PASSED_PARTS,
@@ -35,7 +36,7 @@ def _latest(state: State) -> list[JobId]:
 
 
 def _part_blobs(_: State, job: ComputeJob, __: int) -> KeptBlobs | None:
-    if not job.is_part:
+    if not job.is_part or envelope_of(job.order) is not None:
         return None
     output = () if job.receipt is None else (job.receipt.output,)
     steps = 1 + 2 * job.nonce + len(output)

@@ -1,7 +1,8 @@
 """Workers that offer computing power, and single jobs for them."""
 
+from contextlib import suppress
 from dataclasses import replace
-from typing import Final
+from typing import Any, Final
 
 from p2p_aios.errors import Invalid, Trait, Unavailable
 from p2p_aios.ledger import weights
@@ -18,6 +19,12 @@ from p2p_aios.ledger.compute.assignment import advance_jobs
 from p2p_aios.ledger.compute.audits import AUDIT_INDEX, AUDITS, AuditIndex, advance_audits
 from p2p_aios.ledger.compute.blobs import PART_KEEPER, TRAINING_KEEPER, list_part_uploaders
 from p2p_aios.ledger.compute.cancellations import CANCELLED_ORDERS, cancel_once, check_first_cancel
+from p2p_aios.ledger.compute.confidential.rules import (
+    CONFIDENTIAL_EVENTS,
+    CONFIDENTIAL_RULES,
+    CONFIDENTIAL_TABLES,
+    advance_parts,
+)
 from p2p_aios.ledger.compute.declines import check_decline, decline_job, refund_unwanted
 from p2p_aios.ledger.compute.engines import VALIDATOR_ENGINES, check_listing, record_listing
 from p2p_aios.ledger.compute.jobs import (
@@ -29,6 +36,7 @@ from p2p_aios.ledger.compute.jobs import (
     submit_job,
     submit_receipt,
 )
+from p2p_aios.ledger.compute.parts import envelope_of
 from p2p_aios.ledger.compute.presence import (
     begin_absences,
     check_reporter,
@@ -107,6 +115,7 @@ from p2p_aios.types.compute import (
 from p2p_aios.types.engines import ListEngines
 from p2p_aios.units import Address
 
+ORDER_WEIGHT: Final = 3 * weights.INDEX
 HOLD_BYTES: Final = 100
 """Bytes in the fee for each block of a job's window. A job can occupy a worker for this time."""
 PART_HOLD_BYTES: Final = 10
@@ -136,6 +145,7 @@ def _begin_block_4(env: Environment) -> None:
 
 
 def _begin_block_5(env: Environment) -> None:
+    advance_parts(env)
     refund_unwanted(env)
     _begin_block_4(env)
 
@@ -187,7 +197,19 @@ def _await_assignment(state: State, sender: Address, id: JobId, nonce: int) -> C
     return job
 
 
-def _prepay_cancel(rule: Rule[CancelJob]) -> Rule[CancelJob]:
+def _weigh_order_5(order: SubmitJob) -> int:
+    """A confidential part needs no draw, no second worker and no audit. But it may queue."""
+    with suppress(Invalid):
+        if envelope_of(order) is not None:
+            return 2 * weights.INDEX
+    return ORDER_WEIGHT
+
+
+def _rule_5(rule: Rule[Any]) -> Rule[Any]:
+    if rule.action is SubmitJob:
+        return replace(rule, weight=_weigh_order_5)
+    if rule.action is not CancelJob:
+        return rule
     check = on_state(check_first_cancel)
     return replace(rule, apply=cancel_once, check=check, is_free=free_if(check), is_prepaid=True)
 
@@ -211,7 +233,7 @@ COMPUTE: Final = Chapter(
             check=lambda here, _, job: check_order(here.state, here.params, job),
             spends=lambda _, __, job: escrow_of(job),
             stores=_stored_bytes,
-            weight=weights.always(3 * weights.INDEX),
+            weight=weights.always(ORDER_WEIGHT),
         ),
         Rule(
             SubmitReceipt,
@@ -317,7 +339,7 @@ COMPUTE_5: Final = replace(
     version=5,
     schema=5,
     rules=(
-        *(_prepay_cancel(rule) if rule.action is CancelJob else rule for rule in COMPUTE_4.rules),
+        *map(_rule_5, COMPUTE_4.rules),
         Rule(
             DeclineJob,
             decline_job,
@@ -335,11 +357,20 @@ COMPUTE_5: Final = replace(
             is_free=free_if(on_state(check_listing)),
             senders=("validator",),
         ),
+        *CONFIDENTIAL_RULES,
     ),
-    events=(*COMPUTE_4.events, JobDeclined),
-    tables=(*COMPUTE_4.tables, WORKER_TERMS, DECLINES, VALIDATOR_ENGINES, CANCELLED_ORDERS),
+    events=(*COMPUTE_4.events, JobDeclined, *CONFIDENTIAL_EVENTS),
+    tables=(
+        *COMPUTE_4.tables,
+        WORKER_TERMS,
+        DECLINES,
+        VALIDATOR_ENGINES,
+        CANCELLED_ORDERS,
+        *CONFIDENTIAL_TABLES,
+    ),
     queries=(*COMPUTE_4.queries, get_training_progress),
     begin_block=_begin_block_5,
     upgrade=mark_struck_seats,
 )
-"""Engines, lowest prices, handing back, free cancelling, and stricter rules for training seats."""
+"""Engines, lowest prices, handing back, free cancelling, stricter rules for training seats, and
+confidential parts."""

@@ -10,6 +10,8 @@ from collections.abc import Sequence
 
 from p2p_aios.errors import Invalid
 from p2p_aios.ledger.compute.audits import cover_of, value_of
+from p2p_aios.ledger.compute.confidential.closing import refund_undelivered
+from p2p_aios.ledger.compute.confidential.records import open_parts_of
 from p2p_aios.ledger.compute.escrow import WAIT_BLOCKS_MAX, queue_again, refund_job
 from p2p_aios.ledger.compute.fitting import FittingWorkers
 from p2p_aios.ledger.compute.jobs import check_assignment
@@ -62,6 +64,9 @@ def decline_job(env: Environment, sender: Address, action: DeclineJob) -> None:
     env.events.append(JobDeclined(action.job, sender, action.reason))
     if job is None:
         decline_seat(env, sender, action)
+        return
+    if job.id in open_parts_of(env.state, sender):
+        refund_undelivered(env, job, JOB_DECLINED)
         return
     release_worker(env, job)
     # A single job can earn Pash. So declines give its submitter no more draws than misses do.

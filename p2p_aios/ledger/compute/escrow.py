@@ -22,7 +22,9 @@ def await_worker(state: State, job: ComputeJob) -> None:
     """Put a QUEUED job at the end of the queue."""
     hire(state)
     state.put(JOBS, job.id, job)
-    index = state.require(JOB_INDEX).without(job.id)
+    index = state.require(JOB_INDEX)
+    if job.nonce:  # A new job is in no list yet.
+        index = index.without(job.id)
     waiting = with_due(index.waiting, Due(job.deadline, job.id, job.escrow))
     state.put(JOB_INDEX, b"", replace(index, waiting=waiting))
 

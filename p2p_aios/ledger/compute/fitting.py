@@ -11,11 +11,12 @@ from functools import cached_property
 from itertools import accumulate
 
 from p2p_aios.ledger.compute.audits import cover_of
+from p2p_aios.ledger.compute.confidential.contacts import can_hold_part
 from p2p_aios.ledger.compute.parts import needs_of
-from p2p_aios.ledger.compute.records import ComputeJob, Worker, WorkerTerms, decliners_of
+from p2p_aios.ledger.compute.records import ComputeJob, PartNeeds, Worker, WorkerTerms, decliners_of
 from p2p_aios.ledger.compute.workers import arithmetic_of, terms_of
 from p2p_aios.ledger.state import State
-from p2p_aios.types.compute import JobKind
+from p2p_aios.types.compute import JobKind, SubmitJob
 from p2p_aios.types.engines import EngineId
 from p2p_aios.types.pretrained import NO_BASES, PretrainedBase
 from p2p_aios.types.trainings import SubmitTraining
@@ -57,6 +58,10 @@ class FittingWorkers:
         """Tell whether any of them, even a busy one, could get this part."""
         return bool(self._fitting(job))
 
+    def accept(self, order: SubmitJob) -> bool:
+        """Tell whether the offer of any of them covers a new part."""
+        return bool(self._offering(needs_of(order), order.payment))
+
     def candidates(self, job: ComputeJob) -> list[Address]:
         """The free workers that fit a part, and among these hold the fewest jobs."""
         if not self._free:
@@ -85,9 +90,18 @@ class FittingWorkers:
 
     def _fitting(self, job: ComputeJob) -> int:
         needs = needs_of(job.order)
+        barred = self._mask((*job.struck, *decliners_of(self._state, job)))
+        fitting = self._offering(needs, job.escrow) & ~barred
+        if needs.worker is None:
+            return fitting
+        return (
+            fitting & self._mask((needs.worker,)) if can_hold_part(self._state, needs.worker) else 0
+        )
+
+    def _offering(self, needs: PartNeeds, payment: Amount) -> int:
         able = self._running(needs.engine) if needs.engine else self._having(needs.arithmetic)
-        barred = self._mask((*needs.avoided, *job.struck, *decliners_of(self._state, job)))
-        return able & self._accepting(needs.base) & self._taking(job.escrow) & ~barred
+        barred = self._mask(needs.avoided)
+        return able & self._accepting(needs.base) & self._taking(payment) & ~barred
 
     def _taking(self, payment: Amount) -> int:
         """Those whose bond covers the payment, and who ask for no more."""

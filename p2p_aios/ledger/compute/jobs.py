@@ -12,8 +12,15 @@ from p2p_aios.codec import cbor, schema
 from p2p_aios.codec.cid import is_cid
 from p2p_aios.errors import Invalid
 from p2p_aios.ledger.compute.audits import AUDIT_INDEX, FRESH_MAX, await_audit
+from p2p_aios.ledger.compute.confidential.orders import (
+    assign_part,
+    can_skip_queue,
+    check_envelope,
+    deliver_part,
+)
+from p2p_aios.ledger.compute.confidential.records import open_parts, open_parts_of
 from p2p_aios.ledger.compute.escrow import WAIT_BLOCKS_MAX, await_worker, close_job, refund_job
-from p2p_aios.ledger.compute.parts import check_part, release_worker, take_back_part
+from p2p_aios.ledger.compute.parts import check_part, envelope_of, release_worker, take_back_part
 from p2p_aios.ledger.compute.presence import note_delivery
 from p2p_aios.ledger.compute.records import (
     JOB_CANCELLED,
@@ -52,7 +59,7 @@ from p2p_aios.units import Address, Amount, Height, format_amount
 
 def check_order(state: State, params: Params, order: SubmitJob) -> None:
     """Raises Invalid: `window_too_long`, `cid_malformed`, `arguments_malformed`,
-    `surcharge_without_draw`, `kind_not_for_order`, and as `check_part`."""
+    `surcharge_without_draw`, `kind_not_for_order`, and as `check_part` and `check_envelope`."""
     if order.kind is JobKind.STANDING:
         raise Invalid("kind_not_for_order", "only the chain itself gives out standing work")
     if order.surcharge and order.kind in (JobKind.TRAIN, JobKind.BATCH):
@@ -66,6 +73,8 @@ def check_order(state: State, params: Params, order: SubmitJob) -> None:
         raise Invalid("cid_malformed", "an input is not a raw or dag-cbor sha2-256 CIDv1")
     if order.kind is JobKind.BATCH:
         check_part(state, order)
+        if (envelope := envelope_of(order)) is not None:
+            check_envelope(state, order, envelope)
     elif order.arguments:
         try:
             cbor.decode(order.arguments)
@@ -80,14 +89,17 @@ def escrow_of(order: SubmitJob) -> Amount:
 
 
 def submit_job(env: Environment, sender: Address, order: SubmitJob) -> None:
-    """Move payment and surcharge to escrow. The next block draws a worker.
+    """Move payment and surcharge to escrow. The next block draws a worker, unless one is named.
 
     Raises Invalid: those of `check_order`, `too_many_jobs`, `funds_insufficient`.
     """
     state, height, id = env.state, env.context.height, env.transaction
     check_order(state, env.context.params, order)
     escrow = escrow_of(order)
-    _make_room(env, escrow)
+    envelope = envelope_of(order)
+    taker = envelope.worker if envelope and can_skip_queue(state, envelope.worker) else None
+    if taker is None:
+        _make_room(env, escrow)
     debit(state, sender, escrow)
     job = ComputeJob(
         id,
@@ -102,8 +114,11 @@ def submit_job(env: Environment, sender: Address, order: SubmitJob) -> None:
         receipt=None,
         code=None,
     )
-    await_worker(state, job)
     env.events.append(JobSubmitted(id, sender, escrow))
+    if taker is None:
+        await_worker(state, job)
+    else:
+        assign_part(env, job, taker)
 
 
 def _make_room(env: Environment, payment: Amount) -> None:
@@ -198,7 +213,8 @@ def submit_receipt(env: Environment, sender: Address, action: SubmitReceipt) -> 
     job = check_receipt(state.get(JOBS, receipt.job), sender, receipt)
     note_delivery(env, sender, job)
     if job.is_part:
-        _deliver(env, job, sender, receipt)
+        deliver = deliver_part if job.id in open_parts_of(state, sender) else _deliver
+        deliver(env, job, sender, receipt)
         return
     payment, surcharge = job.order.payment, job.order.surcharge
     credit(state, sender, payment)
@@ -248,5 +264,6 @@ def _credit_standing(env: Environment, job: ComputeJob, worker: Address) -> None
 
 
 def open_jobs(state: State) -> Sequence[ComputeJob]:
-    """In the order of `JobIndex.open`."""
-    return [state.require(JOBS, due.id) for due in state.require(JOB_INDEX).open]
+    """List the jobs of `JobIndex.open`, then the assigned and delivered confidential parts."""
+    indexed = (due.id for due in state.require(JOB_INDEX).open)
+    return [state.require(JOBS, id) for id in (*indexed, *open_parts(state))]

@@ -1,6 +1,7 @@
 """The parts of a batch: jobs that are paid only after their audit (docs/concepts/batches.md)."""
 
 from dataclasses import replace
+from functools import lru_cache
 from typing import Final
 
 from p2p_aios.codec import schema
@@ -25,13 +26,16 @@ from p2p_aios.ledger.environment import Environment
 from p2p_aios.ledger.money.accounts import credit
 from p2p_aios.ledger.state import State
 from p2p_aios.types.batches import audited_rows
-from p2p_aios.types.compute import JobSettled, SubmitJob
+from p2p_aios.types.compute import JobKind, JobSettled, SubmitJob
+from p2p_aios.types.confidential import Envelope
 from p2p_aios.types.engines import EnginePart
 from p2p_aios.types.pretrained import check_pretrained
 from p2p_aios.units import Address, Amount, Hash
 
 NOT_AUDITED: Final = "not_audited"
 """The code of a part that was paid without a verdict."""
+DECODED_PARTS_MAX: Final = JOBS_OPEN_MAX
+"""So many stay in memory: several rules read one order, and each block reads the waiting ones."""
 
 
 def encode_part(part: EnginePart) -> bytes:
@@ -39,6 +43,7 @@ def encode_part(part: EnginePart) -> bytes:
     return legacy_parts.encode_part(part) or schema.encode(part)
 
 
+@lru_cache(DECODED_PARTS_MAX)
 def decode_part(arguments: bytes) -> EnginePart:
     """Decode the arguments of a part, in either form. Raises Invalid(`arguments_malformed`)."""
     if not _names_engine(arguments):
@@ -54,12 +59,19 @@ def part_of(order: SubmitJob) -> EnginePart:
     return decode_part(order.arguments)
 
 
+def envelope_of(order: SubmitJob) -> Envelope | None:
+    """Read what makes a job confidential. None for all others. Raises as `decode_part`."""
+    has_engine = order.kind is JobKind.BATCH and _names_engine(order.arguments)
+    return part_of(order).envelope if has_engine else None
+
+
 def needs_of(order: SubmitJob) -> PartNeeds:
     """Read what a part asks of its worker. Raises as `decode_part`."""
     if not _names_engine(order.arguments):
         return legacy_parts.needs_of(order.arguments)
     part = part_of(order)
-    return PartNeeds(part.spec.base, part.avoided, part.spec.engine)
+    named = None if part.envelope is None else part.envelope.worker
+    return PartNeeds(part.spec.base, part.avoided, part.spec.engine, worker=named)
 
 
 def drawn_rows(seed: Hash, rows: int) -> tuple[int, ...]:

@@ -10,9 +10,12 @@ from dataclasses import replace
 from typing import Final
 
 from p2p_aios.errors import Invalid, Trait
+from p2p_aios.ledger.compute.confidential.closing import refund_undelivered
+from p2p_aios.ledger.compute.confidential.records import open_parts_of
 from p2p_aios.ledger.compute.records import (
     ABSENCES,
     JOB_INDEX,
+    JOBS,
     WORKERS,
     AbsentWorker,
     AbsentWorkers,
@@ -34,6 +37,12 @@ MISS_KEPT_BLOCKS: Final = 2400
 def find_absent(state: State) -> dict[Address, AbsentWorker]:
     absences = state.get(ABSENCES)
     return {} if absences is None else {absent.address: absent for absent in absences.workers}
+
+
+def absence_of(state: State, address: Address) -> AbsentWorker | None:
+    """Read why one worker is not READY."""
+    absences = state.get(ABSENCES) or AbsentWorkers()
+    return next((absent for absent in absences.workers if absent.address == address), None)
 
 
 def begin_absences(env: Environment) -> None:
@@ -61,7 +70,7 @@ def note_absence(env: Environment, address: Address, condition: WorkerCondition)
 
 def note_delivery(env: Environment, address: Address, job: ComputeJob) -> None:
     """A receipt is a sign of life. But only a part shows that the worker can do parts again."""
-    if (absent := find_absent(env.state).get(address)) is None:
+    if (absent := absence_of(env.state, address)) is None:
         return
     is_recent = env.context.height < absent.since + MISS_AVOIDED_BLOCKS
     if job.is_part or not (is_recent and absent.condition is WorkerCondition.MISSED):
@@ -100,10 +109,16 @@ def report_worker(env: Environment, sender: Address, report: ReportWorker) -> No
 
 
 def _give_up_parts(env: Environment, worker: Worker) -> None:
-    """Make them overdue. So the next blocks take them back, within their limit of work."""
+    """Make them overdue. So the next blocks take them back, within their limit of work.
+
+    Confidential ones need no other worker, and are refunded at once.
+    """
     if not worker.parts:
         return
     index, parts = env.state.require(JOB_INDEX), frozenset(worker.parts)
+    for id in open_parts_of(env.state, worker.address):
+        if id in parts:
+            refund_undelivered(env, env.state.require(JOBS, id), "deadline_missed")
     waiting = [
         replace(due, height=env.context.height) if due.id in parts else due for due in index.waiting
     ]

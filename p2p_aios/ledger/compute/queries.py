@@ -8,9 +8,16 @@ from p2p_aios.codec.versions import Since
 from p2p_aios.errors import Invalid
 from p2p_aios.lazy_dataclass import dataclass
 from p2p_aios.ledger.compute.audits import cover_of, undecided_jobs
+from p2p_aios.ledger.compute.confidential.records import (
+    check_of,
+    offered_contact,
+    open_parts,
+    open_parts_of,
+)
 from p2p_aios.ledger.compute.engines import audited_engines
 from p2p_aios.ledger.compute.fitting import FittingWorkers
 from p2p_aios.ledger.compute.legacy_parts import arithmetic_for
+from p2p_aios.ledger.compute.parts import envelope_of
 from p2p_aios.ledger.compute.records import (
     ABSENCES,
     JOB_INDEX,
@@ -46,6 +53,7 @@ from p2p_aios.types.compute import (
     Submitters,
     WorkerCondition,
 )
+from p2p_aios.types.confidential import PartCheck, WorkerContact
 from p2p_aios.types.engines import ENGINES_MAX, EngineId, EngineSpec, ListedEngines
 from p2p_aios.types.event import Code
 from p2p_aios.types.pretrained import AcceptedBases, PretrainedBase
@@ -53,6 +61,8 @@ from p2p_aios.types.protection import Protection
 from p2p_aios.types.views import LISTING_MAX, PAGE_MAX, Natural
 from p2p_aios.types.vote import SEATS_MAX
 from p2p_aios.units import Address, Amount, Height
+
+_NOTHING: Final = Amount(0)
 
 
 @dataclass(frozen=True, slots=True)
@@ -97,6 +107,8 @@ class WorkerView:
     """Those with which it calculates parts of batches."""
     price_min: Annotated[Amount, Since(5)] = NO_TERMS.price_min
     """The lowest payment for which it calculates a part of a batch or of a training."""
+    contact: Annotated[WorkerContact | None, Since(5)] = None
+    """Null if it takes no confidential parts."""
 
 
 Workers = Annotated[tuple[WorkerView, ...], Size(0, LISTING_MAX)]
@@ -117,13 +129,16 @@ class JobView:
     code: Code | None
     """Why it was refunded: `no_worker`, `deadline_missed`, `job_displaced`, `job_declined`, or
     `job_cancelled`, which an open job can have too. `not_audited` for a part that was paid without
-    a verdict."""
+    a verdict. A confidential part can also be refunded as `output_wrong`, `output_doubted` or
+    `output_withheld`, and paid as `not_checked`."""
     missed: Annotated[tuple[Address, ...], Size(0, REASSIGNMENTS_MAX), Since(3)] = ()
     """Workers that had it before and did not deliver."""
     struck: Annotated[tuple[Address, ...], Size(0, STRUCK_MAX), Since(3)] = ()
     """Workers that lost their bond while they had this part of a batch."""
     declined: Annotated[Declined, Since(5)] = ()
     """Workers that have handed it back, with their reasons."""
+    check: Annotated[PartCheck | None, Since(5)] = None
+    """Only for a confidential part, while it is delivered."""
 
 
 Jobs = Annotated[tuple[JobView, ...], Size(0, PAGE_MAX)]
@@ -177,6 +192,12 @@ class BatchOffer:
     """Those with which it calculates parts of batches."""
     price_min: Annotated[Amount, Since(5)] = NO_TERMS.price_min
     """The lowest payment for which it calculates a part of a batch or of a training."""
+    contact: Annotated[WorkerContact | None, Since(5)] = None
+    """Null if it takes no confidential parts."""
+    bond: Annotated[Amount, Since(5)] = _NOTHING
+    """Buyers of confidential parts draw workers by it."""
+    unpaid: Annotated[Natural, Since(5)] = 0
+    """Its assigned and delivered confidential parts. At 64, further ones wait."""
 
     def runs(self, spec: EngineSpec) -> bool:
         """Tell whether it has the program for such parts, as `encode_part` writes them."""
@@ -223,7 +244,8 @@ def get_job(state: State, _: Params, asked: GetJob) -> JobView | None:
 @query("job.list", ListJobs, Jobs)
 def list_jobs(state: State, _: Params, asked: ListJobs) -> tuple[JobView, ...]:
     """Waiting, assigned and delivered jobs, by id."""
-    ids = sorted([*(due.id for due in state.require(JOB_INDEX).open), *undecided_jobs(state)])
+    indexed = (due.id for due in state.require(JOB_INDEX).open)
+    ids = sorted([*indexed, *undecided_jobs(state), *open_parts(state)])
     jobs = (state.require(JOBS, id) for id in ids if id > (asked.after or b""))
     return tuple(islice((read_job(state, job) for job in jobs if job.status.is_open), asked.limit))
 
@@ -237,13 +259,14 @@ def get_offers(state: State, params: Params, asked: GetOffers) -> BatchOffers:
     absences = state.get(ABSENCES)
     workers = FittingWorkers(state, registered_workers(state)).accepting(base)
     return BatchOffers(
-        tuple(_offer_of(worker, _read_worker(state, worker, absences)) for worker in workers),
+        tuple(_read_offer(state, worker, absences) for worker in workers),
         is_quorum(sum(member.weight for member in accepting), total),
         audited_engines(((member.engines, member.weight) for member in accepting), total),
     )
 
 
-def _offer_of(worker: Worker, view: WorkerView) -> BatchOffer:
+def _read_offer(state: State, worker: Worker, absences: AbsentWorkers | None) -> BatchOffer:
+    view = _read_worker(state, worker, absences)
     return BatchOffer(
         worker.address,
         worker.home,
@@ -257,6 +280,9 @@ def _offer_of(worker: Worker, view: WorkerView) -> BatchOffer:
         view.arithmetic,
         view.engines,
         view.price_min,
+        view.contact,
+        worker.bond,
+        len(open_parts_of(state, worker.address)),
     )
 
 
@@ -265,7 +291,8 @@ def _read_worker(state: State, worker: Worker, absences: AbsentWorkers | None) -
     has_batches = JobKind.BATCH in worker.kinds
     claims = state.get(WORKER_CLAIMS, worker.address) if worker.bases or has_batches else None
     terms = terms_of(state, worker.address) if has_batches else None
-    return view_worker(worker, absences, claims, terms)
+    contact = offered_contact(state, worker.address) if has_batches else None
+    return view_worker(worker, absences, claims, terms, contact)
 
 
 def _find_condition(
@@ -285,6 +312,7 @@ def view_worker(
     absences: AbsentWorkers | None = None,
     claims: WorkerClaims | None = None,
     terms: WorkerTerms | None = None,
+    contact: WorkerContact | None = None,
 ) -> WorkerView:
     """Join the records of one worker, each of which a client can prove."""
     condition, since = _find_condition(worker, absences)
@@ -311,16 +339,19 @@ def view_worker(
         arithmetic=claims.arithmetic,
         engines=terms.engines,
         price_min=terms.price_min,
+        contact=contact,
     )
 
 
 def read_job(state: State, job: ComputeJob) -> JobView:
-    """Show a job with its declines. Most jobs can have none, and need no further proof."""
+    """Show a job with its declines and its check. Most can have none, and need no further proof."""
     may_be_declined = job.nonce or job.status is JobStatus.REFUNDED
-    return view_job(job, declines_of(state, job.id) if may_be_declined else ())
+    is_checked = job.status is JobStatus.DELIVERED and envelope_of(job.order) is not None
+    check = check_of(state, job.id) if is_checked else None
+    return view_job(job, declines_of(state, job.id) if may_be_declined else (), check)
 
 
-def view_job(job: ComputeJob, declined: Declined = ()) -> JobView:
+def view_job(job: ComputeJob, declined: Declined = (), check: PartCheck | None = None) -> JobView:
     """Show a job to clients."""
     is_assigned = job.status is JobStatus.ASSIGNED
     return JobView(
@@ -336,6 +367,7 @@ def view_job(job: ComputeJob, declined: Declined = ()) -> JobView:
         missed=job.missed,
         struck=job.struck,
         declined=declined,
+        check=check,
     )
 
 

@@ -76,7 +76,8 @@ class Worker:
     bases: Annotated[AcceptedBases | None, Since(2)] = None
     batches: Annotated[AcceptedBases | None, Since(3)] = None
     parts: Annotated[tuple[JobId, ...], Size(0, 64), Since(3)] = ()
-    """Its assigned and delivered parts of batches. They also count in `held` or `audits`."""
+    """Its assigned and delivered parts of batches. They also count in `held` or `audits`.
+    A confidential one is here only until its receipt."""
 
     @property
     def has_room(self) -> bool:
@@ -97,7 +98,7 @@ class Worker:
 
     @property
     def has_duties(self) -> bool:
-        """Whether its bond can still be lost."""
+        """Whether its bond can still be lost, apart from delivered confidential parts."""
         return bool(self.held or self.seats or self.audits)
 
 
@@ -159,6 +160,8 @@ class PartNeeds(NamedTuple):
     engine: EngineId | None = None
     """None for a part in the released form, which asks for `arithmetic` instead."""
     arithmetic: int = 1
+    worker: Address | None = None
+    """The one that a confidential part names."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -185,7 +188,7 @@ class JobStatus(IntEnum):
     REFUNDED = 4
     """No worker has delivered a result, and the submitter got the escrow back."""
     DELIVERED = 5
-    """A part of a batch has its receipt, and waits for the audit."""
+    """A part of a batch has its receipt, and waits for the audit or for its buyer."""
 
     @property
     def is_open(self) -> bool:
@@ -274,7 +277,7 @@ STANDING_TURN: Final = table(b"\x2d", LastTurn)
 JOB_INDEX: Final = table(b"\x09", JobIndex, remembered=4)
 ABSENCES: Final = table(b"\x38", AbsentWorkers, remembered=4)
 """Since version 4. It is no part of `Worker`, so that programs of 0.13.0 can still read that."""
-WORKER_CLAIMS: Final = table(b"\x39", WorkerClaims)
+WORKER_CLAIMS: Final = table(b"\x39", WorkerClaims, remembered=2 * WORKERS_MAX)
 """By address, for the active workers that have made any."""
 WORKER_TERMS: Final = table(b"\x52", WorkerTerms, remembered=2 * WORKERS_MAX)
 """By address, for the active workers that have any. Programs of 0.13.1 could not read them as

@@ -22,6 +22,8 @@ from p2p_aios.ledger.compute.audits import (
     open_reports,
     release_place,
 )
+from p2p_aios.ledger.compute.confidential.disputes import decide_dispute
+from p2p_aios.ledger.compute.confidential.records import check_of
 from p2p_aios.ledger.compute.records import JOBS
 from p2p_aios.ledger.compute.verdicts import decide_part, punish_worker
 from p2p_aios.ledger.compute.workers import change_duties
@@ -98,7 +100,9 @@ def report_output(env: Environment, sender: Address, action: ReportOutput) -> No
     )
     reported = _with_finding(audit, finding)
     if audit.seed is not None:
-        decide_part(env, reported, panel_of(state, audit))
+        is_disputed = not audit.is_decided and check_of(state, audit.job) is not None
+        decide = decide_dispute if is_disputed else decide_part
+        decide(env, reported, panel_of(state, audit))
         return
     if audit.is_decided:
         state.put(AUDITS, audit.job, reported)

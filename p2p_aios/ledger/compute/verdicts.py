@@ -12,6 +12,8 @@ from p2p_aios.ledger.compute.audits import (
     end_without_verdict,
     release_place,
 )
+from p2p_aios.ledger.compute.confidential.closing import refund_buyer
+from p2p_aios.ledger.compute.confidential.records import open_parts_of
 from p2p_aios.ledger.compute.parts import pay_part, take_back_part
 from p2p_aios.ledger.compute.records import JOBS, WORKERS
 from p2p_aios.ledger.compute.trainings.struck import mark_struck_seats
@@ -22,6 +24,7 @@ from p2p_aios.ledger.state import State
 from p2p_aios.types.audit import AuditPassed, PartFinding, WorkerStruck
 from p2p_aios.types.committee import is_quorum
 from p2p_aios.types.compute import JobId
+from p2p_aios.types.confidential import OUTPUT_WRONG
 from p2p_aios.types.contribution import Kind
 from p2p_aios.units import Address
 
@@ -36,10 +39,7 @@ def decide_part(env: Environment, audit: JobAudit, weights: Mapping[Address, int
     if audit.is_decided:
         state.put(AUDITS, audit.job, audit)
         return
-    by_trail: Counter[bytes] = Counter()
-    for finding in audit.findings:
-        by_trail[finding.trail] += weights[finding.validator]
-    right, wrong, withheld, unable = (by_trail[audit.report(kind).trail] for kind in PartFinding)
+    right, wrong, withheld, unable = weigh_findings(audit, weights)
     silent = total - right - wrong - withheld - unable
     audit = replace(audit, is_doubted=not is_quorum(total - wrong - withheld, total))
     state.put(AUDITS, audit.job, audit)
@@ -55,9 +55,17 @@ def decide_part(env: Environment, audit: JobAudit, weights: Mapping[Address, int
         end_without_verdict(env, audit)
 
 
-def punish_worker(env: Environment, job: JobId, worker: Address) -> None:
+def weigh_findings(audit: JobAudit, weights: Mapping[Address, int]) -> list[int]:
+    """Add up the weight behind each `PartFinding`, in their order."""
+    by_trail: Counter[bytes] = Counter()
+    for finding in audit.findings:
+        by_trail[finding.trail] += weights[finding.validator]
+    return [by_trail[audit.report(kind).trail] for kind in PartFinding]
+
+
+def punish_worker(env: Environment, job: JobId, worker: Address, code: str = OUTPUT_WRONG) -> None:
     """Strike the worker of a wrong output of any kind. No bond covers its open parts any more, so
-    they go to others."""
+    they go to others. Confidential ones are refunded with `code`."""
     state = env.state
     lost = strike_worker(env, worker)
     if (active_version(state, "compute") or 1) >= 5:
@@ -65,7 +73,11 @@ def punish_worker(env: Environment, job: JobId, worker: Address) -> None:
     for kind in (Kind.COMPUTE, Kind.STANDING):
         forfeit_reputation(state, worker, kind)
     env.events.append(WorkerStruck(job, worker, lost))
-    for id in state.require(WORKERS, worker).parts:
+    confidential = open_parts_of(state, worker)
+    public = [id for id in state.require(WORKERS, worker).parts if id not in confidential]
+    for id in confidential:
+        refund_buyer(env, replace(state.require(JOBS, id), struck=(worker,)), code)
+    for id in public:
         if (begun := state.get(AUDITS, id)) is not None:
             _close(state, begun)
         index = state.require(AUDIT_INDEX)

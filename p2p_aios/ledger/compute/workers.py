@@ -5,10 +5,12 @@ limited. If all are taken, a higher bond replaces the lowest one. So the first w
 others out forever.
 """
 
-from bisect import insort
+from bisect import bisect_left, insort
 from dataclasses import replace
 
 from p2p_aios.errors import Invalid, Trait
+from p2p_aios.ledger.compute.confidential.contacts import check_contact, keep_contact
+from p2p_aios.ledger.compute.confidential.records import offered_contact, open_parts_of
 from p2p_aios.ledger.compute.engines import check_engines
 from p2p_aios.ledger.compute.records import (
     ABSENCES,
@@ -71,23 +73,26 @@ def check_offer(state: State, params: Params, sender: Address, action: RegisterW
     """Check a worker's registration.
 
     Raises Invalid: `engine_malformed`, `kinds_malformed`, `submitters_malformed`, `bond_too_low`,
-    `bond_in_use`, `unknown_validator`, `too_many_workers`, `protection_malformed`.
+    `bond_in_use`, `unknown_validator`, `too_many_workers`, `protection_malformed`, and as
+    `check_contact`.
     """
     check_engines(action.engines)
     check_protection(action.protection)
+    if action.contact is not None:
+        check_contact(sender, action.contact)
     if list(action.kinds) != sorted(set(action.kinds)):
         raise Invalid("kinds_malformed", "list each job kind once, in ascending order")
     submitters = action.submitters or ()
     if list(submitters) != sorted(set(submitters)):
         raise Invalid("submitters_malformed", "list each submitter once, in ascending order")
-    if action.bond < params.worker_bond_min:
+    if action.bond < params.worker_bond_min and not _keeps_fined_bond(state, sender, action):
         raise Invalid(
             "bond_too_low",
             f"a worker must lock at least {format_amount(params.worker_bond_min)} AIOS; it gets "
             "them back after it has left",
         )
     known = state.get(WORKERS, sender)
-    if known is not None and known.has_duties and not _keeps_cover(known, action):
+    if known is not None and _is_bound(state, known) and not _keeps_cover(known, action):
         raise Invalid(
             "bond_in_use",
             "the bond covers open jobs and seats; until they are done, do not lower it, and raise "
@@ -135,6 +140,7 @@ def register_worker(env: Environment, sender: Address, action: RegisterWorker) -
     state.put(WORKERS, sender, worker)
     claims = WorkerClaims(action.models, action.machines, action.cores, action.arithmetic)
     _keep_stated(state, sender, claims, WorkerTerms(action.engines, action.price_min))
+    keep_contact(state, sender, action.contact)
     end_absence(state, sender)
     hire(state)
     _index(env, action, sender)
@@ -172,6 +178,12 @@ def change_duties(
     _keep(env, changed)
 
 
+def leave_if_done(env: Environment, address: Address) -> None:
+    """Let a retired worker leave, if its last duty has ended."""
+    if not (worker := env.state.require(WORKERS, address)).kinds:
+        _keep(env, worker)
+
+
 def note_presence(state: State, address: Address, *, is_present: bool) -> None:
     """Remember whether the worker has delivered its standing job. Only the chain orders these jobs,
     and they need no inputs. So nobody else can be at fault."""
@@ -204,6 +216,24 @@ def strike_worker(env: Environment, address: Address) -> Amount:
     return worker.bond
 
 
+def fine_worker(state: State, address: Address, fine: Amount) -> None:
+    """Move a part of the worker's bond to the reserve. It keeps its place, with what is left."""
+    worker = state.require(WORKERS, address)
+    bond = Amount(worker.bond - fine)
+    add(state, "reserve", fine)
+    state.put(WORKERS, address, replace(worker, bond=bond))
+    if worker.kinds:
+        places = list(state.require(WORKER_INDEX).places)
+        at = bisect_left(places, address, key=lambda place: place.address)
+        places[at] = replace(places[at], bond=bond)
+        state.put(WORKER_INDEX, b"", WorkerIndex(tuple(places)))
+
+
+def _is_bound(state: State, worker: Worker) -> bool:
+    """Whether its bond can still be lost."""
+    return worker.has_duties or bool(open_parts_of(state, worker.address))
+
+
 def _keep_stated(state: State, address: Address, claims: WorkerClaims, terms: WorkerTerms) -> None:
     """Defaults are not stored, so a chain has no such records before the version that adds them."""
 
@@ -217,6 +247,13 @@ def _keep_stated(state: State, address: Address, claims: WorkerClaims, terms: Wo
     keep(WORKER_TERMS, terms, NO_TERMS)
 
 
+def _keeps_fined_bond(state: State, sender: Address, offer: RegisterWorker) -> bool:
+    """A fine can leave less than the least bond. The worker must still be able to name another
+    node, or further fines would follow."""
+    has_contact = offered_contact(state, sender) is not None
+    return has_contact and offer.bond >= state.require(WORKERS, sender).bond
+
+
 def _keeps_cover(known: Worker, offer: RegisterWorker) -> bool:
     """Whether neither the bond nor its part for each job becomes smaller."""
     part = offer.bond * known.capacity >= known.bond * offer.capacity
@@ -228,6 +265,7 @@ def _withdraw(env: Environment, worker: Worker) -> None:
     left = tuple(place for place in index.places if place.address != worker.address)
     env.state.put(WORKER_INDEX, b"", WorkerIndex(left))
     _keep_stated(env.state, worker.address, WorkerClaims(), NO_TERMS)
+    keep_contact(env.state, worker.address, None)
     end_absence(env.state, worker.address)
     if env.state.get(ABSENCES) is not None:
         hire(env.state)  # A part may have waited for this worker.
@@ -237,7 +275,7 @@ def _withdraw(env: Environment, worker: Worker) -> None:
 
 def _keep(env: Environment, worker: Worker) -> None:
     """Store the worker. If it is retired and has no duty left, return its bond and remove it."""
-    if worker.kinds or worker.has_duties:
+    if worker.kinds or _is_bound(env.state, worker):
         env.state.put(WORKERS, worker.address, worker)
         return
     env.state.put(WORKERS, worker.address, None)
