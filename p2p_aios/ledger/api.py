@@ -7,6 +7,7 @@ from p2p_aios.ledger.agents.queries import AgentStatus, AgentView, GetDeposit, g
 from p2p_aios.ledger.agents.records import AgentRecord
 from p2p_aios.ledger.agents.registry import check_serving
 from p2p_aios.ledger.chapters import RULEBOOK
+from p2p_aios.ledger.compute.parts import envelope_of
 from p2p_aios.ledger.compute.queries import Jobs, JobView, Workers, WorkerView
 from p2p_aios.ledger.compute.trainings.progress import TrainingProgress
 from p2p_aios.ledger.compute.trainings.queries import TrainingJobs
