@@ -17,6 +17,7 @@ import pyarrow.parquet as pq
 from compute.batch.api import ReadingOptions, RowTask, TableTask, choose_model
 from compute.export.image_rows import FILE_COLUMN
 from compute.sdk.batches import BatchTerms, FileBatch, cancel_batch, open_batch, require_batches
+from compute.sdk.buying.confidential.advice import describe_readers
 from compute.sdk.buying.journal import full_name
 from compute.sdk.buying.prices import count_spent
 from p2p_aios.codec import schema
@@ -109,7 +110,7 @@ def run_batch(request: BatchRequest) -> Any:
         if wishes.quote:
             return _quote(call, batch, price_only=True)[0]
         if wishes.local:
-            bad_rows = batch.run_here(_show_rows(call)).bad_rows
+            bad_rows = batch.run_here(_show_rows(call, batch)).bad_rows
         else:
             bad_rows = _buy(call, batch, source)
         if bad_rows:
@@ -175,7 +176,7 @@ def _check_kept(task: RowTask, options: ReadingOptions, kept: list[str]) -> None
 
 def _terms(wishes: JobWishes) -> BatchTerms:
     price, max_cost = wishes.amount("price"), wishes.amount("max_cost")
-    return BatchTerms(price, wishes.part_rows, wishes.window, max_cost)
+    return BatchTerms(price, wishes.part_rows, wishes.window, max_cost, wishes.confidentiality())
 
 
 def _quote(call: PythonCall, batch: FileBatch, *, price_only: bool) -> tuple[JobPrice, bool]:
@@ -189,6 +190,7 @@ def _quote(call: PythonCall, batch: FileBatch, *, price_only: bool) -> tuple[Job
         workers=own.workers,
         quota_wait_s=own.quota_wait_s,
         is_private=own.is_private,
+        readers=tuple(map(call.reword, describe_readers(own))),
     )
     return quote, own.done_parts < own.parts
 
@@ -199,17 +201,16 @@ def _buy(call: PythonCall, batch: FileBatch, source: _Source) -> int:
     try:
         quote, is_open = _quote(call, batch, price_only=terms.max_cost is None)
         if is_open:
-            weights = ", and the model with its weights" if batch.task.blobs else ""
-            call.agree(quote, f"the model's inputs and its outputs{weights}")
+            call.agree(quote)
             call.tell(f"Its id is {batch.id.hex()}.")
             for outdated in source.out, source.out.parent / RETURNED:
                 outdated.unlink(missing_ok=True)
         if terms.max_cost is None:  # Even a part that has to be repeated is then not bought.
             terms = replace(terms, max_cost=count_spent(batch.cost()))
-        show = _show_rows(call, quote.quota_wait_s)
+        show = _show_rows(call, batch, quote.quota_wait_s)
         summary = call.ask(lambda client: batch.run(client, call.access.key, terms, show))
     except (AiosError, KeyboardInterrupt) as fault:
-        if count_spent(batch.cost()):
+        if count_spent(batch.cost()) and not source.out.exists():
             advise_going_on(call, source.out)
             if isinstance(fault, AiosError) and (unfinished := _rescue(call, batch, source, fault)):
                 raise unfinished from fault
@@ -217,6 +218,7 @@ def _buy(call: PythonCall, batch: FileBatch, source: _Source) -> int:
     cost = f"{in_aios(summary.paid + summary.fees):f} AIOS{'' if is_open else ', paid earlier'}"
     if summary.parts:
         check = f"`aios verify job {shlex.quote(summary.out)}` checks it"
+        check += ", with the secret key file in that folder" if summary.key_file else ""
         call.tell(f"The job is done for {cost}. {check}.")
     return summary.bad_rows
 
@@ -238,11 +240,14 @@ def _rescue(
     return None
 
 
-def _show_rows(call: PythonCall, least_s: int = 0) -> Callable[[int, int], None]:
+def _show_rows(call: PythonCall, batch: FileBatch, least_s: int = 0) -> Callable[[int, int], None]:
     def show(done: int, rows: int) -> None:
         call.tell()
         call.progress.show(
-            "calculating", done / max(1, rows), f"{done:,} of {rows:,} rows", least_s
+            batch.phase,
+            done / max(1, rows),
+            f"{done:,} of {rows:,} rows",
+            least_s,
         )
 
     return show

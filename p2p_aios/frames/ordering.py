@@ -13,6 +13,7 @@ from typing import Any, TypeVar
 import trio
 
 from compute.sdk.batches import Cancellation
+from compute.sdk.buying.confidential.advice import CHECKING_ADVICE
 from compute.sdk.buying.journal import is_cancel_waiting, journal_place, training_journal_place
 from p2p_aios.errors import AiosError, Invalid
 from p2p_aios.frames.access import NodeAccess, find_access
@@ -43,7 +44,9 @@ class JobPrice:
     quota_wait_s: int
     """How long the node's quota will hold up the rows."""
     is_private: bool
-    """Whether only members of the network can read the rows. Otherwise everybody can."""
+    """Whether only members of the network can read a public job. Otherwise everybody can."""
+    readers: tuple[str, ...] = ()
+    """Sentences that say who can read what."""
 
 
 class PythonCall:
@@ -112,10 +115,9 @@ class PythonCall:
         """Fit a message of the command to a caller in Python."""
         return reword(message.replace(str(self.copy), "the table") if self.copy else message)
 
-    def agree(self, quote: JobPrice, exposed: str) -> None:
+    def agree(self, quote: JobPrice) -> None:
         """Say what the job costs and shows. Raises Invalid(`batch_unconfirmed`) without a bound."""
-        readers = "All members of this private network" if quote.is_private else "Everybody"
-        warning = f"{readers} can read and keep {exposed}."
+        warning = " ".join(quote.readers)
         price = f"This job costs about {quote.cost:f} AIOS"
         price += f", of which {quote.spent:f} are spent." if quote.spent else "."
         if quote.quota_wait_s:
@@ -166,6 +168,8 @@ def advise_going_on(call: PythonCall, out: Path) -> None:
         "Repeat the call to go on: nothing is paid twice. What is ordered is still calculated and "
         f"paid, until `cancel=True` or `aios job cancel {shlex.quote(str(out))}` ends it."
     )
+    if call.wishes.confidential:
+        warn(reword(CHECKING_ADVICE))
 
 
 def in_aios(amount: int) -> Decimal:

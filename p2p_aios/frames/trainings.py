@@ -10,6 +10,7 @@ import numpy as np
 
 from compute.batch.api import hash_source
 from compute.export.api import TrainedModel, load_model
+from compute.sdk.buying.confidential.advice import refuse_confidential_training
 from compute.sdk.buying.journal import full_name
 from compute.sdk.buying.prices import count_spent
 from compute.sdk.trainings import (
@@ -56,6 +57,8 @@ def run_training(
     """Return the model or the quote, or None if it cancels. Raises as `FileTraining.run`."""
     wishes = read_wishes(options, _FITTING)
     with open_call(wishes) as call:
+        if wishes.confidential:
+            raise refuse_confidential_training()
         fit = _read_options(options, wishes)
         buyer = call.identify_buyer(require_trainings)
         folder, source, copied = _open_source(call, rows, fit, buyer)
@@ -152,6 +155,7 @@ def _terms(wishes: JobWishes) -> TrainingTerms:
 def _quote(call: PythonCall, training: FileTraining, *, price_only: bool) -> JobPrice:
     key, terms = call.access.key, _terms(call.wishes)
     own = call.ask(lambda client: training.quote(client, key, terms, price_only=price_only))
+    readers = "All members of this private network" if own.is_private else "Everybody"
     return JobPrice(
         cost=in_aios(own.spent + own.payment + own.fees),
         spent=in_aios(own.spent),
@@ -159,6 +163,7 @@ def _quote(call: PythonCall, training: FileTraining, *, price_only: bool) -> Job
         workers=own.workers,
         quota_wait_s=own.quota_wait_s,
         is_private=own.is_private,
+        readers=(f"{readers} can read and keep the rows with their labels, and the model.",),
     )
 
 
@@ -166,7 +171,7 @@ def _buy(call: PythonCall, training: FileTraining, folder: Path, out: Path) -> T
     terms = _terms(call.wishes)
     quote = _quote(call, training, price_only=terms.max_cost is None)
     if quote.cost > quote.spent:
-        call.agree(quote, "the rows with their labels, and the model")
+        call.agree(quote)
     if terms.max_cost is None:
         terms = replace(terms, max_cost=count_spent(training.cost()))
     (folder / ORDERED).touch()

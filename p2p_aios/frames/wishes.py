@@ -7,8 +7,9 @@ from decimal import Decimal
 from difflib import get_close_matches
 from typing import Any, Final
 
+from compute.sdk.batches import Confidentiality
 from compute.sdk.trainings import FitOptions
-from p2p_aios.crypto.keys import KeyPair
+from p2p_aios.crypto.keys import KeyPair, parse_address
 from p2p_aios.errors import Invalid
 from p2p_aios.frames.access import GivenPath
 from p2p_aios.tables.options import DEFAULT_OPTIONS, TableOptions
@@ -40,6 +41,13 @@ class JobWishes:
     token: str | None = field(default=None, repr=False)
     checkpoint: GivenPath | None = None
     profile: str | None = None
+    confidential: bool = False
+    """Encrypt each part for its worker. The next four need it."""
+    workers: str | Sequence[str] | None = None
+    """The addresses of the only workers that get rows. None: anybody."""
+    check: float | None = None
+    twice: bool = False
+    dispute: bool = True
 
     def __post_init__(self) -> None:
         if sum(map(bool, (self.local, self.quote, self.cancel))) > 1:
@@ -51,6 +59,31 @@ class JobWishes:
                 raise wrong_wish(f"`{name}` must be a whole number")
         for name in ("max_cost", "price"):
             self.amount(name)
+        for name in ("confidential", "twice", "dispute"):
+            if getattr(self, name) not in (True, False):
+                raise wrong_wish(f"`{name}` must be True or False")
+        self.confidentiality()
+
+    def confidentiality(self) -> Confidentiality | None:
+        """Read the options of a confidential job. None for a public one."""
+        if not self.confidential:
+            if self.workers is not None or self.check is not None or self.twice or not self.dispute:
+                why = "`workers`, `check`, `twice` and `dispute` need `confidential=True`"
+                raise wrong_wish(why)
+            return None
+        named = name_columns(self.workers)
+        # An empty list, or a used-up iterator, must not come to mean anybody.
+        if self.workers is not None and not (named and isinstance(self.workers, Collection)):
+            raise wrong_wish("`workers` must be a list with at least one address")
+        share = Confidentiality().check if self.check is None else self.check
+        try:
+            workers = tuple(map(parse_address, named))
+        except Invalid as fault:
+            raise wrong_wish(f"`workers` takes addresses as texts: {fault.message}") from None
+        try:
+            return Confidentiality(workers, share, bool(self.twice), bool(self.dispute))
+        except Invalid as fault:
+            raise wrong_wish(reword(fault.message)) from None
 
     def amount(self, name: str) -> Amount | None:
         """Read an option that is given in AIOS."""
@@ -71,7 +104,9 @@ _PLAIN: Final = (
 _ARGUMENTS: Final = {
     **{own.name: f"reading=TableOptions({own.name}=…)" for own in fields(TableOptions)},
     **{name: name for name in _PLAIN},
-    **{name: f"{name}=True" for name in ("local", "quote", "overwrite")},
+    **{name: f"{name}=True" for name in ("local", "quote", "overwrite", "confidential", "twice")},
+    "worker": "workers",
+    "no_dispute": "dispute=False",
     "no_header": "reading=TableOptions(header=False)",
     "no_quotes": "reading=TableOptions(quotes=False)",
     "month_first": "reading=TableOptions(day_first=False)",
@@ -109,6 +144,7 @@ def reword(message: str) -> str:
         return f"`{argument}`" if argument else flag[0]
 
     message = re.sub(r"\b([Rr]epeat the|same) command\b", r"\1 call", message)
+    message = message.replace(" or name another output", "")
     return _FLAG.sub(respell, message.replace("`aios job cancel`", "`cancel=True`"))
 
 

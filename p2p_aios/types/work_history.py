@@ -194,7 +194,7 @@ class BatchTotals:
     """Of the paid parts, without `copies`."""
     pay: Amount = _NOTHING
     fees: Amount = _NOTHING
-    """Of the submitter's orders."""
+    """Of the submitter's orders, and of its payments and disputes."""
     engine: Annotated[EngineId | None, Since(5)] = None
     """That of its first job."""
     batch: Annotated[Hash | None, Since(5)] = None

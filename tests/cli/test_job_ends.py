@@ -6,9 +6,9 @@ import pytest
 
 from compute.sdk import ordered_batches
 from compute.sdk.ordered_batches import OrderedBatch, wait_for_batch
-from p2p_aios.cli.job.result import tell_node_rows
+from p2p_aios.cli.job.result import tell_node_job, tell_node_rows
 from p2p_aios.errors import Unavailable
-from p2p_aios.types.node_jobs import JobProgress, JobResults, NodeJobState
+from p2p_aios.types.node_jobs import JobProgress, JobResults, NodeJobState, RowRange
 from p2p_aios.units import ZERO_HASH
 
 
@@ -27,6 +27,14 @@ async def test_a_timeout_between_two_parts_is_no_end(monkeypatch, autojump_clock
     assert autojump_clock.current_time() >= 5
     for batch, timeout_s in ((busy, 20), (idle, 0)):
         assert await wait_for_batch(client, batch, timeout_s, lambda _: None) == idle
+
+
+def test_missing_rows_are_named_once(capsys):
+    notes = "a warning", "2 of 3 rows were not finished, and have the error row_missing: 2-3"
+    ended = ZERO_HASH, NodeJobState.CANCELLED, JobProgress(1, 3), 0, None, notes
+    tell_node_job(JobResults(*ended, missing_rows=2, missing=(RowRange(2, 3),)), None)
+    printed = capsys.readouterr().err
+    assert (printed.count("2-3"), printed.count("a warning")) == (1, 1)
 
 
 def test_a_bad_row_is_no_finished_row(capsys):

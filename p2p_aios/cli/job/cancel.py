@@ -40,7 +40,7 @@ def cancel(
 
     What a worker already holds is paid if it is delivered in time. Given an output, a running
     `aios job run` stops, and a batch writes its finished rows to NAME.partial.SUFFIX.
-    The id of a batch reaches only its open parts.
+    The id of a batch reaches only its open parts, and checks no confidential one.
     An id of the RPC's job.run needs $AIOS_TOKEN instead of a key.
 
     \b
@@ -55,20 +55,33 @@ def cancel(
 
 
 def _cancel_output(out: str, key: KeyPair, timeout_s: float) -> None:
-    from compute.sdk.buying.cancelling import cancel_batch, cancel_training
+    from compute.sdk.buying.cancelling import cancel_training
     from compute.sdk.buying.journal import training_journal_place
 
     if training_journal_place(out).is_file():
         _tell_end(_end(cancel_training, key, out, timeout_s))
         return
     try:
-        ended = _end(cancel_batch, key, out, timeout_s)
+        ended = _end(_cancel_batch, key, out, timeout_s)
     except Unavailable as fault:
         fault.details["finished"] = _save_rows(out)
         raise
     _tell_end(ended, finished=_save_rows(out))
     if ended.locked:
         warn("Repeat this command later to get those rows, too.")
+
+
+async def _cancel_batch(
+    client: "Client", key: KeyPair, out: str, timeout_s: float
+) -> "Cancellation":
+    """Cancel at once. Only the wait loads what the check of a confidential part needs."""
+    if timeout_s:
+        from compute.sdk import batches
+
+        return await batches.cancel_batch(client, key, out, timeout_s)
+    from compute.sdk.buying.cancelling import cancel_batch
+
+    return await cancel_batch(client, key, out, 0)
 
 
 def _save_rows(out: str) -> dict[str, Any] | None:
@@ -95,7 +108,7 @@ def _cancel_id(id: Hash, open_key: Callable[[], KeyPair], timeout_s: float) -> N
             if paying := ask(lambda client: find_paying_job(client, batch)):
                 _cancel_at_node(paying.id, timeout_s)
                 return
-            key = open_key()
+            key, timeout_s = open_key(), _limit_wait(batch.id, timeout_s)
             with open_phases("cancelling"):
                 ended = ask(lambda client: cancel_ordered_batch(client, key, batch, timeout_s))
             _tell_end(ended)
@@ -105,7 +118,22 @@ def _cancel_id(id: Hash, open_key: Callable[[], KeyPair], timeout_s: float) -> N
             )
         case _:
             end = cancel_trial if isinstance(work, TrainingJob) else cancel_job
-            _tell_end(_end(end, open_key(), id, timeout_s))
+            _tell_end(_end(end, open_key(), id, _limit_wait(id, timeout_s)))
+
+
+def _limit_wait(id: Hash, timeout_s: float) -> float:
+    """Do not wait for confidential parts: that would use up the time for their check."""
+    from compute.sdk.jobs import read_part
+    from compute.sdk.ordered_batches import list_open_jobs
+
+    for job in ask(list_open_jobs):
+        if (part := read_part(job)) and part.envelope and id in (job.id, part.batch):
+            warn(
+                "An id cannot check confidential parts, so this does not wait for them. Run "
+                "`aios job cancel OUTPUT` soon, or the chain pays the delivered ones unchecked."
+            )
+            return 0
+    return timeout_s
 
 
 def _cancel_at_node(id: Hash, timeout_s: float) -> None:

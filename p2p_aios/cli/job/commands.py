@@ -57,7 +57,7 @@ def output(
         Path | None, typer.Option("--out", "-o", help="File to write the output to.")
     ] = None,
 ) -> None:
-    """Fetch the output of a finished job: a score, a model, an update, or the results of a part.
+    """Fetch the output of a finished job: a score, a model, an update, or a public part's results.
 
     \b
     aios job output 3f9c...

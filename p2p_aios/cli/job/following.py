@@ -3,7 +3,7 @@
 from typing import assert_never
 
 from compute.sdk.buying.outcomes import find_progress, wait_for_training
-from compute.sdk.jobs import wait_for_output
+from compute.sdk.jobs import read_part, wait_for_job, wait_for_output
 from compute.sdk.ordered_batches import OrderedBatch, find_batch, wait_for_batch
 from p2p_aios.cli.job.finding import find_work, name_batch, needs_token
 from p2p_aios.cli.job.result import (
@@ -46,6 +46,10 @@ def show_work(id: Hash) -> None:
 def wait_for_work(id: Hash, timeout_s: float) -> None:
     """Wait for the end of the work that has this id, and print it. Raises unless it succeeds."""
     match work := ask(lambda client: find_work(client, id)):
+        case JobView() if (part := read_part(work)) and part.envelope:
+            with open_phases("waiting for the part and its buyer's check"):
+                job = ask(lambda client: wait_for_job(client, id, timeout_s))
+            tell_job(job)
         case JobView():
             with open_phases("waiting for the job"):
                 job, output = ask(lambda client: wait_for_output(client, id, timeout_s))

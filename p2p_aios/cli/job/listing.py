@@ -2,7 +2,7 @@
 
 from collections import Counter
 from collections.abc import Sequence
-from typing import NamedTuple
+from typing import Final, NamedTuple
 
 from compute.sdk.buying.outcomes import find_open_trainings
 from compute.sdk.jobs import read_part
@@ -13,6 +13,7 @@ from p2p_aios.cli.shell.display import emit, print_table, text_of
 from p2p_aios.cli.shell.session import ask, current
 from p2p_aios.errors import Invalid, Unavailable
 from p2p_aios.ledger.api import JobView, TrainingJob
+from p2p_aios.ledger.compute.parts import envelope_of
 from p2p_aios.sdk.client import Client
 from p2p_aios.sdk.node_jobs import list_node_jobs
 from p2p_aios.system.terminal import say, warn
@@ -20,6 +21,8 @@ from p2p_aios.types.node_jobs import JobResults, ListedJobs
 from p2p_aios.types.views import PAGE_MAX
 from p2p_aios.types.work_history import BatchTotals, JobCourse, JobCourses
 from p2p_aios.units import Address, Amount, Hash
+
+_NONE_OPEN: Final = "This lists only open work. `aios job list --closed` lists what has ended."
 
 
 class _Line(NamedTuple):
@@ -51,6 +54,8 @@ def tell_jobs(after: Hash | None, *, is_closed: bool, only_trainings: bool) -> N
         say("", "other jobs")
     if lines or not own:
         _print_lines(lines, "payment")
+    if not (lines or own or after or is_closed):
+        warn(_NONE_OPEN)
 
 
 def tell_runs(after: Hash | None, *, is_closed: bool) -> None:
@@ -60,6 +65,8 @@ def tell_runs(after: Hash | None, *, is_closed: bool) -> None:
         emit(jobs, ListedJobs)
     else:
         _print_lines([*map(_describe_own, jobs)], "cost")
+        if not (jobs or after or is_closed):
+            warn(_NONE_OPEN)
 
 
 async def _list_chain_ids(client: Client, own: Sequence[JobResults]) -> set[Hash]:
@@ -117,6 +124,8 @@ def _tell_next_page(page: Sequence[JobView | JobCourse]) -> None:
 
 def _describe_own(job: JobResults) -> _Line:
     task, detail = text_of(job.task, None), describe_done(job)
+    if job.confidential:
+        detail += "; confidential"
     return _Line(
         job.id,
         task,
@@ -139,6 +148,8 @@ def _describe_jobs(id: Hash, jobs: Sequence[JobView]) -> _Line:
         return _Line(id, kind, _state(first.state.name, first.code), worker, payment)
     states = sorted(Counter(job.state for job in jobs).items())
     detail = "parts: " + ", ".join(f"{count} {state.name.lower()}" for state, count in states)
+    if all(envelope_of(job.specification) for job in jobs):
+        detail += "; confidential"
     state = "open" if first.state.is_open else "closed"
     return _Line(id, f"batch {part.spec.engine.task}", state, detail, payment)
 
@@ -146,6 +157,8 @@ def _describe_jobs(id: Hash, jobs: Sequence[JobView]) -> _Line:
 def _describe_totals(totals: BatchTotals) -> _Line:
     task = totals.engine.task if totals.engine else totals.task.name.lower()
     detail = f"{totals.paid:,} of {totals.ordered:,} parts paid, {totals.rows:,} rows"
+    if totals.is_confidential:
+        detail += "; confidential, with copies" if totals.copies else "; confidential"
     return _Line(totals.batch or totals.id, f"batch {task}", "closed", detail, totals.pay)
 
 

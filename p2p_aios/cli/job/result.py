@@ -76,16 +76,24 @@ def describe_quota(quote: "BatchQuote | TrainingQuote") -> list[str]:
 
 def tell_job(job: "JobView") -> None:
     """Print a job with its engine, and for people its arguments, unless they are malformed."""
+    from compute.sdk.buying.confidential.advice import describe_check
     from compute.sdk.jobs import read_part
 
     order, part = job.specification, read_part(job)
     if current().is_json:
-        _emit_with(job, engine=part and part.spec.engine)
+        _emit_with(job, engine=part and part.spec.engine, envelope=part and part.envelope)
         return
-    emit(job)
+    emit(job, apart=("check",))
     if part:
         say("", f"engine {part.spec.engine.title}")
         say(f"It is part {part.part} of a batch: `aios job show {part.batch.hex()}`")
+    if part and part.envelope:
+        say(
+            "It is confidential: its buyer and its worker read the rows, and in a dispute "
+            f"validators read at most {part.envelope.group_rows} of them."
+        )
+        if check := describe_check(job):
+            say(f"{check.capitalize()}.")
     try:
         arguments = schema.decode(JOB_FORMS[order.kind].arguments, order.arguments)
     except Invalid:
@@ -121,9 +129,17 @@ def tell_batch(batch: "OrderedBatch") -> None:
         told |= schema.to_json(batch.course)
     elif batch.course:
         totals = batch.course.totals
+        checks = {"audited_parts": totals.audited}
+        if totals.is_confidential:
+            checks = {
+                "paid_by_buyer": totals.accepted,
+                "paid_copies": totals.copies,
+                "disputed_parts": totals.disputed,
+            }
         told |= {
+            "confidential": totals.is_confidential,
             "paid_parts": totals.paid,
-            "audited_parts": totals.audited,
+            **checks,
             "refunded_parts": totals.refunded,
             "paid_rows": totals.rows,
             "engine": totals.engine and totals.engine.title,
@@ -147,6 +163,7 @@ def tell_node_job(job: "JobResults", batch: Hash | None) -> None:
         "id": job.id.hex(),
         "task": job.task and job.task.name.lower(),
         "model": job.model,
+        "confidential": job.confidential,
         "state": job.state.name.lower(),
         "phase": f"{phase}, about {describe_duration(left_s)} left" if left_s else phase,
         "done": describe_done(job),
@@ -156,7 +173,8 @@ def tell_node_job(job: "JobResults", batch: Hash | None) -> None:
         "error": job.error and f"[{job.error.code}] {job.error.message}",
     }
     emit_fields({name: text for name, text in told.items() if text})
-    tell_notes(list(job.notes))
+    # For callers of the RPC, a note names the missing rows too.
+    tell_notes([note for note in job.notes if not (job.missing_rows and "row_missing:" in note)])
     tell_node_rows(job)
 
 

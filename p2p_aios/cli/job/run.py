@@ -5,12 +5,13 @@ from collections.abc import Callable, Iterator
 from contextlib import ExitStack, contextmanager, nullcontext
 from dataclasses import asdict, dataclass
 from itertools import takewhile
-from typing import TYPE_CHECKING, Annotated, Any
+from typing import TYPE_CHECKING, Annotated, Any, Final
 
 import typer
 from typer.core import TyperGroup
 
 from compute.engines import TASKS, TaskEntry, list_tasks
+from p2p_aios.cli.job.confidential import ConfidentialFlags
 from p2p_aios.cli.job.finished import save_finished
 from p2p_aios.cli.job.options import MaxCostOption, QuoteOption, check_quoting, parse_coins
 from p2p_aios.cli.job.result import describe_quota, quote_fields, tell_notes
@@ -30,8 +31,10 @@ from p2p_aios.system.terminal import warn
 from p2p_aios.units import Amount, Hash, format_amount
 
 if TYPE_CHECKING:
-    from compute.sdk.batches import BatchQuote, BatchSummary, BatchTerms, FileBatch
+    from compute.sdk.batches import BatchQuote, BatchSummary, BatchTerms, FileBatch, PartDispute
 
+_ONLY_PUBLIC: Final = ("audited_parts", "unaudited_parts")
+_ONLY_CONFIDENTIAL: Final = ("key_file", "checked_rows", "compared_rows", "disputes")
 KeptOption = Annotated[
     list[str] | None,
     typer.Option("--keep", metavar="COLUMN", help="Copy this column to the output. Repeatable."),
@@ -75,6 +78,7 @@ class BatchFlags:
 def _make_command(task: str, entry: TaskEntry) -> Callable[..., None]:
     def on_texts(
         flags: BatchFlags,
+        secrecy: ConfidentialFlags,
         reading: TableReading,
         kept: KeptOption = None,
         escapes: FormulasOption = True,
@@ -83,10 +87,11 @@ def _make_command(task: str, entry: TaskEntry) -> Callable[..., None]:
         if others:
             raise typer.BadParameter("name one column with --text")
         keep, table = tuple(kept or ()), reading.options()
-        _run(task, flags, text=text, keep=keep, table=table, escapes_formulas=escapes)
+        _run(task, flags, secrecy, text=text, keep=keep, table=table, escapes_formulas=escapes)
 
     def with_decision(
         flags: BatchFlags,
+        secrecy: ConfidentialFlags,
         reading: TableReading,
         kept: KeptOption = None,
         escapes: FormulasOption = True,
@@ -95,10 +100,10 @@ def _make_command(task: str, entry: TaskEntry) -> Callable[..., None]:
     ) -> None:
         rule = {"positive": positive, "threshold": None if threshold is None else repr(threshold)}
         keep, table = tuple(kept or ()), reading.options()
-        _run(task, flags, keep=keep, table=table, escapes_formulas=escapes, **rule)
+        _run(task, flags, secrecy, keep=keep, table=table, escapes_formulas=escapes, **rule)
 
-    def plain(flags: BatchFlags) -> None:
-        _run(task, flags)
+    def plain(flags: BatchFlags, secrecy: ConfidentialFlags) -> None:
+        _run(task, flags, secrecy)
 
     if entry.options == "text":
         return spread(on_texts)
@@ -128,12 +133,12 @@ for _name, _entry in TASKS.items():
 app.command()(train)
 
 
-def _run(task: str, flags: BatchFlags, **options: Any) -> None:
+def _run(task: str, flags: BatchFlags, secrecy: ConfidentialFlags, **options: Any) -> None:
     from compute.sdk.batches import BatchTerms, ReadingOptions, open_batch, require_batches
 
     check_quoting(is_quote=flags.is_quote, is_local=flags.is_local)
     price, max_cost = parse_coins(flags.price), parse_coins(flags.max_cost)
-    terms = BatchTerms(price, flags.part_rows, flags.window, max_cost)
+    terms = BatchTerms(price, flags.part_rows, flags.window, max_cost, secrecy.terms())
     key = None if flags.is_local else unlock(flags.key, flags.passphrase_file)
     if key is not None:
         ask(require_batches)  # before a model is downloaded
@@ -147,9 +152,7 @@ def _run(task: str, flags: BatchFlags, **options: Any) -> None:
                 summary = batch.run_here(on_rows)
             _tell_summary(summary, None)
         elif flags.is_quote:
-            quote = _quote(batch, key, terms, price_only=True)
-            lines = _describe_quote(quote, terms, bool(batch.task.blobs))
-            emit_either(quote_fields(quote) | {"batch": quote.batch.hex()}, *lines)
+            _tell_quote(_quote(batch, key, terms, price_only=True), terms)
         else:
             _tell_summary(_buy(batch, key, terms, flags), batch.id)
 
@@ -164,6 +167,7 @@ def _quote(
 def _buy(
     batch: "FileBatch", key: KeyPair, terms: "BatchTerms", flags: BatchFlags
 ) -> "BatchSummary":
+    from compute.sdk.buying.confidential.advice import CHECKING_ADVICE
     from compute.sdk.buying.journal import is_cancel_waiting
 
     with _saving_rows(batch, key, flags.out):
@@ -171,7 +175,7 @@ def _buy(
     if quote.done_parts == quote.parts:
         warn("No part is left to calculate, so this run sends and pays nothing.")
     else:
-        warn(*_describe_quote(quote, terms, bool(batch.task.blobs)))
+        warn(*_describe_quote(quote, terms, quote.batch))
         if not flags.yes and not is_confirmed():
             raise Invalid("batch_unconfirmed", "nothing was sent; --yes agrees to this")
     try:
@@ -186,6 +190,8 @@ def _buy(
                 "Repeat the command to go on: nothing paid is lost. `aios job cancel "
                 f"{shlex.quote(flags.out)}` ends the batch, and writes its finished rows."
             )
+            if terms.confidential:
+                warn(CHECKING_ADVICE)
         raise
 
 
@@ -205,16 +211,33 @@ def _saving_rows(batch: "FileBatch", key: KeyPair, out: str) -> Iterator[None]:
         raise
 
 
-def _describe_quote(quote: "BatchQuote", terms: "BatchTerms", has_weights: bool) -> Iterator[str]:
+def _tell_quote(quote: "BatchQuote", terms: "BatchTerms") -> None:
+    from compute.sdk.buying.confidential.advice import describe_readers
+
+    # The id of a confidential batch follows from a key, which only its first order keeps.
+    id = None if quote.confidential and not quote.spent else quote.batch
+    told = quote_fields(quote)
+    told |= {"batch": id.hex() if id else None, "readers": describe_readers(quote)}
+    if quote.confidential:
+        told["confidential"]["workers"] = [*map(format_address, quote.confidential.workers)]
+    emit_either(told, *_describe_quote(quote, terms, id))
+
+
+def _describe_quote(quote: "BatchQuote", terms: "BatchTerms", id: Hash | None) -> Iterator[str]:
     from compute.sdk.batches import ORDERS_MAX
+    from compute.sdk.buying.confidential.advice import describe_readers
 
     ordered, total = quote.parts - quote.unpaid_parts, Amount(quote.payment + quote.fees)
-    yield f"Batch: {quote.batch.hex()}"
+    if id:
+        yield f"Batch: {id.hex()}"
     bad = f" (bad, and not sent: {quote.bad_rows:,})" if quote.bad_rows else ""
     yield f"Rows: {quote.rows:,}{bad}"
     yield f"Parts: {quote.parts:,}" + (f" (ordered earlier: {ordered:,})" if ordered else "")
     if quote.unpaid_parts:
         yield f"Workers: {quote.workers}"
+    if own := quote.confidential:
+        second = "; two workers calculate each row, and both are paid" if own.copies > 1 else ""
+        yield f"Check: this machine repeats {own.checked_rows:,} of the rows{second}"
     yield from describe_quota(quote)
     price = f"about {format_amount(total)} AIOS, of which {format_amount(quote.fees)} are fees"
     earlier = f" (earlier runs: {format_amount(quote.spent)} AIOS)" if quote.spent else ""
@@ -222,16 +245,13 @@ def _describe_quote(quote: "BatchQuote", terms: "BatchTerms", has_weights: bool)
     bound = f"This run orders a part at most {ORDERS_MAX} times."
     if terms.max_cost is not None:
         bound = f"--max-cost allows {format_amount(terms.max_cost)} AIOS in all."
+    elif quote.confidential:  # It tries more often while other workers are left.
+        bound = "--max-cost bounds that, and the fees of disputes."
     yield (
         "If a worker is caught cheating, its parts that had passed are ordered and paid again, and "
         f"so is a lost result. {bound}"
     )
-    readers = "All members of this private network" if quote.is_private else "Everybody"
-    weights = ", and the model with its weights" if has_weights else ""
-    yield (
-        f"{readers} can read and keep the model's inputs and its outputs{weights}. "
-        "Other columns stay here."
-    )
+    yield from describe_readers(quote)
 
 
 @contextmanager
@@ -249,7 +269,12 @@ def _show_progress(
         nonlocal is_calculating
         tell_notes(batch.notes)
         if is_calculating := done < rows:
-            phases.show("calculating", done / rows, f"{done:,} of {rows:,} rows", quota_wait_s)
+            phases.show(
+                batch.phase,
+                done / rows,
+                f"{done:,} of {rows:,} rows",
+                quota_wait_s,
+            )
 
     with open_phases(first) as phases:
         batch.on_step = show_step
@@ -263,5 +288,19 @@ def _tell_summary(summary: "BatchSummary", id: Hash | None) -> None:
         addresses = [*map(format_address, told[name])]
         told[name] = addresses if current().is_json else len(addresses)
     told |= {name: show_amount(told[name]) for name in ("paid", "fees", "repeated_cost")}
-    is_short = id is None and not current().is_json
-    emit_fields(dict(takewhile(lambda pair: not is_short or pair[0] != "parts", told.items())))
+    if current().is_json:
+        for dispute in told["disputes"]:
+            dispute |= {"job": dispute["job"].hex(), "worker": format_address(dispute["worker"])}
+        emit_fields(told)
+    elif id is None:
+        emit_fields(dict(takewhile(lambda pair: pair[0] != "parts", told.items())))
+    else:
+        told["disputes"] = [*map(_describe_dispute, summary.disputes)]
+        hidden = _ONLY_PUBLIC if summary.key_file else _ONLY_CONFIDENTIAL
+        emit_fields({name: value for name, value in told.items() if name not in hidden})
+        if summary.key_file:
+            warn("Keep the key file as secret as the rows. `aios verify job` needs it.")
+
+
+def _describe_dispute(dispute: "PartDispute") -> str:
+    return f"part {dispute.part} ({dispute.outcome}; rows shown: {dispute.shown_rows})"

@@ -140,6 +140,17 @@ class TrainingOrderFlags:
         return DataUse((Hash(checked(parse_id)(self.dataset)),), purpose, promises)
 
 
+@dataclass(frozen=True, slots=True)
+class _BatchOnlyFlags:
+    """Those of `ConfidentialFlags`, so that their refusal can give its reason."""
+
+    confidential: Annotated[bool, typer.Option("--confidential", hidden=True)] = False
+    worker: Annotated[list[str] | None, typer.Option(hidden=True)] = None
+    check: Annotated[list[str] | None, typer.Option(hidden=True)] = None
+    twice: Annotated[bool, typer.Option("--twice", hidden=True)] = False
+    no_dispute: Annotated[bool, typer.Option("--no-dispute", hidden=True)] = False
+
+
 @spread
 def train(
     source: Annotated[
@@ -149,6 +160,7 @@ def train(
     fit: FitFlags,
     order: TrainingOrderFlags,
     reading: TableReading,
+    refused: _BatchOnlyFlags,
     label: Annotated[
         str | None, _option("label", "COLUMN", "What the model predicts. Chats need none.")
     ] = None,
@@ -167,8 +179,11 @@ def train(
     aios job run train tickets.csv --text text --label topic --base OWNER/NAME -o model
     aios job run train chats.jsonl --base HuggingFaceTB/SmolLM2-135M-Instruct -o model
     """
+    from compute.sdk.buying.confidential.advice import refuse_confidential_training
     from compute.sdk.trainings import open_training, require_trainings
 
+    if any(asdict(refused).values()):
+        raise refuse_confidential_training()
     options, terms = fit.options(label, reading), order.terms()
     check_quoting(is_quote=order.is_quote, is_local=is_local)
     if is_local and terms.data:

@@ -95,6 +95,9 @@ class WorkCounter:
                     self._advance_dispute(event)
                 elif isinstance(event, _OF_TRAININGS):
                     self._advance_training(event)
+                if order_fee and isinstance(event, JobSettled | PartDisputed):
+                    self._add_buyers_fee(event.job, sender, order_fee)
+                    order_fee = Amount(0)
                 self._credit(event)
             if sender is not None:
                 self._add(sender, fees=fee)
@@ -286,6 +289,11 @@ class WorkCounter:
         if account in self._workers:
             now: dict[str, Any] = dict.fromkeys(times, self._now_ms)
             self._tables.put_worker(replace(_plus(self._tables.worker(account), amounts), **now))
+
+    def _add_buyers_fee(self, id: JobId, sender: Address | None, fee: Amount) -> None:
+        job = self._tables.job(id)
+        if job is not None and job.confidential is not None and job.submitter == sender:
+            self._add_to_batch(job, fees=fee)
 
     def _add_to_batch(self, job: JobCourse, **amounts: int) -> None:
         if job.part is not None:

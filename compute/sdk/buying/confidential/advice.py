@@ -19,7 +19,8 @@ if TYPE_CHECKING:
 
 CHECKING_ADVICE: Final = (
     "Go on soon, with --confidential and the same options: "
-    f"{CHECK_BLOCKS:,} blocks after its delivery, a part is paid without your check."
+    f"{CHECK_BLOCKS:,} blocks after its delivery, a part is paid without your check, and "
+    "its results can be lost."
 )
 _STAGES: Final = {
     CheckStage.CHECKING: "it waits for its buyer's check",

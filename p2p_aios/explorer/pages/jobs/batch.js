@@ -50,7 +50,7 @@ function Batch({ totals, workers, blocks }) {
           note=${`${checked}, ${count(open)} open, ${count(totals.refunded)} refunded`} />
         <${Figure} name="Rows" value=${count(totals.rows)} note=${ms > 0 && `${(1_000 * totals.rows / ms).toFixed(1)} a second`} />
         <${Figure} name=${open > 0 ? "Time so far" : "Time"} value=${duration(ms)} />
-        <${Figure} name="Pay" value=${amount(totals.pay, 4)} unit="AIOS" note=${`and ${amount(totals.fees, 4)} in fees for orders`} />
+        <${Figure} name="Pay" value=${amount(totals.pay, 4)} unit="AIOS" note=${`and ${amount(totals.fees, 4)} in the buyer's fees`} />
       <//>
       <${Counted} blocks=${blocks} />
       <div class="grid">

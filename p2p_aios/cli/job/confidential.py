@@ -1,0 +1,74 @@
+"""The options of `aios job run` that make a batch confidential."""
+
+from dataclasses import dataclass
+from typing import TYPE_CHECKING, Annotated, ClassVar
+
+import typer
+
+from p2p_aios.cli.shell.arguments import checked
+from p2p_aios.crypto.keys import parse_address
+from p2p_aios.errors import Invalid
+from p2p_aios.units import Address
+
+if TYPE_CHECKING:
+    from compute.sdk.buying.confidential.terms import Confidentiality
+
+
+@dataclass(frozen=True, slots=True)
+class ConfidentialFlags:
+    HEADING: ClassVar[str] = "Who can read the rows"
+
+    is_confidential: Annotated[
+        bool,
+        typer.Option("--confidential", help="Encrypt each part for its worker, which reads it."),
+    ] = False
+    workers: Annotated[
+        list[str] | None,
+        typer.Option(
+            "--worker", metavar="ADDRESS", help="Use only this one. Repeatable. Default: anybody."
+        ),
+    ] = None
+    check: Annotated[
+        str | None,
+        typer.Option(metavar="SHARE", help="Repeat this share of the rows here. Default: 1/64."),
+    ] = None
+    twice: Annotated[
+        bool, typer.Option("--twice", help="Pay a second worker for each row, and compare.")
+    ] = False
+    no_dispute: Annotated[
+        bool, typer.Option("--no-dispute", help="Show validators no row, even a wrong one.")
+    ] = False
+
+    def terms(self) -> "Confidentiality | None":
+        """Read the options, and refuse those that do not fit together. None for a public batch."""
+        from compute.sdk.buying.confidential.terms import Confidentiality
+
+        if not self.is_confidential:
+            for flag, is_given in (
+                ("--worker", bool(self.workers)),
+                ("--check", self.check is not None),
+                ("--twice", self.twice),
+                ("--no-dispute", self.no_dispute),
+            ):
+                if is_given:
+                    raise typer.BadParameter(f"{flag} needs --confidential")
+            return None
+        workers = tuple(map(_parse_worker, self.workers or ()))
+        share = Confidentiality().check if self.check is None else _parse_share(self.check)
+        return checked(Confidentiality)(workers, share, self.twice, not self.no_dispute)
+
+
+def _parse_worker(text: str) -> Address:
+    """No name of a member: for that, the node would choose who reads the rows."""
+    try:
+        return parse_address(text)
+    except Invalid as fault:
+        raise typer.BadParameter(f"--worker takes an address: {fault.message}") from fault
+
+
+def _parse_share(text: str) -> float:
+    above, slash, below = text.partition("/")
+    try:
+        return float(above) / float(below if slash else 1)
+    except (ValueError, ZeroDivisionError):
+        raise typer.BadParameter("--check must be a share such as 0.1 or 1/10") from None

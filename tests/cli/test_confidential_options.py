@@ -1,0 +1,68 @@
+"""Unfit options of a confidential job are refused before a file, a key or a node is needed."""
+
+import pytest
+
+from compute.sdk.batches import Confidentiality
+from p2p_aios import jobs
+from p2p_aios.cli.job.confidential import ConfidentialFlags
+from p2p_aios.crypto.keys import format_address
+from p2p_aios.errors import Invalid
+from p2p_aios.frames.wishes import JobWishes
+
+WORKERS = bytes(20), bytes(range(20))
+ONE, OTHER = map(format_address, WORKERS)
+ABSENT = ("absent.csv", "--model", "./absent", "-o", "out.jsonl", "--local")
+
+
+@pytest.mark.parametrize("task", ["embed", "predict", "rerank", "chat"])
+def test_the_command_refuses_them(run, task):
+    for options, why in (
+        (f"--worker {ONE}", "--worker needs --confidential"),
+        ("--check 0", "--check needs --confidential"),
+        ("--twice", "--twice needs --confidential"),
+        ("--no-dispute", "--no-dispute needs --confidential"),
+        ("--confidential --no-dispute", "needs --worker"),
+        (f"--confidential --twice --worker {ONE} --worker {ONE}", "second --worker"),
+        ("--confidential --worker=", "--worker takes an address"),
+        *((f"--confidential --check={bad}", "a share") for bad in ("10", "-1", "nan", "1/0", "")),
+    ):
+        assert why in run("job", "run", task, *ABSENT, *options.split()).err
+
+
+@pytest.mark.parametrize(
+    ("options", "why"),
+    [
+        ({"confidential": False, "check": 0}, "need `confidential=True`"),
+        ({"confidential": False, "workers": []}, "need `confidential=True`"),
+        ({"confidential": None}, "True or False"),
+        ({"dispute": "no"}, "True or False"),
+        ({"workers": []}, "at least one"),
+        ({"workers": iter([ONE])}, "a list"),
+        ({"workers": "bob"}, "takes addresses"),
+        ({"workers": ONE, "twice": True}, "`twice=True` needs"),
+        ({"dispute": False}, "`dispute=False` needs `workers`"),
+        ({"check": "all"}, "`check` must be a share"),
+    ],
+)
+def test_python_refuses_them(options, why):
+    with pytest.raises(Invalid, match=f"wish_malformed.*{why}"):
+        jobs.embed("absent.csv", model="./absent", local=True, **{"confidential": True} | options)
+
+
+def test_both_pass_on_each_choice():
+    wanted = Confidentiality(WORKERS, 0.25, twice=True, may_dispute=False)
+    assert ConfidentialFlags(True, [ONE, OTHER], "1/4", True, True).terms() == wanted
+    wishes = JobWishes(
+        confidential=True, workers=[ONE, OTHER], check=0.25, twice=True, dispute=False
+    )
+    assert wishes.confidentiality() == wanted
+
+
+def test_a_training_is_refused_by_name(run):
+    for more in ((), ("--twice", "--worker", ONE)):
+        assert (
+            "confidential_unsupported"
+            in run("job", "run", "train", *ABSENT, "--confidential", *more).err
+        )
+    with pytest.raises(Invalid, match=r"confidential_unsupported.*`local=True`"):
+        jobs.train("absent.csv", confidential=True, local=True)
