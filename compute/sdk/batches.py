@@ -7,7 +7,7 @@ with open_batch("embed", "texts.csv", MODEL, "vectors.parquet") as batch:
 
 import os
 from collections.abc import Iterator, Sequence
-from contextlib import AbstractContextManager, ExitStack, contextmanager, suppress
+from contextlib import AbstractContextManager, ExitStack, contextmanager
 from dataclasses import replace
 from functools import cache
 from pathlib import Path
@@ -148,23 +148,31 @@ async def cancel_batch(
     out: str | Path,
     timeout_s: float = 600,
     approve: OnOrder = approve_all,
+    *,
+    notes: list[str] | None = None,
 ) -> Cancellation:
     """Stop the batch of this output, cancel its parts, and wait up to `timeout_s` for their ends.
 
     Paid results stay, so the batch can be run again. Delivered confidential parts are checked, and
     paid or disputed. If input or model are gone, they stay locked until the chain pays them.
+    notes: gets sentences about that, for the user.
     Raises Invalid: `unknown_job`, `not_submitter`, `batch_differs`; Unavailable(`account_busy`);
     and as `Client.send`.
     """
     stopped = await stop_batch(client, key, out, approve)
     if not (stopped.is_confidential and stopped.jobs and timeout_s):
         return await stopped.await_end(client, timeout_s)
-    with ExitStack() as stack, suppress(AiosError), trio.move_on_after(timeout_s):
-        batch = await trio.to_thread.run_sync(lambda: stack.enter_context(reopen_batch(out)))
-        try:
-            await batch.wind_up(client, key, approve)
-        finally:
-            stopped = replace(stopped, cost=replace(stopped.cost, fees=batch.cost().fees))
+    notes = [] if notes is None else notes
+    try:
+        with ExitStack() as stack, trio.move_on_after(timeout_s):
+            batch = await trio.to_thread.run_sync(lambda: stack.enter_context(reopen_batch(out)))
+            batch.notes = notes
+            try:
+                await batch.wind_up(client, key, approve)
+            finally:
+                stopped = replace(stopped, cost=replace(stopped.cost, fees=batch.cost().fees))
+    except AiosError as fault:
+        notes.append(f"delivered parts cannot be settled now, and will be paid: {fault.message}")
     return await stopped.await_end(client, 0)
 
 

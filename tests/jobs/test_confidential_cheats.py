@@ -171,8 +171,11 @@ def test_a_cancellation_lets_no_liar_off(net, cheat):
     with cheat.lying():
         with killed(SubmitJob, is_sent=True):
             purchase.run(terms_for())
-        ended = ask(net, lambda client: cancel_batch(client, alice(net), purchase.out))
+        ended = ask(
+            net, lambda client: cancel_batch(client, alice(net), purchase.out, notes=purchase.notes)
+        )
     assert (ended.paid, ended.locked, ended.fees, cheat.has_bond) == (0, 0, purchase.spent, False)
+    assert purchase.has_told("shows the validators 40 rows")
     assert purchase.call(lambda batch, client: batch.save_finished(client)) is None
 
 

@@ -9,6 +9,7 @@ import pytest
 from compute.sdk.batches import cancel_batch
 from compute.sdk.buying.confidential import desk
 from compute.sdk.buying.confidential.book import OrderBook
+from compute.sdk.buying.confidential.draw import WorkerDraw
 from p2p_aios.errors import Invalid, Trait, Unavailable
 from p2p_aios.ledger.compute.confidential import orders
 from p2p_aios.ledger.compute.records import JobStatus
@@ -98,6 +99,11 @@ def test_a_worker_stops_between_the_draw_and_the_order(net, worker, monkeypatch)
     monkeypatch.setattr(desk.OrderDesk, "place", place_late)
     purchase.finish(terms_for(worker))
     assert len(purchase.jobs) == 3
+
+
+def test_a_part_queues_for_a_worker_that_others_keep_busy(net, monkeypatch):
+    monkeypatch.setattr(WorkerDraw, "has_place", lambda *_: False)
+    Purchase(net, "busy.csv").finish(terms_for(part_rows=120))
 
 
 def test_a_copy_that_cannot_wait_is_calculated_before_it_is_paid(net, monkeypatch):

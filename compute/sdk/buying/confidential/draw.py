@@ -56,16 +56,25 @@ class WorkerDraw:
         return [_draw_by_bond(free)] if free else []
 
     def draw_blindly(
-        self, number: int, fitting: Sequence[BatchOffer], count: int, now_s: float
+        self,
+        number: int,
+        fitting: Sequence[BatchOffer],
+        count: int,
+        now_s: float,
+        *,
+        may_queue: bool = False,
     ) -> list[BatchOffer]:
-        """Draw different workers for a part, and keep to them. Empty while one is busy."""
+        """Draw different workers for a part, and keep to them. Empty while it has to wait.
+
+        may_queue: it waits on the chain instead, if one of them is busy.
+        """
         others = {offer.address: offer for offer in fitting}
         drawn = [others.pop(it) for it in self._drawn.pop(number, ())[:count] if it in others]
         if others:
             drawn = [offer for offer in drawn if not self._is_blocked(offer, now_s)]
         while len(drawn) < count and others:
             drawn.append(others.pop(_draw_by_bond([*others.values()]).address))
-        if len(drawn) == count and all(map(self.has_place, drawn)):
+        if len(drawn) == count and (may_queue or all(map(self.has_place, drawn))):
             for offer in drawn:
                 self._blocked_s.pop(offer.address, None)
             return drawn

@@ -22,7 +22,13 @@ from compute.sdk.buying.confidential.results import PartResults
 from compute.sdk.buying.confidential.settling import OrderSettler, describe_verdict
 from compute.sdk.buying.offers import find_takers
 from compute.sdk.buying.orders import ANY_ROWS, ORDERS_MAX, cancelled_batch
-from compute.sdk.buying.outcomes import FULL_STORE, describe_decline, describe_limit, is_cancelled
+from compute.sdk.buying.outcomes import (
+    FULL_STORE,
+    describe_decline,
+    describe_limit,
+    had_no_turn,
+    is_cancelled,
+)
 from compute.sdk.buying.prices import OnOrder
 from compute.sdk.buying.signed import OPEN_MAX, PATIENCE_S
 from p2p_aios.codec.cid import cid_of
@@ -56,6 +62,8 @@ class ConfidentialOrders(ConfidentialPlan):
         self._draw = WorkerDraw()
         self._is_checking = False
         self._dispute_fee = 0
+        self._is_crowded = False
+        """Whether the last order has waited in vain on the chain. Waiting here costs no fees."""
 
     @cached_property
     def _results(self) -> PartResults:
@@ -213,17 +221,29 @@ class ConfidentialOrders(ConfidentialPlan):
             # A copy is paid, and so makes room, only after the other one.
             if self._load() >= 1 and not self._results.list_copies(number):
                 continue
-            order = self.write_order(number, ANY_ROWS, draw.workers)
-            drawn = self._choose(number, find_takers(draw.workers, order.payment))
-            if not (drawn or self.choices.twice):
+            if not await self._order_part(key, approve, number):
                 break
-            for offer in drawn:
-                if not await self._order(key, approve, number, order, offer):
-                    return
-        if self._is_idle and draw.read_s >= now_s:
-            self._tell("the job waits, because its workers are busy or have stopped")
+        if self._is_idle and draw.read_s >= now_s and not self._pacing.is_waiting:
+            # The chain's queue would otherwise take every place that becomes free.
+            await self._order_part(key, approve, numbers[0], may_queue=not self._is_crowded)
+            if self._is_idle:
+                self._tell("the job waits, because its workers are busy or have stopped")
 
-    def _choose(self, number: int, takers: Sequence[BatchOffer]) -> list[BatchOffer]:
+    async def _order_part(
+        self, key: KeyPair, approve: OnOrder, number: int, *, may_queue: bool = False
+    ) -> bool:
+        """Order the copies that a part lacks, if it can. False if later parts must wait too."""
+        workers = self._draw.workers
+        order = self.write_order(number, ANY_ROWS, workers)
+        drawn = self._choose(number, find_takers(workers, order.payment), may_queue)
+        for offer in drawn:
+            if not await self._order(key, approve, number, order, offer):
+                return False
+        return bool(drawn) or self.choices.twice
+
+    def _choose(
+        self, number: int, takers: Sequence[BatchOffer], may_queue: bool
+    ) -> list[BatchOffer]:
         """Draw the workers that a part lacks. Raises Invalid(`job_refunded`)."""
         count, failures = self.count_unordered(number), self._failures[number]
         barred = self.book.liars | {order.worker for order in self._results.list_copies(number)}
@@ -235,8 +255,9 @@ class ConfidentialOrders(ConfidentialPlan):
         if failures >= ORDERS_MAX * (3 if len(present) >= count else 1):
             raise self._give_up(number)
         fitting = present if len(present) >= count else fitting
-        if self.choices.twice:
-            return self._draw.draw_blindly(number, fitting, count, trio.current_time())
+        if self.choices.twice or may_queue:
+            now_s = trio.current_time()
+            return self._draw.draw_blindly(number, fitting, count, now_s, may_queue=may_queue)
         return self._draw.draw_free(fitting)
 
     async def _order(
@@ -285,6 +306,7 @@ class ConfidentialOrders(ConfidentialPlan):
             self._pacing.pause(news.limit)
         elif view:
             self._pacing.resume()
+            self._is_crowded = had_no_turn(view)
         is_excused = news.limit or order.worker in self.book.liars or (view and is_cancelled(view))
         if is_excused or not news.failure:
             return

@@ -1,0 +1,80 @@
+"""The choices of a confidential buyer, its draws, and its journal, without a network."""
+
+import math
+from dataclasses import replace
+from random import Random
+
+import pytest
+
+from compute.sdk.batches import Confidentiality
+from compute.sdk.buying.confidential import draw
+from compute.sdk.buying.journal import BatchCost, PartEntry, open_part_journal
+from p2p_aios.errors import Invalid
+from p2p_aios.ledger.compute.queries import BatchOffer
+from p2p_aios.types.confidential import UNPAID_MAX
+
+A = b"a" * 20
+
+
+def offer(number, bond=1, **changes):
+    return replace(BatchOffer(bytes([number]) * 20, A, 1, 0, 0, 0, 0, bond=bond), **changes)
+
+
+@pytest.fixture
+def lots(monkeypatch):
+    chance = Random(1)
+    monkeypatch.setattr(draw, "SystemRandom", lambda: chance)
+    return draw.WorkerDraw()
+
+
+@pytest.mark.parametrize(
+    "choices",
+    [
+        *({"check": check} for check in (-0.1, 1.1, math.nan, "1", True)),
+        {"may_dispute": False},
+        {"workers": (A, A), "twice": True},
+        {"workers": ("aios1",)},
+    ],
+)
+def test_unfit_choices_are_refused(choices):
+    with pytest.raises(Invalid, match="arguments_malformed"):
+        Confidentiality(**choices)
+
+
+def test_a_sample_is_rounded_up():
+    counts = [Confidentiality(check=it).count_sample(100) for it in (0, 1e-12, 1 / 64, 0.07, 1)]
+    assert counts == [0, 1, 2, 7, 100]
+
+
+def test_free_workers_are_drawn_by_bond(lots):
+    workers = [offer(0, 3), offer(1), offer(2, 99, held=1), offer(3, 99, unpaid=UNPAID_MAX)]
+    drawn = [lots.draw_free(workers)[0] for _ in range(2000)]
+    assert [round(drawn.count(worker) / 500) for worker in workers] == [3, 1, 0, 0]
+
+
+def test_idle_accounts_get_both_copies_no_more_often_than_by_their_bonds(lots):
+    workers = [offer(0), offer(1), offer(2, 9, held=1), offer(3, 9, held=1)]
+    # Asking again changes nothing. By their bonds, they get 1 of 190 parts.
+    won = {n for _ in range(10) for n in range(1900) if lots.draw_blindly(n, workers, 2, 0)}
+    assert 3 < len(won) < 20
+
+
+def test_no_part_waits_for_ever_for_a_worker_of_other_buyers(lots):
+    workers = [offer(0), offer(1), offer(2, 10**9, held=1)]
+    assert not any(lots.draw_blindly(0, workers, 2, now_s) for now_s in (0, 0, 1))
+    assert set(lots.draw_blindly(0, workers, 2, draw.REDRAWING_S)) == set(workers[:2])
+
+
+def test_joined_changes_are_stored_all_or_not_at_all(tmp_path):
+    def change(journal):
+        with journal.together():
+            journal.add_cost(paid=1, fees=2, locked=3)
+            journal.note(0, b"results", job=bytes(32))
+            raise KeyboardInterrupt
+
+    with open_part_journal(tmp_path / "parts") as journal:
+        journal.begin(b"id", [PartEntry(0, 1, 1)])
+        with pytest.raises(KeyboardInterrupt):
+            change(journal)
+        assert (journal.cost(), journal.fetched_parts) == (BatchCost(0, 0, 0), 0)
+        assert not journal.read("results", 0)
