@@ -230,7 +230,7 @@ class ServedJob:
             if progress != self._job.progress:
                 self._given_up_s = math.inf
             self._book.note(self._id, progress=progress, batch=batch.first_job)
-            self.phase.tell("calculating", done / max(1, sent))
+            self.phase.tell(batch.phase, done / max(1, sent))
             self._tell(*batch.notes)
             batch.notes.clear()
 
@@ -368,7 +368,9 @@ class ServedJob:
                 # Its quote has set these fees aside.
                 ended = await cancel_training(client, key, self._folder / MODEL)
             elif journal_place(self._folder / OUTPUT).exists():
-                ended = await cancel_batch(client, key, self._folder / OUTPUT, approve=approve)
+                out, notes = self._folder / OUTPUT, list[str]()
+                ended = await cancel_batch(client, key, out, approve=approve, notes=notes)
+                self._tell(*notes)
             else:
                 return 0
         except (Invalid, Unavailable) as fault:

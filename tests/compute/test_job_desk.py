@@ -149,8 +149,10 @@ async def test_an_old_request_id_matches_but_no_guess_finds_a_job(tmp_path):
     book.add(BookedJob(old, sha256(released_call), NodeJobTask.EMBED, "encoder", ""))
     book.note(old, state=NodeJobState.CANCELLED, batch=bytes(32))
     book.database.close()
-    async with calling(shutil.copytree(tmp_path, tmp_path / "next")) as (client, http):
+    folder = shutil.copytree(tmp_path, tmp_path / "next")
+    async with calling(folder, is_confidential=True) as (client, http):
         assert await run(client, rows=["a"], request_id="old") == old
+        assert not (await read_node_job(client, old)).confidential
         new = await run(client, rows=["a"], request_id="new")
         assert await run(client, rows=["a"], request_id="new") == new
         async with Client(str(http.base_url)) as stranger:
