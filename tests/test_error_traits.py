@@ -27,6 +27,7 @@ BY_CODE = {
     "p2p_aios/ledger/compute/escrow.py": "a job's record says that it is cancelled",
     "p2p_aios/ledger/compute/jobs.py": "a job's record says that it is cancelled",
     "p2p_aios/ledger/compute/trainings/seats.py": "a job's record says that it is cancelled",
+    "compute/sdk/buying/confidential/advice.py": "a job's record says how its check has ended",
     "compute/sdk/jobs.py": "a job's record says that it is cancelled",
     "compute/sdk/buying/outcomes.py": "a job's record says that it is cancelled",
     "p2p_aios/rpc/batch_api.py": "OpenAI's name that a code is told with",
