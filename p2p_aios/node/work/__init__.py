@@ -5,7 +5,7 @@ Read in this order: `kinds` (what a duty is), `duties` (which are due), `dispatc
 and its `gateway_child`. The kinds are:
 
 - learning rounds: `learning`, `panel`, `revealed`; `worker_duties` is shared with contributors;
-- compute jobs: `jobs`, `audits`, `part_audits` (batches), `training_audits`;
+- compute jobs: `jobs`, `audits`, `part_audits` and `part_disputes` (batches), `training_audits`;
 - storage: `columns`, `column_filling`, `column_proving`, `reads`;
 - others of a validator: `cards`, `dormant`, `returning`.
 """
