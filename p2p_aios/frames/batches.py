@@ -6,6 +6,7 @@ import shlex
 from collections.abc import Callable, Iterator, Sequence
 from contextlib import suppress
 from dataclasses import dataclass, replace
+from functools import partial
 from pathlib import Path
 from typing import Any
 
@@ -93,7 +94,7 @@ def run_batch(request: BatchRequest) -> Any:
         source = _open_source(call, request, task, options, buyer)
         out = source.out
         if wishes.cancel:
-            call.cancel(cancel_batch, out)
+            call.cancel(partial(cancel_batch, notes=call.notes), out)
         note_use(Path(model).absolute().parent)
         call.stack.enter_context(hold_folder(out.parent, is_patient=wishes.cancel))
         if source.rows:

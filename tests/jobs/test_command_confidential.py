@@ -92,6 +92,9 @@ def test_an_interrupted_batch_stays_confidential_and_can_be_cancelled(aios):
     assert "confidentiality_differs" in refusal(aios, *line)
     id = aios(*line, "--confidential", "--quote")["batch"]
     assert "cannot check confidential parts" in told(aios, "job", "cancel", id)
+    moved = Path("stopped.csv").rename("moved.csv")
+    assert "cannot be settled now" in told(aios, "job", "cancel", "stopped.jsonl")
+    moved.rename("stopped.csv")
     assert "finished rows are in" in told(aios, "job", "cancel", "stopped.jsonl", "--timeout", "60")
     assert lines_with(aios, id) == []
     assert aios(*line, "--confidential")["batch"] == id

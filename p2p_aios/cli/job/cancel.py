@@ -10,7 +10,7 @@ import typer
 
 from p2p_aios.cli.job.finished import save_finished
 from p2p_aios.cli.job.options import parse_job_id
-from p2p_aios.cli.job.result import tell_node_rows
+from p2p_aios.cli.job.result import tell_node_rows, tell_notes
 from p2p_aios.cli.shell.arguments import KeyOption, PassphraseOption, unlock
 from p2p_aios.cli.shell.display import emit_fields
 from p2p_aios.cli.shell.progress import open_phases
@@ -78,7 +78,11 @@ async def _cancel_batch(
     if timeout_s:
         from compute.sdk import batches
 
-        return await batches.cancel_batch(client, key, out, timeout_s)
+        notes: list[str] = []
+        try:
+            return await batches.cancel_batch(client, key, out, timeout_s, notes=notes)
+        finally:
+            tell_notes(notes)
     from compute.sdk.buying.cancelling import cancel_batch
 
     return await cancel_batch(client, key, out, 0)

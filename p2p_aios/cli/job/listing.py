@@ -12,8 +12,7 @@ from p2p_aios.cli.job.result import describe_done, describe_passed
 from p2p_aios.cli.shell.display import emit, print_table, text_of
 from p2p_aios.cli.shell.session import ask, current
 from p2p_aios.errors import Invalid, Unavailable
-from p2p_aios.ledger.api import JobView, TrainingJob
-from p2p_aios.ledger.compute.parts import envelope_of
+from p2p_aios.ledger.api import JobView, TrainingJob, envelope_of
 from p2p_aios.sdk.client import Client
 from p2p_aios.sdk.node_jobs import list_node_jobs
 from p2p_aios.system.terminal import say, warn
