@@ -20,14 +20,19 @@ def qa(
         typer.Argument(
             metavar="[SCENARIO]...",
             help="throughput, finality, delay, loss, partition, kills, wipe, story, workers, "
-            "private or upgrade. Default: all that have no result in the folder yet.",
+            "confidential, private or upgrade. Default: all that have no result in the folder yet.",
         ),
     ] = None,
     out: Annotated[
         Path, typer.Option("--out", "-o", help="Folder for the report, its plots and the logs.")
     ] = Path("qa"),
     seconds: Annotated[
-        int, typer.Option(min=2, max=120, help="Length of a measurement, or of a partition.")
+        int,
+        typer.Option(
+            min=2,
+            max=120,
+            help="Length of a measurement, or of a partition. Below 10, `confidential` is small.",
+        ),
     ] = 10,
     release: Annotated[
         Path | None,
@@ -41,7 +46,7 @@ def qa(
     """Test nodes under load, delay, loss, partitions and crashes, and write a report with plots.
 
     The hosts are network namespaces, without a link to the network of this machine. It needs no
-    root. All scenarios take about 16 minutes. If you interrupt it, the same command continues.
+    root. All scenarios take about 35 minutes. If you interrupt it, the same command continues.
     Status 1: a trial has failed.
 
     \b

@@ -62,13 +62,15 @@ def run_campaign(campaign: Campaign, tell: Callable[[str], None]) -> list[TrialF
         if WITH_SQUID in due and not SQUID:
             due.remove(WITH_SQUID)
             tell(f"the scenario {WITH_SQUID} is left out: {NO_SQUID}")
+        with_model = [trial for trial in due if trial in WITH_MODEL]
         try:
-            models = fetch_encoder() if WITH_MODEL in due else ""
+            models = fetch_encoder() if with_model else ""
         except (Invalid, Unavailable) as fault:
             if named:
                 raise
-            due.remove(WITH_MODEL)
-            tell(f"the scenario {WITH_MODEL} is left out: {fault.message}")
+            for trial in with_model:
+                due.remove(trial)
+                tell(f"the scenario {trial} is left out: {fault.message}")
             models = ""
         for number, trial in enumerate(due, 1):
             order = TrialOrder(trial, campaign.seconds, str(out / LOGS / trial), release, models)

@@ -5,6 +5,7 @@ from functools import partial
 from typing import Final
 
 from testnet.lab.qa.clinics import tell_clinics
+from testnet.lab.qa.confidential import tell_confidential
 from testnet.lab.qa.faults import kills, partition, wipe
 from testnet.lab.qa.results import TrialFindings
 from testnet.lab.qa.speed import measure_finality, measure_throughput
@@ -18,7 +19,7 @@ TrialRun = Callable[[Testbed], Awaitable[None]]
 WITH_RELEASE: Final = "upgrade"
 """The scenario, and its trial, that needs an earlier release."""
 WITH_SQUID: Final = "private"
-WITH_MODEL: Final = "workers"
+WITH_MODEL: Final = ("workers", "confidential")
 SCENARIOS: Final[Mapping[str, Mapping[str, TrialRun]]] = {
     "throughput": {"throughput": measure_throughput},
     "finality": {
@@ -36,7 +37,8 @@ SCENARIOS: Final[Mapping[str, Mapping[str, TrialRun]]] = {
         "wipe-checkpoint": partial(wipe, from_checkpoint=True),
     },
     "story": {"story": tell_story},
-    WITH_MODEL: {WITH_MODEL: tell_workers},
+    "workers": {"workers": tell_workers},
+    "confidential": {"confidential": tell_confidential},
     WITH_SQUID: {WITH_SQUID: tell_clinics},
     WITH_RELEASE: {WITH_RELEASE: upgrade_release},
 }

@@ -8,7 +8,7 @@ from typing import Any, Final
 
 from compute.export import markup
 from p2p_aios.system.terminal import escape
-from testnet.lab.qa import faults, speed, workers
+from testnet.lab.qa import faults, market, speed, workers
 from testnet.lab.qa.catalogue import SCENARIOS, TRIALS, results_of
 from testnet.lab.qa.load import ACCOUNTS
 from testnet.lab.qa.plots import condition_of, plot_file
@@ -58,6 +58,12 @@ _INTRODUCTIONS: Final = {
         Two workers join by invitation, one from behind a NAT, and each starts Ray with one core.
         A client orders a job as JSON. During a batch, one worker gets a second machine, which is
         then switched off.""",
+    "confidential": f"""A buyer and two workers use three nodes that are no validators, with default
+        settings, without a token, and with {market.DELAY_MS} ms for each packet. *Canaries* are
+        known bytes of a job. The trial searches all nodes for them, raw, in hex and in base64. In
+        the end, it orders the same job in public, where it must find them all. `compare` embeds
+        texts with MiniLM, and counts all programs and links. The table of nodes is about `flood`:
+        a folder also grows by the chain.""",
     "private": """One clinic founds a private network, and invites three sites and a researcher,
         who asks for a study. One site can reach only a squid that demands a password. Another
         approves after the study's deadline would have passed, and is removed in the end. Meanwhile,
@@ -93,6 +99,9 @@ def summary_of(result: TrialFindings) -> str:
         return f"recovers within {max(row['recovery_s'] for row in recoveries)} s"
     if "version_before" in figures:
         return f"from AIOS {figures['version_before']}"
+    if "held_bytes" in figures:
+        held, rows = (_number(figures[name] / 1e6) for name in ("held_bytes", "rows_bytes"))
+        return f"a node holds at most {held} of {rows} MB"
     if "accuracy" in figures:
         return f"accuracy {figures['accuracy']:.1%}"
     return ""
@@ -168,6 +177,16 @@ def _tables(results: Sequence[TrialFindings]) -> list[str]:
                 "step": lambda row: row["step"],
                 "took, s": lambda row: _number(row["took_s"]),
                 "outcome": lambda row: row["outcome"],
+            },
+        ),
+        _table(
+            rows("holdings"),
+            {
+                "node": lambda row: row["node"],
+                "has held blobs": lambda row: "yes" if row["has_blobs"] else "no",
+                "peak growth, MB: folder": lambda row: _number(row["disk_bytes"] / 1e6),
+                "memory": lambda row: _number(row["memory_mb"]),
+                "traffic, MB": lambda row: _number(row["traffic_bytes"] / 1e6),
             },
         ),
     ]

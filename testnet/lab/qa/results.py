@@ -17,7 +17,7 @@ class TrialOrder:
     release: str | None = None
     """Folder with the source of an earlier release, for the trial `upgrade`."""
     models: str = ""
-    """Cache of Hugging Face, for the trial `workers`."""
+    """Cache of Hugging Face, for the trials `workers` and `confidential`."""
 
 
 @dataclass(slots=True)

@@ -11,6 +11,7 @@ The trial reaches each public host over a second link (10.78.N.0/24), on which t
 """
 
 import subprocess
+from collections import Counter
 from collections.abc import Sequence
 from dataclasses import dataclass
 from pathlib import Path
@@ -141,6 +142,11 @@ class Topology:
             f"ip saddr != {inside} ip daddr {inside} drop",
         )
 
+    def separate(self, one: VirtualHost, other: VirtualHost) -> None:
+        """Drop all packets between these two. Both still reach all others."""
+        pair = f"{{ {one.ip}, {other.ip} }}"
+        self._replace("partition", f"ip saddr {pair} ip daddr {pair} drop")
+
     def confine(self, host: VirtualHost, proxy: VirtualHost) -> None:
         """Drop all packets of this host but those to the proxy."""
         self._replace("partition", f"ip saddr {host.ip} ip daddr != {proxy.ip} drop")
@@ -152,6 +158,13 @@ class Topology:
 
     def heal(self) -> None:
         self._replace("partition")
+
+    def count_bytes(self) -> Counter[str]:
+        """Count what each public host has sent to the others, and received from them."""
+        lines = (line.split(":") for line in Path("/proc/net/dev").read_text().splitlines()[2:])
+        columns = {device.strip(): numbers.split() for device, numbers in lines}
+        links = {host.name: columns[f"link{n}"] for n, host in enumerate(self._public, 1)}
+        return Counter({name: int(link[0]) + int(link[8]) for name, link in links.items()})
 
     def _replace(self, chain: str, *rules: str) -> None:
         lines = [f"flush chain ip faults {chain}"]

@@ -5,7 +5,7 @@ import os
 import shlex
 import shutil
 import subprocess
-from collections.abc import Awaitable, Callable, Iterable
+from collections.abc import Awaitable, Callable, Iterable, Sequence
 from contextlib import suppress
 from pathlib import Path
 from typing import Any, Final, TypeVar
@@ -75,12 +75,12 @@ class HostUser:
         """The same, with `--json`."""
         return json.loads(await self.run(f"--json {line}", may_fail=may_fail))
 
-    def serve(self, line: str) -> HostProcess:
-        """Start a command that runs until it is stopped."""
-        log = self._testbed.log_of(self.name)
-        process = HostProcess(self.host, (*AIOS, *shlex.split(line)), self.home, log)
+    def serve(self, line: str, program: Sequence[str] = AIOS, log: str = "") -> HostProcess:
+        """Start a command that runs until it is stopped. log: another name than the user's."""
+        file = self._testbed.log_of(log or self.name)
+        process = HostProcess(self.host, (*program, *shlex.split(line)), self.home, file)
         process.variables = dict(self.variables)
-        self._record(line, f"(see {log.name})\n")
+        self._record(line, f"(see {file.name})\n")
         self._testbed.services.append(process)
         process.start()
         return process

@@ -35,6 +35,13 @@ def fetch_encoder() -> str:
     return str(Path(constants.HF_HUB_CACHE).absolute())
 
 
+def write_texts(file: Path, count: int) -> None:
+    """Write a table of short texts that all differ."""
+    texts = invent_texts()
+    rows = (f'"Order {number}: {texts[number % len(texts)]}"\n' for number in range(count))
+    file.write_text("text\n" + "".join(rows))
+
+
 async def tell_workers(testbed: Testbed) -> None:
     story = WorkersStory(testbed)
     await testbed.take_steps(story.open, story.join, story.ask, story.batch, story.verify)
@@ -106,9 +113,7 @@ class WorkersStory:
         return "a job by JSON-RPC over TLS, which `aios verify job` accepts"
 
     async def batch(self) -> str:
-        texts = invent_texts()
-        rows = (f'"Order {number}: {texts[number % len(texts)]}"\n' for number in range(ROWS))
-        (self._host.home / "texts.csv").write_text("text\n" + "".join(rows))
+        write_texts(self._host.home / "texts.csv", ROWS)
         job = self._host.serve(f"{EMBED} --part-rows {PART_ROWS} -o vectors.parquet --yes")
         job.may_end = True
         await self._until_calculating(self._box)
