@@ -11,7 +11,6 @@ from compute.batch.parts import RowResult
 from compute.sdk.batches import DisputeOutcome, cancel_batch
 from compute.sdk.buying.confidential import desk, draw
 from p2p_aios.errors import Invalid, Trait, Unavailable
-from p2p_aios.ledger.compute.confidential.records import check_of
 from p2p_aios.ledger.compute.parts import envelope_of
 from p2p_aios.ledger.lookup import read_job
 from p2p_aios.sdk.transit import TransitCalls
@@ -202,7 +201,9 @@ def test_validators_pass_on_an_output_that_the_buyer_cannot_reach(net, worker, m
     purchase, fetch = Purchase(net, "served.csv"), TransitCalls.fetch
 
     async def fetch_when_served(calls, job, cid):
-        if net.read(check_of, job).stage is not CheckStage.SERVED:
+        async with net.client() as client:
+            check = (await client.job(job)).check
+        if check.stage is not CheckStage.SERVED:
             raise cut_off()
         return await fetch(calls, job, cid)
 
