@@ -9,6 +9,7 @@ import pytest
 
 from compute.batch.api import choose_model
 from compute.batch.parts import encode_rows
+from compute.sdk.batches import Confidentiality
 from compute.sdk.buying.division import PART_S, divide_rows
 from compute.sdk.buying.journal import open_part_journal
 from compute.sdk.buying.prices import BatchTerms
@@ -73,6 +74,22 @@ def test_parts_grow_with_the_cores_of_the_largest_worker(task, cores, cover, par
     offers = [BatchOffer(bytes(20), bytes(20), 3, 0, 0, cover, 0, cores=count) for count in cores]
     with spooled(task, [b"x" * 70] * 8000) as spool:
         assert len(divide_rows(spool, offers, BatchTerms())) == parts
+
+
+@pytest.mark.parametrize(
+    ("cores", "cover", "twice", "parts"),
+    [
+        ([1], AIOS, False, 16),
+        ([1, 2, 4], AIOS, False, 4),
+        ([1, 2, 4], AIOS, True, 8),
+        ([4], AIOS // 5, False, 8),
+    ],
+)
+def test_confidential_parts_are_longer_and_fit_both_workers(task, cores, cover, twice, parts):
+    offers = [BatchOffer(bytes(20), bytes(20), 3, 0, 0, cover, 0, cores=count) for count in cores]
+    terms = BatchTerms(confidential=Confidentiality(twice=twice))
+    with spooled(task, [b"x" * 70] * 8000) as spool:
+        assert len(divide_rows(spool, offers, terms)) == parts
 
 
 def test_another_file_in_the_place_of_the_journal_stays_as_it_is(tmp_path):

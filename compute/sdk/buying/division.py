@@ -5,14 +5,13 @@ integers, so that the parts do not depend on the blocks in which the rows were r
 """
 
 from collections.abc import Iterator, Sequence
-from typing import Final
+from typing import Final, Protocol
 
 import numpy as np
 from numpy.typing import NDArray
 
 from compute.sdk.buying.journal import PartEntry
 from compute.sdk.buying.prices import PRICE_PER_S, BatchTerms
-from compute.sdk.buying.rows import RowSpool
 from p2p_aios.ledger.compute.queries import BatchOffer
 from p2p_aios.types.batches import AUDITED_ONE_ROW_OF, PART_BYTES_MAX
 
@@ -30,11 +29,20 @@ _Sums = NDArray[np.int64]
 """[rows + 1]: the sum over the rows of a block before each row, and over all."""
 
 
+class EstimatedRows(Protocol):
+    """What the division needs of a `RowSpool`."""
+
+    @property
+    def rows_max(self) -> int: ...
+
+    def estimates(self) -> Iterator[tuple[NDArray[np.int64], NDArray[np.float64]]]: ...
+
+
 def divide_rows(
-    spool: RowSpool, workers: Sequence[BatchOffer], terms: BatchTerms
+    spool: EstimatedRows, workers: Sequence[BatchOffer], terms: BatchTerms
 ) -> list[PartEntry]:
     """Make parts of equal work for these workers, or parts of `part_rows`."""
-    usual_s = usual_part_s(workers)
+    usual_s = usual_part_s(workers, terms)
     rows_max = min(terms.part_rows or spool.rows_max, spool.rows_max)
     left = sum(int(shares[-1]) for shares, _, _ in _add_up(spool, usual_s))
     wanted = 1 if terms.part_rows else -(-left // _WHOLE)
@@ -61,18 +69,24 @@ def divide_rows(
     return [*parts, _make_part(rows, part_ns)] if rows else []
 
 
-def usual_part_s(workers: Sequence[BatchOffer]) -> float:
+def usual_part_s(workers: Sequence[BatchOffer], terms: BatchTerms) -> float:
     """Choose the seconds of work in a part.
 
     It holds its place for some blocks, so short ones would leave many cores idle.
     It fits the cores and half of the cover of the strongest worker, so a further one never makes
-    parts shorter, and thus dearer.
+    parts shorter, and thus dearer. If two workers calculate it, it fits the second one.
+    A confidential part has twice the work for each core: no audit waits for it, and the chain's
+    limit is a number of parts.
     """
-    fitting_s = (min(PART_S * min(it.cores, CORES_MAX), it.cover / PRICE_PER_S) for it in workers)
-    return max(PART_S, max(fitting_s, default=0) / 2)
+    core_s, copies = (PART_S, terms.confidential.copies) if terms.confidential else (PART_S / 2, 1)
+    fitting_s = sorted(
+        min(core_s * min(offer.cores, CORES_MAX), offer.cover / PRICE_PER_S / 2)
+        for offer in workers
+    )
+    return max(PART_S, min(fitting_s[-copies:], default=0))
 
 
-def _add_up(spool: RowSpool, usual_s: float) -> Iterator[list[_Sums]]:
+def _add_up(spool: EstimatedRows, usual_s: float) -> Iterator[list[_Sums]]:
     """For each block: the shares of a part that its rows fill, their room, and nanoseconds."""
     for room, work_s in spool.estimates():
         if_slow = np.maximum(1 / AUDITED_ONE_ROW_OF, work_s / SLOW_PART_S)
