@@ -54,6 +54,7 @@ CONFIDENTIAL_RULES: Final[tuple[Rule[Any], ...]] = (
         pay_parts,
         check=on_state(check_payment),
         weight=lambda action: PAYMENT_WEIGHT * len(action.jobs),
+        priority=16,  # An order also pays for its window, and would outbid it in full blocks.
         senders=("researcher",),
     ),
     Rule(
