@@ -108,6 +108,7 @@ SAMPLES: Final[dict[str, str]] = {
     "JOB": ID,
     "--token-file": "ray.token",
     "--data": "data.npz",
+    "bench batch --data": "data.npz",
     "--genesis": "genesis.json",
     "node init --genesis": "genesis.json",
     "validator register --owner": "bob",

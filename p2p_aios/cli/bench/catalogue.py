@@ -74,6 +74,11 @@ def _check_further(given: Mapping[str, Any]) -> None:
         raise typer.BadParameter("the part `further` needs --further", param_hint="--part")
 
 
+def _check_batch_data(given: Mapping[str, Any]) -> None:
+    if set(given.get("part", ())) != {BatchBenchPart.SCALE} and "data" not in given:
+        raise typer.BadParameter("only `--part scale` runs without it", param_hint="--data")
+
+
 _SECONDS: Final = _option("seconds", float, "Length of the measurement.", min=1)
 _LARGEST: Final = _option("largest", int, "Largest size to measure.", min=1)
 _MEGABYTES: Final = _option("megabytes", int, "Size of the file.", min=1)
@@ -235,13 +240,14 @@ BENCHES: Final = {
     ),
     "batch": Bench(
         "batch.parts",
-        "embeddings and predictions by workers, beside local runs",
-        _data("Has the folders banking77 and adult."),
+        "embeddings and predictions by workers, beside local runs; 1,000 simulated workers",
+        _option("data", Path, "Has the folders banking77 and adult. The part `scale` needs none."),
         _only("part", BatchBenchPart),
         _ENCODER,
         _option("texts", int, "Texts to embed.", 10_000, min=1000),
         _option("rows", int, "Table rows to predict; for memory, ten times that.", 300_000, min=1),
-        _option("validators", int, "Nodes of the testnet for the texts.", 4, min=1, max=7),
+        _option("validators", int, "Validators in the parts `texts` and `scale`.", 4, min=1, max=7),
+        check=_check_batch_data,
     ),
     "fit": Bench(
         "fit.parts",

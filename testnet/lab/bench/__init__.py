@@ -60,6 +60,7 @@ class BatchBenchPart(StrEnum):
 
     TEXTS = "texts"
     TABLES = "tables"
+    SCALE = "scale"
 
 
 class FitPart(StrEnum):

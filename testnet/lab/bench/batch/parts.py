@@ -4,7 +4,10 @@ from collections.abc import Callable, Sequence
 from pathlib import Path
 from typing import Final
 
+import trio
+
 from testnet.lab.bench import BatchBenchPart, Measured
+from testnet.lab.bench.batch.scale import measure_scale
 from testnet.lab.bench.batch.tables import measure_tables
 from testnet.lab.bench.batch.texts import ENCODER, measure_texts
 
@@ -21,7 +24,7 @@ TARGETS: Final = {
 
 
 def measure(
-    data: Path,
+    data: Path = Path(),
     part: Sequence[str] = (),
     encoder: str = ENCODER,
     texts: int = 10_000,
@@ -37,6 +40,8 @@ def measure(
         report("the part `tables` is left out, because --data has no folder adult")
     elif not part or BatchBenchPart.TABLES in part:
         measured.append(measure_tables(data, rows, report))
+    if not part or BatchBenchPart.SCALE in part:
+        measured.append(trio.run(measure_scale, validators, report))
     figures = {name: round(value, 2) for own, _ in measured for name, value in own.items()}
     peers = {name: round(value, 2) for _, other in measured for name, value in other.items()}
     return figures, peers | {f"target_{name}": TARGETS[name] for name in figures if name in TARGETS}

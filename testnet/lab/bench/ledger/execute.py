@@ -84,8 +84,8 @@ class ChainPair:
     async def block(self, actions: Iterable[Action]) -> tuple[Candidate, tuple[float, ...]]:
         """A block with as many as fit, each of another sender, and the seconds of each phase."""
         signed = list(map(self.sign, self.world.senders, actions))
-        candidate = await _build(self.world, self.source, signed)
-        certificate = _certify(self.world, self.source, candidate)
+        candidate = await build_next(self.source, self.world.validator, self.world.beacon, signed)
+        certificate = certify(self.source, [self.world.validator], candidate)
         took = await _follow(self.follower, candidate, certificate)
         await self.source.finalize([candidate.hash], certificate)
         return candidate, took
@@ -139,34 +139,39 @@ def _make_world() -> BenchChain:
     return BenchChain(genesis, founder.validator, beacon, senders, recipients)
 
 
-async def _build(
-    world: BenchChain, chain: Chain, transactions: Sequence[CheckedTransaction]
+async def build_next(
+    chain: Chain, leader: KeyPair, beacon: BeaconChain, transactions: Sequence[CheckedTransaction]
 ) -> Candidate:
+    """Build the next block of the first epoch, with as many transactions as fit."""
     ancestry = chain.ancestry(chain.tip.hash)
     with chain.state() as state:
-        position = read_beacon_position(state, world.validator.address, Epoch(0))
+        position = read_beacon_position(state, leader.address, Epoch(0))
     position = require(position, "the founder is registered")
     slot = Slot(
         Epoch(0),
         View(ancestry.height + 1),
         Millis(chain.tip.timestamp_ms + chain.params.block_interval_ms),
-        world.validator.address,
-        world.beacon.reveal(position.reveals),
+        leader.address,
+        beacon.reveal(position.reveals),
     )
     candidate, rejected = await chain.build(ancestry, slot, transactions)
     invariant(not rejected, "every transaction can be included")
     return candidate
 
 
-def _certify(world: BenchChain, chain: Chain, candidate: Candidate) -> Certificate:
+def certify(chain: Chain, validators: Sequence[KeyPair], candidate: Candidate) -> Certificate:
+    """Let the whole committee vote that a block is final."""
     header = candidate.block.header
     ballot = Ballot(VoteKind.FINALIZE, header.epoch, header.view, candidate.hash)
-    signature = world.validator.sign_digest(ballot_digest(chain.chain_id, ballot))
+    digest, keys = ballot_digest(chain.chain_id, ballot), {key.address: key for key in validators}
     with chain.state() as state:
         committee = read_committee(state, header.epoch)
     committee = require(committee, "the epoch has its committee")
-    certificate = assemble_certificate(Roster(committee), [Vote(ballot, 0, signature)])
-    return require(certificate, "one validator is a quorum of one")
+    votes = [
+        Vote(ballot, seat, keys[member.address].sign_digest(digest))
+        for seat, member in enumerate(committee.members)
+    ]
+    return require(assemble_certificate(Roster(committee), votes), "all are a quorum")
 
 
 async def _follow(
