@@ -24,6 +24,8 @@ from compute.sdk.buying.orders import (
     cancelled_batch,
     name_public,
 )
+from compute.sdk.buying.orders import AVOIDING_S as AVOIDING_S
+from compute.sdk.buying.orders import LOOKS_PER_BLOCK as LOOKS_PER_BLOCK
 from compute.sdk.buying.outcomes import (
     FULL_QUEUE,
     describe_decline,
