@@ -18,6 +18,8 @@ PUBLIC = {
     ("p2p_aios/types/oracle.py", "salt"),  # revealed to everybody
     ("p2p_aios/types/standards.py", "salt"),  # revealed to everybody
     ("p2p_aios/types/studies.py", "salt"),  # on the chain; useless without the account's key
+    ("p2p_aios/types/confidential.py", "salt"),  # on the chain; useless without the job's key
+    ("p2p_aios/types/confidential.py", "secret"),  # on the chain, encrypted for the worker
     ("p2p_aios/types/answers.py", "salt"),  # a validator publishes it with its finding
     ("p2p_aios/types/transaction.py", "salt"),  # tells one payment from another
     ("p2p_aios/store/segment.py", "salt"),  # tells one file's records from another's

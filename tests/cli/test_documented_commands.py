@@ -301,7 +301,8 @@ def test_every_key_of_the_configuration_is_in_a_new_node_s_file() -> None:
     lines = re.sub(r"^# (?=\[|[a-z_]+ = )", "", render_config(wanted), flags=re.M)
     told = dict(leaves(tomllib.loads(lines)))
     assert set(told) == set(CONFIGURATION)
-    for path, default in CONFIGURATION.items():
+    for_new_nodes = {("jobs", "confidential"): True}  # An existing file keeps its meaning.
+    for path, default in (CONFIGURATION | for_new_nodes).items():
         if isinstance(default, bool | int):
             assert told[path] == default, path
 

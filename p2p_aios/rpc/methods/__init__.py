@@ -1,4 +1,8 @@
-"""All methods of the RPC: one for each query of the ledger, and those of this package."""
+"""All methods of the RPC: one for each query of the ledger, and those of this package.
+
+The chain: `node`, `chain`, `transaction`, `proof`. Work: `compute`, `work`, `node_jobs`.
+Bytes: `blob`, `objects`, `transit`.
+"""
 
 from typing import Final
 

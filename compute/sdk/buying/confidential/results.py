@@ -12,7 +12,7 @@ import trio
 
 from compute.batch.api import RowResult, RowTask
 from compute.batch.encryption import PartCipher, ResultsUnreadable
-from compute.batch.parts import decode_results, encode_results
+from compute.batch.parts import PartCodec
 from compute.sdk.buying.confidential.book import ConfidentialOrder, Judgement, OrderBook
 from compute.sdk.buying.confidential.checking import CheckedCopies, check_copies
 from compute.sdk.buying.confidential.terms import Confidentiality
@@ -141,10 +141,11 @@ class PartResults:
                 unreadable[order.job] = fault.row
         if unreadable:  # Another copy has then nothing to be compared with, and waits.
             return CheckedCopies(unreadable, 0), b""
-        rows = self.rows_of(next(iter(outputs)).number)
+        first = next(iter(outputs))
+        rows, codec = self.rows_of(first.number), PartCodec(first.part)
         if known:
-            copies[ZERO_HASH] = decode_results(known, len(rows))
+            copies[ZERO_HASH] = codec.decode_results(known)
         check = trio.from_thread.check_cancelled
         checked = check_copies(self.task, rows, copies, sample_rows, check)
         passed = [results for job, results in copies.items() if job not in checked.wrong]
-        return checked, encode_results(passed[0]) if passed else b""
+        return checked, codec.encode_results(passed[0]) if passed else b""
