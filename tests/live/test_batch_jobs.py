@@ -129,7 +129,8 @@ def test_the_curl_lines_of_the_manual_give_a_result_that_verifies(node, aios):
     run, results, upload, *_, fetch = re.findall(r"^curl .*(?:\n  .*)*", pages, re.M)
     id = json.loads(curl(run))["result"]["id"]
     assert node.end(id) == json.loads(curl(results, id))["result"]
-    assert aios("verify", "job", id)["repeated"] == 1
+    verified = aios("verify", "job", id)
+    assert (verified["repeated"], verified["is_confidential"]) == (1, True)
     assert node.call("batch.get", id=id)["totals"]["id"] == node.end(id)["batch"]
 
     job = node.end(node.start(file=json.loads(curl(upload))["cid"]))
@@ -237,4 +238,5 @@ def test_a_training_and_a_json_job_outlast_a_crash_of_the_node(net, node, monkey
         summary = ask(net, lambda client: training.run(client, alice(net), on_progress=crash_once))
         wait_until((net.layout.node("node-0") / "data/jobs" / jobs[0] / ENDED).exists)  # no call
     assert (summary.parts, len(summary.workers)) == (1, 2)
-    assert (node.end(jobs[0])["state"], node.wallet().nonce) == ("done", before.nonce + 1)
+    assert node.end(jobs[0])["state"] == "done"
+    assert node.wallet().nonce == before.nonce + 2, "one order, and its payment"

@@ -46,7 +46,7 @@ def write_table(file: Path, rows: int, filling_bytes: int = 0) -> None:
         table.write(f"age,dose,{COLUMN},{LABEL}\n")
         for _ in range(rows):
             age, dose, kind = chance.random(), chance.random(), chance.randrange(3)
-            remark = f"{MARK}-{kind}{chance.randbytes(filling_bytes // 2).hex()}"
+            remark = f"{MARK}-{kind}" + "x" * filling_bytes
             table.write(f"{age:.6f},{dose:.6f},{remark},{age + 2 * dose + kind:.6f}\n")
 
 

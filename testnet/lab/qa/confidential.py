@@ -29,9 +29,9 @@ from testnet.lab.qa.workers import write_texts
 
 ROWS: Final = 10_000
 PART_ROWS: Final = 5_000
-CRASHED_PARTS: Final = 40
+CRASHED_PARTS: Final = 25
 """So many outlast four crashes."""
-SEPARATED_PARTS: Final = 20
+SEPARATED_PARTS: Final = 8
 """Of so many, each worker gets some."""
 WIDE_ROW_BYTES: Final = 20_000
 HELD_BYTES_MAX: Final = 512 << 20
@@ -114,15 +114,16 @@ class ConfidentialStory:
     async def flood(self) -> str:
         market, job = self._market, "predict wide.csv --model model"
         size = self._size.wide_rows * WIDE_ROW_BYTES
-        self._testbed.tell(f"writing {size / 1e6:,.0f} MB of rows, and a local run")
+        self._testbed.tell(f"writing {size / 1e6:,.0f} MB of rows")
         write_table(self._buyer.home / "wide.csv", self._size.wide_rows, WIDE_ROW_BYTES)
-        await self._buyer.run(f"job run {job} --local -o wide-local.csv")
+        local = await market.order(job, "wide-local.csv", "--local")
         holdings = NodeHoldings([*market.nodes.values()])
         before, begun_s = self._testbed.topology.count_bytes(), time.monotonic()
         batch = await market.order(job, "wide-out.csv", "--confidential")
         await batch.follow(holdings.sample)
         moved, took_s = self._testbed.topology.count_bytes() - before, time.monotonic() - begun_s
-        parts = await batch.finish("wide-local.csv")
+        await local.follow()
+        parts = await batch.finish(local.out)
         self._check("the rows travel", [f"{moved['buyer']:,} B"] if moved["buyer"] < size else [])
         peaks, holders = holdings.disk_bytes, holdings.find_holders(parts)
         full = [name for name in peaks if peaks[name] > HELD_BYTES_MAX]

@@ -61,6 +61,7 @@ class JobMarket:
                 url = f"http://{self.users[NODE_OF[name]].host.ip}:{RPC_PORT}"
                 user.variables |= {"AIOS_KEY": "key.pem", "AIOS_RPC": url}
         topology.delay(DELAY_MS)
+        topology.use_jumbo_frames()
         for node in self.validators:
             node.configure("compute", bases=[ENCODER])
             node.process.variables = models | {"TMPDIR": str(node.process.folder)}
@@ -140,7 +141,7 @@ class WatchedBatch:
         return await self.market.list_orders(self.last_before)
 
     async def until(self, what: str, is_true: Callable[[list[JobView]], bool]) -> None:
-        """Wait until its parts are so, or it has ended. Raises as `has_ended` and `Testbed.until`."""
+        """Wait until its parts are so, or it has ended. Raises as `follow`."""
 
         async def is_so() -> bool:
             return self.process.status is not None or is_true(await self.parts())

@@ -59,11 +59,11 @@ _INTRODUCTIONS: Final = {
         A client orders a job as JSON. During a batch, one worker gets a second machine, which is
         then switched off.""",
     "confidential": f"""A buyer and two workers use three nodes that are no validators, with default
-        settings, without a token, and with {market.DELAY_MS} ms for each packet. *Canaries* are
-        known bytes of a job. The trial searches all nodes for them, raw, in hex and in base64. In
-        the end, it orders the same job in public, where it must find them all. `compare` embeds
-        texts with MiniLM, and counts all programs and links. The table of nodes is about `flood`:
-        a folder also grows by the chain.""",
+        settings, without a token, and with {market.DELAY_MS} ms for each packet of up to 9 kB.
+        *Canaries* are known bytes of a job. The trial searches all nodes for them, raw, in hex and
+        in base64. In the end, it orders the same job in public, where it must find them all.
+        `compare` embeds texts with MiniLM, and counts all programs and links. The table of nodes
+        is about `flood`, during which a folder also grows by the chain.""",
     "private": """One clinic founds a private network, and invites three sites and a researcher,
         who asks for a study. One site can reach only a squid that demands a password. Another
         approves after the study's deadline would have passed, and is removed in the end. Meanwhile,

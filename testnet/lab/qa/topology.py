@@ -25,6 +25,7 @@ PUBLIC: Final = "10.77"
 CONTROL: Final = "10.78"
 HOME: Final = "192.168.77"
 QUEUE_PACKETS: Final = 30_000
+JUMBO_BYTES: Final = 9_000
 FORWARD: Final = "echo 1 > /proc/sys/net/ipv4/ip_forward"
 FAULTS: Final = f"""
 table ip faults {{
@@ -128,6 +129,11 @@ class Topology:
             self._lead_through_delay_line(one_way_ms)
             return "delay line"
         return "netem"
+
+    def use_jumbo_frames(self) -> None:
+        """Spare the delay line five packets of six. Call it after `delay`, before any traffic."""
+        for host in (None, *self._public, *self._at_home):
+            _ip(host, f"link set group default mtu {JUMBO_BYTES}")
 
     def lose(self, percent: int) -> None:
         """Drop this share of the packets between hosts, each by chance."""
