@@ -56,6 +56,11 @@ class TransitClaim(NamedTuple):
     """The part with which it ends. None if any part of the owner may name the blob."""
 
 
+def largest_share(quota_bytes: int, *, is_operator: bool) -> int:
+    """Calculate what one owner can hold of a room that is otherwise empty."""
+    return quota_bytes // ROOM_PARTS // (1 if is_operator else 2)
+
+
 class TransitStore:
     """The files and their claims. Methods that use the disk may run in a thread."""
 

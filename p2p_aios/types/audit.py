@@ -1,6 +1,7 @@
 """Audits of finished jobs: validators repeat some of them, chosen at random."""
 
 from enum import IntEnum
+from typing import Final
 
 from p2p_aios.crypto.hashing import signing_digest
 from p2p_aios.lazy_dataclass import dataclass
@@ -22,6 +23,10 @@ class PartFinding(IntEnum):
     """It could neither fetch the output nor calculate the whole part."""
     UNABLE = 4
     """It has the output, but cannot run the model."""
+
+
+OUTPUT_LATE: Final = PartFinding.WRONG
+"""In a demand, where no row is repeated: the output has not come, but its node may only be busy."""
 
 
 @dataclass(frozen=True, slots=True)

@@ -24,7 +24,7 @@ from p2p_aios.types.confidential import CHECK_BLOCKS, OUTPUT_DOUBTED, OUTPUT_WIT
 from p2p_aios.units import Cid
 
 SHOW_S: Final = 10.0
-"""Time between two checks that the node has all outputs. Validators wait six times as long."""
+"""Time between two checks that the node has all outputs. Validators wait much longer."""
 UNPAID_BECAUSE: Final = {
     OUTPUT_WRONG: "this worker has lost its bond",
     OUTPUT_DOUBTED: "some validators have found a result wrong",

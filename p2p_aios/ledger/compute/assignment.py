@@ -4,13 +4,14 @@ Workers are drawn with the mix of the current block. Jobs and workers were regis
 blocks, so nobody could know this mix when registering.
 """
 
-from collections.abc import Iterable, Sequence
+from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import replace
 from typing import Final
 
 from p2p_aios.errors import require
 from p2p_aios.ledger.compute.audits import cover_of, value_of
 from p2p_aios.ledger.compute.confidential.orders import assign_part
+from p2p_aios.ledger.compute.confidential.records import offered_contact
 from p2p_aios.ledger.compute.escrow import queue_again, refund_job
 from p2p_aios.ledger.compute.fitting import FittingWorkers
 from p2p_aios.ledger.compute.parts import envelope_of, take_back_part
@@ -125,6 +126,9 @@ def _assign(env: Environment, waiting: Sequence[Due]) -> bool:
         if declined := decliners_of(env.state, job):
             candidates = [address for address in candidates if address not in declined]
         if not candidates:
+            if _has_lost_its_worker(env, job, conditions):
+                refund_job(env, job, "no_worker")
+                assigned += 1  # It is as much work.
             continue
         # A submitter can make a worker miss a part. That must not steer jobs that earn Pash.
         heard = [it for it in candidates if conditions.get(it) is not WorkerCondition.SILENT]
@@ -137,6 +141,16 @@ def _assign(env: Environment, waiting: Sequence[Due]) -> bool:
         fitting.note(env.state.require(WORKERS, worker))
         assigned += 1
     return True
+
+
+def _has_lost_its_worker(
+    env: Environment, job: ComputeJob, conditions: Mapping[Address, WorkerCondition]
+) -> bool:
+    """Whether it is a confidential part, and the only worker that can read it has gone."""
+    if job.status is not JobStatus.QUEUED or (envelope := envelope_of(job.order)) is None:
+        return False
+    has_stopped = conditions.get(envelope.worker) is WorkerCondition.STOPPED
+    return has_stopped or offered_contact(env.state, envelope.worker) is None
 
 
 def _covering(

@@ -41,6 +41,7 @@ from p2p_aios.ledger.compute.presence import (
     begin_absences,
     check_reporter,
     forget_misses,
+    refund_abandoned,
     report_worker,
 )
 from p2p_aios.ledger.compute.queries import QUERIES, get_offers
@@ -146,6 +147,7 @@ def _begin_block_4(env: Environment) -> None:
 
 def _begin_block_5(env: Environment) -> None:
     advance_parts(env)
+    refund_abandoned(env)
     refund_unwanted(env)
     _begin_block_4(env)
 

@@ -9,7 +9,7 @@ from collections.abc import Sequence
 from dataclasses import replace
 
 from p2p_aios.codec import cbor, schema
-from p2p_aios.codec.cid import is_cid
+from p2p_aios.codec.cid import cid_of_digest, digest_of, is_cid
 from p2p_aios.errors import Invalid
 from p2p_aios.ledger.compute.audits import AUDIT_INDEX, FRESH_MAX, await_audit
 from p2p_aios.ledger.compute.confidential.orders import (
@@ -204,6 +204,9 @@ def check_receipt(job: ComputeJob | None, sender: Address, receipt: JobReceipt) 
         raise Invalid("receipt_wrong_input", "the input digest does not match the job")
     if not is_cid(receipt.output):
         raise Invalid("cid_malformed", "the output is not a raw or dag-cbor sha2-256 CIDv1")
+    # Under another name for the same bytes, the buyer could neither show nor verify them.
+    if receipt.output != cid_of_digest(digest_of(receipt.output)) and envelope_of(job.order):
+        raise Invalid("cid_malformed", "a confidential output needs a raw sha2-256 CIDv1")
     return job
 
 

@@ -7,11 +7,12 @@ Before version 4 the state has no `ABSENCES`, and nothing is noted.
 """
 
 from dataclasses import replace
+from itertools import islice
 from typing import Final
 
 from p2p_aios.errors import Invalid, Trait
 from p2p_aios.ledger.compute.confidential.closing import refund_undelivered
-from p2p_aios.ledger.compute.confidential.records import open_parts_of
+from p2p_aios.ledger.compute.confidential.records import DUE_TOGETHER_MAX, open_parts_of
 from p2p_aios.ledger.compute.records import (
     ABSENCES,
     JOB_INDEX,
@@ -108,17 +109,28 @@ def report_worker(env: Environment, sender: Address, report: ReportWorker) -> No
         _give_up_parts(env, worker)
 
 
-def _give_up_parts(env: Environment, worker: Worker) -> None:
-    """Make them overdue. So the next blocks take them back, within their limit of work.
+def refund_abandoned(env: Environment) -> None:
+    """Refund the assigned confidential parts of the workers that have stopped in the last block.
 
-    Confidential ones need no other worker, and are refunded at once.
+    The weight of a report does not cover that. Parts beyond the limit keep their deadlines.
     """
+    state, height = env.state, env.context.height
+    abandoned = (
+        id
+        for absent in (state.get(ABSENCES) or AbsentWorkers()).workers
+        if absent.since == height - 1 and absent.condition is WorkerCondition.STOPPED
+        for id in state.require(WORKERS, absent.address).parts
+        if id in open_parts_of(state, absent.address)
+    )
+    for id in list(islice(abandoned, DUE_TOGETHER_MAX)):
+        refund_undelivered(env, state.require(JOBS, id), "deadline_missed")
+
+
+def _give_up_parts(env: Environment, worker: Worker) -> None:
+    """Make them overdue. So the next blocks take them back, within their limit of work."""
     if not worker.parts:
         return
     index, parts = env.state.require(JOB_INDEX), frozenset(worker.parts)
-    for id in open_parts_of(env.state, worker.address):
-        if id in parts:
-            refund_undelivered(env, env.state.require(JOBS, id), "deadline_missed")
     waiting = [
         replace(due, height=env.context.height) if due.id in parts else due for due in index.waiting
     ]

@@ -8,7 +8,8 @@ import logging
 import math
 from collections.abc import Awaitable, Callable, Sequence
 from contextlib import suppress
-from typing import BinaryIO, Final
+from pathlib import Path
+from typing import Final
 
 import trio
 
@@ -40,12 +41,18 @@ from p2p_aios.types.request import (
     decode_request,
     encode_response,
 )
+from p2p_aios.types.transit import PULL_S_MAX
 from p2p_aios.units import Cid
 
 REDIAL_S: Final = 5.0
 """Pause before an address is tried again. Its node may only have been restarted."""
 SLOWNESS: Final = 8
 """A transfer may take so many times as long as one between validators: it needs 1 Mbit/s."""
+OWED_SLOWNESS: Final = 64
+"""The same from the node that owes a blob in a dispute: all validators share its uplink."""
+TRANSIT_PULLS_MAX: Final = 24
+"""As many as may ask strangers at once. Others wait before their time runs, so that slow nodes
+cannot make an honest one seem unreachable."""
 PEER_PULLS_MAX: Final = 2
 """Transfers from one node at the same time. More would only make each of them slower."""
 BOOK_ADDRESSES_MAX: Final = 2
@@ -61,6 +68,9 @@ class PeerLinks:
         self._requests = Requests(network.host, "transit")
         self._puller = Puller(network, BLOB_BYTES_MAX, self._requests, SLOWNESS)
         self._pulling: KeyedLocks[bytes] = KeyedLocks(PEER_PULLS_MAX)
+        self._owed_puller = Puller(network, BLOB_BYTES_MAX, self._requests, OWED_SLOWNESS)
+        self._pulling_owed: KeyedLocks[bytes] = KeyedLocks()
+        self._places = trio.Semaphore(TRANSIT_PULLS_MAX)
         self._dialling: KeyedLocks[str] = KeyedLocks()
         self._members: dict[bytes, list[PeerAddress]] = {}
         """Where the known peers say that the committee is."""
@@ -124,7 +134,7 @@ class PeerLinks:
                 nursery.start_soon(dial, address)
 
     async def pull(
-        self, nodes: Sequence[NodeAddress], cid: Cid, file: BinaryIO, bytes_max: int
+        self, nodes: Sequence[NodeAddress], cid: Cid, draft: Path, bytes_max: int, is_duty: bool
     ) -> None:
         host, peers = self._network.host, [*map(_peer_of, nodes)]
         faults = {host.peer: absent(cid), b"": unreachable()}
@@ -132,23 +142,30 @@ class PeerLinks:
             await self.connect(nodes[:count])
             for peer in peers[:count]:
                 if peer not in faults and host.is_connected(peer):
-                    if (fault := await self._pull_from(peer, cid, file, bytes_max)) is None:
+                    is_owed = is_duty and peer == peers[0]
+                    fault = await self._pull_from(peer, cid, draft, bytes_max, is_owed)
+                    if fault is None:
                         return
                     faults[peer] = fault
         raise faults.get(peers[0]) or unreachable()
 
     async def _pull_from(
-        self, peer: bytes, cid: Cid, file: BinaryIO, bytes_max: int
+        self, peer: bytes, cid: Cid, draft: Path, bytes_max: int, is_owed: bool
     ) -> Unavailable | None:
+        puller = self._owed_puller if is_owed else self._puller
+        turns = self._pulling_owed if is_owed else self._pulling
         try:
             with self._network.visits.using(peer):
-                async with self._pulling.take(peer):
-                    await self._puller.pull_from(peer, cid, file, bytes_max)
+                # In this order, or the queue at one slow node would take all places.
+                async with turns.take(peer), self._places:
+                    with trio.move_on_after(PULL_S_MAX), draft.open("wb") as file:
+                        await puller.pull_from(peer, cid, file, bytes_max)
+                        return None
         except (Invalid, Unavailable) as fault:
             log.debug("blob %s: %s", format_cid(cid), fault)
             is_refused = isinstance(fault, Invalid) or fault.has(Trait.UNSERVED)
             return absent(cid) if is_refused else unreachable()
-        return None
+        return unreachable()
 
     def _addresses_of(self, node: NodeAddress, peer: bytes) -> list[PeerAddress]:
         """What peers have told has passed the rules of `scopes`. What the chain says has not."""

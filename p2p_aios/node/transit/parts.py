@@ -6,7 +6,7 @@ from typing import Final
 
 from p2p_aios.errors import Trait, Unavailable
 from p2p_aios.ledger.compute.audits import AUDITS
-from p2p_aios.ledger.compute.confidential.records import accusation_of, contact_of
+from p2p_aios.ledger.compute.confidential.records import accusation_of, check_of, contact_of
 from p2p_aios.ledger.compute.parts import envelope_of
 from p2p_aios.ledger.compute.records import JOBS, ComputeJob, JobStatus
 from p2p_aios.ledger.lookup import list_open_jobs, read_committee
@@ -14,7 +14,7 @@ from p2p_aios.ledger.state import State
 from p2p_aios.network.identity import address_of
 from p2p_aios.node.chain.local_chain import Chain
 from p2p_aios.types.batches import PART_BYTES_MAX
-from p2p_aios.types.confidential import NOT_CHECKED, NodeAddress
+from p2p_aios.types.confidential import NOT_CHECKED, CheckStage, NodeAddress
 from p2p_aios.types.request import BLOB_BYTES_MAX
 from p2p_aios.units import Address, Cid, Hash, Height
 
@@ -57,14 +57,15 @@ class PartNodes:
     """Empty if the worker has left."""
     panel: tuple[NodeAddress, ...]
     """Empty without a dispute."""
-    is_accused: bool
+    stage: CheckStage | None
 
     def sources(self, is_output: bool) -> tuple[NodeAddress, ...]:
-        """List whom to ask for a blob. The party that owes it comes first, so that the other one
-        cannot use up the time with slow answers."""
-        is_workers = is_output and not self.is_accused
-        owing, other = (self.worker, self.buyer) if is_workers else (self.buyer, self.worker)
-        return (*owing, *self.panel, *other) if self.panel else owing
+        """List whom to ask for a blob, first those that owe it. Their opponent is never asked,
+        because it could use up the time with slow answers."""
+        if not is_output or self.stage is CheckStage.ACCUSED:
+            return (*self.buyer, *self.panel)
+        is_served = self.stage is CheckStage.SERVED
+        return (*self.panel, *self.worker) if is_served else (*self.worker, *self.panel)
 
 
 class NeededParts:
@@ -119,7 +120,7 @@ class NeededParts:
         with self._chain.state() as reader:
             state = State(reader)
             contact, audit = contact_of(state, part.worker), state.get(AUDITS, part.id)
-            accusation = accusation_of(state, part.id)
+            accusation, check = accusation_of(state, part.id), check_of(state, part.id)
             panel = None if audit is None else read_committee(reader, audit.panel)
             if audit is not None and panel is None:  # The state forgets old committees.
                 panel = read_committee(reader, self._chain.tip.epoch)
@@ -127,7 +128,7 @@ class NeededParts:
             (part.buyer_node,) if accusation is None else (accusation.node, part.buyer_node),
             () if contact is None else (contact.node,),
             () if panel is None else tuple(address_of("", it.peer_id) for it in panel.members),
-            accusation is not None,
+            None if check is None else check.stage,
         )
 
     def _read(self, id: Hash) -> ComputeJob | None:

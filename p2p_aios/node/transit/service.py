@@ -3,12 +3,13 @@
 Rows and outputs that are fetched for a client only pass through, so no quota can stop them.
 """
 
+import math
 import random
 import secrets
 from collections.abc import Sequence
 from contextlib import suppress
 from pathlib import Path
-from typing import BinaryIO, Final, Protocol
+from typing import Final, Protocol
 
 import trio
 
@@ -19,6 +20,7 @@ from p2p_aios.node.chain.candidate import Candidate
 from p2p_aios.node.chain.finality import Finality
 from p2p_aios.node.chain.local_chain import Chain
 from p2p_aios.node.keyed_locks import KeyedLocks
+from p2p_aios.node.transit.demands import DemandedFetches
 from p2p_aios.node.transit.holding import HeldBlobs
 from p2p_aios.node.transit.parts import NeededParts, TransitPart
 from p2p_aios.sdk.transit import insist
@@ -31,9 +33,6 @@ from p2p_aios.types.transit import HELD_BYTES_MAX, PULL_S_MAX, TransitSender, Tr
 from p2p_aios.units import Address, Cid, Hash
 
 TICK_S: Final = 1.0
-TRANSIT_PULLS_MAX: Final = 24
-"""As many as may ask strangers at once. Others wait before their time runs, so that slow nodes
-cannot make an honest one seem unreachable."""
 VISITED_MAX: Final = 64
 """Nodes that this one dials in a tick, so that they can fetch from it."""
 LOOKED_MAX: Final = 512
@@ -49,7 +48,7 @@ class TransitLinks(Protocol):
         """Dial those that are not connected, as far as this is allowed and quickly possible."""
 
     async def pull(
-        self, nodes: Sequence[NodeAddress], cid: Cid, file: BinaryIO, bytes_max: int, /
+        self, nodes: Sequence[NodeAddress], cid: Cid, draft: Path, bytes_max: int, is_duty: bool, /
     ) -> None:
         """Write a checked blob from one of these nodes. Raises the failure of the first one."""
 
@@ -67,7 +66,7 @@ class NoLinks:
         pass
 
     async def pull(self, nodes: Sequence[NodeAddress], cid: Cid, *_: object) -> None:
-        raise absent(cid) if nodes[0] == self._address else unreachable()
+        raise absent(cid) if self._address in nodes else unreachable()
 
 
 class TransitService:
@@ -79,9 +78,10 @@ class TransitService:
         self.store = TransitStore(blobs)
         self._parts, self._links = NeededParts(chain), links
         self.held = HeldBlobs(self.store, self._parts)
-        self._fetching: KeyedLocks[tuple[Cid, bytes]] = KeyedLocks()
-        """Also by part, or for a model by buyer: another may name the same blob at a slow node."""
-        self._pulls = trio.Semaphore(TRANSIT_PULLS_MAX)
+        self.demanded = DemandedFetches()
+        self._fetching: KeyedLocks[tuple[Cid, bytes, bool]] = KeyedLocks()
+        """Also by part, or for a model by buyer: another may name the same blob at a slow node.
+        No duty waits for a client."""
         finality.listen(lambda final, _: self._follow(final))
 
     async def run(self) -> None:
@@ -174,7 +174,8 @@ class TransitService:
 
     async def _find(self, part: TransitPart, cid: Cid, *, is_duty: bool) -> Path:
         _require_named(part, cid)
-        async with self._fetching.take((cid, part.buyer if part.is_model(cid) else part.id)):
+        whose = part.buyer if part.is_model(cid) else part.id
+        async with self._fetching.take((cid, whose, is_duty)):
             nodes, claim = self._parts.nodes_of(part), None
             if is_duty and nodes.panel:
                 # Models are large, and must leave room for the outputs that buyers demand.
@@ -184,8 +185,7 @@ class TransitService:
                 claim = TransitClaim(cid, TransitPurpose.ORDER, part.buyer)
             if (path := await self.held.find(cid)) is None:
                 sources = nodes.sources(is_output=cid == part.output)
-                async with self._pulls:
-                    path = await self._pull(sources, cid, part.bytes_max(cid))
+                path = await self._pull(sources, cid, part.bytes_max(cid), is_duty)
             elif claim is not None and claim.job is None:
                 return path
             if claim is not None:
@@ -194,17 +194,19 @@ class TransitService:
                     return self.store.path(cid)
             return path
 
-    async def _pull(self, sources: Sequence[NodeAddress], cid: Cid, bytes_max: int) -> Path:
+    async def _pull(
+        self, sources: Sequence[NodeAddress], cid: Cid, bytes_max: int, is_duty: bool
+    ) -> Path:
+        """A duty has its own deadline. Its wait for a turn must not count as a failure."""
         if not sources:
             raise absent(cid)
         draft = self._name_draft()
         try:
             with (
                 attempting("storage_failed", "store a blob"),
-                draft.open("xb") as file,
-                trio.move_on_after(PULL_S_MAX),
+                trio.move_on_after(math.inf if is_duty else PULL_S_MAX),
             ):
-                await self._links.pull(sources, cid, file, bytes_max)
+                await self._links.pull(sources, cid, draft, bytes_max, is_duty)
                 return draft
             raise unreachable()
         except BaseException:

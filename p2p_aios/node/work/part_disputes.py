@@ -5,7 +5,9 @@ with this node, is UNABLE, or a reason to try again.
 """
 
 import logging
+from collections.abc import Callable
 from dataclasses import dataclass
+from functools import partial
 from typing import Final
 
 import trio
@@ -24,16 +26,15 @@ from p2p_aios.node.work.kinds import DutyKind, Seen, Tools
 from p2p_aios.node.work.part_audits import PartDuty, find_unreported, report_part, time_to_check_s
 from p2p_aios.node.work.worker_duties import gather_inputs
 from p2p_aios.storage.objects.part_keys import open_disclosure
-from p2p_aios.types.audit import PartFinding
+from p2p_aios.types.audit import OUTPUT_LATE, PartFinding
 from p2p_aios.types.compute import JobId
-from p2p_aios.types.confidential import DEMAND_BLOCKS
 from p2p_aios.types.job_work import CheckAccusation, PartChecked
 from p2p_aios.types.workload import BYTE_WORK
 from p2p_aios.units import Cid, Hash
 
-PATIENCE_S: Final = 60.0
+PATIENCE_S: Final = 200.0
 """For so long a blob is asked for again, so that its node can restart, or its worker take another.
-At most a third of a demand's time."""
+That is all the time that a demand leaves beside the report."""
 PAUSE_S: Final = 1.0
 
 log = logging.getLogger(__name__)
@@ -49,12 +50,7 @@ def _find(seen: Seen[JobAudit]) -> list[PartDisputeDuty]:
 
 
 async def _report(tools: Tools, duty: PartDisputeDuty) -> Hash | None:
-    async def examine(job: ComputeJob, audit: JobAudit) -> PartFinding:
-        with trio.move_on_after(time_to_check_s(tools, job.deadline)):
-            return await _examine(tools, job, audit)
-        return PartFinding.UNABLE
-
-    return await report_part(tools, duty, examine)
+    return await report_part(tools, duty, partial(_examine, tools))
 
 
 async def _examine(tools: Tools, job: ComputeJob, audit: JobAudit) -> PartFinding:
@@ -65,28 +61,45 @@ async def _examine(tools: Tools, job: ComputeJob, audit: JobAudit) -> PartFindin
     with tools.chain.state() as reader:
         accusation = accusation_of(State(reader), job.id)
         seat = list(panel_of(State(reader), audit)).index(tools.key.address)
+    time_s = time_to_check_s(tools, job.deadline)
     try:
-        if accusation is not None:
+        if accusation is None:
+            return await _find_demanded(tools, audit, time_s)
+        with trio.move_on_after(time_s):
             keys = open_disclosure(job.id, accusation.keys[seat], tools.key)
             return await _repeat_row(tools, job, audit, accusation.row, keys)
-        if await _await_blob(tools, job.id, audit.output) is None:
-            return PartFinding.WITHHELD
-        return PartFinding.RIGHT if await tools.transit.has(audit.output) else PartFinding.UNABLE
     except Invalid as fault:
         log.warning("the dispute about job %s cannot be decided here: %s", job.id.hex(), fault)
-        return PartFinding.UNABLE
+    return PartFinding.UNABLE
 
 
-async def _await_blob(tools: Tools, job: JobId, cid: Cid) -> int | None:
+async def _find_demanded(tools: Tools, audit: JobAudit, time_s: float) -> PartFinding:
+    """The end of the time is never UNABLE, or a worker would be paid for sending slowly."""
+    fetches, begun_s = tools.transit.demanded, trio.current_time()
+    with trio.move_on_after(time_s):
+        note = partial(fetches.note, audit.worker)
+        if await _await_blob(tools, audit.job, audit.output, note) is not None:
+            is_held = await tools.transit.has(audit.output)
+            return PartFinding.RIGHT if is_held else PartFinding.UNABLE
+    is_withheld = fetches.have_all_failed(audit.worker, begun_s) and tools.blobs.can_tell_absence()
+    return PartFinding.WITHHELD if is_withheld else OUTPUT_LATE
+
+
+async def _await_blob(
+    tools: Tools, job: JobId, cid: Cid, note: Callable[[bool], None] = lambda _has_come: None
+) -> int | None:
     """Fetch a blob, and return its size. None if the other node has failed all the time."""
-    demand_s = DEMAND_BLOCKS * tools.chain.params.block_interval_ms / 1000
-    deadline_s = trio.current_time() + min(PATIENCE_S, demand_s / 3)
+    deadline_s = trio.current_time() + PATIENCE_S
     while True:
         try:
-            return len(await tools.transit.fetch(job, cid))
+            size = len(await tools.transit.fetch(job, cid))
         except Unavailable as fault:
             if not fault.has(Trait.UNSERVED) or not tools.blobs.can_tell_absence():
                 raise
+            note(False)
+        else:
+            note(True)
+            return size
         if trio.current_time() >= deadline_s:
             return None
         await trio.sleep(PAUSE_S)

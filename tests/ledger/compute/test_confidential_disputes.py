@@ -10,7 +10,7 @@ from p2p_aios.ledger.compute.records import WORKER_INDEX
 from p2p_aios.ledger.scores.chapter import SCORES
 from p2p_aios.ledger.state import State
 from p2p_aios.trie.roots import is_weighed
-from p2p_aios.types.audit import WorkerStruck
+from p2p_aios.types.audit import OUTPUT_LATE, WorkerStruck
 from p2p_aios.types.compute import (
     JobRefunded,
     RetireWorker,
@@ -58,7 +58,9 @@ def short_stages(monkeypatch):
         (Market.accuse, (WRONG, WRONG), True, "REFUNDED output_doubted", 0),
         (Market.accuse, (WRONG,), True, "SETTLED not_audited", 0),
         (Market.demand, (RIGHT,) * 4, False, "SERVED", 0),
-        (Market.demand, (WRONG,) * 4, False, "SERVED", 0),
+        (Market.demand, (UNABLE,) * 4, False, "SERVED", 0),
+        (Market.demand, (OUTPUT_LATE,) * 4, False, "REFUNDED output_withheld", 0),
+        (Market.demand, (OUTPUT_LATE, WITHHELD), True, "REFUNDED output_withheld", 0),
         (Market.demand, (WITHHELD,), True, "SERVED", 0),
         (Market.demand, (WITHHELD,) * 2, True, "REFUNDED output_withheld", 0),
         (Market.demand, (WITHHELD, RIGHT) * 2, False, "REFUNDED output_withheld", 0),

@@ -5,6 +5,7 @@ from dataclasses import replace
 import pytest
 
 from p2p_aios.codec import cbor, schema
+from p2p_aios.codec.cid import DAG_CBOR, DAG_PB, cid_of, fragment_cid
 from p2p_aios.errors import Invalid
 from p2p_aios.ledger.compute.audits import AUDIT_INDEX
 from p2p_aios.ledger.compute.blobs import PART_KEEPER
@@ -173,9 +174,43 @@ def test_a_worker_that_stops_gives_up_only_its_assigned_parts():
     world = Market()
     delivered, assigned = world.delivered(), world.order()
     world.last_id(WORKER, ReportWorker(is_running=False))
+    world.block()
     assert world.outcome(assigned) == "REFUNDED deadline_missed"
     assert world.outcome(delivered) == "CHECKING"
     assert world.refusal(ALICE, order_for()) == "worker_unfit"
+
+
+def test_a_block_refunds_only_so_many_parts_of_stopped_workers(monkeypatch):
+    monkeypatch.setattr("p2p_aios.ledger.compute.presence.DUE_TOGETHER_MAX", 1)
+    world = Market()
+    first, second = world.order(), world.order()
+    world.last_id(WORKER, ReportWorker(is_running=False))
+    world.block()
+    assert (world.outcome(first), world.outcome(second)) == ("REFUNDED deadline_missed", "ASSIGNED")
+    world.pass_deadline(second)
+    assert not world.leftovers()
+
+
+@pytest.mark.parametrize(
+    "leaving",
+    [RetireWorker(), ReportWorker(is_running=False), contact_offer(capacity=1, contact=None)],
+)
+def test_a_queued_part_is_refunded_when_its_worker_leaves(leaving):
+    world = Market(2, capacity=1)
+    _, queued = world.order(), world.order()
+    world.last_id(WORKER, leaving)
+    assert world.outcome(queued) == "QUEUED"
+    world.block()
+    assert world.outcome(queued) == "REFUNDED no_worker"
+
+
+def test_an_output_has_only_the_name_under_which_its_buyer_can_show_it():
+    world = Market()
+    action = receipt_for(job_of(world, world.order()))
+    for cid in cid_of(b"", DAG_CBOR), cid_of(b"", DAG_PB), fragment_cid(ZERO_HASH):
+        renamed = replace(action, receipt=replace(action.receipt, output=cid))
+        (receipt,) = world.block(world.transaction(WORKER, renamed)).receipts
+        assert receipt.code == "cid_malformed"
 
 
 @pytest.mark.parametrize("way_out", ["retires", "is displaced", "drops its contact"])

@@ -91,6 +91,8 @@ class OrderDesk:
         self._looked_s: dict[Hash, float] = {}
         self._failing_s: dict[Hash, float] = {}
         """Since when its output does not come, in its present stage."""
+        self._awaited_s: dict[Hash, float] = {}
+        """Since when this run knows of its output."""
 
     def stage_of(self, job: Hash) -> CheckStage | None:
         """None unless it is delivered and open."""
@@ -161,7 +163,7 @@ class OrderDesk:
     async def look(self) -> None:
         """Follow the orders that have waited longest for it, and send nothing."""
         active, now_s = self.book.active, trio.current_time()
-        for known in self.views, self._sent_s, self._looked_s, self._failing_s:
+        for known in self.views, self._sent_s, self._looked_s, self._failing_s, self._awaited_s:
             for job in known.keys() - active.keys():
                 del known[job]
         for jobs in self.withheld, self._wanted, self._lacking:
@@ -205,6 +207,8 @@ class OrderDesk:
     def start_fetches(self, nursery: trio.Nursery) -> None:
         """Fetch outputs in the background. That raises if our own node fails for long."""
         for order in sorted(self.list_unfetched(), key=lambda it: it.job in self._failing_s):
+            if self._is_overdue(self.views[order.job]):
+                self.withheld.add(order.job)
             busy = [*self._fetching.values()]
             has_turn = len(busy) < FETCHES_MAX and busy.count(order.worker) < WORKER_FETCHES_MAX
             is_demanded = self.stage_of(order.job) is CheckStage.DEMANDED
@@ -219,6 +223,13 @@ class OrderDesk:
         self.withheld.discard(view.id)
         if self.book.orders[view.id].is_unchecked:
             self.book.keep_output(view.id, cid, blob)
+
+    def _is_overdue(self, view: JobView) -> bool:
+        """Behind slow fetches, an output may never get the turn to fail before the chain pays."""
+        now_s = trio.current_time()
+        has_waited = now_s >= self._awaited_s.setdefault(view.id, now_s) + UNSERVED_S
+        left = view.check.until - self._height if view.check else math.inf
+        return has_waited and left <= HURRY_BLOCKS // 2
 
     async def _fetch_patiently(self, view: JobView) -> None:
         try:

@@ -277,6 +277,8 @@ class ConfidentialOrders(ConfidentialPlan):
         try:
             return await self._desk.place(key, order, (*self.model.blobs, rows), held, agree)
         except Unavailable as fault:
+            if describe_limit(fault.code):
+                await self.require_room(len(rows))  # The quote knows only the average part.
             if describe_limit(fault.code) != FULL_STORE:
                 raise
             self._pacing.pause("the node has no room for more open parts")

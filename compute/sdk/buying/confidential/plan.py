@@ -15,11 +15,12 @@ from compute.sdk.buying.confidential.secrecy import read_job_key
 from compute.sdk.buying.confidential.terms import Confidentiality, ConfidentialQuote
 from compute.sdk.buying.limits import LimitForecast, check_size
 from compute.sdk.buying.orders import AVOIDING_S, BatchOrders, name_public
-from compute.sdk.buying.pacing import describe_bytes
+from compute.sdk.buying.pacing import describe_bytes, require_fit
 from p2p_aios.crypto.keys import format_address
 from p2p_aios.errors import Invalid, require
 from p2p_aios.ledger.compute.queries import BatchOffer, BatchOffers
 from p2p_aios.storage.objects.part_keys import JobKey
+from p2p_aios.storage.transit import largest_share
 from p2p_aios.types.batches import PART_BYTES_MAX, PART_ROWS_MAX
 from p2p_aios.types.compute import SubmitJob, WorkerCondition
 from p2p_aios.types.confidential import (
@@ -31,6 +32,7 @@ from p2p_aios.types.confidential import (
     PayParts,
 )
 from p2p_aios.types.engines import EnginePart
+from p2p_aios.types.retention import UPLOAD_BYTES_MIN
 from p2p_aios.types.transit import HELD_BYTES_MAX
 from p2p_aios.units import ZERO_HASH, Address, Amount, Cid, format_amount
 
@@ -145,7 +147,22 @@ class ConfidentialPlan(BatchOrders):
         rows = sum(count * parts[number].rows for number, count in copies.items())
         row_bytes = spool.sent_bytes(spool.has_columns) / spool.count
         row_bytes += GROUP_BYTES / self.group_rows
+        await self.require_room(int(rows * row_bytes) // sum(copies.values()))
         return LimitForecast(model + math.ceil(rows * row_bytes) + PADDED_TO * sum(copies.values()))
+
+    async def require_room(self, part_bytes: int) -> None:
+        """Refuse a part that the node can never hold with its copy and its model.
+
+        Raises Invalid(`job_too_large`).
+        """
+        store = await self._client.blobs.read_room()
+        if allowance := store.uploads:
+            room = largest_share(store.quota_bytes, is_operator=allowance.hourly_bytes is None)
+            allowance = replace(allowance, room_bytes=room)
+            model = [max(len(blob), UPLOAD_BYTES_MIN) for blob in self.model.blobs]
+            copies = [max(part_bytes, UPLOAD_BYTES_MIN)] * self.choices.copies
+            require_fit(allowance, model)
+            require_fit(allowance, [*model, *copies], "lower --part-rows, ")
 
     def describe_secrecy(self) -> ConfidentialQuote:
         choices = self.choices
@@ -163,10 +180,13 @@ class ConfidentialPlan(BatchOrders):
         who += "; --worker limits the job to those that you trust."
         if choices.workers:
             who = f"Parts go only to {', '.join(map(format_address, choices.workers))}."
+        elif not self._client.trusted:
+            who += " Your node is trusted to name the true workers."
         rows = "one row with its result"
         if self.group_rows > 1:
             rows = f"a group of up to {self.group_rows} rows with their results"
         dispute = f"If a worker cheats, a dispute shows the validators {rows}{weights}."
+        dispute += " They also see the lengths of the part's other rows and results."
         if not choices.may_dispute:
             dispute = "Validators are shown no row, so a worker that cheats is paid all the same."
         elif not self._client.trusted:

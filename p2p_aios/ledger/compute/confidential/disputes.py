@@ -1,8 +1,8 @@
 """What a buyer can do with a delivered confidential part: pay, demand its output, or accuse.
 
 A dispute is a `JobAudit`, and validators send `ReportOutput`. No report is paid or punished. Only
-one finding counts against the worker: WITHHELD in a demand, and WRONG in an accusation, where the
-buyer itself has to show the output.
+one finding counts against the bond: WITHHELD in a demand, and WRONG in an accusation, where the
+buyer itself has to show the output. `OUTPUT_LATE` in a demand counts only against the payment.
 """
 
 from collections.abc import Mapping
@@ -155,12 +155,12 @@ def decide_dispute(env: Environment, audit: JobAudit, weights: Mapping[Address, 
     is_demand = state.require(PART_CHECKS, audit.job).stage is CheckStage.DEMANDED
     right, wrong, withheld, unable = weigh_findings(audit, weights)
     silent = total - right - wrong - withheld - unable
-    against = withheld if is_demand else wrong
-    audit = replace(audit, is_doubted=not is_quorum(total - against, total))
+    against, doubting = (withheld, withheld + wrong) if is_demand else (wrong, wrong)
+    audit = replace(audit, is_doubted=not is_quorum(total - doubting, total))
     if is_quorum(right, total):
         audit = replace(audit, right=audit.output)
     state.put(AUDITS, audit.job, audit)
-    is_cleared = is_quorum(total - against - silent, total)
+    is_cleared = is_quorum(total - doubting - silent, total)
     can_agree = is_quorum(max(right, against) + silent, total)
     if is_quorum(against, total):
         if is_demand:
