@@ -77,6 +77,7 @@ def describe_readers(choice: JsonValue | None) -> str:
         told.append("a worker reads the rows of its parts, and anybody can become a worker")
     if terms.may_dispute:
         told.append("in a dispute, validators read one row, or a group of cheap ones")
+    told.append("all of these get the model too")
     return "; ".join(told)
 
 

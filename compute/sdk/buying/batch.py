@@ -109,6 +109,7 @@ class FileBatch:
         """As a local run has it. For a network with older programs, `task` falls back."""
         self._new_key = JobKey.generate()
         """For a confidential batch that has not begun."""
+        self._quoted = _USUAL_TERMS
         self._too_new_rows, self._why_older = 0, ""
         self._reading_notes: list[str] = []
         self._warned: set[str] = set()
@@ -179,6 +180,7 @@ class FileBatch:
         Raises Invalid: `unknown_action`, `no_worker`, `base_not_accepted`, `funds_insufficient`,
         `max_cost_exceeded`, `batch_differs`, `confidentiality_differs`, `file_exists`.
         """
+        self._quoted = terms
         orders = await self._plan(client, terms)
         with secrecy.naming_open_parts(self._journal):
             return await quote_batch(
@@ -202,6 +204,7 @@ class FileBatch:
         Batches of one key can run at the same time, with one `client`.
         Raises Invalid: `job_refunded`, `job_cancelled`; and as `quote` and `approve`.
         """
+        secrecy.require_quoted_secrecy(self._quoted.confidential, terms.confidential)
         await self.quote(client, key.address, terms)
         job_key = secrecy.read_job_key(self._journal)
         if (journal := self._on_disk) is not self._journal:

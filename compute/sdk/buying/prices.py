@@ -49,7 +49,11 @@ class BatchTerms:
     max_cost: Amount | None = None
     """The most that all its runs may spend together, with all fees. None sets no bound."""
     confidential: Confidentiality | None = None
-    """With it, only the buyer and its workers can read rows, results and a private model."""
+    """With it, each part is encrypted for its worker. `BatchQuote.readers` says who reads what."""
+
+    def __post_init__(self) -> None:
+        if not isinstance(self.confidential, Confidentiality | None):
+            raise Invalid("arguments_malformed", "confidential takes a `Confidentiality`, or None")
 
     def check(self, params: Params) -> None:
         """Refuse terms that the chain forbids. Raises Invalid(`arguments_malformed`)."""

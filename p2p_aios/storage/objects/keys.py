@@ -29,6 +29,7 @@ from p2p_aios.units import Hash, PublicKey
 TAG_BYTES: Final = 16
 """By so much longer is an encrypted text."""
 _NONCE: Final = bytes(12)
+_GRANT: Final = b"aios/grant/v1"
 
 
 class OwnerKeys:
@@ -105,25 +106,25 @@ def decrypt_for_readers(key: bytes, purpose: bytes, ciphertext: bytes) -> bytes:
     return decrypt(_stretch(key, b"aios/readers/v1" + purpose), ciphertext)
 
 
-def wrap(key: bytes, reader: PublicKey) -> bytes:
+def wrap(key: bytes, reader: PublicKey, purpose: bytes = _GRANT) -> bytes:
     """Encrypt a key for the account with this public key. Each call gives other bytes.
 
-    Raises Invalid(`key_malformed`).
+    It opens only for the same purpose. Raises Invalid(`key_malformed`).
     """
     once = coincurve.PrivateKey()
     public: bytes = once.public_key.format()
     try:
-        secret = _shared(once.secret, reader, public + reader)
+        secret = _shared(once.secret, reader, purpose + public + reader)
     except ValueError:
         raise Invalid("key_malformed", "this is not the public key of an account") from None
     return public + encrypt(secret, key)
 
 
-def unwrap(wrapped: bytes, reader: KeyPair) -> bytes:
+def unwrap(wrapped: bytes, reader: KeyPair, purpose: bytes = _GRANT) -> bytes:
     """Raises Invalid(`object_locked`) if it was made for another account, or is damaged."""
     public = PublicKey(wrapped[:33])
     try:
-        secret = _shared(reader.secret, public, public + reader.public_key)
+        secret = _shared(reader.secret, public, purpose + public + reader.public_key)
     except ValueError:
         raise Invalid("object_locked", "the grant is damaged") from None
     return decrypt(secret, wrapped[33:])
@@ -137,7 +138,7 @@ def _locked() -> Invalid:
 
 def _shared(secret: bytes, other: PublicKey, about: bytes) -> bytes:
     point = coincurve.PublicKey(other).multiply(secret).format()
-    return _stretch(point, b"aios/grant/v1" + about)
+    return _stretch(point, about)
 
 
 def _stretch(secret: bytes, purpose: bytes) -> bytes:

@@ -23,6 +23,8 @@ from p2p_aios.types.engines import EnginePart
 from p2p_aios.units import Address, Cid, Hash, PublicKey
 
 KEY_BYTES: Final = 32
+_WRAPPING: Final = b"aios/confidential/v1/wrap"
+"""Not that of a file's grant: a delegate opens any such grant, and passes its key on."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -61,7 +63,7 @@ class PartKey:
 
     def disclose(self, job: Hash, group: int, validator: PublicKey) -> bytes:
         """Let a validator read one group of rows, and the model, in the dispute about this job."""
-        return wrap(job + self.outer.secret + self.group(group).secret, validator)
+        return wrap(job + self.outer.secret + self.group(group).secret, validator, _WRAPPING)
 
 
 @dataclass(frozen=True, slots=True)
@@ -90,7 +92,7 @@ class JobKey:
             why = f"the node names a key for {format_address(worker)} that is not this worker's"
             raise Invalid("key_malformed", why)
         salt = secrets.token_bytes(SALT_BYTES)
-        wrapped = wrap(_derive(self.secret, b"order", salt), public_key)
+        wrapped = wrap(_derive(self.secret, b"order", salt), public_key, _WRAPPING)
         return replace(part, envelope=Envelope(worker, salt, wrapped, node, group_rows))
 
     def part_key(self, chain: Hash, buyer: Address, part: EnginePart) -> PartKey:
@@ -131,7 +133,7 @@ def _bind(secret: bytes, chain: Hash, buyer: Address, part: EnginePart) -> PartK
 
 def _unwrap(wrapped: bytes, reader: KeyPair) -> bytes:
     try:
-        return unwrap(wrapped, reader)
+        return unwrap(wrapped, reader, _WRAPPING)
     except Invalid:
         raise part_locked("its key is damaged, or for another account") from None
 

@@ -14,7 +14,7 @@ from p2p_aios.codec.cid import cid_of
 from p2p_aios.crypto.keys import KeyPair
 from p2p_aios.errors import Invalid
 from p2p_aios.ledger.compute.parts import decode_part, encode_part
-from p2p_aios.storage.objects.keys import decrypt, encrypt
+from p2p_aios.storage.objects.keys import decrypt, encrypt, unwrap
 from p2p_aios.storage.objects.part_keys import JobKey, open_disclosure, unwrap_part_key
 from p2p_aios.types.engines import EngineId, EnginePart, EngineSpec
 
@@ -111,6 +111,14 @@ def test_a_copied_order_does_not_open():
 def test_a_node_cannot_slip_in_its_own_key():
     with pytest.raises(Invalid, match="key_malformed"):
         KEY.address(order([b"1"])[0].part, WORKER.address, VALIDATOR.public_key, "/p2p/node", 1)
+
+
+def test_no_key_opens_as_the_grant_of_a_file_which_a_delegate_would_pass_on():
+    cipher, _ = order(make_rows(1))
+    disclosure = cipher.key.disclose(JOB, 0, WORKER.public_key)
+    for wrapped in cipher.part.envelope.secret, disclosure:
+        with pytest.raises(Invalid, match="object_locked"):
+            unwrap(wrapped, WORKER)
 
 
 def test_a_disclosure_opens_one_group_for_one_validator_in_one_dispute():

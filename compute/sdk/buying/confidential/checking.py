@@ -6,6 +6,7 @@ from secrets import SystemRandom
 
 from compute.batch.api import ColumnRows, EvenResults, RowResult, RowTask
 from compute.batch.calculating import answer_rows
+from compute.batch.concealing import concealing
 from p2p_aios.units import Hash
 
 
@@ -32,10 +33,13 @@ def check_copies(
     for results in listed:
         places.update(task.find_failed(results), _find_differences(listed[0], results))
     due, wrong, done = sorted(places), dict[Hash, int](), 0
+    if due:  # An error in loading the model quotes no row, and so keeps its message.
+        answer_rows(task.spec, task.blobs, (), None)
     while done < len(due) and len(wrong) < len(copies):
         check_cancelled()
         own = due[done : done + task.rows_together]
-        truths = answer_rows(task.spec, task.blobs, _pick(rows, own), None)
+        with concealing():  # The buyer may be a node, with a log.
+            truths = answer_rows(task.spec, task.blobs, _pick(rows, own), None)
         for place, truth in zip(own, truths, strict=True):
             for job, results in copies.items():
                 if results[place] != truth:

@@ -69,6 +69,13 @@ def require_same_secrecy(journal: PartJournal, wanted: Confidentiality | None) -
         )
 
 
+def require_quoted_secrecy(quoted: Confidentiality | None, wanted: Confidentiality | None) -> None:
+    """Refuse a run that lacks an option of its quote. Raises Invalid(`confidentiality_differs`)."""
+    if quoted and (lacking := _list_lacking(quoted, wanted)):
+        why = f"the last quote was for {' '.join(lacking)}; give `run` those terms, or quote anew"
+        raise Invalid("confidentiality_differs", why)
+
+
 def describe_change(journal: PartJournal, wanted: Confidentiality | None) -> list[str]:
     """Say that new choices cannot change what has happened."""
     if not (journal.has_orders and wanted) or (begun := read_choices(journal)) == wanted:

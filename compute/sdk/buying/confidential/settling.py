@@ -108,9 +108,12 @@ class OrderSettler:
                 self._count_failure(jobs[0], Invalid(code, "the chain refuses to settle a part"))
 
     async def send_again(self) -> None:
-        """Repeat the undecided transactions."""
+        """Repeat the undecided transactions, but no accusation that this run forbids."""
         due_s = trio.current_time() - RESENDING_BLOCKS * self.desk.block_s
         for id, entry in sorted(self.pending.items(), key=lambda it: it[1].read_signed().nonce):
+            action = entry.read_signed().action
+            if isinstance(action, DisputePart) and action.accusation and not self.may_accuse:
+                continue
             if self._sent_s.get(id, due_s) <= due_s:
                 if self._book.orders[job := _jobs_of(entry)[0]].shown_rows:
                     await self._show_again(self._book.orders[job])

@@ -14,7 +14,7 @@ class Confidentiality:
     """Who may read the rows, and how sure the buyer is. Raises Invalid(`arguments_malformed`)."""
 
     workers: tuple[Address, ...] = ()
-    """Only these get parts. Empty: any worker, and anybody can become one."""
+    """Only these get parts. By default any worker does, and anybody can become one."""
     check: float = 1 / AUDITED_ONE_ROW_OF
     """The share of each part that the buyer calculates again, from 0 to 1. It is rounded up."""
     twice: bool = False
@@ -23,9 +23,14 @@ class Confidentiality:
     """Whether validators may be shown a row whose result is wrong."""
 
     def __post_init__(self) -> None:
-        if not all(isinstance(worker, bytes) for worker in self.workers):
+        named = tuple(self.workers)
+        if not (named or self.workers == ()):  # An empty list, or a used-up iterator.
+            raise Invalid("arguments_malformed", "workers is empty; leave it out to allow anybody")
+        if not all(isinstance(worker, bytes) for worker in named):
             raise Invalid("arguments_malformed", "workers are addresses, as from `parse_address`")
-        object.__setattr__(self, "workers", tuple(dict.fromkeys(self.workers)))
+        object.__setattr__(self, "workers", tuple(dict.fromkeys(named)))
+        if not all(isinstance(flag, bool) for flag in (self.twice, self.may_dispute)):
+            raise Invalid("arguments_malformed", "twice and may_dispute are True or False")
         is_number = isinstance(self.check, int | float) and not isinstance(self.check, bool)
         if not (is_number and 0 <= self.check <= 1):
             raise Invalid("arguments_malformed", "--check must be a share from 0 to 1")

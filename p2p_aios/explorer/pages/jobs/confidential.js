@@ -46,7 +46,7 @@ export function Readers({ shown }) {
       <${Fields} rows=${[
         ["The buyer", "Everything. If a node has ordered for somebody, its operator too."],
         ["A worker", "The rows and results of its parts, and the model. Anybody can become a worker, or on a private network any member with that role."],
-        ["Validators", `Only if the buyer disputes a result: ${rows} with the results, and the model.`],
+        ["Validators", `Only if the buyer disputes a result: ${rows} with the results, and the model. Also the lengths of the part's other rows and results.`],
         ["Everybody else", "No rows, results or private weights. Accounts, task, pretrained model, prices, times and sizes are public."],
       ]} />
     <//>
