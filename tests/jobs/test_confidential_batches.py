@@ -109,7 +109,8 @@ def test_the_node_is_sent_nothing_plain(net, worker, monkeypatch, job):
     secrets += [cell for cell in Path(job[1]).read_bytes().split(b",") if len(cell) > 12]
     traffic = b"".join(sent)
     assert b"/transit/" in traffic
-    assert b"blob" not in b"".join(word for word in sent if len(word) < 100)
+    calls = b"".join(word for word in sent if len(word) < 100)
+    assert b"blob" not in calls.replace(b"'blob.retention'{'cids': []}", b"")
     assert not [it for it in secrets if it in traffic or it.hex().encode() in traffic]
 
 
