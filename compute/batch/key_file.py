@@ -37,8 +37,9 @@ def read_key(out: str | Path) -> JobKey:
     name = f"{out}{KEY_SUFFIX}"
     missing = Invalid(
         "job_key_missing",
-        f"{name} is missing; `aios job run` wrote it, and no node can replace it. Put it back "
-        "beside the output, or calculate the rows with `aios job run --local` and compare",
+        f"{name} is missing, and no node can replace it. If you still have the batch's journal, "
+        "repeating its `aios job run` restores the key. Otherwise put the file back, or calculate "
+        "the rows with `aios job run --local` and compare",
     )
     if is_s3(name) and not exists(name):
         raise missing

@@ -48,6 +48,7 @@ def name_options(sentence: str) -> str:
 
     sentence = _PRICE_ADVICE.sub("; only `aios job run` can choose a price", sentence)
     sentence = sentence.replace("raise it to go on", "order a new job with a higher one")
+    sentence = re.sub(r"(?:here )?(with|use) --local\b", r"\1 `aios job run --local`", sentence)
     return re.sub(r"--([a-z-]+)", rename, sentence)
 
 

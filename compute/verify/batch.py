@@ -122,7 +122,7 @@ class JobVerification:
         if self.recalculated_parts:
             told.append(
                 f"{self.recalculated_parts:,} of {self.parts:,} parts were calculated whole, "
-                "because the output does not hold their exact results"
+                "to compare them with the signatures"
             )
         told.append(
             "only your own repetition shows that results are right, because no validator vouches "

@@ -48,6 +48,8 @@ def test_a_quote_says_who_reads(aios, worker):
     assert "anybody can become a worker" in text.lower()
     assert not re.search("Batch:|3 times", text)
     assert text.count("stay here") == 1
+    assert "Check: this machine repeats" in text
+    assert "Check: none, so false" in told(aios, *line, "--confidential", "--check", "0")
     quote = aios(*line, "--confidential", "--worker", worker.name, "--check", "1/2")
     own = quote["confidential"]
     assert (quote["batch"], own["workers"], own["checked_rows"]) == (None, [worker.name], 10)

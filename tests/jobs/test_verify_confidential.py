@@ -54,7 +54,9 @@ def test_a_changed_file_record_or_key_is_named(aios):
     assert "row 12 (part" in differences(aios, "out.jsonl", "--sample", "0")
 
     shutil.move("out.jsonl.job.key", "elsewhere")
-    assert "job_key_missing" in refusal(aios, "verify", "job", "out.jsonl")
+    missing = refusal(aios, "verify", "job", "out.jsonl")
+    assert "job_key_missing" in missing
+    assert "restores the key" in missing
     write_key(out, JobKey.generate())
     assert "key of another job" in refusal(aios, "verify", "job", "out.jsonl")
 

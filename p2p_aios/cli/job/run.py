@@ -237,7 +237,9 @@ def _describe_quote(quote: "BatchQuote", terms: "BatchTerms", id: Hash | None) -
         yield f"Workers: {quote.workers}"
     if own := quote.confidential:
         second = "; two workers calculate each row, and both are paid" if own.copies > 1 else ""
-        yield f"Check: this machine repeats {own.checked_rows:,} of the rows{second}"
+        check = f"this machine repeats {own.checked_rows:,} of the rows{second}"
+        is_checked = own.checked_rows or own.copies > 1 or not quote.parts
+        yield f"Check: {check if is_checked else 'none, so false results go unnoticed'}"
     yield from describe_quota(quote)
     price = f"about {format_amount(total)} AIOS, of which {format_amount(quote.fees)} are fees"
     earlier = f" (earlier runs: {format_amount(quote.spent)} AIOS)" if quote.spent else ""

@@ -239,5 +239,5 @@ class ConfidentialPlan(BatchOrders):
         if fitting:
             lack, remedy = "--twice finds no second worker", "use --check 1 in its place"
         shown = reasons if choices.workers else reasons[:3]
-        advice = "name another --worker" if choices.workers else "see `aios worker list`"
+        advice = "name others with --worker" if choices.workers else "see `aios worker list`"
         raise Invalid("no_worker", "; ".join([lack, *shown, f"{advice}, or {remedy}"]))
