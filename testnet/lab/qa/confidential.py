@@ -98,6 +98,7 @@ class ConfidentialStory:
         write_texts(self._buyer.home / "texts.csv", self._size.texts)
         write_texts(self._buyer.home / "few.csv", 4)
         job, few = (f"embed {file} --model {ENCODER}" for file in ("texts.csv", "few.csv"))
+        self._testbed.tell(f"a local run of {self._size.texts:,} texts")
         warming = await self._market.order(few, "few.parquet", "--part-rows 1")
         await self._buyer.run(f"job run {job} --local -o local.parquet")
         await warming.follow()

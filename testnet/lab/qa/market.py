@@ -32,7 +32,7 @@ FUNDS: Final = Amount(1_000 * COIN)
 NODE_OF: Final = {"buyer": "north", "ann": "east", "bob": "west", "liar": "west"}
 """The guests, and the node that each uses."""
 PROGRESS_S: Final = 15
-STALL_S: Final = 2 * PATIENCE_S
+STALL_S: Final = 5 * PATIENCE_S
 """A buyer reads all its rows before it orders the first."""
 _TOTALS: Final = ("parts", "paid", "fees")
 
