@@ -175,9 +175,12 @@ def _buy(
     if quote.done_parts == quote.parts:
         warn("No part is left to calculate, so this run sends and pays nothing.")
     else:
-        warn(*_describe_quote(quote, terms, quote.batch))
+        id = quote.batch if flags.yes else _lasting_id(quote)
+        warn(*_describe_quote(quote, terms, id))
         if not flags.yes and not is_confirmed():
             raise Invalid("batch_unconfirmed", "nothing was sent; --yes agrees to this")
+        if quote.batch and not id:
+            warn(f"Batch: {quote.batch.hex()}")
     try:
         with (
             _saving_rows(batch, key, flags.out),
@@ -211,12 +214,15 @@ def _saving_rows(batch: "FileBatch", key: KeyPair, out: str) -> Iterator[None]:
         raise
 
 
+def _lasting_id(quote: "BatchQuote") -> Hash | None:
+    """The id of a confidential batch follows from a key, which only its first order keeps."""
+    return None if quote.confidential and not quote.spent else quote.batch
+
+
 def _tell_quote(quote: "BatchQuote", terms: "BatchTerms") -> None:
     from compute.sdk.buying.confidential.advice import describe_readers
 
-    # The id of a confidential batch follows from a key, which only its first order keeps.
-    id = None if quote.confidential and not quote.spent else quote.batch
-    told = quote_fields(quote)
+    id, told = _lasting_id(quote), quote_fields(quote)
     told |= {"batch": id.hex() if id else None, "readers": describe_readers(quote)}
     if quote.confidential:
         told["confidential"]["workers"] = [*map(format_address, quote.confidential.workers)]
@@ -248,7 +254,7 @@ def _describe_quote(quote: "BatchQuote", terms: "BatchTerms", id: Hash | None) -
     if terms.max_cost is not None:
         bound = f"--max-cost allows {format_amount(terms.max_cost)} AIOS in all."
     elif quote.confidential:  # It tries more often while other workers are left.
-        bound = "--max-cost bounds that, and the fees of disputes."
+        bound = "--max-cost bounds that, with all fees."
     yield (
         "If a worker is caught cheating, its parts that had passed are ordered and paid again, and "
         f"so is a lost result. {bound}"
