@@ -79,11 +79,11 @@ def test_a_liar_loses_its_bond(net, aios, worker):
 def test_nothing_is_paid_for_an_engine_that_workers_or_validators_lack(
     net, aios, tmp_path, monkeypatch
 ):
-    async def state_once(client, offer, price_min, state=registration._state_engines):
+    async def state_once(agent, client, offer, price_min, state=registration._state_terms):
         """The running worker shares this process, and would soon list the package, too."""
-        return offer if offer.engines else await state(client, offer, price_min)
+        return offer if offer.engines else await state(agent, client, offer, price_min)
 
-    monkeypatch.setattr(registration, "_state_engines", state_once)
+    monkeypatch.setattr(registration, "_state_terms", state_once)
     line, before = (*command("late", "tex.letters"), "-o", "c.csv", "--yes"), account(net)
     with installed(tmp_path / "late", LATE):
         assert "do not list the engine late/letters 1.1" in refusal(aios, *line)

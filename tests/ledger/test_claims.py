@@ -28,6 +28,9 @@ CLAIMS: Final = {
     "RegisterValidator.public_key": "it signs the transaction",
     "RegisterWorker.home": "reserves nothing; a worker that is not there misses its own work",
     "RevokeGrants.readers": "only for the sender's own file",
+    "WorkerContact.key": "it must be the key of the sender",
+    "WorkerContact.node": "reserves nothing; a worker whose outputs are not there is fined",
+    "Accusation.node": "reserves nothing; a buyer whose evidence is not there pays",
 }
 
 

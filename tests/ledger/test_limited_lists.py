@@ -17,6 +17,9 @@ CONTESTED: Final = {
     "AuditIndex.open": "a more valuable job gets the place",
     "AuditIndex.sealed": "as `open`",
     "CheckIndex.open": "a higher surcharge gets the place",
+    "ConfidentialWorker.parts": "it does help: see docs/concepts/confidential-jobs.md",
+    "DueParts.jobs": "further parts get a later deadline",
+    "PartHolders.workers": "four times as many as there are workers, each with a bond",
     "Departures.addresses": "four times as many as there are validators, each with a bond",
     "FairnessIndex.open": "it does help, for five minutes: see docs/concepts/limits.md",
     "FileGrants.passed": "only workers that the chain has drawn, until they have trained",
@@ -38,6 +41,7 @@ CONTESTED: Final = {
 }
 """Strangers compete for these places. Why does it not help to fill them?"""
 OWN: Final = {
+    "Accusation.keys",
     "ActiveChapters.active",
     "ActiveChapters.coming",
     "ChannelIndex.names",

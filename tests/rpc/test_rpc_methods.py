@@ -47,6 +47,7 @@ def test_every_method_has_a_summary_and_expressible_types() -> None:
         "job.runs",
         "job.results",
         "job.cancel",
+        "transit.offer",
     }
 
 

@@ -79,7 +79,7 @@ async def test_an_account_sends_and_uploads_without_the_token(tmp_path):
 async def test_a_guest_is_not_the_operator():
     guarded = {name: each.is_for_guests for name, each in METHODS.items() if each.needs_token}
     allowed = {name for name, is_allowed in guarded.items() if is_allowed}
-    assert allowed == {"tx.submit", "job.submit", "learn.submit", "blob.put"}
+    assert allowed == {"tx.submit", "job.submit", "learn.submit", "blob.put", "transit.offer"}
     async with serving(public()) as served, Client(served.url, signer=ALICE) as client:
         for name in guarded.keys() - allowed:
             with pytest.raises(Invalid, match="operator_only"):

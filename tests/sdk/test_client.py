@@ -100,6 +100,7 @@ async def test_every_rpc_method_is_used_by_the_client(monkeypatch: pytest.Monkey
     # Proofs and histories need a chain on disk: test_light, test_state_range, test_account_history.
     proofs = {"state.proof", "state.range", "block.proof", "account.history"}
     elsewhere = {"blob.put", "blob.get", "subscribe", "unsubscribe", *proofs}
+    elsewhere |= {"transit.node", "transit.has", "transit.offer"}  # tests/node/transit
     elsewhere |= {"object.keep", "object.release", "object.list"}  # by `storage.objects`
     elsewhere |= {"worker.totals", "job.history", "batch.get"}  # `sdk.earnings`, and the explorer
     elsewhere |= {"job.run", "job.results", "job.cancel"}  # test_json_jobs
