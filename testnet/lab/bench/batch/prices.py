@@ -53,7 +53,8 @@ async def _register_copies(network: LocalNetwork, worker: Address) -> None:
         key = generate_key()
         async with turns:
             await client.send_and_wait(treasury, Transfer(key.address, Amount(offer.bond + AIOS)))
-            await client.send_and_wait(key, offer)
+            contact = replace(offer.contact, key=key.public_key) if offer.contact else None
+            await client.send_and_wait(key, replace(offer, contact=contact))
 
     async with trio.open_nursery() as nursery:
         for _ in range(WORKERS - 1):
