@@ -59,6 +59,15 @@ def ended(client, id):
     return retrieve(client, id)
 
 
+def priced(client, id):
+    """Wait until the job has set its price aside, which it does only after the answer."""
+    for _ in range(1000):
+        if retrieve(client, id).aios["cost"] == str(PRICE):
+            return id
+        time.sleep(0.01)
+    pytest.fail("the batch has no price")
+
+
 def status_at_node(client, path):
     url = str(client.base_url).removesuffix("/v1/") + path
     headers = {"authorization": f"Bearer {client.api_key}"}
@@ -177,12 +186,13 @@ async def test_bad_files_and_parameters_make_no_batch(as_alice, tmp_path):
 async def test_a_key_pays_once_and_within_its_limit(as_alice):
     def use(alice):
         file, bob = upload(alice, GOOD), alice.with_options(api_key="bob")
-        first = order(alice, file)
+        first = priced(alice, order(alice, file))
         assert order(alice, file) == first
-        order(alice, file, metadata={"run": "2"})
+        priced(alice, order(alice, file, metadata={"run": "2"}))
         third = ended(alice, order(alice, file, metadata={"run": "3"}))
         assert (third.status, third.errors.data[0].code) == ("failed", "jobs_limit_reached")
-        assert bob.batches.cancel(order(bob, upload(bob, GOOD))).aios["cost"] == str(PRICE)
+        his = priced(bob, order(bob, upload(bob, GOOD)))
+        assert bob.batches.cancel(his).aios["cost"] == str(PRICE)
         assert alice.batches.cancel(first).status == "cancelling"
         assert ended(alice, first).cancelled_at
         assert order(alice, file, extra_headers={"x-stainless-retry-count": "1"}) == first
