@@ -4,5 +4,6 @@
 - `holding` decides for how long this node holds a blob.
 - `service` takes uploads and fetches blobs, for the RPC and for the node's own duties.
 - `demands` remembers how the workers' nodes have answered demands.
-- `links` connects to the other nodes. A chain in one process does without it.
+- `links` connects to the other nodes, and `places` limits its transfers. A chain in one process
+  does without both.
 """

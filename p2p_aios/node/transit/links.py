@@ -31,6 +31,7 @@ from p2p_aios.network.scopes import (
 from p2p_aios.node.keyed_locks import KeyedLocks
 from p2p_aios.node.peers.introductions import ASK_S, Introductions
 from p2p_aios.node.peers.pulling import Puller
+from p2p_aios.node.transit.places import PullPlaces, PullPurpose
 from p2p_aios.node.transit.service import absent, unreachable
 from p2p_aios.types.confidential import NodeAddress
 from p2p_aios.types.request import (
@@ -50,9 +51,6 @@ SLOWNESS: Final = 8
 """A transfer may take so many times as long as one between validators: it needs 1 Mbit/s."""
 OWED_SLOWNESS: Final = 64
 """The same from the node that owes a blob in a dispute: all validators share its uplink."""
-TRANSIT_PULLS_MAX: Final = 24
-"""As many as may ask strangers at once. Others wait before their time runs, so that slow nodes
-cannot make an honest one seem unreachable."""
 PEER_PULLS_MAX: Final = 2
 """Transfers from one node at the same time. More would only make each of them slower."""
 BOOK_ADDRESSES_MAX: Final = 2
@@ -70,7 +68,7 @@ class PeerLinks:
         self._pulling: KeyedLocks[bytes] = KeyedLocks(PEER_PULLS_MAX)
         self._owed_puller = Puller(network, BLOB_BYTES_MAX, self._requests, OWED_SLOWNESS)
         self._pulling_owed: KeyedLocks[bytes] = KeyedLocks()
-        self._places = trio.Semaphore(TRANSIT_PULLS_MAX)
+        self._places = PullPlaces()
         self._dialling: KeyedLocks[str] = KeyedLocks()
         self._members: dict[bytes, list[PeerAddress]] = {}
         """Where the known peers say that the committee is."""
@@ -134,7 +132,12 @@ class PeerLinks:
                 nursery.start_soon(dial, address)
 
     async def pull(
-        self, nodes: Sequence[NodeAddress], cid: Cid, draft: Path, bytes_max: int, is_duty: bool
+        self,
+        nodes: Sequence[NodeAddress],
+        cid: Cid,
+        draft: Path,
+        bytes_max: int,
+        purpose: PullPurpose,
     ) -> None:
         host, peers = self._network.host, [*map(_peer_of, nodes)]
         faults = {host.peer: absent(cid), b"": unreachable()}
@@ -142,22 +145,31 @@ class PeerLinks:
             await self.connect(nodes[:count])
             for peer in peers[:count]:
                 if peer not in faults and host.is_connected(peer):
-                    is_owed = is_duty and peer == peers[0]
-                    fault = await self._pull_from(peer, cid, draft, bytes_max, is_owed)
+                    is_owed = purpose is not PullPurpose.CLIENT and peer == peers[0]
+                    fault = await self._pull_from(peer, cid, draft, bytes_max, purpose, is_owed)
                     if fault is None:
                         return
                     faults[peer] = fault
         raise faults.get(peers[0]) or unreachable()
 
+    def was_crowded(self, since_s: float) -> bool:
+        return self._places.were_full(since_s)
+
     async def _pull_from(
-        self, peer: bytes, cid: Cid, draft: Path, bytes_max: int, is_owed: bool
+        self,
+        peer: bytes,
+        cid: Cid,
+        draft: Path,
+        bytes_max: int,
+        purpose: PullPurpose,
+        is_owed: bool,
     ) -> Unavailable | None:
         puller = self._owed_puller if is_owed else self._puller
         turns = self._pulling_owed if is_owed else self._pulling
         try:
             with self._network.visits.using(peer):
                 # In this order, or the queue at one slow node would take all places.
-                async with turns.take(peer), self._places:
+                async with turns.take(peer), self._places.take(purpose):
                     with trio.move_on_after(PULL_S_MAX), draft.open("wb") as file:
                         await puller.pull_from(peer, cid, file, bytes_max)
                         return None

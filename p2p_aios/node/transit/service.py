@@ -23,11 +23,12 @@ from p2p_aios.node.keyed_locks import KeyedLocks
 from p2p_aios.node.transit.demands import DemandedFetches
 from p2p_aios.node.transit.holding import HeldBlobs
 from p2p_aios.node.transit.parts import NeededParts, TransitPart
+from p2p_aios.node.transit.places import PullPurpose
 from p2p_aios.sdk.transit import insist
 from p2p_aios.storage.blobs import BlobStore
 from p2p_aios.storage.transit import TransitClaim, TransitPurpose, TransitStore
 from p2p_aios.system.refusal import attempting
-from p2p_aios.types.confidential import NodeAddress
+from p2p_aios.types.confidential import CheckStage, NodeAddress
 from p2p_aios.types.request import CHUNK_BYTES_MAX, BlobChunk, GetBlob
 from p2p_aios.types.transit import HELD_BYTES_MAX, PULL_S_MAX, TransitSender, TransitUpload
 from p2p_aios.units import Address, Cid, Hash
@@ -48,9 +49,18 @@ class TransitLinks(Protocol):
         """Dial those that are not connected, as far as this is allowed and quickly possible."""
 
     async def pull(
-        self, nodes: Sequence[NodeAddress], cid: Cid, draft: Path, bytes_max: int, is_duty: bool, /
+        self,
+        nodes: Sequence[NodeAddress],
+        cid: Cid,
+        draft: Path,
+        bytes_max: int,
+        purpose: PullPurpose,
+        /,
     ) -> None:
         """Write a checked blob from one of these nodes. Raises the failure of the first one."""
+
+    def was_crowded(self, since_s: float, /) -> bool:
+        """Tell whether a demand can have waited since then, for transfers from other nodes."""
 
 
 class NoLinks:
@@ -67,6 +77,9 @@ class NoLinks:
 
     async def pull(self, nodes: Sequence[NodeAddress], cid: Cid, *_: object) -> None:
         raise absent(cid) if self._address in nodes else unreachable()
+
+    def was_crowded(self, _since_s: float) -> bool:
+        return False
 
 
 class TransitService:
@@ -96,6 +109,10 @@ class TransitService:
 
     async def has(self, cid: Cid) -> bool:
         return cid in self.store.sizes
+
+    def was_crowded(self, since_s: float) -> bool:
+        """As `TransitLinks.was_crowded`."""
+        return self._links.was_crowded(since_s)
 
     async def offer(self, upload: TransitUpload, sender: TransitSender) -> bool:
         claim, owned_max = self._claim(upload, sender)
@@ -185,7 +202,11 @@ class TransitService:
                 claim = TransitClaim(cid, TransitPurpose.ORDER, part.buyer)
             if (path := await self.held.find(cid)) is None:
                 sources = nodes.sources(is_output=cid == part.output)
-                path = await self._pull(sources, cid, part.bytes_max(cid), is_duty)
+                duty = (
+                    PullPurpose.DEMAND if nodes.stage is CheckStage.DEMANDED else PullPurpose.DUTY
+                )
+                purpose = duty if is_duty else PullPurpose.CLIENT
+                path = await self._pull(sources, cid, part.bytes_max(cid), purpose)
             elif claim is not None and claim.job is None:
                 return path
             if claim is not None:
@@ -195,7 +216,7 @@ class TransitService:
             return path
 
     async def _pull(
-        self, sources: Sequence[NodeAddress], cid: Cid, bytes_max: int, is_duty: bool
+        self, sources: Sequence[NodeAddress], cid: Cid, bytes_max: int, purpose: PullPurpose
     ) -> Path:
         """A duty has its own deadline. Its wait for a turn must not count as a failure."""
         if not sources:
@@ -204,9 +225,9 @@ class TransitService:
         try:
             with (
                 attempting("storage_failed", "store a blob"),
-                trio.move_on_after(math.inf if is_duty else PULL_S_MAX),
+                trio.move_on_after(PULL_S_MAX if purpose is PullPurpose.CLIENT else math.inf),
             ):
-                await self._links.pull(sources, cid, draft, bytes_max, is_duty)
+                await self._links.pull(sources, cid, draft, bytes_max, purpose)
                 return draft
             raise unreachable()
         except BaseException:

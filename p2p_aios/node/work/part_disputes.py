@@ -74,13 +74,16 @@ async def _examine(tools: Tools, job: ComputeJob, audit: JobAudit) -> PartFindin
 
 
 async def _find_demanded(tools: Tools, audit: JobAudit, time_s: float) -> PartFinding:
-    """The end of the time is never UNABLE, or a worker would be paid for sending slowly."""
+    """The end of the time is UNABLE only if this node has lacked places for its transfers.
+    Otherwise a worker would be paid for sending slowly."""
     fetches, begun_s = tools.transit.demanded, trio.current_time()
     with trio.move_on_after(time_s):
         note = partial(fetches.note, audit.worker)
         if await _await_blob(tools, audit.job, audit.output, note) is not None:
             is_held = await tools.transit.has(audit.output)
             return PartFinding.RIGHT if is_held else PartFinding.UNABLE
+    if tools.transit.was_crowded(begun_s):
+        return PartFinding.UNABLE
     is_withheld = fetches.have_all_failed(audit.worker, begun_s) and tools.blobs.can_tell_absence()
     return PartFinding.WITHHELD if is_withheld else OUTPUT_LATE
 

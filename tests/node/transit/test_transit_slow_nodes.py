@@ -13,7 +13,7 @@ from p2p_aios.ledger.lookup import read_job
 from p2p_aios.ledger.state import State
 from p2p_aios.network import discovery
 from p2p_aios.node.peers import pulling
-from p2p_aios.node.transit import links
+from p2p_aios.node.transit import places
 from p2p_aios.node.work import part_disputes
 from p2p_aios.types.audit import OUTPUT_LATE, PartFinding
 from p2p_aios.types.confidential import Accusation, DisputePart
@@ -104,7 +104,7 @@ async def test_a_served_output_comes_from_the_validators(tmp_path):
 
 
 async def test_waiting_for_one_node_takes_no_place_from_others(tmp_path, monkeypatch):
-    monkeypatch.setattr(links, "TRANSIT_PULLS_MAX", 2)
+    monkeypatch.setattr(places, "OTHER_PULLS_MAX", 2)
     async with open_scene(tmp_path) as scene:
         validator, buyers, workers = await start_three(scene)
         id, asked = await scene.begin(buyers, workers), stall(workers)
@@ -114,6 +114,25 @@ async def test_waiting_for_one_node_takes_no_place_from_others(tmp_path, monkeyp
         await asked.wait()
         await trio.testing.wait_all_tasks_blocked()
         assert await validator.transit.fetch(id, cid_of(ROWS)) == ROWS
+
+
+@pytest.mark.parametrize(("count", "finding"), [(2, PartFinding.RIGHT), (1, PartFinding.UNABLE)])
+async def test_slow_strangers_cost_no_worker_its_pay(tmp_path, monkeypatch, count, finding):
+    monkeypatch.setattr(places, "PULLS_MAX", count)
+    monkeypatch.setattr(places, "OTHER_PULLS_MAX", 1)
+    if finding is PartFinding.UNABLE:
+        monkeypatch.setattr(part_disputes, "time_to_check_s", lambda *_: 0.2)
+    async with open_scene(tmp_path) as scene:
+        validator, buyers, workers = await start_three(scene)
+        await scene.finish(id := await scene.begin(buyers, workers), workers)
+        asked = []
+        for rows, node in (blob("a"), buyers), (blob("b"), await scene.start("c", validator)):
+            asked.append(stall(node))
+            slow = await scene.order(node.address, rows)
+            scene.nursery.start_soon(validator.transit.fetch, slow, cid_of(rows))
+            await asked[0].wait()
+        await scene.act(BUYER, DisputePart(id, None))
+        assert await finding_of(scene, validator, id) is finding
 
 
 async def test_a_party_that_fetches_holds_up_no_duty(tmp_path):
