@@ -10,13 +10,22 @@ from compute.batch.encryption import PartCipher
 from compute.batch.parts import RowResult
 from compute.sdk.batches import DisputeOutcome, cancel_batch
 from compute.sdk.buying.confidential import desk, draw
+from compute.sdk.buying.confidential.book import OrderBook
+from compute.sdk.buying.journal import journal_place, open_part_journal
 from p2p_aios.errors import Invalid, Trait, Unavailable
+from p2p_aios.ledger.compute.confidential import orders
 from p2p_aios.ledger.compute.parts import envelope_of
 from p2p_aios.ledger.lookup import read_job
 from p2p_aios.sdk.transit import TransitCalls
 from p2p_aios.storage.objects.part_keys import PartKey
 from p2p_aios.types.compute import SubmitJob
-from p2p_aios.types.confidential import CheckStage, DisputePart, PayParts
+from p2p_aios.types.confidential import (
+    NOT_CHECKED,
+    OUTPUT_WITHHELD,
+    CheckStage,
+    DisputePart,
+    PayParts,
+)
 from tests.jobs.buying import alice, ask, patch_buyer, wait_until
 from tests.jobs.confidential import Purchase, killed, terms_for
 
@@ -163,6 +172,31 @@ def test_a_worker_that_signs_for_nothing_is_fined(net, worker, cheat, monkeypatc
         summary = Purchase(net, "withheld.csv").finish(terms)
     assert outcomes(summary) == [(DisputeOutcome.WITHHELD, 0)]
     assert bond - cheat.record.bond == summary.paid
+
+
+def test_a_bound_with_room_for_one_demand_lets_all_be_made(net, cheat, monkeypatch):
+    monkeypatch.setattr(desk, "UNSERVED_S", 0)
+    purchase = Purchase(net, "bounded.csv")
+    quote = purchase.quote(terms_for(cheat))
+    terms = terms_for(cheat, max_cost=quote.payment + quote.fees)
+    with cheat.withholding():
+        with killed(SubmitJob, is_sent=True, after=2):
+            purchase.run(terms)
+        ended = ask(net, lambda client: cancel_batch(client, alice(net), purchase.out))
+    assert (ended.paid, ended.locked) == (0, 0)
+    assert [job.code for job in purchase.jobs] == [OUTPUT_WITHHELD] * 3
+
+
+def test_an_accusation_that_comes_too_late_does_not_count_as_made(net, cheat):
+    purchase = Purchase(net, "overdue.csv")
+    with cheat.lying():
+        with patch.object(orders, "CHECK_BLOCKS", 600), killed(DisputePart, is_sent=False):
+            purchase.run(terms_for(part_rows=120))
+        net.advance_until(lambda: [job.code for job in purchase.jobs] == [NOT_CHECKED])
+    purchase.finish(terms_for(part_rows=120))
+    with open_part_journal(journal_place(purchase.out)) as journal:
+        book = OrderBook(journal)
+    assert (book.liars, book.accusations) == ({cheat.key.address}, {})
 
 
 def test_a_cancellation_lets_no_liar_off(net, cheat):

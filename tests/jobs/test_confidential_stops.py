@@ -152,6 +152,21 @@ def test_a_running_batch_is_cancelled_keeps_its_checked_rows_and_goes_on(net, wo
     assert count_paid(purchase) == 3
 
 
+def test_open_parts_keep_their_journal_after_a_cancellation_that_does_not_wait(net, aios, worker):
+    purchase = Purchase(net, "hasty.csv")
+    other = Purchase(net, "hasty.csv", ("embed", "texts.csv", "encoder"))
+    with worker.paused():
+        with killed(SubmitJob, is_sent=True):
+            purchase.run(terms_for())
+        wait_until(lambda: worker.record.parts)
+        _, _, told = aios.run("job", "cancel", "hasty.csv", "--timeout", "0")
+        assert "no confidential part is checked" in told
+        with pytest.raises(Invalid, match="batch_differs"):
+            other.quote(terms_for())
+    aios("job", "cancel", "hasty.csv")
+    assert other.quote(terms_for()).unpaid_parts
+
+
 def test_only_checked_rows_are_saved(net):
     purchase = Purchase(net, "saved.csv")
     with patch("compute.sdk.buying.confidential.results.check_copies", side_effect=Killed):

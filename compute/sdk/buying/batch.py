@@ -231,6 +231,7 @@ class FileBatch:
         orders = await self._open_orders(client, terms, self.task)
         if isinstance(orders, ConfidentialOrders):
             await orders.wind_up(key, bound_cost(self._journal, terms, approve))
+            self._journal.note_fact("cancelled", b"1")
 
     async def save_finished(
         self, client: Client | None, out: str | Path | None = None

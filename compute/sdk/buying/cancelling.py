@@ -148,7 +148,7 @@ async def stop_batch(
         if tariff.version >= 4:
             due = _choose_parts(await _find_uncancelled(client, key, jobs), tariff, journal)
             await _send_cancellations(client, key, tariff, due, approve, journal.add_fee)
-        if not pending:
+        if not (pending or await _needs_check(client, journal, jobs)):
             journal.note_fact("cancelled", b"1")
         ids = {job.id for job in jobs}
         unspent = sum(part.read_signed().fee for part in uncounted if part.job not in ids)
@@ -240,6 +240,15 @@ async def _find_jobs(
             return jobs, pending
         parts = pending
         await trio.sleep(tariff.params.block_interval_ms / 1000)
+
+
+async def _needs_check(client: Client, journal: PartJournal, jobs: Sequence[JobView]) -> bool:
+    """Tell whether confidential parts are open. Until they end, no other batch may take their
+    journal, which has their keys."""
+    if not journal.is_confidential:
+        return False
+    now = [await read_again(client, job) for job in jobs]
+    return any(job.state.is_open for job in now)
 
 
 async def _find_uncancelled(client: Client, key: KeyPair, ordered: Sequence[_Work]) -> list[_Work]:

@@ -69,6 +69,18 @@ def _cancel_output(out: str, key: KeyPair, timeout_s: float) -> None:
     _tell_end(ended, finished=_save_rows(out))
     if ended.locked:
         warn("Repeat this command later to get those rows, too.")
+        if not timeout_s and _is_confidential(out):
+            warn(
+                "With --timeout 0, no confidential part is checked. Repeat this soon without it, "
+                "or the chain pays the delivered ones unchecked."
+            )
+
+
+def _is_confidential(out: str) -> bool:
+    from compute.sdk.buying.journal import journal_place, open_part_journal
+
+    with open_part_journal(journal_place(out)) as journal:
+        return journal.is_confidential
 
 
 async def _cancel_batch(

@@ -73,6 +73,8 @@ class ConfidentialOrder:
     is_demanded: bool = False
     shown_rows: Natural = 0
     """By an accusation. They count as soon as it is signed."""
+    is_overdue: bool = False
+    """Whether the chain has paid it because its time ran out. It has then heard no accusation."""
 
     @property
     def is_open(self) -> bool:
@@ -177,8 +179,10 @@ class OrderBook:
             del self.active[order.job]
         if order.judgement is Judgement.WRONG or order.end >= OrderEnd.FOUND_WRONG:
             self.liars.add(order.worker)
-        if order.shown_rows:
+        if order.shown_rows and not order.is_overdue:
             self.accusations[order.worker] = order.job
+        elif self.accusations.get(order.worker) == order.job:
+            del self.accusations[order.worker]
 
 
 def dispute_of(order: ConfidentialOrder) -> PartDispute | None:

@@ -34,7 +34,13 @@ from p2p_aios.sdk.client import Client
 from p2p_aios.sdk.transit import is_unreachable
 from p2p_aios.storage.objects.part_keys import envelope_of
 from p2p_aios.types.compute import SubmitJob
-from p2p_aios.types.confidential import CHECK_BLOCKS, OUTPUT_DOUBTED, OUTPUT_WITHHELD, CheckStage
+from p2p_aios.types.confidential import (
+    CHECK_BLOCKS,
+    NOT_CHECKED,
+    OUTPUT_DOUBTED,
+    OUTPUT_WITHHELD,
+    CheckStage,
+)
 from p2p_aios.types.transaction import CheckedTransaction
 from p2p_aios.units import Address, Hash
 
@@ -280,6 +286,8 @@ class OrderDesk:
             self.is_cancelled = True
         if view.state.is_open or not order.is_open:
             return
+        if view.code == NOT_CHECKED:
+            self.book.change(job, is_overdue=True)
         end, failure = OrderEnd.PAID, ""
         if view.state is JobStatus.REFUNDED:
             refund = _REFUNDS.get(view.code or "", OrderEnd.REFUNDED)

@@ -73,7 +73,7 @@ class OrderSettler:
 
     def list_unsettled(self) -> list[ConfidentialOrder]:
         """List the open orders for which no transaction is under way."""
-        busy = set[Hash]().union(*map(_jobs_of, self.pending.values()))
+        busy = self._list_busy()
         return [order for order in self._book.list_open() if order.job not in busy]
 
     def wants_evidence(self, order: ConfidentialOrder) -> bool:
@@ -121,7 +121,10 @@ class OrderSettler:
                 self._sent_s[id] = trio.current_time()
 
     async def settle(self, key: KeyPair, approve: OnOrder, *, may_gather: bool) -> None:
-        """Send what is due. may_gather: nothing waits for a payment. Raises as `approve`."""
+        """Send what is due. may_gather: nothing waits for a payment.
+
+        Raises as `approve`, but not while a dispute is open: its refund may leave enough.
+        """
         await self._pay(key, approve, may_gather)
         for job in [order.job for order in self.list_unsettled()]:
             order, stage = self._book.orders[job], self.desk.stage_of(job)
@@ -130,8 +133,7 @@ class OrderSettler:
             elif stage in _OUR_TURN and self._is_accusable(order):
                 await self._accuse(key, approve, order)
             elif stage is CheckStage.CHECKING and order.is_unchecked and job in self.desk.withheld:
-                await self._send(key, approve, DisputePart(job, None), is_demanded=True)
-                self.tell(f"the validators are asked for the output of part {order.number + 1}")
+                await self._demand(key, approve, order)
 
     def _is_accusable(self, order: ConfidentialOrder) -> bool:
         is_only = self._book.accusations.get(order.worker, order.job) == order.job
@@ -161,6 +163,10 @@ class OrderSettler:
             jobs = sorted(order.job for order in due[start : start + PAID_TOGETHER_MAX])
             await self._send(key, approve, PayParts(tuple(jobs)))
 
+    async def _demand(self, key: KeyPair, approve: OnOrder, order: ConfidentialOrder) -> None:
+        if await self._send(key, approve, DisputePart(order.job, None), is_demanded=True):
+            self.tell(f"the validators are asked for the output of part {order.number + 1}")
+
     async def _accuse(self, key: KeyPair, approve: OnOrder, order: ConfidentialOrder) -> None:
         client, part = self._client, order.part
         view = await client.job(order.job)  # No row is shown for a part that has just closed.
@@ -176,7 +182,8 @@ class OrderSettler:
         keys = tuple(secret.disclose(order.job, group, it.public_key) for it in committee.members)
         action = DisputePart(order.job, Accusation(order.wrong_row, committee.epoch, keys, node))
         shown = min(size, part.rows - group * size)
-        await self._send(key, approve, action, shown_rows=shown)
+        if not await self._send(key, approve, action, shown_rows=shown):
+            return
         rows = "one row" if shown == 1 else f"{shown} rows"
         name = format_address(order.worker)
         self.tell(f"{name} is accused, which shows the validators {rows} of part {part.part}")
@@ -193,8 +200,8 @@ class OrderSettler:
 
     async def _send(
         self, key: KeyPair, approve: OnOrder, action: PayParts | DisputePart, **changes: Any
-    ) -> None:
-        """changes: of the disputed order."""
+    ) -> bool:
+        """False if it has to wait. changes: of the disputed order."""
         journal, signings = self._book.journal, list[Hash]()
 
         def record(signed: CheckedTransaction) -> None:
@@ -214,6 +221,8 @@ class OrderSettler:
             id = await self._client.sender(key).send_recorded(action, record)
         except Invalid as refusal:
             if not signings:
+                if self._has_open_dispute():
+                    return False
                 raise
             jobs = _jobs_of(self.pending[signings[0]])  # They may just have closed.
             self._drop(signings[0], is_included=False)
@@ -221,6 +230,16 @@ class OrderSettler:
             self._count_failure(jobs[0], refusal)
         else:
             self._sent_s[id] = trio.current_time()
+        return True
+
+    def _has_open_dispute(self) -> bool:
+        """An order without a view has just been sent a transaction, and counts too."""
+        disputed = (it for it in self._book.list_open() if it.is_demanded or it.shown_rows)
+        busy = self._list_busy()
+        return any(it.job in busy or self.desk.stage_of(it.job) not in _OUR_TURN for it in disputed)
+
+    def _list_busy(self) -> set[Hash]:
+        return set[Hash]().union(*map(_jobs_of, self.pending.values()))
 
     def _drop(self, id: Hash, *, is_included: bool) -> None:
         journal, entry = self._book.journal, self.pending.pop(id)
