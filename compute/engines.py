@@ -13,6 +13,7 @@ from typing import Any, Final, Literal, TypeVar
 from p2p_aios.errors import Invalid
 from p2p_aios.types.answers import Skill
 from p2p_aios.types.engines import ENGINE_NAME, ENGINES_MAX, EngineId, ListedEngines
+from p2p_aios.types.trainings import TRAINING_ENGINE
 
 TASK_GROUP: Final = "aios.tasks"
 FORMAT_GROUP: Final = "aios.formats"
@@ -139,6 +140,7 @@ def list_engines() -> ListedEngines:
         if task.skill in format.skills
     ]
     engines.sort(key=lambda engine: engine.task not in TASKS or engine.format not in FORMATS)
+    engines.insert(0, TRAINING_ENGINE)
     for engine in engines[ENGINES_MAX:]:
         log.warning("%s is not offered: the chain takes %d engines", engine.name, ENGINES_MAX)
     return tuple(sorted(engines[:ENGINES_MAX]))

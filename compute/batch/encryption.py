@@ -35,6 +35,8 @@ from p2p_aios.storage.objects.part_keys import (
 )
 from p2p_aios.types.batches import PART_BYTES_MAX, PART_ROWS_MAX
 from p2p_aios.types.engines import EnginePart, EngineSpec
+from p2p_aios.types.request import BLOB_BYTES_MAX
+from p2p_aios.types.trainings import is_training_part
 
 PADDED_TO: Final = 1024
 _END: Final = b"\x80"
@@ -127,6 +129,21 @@ class PartCipher:
         )
 
 
+def encrypt_state(outer: LayerKey, state: bytes) -> bytes:
+    """Make the output of a training's part. Raises Invalid(`part_too_large`)."""
+    if len(output := encrypt(outer.for_results, _pad(state))) > BLOB_BYTES_MAX:
+        raise Invalid("part_too_large", f"a state may have at most {BLOB_BYTES_MAX >> 20} MiB")
+    return output
+
+
+def decrypt_state(outer: LayerKey, output: bytes) -> bytes | None:
+    """Read the output of a training's part. None unless `encrypt_state` can have made it."""
+    try:
+        return _unpad(decrypt(outer.for_results, output))
+    except Invalid:
+        return None
+
+
 def open_disputed(
     part: EnginePart, row: int, keys: bytes, inputs: Sequence[bytes], output: bytes
 ) -> tuple[OpenedPart, RowResult | None]:
@@ -134,18 +151,29 @@ def open_disputed(
 
     keys: from `open_disclosure`. Raises Invalid(`part_locked`) if the buyer is at fault.
     """
+    outer, key = LayerKey(keys[:KEY_BYTES]), LayerKey(keys[KEY_BYTES:])
+    opened = _open_row(part, row, outer, key, inputs)
+    if is_training_part(part):
+        state = decrypt_state(outer, output)
+        return opened, None if state is None else RowResult(state)
+    number, at = divmod(row, envelope_of(part).group_rows)
+    try:
+        group = _open_output(part, outer, output)[number]
+        return opened, _open_results(key, group, _groups_of(part)[number])[at]
+    except ResultsUnreadable:
+        return opened, None
+
+
+def _open_row(
+    part: EnginePart, row: int, outer: LayerKey, key: LayerKey, inputs: Sequence[bytes]
+) -> OpenedPart:
     if row >= part.rows:
         raise part_locked("it has no such row")
-    outer, key = LayerKey(keys[:KEY_BYTES]), LayerKey(keys[KEY_BYTES:])
     number, at = divmod(row, envelope_of(part).group_rows)
     contents, places = _open_contents(part, outer, inputs[0]), _groups_of(part)[number]
     with _opening("rows"):
         rows = _decode_groups(part, contents, [_unlock(key, contents.groups[number])], [places])
-    opened = _with_model(part, contents, rows[at : at + 1], inputs[1:])
-    try:
-        return opened, _open_results(key, _open_output(part, outer, output)[number], places)[at]
-    except ResultsUnreadable:
-        return opened, None
+    return _with_model(part, contents, rows[at : at + 1], inputs[1:])
 
 
 def _groups_of(part: EnginePart) -> list[range]:

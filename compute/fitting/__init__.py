@@ -4,8 +4,8 @@ Read in this order: `options` (what a user asks), `formats` (recipe and state), 
 kind of model implements), `parts` (one part of a training), `plans` (all trials, before and after
 they ran) and `local` (all of them on this machine). The learners are in `tabular` and `neural`.
 They share `matrices` and `scores`.
-`folder` saves the result.
+`folder` saves the result, and `confidential` reads a part that has come encrypted.
 
 `compute.planning.training_job` makes a plan from a table. Other packages use `api`, or the lighter
-`options` and `parts`.
+`options`, `parts` and `confidential`.
 """

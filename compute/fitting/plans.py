@@ -27,6 +27,8 @@ class PlannedTrial:
     work: TrainingWork
     part_ms: int
     """About how long one core needs for a part."""
+    checkpoint_bytes: int = 0
+    """At most."""
 
 
 @dataclass(frozen=True, slots=True)

@@ -36,6 +36,9 @@ from compute.fitting.folder.api import (
 from compute.planning.training_job import plan_training
 from compute.pretrained.api import OnStep, quietly
 from compute.sdk.buying.cancelling import cancel_training
+from compute.sdk.buying.confidential import secrecy
+from compute.sdk.buying.confidential.terms import Confidentiality, PartDispute
+from compute.sdk.buying.confidential.training import BoughtStates, ConfidentialTraining
 from compute.sdk.buying.journal import (
     BatchCost,
     PartEntry,
@@ -45,15 +48,19 @@ from compute.sdk.buying.journal import (
 )
 from compute.sdk.buying.limits import check_uploads
 from compute.sdk.buying.offers import find_takers
+from compute.sdk.buying.orders import name_public
 from compute.sdk.buying.outcomes import find_training, goes_on
 from compute.sdk.buying.prices import (
     JobTariff,
+    OnOrder,
+    approve_all,
     count_spent,
     read_tariff,
     require_funds,
     require_within,
 )
 from compute.sdk.buying.signed import count_fees, find_trials
+from compute.sdk.buying.trial_prices import TrainingQuote as TrainingQuote
 from compute.sdk.buying.trial_prices import (
     TrainingTerms,
     describe_narrow_draw,
@@ -74,7 +81,7 @@ from p2p_aios.tables.s3 import is_s3, local_copy
 from p2p_aios.types.trainings import TRAINING_SEATS, SubmitTraining, training_id
 from p2p_aios.units import Address, Amount, Cid, Hash
 
-__all__ = ["FitOptions", "TrainingTerms", "cancel_training", "open_training"]
+__all__ = ["Confidentiality", "FitOptions", "TrainingTerms", "cancel_training", "open_training"]
 
 _USUAL_TERMS: Final = TrainingTerms()
 _BEGUN_EARLIER: Final = (
@@ -82,31 +89,6 @@ _BEGUN_EARLIER: Final = (
     "divided then, not by persons. For a new training, choose another --out"
 )
 _NOTHING: Final = Amount(0)
-
-
-@dataclass(frozen=True, slots=True)
-class TrainingQuote:
-    """The price of a run: `payment` and `fees` are the most that it adds to `spent`."""
-
-    trainings: tuple[Hash, ...]
-    """The id that each trial has or gets on the chain."""
-    parts: int
-    """Of all trials, if none stops early."""
-    unordered_parts: int
-    workers: int
-    """Those that can be drawn for the unordered parts."""
-    payment: Amount
-    """To both workers of these parts."""
-    fees: Amount
-    """With those for cancelling, where that has a fee."""
-    spent: Amount
-    """By earlier runs, with their fees, and what is still in escrow."""
-    is_private: bool
-    """Whether only members can read the network."""
-    upload_bytes: int = 0
-    """What is still to be sent to the node."""
-    quota_wait_s: int = 0
-    """How long the node's quota will hold that up."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -134,6 +116,11 @@ class TrainingSummary:
     fees: Amount = _NOTHING
     warnings: tuple[str, ...] = ()
     """About the rows and the model."""
+    is_confidential: bool = False
+    """The next two fields are only for such a training. Its `struck` are all that have cheated."""
+    checked_parts: int = 0
+    """Those that the buyer has repeated."""
+    disputes: tuple[PartDispute, ...] = ()
 
 
 @contextmanager
@@ -179,14 +166,21 @@ class FileTraining:
         self._quoted: tuple[Hash, Address, TrainingTerms] | None = None
         self._on_disk = self._journal
         """If it has another training's states, `_journal` is a draft until `run` orders."""
+        self._confidential: ConfidentialTraining | None = None
+        """Set while the last quote is for a confidential training."""
+        self._choices: Confidentiality | None = None
 
     @property
     def has_passed(self) -> bool:
-        """Whether the chain has passed the last part of each trial."""
+        """Whether the last part of each trial has passed."""
+        if self._confidential:
+            return self._confidential.has_passed
         return bool(self._trials) and all(trial.has_passed for trial in self._trials)
 
     def cost(self) -> BatchCost:
         """What all runs have spent, at the last look at the chain."""
+        if self._confidential:
+            return self._confidential.journal.cost()
         trainings = [trial.training for trial in self._trials if trial.training]
         paid = sum(training.paid for training in trainings)
         locked = sum(training.escrow for training in trainings)
@@ -216,45 +210,20 @@ class FileTraining:
         """Check the network, and fix the price of the next `run`. It sends no rows or orders.
 
         Raises Invalid: `unknown_action`, `no_worker`, `base_not_accepted`, `price_too_low`,
-        `training_differs`; as `check_training_data` and `check_uploads`; and unless `price_only`,
-        which fixes nothing, `max_cost_exceeded` and `funds_insufficient`.
+        `training_differs`, `confidentiality_differs`; as `check_training_data` and `check_uploads`;
+        and unless `price_only`, which fixes nothing, `max_cost_exceeded` and `funds_insufficient`.
         """
-        self._quoted = None
+        self._quoted, self._choices = None, terms.confidential
         await require_trainings(client)
         (chain, _), tariff = await client.chain(), await read_tariff(client)
         terms.check(tariff.params)
-        await self._find_trials(client, key.address, terms)
-        workers = await self._write_orders(client, key, terms, tariff)
-        unordered = payment = fees = cancel_fees = 0
-        for trial in self._trials:
-            if trial.order is not None:
-                parts = trial.parts - trial.paid_parts
-                unordered += parts
-                payment += parts * TRAINING_SEATS * trial.order.payment
-                is_counted = self._find_sent(trial) is not None
-                fees += tariff.cancel_fee + (0 if is_counted else tariff.fee(trial.order))
-            elif trial.is_open:
-                cancel_fees += tariff.cancel_fee
-        inputs = [trial.planned.work.blobs for trial in self._trials if trial.order]
-        blobs = {cid: self.plan.blobs[cid] for cids in inputs for cid in cids}
-        forecast = await check_uploads(client, tariff.params, blobs, self._warn, inputs)
-        spent = count_spent(self.cost())
+        if terms.confidential:
+            quote = await self._quote_confidential(client, key, terms, price_only)
+        else:
+            quote = await self._quote_public(client, key, terms, tariff, price_only)
         if not price_only:
-            require_within(terms.max_cost, spent, payment + fees + cancel_fees, "the training")
-            await require_funds(client, key.address, payment + fees, "training")
             self._quoted = (chain, key.address, terms)
-        return TrainingQuote(
-            trainings=tuple(trial.id for trial in self._trials),
-            parts=sum(trial.parts for trial in self._trials),
-            unordered_parts=unordered,
-            workers=workers,
-            payment=Amount(payment),
-            fees=Amount(fees),
-            spent=spent,
-            is_private=(await client.read(list_members, NoParameters())).is_private,
-            upload_bytes=forecast.upload_bytes,
-            quota_wait_s=forecast.quota_wait_s,
-        )
+        return quote
 
     async def run(
         self,
@@ -262,13 +231,21 @@ class FileTraining:
         key: KeyPair,
         terms: TrainingTerms = _USUAL_TERMS,
         on_progress: ProgressListener = ignore_progress,
+        approve: OnOrder = approve_all,
     ) -> TrainingSummary:
         """Send the rows, pay and write the model, without asking. It continues an earlier run.
 
+        approve: only for a confidential training, since a public one never exceeds its quote.
         Raises Invalid: `job_refunded`, `job_cancelled`; and as `quote` and `finish_training`.
         """
+        if self._choices:
+            wanted = terms.confidential and terms.confidential.for_training()
+            secrecy.require_quoted_secrecy(self._choices.for_training(), wanted)
         if self._quoted != ((await client.chain())[0], key.address, terms):
             await self.quote(client, key, terms)
+        if own := self._confidential:
+            self._quoted = None
+            return await self._write_bought(await own.run(client, key, terms, on_progress, approve))
         if (draft := self._journal) is not self._on_disk:
             self._journal = self._on_disk
             self._journal.begin(draft.read("fact", "identity"), draft.parts)
@@ -292,6 +269,82 @@ class FileTraining:
             struck=tuple(sorted({worker for entry in journal.parts for worker in entry.struck})),
             paid=cost.paid,
             fees=cost.fees,
+        )
+
+    async def _quote_confidential(
+        self, client: Client, key: KeyPair, terms: TrainingTerms, price_only: bool
+    ) -> TrainingQuote:
+        if self._on_disk.read("fact", "chain") == (await client.chain())[0]:
+            await count_fees(client, self._on_disk)
+            await self._require_ended(client, self._on_disk, "is public; finish it")
+        if self._source.is_dir():
+            self._warn(f"if {self._source} is a registered dataset, nothing checks its terms")
+        own = self._confidential or ConfidentialTraining(self.plan, self._on_disk, self._warn)
+        self._confidential = own
+        return await own.quote(client, key.address, terms, price_only=price_only)
+
+    async def _quote_public(
+        self,
+        client: Client,
+        key: KeyPair,
+        terms: TrainingTerms,
+        tariff: JobTariff,
+        price_only: bool,
+    ) -> TrainingQuote:
+        if self._on_disk.is_confidential:
+            secrecy.require_same_secrecy(self._on_disk, None)
+        self._confidential = None
+        await self._find_trials(client, key.address, terms)
+        workers = await self._write_orders(client, key, terms, tariff)
+        unordered = payment = fees = cancel_fees = 0
+        for trial in self._trials:
+            if trial.order is not None:
+                parts = trial.parts - trial.paid_parts
+                unordered += parts
+                payment += parts * TRAINING_SEATS * trial.order.payment
+                is_counted = self._find_sent(trial) is not None
+                fees += tariff.cancel_fee + (0 if is_counted else tariff.fee(trial.order))
+            elif trial.is_open:
+                cancel_fees += tariff.cancel_fee
+        inputs = [trial.planned.work.blobs for trial in self._trials if trial.order]
+        blobs = {cid: self.plan.blobs[cid] for cids in inputs for cid in cids}
+        forecast = await check_uploads(client, tariff.params, blobs, self._warn, inputs)
+        spent = count_spent(self.cost())
+        if not price_only:
+            require_within(terms.max_cost, spent, payment + fees + cancel_fees, "the training")
+            await require_funds(client, key.address, payment + fees, "training")
+        is_private = (await client.read(list_members, NoParameters())).is_private
+        readers = "can read and keep the rows with their labels, and the model."
+        return TrainingQuote(
+            trainings=tuple(trial.id for trial in self._trials),
+            parts=sum(trial.parts for trial in self._trials),
+            unordered_parts=unordered,
+            workers=workers,
+            payment=Amount(payment),
+            fees=Amount(fees),
+            spent=spent,
+            is_private=is_private,
+            upload_bytes=forecast.upload_bytes,
+            quota_wait_s=forecast.quota_wait_s,
+            readers=(f"{name_public(is_private=is_private)} {readers}",),
+        )
+
+    async def _write_bought(self, bought: BoughtStates) -> TrainingSummary:
+        """The folder is that of a local run: the chain knows no hash of a plain state."""
+        load = bought.load
+        finished = await trio.to_thread.run_sync(finish_training, self.plan, bought.states, load)
+        write = partial(write_training, may_replace=self._may_overwrite)
+        saved, cost = await trio.to_thread.run_sync(write, self._out, finished, load), self.cost()
+        return replace(
+            self._summarize(finished, saved),
+            trainings=bought.ids,
+            workers=bought.workers,
+            struck=bought.liars,
+            paid=cost.paid,
+            fees=cost.fees,
+            is_confidential=True,
+            checked_parts=bought.checked_parts,
+            disputes=bought.disputes,
         )
 
     async def _find_trials(self, client: Client, account: Address, terms: TrainingTerms) -> None:
@@ -340,18 +393,23 @@ class FileTraining:
             await count_fees(client, journal)
             if journal.read("fact", "identity") == identity:
                 return
-            earlier = (await find_trials(client, journal)).values()
-            if any(entry.signed for entry in journal.parts) or any(map(goes_on, earlier)):
-                raise Invalid(
-                    "training_differs",
-                    "the unfinished training for this output has other rows, other options or "
-                    f"another key; restore them, or end it with `aios job cancel {self._out}`",
-                )
+            how = "has other rows, other options or another key; restore them"
+            await self._require_ended(client, journal, how)
         if journal.has_orders:
             self._journal = journal = journal.make_draft()
         journal.begin(identity, [PartEntry(0, 0, trial.part_ms) for trial in self.plan.trials])
         journal.note_fact("submitter", account)
         journal.note_fact("chain", chain)
+
+    async def _require_ended(self, client: Client, journal: PartJournal, how: str) -> None:
+        """Refuse to forget a public training that goes on. how: it differs, and what helps."""
+        earlier = (await find_trials(client, journal)).values()
+        if any(entry.signed for entry in journal.parts) or any(map(goes_on, earlier)):
+            raise Invalid(
+                "training_differs",
+                f"the unfinished training for this output {how}, or end it with "
+                f"`aios job cancel {self._out}`",
+            )
 
     async def _write_orders(
         self, client: Client, key: KeyPair, terms: TrainingTerms, tariff: JobTariff

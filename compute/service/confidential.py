@@ -19,7 +19,8 @@ NOT_SECRET: Final = (
 )
 PUBLIC_TRAINING: Final = (
     "this training is public, because the node's default concerns only batches; its rows and its "
-    "model are not secret: everybody can read and keep them, or on a private network every member"
+    "model are not secret: everybody can read and keep them, or on a private network every member; "
+    'for a confidential one, give "confidential": true'
 )
 OPERATOR_READS: Final = (
     "this node is the buyer, so its operator and whoever has its token can read all rows and "
@@ -38,7 +39,7 @@ _KINDS: Final = {"workers": (list,), "check": (int, float), "twice": (bool,), "d
 
 
 def choose_confidential(given: Any, by_default: bool) -> JsonValue | None:
-    """Fix the choice of a new batch. None means public. Raises Invalid(`params_invalid`)."""
+    """Fix the choice of a new job. None means public. Raises Invalid(`params_invalid`)."""
     given = by_default if given is None else given
     if given is False:
         return None
@@ -47,7 +48,7 @@ def choose_confidential(given: Any, by_default: bool) -> JsonValue | None:
     return choice
 
 
-def read_choice(choice: JsonValue) -> Confidentiality:
+def read_choice(choice: JsonValue, *, is_training: bool = False) -> Confidentiality:
     """Turn a choice into the buyer's terms. Raises Invalid(`params_invalid`)."""
     given = json.loads(choice)
     if not isinstance(given, dict) or any(
@@ -60,23 +61,27 @@ def read_choice(choice: JsonValue) -> Confidentiality:
     if len(names) > NAMED_WORKERS_MAX or not all(isinstance(name, str) for name in names):
         raise Invalid("params_invalid", _FORM)
     try:
-        return Confidentiality(tuple(map(parse_address, names)), may_dispute=may_dispute, **given)
+        terms = Confidentiality(tuple(map(parse_address, names)), may_dispute=may_dispute, **given)
+        return terms.for_training() if is_training else terms
     except Invalid as fault:
         raise Invalid("params_invalid", f"`confidential`: {name_options(fault.message)}") from None
 
 
-def describe_readers(choice: JsonValue | None) -> str:
-    """Write the first note of a batch, which callers of every schema get."""
+def describe_readers(choice: JsonValue | None, *, is_training: bool = False) -> str:
+    """Write the first note of a job, which callers of every schema get. Raises as `read_choice`."""
     if choice is None:
         return NOT_SECRET
-    terms = read_choice(choice)
+    terms = read_choice(choice, is_training=is_training)
+    own, shown = "the rows of its parts", "one row, or a group of cheap ones"
+    if is_training:
+        own = shown = "all rows"
     told = ["this job is confidential", OPERATOR_READS]
     if terms.workers:
-        told.append("each named worker reads the rows of its parts")
+        told.append(f"each named worker reads {own}")
     else:
-        told.append("a worker reads the rows of its parts, and anybody can become a worker")
+        told.append(f"a worker reads {own}, and anybody can become a worker")
     if terms.may_dispute:
-        told.append("in a dispute, validators read one row, or a group of cheap ones")
+        told.append(f"in a dispute, validators read {shown}")
     told.append("all of these get the model too")
     return "; ".join(told)
 

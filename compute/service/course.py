@@ -12,9 +12,10 @@ import trio
 
 from compute.batch.api import ReadingOptions
 from compute.fitting.api import FitOptions
-from compute.sdk.batches import BatchTerms, FileBatch, cancel_batch, open_batch
+from compute.sdk.batches import BatchCost, BatchTerms, FileBatch, cancel_batch, open_batch
 from compute.sdk.buying.cancelling import cancel_training
 from compute.sdk.buying.journal import journal_place, open_part_journal, training_journal_place
+from compute.sdk.buying.prices import count_spent
 from compute.sdk.buying.quotes import BatchQuote
 from compute.sdk.buying.trial_prices import TrainingTerms
 from compute.service.book import BookedJob, JobBook, SavedRows
@@ -80,7 +81,7 @@ _OUTDATED: Final = (
     "only a finished job has a result",
 )
 """Words of the notes that are wrong once the rows are saved. AIOS 0.13.1 wrote the last."""
-_UNOFFERED: Final = ("no_worker", "unknown_action", "confidential_unsupported")
+_UNOFFERED: Final = ("no_worker", "unknown_action")
 _T = TypeVar("_T")
 
 
@@ -221,9 +222,7 @@ class ServedJob:
     async def _buy_batch(self, batch: FileBatch) -> None:
         client, key = self._means.client, self._means.key
 
-        def approve(payment: Amount, fee: Amount) -> None:
-            cost = batch.cost()
-            self._book.reserve(self._id, cost.paid + cost.fees + cost.locked + payment + fee)
+        approve = partial(self._reserve, batch.cost)
 
         def count(done: int, sent: int) -> None:
             progress = JobProgress(quote.bad_rows + done, quote.rows)
@@ -260,6 +259,9 @@ class ServedJob:
         progress, cost = JobProgress(summary.rows, summary.rows), summary.paid + summary.fees
         self._book.note(self._id, state=NodeJobState.DONE, progress=progress, cost=cost)
 
+    def _reserve(self, cost: Callable[[], BatchCost], payment: Amount, fee: Amount) -> None:
+        self._book.reserve(self._id, count_spent(cost()) + payment + fee)
+
     async def _quote_batch(self, batch: FileBatch, terms: BatchTerms) -> BatchQuote:
         """Price it, and keep room on the disk for its results."""
         means, job = self._means, self._job
@@ -280,9 +282,11 @@ class ServedJob:
     def _show_quote(self, quote: "BatchQuote | TrainingQuote") -> JobQuote:
         price = Amount(quote.payment + quote.fees), quote.payment, quote.fees
         shown = JobQuote(*price, quote.parts, quote.workers, quote.is_private)
-        if not isinstance(quote, BatchQuote):
-            return replace(shown, readers=self._job.notes[:1])
         readers = tuple(reword(sentence, self._folder) for sentence in quote.readers)
+        if not isinstance(quote, BatchQuote):
+            if self._job.confidential:
+                return replace(shown, confidential=True, readers=(OPERATOR_READS, *readers))
+            return replace(shown, readers=self._job.notes[:1])
         return replace(
             shown,
             rows=quote.rows,
@@ -302,7 +306,8 @@ class ServedJob:
     async def _buy_training(self, training: "FileTraining") -> None:
         client, key = self._means.client, self._means.key
         # Two jobs with the same rows must not share a training, which either could cancel.
-        terms = TrainingTerms(attempt=int.from_bytes(self._id[:4]), max_cost=self._job.max_cost)
+        attempt, own = int.from_bytes(self._id[:4]), self._terms
+        terms = TrainingTerms(attempt=attempt, max_cost=own.max_cost, confidential=own.confidential)
         quote = await training.quote(client, key, terms, price_only=self._job.is_quote)
         self._tell(*training.notes)
         await self._reading.aclose()
@@ -315,7 +320,8 @@ class ServedJob:
             progress, trials = JobProgress(0, quote.parts), tuple(map(JobTrial, quote.trainings))
             self._book.note(self._id, state=NodeJobState.RUNNING, progress=progress, trials=trials)
         self.phase.tell("training", self._job.progress.done / max(1, quote.parts))
-        summary = await training.run(client, key, terms, self._follow_training)
+        approve = partial(self._reserve, training.cost)
+        summary = await training.run(client, key, terms, self._follow_training, approve)
         self.phase.tell("writing the model")
         await trio.to_thread.run_sync(pack_model, self._folder)
         self._tell(*training.notes)
@@ -333,7 +339,9 @@ class ServedJob:
                 self._given_up_s = math.inf
                 self._book.note(self._id, progress=JobProgress(figures["done"], figures["total"]))
                 self.phase.tell("training", figures["done"] / figures["total"])
-        elif event.event != "ordered":
+        elif event.event == "ordered":  # A confidential trial keeps its id only from now on.
+            self._note_trial(figures["trial"], id=bytes.fromhex(figures["id"]))
+        else:
             self._tell(event.text)
 
     def _note_trial(self, number: int, **changes: Any) -> None:
@@ -362,17 +370,17 @@ class ServedJob:
 
         if not (self._folder / INPUT).exists():
             raise Corrupt("batch_journal_damaged", "the files of this job have been removed")
-        client, key = self._means.client, self._means.key
+        client, key, notes = self._means.client, self._means.key, list[str]()
         try:
             if training_journal_place(self._folder / MODEL).exists():
                 # Its quote has set these fees aside.
-                ended = await cancel_training(client, key, self._folder / MODEL)
+                ended = await cancel_training(client, key, self._folder / MODEL, notes=notes)
             elif journal_place(self._folder / OUTPUT).exists():
-                out, notes = self._folder / OUTPUT, list[str]()
+                out = self._folder / OUTPUT
                 ended = await cancel_batch(client, key, out, approve=approve, notes=notes)
-                self._tell(*notes)
             else:
                 return 0
+            self._tell(*notes)
         except (Invalid, Unavailable) as fault:
             # Such as no room for the fee. Each part still ends by itself.
             self._tell(f"cancelling had to wait: {fault.message}")

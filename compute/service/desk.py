@@ -13,7 +13,6 @@ import trio
 from compute.batch.api import read_record
 from compute.service.book import BookedJob, JobBook
 from compute.service.confidential import (
-    NOT_SECRET,
     PUBLIC_TRAINING,
     STILL_SHARED,
     choose_confidential,
@@ -171,13 +170,15 @@ class JobDesk:
         return job
 
     async def _resolve(self, asked: RunRows, request: Hash) -> BookedJob:
-        model, options, choice = "", None, None
-        notes = [PUBLIC_TRAINING if self.is_confidential else NOT_SECRET]
-        if asked.task is not NodeJobTask.TRAIN:
-            choice = choose_confidential(json.loads(asked.confidential), self.is_confidential)
-            notes = [describe_readers(choice)]
-            if choice and asked.file and await self._client.has_blob(asked.file):
-                notes.append(STILL_SHARED)
+        model, options, is_training = "", None, asked.task is NodeJobTask.TRAIN
+        given = json.loads(asked.confidential)
+        choice = choose_confidential(given, self.is_confidential and not is_training)
+        notes = [describe_readers(choice, is_training=is_training)]
+        if is_training and self.is_confidential and given is None:
+            notes = [PUBLIC_TRAINING]
+        if choice and asked.file and await self._client.has_blob(asked.file):
+            notes.append(STILL_SHARED)
+        if not is_training:
             model = await self.means.models.resolve(asked.model, notes.append)
         elif (options := read_options(asked.options)).base:
             options = replace(options, base=self.means.models.resolve_base(options.base))

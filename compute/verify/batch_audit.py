@@ -19,6 +19,7 @@ from p2p_aios.ledger.compute.parts import drawn_rows
 from p2p_aios.types.batches import PART_BYTES_MAX
 from p2p_aios.types.gateway import Answered
 from p2p_aios.types.job_work import AuditPart, CheckAccusation, PartChecked
+from p2p_aios.types.trainings import is_training_part
 
 LEVELS_MAX: Final = 256
 """Of the JSON of a row that can convict a worker. No reader of inputs makes a deeper one."""
@@ -52,6 +53,10 @@ def check_accusation(asked: CheckAccusation, inputs: Sequence[bytes]) -> Answere
 
     Raises as `check_output`, and Invalid(`part_locked`) if the buyer's keys or inputs are unfit.
     """
+    if is_training_part(asked.part):
+        from compute.verify.training_audit import check_state  # Batches need no learner.
+
+        return check_state(asked, inputs)
     require_engine(asked.part.spec.engine)
     with concealing():
         opened, delivered = open_disputed(

@@ -10,7 +10,6 @@ import numpy as np
 
 from compute.batch.api import hash_source
 from compute.export.api import TrainedModel, load_model
-from compute.sdk.buying.confidential.advice import refuse_confidential_training
 from compute.sdk.buying.journal import full_name
 from compute.sdk.buying.prices import count_spent
 from compute.sdk.trainings import (
@@ -57,8 +56,7 @@ def run_training(
     """Return the model or the quote, or None if it cancels. Raises as `FileTraining.run`."""
     wishes = read_wishes(options, _FITTING)
     with open_call(wishes) as call:
-        if wishes.confidential:
-            raise refuse_confidential_training()
+        _terms(wishes)  # Unfit ones are refused before the rows are read.
         fit = _read_options(options, wishes)
         buyer = call.identify_buyer(require_trainings)
         folder, source, copied = _open_source(call, rows, fit, buyer)
@@ -149,13 +147,14 @@ def _open_source(
 
 
 def _terms(wishes: JobWishes) -> TrainingTerms:
-    return TrainingTerms(wishes.amount("price"), wishes.window, max_cost=wishes.amount("max_cost"))
+    price, max_cost = wishes.amount("price"), wishes.amount("max_cost")
+    secrecy = wishes.confidentiality()
+    return TrainingTerms(price, wishes.window, max_cost=max_cost, confidential=secrecy)
 
 
 def _quote(call: PythonCall, training: FileTraining, *, price_only: bool) -> JobPrice:
     key, terms = call.access.key, _terms(call.wishes)
     own = call.ask(lambda client: training.quote(client, key, terms, price_only=price_only))
-    readers = "All members of this private network" if own.is_private else "Everybody"
     return JobPrice(
         cost=in_aios(own.spent + own.payment + own.fees),
         spent=in_aios(own.spent),
@@ -163,7 +162,7 @@ def _quote(call: PythonCall, training: FileTraining, *, price_only: bool) -> Job
         workers=own.workers,
         quota_wait_s=own.quota_wait_s,
         is_private=own.is_private,
-        readers=(f"{readers} can read and keep the rows with their labels, and the model.",),
+        readers=own.readers,
     )
 
 

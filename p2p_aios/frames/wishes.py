@@ -75,13 +75,12 @@ class JobWishes:
         # An empty list, or a used-up iterator, must not come to mean anybody.
         if self.workers is not None and not (named and isinstance(self.workers, Collection)):
             raise wrong_wish("`workers` must be a list with at least one address")
-        share = Confidentiality().check if self.check is None else self.check
         try:
             workers = tuple(map(parse_address, named))
         except Invalid as fault:
             raise wrong_wish(f"`workers` takes addresses as texts: {fault.message}") from None
         try:
-            return Confidentiality(workers, share, bool(self.twice), bool(self.dispute))
+            return Confidentiality(workers, self.check, bool(self.twice), bool(self.dispute))
         except Invalid as fault:
             raise wrong_wish(reword(fault.message)) from None
 

@@ -91,8 +91,8 @@ class RunRows:
     max_cost: Annotated[Amount | None, Since(5)] = None
     """The most that the job may cost, with its fees and all that it repeats."""
     confidential: Annotated[JsonValue, Since(5)] = JSON_NULL
-    """Whether a batch is encrypted for its workers: true, false, or null for the node's default. In
-    place of true, an object with any of `workers`, `check`, `twice` and `dispute`."""
+    """Whether the job is encrypted for its workers: true, false, or null for the node's default.
+    In place of true, an object with any of `workers`, `check`, `twice` and `dispute`."""
 
     def is_confidential(self, by_default: bool) -> bool:
         """Apply the node's default, which concerns only batches."""
@@ -214,7 +214,7 @@ class JobTrial:
     """One trial of a training."""
 
     id: Hash
-    """On the chain, for `training.get`."""
+    """On the chain, for `training.get`. Of a confidential one, the batch that its parts name."""
     step: Natural = 0
     """Steps in its passed parts."""
     loss: JsonValue = JSON_NULL

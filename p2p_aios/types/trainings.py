@@ -12,6 +12,7 @@ from p2p_aios.types.action import Action
 from p2p_aios.types.audit import output_seal
 from p2p_aios.types.compute import JobId
 from p2p_aios.types.datasets import DatasetId, DataUse
+from p2p_aios.types.engines import EngineId, EnginePart
 from p2p_aios.types.event import Code, Event, Payment
 from p2p_aios.types.pretrained import PretrainedBase
 from p2p_aios.units import ZERO_HASH, Address, Amount, Cid, Hash, Height
@@ -22,6 +23,8 @@ TRAINING_INPUTS_MAX: Final = 16
 TRAINING_ARITHMETIC: Final = 2
 """The version of the exact pass that a worker needs."""
 STATE_BYTES_MAX: Final = 64 << 20
+TRAINING_ENGINE: Final = EngineId("train/recipe", 1, 1)
+"""That of a confidential training, whose parts the buyer orders like those of a batch."""
 
 PartNumber = Annotated[int, Range(0, TRAINING_PARTS_MAX)]
 """From 0."""
@@ -102,6 +105,11 @@ class ReportPart(Action, tag=27, since=4):
     is_repeated: bool
     """Whether the sender has calculated it. If not, it counts only for what both workers sealed,
     and since version 5 only in an audit that asks for no repetition."""
+
+
+def is_training_part(part: EnginePart) -> bool:
+    """Tell whether a job is a part of a confidential training. Its output is a state."""
+    return part.spec.engine.name == TRAINING_ENGINE.name
 
 
 def training_id(submitter: Address, work: TrainingWork, attempt: int = 0) -> JobId:

@@ -58,11 +58,9 @@ def test_both_pass_on_each_choice():
     assert wishes.confidentiality() == wanted
 
 
-def test_a_training_is_refused_by_name(run):
-    for more in ((), ("--twice", "--worker", ONE)):
-        assert (
-            "confidential_unsupported"
-            in run("job", "run", "train", *ABSENT, "--confidential", *more).err
-        )
-    with pytest.raises(Invalid, match=r"confidential_unsupported.*`local=True`"):
-        jobs.train("absent.csv", confidential=True, local=True)
+def test_a_training_needs_two_workers_and_takes_no_dataset(run):
+    train = ("job", "run", "train", "absent.csv", "--label", "y", "-o", "m", "--confidential")
+    assert "name a second --worker" in run(*train, "--worker", ONE).err
+    assert "confidential_unsupported" in run(*train, "--dataset", "ab" * 32).err
+    with pytest.raises(Invalid, match="name a second `workers`"):
+        jobs.train("absent.csv", label="y", confidential=True, workers=ONE)

@@ -24,8 +24,11 @@ async def test_the_default_concerns_batches_that_do_not_choose(tmp_path, default
             assert job.confidential == expected == ("its operator" in job.notes[0])
             assert ("not secret" in job.notes[0]) != expected
         for given in (True, {}):
-            with pytest.raises(Invalid, match="confidential_unsupported"):
-                await run(client, **TRAINING, confidential=given)
+            job = await read_node_job(client, await run(client, **TRAINING, confidential=given))
+            assert job.confidential
+            assert "validators read all rows" in job.notes[0]
+        with pytest.raises(Invalid, match=r"params_invalid.*two workers"):
+            await run(client, **TRAINING, confidential={"workers": NAMES[:1]})
         job = await read_node_job(client, await run(client, **TRAINING))
         assert not job.confidential
         assert job.notes[0].startswith("this training is public") == default

@@ -40,7 +40,7 @@ def cheat(net, monkeypatch):
         def favour(workers):
             return max(workers, key=lambda offer: offer.address == started.key.address)
 
-        monkeypatch.setattr(draw, "_draw_by_bond", favour)
+        monkeypatch.setattr(draw, "draw_by_bond", favour)
         yield started
 
 

@@ -5,7 +5,7 @@ import trio
 
 from compute.sdk.batches import DisputeOutcome
 from compute.sdk.buying.confidential import desk
-from compute.sdk.buying.confidential.plan import ConfidentialPlan
+from compute.sdk.buying.confidential.batch import ConfidentialBatch
 from compute.sdk.buying.limits import LimitForecast
 from p2p_aios.errors import Invalid
 from p2p_aios.ledger.compute.confidential.records import check_of
@@ -28,7 +28,7 @@ def test_what_the_node_can_never_hold_is_refused_before_any_payment(net, monkeyp
     monkeypatch.setattr(store, "quota_bytes", ROOM_PARTS * UPLOAD_BYTES_MIN)
     with pytest.raises(Invalid, match=r"job_too_large.*blob_quota_bytes"):
         purchase.quote(terms_for())
-    monkeypatch.setattr(ConfidentialPlan, "check_limits", underestimate)
+    monkeypatch.setattr(ConfidentialBatch, "check_limits", underestimate)
     with pytest.raises(Invalid, match=r"job_too_large.*blob_quota_bytes"):
         purchase.run(terms_for())
     assert purchase.spent == 0

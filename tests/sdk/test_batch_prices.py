@@ -74,7 +74,7 @@ def planned(folder, version, rows, terms, capacity=BATCH_CAPACITY):
     texts = [json.dumps({"text": "word " * 11}).encode()] * rows
     with spooled(chosen, texts) as spool, open_part_journal(folder / "parts") as journal:
         journal.begin(ZERO_HASH, divide_rows(spool, (), terms))
-        orders = PartOrders(None, JobTariff(REAL, editions), chosen, spool, journal, terms, print)
+        orders = PartOrders(None, JobTariff(REAL, editions), chosen, journal, terms, print, spool)
         yield world, orders, get_offers.answer(world.state, REAL, GetOffers(ENCODER)).workers
 
 

@@ -16,6 +16,7 @@ from p2p_aios.errors import Invalid, Unavailable
 from p2p_aios.ledger.compute.parts import part_of
 from p2p_aios.ledger.compute.records import DECLINES, JOBS, WORKERS, ComputeJob, JobStatus
 from p2p_aios.types.compute import JobId
+from p2p_aios.types.trainings import is_training_part
 from p2p_aios.units import Address
 
 LOOK_S: Final = 1.0
@@ -79,9 +80,12 @@ class PartOutcomes:
         if job.nonce == given.nonce and job.status is JobStatus.ASSIGNED:
             return
         part = part_of(given.order)
-        name = f"part {part.part} of batch {part.batch.hex()[:16]} (job {job.id.hex()[:16]})"
+        whole, delivered = "batch", f"{part.rows} {'row' if part.rows == 1 else 'rows'}"
+        if is_training_part(part):
+            whole, delivered = "training", "its state"
+        name = f"part {part.part} of {whole} {part.batch.hex()[:16]} (job {job.id.hex()[:16]})"
         if job.nonce == given.nonce and job.receipt is not None:
-            log.info("%s: delivered, %d %s", name, part.rows, "row" if part.rows == 1 else "rows")
+            log.info("%s: delivered, %s", name, delivered)
         elif self._worker in job.struck:
             log.warning("%s: taken back, because this worker has lost its bond", name)
         elif await self._has_declined(job, orders):

@@ -18,6 +18,7 @@ from compute.contributor.trainings.store import TrainingStore
 from p2p_aios.storage.objects.part_keys import PartKey
 from p2p_aios.types.engines import EnginePart
 from p2p_aios.types.job_work import TrainingPart
+from p2p_aios.types.trainings import is_training_part
 
 if TYPE_CHECKING:
     from compute.contributor.standalone.own_cluster import OwnCluster
@@ -46,6 +47,8 @@ class PoolChild:
     def answer(
         self, part: EnginePart, inputs: Sequence[bytes], key: PartKey | None = None
     ) -> bytes:
+        if key is not None and is_training_part(part):
+            return self._trainings.answer(self._open_pool(), part, inputs, key)
         return share_part(self._open_pool(), part, inputs, self._consent.bases, key)
 
     def train(self, part: TrainingPart) -> None:

@@ -16,9 +16,9 @@ from compute.contributor.trainings.store import TrainingStore
 from compute.models.overtime import check_overtime
 from p2p_aios.errors import Unavailable
 from p2p_aios.system.process import ONE_THREAD
-from p2p_aios.types.batches import PART_BYTES_MAX
 from p2p_aios.types.engines import EnginePart
 from p2p_aios.types.pretrained import NONE_ALLOWED, AllowedBases
+from p2p_aios.types.request import BLOB_BYTES_MAX
 
 if TYPE_CHECKING:
     from compute.contributor.standalone.own_cluster import OwnCluster
@@ -92,7 +92,7 @@ class WorkPool:
             if self._calls is None or self._calls.child.process.poll() is not None:
                 setup = self._consent, self.cluster, self.machine, self._folder, self.actor_module
                 child = PipedChild(CHILD, **ONE_THREAD)
-                self._calls = PipedCalls(child, setup, PART_BYTES_MAX, self._explain_end)
+                self._calls = PipedCalls(child, setup, BLOB_BYTES_MAX, self._explain_end)
             return self._calls.call(method, *arguments)
 
     def drop(self, call: Future[bytes]) -> None:

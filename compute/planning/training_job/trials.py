@@ -148,7 +148,8 @@ def _plan_trial(
     )
     base = tokens.base if tokens else None
     work = TrainingWork(cid_of(schema.encode(recipe)), inputs, recipe.parts, base)
-    return PlannedTrial(recipe, work, -(-recipe.part_steps * trial.step_us // 1000))
+    work_ms = -(-recipe.part_steps * trial.step_us // 1000)
+    return PlannedTrial(recipe, work, work_ms, trial.checkpoint_bytes)
 
 
 def _describe(trials: tuple[PlannedTrial, ...]) -> list[str]:

@@ -14,7 +14,7 @@ What batches and trainings share:
 A batch has one job for each part. `versions` chooses the version of its engine, `rows` keeps its
 rows, and `division` cuts them into parts. `quotes` prices these, and `limits` says what will hold
 them up. `parts` orders and collects, while `output` writes. `batch` joins these steps.
-`confidential` takes the place of `parts` for encrypted batches, and `orders` is what both share.
+`confidential` takes the place of `parts` for encrypted work, and `orders` is what both share.
 
-A training has one order for each trial: `trial_prices` writes it, and `trials` follows it.
+A public training has one order for each trial: `trial_prices` writes it, and `trials` follows it.
 """

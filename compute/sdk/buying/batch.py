@@ -28,7 +28,7 @@ from compute.batch.api import (
 from compute.batch.calculating import answer_rows
 from compute.batch.parts import RowResult
 from compute.sdk.buying.confidential import secrecy
-from compute.sdk.buying.confidential.parts import ConfidentialOrders
+from compute.sdk.buying.confidential.batch import ConfidentialBatch
 from compute.sdk.buying.confidential.summary import add_orders, record_parts
 from compute.sdk.buying.division import divide_rows
 from compute.sdk.buying.journal import (
@@ -229,7 +229,7 @@ class FileBatch:
         await self._require_begun((await client.chain())[0])
         terms = self._last_terms()
         orders = await self._open_orders(client, terms, self.task)
-        if isinstance(orders, ConfidentialOrders):
+        if isinstance(orders, ConfidentialBatch):
             await orders.wind_up(key, bound_cost(self._journal, terms, approve))
             self._journal.note_fact("cancelled", b"1")
 
@@ -292,10 +292,10 @@ class FileBatch:
     async def _open_orders(self, client: Client, terms: BatchTerms, task: RowTask) -> BatchOrders:
         tariff = await read_tariff(client)
         terms.check(tariff.params)
-        batch = client, tariff, task, self._spool, self._journal, terms
+        batch = client, tariff, task, self._journal, terms
         if terms.confidential:
-            return ConfidentialOrders(*batch, self._warn)
-        return PartOrders(*batch, self.notes.append, self.allows_columns)
+            return ConfidentialBatch(*batch, self._warn, self._spool)
+        return PartOrders(*batch, self.notes.append, self._spool, self.allows_columns)
 
     async def _plan(self, client: Client, terms: BatchTerms) -> BatchOrders:
         """Divide the rows, or find out how far an earlier run has come."""

@@ -11,7 +11,7 @@ more than the fee is due to come back.
 
 from collections.abc import AsyncIterator, Callable, Sequence
 from contextlib import ExitStack, asynccontextmanager
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from pathlib import Path
 from typing import Final, TypeVar
 
@@ -46,7 +46,7 @@ from compute.sdk.buying.signed import (
     send_again,
 )
 from p2p_aios.crypto.keys import KeyPair, address_of, format_address
-from p2p_aios.errors import Invalid, Trait, Unavailable
+from p2p_aios.errors import AiosError, Invalid, Trait, Unavailable
 from p2p_aios.ledger.compute.queries import GetJob, JobView
 from p2p_aios.ledger.compute.records import JobStatus
 from p2p_aios.ledger.compute.trainings.queries import get_training
@@ -134,41 +134,58 @@ async def stop_batch(
     Raises Invalid: `unknown_job`, `not_submitter`, `batch_differs`; Unavailable(`account_busy`);
     and as `Client.send`.
     """
-    (chain, _), tariff = await client.chain(), await read_tariff(client)
+    await client.chain()  # Without a node, no run is stopped.
     if not (place := journal_place(out)).is_file():
         raise Invalid("unknown_job", f"no batch or training is ordered for the output {out}")
     async with take_journal(place, key.address) as journal:
-        uncounted = [part for part in journal.parts if part.signed]
-        uncounted += [order.entry for order in OrderBook(journal).list_open()]
-        for body in (part.read_signed() for part in uncounted):
-            if body.chain_id != chain:
-                raise Invalid("batch_differs", "this batch runs on another chain; see --rpc")
-            require_submitter(key, address_of(body.sender))
-        jobs, pending = await _find_jobs(client, tariff, uncounted)
-        if tariff.version >= 4:
-            due = _choose_parts(await _find_uncancelled(client, key, jobs), tariff, journal)
-            await _send_cancellations(client, key, tariff, due, approve, journal.add_fee)
-        if not (pending or await _needs_check(client, journal, jobs)):
-            journal.note_fact("cancelled", b"1")
-        ids = {job.id for job in jobs}
-        unspent = sum(part.read_signed().fee for part in uncounted if part.job not in ids)
-        cost, locked = journal.cost(), Amount(sum(part.locked for part in pending))
-        cost = BatchCost(cost.paid, Amount(cost.fees - unspent), locked)
-        return StoppedBatch(jobs, cost, journal.is_confidential)
+        return await _stop_parts(client, key, journal, approve)
+
+
+async def _stop_parts(
+    client: Client, key: KeyPair, journal: PartJournal, approve: OnOrder
+) -> StoppedBatch:
+    (chain, _), tariff = await client.chain(), await read_tariff(client)
+    uncounted = [part for part in journal.parts if part.signed]
+    uncounted += [order.entry for order in OrderBook(journal).list_open()]
+    for body in (part.read_signed() for part in uncounted):
+        if body.chain_id != chain:
+            raise Invalid("batch_differs", "this job runs on another chain; see --rpc")
+        require_submitter(key, address_of(body.sender))
+    jobs, pending = await _find_jobs(client, tariff, uncounted)
+    if tariff.version >= 4:
+        due = _choose_parts(await _find_uncancelled(client, key, jobs), tariff, journal)
+        await _send_cancellations(client, key, tariff, due, approve, journal.add_fee)
+    if not (pending or await _needs_check(client, journal, jobs)):
+        journal.note_fact("cancelled", b"1")
+    ids = {job.id for job in jobs}
+    unspent = sum(part.read_signed().fee for part in uncounted if part.job not in ids)
+    cost, locked = journal.cost(), Amount(sum(part.locked for part in pending))
+    cost = BatchCost(cost.paid, Amount(cost.fees - unspent), locked)
+    return StoppedBatch(jobs, cost, journal.is_confidential)
 
 
 async def cancel_training(
-    client: Client, key: KeyPair, out: str | Path, timeout_s: float = 600
+    client: Client,
+    key: KeyPair,
+    out: str | Path,
+    timeout_s: float = 600,
+    *,
+    notes: list[str] | None = None,
 ) -> Cancellation:
     """Stop the run for this output, cancel all trials, and wait up to `timeout_s` for their ends.
 
-    Passed parts stay, so the training can go on later. Raises Invalid: `unknown_job`,
-    `not_submitter`, `training_differs`; Unavailable: `account_busy`, `transaction_pending`.
+    Passed parts stay, so the training can go on later. Delivered confidential parts are checked,
+    and paid or disputed. notes: gets sentences about that, for the user.
+    Raises Invalid: `unknown_job`, `not_submitter`, `training_differs`; Unavailable: `account_busy`,
+    `transaction_pending`.
     """
     chain, _ = await client.chain()
     if not (place := training_journal_place(out)).is_file():
         raise Invalid("unknown_job", f"no training is ordered for the output {out}")
     async with take_journal(place, key.address) as journal:
+        if journal.is_confidential:
+            tell = (notes if notes is not None else []).append
+            return await _cancel_confidential(client, key, journal, timeout_s, tell)
         if journal.has_orders:
             if journal.read("fact", "chain") != chain:
                 raise Invalid("training_differs", "this training is on another chain; see --rpc")
@@ -178,6 +195,27 @@ async def cancel_training(
         await _cancel_gainful(client, key, trials, journal.add_fee)
         fees = journal.cost().fees
     return _add_up_trainings(await await_ends(client, trials, timeout_s), fees)
+
+
+async def _cancel_confidential(
+    client: Client,
+    key: KeyPair,
+    journal: PartJournal,
+    timeout_s: float,
+    tell: Callable[[str], None],
+) -> Cancellation:
+    stopped = await _stop_parts(client, key, journal, approve_all)
+    if stopped.jobs and timeout_s:
+        # Imported here: the cancellation must not wait for the learners.
+        from compute.sdk.buying.confidential.training import wind_up
+
+        try:
+            with trio.move_on_after(timeout_s):
+                await wind_up(client, key, journal, tell)
+        except AiosError as fault:
+            tell(f"delivered parts cannot be settled now, and will be paid: {fault.message}")
+        stopped = replace(stopped, cost=replace(stopped.cost, fees=journal.cost().fees))
+    return await stopped.await_end(client, 0)
 
 
 async def cancel_trial(client: Client, key: KeyPair, id: Hash, timeout_s: float) -> Cancellation:

@@ -3,7 +3,7 @@
 It is one SQLite file, which also holds the results until the output is written. A batch has an
 entry for each part, and a training one for each trial. The chain refuses a second order of a
 training, so there the journal only finds the trials of an output, and counts their fees.
-Confidential orders are facts beside the entries: see `confidential.book`.
+Confidential orders are facts beside the entries: see `confidential.book` and `confidential.course`.
 """
 
 import errno
@@ -178,6 +178,14 @@ class PartJournal:
         self._count(number, -1)
         self.parts[number] = part
         self._count(number, 1)
+
+    def add_part(self, part: PartEntry) -> None:
+        """Append an entry."""
+        with self._changing():
+            self._put("part", len(self.parts), schema.encode(part))
+        self.parts.append(part)
+        self._first_rows.append(self._first_rows[-1] + part.rows)
+        self._count(len(self.parts) - 1, 1)
 
     def note_fact(self, name: str, value: bytes) -> None:
         """Store a value that concerns the whole work."""

@@ -1,4 +1,4 @@
-"""What the runs of public and of confidential batches share, and what a batch asks of them."""
+"""What all runs share that order their work part by part, and what a batch asks of them."""
 
 import math
 from abc import ABC, abstractmethod
@@ -21,7 +21,7 @@ from compute.sdk.buying.outcomes import (
 from compute.sdk.buying.pacing import Pacing
 from compute.sdk.buying.prices import PAY_PER_FEE, PAYMENT_MIN, BatchTerms, JobTariff, OnOrder
 from compute.sdk.buying.rows import RowSpool
-from compute.sdk.buying.takers import advise_price, require_workers
+from compute.sdk.buying.takers import OrderedWork, advise_price, require_workers
 from compute.sdk.buying.watching import ChainWatch
 from p2p_aios.codec.cid import cid_of
 from p2p_aios.crypto.keys import KeyPair
@@ -44,17 +44,15 @@ CALCULATING: Final = "calculating"
 
 
 @dataclass
-class BatchOrders(ABC):
-    """One run of a batch on the network."""
+class JobOrders(ABC):
+    """One run of work that is ordered part by part: a batch, or a confidential training."""
 
     _client: Client
     tariff: JobTariff
-    _chosen: RowTask
-    _spool: RowSpool
+    _chosen: OrderedWork
     _journal: PartJournal
     _terms: BatchTerms
     _tell: Callable[[str], None]
-    allows_columns: bool = True
 
     def __post_init__(self) -> None:
         self._block_s = self.tariff.params.block_interval_ms / 1000
@@ -86,17 +84,6 @@ class BatchOrders(ABC):
         """Bound the fees that an order from `write_order` causes."""
 
     @abstractmethod
-    async def check_limits(self, account: Address, warn: Callable[[str], None], /) -> LimitForecast:
-        """Hold the unordered parts against the limits of the node and of this machine.
-
-        Raises Invalid(`job_too_large`), Unavailable(`disk_full`), and as `find_workers`.
-        """
-
-    @abstractmethod
-    def describe_readers(self, *, is_private: bool) -> tuple[str, ...]:
-        """Say who can read what. is_private: of the network."""
-
-    @abstractmethod
     async def collect(self) -> object:
         """Look at each open part, and send nothing."""
 
@@ -114,13 +101,6 @@ class BatchOrders(ABC):
         """What the run is doing, as a label for its progress."""
         is_held_up = self._pacing.is_waiting and self._is_idle and not self._has_all_results
         return "waiting for the node's limits" if is_held_up else CALCULATING
-
-    def count_unpaid(self, number: int) -> int:
-        """Count the orders that a quote includes for a part without results."""
-        return self.count_unordered(number)
-
-    def describe_secrecy(self) -> ConfidentialQuote | None:
-        return None
 
     async def read_later_fees(self) -> int:
         """Bound the fees that may come beside those of further orders."""
@@ -234,7 +214,7 @@ class BatchOrders(ABC):
                 failed_s = math.inf if self._pacing.excuses(fault) else min(failed_s, now_s)
                 if now_s >= failed_s + patience_s:
                     raise
-            on_rows(journal.fetched_rows, self._spool.count)
+            on_rows(journal.fetched_rows, journal.first_row(len(journal.parts)))
             if self._refusal and self._is_idle and not self._has_all_results:
                 raise self._refusal
             left = max(len(journal.parts) - journal.fetched_parts, not self._is_idle)
@@ -249,9 +229,36 @@ class BatchOrders(ABC):
         )
 
 
+@dataclass
+class BatchOrders(JobOrders):
+    """One run of a batch on the network."""
+
+    _chosen: RowTask
+    _spool: RowSpool
+    allows_columns: bool = True
+
+    @abstractmethod
+    async def check_limits(self, account: Address, warn: Callable[[str], None], /) -> LimitForecast:
+        """Hold the unordered parts against the limits of the node and of this machine.
+
+        Raises Invalid(`job_too_large`), Unavailable(`disk_full`), and as `find_workers`.
+        """
+
+    @abstractmethod
+    def describe_readers(self, *, is_private: bool) -> tuple[str, ...]:
+        """Say who can read what. is_private: of the network."""
+
+    def count_unpaid(self, number: int) -> int:
+        """Count the orders that a quote includes for a part without results."""
+        return self.count_unordered(number)
+
+    def describe_secrecy(self) -> ConfidentialQuote | None:
+        return None
+
+
 def cancelled_batch() -> Invalid:
     """End a run whose batch somebody has cancelled."""
-    return Invalid("job_cancelled", "the batch was cancelled")
+    return Invalid("job_cancelled", "the job was cancelled")
 
 
 def name_public(*, is_private: bool) -> str:

@@ -2,19 +2,36 @@
 
 from collections.abc import Collection, Sequence
 from functools import partial
+from typing import Protocol
 
-from compute.batch.api import RowTask
 from compute.sdk.buying.journal import PartEntry
 from compute.sdk.buying.offers import explain_engine, find_takers, needed_version, require_audits
 from compute.sdk.buying.prices import BatchTerms
 from p2p_aios.errors import Invalid
 from p2p_aios.ledger.compute.queries import BatchOffer, BatchOffers
+from p2p_aios.types.engines import EngineSpec
 from p2p_aios.types.pretrained import TABLES_ONLY
 from p2p_aios.units import Address, Amount, format_amount
 
 
+class OrderedWork(Protocol):
+    """What all parts of a job have in common. A `RowTask` is one."""
+
+    @property
+    def spec(self) -> EngineSpec: ...
+
+    @property
+    def blobs(self) -> tuple[bytes, ...]: ...
+
+    @property
+    def title(self) -> str: ...
+
+    @property
+    def slowness(self) -> int: ...
+
+
 def require_workers(
-    task: RowTask, version: int, offers: BatchOffers, struck: Collection[Address], payment: int
+    task: OrderedWork, version: int, offers: BatchOffers, struck: Collection[Address], payment: int
 ) -> list[BatchOffer]:
     """List the workers that run a task. One of their bonds must cover the payment.
 

@@ -7,6 +7,7 @@ from statistics import median_low
 from typing import Final
 
 from compute.fitting.api import PART_MS, FitPlan, PlannedTrial
+from compute.sdk.buying.confidential.terms import Confidentiality
 from compute.sdk.buying.offers import find_takers, list_covers, require_audits
 from compute.sdk.buying.prices import (
     PAY_PER_FEE,
@@ -22,10 +23,10 @@ from p2p_aios.types.compute import WorkerCondition
 from p2p_aios.types.datasets import DataUse
 from p2p_aios.types.pretrained import TABLES_ONLY, PretrainedBase
 from p2p_aios.types.trainings import TRAINING_ARITHMETIC, TRAINING_SEATS, SubmitTraining
-from p2p_aios.units import Amount, format_amount
+from p2p_aios.units import Amount, Hash, format_amount
 
 _FETCHED_BYTES_PER_S: Final = 1 << 20
-_DRAWN: Final = (WorkerCondition.READY, WorkerCondition.MISSED)
+DRAWN: Final = (WorkerCondition.READY, WorkerCondition.MISSED)
 
 
 @dataclass(frozen=True, slots=True)
@@ -42,12 +43,57 @@ class TrainingTerms:
     """Another number orders the same training anew, and pays it again."""
     max_cost: Amount | None = None
     """The most that all its runs may spend together, with all fees. None sets no bound."""
+    confidential: Confidentiality | None = None
+    """With it, each part is encrypted for its two workers, and this machine compares them."""
+
+    def __post_init__(self) -> None:
+        BatchTerms(confidential=self.confidential)
+        if self.confidential is not None:
+            self.confidential.for_training()
+            if self.data is not None:
+                raise Invalid(
+                    "confidential_unsupported",
+                    "only a public training can be linked to a --dataset on the chain, which then "
+                    "checks its terms; nothing was sent",
+                )
 
     def check(self, params: Params) -> None:
         """Refuse terms that the chain forbids. Raises Invalid(`arguments_malformed`)."""
         BatchTerms(window_blocks=self.window_blocks, max_cost=self.max_cost).check(params)
         if not 0 <= self.attempt < 2**32:
             raise Invalid("arguments_malformed", f"--attempt must be from 0 to {2**32 - 1}")
+
+
+@dataclass(frozen=True, slots=True)
+class TrainingQuote:
+    """The price of a run: `payment` and `fees` are the most that it adds to `spent`.
+
+    A confidential one can cost more, if a part has to be ordered again.
+    """
+
+    trainings: tuple[Hash, ...]
+    """The id that each trial has or gets on the chain."""
+    parts: int
+    """Of all trials, if none stops early."""
+    unordered_parts: int
+    workers: int
+    """Those that can be drawn for the unordered parts."""
+    payment: Amount
+    """To both workers of these parts."""
+    fees: Amount
+    """With those for cancelling, where that has a fee."""
+    spent: Amount
+    """By earlier runs, with their fees, and what is still in escrow."""
+    is_private: bool
+    """Whether only members can read the network."""
+    upload_bytes: int = 0
+    """What is still to be sent to the node."""
+    quota_wait_s: int = 0
+    """How long the node's quota will hold that up."""
+    checked_share: float | None = None
+    """The chance that the buyer repeats an agreed part. None for a public training."""
+    readers: tuple[str, ...] = ()
+    """Sentences that say who can read what."""
 
 
 async def find_trainers(
@@ -64,7 +110,7 @@ async def find_trainers(
     workers = [
         offer
         for offer in offers.workers
-        if offer.condition in _DRAWN and offer.arithmetic >= TRAINING_ARITHMETIC
+        if offer.condition in DRAWN and offer.arithmetic >= TRAINING_ARITHMETIC
     ]
     if len(workers) < TRAINING_SEATS:
         raise Invalid(
@@ -85,12 +131,18 @@ def write_training_order(
     workers: Sequence[BatchOffer],
 ) -> SubmitTraining:
     """Choose the payment and the time limit. Raises Invalid: `price_too_low`, `no_worker`."""
-    payment = _choose_payment(trial, terms, tariff, workers)
-    # Even a short part may share its core with two of the full length.
-    mean_ms = (trial.part_ms + 2 * max(trial.part_ms, PART_MS)) // 3
-    fetching_s = sum(len(plan.blobs[cid]) for cid in trial.work.blobs) // _FETCHED_BYTES_PER_S
-    window = terms.window_blocks or tariff.usual_window(trial.work.base, mean_ms, fetching_s)
+    payment = choose_payment(trial.part_ms, terms.price, tariff, workers)
+    size = sum(len(plan.blobs[cid]) for cid in trial.work.blobs)
+    window = terms.window_blocks or choose_window(trial.part_ms, trial.work.base, size, tariff)
     return SubmitTraining(trial.work, payment, window, terms.attempt, terms.data)
+
+
+def choose_window(
+    part_ms: int, base: PretrainedBase | None, input_bytes: int, tariff: JobTariff
+) -> int:
+    """Count the blocks for a part. Even a short one may share its core with two long ones."""
+    mean_ms = (part_ms + 2 * max(part_ms, PART_MS)) // 3
+    return tariff.usual_window(base, mean_ms, input_bytes // _FETCHED_BYTES_PER_S)
 
 
 def describe_narrow_draw(workers: Sequence[BatchOffer], payment: Amount) -> str:
@@ -113,13 +165,13 @@ def describe_narrow_draw(workers: Sequence[BatchOffer], payment: Amount) -> str:
     )
 
 
-def _choose_payment(
-    trial: PlannedTrial, terms: TrainingTerms, tariff: JobTariff, workers: Sequence[BatchOffer]
+def choose_payment(
+    part_ms: int, payment: Amount | None, tariff: JobTariff, workers: Sequence[BatchOffer]
 ) -> Amount:
+    """Check a payment, or find the usual one. Raises Invalid: `price_too_low`, `no_worker`."""
     fees = Amount(2 * tariff.receipt_fee)  # to seal, and to reveal
-    payment = terms.price
     if payment is None:
-        wanted = PRICE_PER_S * trial.part_ms // 1000 + PAY_PER_FEE * fees
+        wanted = PRICE_PER_S * part_ms // 1000 + PAY_PER_FEE * fees
         # A payment that only the highest covers reach would give their owner both seats.
         payment = Amount(min(wanted, median_low(list_covers(workers, wanted) or [wanted])))
     if payment > fees and _fills_seats(workers, payment):

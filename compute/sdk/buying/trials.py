@@ -9,7 +9,7 @@ from typing import Any, Final
 
 import trio
 
-from compute.fitting.api import FitPlan, PlannedTrial, read_state
+from compute.fitting.api import FitPlan, FitState, PlannedTrial, read_state
 from compute.sdk.buying.journal import PartJournal, cancel_request
 from compute.sdk.buying.outcomes import (
     FULL_QUEUE,
@@ -218,23 +218,10 @@ class TrialOrders:
         for part in parts[: trial.paid_parts - len(trial.passed)]:
             state = read_state(await self._fetch(part.state))
             trial.passed.append(part)
-            text = f"part {len(trial.passed)} of {trial.parts} has passed, step {state.steps:,}"
-            if state.failure:
-                text += f", but {state.failure.as_error().message}"
-            elif state.loss is not None:
-                text += f", loss {state.loss:.4g}"
-            self._tell(
-                trial,
-                "part",
-                text,
-                part=len(trial.passed),
-                parts=trial.parts,
-                step=state.steps,
-                loss=state.loss,
-                state=format_cid(part.state),
-                done=sum(len(other.passed) for other in self._trials),
-                total=sum(other.parts for other in self._trials),
-            )
+            done = sum(len(other.passed) for other in self._trials)
+            total = sum(other.parts for other in self._trials)
+            event = describe_part(state, part.state, len(trial.passed), trial.parts, done, total)
+            self._on_progress(name_trial(event, trial.number, len(self._trials), trial.id))
 
     async def _fetch(self, cid: Cid) -> bytes:
         """The state with this hash, which the journal then has."""
@@ -280,7 +267,27 @@ class TrialOrders:
             self._tell(trial, "waiting", wait)
 
     def _tell(self, trial: BoughtTrial, event: str, text: str, **figures: Any) -> None:
-        if len(self._trials) > 1:
-            text = f"trial {trial.number + 1} of {len(self._trials)}: {text}"
-        named = {"trial": trial.number + 1, "trials": len(self._trials), "id": trial.id.hex()}
-        self._on_progress(ProgressEvent(event, text, named | figures))
+        told = ProgressEvent(event, text, figures)
+        self._on_progress(name_trial(told, trial.number, len(self._trials), trial.id))
+
+
+def describe_part(
+    state: FitState, cid: Cid, part: int, parts: int, done: int, total: int
+) -> ProgressEvent:
+    """Tell of a passed part, counted from 1. done, total: the parts of all trials."""
+    text = f"part {part} of {parts} has passed, step {state.steps:,}"
+    if state.failure:
+        text += f", but {state.failure.as_error().message}"
+    elif state.loss is not None:
+        text += f", loss {state.loss:.4g}"
+    own = {"part": part, "parts": parts, "step": state.steps, "loss": state.loss}
+    return ProgressEvent(
+        "part", text, own | {"state": format_cid(cid), "done": done, "total": total}
+    )
+
+
+def name_trial(event: ProgressEvent, number: int, trials: int, id: Hash) -> ProgressEvent:
+    """Add to an event which trial it is about. number: from 0."""
+    text = f"trial {number + 1} of {trials}: {event.text}" if trials > 1 else event.text
+    named = {"trial": number + 1, "trials": trials, "id": id.hex()}
+    return ProgressEvent(event.event, text, {**named, **event.figures})

@@ -4,6 +4,7 @@ import re
 from collections.abc import Awaitable, Callable
 from dataclasses import asdict, replace
 from functools import partial
+from pathlib import Path
 from typing import TYPE_CHECKING, Annotated, Any
 
 import typer
@@ -55,11 +56,12 @@ def cancel(
 
 
 def _cancel_output(out: str, key: KeyPair, timeout_s: float) -> None:
-    from compute.sdk.buying.cancelling import cancel_training
-    from compute.sdk.buying.journal import training_journal_place
+    from compute.sdk.buying.journal import journal_place, training_journal_place
 
-    if training_journal_place(out).is_file():
-        _tell_end(_end(cancel_training, key, out, timeout_s))
+    if (place := training_journal_place(out)).is_file():
+        _tell_end(ended := _end(_cancel_training, key, out, timeout_s))
+        if ended.locked and not timeout_s:
+            _warn_of_unchecked(place)
         return
     try:
         ended = _end(_cancel_batch, key, out, timeout_s)
@@ -69,18 +71,31 @@ def _cancel_output(out: str, key: KeyPair, timeout_s: float) -> None:
     _tell_end(ended, finished=_save_rows(out))
     if ended.locked:
         warn("Repeat this command later to get those rows, too.")
-        if not timeout_s and _is_confidential(out):
+        if not timeout_s:
+            _warn_of_unchecked(journal_place(out))
+
+
+def _warn_of_unchecked(place: Path) -> None:
+    from compute.sdk.buying.journal import open_part_journal
+
+    with open_part_journal(place) as journal:
+        if journal.is_confidential:
             warn(
                 "With --timeout 0, no confidential part is checked. Repeat this soon without it, "
                 "or the chain pays the delivered ones unchecked."
             )
 
 
-def _is_confidential(out: str) -> bool:
-    from compute.sdk.buying.journal import journal_place, open_part_journal
+async def _cancel_training(
+    client: "Client", key: KeyPair, out: str, timeout_s: float
+) -> "Cancellation":
+    from compute.sdk.buying.cancelling import cancel_training
 
-    with open_part_journal(journal_place(out)) as journal:
-        return journal.is_confidential
+    notes: list[str] = []
+    try:
+        return await cancel_training(client, key, out, timeout_s, notes=notes)
+    finally:
+        tell_notes(notes)
 
 
 async def _cancel_batch(

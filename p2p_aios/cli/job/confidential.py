@@ -1,17 +1,17 @@
-"""The options of `aios job run` that make a batch confidential."""
+"""The options of `aios job run` that make a job confidential, and how its disputes are told."""
 
-from dataclasses import dataclass
-from typing import TYPE_CHECKING, Annotated, ClassVar
+from dataclasses import asdict, dataclass
+from typing import TYPE_CHECKING, Annotated, Any, ClassVar
 
 import typer
 
 from p2p_aios.cli.shell.arguments import checked
-from p2p_aios.crypto.keys import parse_address
+from p2p_aios.crypto.keys import format_address, parse_address
 from p2p_aios.errors import Invalid
 from p2p_aios.units import Address
 
 if TYPE_CHECKING:
-    from compute.sdk.buying.confidential.terms import Confidentiality
+    from compute.sdk.buying.confidential.terms import Confidentiality, PartDispute
 
 
 @dataclass(frozen=True, slots=True)
@@ -30,17 +30,17 @@ class ConfidentialFlags:
     ] = None
     check: Annotated[
         str | None,
-        typer.Option(metavar="SHARE", help="Repeat this share of the rows here. Default: 1/64."),
+        typer.Option(metavar="SHARE", help="Repeat this share here. Default: 1/64; train: 1/8."),
     ] = None
     twice: Annotated[
-        bool, typer.Option("--twice", help="Pay a second worker for each row, and compare.")
+        bool, typer.Option("--twice", help="Pay a second worker, and compare. train always does.")
     ] = False
     no_dispute: Annotated[
         bool, typer.Option("--no-dispute", help="Show validators no row, even a wrong one.")
     ] = False
 
     def terms(self) -> "Confidentiality | None":
-        """Read the options, and refuse those that do not fit together. None for a public batch."""
+        """Read the options, and refuse those that do not fit together. None for a public job."""
         from compute.sdk.buying.confidential.terms import Confidentiality
 
         if not self.is_confidential:
@@ -54,8 +54,17 @@ class ConfidentialFlags:
                     raise typer.BadParameter(f"{flag} needs --confidential")
             return None
         workers = tuple(map(_parse_worker, self.workers or ()))
-        share = Confidentiality().check if self.check is None else _parse_share(self.check)
+        share = None if self.check is None else _parse_share(self.check)
         return checked(Confidentiality)(workers, share, self.twice, not self.no_dispute)
+
+
+def dispute_fields(dispute: "PartDispute") -> dict[str, Any]:
+    """Give a dispute's fields for JSON."""
+    return asdict(dispute) | {"job": dispute.job.hex(), "worker": format_address(dispute.worker)}
+
+
+def describe_dispute(dispute: "PartDispute") -> str:
+    return f"part {dispute.part} ({dispute.outcome}; rows shown: {dispute.shown_rows})"
 
 
 def _parse_worker(text: str) -> Address:

@@ -20,6 +20,7 @@ from p2p_aios.errors import Invalid
 from p2p_aios.progress import describe_duration, describe_ranges
 from p2p_aios.system.terminal import say, warn
 from p2p_aios.types.compute import JOB_FORMS
+from p2p_aios.types.trainings import is_training_part
 from p2p_aios.units import Amount, Hash, Millis
 
 if TYPE_CHECKING:
@@ -88,9 +89,10 @@ def tell_job(job: "JobView") -> None:
         say("", f"engine {part.spec.engine.title}")
         say(f"It is part {part.part} of a batch: `aios job show {part.batch.hex()}`")
     if part and part.envelope:
+        shown = "all" if is_training_part(part) else f"at most {part.envelope.group_rows}"
         say(
             "It is confidential: its buyer and its worker read the rows, and in a dispute "
-            f"validators read at most {part.envelope.group_rows} of them."
+            f"validators read {shown} of them."
         )
         if check := describe_check(job):
             say(f"{check.capitalize()}.")

@@ -11,7 +11,7 @@ import typer
 from typer.core import TyperGroup
 
 from compute.engines import TASKS, TaskEntry, list_tasks
-from p2p_aios.cli.job.confidential import ConfidentialFlags
+from p2p_aios.cli.job.confidential import ConfidentialFlags, describe_dispute, dispute_fields
 from p2p_aios.cli.job.finished import save_finished
 from p2p_aios.cli.job.options import MaxCostOption, QuoteOption, check_quoting, parse_coins
 from p2p_aios.cli.job.result import describe_quota, quote_fields, tell_notes
@@ -31,7 +31,7 @@ from p2p_aios.system.terminal import warn
 from p2p_aios.units import Amount, Hash, format_amount
 
 if TYPE_CHECKING:
-    from compute.sdk.batches import BatchQuote, BatchSummary, BatchTerms, FileBatch, PartDispute
+    from compute.sdk.batches import BatchQuote, BatchSummary, BatchTerms, FileBatch
 
 _ONLY_PUBLIC: Final = ("audited_parts", "unaudited_parts")
 _ONLY_CONFIDENTIAL: Final = ("key_file", "checked_rows", "compared_rows", "disputes")
@@ -297,18 +297,13 @@ def _tell_summary(summary: "BatchSummary", id: Hash | None) -> None:
         told[name] = addresses if current().is_json else len(addresses)
     told |= {name: show_amount(told[name]) for name in ("paid", "fees", "repeated_cost")}
     if current().is_json:
-        for dispute in told["disputes"]:
-            dispute |= {"job": dispute["job"].hex(), "worker": format_address(dispute["worker"])}
+        told["disputes"] = [*map(dispute_fields, summary.disputes)]
         emit_fields(told)
     elif id is None:
         emit_fields(dict(takewhile(lambda pair: pair[0] != "parts", told.items())))
     else:
-        told["disputes"] = [*map(_describe_dispute, summary.disputes)]
+        told["disputes"] = [*map(describe_dispute, summary.disputes)]
         hidden = _ONLY_PUBLIC if summary.key_file else _ONLY_CONFIDENTIAL
         emit_fields({name: value for name, value in told.items() if name not in hidden})
         if summary.key_file:
             warn("Keep the key file as secret as the rows. `aios verify job` needs it.")
-
-
-def _describe_dispute(dispute: "PartDispute") -> str:
-    return f"part {dispute.part} ({dispute.outcome}; rows shown: {dispute.shown_rows})"

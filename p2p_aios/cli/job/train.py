@@ -10,6 +10,7 @@ from typing import TYPE_CHECKING, Annotated, Any, ClassVar
 
 import typer
 
+from p2p_aios.cli.job.confidential import ConfidentialFlags, describe_dispute, dispute_fields
 from p2p_aios.cli.job.options import MaxCostOption, QuoteOption, check_quoting, parse_coins
 from p2p_aios.cli.job.result import describe_quota, quote_fields, tell_notes
 from p2p_aios.cli.shell.arguments import (
@@ -37,6 +38,7 @@ from p2p_aios.units import Amount, Hash, format_amount
 
 if TYPE_CHECKING:
     from compute.sdk.trainings import (
+        Confidentiality,
         FileTraining,
         FitOptions,
         TrainingQuote,
@@ -120,11 +122,13 @@ class TrainingOrderFlags:
         _option("promise", "TERM", "A condition of the dataset that you keep. Repeatable."),
     ] = None
 
-    def terms(self) -> "TrainingTerms":
+    def terms(self, confidential: "Confidentiality | None" = None) -> "TrainingTerms":
         from compute.sdk.trainings import TrainingTerms
 
         price, max_cost = parse_coins(self.price), parse_coins(self.max_cost)
-        return TrainingTerms(price, self.window, self._data_use(), self.attempt, max_cost)
+        return TrainingTerms(
+            price, self.window, self._data_use(), self.attempt, max_cost, confidential
+        )
 
     def _data_use(self) -> DataUse | None:
         if self.dataset is None:
@@ -140,17 +144,6 @@ class TrainingOrderFlags:
         return DataUse((Hash(checked(parse_id)(self.dataset)),), purpose, promises)
 
 
-@dataclass(frozen=True, slots=True)
-class _BatchOnlyFlags:
-    """Those of `ConfidentialFlags`, so that their refusal can give its reason."""
-
-    confidential: Annotated[bool, typer.Option("--confidential", hidden=True)] = False
-    worker: Annotated[list[str] | None, typer.Option(hidden=True)] = None
-    check: Annotated[list[str] | None, typer.Option(hidden=True)] = None
-    twice: Annotated[bool, typer.Option("--twice", hidden=True)] = False
-    no_dispute: Annotated[bool, typer.Option("--no-dispute", hidden=True)] = False
-
-
 @spread
 def train(
     source: Annotated[
@@ -160,7 +153,7 @@ def train(
     fit: FitFlags,
     order: TrainingOrderFlags,
     reading: TableReading,
-    refused: _BatchOnlyFlags,
+    secrecy: ConfidentialFlags,
     label: Annotated[
         str | None, _option("label", "COLUMN", "What the model predicts. Chats need none.")
     ] = None,
@@ -176,15 +169,13 @@ def train(
 
     \b
     aios job run train houses.csv --label price --search 16 -o model
+    aios job run train houses.csv --label price -o model --confidential
     aios job run train tickets.csv --text text --label topic --base OWNER/NAME -o model
     aios job run train chats.jsonl --base HuggingFaceTB/SmolLM2-135M-Instruct -o model
     """
-    from compute.sdk.buying.confidential.advice import refuse_confidential_training
     from compute.sdk.trainings import open_training, require_trainings
 
-    if any(asdict(refused).values()):
-        raise refuse_confidential_training()
-    options, terms = fit.options(label, reading), order.terms()
+    options, terms = fit.options(label, reading), order.terms(secrecy.terms())
     check_quoting(is_quote=order.is_quote, is_local=is_local)
     if is_local and terms.data:
         raise typer.BadParameter("--dataset is checked by the chain, so it does not fit --local")
@@ -204,7 +195,9 @@ def train(
                 summary = training.run_here(show)
         elif order.is_quote:
             quote = _quote(training, signer, terms, price_only=True)
-            ids = {"trainings": [id.hex() for id in quote.trainings]}
+            # The ids of a confidential one follow from a key, which only its first order keeps.
+            is_lasting = quote.spent or not terms.confidential
+            ids = {"trainings": [id.hex() for id in quote.trainings if is_lasting]}
             emit_either({"event": "quote"} | quote_fields(quote) | ids, *_describe_quote(quote))
             return
         else:
@@ -216,6 +209,7 @@ def train(
 def _buy(
     training: "FileTraining", key: KeyPair, terms: "TrainingTerms", out: str, yes: bool
 ) -> "TrainingSummary":
+    from compute.sdk.buying.confidential.advice import CHECKING_ADVICE
     from compute.sdk.buying.journal import is_cancel_waiting
 
     quote = _quote(training, key, terms, price_only=False)
@@ -236,6 +230,8 @@ def _buy(
                 "Repeat the command to go on: no part is paid twice. What is still ordered is "
                 f"trained and paid without you, until `aios job cancel {shlex.quote(out)}` ends it."
             )
+            if terms.confidential:
+                warn(CHECKING_ADVICE)
         raise
 
 
@@ -250,14 +246,22 @@ def _quote(
 
 def _describe_quote(quote: "TrainingQuote") -> tuple[str, ...]:
     ordered, total = quote.parts - quote.unordered_parts, Amount(quote.payment + quote.fees)
-    readers = "All members of this private network" if quote.is_private else "Everybody"
+    price = f"Price: at most {format_amount(total)} AIOS"
+    price += f", of which {format_amount(quote.fees)} are fees"
+    check: tuple[str, ...] = ()
+    if quote.checked_share is not None:
+        price += ", unless a part must be ordered again (--max-cost bounds that)"
+        check = (
+            "Check: this machine orders each part, so it must stay on. It repeats those on which "
+            f"the workers differ, and {100 * quote.checked_share:.3g} % of the others.",
+        )
     return (
         f"Parts: at most {quote.parts:,}" + (f" (ordered earlier: {ordered:,})" if ordered else ""),
         f"Workers: {quote.workers}. Two calculate each part, and both are paid.",
+        *check,
         *describe_quota(quote),
-        f"Price: at most {format_amount(total)} AIOS, "
-        f"of which {format_amount(quote.fees)} are fees",
-        f"{readers} can read and keep the rows with their labels, and the model.",
+        price,
+        *quote.readers,
     )
 
 
@@ -294,6 +298,7 @@ def _tell_summary(summary: "TrainingSummary") -> None:
         "struck": [*map(format_address, summary.struck)],
         "paid": show_amount(summary.paid),
         "fees": show_amount(summary.fees),
+        "disputes": [*map(dispute_fields, summary.disputes)],
     }
     if current().is_json:
         emit_fields({"event": "done", **told})
@@ -306,10 +311,14 @@ def _tell_summary(summary: "TrainingSummary") -> None:
     }
     if not summary.audited_parts:
         told["audited_parts"] = "0 (normal: two workers agreed on each part)"
+    told["disputes"] = [*map(describe_dispute, summary.disputes)]
+    unfitting = ("audited_parts",) if summary.is_confidential else ("checked_parts", "disputes")
+    for name in ("is_confidential", *unfitting):
+        del told[name]
     del told["warnings"]  # They were printed as notes.
     if not summary.trainings:
         told = dict(takewhile(lambda pair: pair[0] != "trainings", told.items()))
     told.pop("trainings", None)
     emit_fields(told)
-    naming = "publish" if summary.trainings else "import"
+    naming = "publish" if summary.trainings and not summary.is_confidential else "import"
     warn(f"Its README.md shows how to use the model. `aios model {naming}` puts it on the chain.")

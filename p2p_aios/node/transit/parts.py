@@ -7,7 +7,7 @@ from typing import Final
 from p2p_aios.errors import Trait, Unavailable
 from p2p_aios.ledger.compute.audits import AUDITS
 from p2p_aios.ledger.compute.confidential.records import accusation_of, check_of, contact_of
-from p2p_aios.ledger.compute.parts import envelope_of
+from p2p_aios.ledger.compute.parts import envelope_of, part_of
 from p2p_aios.ledger.compute.records import JOBS, ComputeJob, JobStatus
 from p2p_aios.ledger.lookup import list_open_jobs, read_committee
 from p2p_aios.ledger.state import State
@@ -16,6 +16,7 @@ from p2p_aios.node.chain.local_chain import Chain
 from p2p_aios.types.batches import PART_BYTES_MAX
 from p2p_aios.types.confidential import NOT_CHECKED, CheckStage, NodeAddress
 from p2p_aios.types.request import BLOB_BYTES_MAX
+from p2p_aios.types.trainings import is_training_part
 from p2p_aios.units import Address, Cid, Hash, Height
 
 UNCOLLECTED_BLOCKS: Final = 172_800
@@ -35,6 +36,7 @@ class TransitPart:
     output: Cid | None
     kept_until: Height | None
     """None while it is open."""
+    is_training: bool = False
 
     @property
     def blobs(self) -> tuple[Cid, ...]:
@@ -44,7 +46,8 @@ class TransitPart:
         return cid in self.inputs[1:] and cid != self.output
 
     def bytes_max(self, cid: Cid) -> int:
-        return BLOB_BYTES_MAX if cid in self.inputs[1:] else PART_BYTES_MAX
+        is_state = self.is_training and cid not in self.inputs
+        return BLOB_BYTES_MAX if is_state or cid in self.inputs[1:] else PART_BYTES_MAX
 
 
 @dataclass(frozen=True, slots=True)
@@ -159,4 +162,5 @@ def _read_part(job: ComputeJob) -> TransitPart | None:
         () if is_uncollected else job.order.inputs,
         None if job.receipt is None else job.receipt.output,
         Height(job.deadline + UNCOLLECTED_BLOCKS) if is_uncollected else None,
+        is_training_part(part_of(job.order)),
     )

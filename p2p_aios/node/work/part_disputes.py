@@ -29,6 +29,7 @@ from p2p_aios.storage.objects.part_keys import open_disclosure
 from p2p_aios.types.audit import OUTPUT_LATE, PartFinding
 from p2p_aios.types.compute import JobId
 from p2p_aios.types.job_work import CheckAccusation, PartChecked
+from p2p_aios.types.trainings import is_training_part
 from p2p_aios.types.workload import BYTE_WORK
 from p2p_aios.units import Cid, Hash
 
@@ -64,7 +65,7 @@ async def _examine(tools: Tools, job: ComputeJob, audit: JobAudit) -> PartFindin
     time_s = time_to_check_s(tools, job.deadline)
     try:
         if accusation is None:
-            return await _find_demanded(tools, audit, time_s)
+            return await _find_demanded(tools, job, audit, time_s)
         with trio.move_on_after(time_s):
             keys = open_disclosure(job.id, accusation.keys[seat], tools.key)
             return await _repeat_row(tools, job, audit, accusation.row, keys)
@@ -73,9 +74,14 @@ async def _examine(tools: Tools, job: ComputeJob, audit: JobAudit) -> PartFindin
     return PartFinding.UNABLE
 
 
-async def _find_demanded(tools: Tools, audit: JobAudit, time_s: float) -> PartFinding:
+async def _find_demanded(
+    tools: Tools, job: ComputeJob, audit: JobAudit, time_s: float
+) -> PartFinding:
     """The end of the time is UNABLE only if this node has lacked places for its transfers.
-    Otherwise a worker would be paid for sending slowly."""
+    Otherwise a worker would be paid for sending slowly.
+
+    A state of a training draws no fine: a buyer can make it too large for an honest uplink.
+    """
     fetches, begun_s = tools.transit.demanded, trio.current_time()
     with trio.move_on_after(time_s):
         note = partial(fetches.note, audit.worker)
@@ -84,6 +90,8 @@ async def _find_demanded(tools: Tools, audit: JobAudit, time_s: float) -> PartFi
             return PartFinding.RIGHT if is_held else PartFinding.UNABLE
     if tools.transit.was_crowded(begun_s):
         return PartFinding.UNABLE
+    if is_training_part(part_of(job.order)):
+        return OUTPUT_LATE
     is_withheld = fetches.have_all_failed(audit.worker, begun_s) and tools.blobs.can_tell_absence()
     return PartFinding.WITHHELD if is_withheld else OUTPUT_LATE
 
@@ -119,9 +127,10 @@ async def _repeat_row(
     tools.calculator.prepare()
     part, output = part_of(job.order), audit.output
     size = await hold(output) + await gather_inputs(job.order.inputs, hold)
-    work = BYTE_WORK * size + (0 if part.spec.base is None else HEAVY_WORK)
+    is_long = is_training_part(part)
+    work = BYTE_WORK * size + (HEAVY_WORK if is_long or part.spec.base is not None else 0)
     # The turns go by worker, because each costs a bond. Accounts of buyers cost nothing.
-    async with tools.slots.take(audit.worker, work):
+    async with tools.slots.take(audit.worker, work, is_long=is_long):
         time_s = int(max(1, trio.current_effective_deadline() - trio.current_time()))
         request = CheckAccusation(part, row, keys, tools.bases, time_s)
         inputs = Inputs((*job.order.inputs, output), lambda cid: tools.transit.fetch(job.id, cid))

@@ -50,12 +50,6 @@ def _check_job(asked: RunRows) -> None:
     if (asked.rows is None) == (asked.file is None):
         raise Invalid("params_invalid", "give either rows or file")
     if asked.task is NodeJobTask.TRAIN:
-        if asked.is_confidential(by_default=False):
-            raise Invalid(
-                "confidential_unsupported",
-                "only batches can be `confidential`, and a training is always public; leave the "
-                "parameter out if everybody may read its rows and its model",
-            )
         if asked.options == JSON_NULL or asked.model or asked.text:
             why = "train takes label, text, base, model and its other settings inside options"
             raise Invalid("params_invalid", why)

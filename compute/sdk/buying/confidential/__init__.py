@@ -10,7 +10,12 @@ The life of one order, whatever it is a part of:
 3. `desk`: uploads and sends it, follows it, and fetches its output.
 4. `settling`: pays for it, demands its output, or accuses its worker.
 
-A batch: `secrecy` keeps its key and its readers from run to run. `plan` prices its parts.
-`checking` finds wrong results, and `results` decides which count. `parts` joins these steps,
-and `summary` says what they have come to.
+A whole job: `secrecy` keeps its key and its readers from run to run. `plan` finds its workers.
+`results` decides which outputs count, and `parts` joins these steps.
+
+For a batch, `batch` prices and encrypts the parts, `checking` finds wrong results, and `summary`
+says what they have come to.
+
+A training is a job that gets a further part with each accepted state. `course` keeps these parts,
+`states` checks them, `trials` orders them, and `training` quotes and runs the whole.
 """

@@ -2,7 +2,6 @@
 
 from typing import TYPE_CHECKING, Final
 
-from p2p_aios.errors import Invalid
 from p2p_aios.ledger.compute.parts import NOT_AUDITED, envelope_of
 from p2p_aios.ledger.compute.queries import JobView
 from p2p_aios.types.confidential import (
@@ -51,12 +50,3 @@ def describe_check(job: JobView) -> str:
         return f"{_STAGES[job.check.stage]}, until block {job.check.until}"
     has_ended = envelope_of(job.specification) and not job.state.is_open
     return _ENDS.get(job.code, "") if has_ended else ""
-
-
-def refuse_confidential_training() -> Invalid:
-    """Say that only batches can be confidential."""
-    return Invalid(
-        "confidential_unsupported",
-        "a training cannot be confidential, and nothing was sent. To keep its rows here, give "
-        "--local in place of --confidential",
-    )

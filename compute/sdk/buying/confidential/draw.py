@@ -53,7 +53,7 @@ class WorkerDraw:
     def draw_free(self, fitting: Sequence[BatchOffer]) -> list[BatchOffer]:
         """Draw the worker for an only copy. Empty if all are busy."""
         free = [*filter(self.has_place, fitting)]
-        return [_draw_by_bond(free)] if free else []
+        return [draw_by_bond(free)] if free else []
 
     def draw_blindly(
         self,
@@ -73,7 +73,7 @@ class WorkerDraw:
         if others:
             drawn = [offer for offer in drawn if not self._is_blocked(offer, now_s)]
         while len(drawn) < count and others:
-            drawn.append(others.pop(_draw_by_bond([*others.values()]).address))
+            drawn.append(others.pop(draw_by_bond([*others.values()]).address))
         if len(drawn) == count and (may_queue or all(map(self.has_place, drawn))):
             for offer in drawn:
                 self._blocked_s.pop(offer.address, None)
@@ -88,5 +88,6 @@ class WorkerDraw:
         return now_s >= self._blocked_s.setdefault(offer.address, now_s) + REDRAWING_S
 
 
-def _draw_by_bond(workers: Sequence[BatchOffer]) -> BatchOffer:
+def draw_by_bond(workers: Sequence[BatchOffer]) -> BatchOffer:
+    """Draw one worker, in secret."""
     return SystemRandom().choices(workers, [max(1, offer.bond) for offer in workers])[0]

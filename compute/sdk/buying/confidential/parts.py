@@ -1,9 +1,10 @@
-"""Runs a confidential batch: keeps workers busy, has their outputs checked, and settles all orders.
+"""Runs a confidential job: keeps workers busy, has their outputs checked, and settles all orders.
 
 One loop reads the chain and sends. Outputs are fetched and checked beside it. A run that has to
 give up first ends its open orders, since the chain would pay them unchecked.
 """
 
+from abc import abstractmethod
 from collections.abc import Callable, Sequence
 from dataclasses import replace
 from functools import cached_property, partial
@@ -12,13 +13,12 @@ from typing import Final
 
 import trio
 
-from compute.batch.calculating import answer_rows
-from compute.batch.encryption import PartCipher
+from compute.batch.encryption import EncryptedModel, PartCipher
 from compute.sdk.buying.confidential.book import ConfidentialOrder, Judgement, OrderEnd, dispute_of
 from compute.sdk.buying.confidential.desk import HURRY_BLOCKS, OrderDesk, OrderNews
 from compute.sdk.buying.confidential.draw import WorkerDraw
 from compute.sdk.buying.confidential.plan import ConfidentialPlan
-from compute.sdk.buying.confidential.results import PartResults
+from compute.sdk.buying.confidential.results import OrderResults
 from compute.sdk.buying.confidential.settling import OrderSettler, describe_verdict
 from compute.sdk.buying.offers import find_takers
 from compute.sdk.buying.orders import ANY_ROWS, ORDERS_MAX, cancelled_batch
@@ -55,7 +55,7 @@ _UNDELIVERED: Final = (None, JobStatus.QUEUED, JobStatus.ASSIGNED)
 
 
 class ConfidentialOrders(ConfidentialPlan):
-    """One run of a confidential batch on the network."""
+    """One run of a confidential batch or training on the network."""
 
     def __post_init__(self) -> None:
         super().__post_init__()
@@ -65,11 +65,40 @@ class ConfidentialOrders(ConfidentialPlan):
         self._is_crowded = False
         """Whether the last order has waited in vain on the chain. Waiting here costs no fees."""
 
-    @cached_property
-    def _results(self) -> PartResults:
-        return PartResults(
-            self.book, self._chosen, self._spool, self.job_key, self.choices, self._tell
-        )
+    @property
+    @abstractmethod
+    def group_rows(self) -> int:
+        """How many rows share a key."""
+
+    @property
+    @abstractmethod
+    def _results(self) -> OrderResults: ...
+
+    @abstractmethod
+    def _prepare_check(self) -> None:
+        """Load what the check of a part needs, in a thread."""
+
+    @abstractmethod
+    def _least_payment(self, number: int) -> int:
+        """Give what the bond of a part's worker must cover in any case."""
+
+    @abstractmethod
+    def _encrypt_model(self, number: int) -> EncryptedModel:
+        """Make the blobs that a part needs beside its rows, in a thread."""
+
+    @abstractmethod
+    def _encrypt_rows(self, cipher: PartCipher) -> bytes:
+        """Make the first input of an order, in a thread."""
+
+    @abstractmethod
+    def _count_held(self, number: int) -> int:
+        """Estimate what nodes hold for an order, beside its first input and `model`."""
+
+    @abstractmethod
+    def _draw_workers(
+        self, number: int, fitting: Sequence[BatchOffer], count: int, may_queue: bool
+    ) -> list[BatchOffer]:
+        """Choose so many workers for a part. Empty while it has to wait."""
 
     @cached_property
     def _desk(self) -> OrderDesk:
@@ -121,10 +150,9 @@ class ConfidentialOrders(ConfidentialPlan):
             why = f"only {format_address(min(others))} can end the open parts; use that --key"
             raise Invalid("not_submitter", why)
         self._dispute_fee = await self.read_dispute_fee()
-        if (self.choices.check or self.choices.twice) and self._results.list_unordered(1):
+        if self._needs_check():
             # A machine that cannot check must find that out before it pays.
-            task = self._chosen
-            await trio.to_thread.run_sync(answer_rows, task.spec, task.blobs, (), None)
+            await trio.to_thread.run_sync(self._prepare_check)
         try:
             async with trio.open_nursery() as nursery:
                 step = partial(self._step, nursery, key, approve)
@@ -169,6 +197,10 @@ class ConfidentialOrders(ConfidentialPlan):
             except Invalid as refusal:
                 self._refusal = refusal
 
+    def _needs_check(self) -> bool:
+        is_checking = self.choices.row_share or self.choices.twice
+        return bool(is_checking and self._results.list_unordered(1))
+
     def _may_gather(self) -> bool:
         """Tell whether more payments will follow, and no order waits for their room."""
         is_more = any(order.is_unchecked for order in self.book.active.values())
@@ -194,7 +226,7 @@ class ConfidentialOrders(ConfidentialPlan):
             return 0
         held = sum(order.held_bytes for order in orders) + sum(map(len, self.model.blobs))
         parts = [self._journal.parts[n] for n in {it.number for it in orders if it.is_unchecked}]
-        checking_ms = sum(it.work_ms * self.choices.count_sample(it.rows) / it.rows for it in parts)
+        checking_ms = sum(it.work_ms * self._results.share_checked(it.rows) for it in parts)
         return max(
             len(orders) / ACTIVE_MAX,
             held / TRANSIT_BYTES,
@@ -207,7 +239,7 @@ class ConfidentialOrders(ConfidentialPlan):
         if not (numbers := self._results.list_unordered(OPEN_MAX)):
             return
         if now_s >= draw.read_s + len(draw.workers) / OFFERS_PER_S:
-            least = self._terms.payment(self._journal.parts[numbers[0]])
+            least = self._least_payment(numbers[0])
             own = desk.count_open(JobStatus.ASSIGNED), desk.count_open(JobStatus.DELIVERED)
             draw.update(await self.find_workers(least, key.address), *own, now_s)
         end_s = trio.current_time() + ORDERING_S
@@ -255,10 +287,7 @@ class ConfidentialOrders(ConfidentialPlan):
         if failures >= ORDERS_MAX * (3 if len(present) >= count else 1):
             raise self._give_up(number)
         fitting = present if len(present) >= count else fitting
-        if self.choices.twice or may_queue:
-            now_s = trio.current_time()
-            return self._draw.draw_blindly(number, fitting, count, now_s, may_queue=may_queue)
-        return self._draw.draw_free(fitting)
+        return self._draw_workers(number, fitting, count, may_queue)
 
     async def _order(
         self, key: KeyPair, approve: OnOrder, number: int, order: SubmitJob, offer: BatchOffer
@@ -267,15 +296,16 @@ class ConfidentialOrders(ConfidentialPlan):
         client, contact = self._client, require(offer.contact, "it takes confidential parts")
         (chain, _), node = await client.chain(), await client.transit.node()
         envelope = offer.address, contact.key, node, self.group_rows
-        part = self.job_key.address(self._arguments(number), *envelope)
+        model = await trio.to_thread.run_sync(self._encrypt_model, number)
+        part = self.job_key.address(replace(self._arguments(number), spec=model.spec), *envelope)
         cipher = PartCipher(part, self.job_key.part_key(chain, key.address, part))
-        rows = await trio.to_thread.run_sync(self._encrypt, cipher)
+        rows = await trio.to_thread.run_sync(self._encrypt_rows, cipher)
         order = replace(order, inputs=(cid_of(rows), *part.spec.blobs), arguments=encode_part(part))
         later = self._dispute_fee + self.paying_fee * len(self._settler.list_unsettled())
         agree = partial(approve, order.payment, Amount(self.highest_fee(order) + later))
-        held = len(rows) + self._spool.result_bytes * part.rows // self._spool.count
+        held = len(rows) + self._count_held(number)
         try:
-            return await self._desk.place(key, order, (*self.model.blobs, rows), held, agree)
+            return await self._desk.place(key, order, (*model.blobs, rows), held, agree)
         except Unavailable as fault:
             if describe_limit(fault.code):
                 await self.require_room(len(rows))  # The quote knows only the average part.
@@ -284,13 +314,10 @@ class ConfidentialOrders(ConfidentialPlan):
             self._pacing.pause("the node has no room for more open parts")
             return False
 
-    def _encrypt(self, cipher: PartCipher) -> bytes:
-        rows = self._results.rows_of(cipher.part.part - 1)
-        return cipher.encrypt_rows(self.job_key, self._chosen.spec, rows)
-
     async def _make_inputs(self, order: ConfidentialOrder) -> Sequence[bytes]:
-        rows = await trio.to_thread.run_sync(self._encrypt, self._results.cipher_of(order))
-        return (*self.model.blobs, rows)
+        rows = await trio.to_thread.run_sync(self._encrypt_rows, self._results.cipher_of(order))
+        model = await trio.to_thread.run_sync(self._encrypt_model, order.number)
+        return (*model.blobs, rows)
 
     def _avoid(self, worker: Address, why: str) -> None:
         self._missed_s[worker] = trio.current_time()

@@ -1,27 +1,24 @@
-"""Says who can take the parts of a confidential batch, what they cost, and who can read them."""
+"""Says who can take the parts of a confidential job, and which fees they cause."""
 
-import math
-from collections.abc import Callable, Sequence
+from collections.abc import Sequence
 from dataclasses import replace
 from functools import cached_property
 from typing import Final
 
 import trio
 
-from compute.batch.api import TableTask
-from compute.batch.encryption import PADDED_TO, EncryptedModel, encrypt_model
+from compute.batch.encryption import EncryptedModel, encrypt_model
 from compute.sdk.buying.confidential.book import OrderBook
 from compute.sdk.buying.confidential.secrecy import read_job_key
-from compute.sdk.buying.confidential.terms import Confidentiality, ConfidentialQuote
-from compute.sdk.buying.limits import LimitForecast, check_size
-from compute.sdk.buying.orders import AVOIDING_S, BatchOrders, name_public
-from compute.sdk.buying.pacing import describe_bytes, require_fit
+from compute.sdk.buying.confidential.terms import Confidentiality
+from compute.sdk.buying.orders import AVOIDING_S, JobOrders
+from compute.sdk.buying.pacing import require_fit
 from p2p_aios.crypto.keys import format_address
 from p2p_aios.errors import Invalid, require
 from p2p_aios.ledger.compute.queries import BatchOffer, BatchOffers
 from p2p_aios.storage.objects.part_keys import JobKey
 from p2p_aios.storage.transit import largest_share
-from p2p_aios.types.batches import PART_BYTES_MAX, PART_ROWS_MAX
+from p2p_aios.types.batches import PART_ROWS_MAX
 from p2p_aios.types.compute import SubmitJob, WorkerCondition
 from p2p_aios.types.confidential import (
     GROUP_ROWS_MAX,
@@ -33,13 +30,8 @@ from p2p_aios.types.confidential import (
 )
 from p2p_aios.types.engines import EnginePart
 from p2p_aios.types.retention import UPLOAD_BYTES_MIN
-from p2p_aios.types.transit import HELD_BYTES_MAX
-from p2p_aios.units import ZERO_HASH, Address, Amount, Cid, format_amount
+from p2p_aios.units import ZERO_HASH, Address, Amount, format_amount
 
-GROUP_MS: Final = 4
-"""The work in a group of cheap rows. Its keys then cost a few hundredths of that."""
-GROUP_BYTES: Final = 56
-"""What encryption adds to each group."""
 _LONGEST_NODE: Final = "/" * 160
 _LARGEST: Final = Envelope(
     Address(bytes(20)), bytes(SALT_BYTES), bytes(81), _LONGEST_NODE, GROUP_ROWS_MAX
@@ -47,8 +39,11 @@ _LARGEST: Final = Envelope(
 """Orders are priced with it, before their workers are drawn."""
 
 
-class ConfidentialPlan(BatchOrders):
-    """What a quote needs of a confidential batch. Nothing here sends or asks for a blob."""
+class ConfidentialPlan(JobOrders):
+    """What a quote needs of a confidential job. Nothing here sends or asks for a blob."""
+
+    _NO_SECOND = "--twice finds no second worker", "use --check 1 in its place"
+    """What is lacking if only one worker fits, and what helps."""
 
     def __post_init__(self) -> None:
         super().__post_init__()
@@ -56,7 +51,7 @@ class ConfidentialPlan(BatchOrders):
 
     @property
     def choices(self) -> Confidentiality:
-        return require(self._terms.confidential, "the batch is confidential")
+        return require(self._terms.confidential, "the job is confidential")
 
     @cached_property
     def book(self) -> OrderBook:
@@ -64,19 +59,12 @@ class ConfidentialPlan(BatchOrders):
 
     @cached_property
     def job_key(self) -> JobKey:
-        return require(read_job_key(self._journal), "the batch has begun")
+        return require(read_job_key(self._journal), "the job has begun")
 
     @cached_property
     def model(self) -> EncryptedModel:
+        """What all parts need."""
         return encrypt_model(self.job_key, self._chosen.spec, self._chosen.blobs)
-
-    @cached_property
-    def group_rows(self) -> int:
-        task, parts = self._chosen, self._journal.parts
-        if not (parts and isinstance(task, TableTask)) or task.model.base or task.model.image:
-            return 1
-        rows = GROUP_MS * self._spool.count // max(1, sum(part.work_ms for part in parts))
-        return max(1, min(rows, GROUP_ROWS_MAX, max(part.rows for part in parts)))
 
     @cached_property
     def paying_fee(self) -> Amount:
@@ -124,33 +112,10 @@ class ConfidentialPlan(BatchOrders):
         cheap = super().affordable(workers)
         return cheap if len(cheap) >= self.choices.copies else list(workers)
 
-    def write_order(self, number: int, rows: Cid, workers: Sequence[BatchOffer]) -> SubmitJob:
-        order, takers = self._price(number, rows, workers, self.choices.copies)
-        asks = "asks for a higher --price than a part pays"
-        dear = {offer.address: asks for offer in workers if offer.price_min > order.payment}
-        self._require_enough(len(takers), dear)
-        return order
-
     def highest_fee(self, order: SubmitJob) -> Amount:
         return Amount(self.tariff.fee(order) + self.paying_fee)
 
-    async def check_limits(self, _account: Address, warn: Callable[[str], None]) -> LimitForecast:
-        parts, spool = self._journal.parts, self._spool
-        copies = {n: count for n in range(len(parts)) if (count := self.count_unordered(n))}
-        if not copies:
-            return LimitForecast()
-        model = sum(map(len, self.model.blobs))
-        check_size(self._journal, spool, copies, model, warn)
-        if model > (most := HELD_BYTES_MAX - self.choices.copies * PART_BYTES_MAX):
-            why = f"nodes pass on a model of at most {describe_bytes(most)}; use --local"
-            raise Invalid("job_too_large", why)
-        rows = sum(count * parts[number].rows for number, count in copies.items())
-        row_bytes = spool.sent_bytes(spool.has_columns) / spool.count
-        row_bytes += GROUP_BYTES / self.group_rows
-        await self.require_room(int(rows * row_bytes) // sum(copies.values()))
-        return LimitForecast(model + math.ceil(rows * row_bytes) + PADDED_TO * sum(copies.values()))
-
-    async def require_room(self, part_bytes: int) -> None:
+    async def require_room(self, part_bytes: int, remedy: str = "lower --part-rows, ") -> None:
         """Refuse a part that the node can never hold with its copy and its model.
 
         Raises Invalid(`job_too_large`).
@@ -162,45 +127,21 @@ class ConfidentialPlan(BatchOrders):
             model = [max(len(blob), UPLOAD_BYTES_MIN) for blob in self.model.blobs]
             copies = [max(part_bytes, UPLOAD_BYTES_MIN)] * self.choices.copies
             require_fit(allowance, model)
-            require_fit(allowance, [*model, *copies], "lower --part-rows, ")
+            require_fit(allowance, [*model, *copies], remedy)
 
-    def describe_secrecy(self) -> ConfidentialQuote:
+    def name_workers(self, *, is_private: bool) -> str:
+        """Say who can get parts."""
         choices = self.choices
-        checked = sum(choices.count_sample(part.rows) for part in self._journal.parts)
-        return ConfidentialQuote(
-            self.group_rows, checked, choices.copies, choices.may_dispute, choices.workers
-        )
-
-    def describe_readers(self, *, is_private: bool) -> tuple[str, ...]:
-        choices = self.choices
-        weights = ", and the model with its weights" if self._chosen.blobs else ""
-        workers = "Each of the two workers" if choices.twice else "The worker"
-        everybody = name_public(is_private=is_private)
         who = "Members can be workers" if is_private else "Anybody can become a worker"
         who += "; --worker limits the job to those that you trust."
         if choices.workers:
             who = f"Parts go only to {', '.join(map(format_address, choices.workers))}."
         elif not self._client.trusted:
             who += " Your node is trusted to name the true workers."
-        rows = "one row with its result"
-        if self.group_rows > 1:
-            rows = f"a group of up to {self.group_rows} rows with their results"
-        dispute = f"If a worker cheats, a dispute shows the validators {rows}{weights}."
-        dispute += " They also see the lengths of the part's other rows and results."
-        if not choices.may_dispute:
-            dispute = "Validators are shown no row, so a worker that cheats is paid all the same."
-        elif not self._client.trusted:
-            dispute += " Your node is trusted to name the true validators."
-        return (
-            f"{workers} of a part can read and keep its rows and their results{weights}. {who}",
-            dispute,
-            f"{everybody} can see the accounts, the task, any pretrained base, and each part's "
-            "size, price and time. Nodes get only encrypted bytes. Other columns stay here.",
-        )
+        return who
 
     def _arguments(self, number: int) -> EnginePart:
-        part, in_columns = super()._arguments(number), self._spool.has_columns
-        return replace(part, spec=self.model.spec, in_columns=in_columns, envelope=_LARGEST)
+        return replace(super()._arguments(number), spec=self.model.spec, envelope=_LARGEST)
 
     def _describe_misfit(self, worker: Address, offer: BatchOffer | None, payment: int) -> str:
         engine = self._chosen.spec.engine
@@ -235,9 +176,9 @@ class ConfidentialPlan(BatchOrders):
             for reason in reasons:
                 self._tell(f"a named worker is left out: {reason}")
             return
-        lack, remedy = "no worker can take this confidential batch", "calculate here with --local"
+        lack, remedy = "no worker can take this confidential job", "calculate here with --local"
         if fitting:
-            lack, remedy = "--twice finds no second worker", "use --check 1 in its place"
+            lack, remedy = self._NO_SECOND
         shown = reasons if choices.workers else reasons[:3]
         advice = "name others with --worker" if choices.workers else "see `aios worker list`"
         raise Invalid("no_worker", "; ".join([lack, *shown, f"{advice}, or {remedy}"]))

@@ -1,9 +1,10 @@
-"""Decides which outputs of a confidential batch count, and hands their results to its writer.
+"""Decides which outputs of a confidential job count, and puts their results into the journal.
 
 A part has results in the journal exactly while an accepted order vouches for them: one whose worker
 has not been found lying, or whose rows the buyer has all calculated itself.
 """
 
+from abc import ABC, abstractmethod
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass
 from itertools import islice
@@ -23,12 +24,10 @@ from p2p_aios.units import ZERO_HASH, Hash
 
 
 @dataclass
-class PartResults:
+class OrderResults(ABC):
     """The copies of each part, as one run sees them."""
 
     book: OrderBook
-    task: RowTask
-    spool: RowSpool
     job_key: JobKey
     choices: Confidentiality
     tell: Callable[[str], None]
@@ -38,8 +37,22 @@ class PartResults:
         self._complete = 0
         """No part before this one has to be ordered."""
 
-    def rows_of(self, number: int) -> Sequence[bytes]:
-        return self.spool.rows(self._journal.first_row(number), self._journal.parts[number].rows)
+    @abstractmethod
+    def share_checked(self, rows: int) -> float:
+        """Give the share of the work that the buyer repeats, of a part with so many rows."""
+
+    @abstractmethod
+    def draw_sample(self, rows: int) -> int:
+        """Choose how many rows of a delivered part the buyer repeats."""
+
+    @abstractmethod
+    def calculate(
+        self, outputs: dict[ConfidentialOrder, bytes], known: bytes, sample_rows: int
+    ) -> tuple[CheckedCopies, bytes]:
+        """Judge the copies of a part, in a thread. Also returns the results that have passed.
+
+        known: the journal's results of an earlier copy. Among the wrong, it is `ZERO_HASH`.
+        """
 
     def cipher_of(self, order: ConfidentialOrder) -> PartCipher:
         chain, part = order.entry.read_signed().chain_id, order.part
@@ -75,15 +88,15 @@ class PartResults:
         return []
 
     async def check(self, orders: Sequence[ConfidentialOrder]) -> None:
-        """Judge the copies from `find_checkable`, in a thread. Raises as `check_copies`."""
+        """Judge the copies from `find_checkable`, in a thread. Raises as `calculate`."""
         book, number = self.book, orders[0].number
         rows, known = self._journal.parts[number].rows, self._journal.read("results", number)
-        sample = self.choices.count_sample(rows)
+        sample = self.draw_sample(rows)
         if len(orders) < self.choices.copies and not (known or orders[0].worker in book.liars):
             sample = rows
             self.tell(f"part {number + 1} cannot wait for a second worker; it is calculated here")
         outputs = {order: book.load_output(order.job) for order in orders}
-        checked, results = await trio.to_thread.run_sync(self._calculate, outputs, known, sample)
+        checked, results = await trio.to_thread.run_sync(self.calculate, outputs, known, sample)
         # Meanwhile the chain may have refunded some.
         waiting = [order for order in orders if book.orders[order.job].is_unchecked]
         is_compared = len(orders) + bool(known) > 1 and not checked.wrong
@@ -129,10 +142,26 @@ class PartResults:
         if entry.is_fetched or job != entry.job:
             journal.note(number, job=job, worker=None)
 
-    def _calculate(
+
+@dataclass
+class PartResults(OrderResults):
+    """Those of a batch."""
+
+    task: RowTask
+    spool: RowSpool
+
+    def rows_of(self, number: int) -> Sequence[bytes]:
+        return self.spool.rows(self._journal.first_row(number), self._journal.parts[number].rows)
+
+    def share_checked(self, rows: int) -> float:
+        return self.choices.count_sample(rows) / rows
+
+    def draw_sample(self, rows: int) -> int:
+        return self.choices.count_sample(rows)
+
+    def calculate(
         self, outputs: dict[ConfidentialOrder, bytes], known: bytes, sample_rows: int
     ) -> tuple[CheckedCopies, bytes]:
-        """Also returns the results that have passed. known: those of an earlier copy."""
         copies, unreadable = dict[Hash, Sequence[RowResult]](), {}
         for order, output in outputs.items():
             try:

@@ -1,4 +1,4 @@
-"""Keeps the key of a confidential batch, and sees that no later run gives it more readers."""
+"""Keeps the key of a confidential job, and sees that no later run gives it more readers."""
 
 import json
 import secrets
@@ -64,7 +64,7 @@ def require_same_secrecy(journal: PartJournal, wanted: Confidentiality | None) -
         cancel = "" if has_ended(journal) else "end it with `aios job cancel`, and "
         raise Invalid(
             "confidentiality_differs",
-            f"the batch for this output was ordered with {' '.join(lacking)}; add that. To order "
+            f"the job for this output was ordered with {' '.join(lacking)}; add that. To order "
             f"anew without it, {cancel}delete {journal.path} or name another output",
         )
 
@@ -81,7 +81,7 @@ def describe_change(journal: PartJournal, wanted: Confidentiality | None) -> lis
     if not (journal.has_orders and wanted) or (begun := read_choices(journal)) == wanted:
         return []
     if begun is None:
-        return ["the rows that the earlier batch for this output has sent stay public"]
+        return ["the rows that the earlier job for this output has sent stay public"]
     return ["the changed options do not apply to parts that are already ordered or checked"]
 
 
@@ -121,8 +121,8 @@ def _list_lacking(begun: Confidentiality, wanted: Confidentiality | None) -> lis
         lacking += [f"--worker {format_address(worker)}" for worker in begun.workers]
     if wanted.may_dispute and not begun.may_dispute:
         lacking.append("--no-dispute")
-    if begun.twice and not wanted.twice and wanted.check < 1:
+    if begun.twice and not wanted.twice and wanted.row_share < 1:
         lacking.append("--twice")
-    if begun.check > wanted.check == _USUAL.check:
+    if wanted.check is None and begun.row_share > wanted.row_share:
         lacking.append(f"--check {begun.check:g}")
     return lacking

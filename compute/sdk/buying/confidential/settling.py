@@ -31,6 +31,7 @@ from p2p_aios.types.confidential import (
     DisputePart,
     PayParts,
 )
+from p2p_aios.types.trainings import is_training_part
 from p2p_aios.types.transaction import CheckedTransaction
 from p2p_aios.types.views import TransactionState
 from p2p_aios.units import Amount, Hash
@@ -185,8 +186,8 @@ class OrderSettler:
         if not await self._send(key, approve, action, shown_rows=shown):
             return
         rows = "one row" if shown == 1 else f"{shown} rows"
-        name = format_address(order.worker)
-        self.tell(f"{name} is accused, which shows the validators {rows} of part {part.part}")
+        rows = "all rows" if is_training_part(part) else f"{rows} of part {part.part}"
+        self.tell(f"{format_address(order.worker)} is accused, which shows the validators {rows}")
 
     async def _show(self, order: ConfidentialOrder) -> None:
         for blob in self._book.load_output(order.job), *await self.desk.make_inputs(order):

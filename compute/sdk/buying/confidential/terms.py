@@ -1,10 +1,11 @@
 """What the buyer of a confidential job chooses, and what it is told before and after."""
 
 import math
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from enum import StrEnum
 
 from p2p_aios.errors import Invalid
+from p2p_aios.ledger.compute.audits import AUDITED_ONE_OF
 from p2p_aios.types.batches import AUDITED_ONE_ROW_OF
 from p2p_aios.units import Address, Hash
 
@@ -15,12 +16,13 @@ class Confidentiality:
 
     workers: tuple[Address, ...] = ()
     """Only these get parts. By default any worker does, and anybody can become one."""
-    check: float = 1 / AUDITED_ONE_ROW_OF
-    """The share of each part that the buyer calculates again, from 0 to 1. It is rounded up."""
+    check: float | None = None
+    """The share that the buyer calculates again, from 0 to 1: of the rows of each part, rounded
+    up, or of the parts of a training. By default, as much as validators repeat of public work."""
     twice: bool = False
-    """Whether a second worker calculates every row."""
+    """Whether a second worker calculates every row. A training always has two."""
     may_dispute: bool = True
-    """Whether validators may be shown a row whose result is wrong."""
+    """Whether validators may be shown a row whose result is wrong. Of a training, that is all."""
 
     def __post_init__(self) -> None:
         named = tuple(self.workers)
@@ -31,8 +33,8 @@ class Confidentiality:
         object.__setattr__(self, "workers", tuple(dict.fromkeys(named)))
         if not all(isinstance(flag, bool) for flag in (self.twice, self.may_dispute)):
             raise Invalid("arguments_malformed", "twice and may_dispute are True or False")
-        is_number = isinstance(self.check, int | float) and not isinstance(self.check, bool)
-        if not (is_number and 0 <= self.check <= 1):
+        share = self.row_share
+        if isinstance(share, bool) or not (isinstance(share, int | float) and 0 <= share <= 1):
             raise Invalid("arguments_malformed", "--check must be a share from 0 to 1")
         if self.twice and len(self.workers) == 1:
             raise Invalid("arguments_malformed", "--twice needs a second --worker")
@@ -45,9 +47,26 @@ class Confidentiality:
         """How many workers calculate each row."""
         return 2 if self.twice else 1
 
+    @property
+    def row_share(self) -> float:
+        """The share of a batch's rows that the buyer repeats."""
+        return 1 / AUDITED_ONE_ROW_OF if self.check is None else self.check
+
+    @property
+    def part_share(self) -> float:
+        """The chance that the buyer repeats a part on which the workers of a training agree."""
+        return 1 / AUDITED_ONE_OF if self.check is None else self.check
+
+    def for_training(self) -> "Confidentiality":
+        """Add the second worker. Raises Invalid(`arguments_malformed`)."""
+        if len(self.workers) == 1:
+            why = "a training has two workers, so name a second --worker"
+            raise Invalid("arguments_malformed", why)
+        return replace(self, twice=True)
+
     def count_sample(self, rows: int) -> int:
         """Count the rows that the buyer draws from a part of this size."""
-        return max(self.check > 0, math.ceil(round(self.check * rows, 6)))
+        return max(self.row_share > 0, math.ceil(round(self.row_share * rows, 6)))
 
 
 @dataclass(frozen=True, slots=True)

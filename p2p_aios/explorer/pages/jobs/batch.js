@@ -7,7 +7,7 @@ import { Amount, Answer, Card, Fields, Figure, Figures, Id, Moment, Page, Quote,
 import { onBlock, useRead } from "../../frame/reading.js";
 import { to } from "../../frame/router.js";
 import { html } from "../../frame/view.js";
-import { PUBLIC_READERS, Readers, numberCopies } from "./confidential.js";
+import { PUBLIC_READERS, Readers, isTraining, numberCopies } from "./confidential.js";
 import { Counted, Outcome, PAYMENT, WORKER, isConfidential, isLost, openParts, taskOf, useCourses } from "./courses.js";
 import { engineTitle } from "./offers.js";
 import { StateJobs } from "./orders.js";
@@ -44,11 +44,12 @@ function Batch({ totals, workers, blocks }) {
   const isSecret = isConfidential(totals);
   const checked = isSecret ? `${count(totals.accepted)} by the buyer, ${count(totals.disputed)} disputed` : `${count(totals.audited)} audited`;
   return html`
-    <${Page} kind=${isSecret ? "Confidential batch" : "Batch"} title=${taskOf(totals)} id=${totals.batch ?? totals.id}>
+    <${Page} kind=${isSecret ? `Confidential ${isTraining(totals.engine) ? "training" : "batch"}` : "Batch"} title=${taskOf(totals)} id=${totals.batch ?? totals.id}>
       <${Figures}>
         <${Figure} name="Parts paid" value=${count(totals.paid)} unit=${`of ${count(totals.ordered)} ordered`}
           note=${`${checked}, ${count(open)} open, ${count(totals.refunded)} refunded`} />
-        <${Figure} name="Rows" value=${count(totals.rows)} note=${ms > 0 && `${(1_000 * totals.rows / ms).toFixed(1)} a second`} />
+        ${!isTraining(totals.engine) && html`
+          <${Figure} name="Rows" value=${count(totals.rows)} note=${ms > 0 && `${(1_000 * totals.rows / ms).toFixed(1)} a second`} />`}
         <${Figure} name=${open > 0 ? "Time so far" : "Time"} value=${duration(ms)} />
         <${Figure} name="Pay" value=${amount(totals.pay, 4)} unit="AIOS" note=${`and ${amount(totals.fees, 4)} in the buyer's fees`} />
       <//>
@@ -69,7 +70,7 @@ function Batch({ totals, workers, blocks }) {
           <${Table} isNarrow label="Workers" rows=${workers} columns=${SHARES} keyOf=${({ worker }) => worker} empty="No worker has got a part." />
         <//>
       </div>
-      ${isSecret && html`<${Readers} />`}
+      ${isSecret && html`<${Readers} engine=${totals.engine} />`}
       <${Card} title="Parts" note=${isFirst && totals.ordered > PARTS_SHOWN ? `the latest ${PARTS_SHOWN}` : "times since the first order"}>
         <${Answer} of=${found}>${({ jobs }) => html`
           <${Timeline} jobs=${jobs.toReversed()} begun=${totals.begun_ms} now=${now} stages=${isSecret ? CONFIDENTIAL_STAGES : STAGES} />

@@ -38,15 +38,26 @@ export function showCheck({ confidential: { stage, code }, refund, closed_ms: cl
 
 export const PUBLIC_READERS = "Everybody who can read this network";
 
+const TRAINING_READERS = [
+  ["A worker", "All rows with their labels, and the model. Anybody can become a worker, or on a private network any member with that role."],
+  ["Validators", "Only if the buyer disputes a state: all rows with their labels, and the model."],
+];
+
+/** Whether the parts of this engine are those of a confidential training. */
+export const isTraining = (engine) => engine?.name === "train/recipe";
+
 /** `shown`: the rows that share a key. A batch does not know it. */
-export function Readers({ shown }) {
+export function Readers({ shown, engine }) {
   const rows = shown === 1 ? "one row" : shown ? `up to ${plural(shown, "row")}` : "one row, or one group of up to 64 cheap rows,";
+  const others = isTraining(engine) ? TRAINING_READERS : [
+    ["A worker", "The rows and results of its parts, and the model. Anybody can become a worker, or on a private network any member with that role."],
+    ["Validators", `Only if the buyer disputes a result: ${rows} with the results, and the model. Also the lengths of the part's other rows and results.`],
+  ];
   return html`
     <${Card} title="Who can read what" mark=${null}>
       <${Fields} rows=${[
         ["The buyer", "Everything. If a node has ordered for somebody, its operator too."],
-        ["A worker", "The rows and results of its parts, and the model. Anybody can become a worker, or on a private network any member with that role."],
-        ["Validators", `Only if the buyer disputes a result: ${rows} with the results, and the model. Also the lengths of the part's other rows and results.`],
+        ...others,
         ["Everybody else", "No rows, results or private weights. Accounts, task, pretrained model, prices, times and sizes are public."],
       ]} />
     <//>

@@ -6,7 +6,7 @@ import { onBlock, useModule, useRead } from "../../frame/reading.js";
 import { goInstead, to } from "../../frame/router.js";
 import { Value } from "../../frame/values.js";
 import { html, useEffect } from "../../frame/view.js";
-import { PUBLIC_READERS, Readers, describeCheck } from "./confidential.js";
+import { PUBLIC_READERS, Readers, describeCheck, isTraining } from "./confidential.js";
 import { FormerWorkers, engineTitle } from "./offers.js";
 import { loadReader } from "./orders.js";
 
@@ -64,17 +64,17 @@ function BatchPart({ order: { arguments: encoded, inputs: [, ...blobs] }, id, jo
     ["Readers of its rows", PUBLIC_READERS],
     ["Audit", job.code === "not_audited" ? "No verdict: it was paid unchecked" : AUDITS[job.state]],
   ];
-  return html`<${Card} title=${envelope ? "Part of a confidential batch" : "Part of a batch"}><${Fields} rows=${[
+  return html`<${Card} title=${envelope ? `Part of a confidential ${isTraining(engine) ? "training" : "batch"}` : "Part of a batch"}><${Fields} rows=${[
     ["Engine", engineTitle(engine)],
     ["Pretrained model", base && (base.name ? html`<${Quote} text=${base.name} />` : html`<${Plain} id=${base.id} />`)],
     [envelope ? "Encrypted model" : "Files of the model", blobs.length > 0 ? html`<${Value} value=${blobs} />` : null],
     ["Batch", html`<a href=${to("batch", id)}>All its parts, with times</a>`],
     ["Id of the batch", html`<${Id} page="batch" id=${batch} />`],
     ["Part", count(part)],
-    ["Rows", count(rows)],
+    ["Rows", isTraining(engine) ? null : count(rows)],
     ...checks,
   ]} />
     ${envelope && html`<p class="note">The inputs and the output below are encrypted. Nodes hold them only while they are needed.</p>`}
   <//>
-  ${envelope && html`<${Readers} shown=${envelope.group_rows} />`}`;
+  ${envelope && html`<${Readers} shown=${envelope.group_rows} engine=${engine} />`}`;
 }
