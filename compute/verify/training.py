@@ -32,6 +32,7 @@ from compute.fitting.folder.api import (
 )
 from compute.verify.findings import FolderFindings, TrainingChecks
 from compute.verify.folder_files import compare_exports, compare_text, name_others
+from compute.verify.legacy.wordings import TRAINING_WORDING
 from p2p_aios.codec.cid import matches
 from p2p_aios.errors import Invalid, Unavailable
 from p2p_aios.ledger.compute.trainings.records import TrainingJob
@@ -136,7 +137,8 @@ def _compare_files(folder: Path, saved: SavedFit, findings: FolderFindings) -> N
     source = f"{files.TRAINING_FILE} and the last state"
     with findings.checking(f"{', '.join(pages)}, against {source}"):
         for name, text in pages.items():
-            findings.differences.extend(compare_text(folder / name, text, source))
+            if any(compare_text(folder / name, TRAINING_WORDING.restore(text), source)):
+                findings.differences.extend(compare_text(folder / name, text, source))
     name_others(folder, own | kept, findings)
     findings.unchecked.extend(model.traits.unchecked)
 

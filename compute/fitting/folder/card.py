@@ -33,8 +33,8 @@ from p2p_aios.types.trainings import trail_of
 
 _PROOF: Final = (
     "training.json has the options, the recipes and the hash after each part. With the data, “aios "
-    "verify model FOLDER --retrain DATA” repeats the training to the bit. If it was bought on a "
-    "network, proofs.cbor has the chain's record of it, and the prepared rows were readable there. "
+    "verify model FOLDER --retrain DATA” repeats the training to the bit. If it was bought as a "
+    "public job, proofs.cbor has the chain's record, and the prepared rows were readable there. "
     "This folder holds no rows. But the training had no differential privacy, so weights, states "
     "and features can reveal something about them."
 )

@@ -1,4 +1,4 @@
-"""The words that earlier releases had in the reports and model cards of studies.
+"""The words that earlier releases had in the reports and model cards of studies and trainings.
 
 To reword a report, change its text, and add the phrase to the entry of the last release. If that
 release has none yet, put a new one first. Neither the algorithm nor the folder gets a new version.
@@ -56,6 +56,14 @@ WORDINGS: Final = (
     ),
 )
 """The newest comes first."""
+TRAINING_WORDING: Final = EarlierWording(
+    "0.13.1",
+    {
+        "bought as a public job, proofs.cbor has the chain's record,": (
+            "bought on a network, proofs.cbor has the chain's record of it,"
+        )
+    },
+)
 
 
 def word_as_before(pages: StudyPages) -> Iterator[tuple[EarlierWording, StudyPages]]:
