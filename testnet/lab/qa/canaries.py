@@ -20,6 +20,8 @@ from compute.batch.api import (
     read_record,
 )
 from compute.batch.parts import PartCodec
+from compute.fitting.api import FitOptions
+from compute.planning.training_job import plan_training
 from p2p_aios.codec import schema
 from p2p_aios.codec.cid import cid_of, digest_of, format_cid
 from p2p_aios.crypto.hashing import sha256
@@ -35,6 +37,8 @@ MARK: Final = "canary-xjqwzkvhgb"
 """Each cell of that column begins so."""
 RESULTS_TOGETHER: Final = 4
 """One result has so few bytes that it would be found by chance."""
+PIECE_BYTES: Final = 300
+"""Of a long secret. A shorter piece of a table or a state may be all zeros."""
 Canaries = Mapping[str, Sequence[bytes]]
 """For each kind of secret, the bytes that betray it."""
 
@@ -74,6 +78,19 @@ def list_canaries(output: Path, part_rows: int, chain: Hash) -> Canaries:
         "plain CIDs of results": _spell_cids(plain.encode_results(results)),
         "plain CIDs of the model": _spell_cids(*task.blobs),
         "the plain id of the batch": spell(identify_batch(chain, task.spec, digest)),
+    }
+
+
+def list_training_canaries(source: Path, folder: Path) -> Canaries:
+    """List what a public training would show, if it had the input and options of this local one."""
+    plan = plan_training(source, FitOptions(label=LABEL, model="linear"))
+    work = plan.trials[0].work
+    rows = [plan.blobs[cid] for cid in work.inputs]
+    states = [file.read_bytes() for file in folder.rglob("*.state")]
+    return {
+        "prepared rows": _spell_middles(*rows),
+        "states": _spell_middles(*states),
+        "plain CIDs of a training": _spell_cids(plan.blobs[work.recipe], *rows, *states),
     }
 
 
@@ -143,6 +160,10 @@ class CanarySearch:
         for kind, spellings in self.canaries.items():
             if any(spelling in content for spelling in spellings):
                 self.found.setdefault((kind, source), place)
+
+
+def _spell_middles(*blobs: bytes) -> list[bytes]:
+    return [it for blob in blobs for it in spell(blob[len(blob) // 4 :][:PIECE_BYTES])]
 
 
 def _spell_cids(*blobs: bytes) -> list[bytes]:

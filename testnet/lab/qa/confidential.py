@@ -1,4 +1,4 @@
-"""Confidential batches: what nodes learn and hold, what it costs, and crashes, a cut and a liar."""
+"""Confidential jobs: what nodes learn and hold, what it costs, and crashes, a cut and a liar."""
 
 import signal
 import time
@@ -10,6 +10,7 @@ from typing import Final
 from p2p_aios.ledger.compute.queries import JobView
 from p2p_aios.system.children import python_command
 from p2p_aios.types.compute import DeclineReason
+from p2p_aios.types.trainings import TRAINING_SEATS
 from p2p_aios.units import AIOS
 from testnet.lab.bench.batch.texts import ENCODER
 from testnet.lab.bench.usage import node_usage, watch_family
@@ -19,6 +20,7 @@ from testnet.lab.qa.canaries import (
     blobs_of,
     files_of,
     list_canaries,
+    list_training_canaries,
     write_table,
 )
 from testnet.lab.qa.market import NODE_OF, VALIDATORS, JobMarket, WatchedBatch, paid_of
@@ -38,6 +40,7 @@ HELD_BYTES_MAX: Final = 512 << 20
 FULL_SECONDS: Final = 10
 """With a lower `--seconds`, the story has its small size."""
 CLAIMS: Final = "predict claims.csv --model model"
+TRAINING: Final = f"train claims.csv --label {LABEL} --model linear"
 LOCAL: Final = "local.csv"
 
 
@@ -54,7 +57,7 @@ SMALL: Final = StorySize(texts=100, wide_rows=500)
 async def tell_confidential(testbed: Testbed) -> None:
     story = ConfidentialStory(testbed)
     await testbed.take_steps(
-        *(story.open, story.hide, story.compare, story.flood),
+        *(story.open, story.hide, story.train, story.compare, story.flood),
         *(story.crash, story.catch, story.separate, story.control),
     )
 
@@ -68,30 +71,31 @@ class ConfidentialStory:
         self._market = JobMarket(testbed)
         self._buyer = self._market.buyer
         self._search: CanarySearch
+        self._batch_kinds: list[str] = []
+        """The canaries that a node's answers about the parts of a public batch must show."""
 
     async def open(self) -> str:
         await side_by_side((self._market.start, self._run_locally), lambda act: act())
         chain, _ = await self._market.chain.chain()
-        canaries = list_canaries(self._buyer.home / LOCAL, PART_ROWS, chain)
+        home = self._buyer.home
+        of_batch = list_canaries(home / LOCAL, PART_ROWS, chain)
+        canaries = {**of_batch, **list_training_canaries(home / "claims.csv", home / "model")}
+        self._batch_kinds = [*of_batch]
         self._search = CanarySearch(canaries, [*self._market.nodes.values()])
         return f"{VALIDATORS} validators, three other nodes, two workers, and a private model"
 
     async def hide(self) -> str:
-        """The buyer is held up before it can pay, so the search cannot come too late."""
-        market, search = self._market, self._search
-        with market.workers["ann"].paused(), market.workers["bob"].paused():
-            batch = await self._order("hidden.csv", PART_ROWS)
-            await batch.until("all is ordered", lambda parts: len(parts) == ROWS // PART_ROWS)
-            await search.sample(await batch.parts())
-        with batch.process.paused():
-            await batch.until("all is delivered", lambda parts: all(p.receipt for p in parts))
-            await search.sample(await batch.parts())
-        await self._search_during(batch)
-        blobs = blobs_of(await batch.finish(LOCAL))
-        unseen = [cid.hex() for cid in blobs if ("files", cid) not in search.searched]
-        self._check("the search meets each encrypted blob", unseen)
+        job = f"{CLAIMS} --part-rows {PART_ROWS}"
+        batch = await self._run_searched(job, "hidden.csv", ROWS // PART_ROWS)
+        self._check_searched(await batch.finish(LOCAL))
         await self._buyer.run("verify job hidden.csv")
         return f"{self._check_secrecy()}; `aios verify job` accepts the output"
+
+    async def train(self) -> str:
+        """It has one part, which both workers calculate."""
+        training = await self._run_searched(TRAINING, "hidden-model", TRAINING_SEATS)
+        self._check_searched(await training.finish("model", TRAINING_SEATS))
+        return f"{self._check_secrecy()}; the model's folder is that of a local run"
 
     async def compare(self) -> str:
         """The first two runs warm the buyer, both workers and the validators."""
@@ -197,23 +201,42 @@ class ConfidentialStory:
         before = self._check_secrecy()
         search.found.clear()
         batch = await self._market.order(CLAIMS, "public.csv", f"--part-rows {PART_ROWS}")
-        await search.sample(await batch.finish(LOCAL))
-        due = [(kind, source) for kind in search.canaries for source in ("files", "answers")]
+        parts = await batch.finish(LOCAL)
+        await self._buyer.run(f"job run {TRAINING} -o public-model --yes")
+        await search.sample(parts)
+        due = [(kind, "files") for kind in search.canaries]
+        due += [(kind, "answers") for kind in self._batch_kinds]
         missed = [" in ".join(pair) for pair in due if pair not in search.found]
         self._check("the search finds each canary of a public job", missed)
         kinds = ", ".join(sorted({kind for kind, _ in search.found}))
-        return f"until now {before}; the same job in public shows {kinds or 'none'}"
+        return f"until now {before}; the same jobs in public show {kinds or 'none'}"
 
     async def _run_locally(self) -> None:
         write_table(self._buyer.home / "claims.csv", ROWS)
-        training = f"train claims.csv --label {LABEL} --model linear"
-        await self._buyer.run(f"job run {training} --local -o model")
+        await self._buyer.run(f"job run {TRAINING} --local -o model")
         await self._buyer.run(f"job run {CLAIMS} --local -o {LOCAL}")
 
     async def _order(self, out: str, part_rows: int, more: str = "") -> WatchedBatch:
         return await self._market.order(
             CLAIMS, out, f"--confidential --part-rows {part_rows} {more}"
         )
+
+    async def _run_searched(self, job: str, out: str, orders: int) -> WatchedBatch:
+        """The buyer is held up before it can pay, so the search cannot come too late."""
+        market, search = self._market, self._search
+        with market.workers["ann"].paused(), market.workers["bob"].paused():
+            batch = await market.order(job, out, "--confidential")
+            await batch.until("all is ordered", lambda parts: len(parts) == orders)
+            await search.sample(await batch.parts())
+        with batch.process.paused():
+            await batch.until("all is delivered", lambda parts: all(p.receipt for p in parts))
+            await search.sample(await batch.parts())
+        await self._search_during(batch)
+        return batch
+
+    def _check_searched(self, parts: Sequence[JobView]) -> None:
+        unseen = [cid for cid in blobs_of(parts) if ("files", cid) not in self._search.searched]
+        self._check("the search meets each encrypted blob", [cid.hex() for cid in unseen])
 
     async def _search_during(self, batch: WatchedBatch) -> None:
         async def sample() -> None:

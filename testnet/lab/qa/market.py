@@ -1,10 +1,11 @@
 """A network in which a buyer and workers are guests of three nodes that are no validators."""
 
-import filecmp
+import hashlib
 import json
 from collections import Counter
 from collections.abc import Awaitable, Callable, Sequence
 from dataclasses import dataclass
+from pathlib import Path
 from typing import Final
 
 import trio
@@ -175,8 +176,11 @@ class WatchedBatch:
                 if now_s > moved_s + STALL_S:
                     raise Unavailable("testnet_slow", f"{self.out} stands for {STALL_S:.0f} s")
 
-    async def finish(self, local: str) -> list[JobView]:
-        """Await its end, and check its payments, and its output against that of a local run."""
+    async def finish(self, local: str, copies: int = 1) -> list[JobView]:
+        """Await its end, and check its payments, and its output against that of a local run.
+
+        copies: how many workers may be paid for one part.
+        """
         market, check = self.market, self.market.testbed.result.check
         await self.follow()
 
@@ -185,10 +189,10 @@ class WatchedBatch:
 
         await market.testbed.until(f"no part of {self.out} is open", is_closed)
         home, parts = market.buyer.home, await self.parts()
-        is_same = filecmp.cmp(home / local, home / self.out, shallow=False)
+        is_same = _hash_files(home / local) == _hash_files(home / self.out)
         check("each output has the bytes of a local run", [] if is_same else [self.out])
         times = Counter(part_of(part.specification).part for part in paid_of(parts))
-        repeated = [f"part {n} of {self.out}" for n, count in times.items() if count > 1]
+        repeated = [f"part {n} of {self.out}" for n, count in times.items() if count > copies]
         check("no part is paid twice", repeated)
         told = json.loads(self.process.output().splitlines()[-1])
         paid = sum(part.specification.payment for part in paid_of(parts))
@@ -199,6 +203,15 @@ class WatchedBatch:
             "the buyer is told the true parts, pay and fees", [wrong] if counted != stated else []
         )
         return parts
+
+
+def _hash_files(output: Path) -> dict[Path, bytes]:
+    """output: a file or a folder."""
+    digests = {}
+    for path in filter(Path.is_file, (output, *output.rglob("*"))):
+        with path.open("rb") as file:
+            digests[path.relative_to(output)] = hashlib.file_digest(file, "sha256").digest()
+    return digests
 
 
 def paid_of(parts: Sequence[JobView]) -> list[JobView]:
