@@ -239,8 +239,7 @@ class FileTraining:
         Raises Invalid: `job_refunded`, `job_cancelled`; and as `quote` and `finish_training`.
         """
         if self._choices:
-            wanted = terms.confidential and terms.confidential.for_training()
-            secrecy.require_quoted_secrecy(self._choices.for_training(), wanted)
+            secrecy.require_quoted_secrecy(replace(self._choices, twice=False), terms.confidential)
         if self._quoted != ((await client.chain())[0], key.address, terms):
             await self.quote(client, key, terms)
         if own := self._confidential:

@@ -109,7 +109,11 @@ class ReportPart(Action, tag=27, since=4):
 
 def is_training_part(part: EnginePart) -> bool:
     """Tell whether a job is a part of a confidential training. Its output is a state."""
-    return part.spec.engine.name == TRAINING_ENGINE.name
+    return is_training_engine(part.spec.engine)
+
+
+def is_training_engine(engine: EngineId | None) -> bool:
+    return engine is not None and engine.name == TRAINING_ENGINE.name
 
 
 def training_id(submitter: Address, work: TrainingWork, attempt: int = 0) -> JobId:

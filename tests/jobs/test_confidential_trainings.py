@@ -2,17 +2,20 @@
 
 import filecmp
 import json
+import pickle
 import shutil
+import subprocess
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import contextmanager
 from dataclasses import replace
 from pathlib import Path
-from unittest.mock import patch
+from unittest.mock import Mock, patch
 
 import pytest
 import trio
 
 from compute.batch.encryption import decrypt_state, encrypt_state
+from compute.contributor.trainings.placing import TrainingPlacer
 from compute.fitting.api import FailureCause, read_state
 from compute.planning.training_job import plan_training
 from compute.sdk.batches import DisputeOutcome
@@ -36,6 +39,8 @@ from p2p_aios.storage.objects.part_keys import PartKey
 from p2p_aios.types.batches import PART_BYTES_MAX
 from p2p_aios.types.compute import SubmitJob
 from p2p_aios.types.confidential import DisputePart, PayParts
+from p2p_aios.types.pretrained import NONE_ALLOWED
+from testnet.ensemble.roster import AIOS
 from testnet.lab.attack.false_label import changing_a_label
 from tests.jobs.buying import WAIT_S_MAX, account, alice, ask, refusal, wait_until
 from tests.jobs.confidential import killed
@@ -189,6 +194,28 @@ def test_no_file_of_a_node_or_a_worker_has_rows_or_states(net):
     assert not [it for it in secrets for content in seen if it in content]
 
 
+def test_ray_gets_no_plain_rows_states_or_cids(net, worker, partner):
+    purchase, stored = Purchase(net, "actors", replace(MLP, seed=12)), []
+    with purchase.open("unused") as opened:
+        blobs = [*opened.plan.blobs.values()]
+
+    def run(_placer, _pool, _part, work, *arguments):
+        stored.append(pickle.dumps((work, arguments, result := work(*arguments))))
+        return result
+
+    def answer(*arguments):
+        return TrainingPlacer(Mock(), NONE_ALLOWED).answer(None, *arguments)
+
+    with (
+        patch.object(TrainingPlacer, "_run", run),
+        patch.object(worker.agent.pool, "answer", answer),
+    ):
+        assert purchase.finish(terms_for(worker, partner, check=0)).parts == len(stored)
+    blobs += [it.read_bytes() for it in Path("actors").rglob("*.state")]
+    secrets = [it[len(it) // 2 :][:40] for it in blobs] + [*map(cid_of, blobs)]
+    assert not [it for it in secrets for content in stored if it in content]
+
+
 def test_a_state_may_be_larger_than_the_output_of_a_batch(net):
     purchase = Purchase(net, "wide", replace(MLP, hidden=(900, 900), epochs=2, batch=64))
     assert purchase.finish(terms_for(check=0)).parts > 1
@@ -278,6 +305,19 @@ def test_all_parts_of_a_pair_that_is_caught_are_trained_again(net, worker, partn
     assert set(summary.workers) == {worker.key.address, partner.key.address}
 
 
+def test_right_parts_of_a_pair_that_is_caught_lead_to_the_same_states_again(net, worker, partner):
+    purchase = Purchase(net, "late", replace(MLP, seed=4))
+    with net.working() as one, net.working() as other:
+        with (
+            changing(one, lambda _: b"?", 3),
+            changing(other, lambda _: b"?", 3),
+            pytest.raises(Invalid, match="has cheated"),
+        ):
+            purchase.run(terms_for(one, other, check=0))
+        purchase.finish(terms_for(one, other, worker, partner, check=0))
+    assert len(purchase.jobs) == 12
+
+
 def test_without_disputes_no_row_is_shown(net, worker, partner, cheat, monkeypatch):
     monkeypatch.setattr(PartKey, "disclose", lambda *_: pytest.fail("the rows were shown"))
     terms = terms_for(worker, partner, cheat, may_dispute=False)
@@ -302,6 +342,29 @@ def test_a_run_gives_the_rows_to_few_workers(net, cheat, monkeypatch):
     assert len(purchase.jobs) == 2
 
 
+def test_the_workers_of_an_earlier_run_count_among_these(net, cheat, monkeypatch):
+    monkeypatch.setattr(trials, "_DRAWS_MAX", 2)
+    purchase = Purchase(net, "resumed")
+    with cheat.returning_rubbish():
+        with killed(SubmitJob, is_sent=True, after=1):
+            purchase.run(terms_for())
+        with pytest.raises(Invalid, match="each further one would read"):
+            purchase.run(terms_for())
+    assert len(purchase.jobs) == 2
+
+
+def test_a_cancellation_in_a_new_process_finds_the_base(net, worker, cheat, tmp_path):
+    options = FitOptions(label="topic", text="text", base="encoder", epochs=2, seed=5)
+    purchase = Purchase(net, "elsewhere", options, "tickets.csv")
+    with changing(cheat, lower_loss):
+        with killed(SubmitJob, is_sent=True, after=1):
+            purchase.run(terms_for(worker, cheat))
+        wait_until(lambda: [job.receipt is not None for job in purchase.jobs] == [True, True])
+    command = [*AIOS, "job", "cancel", str(Path("elsewhere").absolute())]
+    ended = subprocess.run(command, cwd=tmp_path, capture_output=True, text=True, check=False)
+    assert (ended.returncode, cheat.has_bond) == (0, False), ended.stderr
+
+
 def test_a_cancellation_checks_without_the_input_and_the_training_goes_on(net, worker, cheat):
     shutil.copy("houses.csv", "gone.csv")
     purchase, notes = Purchase(net, "ended", source="gone.csv"), []
@@ -318,6 +381,17 @@ def test_a_cancellation_checks_without_the_input_and_the_training_goes_on(net, w
     Path("away.csv").rename("gone.csv")
     with net.working() as other:
         purchase.finish(terms_for(worker, other))
+
+
+def test_an_open_training_is_listed_and_needs_only_its_own_options(net, aios, worker, partner):
+    purchase = Purchase(net, "listed", replace(MLP, seed=6))
+    with killed(PayParts, is_sent=False):
+        purchase.run(terms_for(worker, partner))
+    _, *lines = aios.run("job", "list", "--trainings")[1].splitlines()
+    assert {tuple(line.split()[1:3]) for line in lines} == {("training", "open")}
+    with pytest.raises(Invalid, match=r"with --confidential( --worker \w+){2}; add"):
+        purchase.run(TrainingTerms())
+    purchase.finish(terms_for(worker, partner, twice=True))
 
 
 def test_it_never_becomes_public_and_no_public_one_passes_for_it(net, worker, partner):
@@ -366,6 +440,9 @@ def test_the_command_says_who_reads_and_what_it_has_checked(aios):
     done = json.loads(aios.run("--json", *line, "--overwrite")[1].splitlines()[-1])
     assert (done["is_confidential"], done["checked_parts"]) == (True, done["parts"])
     assert aios("job", "show", done["trainings"][0])["totals"]["accepted"] == 2 * done["parts"]
+    assert "rows" not in aios.run("job", "show", done["trainings"][0])[1]
+    listed = aios.run("job", "list", "--closed")[1].splitlines()
+    assert [line.split()[1] for line in listed if done["trainings"][0] in line] == ["training"]
 
 
 def test_python_pays_once(net):

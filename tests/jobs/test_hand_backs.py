@@ -7,19 +7,22 @@ from pathlib import Path
 import pytest
 import trio
 
+from compute.batch.parts import PartCodec
 from compute.contributor.log.listing import read_entries
 from compute.contributor.standalone.performing import DutyPerformer
 from compute.engines import list_engines
 from p2p_aios.codec import cbor
 from p2p_aios.codec.cid import cid_of
+from p2p_aios.ledger.compute.parts import encode_part
 from p2p_aios.ledger.compute.records import JOBS, declines_of
 from p2p_aios.ledger.compute.trainings.records import TRAININGS
 from p2p_aios.ledger.lookup import read_account
 from p2p_aios.ledger.state import State
 from p2p_aios.node.work import hand_backs
 from p2p_aios.types.compute import DeclineReason, JobKind, SubmitJob, WorkerCondition
-from p2p_aios.types.trainings import SubmitTraining, training_id
-from p2p_aios.units import AIOS
+from p2p_aios.types.engines import EnginePart, EngineSpec
+from p2p_aios.types.trainings import TRAINING_ENGINE, SubmitTraining, training_id
+from p2p_aios.units import AIOS, ZERO_HASH
 from tests.compute.contributor.planned_parts import small_plan
 from tests.jobs.buying import alice, ask, wait_until
 from tests.jobs.inputs import EMBED, TRAIN
@@ -126,6 +129,9 @@ def test_work_that_cannot_run_goes_back(net):
     too_new = net.parts.chain.blobs.put(cbor.encode([255]))
     single = SubmitJob(JobKind.EVALUATE, (garbage,), b"", PAYMENT, WINDOW)
     orders = (part(net, rows=garbage), training(net, recipe=too_new), single)
+    unencrypted = EnginePart(EngineSpec(TRAINING_ENGINE, b"", (), None), 1, ZERO_HASH, 0)
+    rows = net.parts.chain.blobs.put(PartCodec(unencrypted).encode_rows([b"a"]))
+    orders += (SubmitJob(JobKind.BATCH, (rows,), encode_part(unencrypted), PAYMENT, WINDOW),)
     check_handed_back(net, [submit(net, order) for order in orders], DeclineReason.CANNOT_RUN)
 
 

@@ -80,7 +80,7 @@ def list_all(
     ] = False,
     only_trainings: Annotated[
         bool,
-        typer.Option("--trainings", help="List only open trainings. --json needs it for these."),
+        typer.Option("--trainings", help="Only open trainings. --json needs it for public ones."),
     ] = False,
     only_runs: Annotated[
         bool, typer.Option("--runs", help="List only jobs of job.run. --json needs it for these.")
@@ -89,7 +89,7 @@ def list_all(
     """List open batches, trainings and jobs, at most 100 at a time.
 
     With $AIOS_TOKEN, it also lists those of the RPC's job.run. --json alone lists the jobs of the
-    chain, where each part of a batch is one.
+    chain, where each part of a batch or of a confidential training is one.
 
     \b
     aios job list

@@ -17,6 +17,7 @@ from p2p_aios.sdk.client import Client
 from p2p_aios.sdk.node_jobs import list_node_jobs
 from p2p_aios.system.terminal import say, warn
 from p2p_aios.types.node_jobs import JobResults, ListedJobs
+from p2p_aios.types.trainings import is_training_engine, is_training_part
 from p2p_aios.types.views import PAGE_MAX
 from p2p_aios.types.work_history import BatchTotals, JobCourse, JobCourses
 from p2p_aios.units import Address, Amount, Hash
@@ -82,9 +83,10 @@ async def _list_open(
 ) -> list[_Line]:
     trainings = await find_open_trainings(client, after)
     lines = [_describe_training(training) for training in trainings if training.id not in shown]
-    for (id, _), jobs in group_parts(
-        [] if only_trainings else await list_open_jobs(client)
-    ).items():
+    listed = await list_open_jobs(client)
+    if only_trainings:
+        listed = [job for job in listed if (part := read_part(job)) and is_training_part(part)]
+    for (id, _), jobs in group_parts(listed).items():
         batch = await find_batch(client, jobs[0].id) if shown and id != jobs[0].id else None
         if (batch.exact_id if batch else id) not in shown:
             lines.append(_describe_jobs(id, jobs))
@@ -150,15 +152,18 @@ def _describe_jobs(id: Hash, jobs: Sequence[JobView]) -> _Line:
     if all(envelope_of(job.specification) for job in jobs):
         detail += "; confidential"
     state = "open" if first.state.is_open else "closed"
-    return _Line(id, f"batch {part.spec.engine.task}", state, detail, payment)
+    kind = "training" if is_training_part(part) else f"batch {part.spec.engine.task}"
+    return _Line(id, kind, state, detail, payment)
 
 
 def _describe_totals(totals: BatchTotals) -> _Line:
     task = totals.engine.task if totals.engine else totals.task.name.lower()
-    detail = f"{totals.paid:,} of {totals.ordered:,} parts paid, {totals.rows:,} rows"
+    kind, detail = "training", f"{totals.paid:,} of {totals.ordered:,} parts paid"
+    if not is_training_engine(totals.engine):
+        kind, detail = f"batch {task}", f"{detail}, {totals.rows:,} rows"
     if totals.is_confidential:
         detail += "; confidential, with copies" if totals.copies else "; confidential"
-    return _Line(totals.batch or totals.id, f"batch {task}", "closed", detail, totals.pay)
+    return _Line(totals.batch or totals.id, kind, "closed", detail, totals.pay)
 
 
 def _describe_course(job: JobCourse) -> _Line:

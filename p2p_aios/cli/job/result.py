@@ -20,7 +20,7 @@ from p2p_aios.errors import Invalid
 from p2p_aios.progress import describe_duration, describe_ranges
 from p2p_aios.system.terminal import say, warn
 from p2p_aios.types.compute import JOB_FORMS
-from p2p_aios.types.trainings import is_training_part
+from p2p_aios.types.trainings import is_training_engine, is_training_part
 from p2p_aios.units import Amount, Hash, Millis
 
 if TYPE_CHECKING:
@@ -87,7 +87,8 @@ def tell_job(job: "JobView") -> None:
     emit(job, apart=("check",))
     if part:
         say("", f"engine {part.spec.engine.title}")
-        say(f"It is part {part.part} of a batch: `aios job show {part.batch.hex()}`")
+        whole = "training" if is_training_part(part) else "batch"
+        say(f"It is part {part.part} of a {whole}: `aios job show {part.batch.hex()}`")
     if part and part.envelope:
         shown = "all" if is_training_part(part) else f"at most {part.envelope.group_rows}"
         say(
@@ -138,12 +139,13 @@ def tell_batch(batch: "OrderedBatch") -> None:
                 "paid_copies": totals.copies,
                 "disputed_parts": totals.disputed,
             }
+        rows = {} if is_training_engine(totals.engine) else {"paid_rows": totals.rows}
         told |= {
             "confidential": totals.is_confidential,
             "paid_parts": totals.paid,
             **checks,
             "refunded_parts": totals.refunded,
-            "paid_rows": totals.rows,
+            **rows,
             "engine": totals.engine and totals.engine.title,
             "model": totals.model or None,
             "submitter": format_address(totals.submitter),

@@ -225,6 +225,8 @@ def _buy(
     except (AiosError, KeyboardInterrupt):
         cost = training.cost()
         warn(f"Paid so far: {format_amount(Amount(cost.paid + cost.fees))} AIOS, with fees.")
+        if cost.locked:
+            warn(f"Locked for what is still ordered: {format_amount(cost.locked)} AIOS.")
         if not training.has_passed and not is_cancel_waiting(out, key.address):
             warn(
                 "Repeat the command to go on: no part is paid twice. What is still ordered is "

@@ -5,6 +5,7 @@ accepted, and never changes, so an order can always be encrypted again to the sa
 state is discarded, the entries after it are left aside, unless the same state comes again.
 """
 
+import os
 from collections.abc import Mapping
 from dataclasses import dataclass
 from functools import cached_property
@@ -42,7 +43,7 @@ class StoredTraining:
 
     trials: Annotated[tuple[StoredTrial, ...], Size(1, TRIALS_MAX)]
     base_name: Annotated[str, Size(0, 4096)]
-    """As the user has given it."""
+    """Its name, or the whole path of its folder."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -59,7 +60,8 @@ class PartStart:
 def begin_course(journal: PartJournal, identity: Hash, plan: FitPlan) -> None:
     """Forget the journal's work, and enter the first part of each trial."""
     trials = tuple(StoredTrial(it.work, it.part_ms, it.checkpoint_bytes) for it in plan.trials)
-    stored = StoredTraining(trials, str(plan.options.base or ""))
+    base = str(plan.options.base or "")
+    stored = StoredTraining(trials, os.path.abspath(base) if os.path.isdir(base) else base)
     journal.begin(identity, [PartEntry(0, 1, trial.part_ms) for trial in trials])
     with journal.together():
         journal.note_fact("training", schema.encode(stored))

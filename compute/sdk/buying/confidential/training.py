@@ -178,7 +178,8 @@ class ConfidentialTraining:
     async def _open_orders(
         self, client: Client, terms: TrainingTerms, tell: Callable[[str], None]
     ) -> ConfidentialTrials:
-        own = BatchTerms(terms.price, None, terms.window_blocks, terms.max_cost, _chosen(terms))
+        choices = _chosen(terms).for_training()
+        own = BatchTerms(terms.price, None, terms.window_blocks, terms.max_cost, choices)
         self._course = course = TrainingCourse(self.journal, self._plan.blobs)
         tariff = await read_tariff(client)
         return ConfidentialTrials(client, tariff, course, self.journal, own, tell, self._payments)
@@ -188,7 +189,8 @@ async def wind_up(
     client: Client, key: KeyPair, journal: PartJournal, tell: Callable[[str], None]
 ) -> None:
     """Check and settle the open parts of a cancelled training. Raises as `ConfidentialOrders`."""
-    terms = BatchTerms(max_cost=read_bound(journal), confidential=secrecy.read_choices(journal))
+    choices = require(secrecy.read_choices(journal), "it is confidential").for_training()
+    terms = BatchTerms(max_cost=read_bound(journal), confidential=choices)
     course, tariff = TrainingCourse(journal, {}), await read_tariff(client)
     orders = ConfidentialTrials(client, tariff, course, journal, terms, tell)
     await orders.wind_up(key, bound_cost(journal, terms, approve_all))
@@ -233,7 +235,8 @@ class _ProgressTeller:
 
 
 def _chosen(terms: TrainingTerms) -> Confidentiality:
-    return require(terms.confidential, "the training is confidential").for_training()
+    """Without `twice`, which changes nothing here, so that no later run must repeat it."""
+    return replace(require(terms.confidential, "the training is confidential"), twice=False)
 
 
 def _list_ids(course: TrainingCourse) -> tuple[Hash, ...]:

@@ -61,20 +61,20 @@ function Batch({ totals, workers, blocks }) {
             ["Engine", totals.engine && engineTitle(totals.engine)],
             ["Model", totals.model ? html`<${Quote} text=${totals.model} />` : "Its own, without a base"],
             ["Begun", html`<${Moment} ms=${totals.begun_ms} />`],
-            ["Copies", totals.copies > 0 ? `${count(totals.copies)} of the paid parts. Their rows count once.` : null],
+            ["Copies", totals.copies > 0 && !isTraining(totals.engine) ? `${count(totals.copies)} of the paid parts. Their rows count once.` : null],
             ["Readers of its rows", isSecret ? null : `${PUBLIC_READERS}${totals.confidential > 0 ? `, except for ${plural(totals.confidential, "confidential part")}` : ""}`],
           ]} />
           <p class="note">The chain does not know whether more parts will follow.</p>
         <//>
         <${Card} title="Workers">
-          <${Table} isNarrow label="Workers" rows=${workers} columns=${SHARES} keyOf=${({ worker }) => worker} empty="No worker has got a part." />
+          <${Table} isNarrow label="Workers" rows=${workers} columns=${fitting(SHARES, totals)} keyOf=${({ worker }) => worker} empty="No worker has got a part." />
         <//>
       </div>
       ${isSecret && html`<${Readers} engine=${totals.engine} />`}
       <${Card} title="Parts" note=${isFirst && totals.ordered > PARTS_SHOWN ? `the latest ${PARTS_SHOWN}` : "times since the first order"}>
         <${Answer} of=${found}>${({ jobs }) => html`
           <${Timeline} jobs=${jobs.toReversed()} begun=${totals.begun_ms} now=${now} stages=${isSecret ? CONFIDENTIAL_STAGES : STAGES} />
-          <${Table} label="Parts" rows=${jobs.toReversed()} columns=${partColumns(totals, numberCopies(jobs.toReversed()))} keyOf=${({ id }) => id} />
+          <${Table} label="Parts" rows=${jobs.toReversed()} columns=${fitting(partColumns(totals, numberCopies(jobs.toReversed())), totals)} keyOf=${({ id }) => id} />
           ${turns(jobs)}
         `}<//>
       <//>
@@ -88,6 +88,9 @@ const SHARES = [
   ["Missed", ({ missed }) => count(missed), "number"],
   ["Pay", ({ pay }) => html`<${Amount} units=${pay} decimals=${2} />`, "number"],
 ];
+
+/** The chain does not know how many rows a training has. */
+const fitting = (columns, { engine }) => columns.filter(([name]) => name !== "Rows" || !isTraining(engine));
 
 /** As on a stopwatch: 2:05.5. */
 function elapsed(ms) {

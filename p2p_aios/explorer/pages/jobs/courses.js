@@ -7,7 +7,7 @@ import { Amount, Answer, Card, Height, Id, State, Table } from "../../frame/part
 import { useNow } from "../../frame/reading.js";
 import { to } from "../../frame/router.js";
 import { html, useEffect, useState } from "../../frame/view.js";
-import { showCheck } from "./confidential.js";
+import { isTraining, showCheck } from "./confidential.js";
 
 export const useCourses = (params, rows = 25) => (
   usePages("job.history", params, { cursor: "before", placeOf: ({ id }) => id, rows })
@@ -75,7 +75,7 @@ function describeKind({ kind, training, batch }) {
   const { totals, share } = batch;
   return html`<div>
     ${taskOf(totals)}, ${count(share?.parts ?? totals.paid)} of ${plural(totals.ordered, "part")} paid
-    <div class="note">${plural((share ?? totals).rows, "row")}${isConfidential(totals) && ", confidential"}${!share && totals.copies > 0 && ", with copies"}${share?.missed > 0 && `, ${plural(share.missed, "part")} missed`}</div>
+    <div class="note">${isTraining(totals.engine) ? "a training" : plural((share ?? totals).rows, "row")}${isConfidential(totals) && ", confidential"}${!share && totals.copies > 0 && ", with copies"}${share?.missed > 0 && `, ${plural(share.missed, "part")} missed`}</div>
   </div>`;
 }
 

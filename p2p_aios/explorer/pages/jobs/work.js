@@ -23,7 +23,7 @@ export function WorkPage() {
       <${Figures}>
         <${Figure} name="Workers ready" mark=${workers.mark} value=${workers.value?.filter(({ condition }) => condition === "ready").length ?? "–"} />
         <${Figure} name="Open jobs and parts" note="with standing work" mark=${open.mark} value=${open.value?.length ?? "–"} unit=${open.value?.length === PAGE_MAX && "or more"} />
-        <${Figure} name="Open trainings" mark=${trainings.mark} value=${trainings.value?.length ?? "–"} unit=${trainings.value?.length === PAGE_MAX && "or more"} />
+        <${Figure} name="Open trainings" note="public ones" mark=${trainings.mark} value=${trainings.value?.length ?? "–"} unit=${trainings.value?.length === PAGE_MAX && "or more"} />
       <//>
       ${counted.value && html`<${Counted} blocks=${counted.value.blocks} />`}
       <${Card} title="Workers" note=${workers.value && count(workers.value.length)}>
