@@ -13,4 +13,6 @@ All else serves both versions: `architecture` and `image_architecture` (sizes an
 from typing import Final
 
 VERSION: Final = 2
-"""The newest arithmetic. A change of any bit of a result is a new version: see `known`."""
+"""The newest arithmetic of safetensors. A change of any bit is a new version: see `known`."""
+GGUF_VERSION: Final = 3
+"""The arithmetic of GGUF files, and only of them. It is the newest that this program knows."""

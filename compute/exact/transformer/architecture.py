@@ -5,10 +5,12 @@ from dataclasses import dataclass
 from math import prod
 from typing import Final
 
+from compute.exact.transformer import GGUF_VERSION
 from p2p_aios.errors import Invalid
 
 TERMS_MAX: Final = 1 << 13
 """Largest width and context. In version 1, so many products have an exact sum."""
+GGUF_CONTEXT_MAX: Final = 1 << 20
 INNER_MAX: Final = 1 << 15
 """Longest row of a matrix."""
 TABLE_BITS: Final = 34
@@ -24,6 +26,7 @@ ENCODER_VARIANTS: Final = ("roberta", "xlm-roberta", "mpnet")
 DECODER_VARIANTS: Final = ("qwen2", "qwen3")
 VARIANTS: Final = (*ENCODER_VARIANTS, *DECODER_VARIANTS)
 """The types of models that calculate a little otherwise than BERT or Llama."""
+ROPE_DIVISORS: Final = "model.rope_divisors.weight"
 RELATIVE_BIAS: Final = "encoder.relative_attention_bias.weight"
 RELATIVE_BUCKETS: Final = 32
 RELATIVE_CONTEXT_MAX: Final = 1 << 11
@@ -32,13 +35,15 @@ RELATIVE_CONTEXT_MAX: Final = 1 << 11
 
 @dataclass(frozen=True, slots=True)
 class Rope:
-    """Rotary positions. The last four fields stretch them as Llama 3.1 does."""
+    """Rotary positions. The four numbers after `theta` stretch them as Llama 3.1 does."""
 
     theta: float
     factor: float = 1.0
     low_frequency: float = 1.0
     high_frequency: float = 4.0
     original_context: int = TERMS_MAX
+    has_divisors: bool = False
+    """Whether the tensor `ROPE_DIVISORS` slows each pair of a head. That is how GGUF stretches."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -69,6 +74,8 @@ class Architecture:
     padding: int | None = None
     """Of `ENCODER_VARIANTS`: the token of padding, which is also its position. The positions of
     the other tokens follow."""
+    is_gguf: bool = False
+    """Whether it is a decoder of version 3, whose matrices may be quantized."""
 
     def __post_init__(self) -> None:
         for name, value, lowest, highest in self._ranges():
@@ -109,7 +116,13 @@ class Architecture:
     @property
     def oldest_arithmetic(self) -> int:
         """The first version of the exact pass that runs it."""
-        return oldest_arithmetic_of(self.variant)
+        return GGUF_VERSION if self.is_gguf else oldest_arithmetic_of(self.variant)
+
+    @property
+    def token_bytes(self) -> int:
+        """What a token takes in a decoder's cache, since version 2."""
+        value_bytes = 2 if self.is_gguf else 4
+        return 2 * value_bytes * self.layers * self.key_heads * self.head_width
 
     @property
     def parameters(self) -> int:
@@ -121,6 +134,9 @@ class Architecture:
 
     def check_version(self, arithmetic: int) -> None:
         """Raises Invalid(`pretrained_unsupported`) if that version of the exact pass lacks it."""
+        if self.is_gguf != (arithmetic == GGUF_VERSION):
+            files = "GGUF files" if self.is_gguf else "safetensors files"
+            raise unsupported(f"{files} do not run in version {arithmetic} of the exact pass")
         if arithmetic < self.oldest_arithmetic:
             raise unsupported(
                 f"its architecture is {self.variant}, which needs version "
@@ -142,7 +158,7 @@ class Architecture:
     def _ranges(self) -> list[tuple[str, float, float, float]]:
         ranges: list[tuple[str, float, float, float]] = [
             ("vocabulary", self.vocabulary, 2, VOCABULARY_MAX),
-            ("context", self.context, 2, TERMS_MAX),
+            ("context", self.context, 2, GGUF_CONTEXT_MAX if self.is_gguf else TERMS_MAX),
             ("number of layers", self.layers, 1, LAYERS_MAX),
             ("width", self.width, 1, TERMS_MAX),
             ("inner width", self.inner, 1, INNER_MAX),
@@ -190,6 +206,8 @@ class Architecture:
         shapes = {"model.embed_tokens": (self.vocabulary, width), "model.norm": (width,)}
         if self.has_own_output:
             shapes["lm_head"] = (self.vocabulary, width)
+        if self.rope and self.rope.has_divisors:
+            shapes[ROPE_DIVISORS.removesuffix(".weight")] = (self.head_width // 2,)
         for layer in range(self.layers):
             at = f"model.layers.{layer}."
             shapes[f"{at}input_layernorm"] = shapes[f"{at}post_attention_layernorm"] = (width,)

@@ -1,0 +1,110 @@
+"""The quantized types of GGUF. A block holds 32 or 256 weights that follow each other in a row.
+
+A quantized matrix is an array of (outputs, blocks of a row) with the `dtype` of its type, so it has
+the bytes of the file. In every type, a weight is a sum of one or two terms: a float16 factor that
+the block shares, times a small integer.
+"""
+
+from collections.abc import Callable
+from dataclasses import dataclass
+from typing import Any, Final
+
+import numpy as np
+import numpy.typing as npt
+
+from compute.exact.quantize import Float32s
+
+Blocks = npt.NDArray[Any]
+Integers = npt.NDArray[Any]
+
+
+@dataclass(frozen=True, slots=True)
+class BlockType:
+    name: str
+    weights: int
+    """In one block."""
+    dtype: np.dtype[Any]
+    integers: Callable[[Blocks], list[Integers]]
+    """For a vector of blocks, what each of their `factors` multiplies: (blocks, weights)."""
+
+
+def block_type_of(tensor: npt.NDArray[Any]) -> BlockType | None:
+    """Find the type of a tensor. None if it has plain floats."""
+    return next((own for own in BLOCK_TYPES.values() if own.dtype == tensor.dtype), None)
+
+
+def dequantize(kind: BlockType, matrix: Blocks) -> Float32s:
+    """Calculate the weights: (outputs, inputs). Each product is rounded, and then their sum."""
+    blocks = matrix.ravel()
+    factors = blocks["factors"].astype(np.float32)
+    terms = [
+        factors[:, number, np.newaxis] * integers.astype(np.float32)
+        for number, integers in enumerate(kind.integers(blocks))
+    ]
+    weights: Float32s = sum(terms[1:], start=terms[0])
+    return weights.reshape(len(matrix), -1)
+
+
+def _fields(packed: Integers, bits: int, run: int) -> Integers:
+    """Split bytes into fields. Each run of bytes gives all its lowest fields, then the next ones."""
+    runs = packed.astype(np.int32).reshape(len(packed), -1, 1, run)
+    shifts = np.arange(0, 8, bits, dtype=np.int32)[:, np.newaxis]
+    return ((runs >> shifts) & (2**bits - 1)).reshape(len(packed), -1)
+
+
+def _q4_0(blocks: Blocks) -> list[Integers]:
+    return [_fields(blocks["low"], 4, run=16) - 8]
+
+
+def _q5_0(blocks: Blocks) -> list[Integers]:
+    codes, _ = _q5_1(blocks)
+    return [codes - 16]
+
+
+def _q5_1(blocks: Blocks) -> list[Integers]:
+    codes = _fields(blocks["low"], 4, run=16) + 16 * _fields(blocks["high"], 1, run=1)
+    return [codes, np.ones_like(codes)]
+
+
+def _q8_0(blocks: Blocks) -> list[Integers]:
+    return [blocks["codes"].astype(np.int32)]
+
+
+def _q4_k(blocks: Blocks) -> list[Integers]:
+    return _scale_and_shift(blocks, _fields(blocks["low"], 4, run=32))
+
+
+def _q5_k(blocks: Blocks) -> list[Integers]:
+    codes = _fields(blocks["low"], 4, run=32) + 16 * _fields(blocks["high"], 1, run=32)
+    return _scale_and_shift(blocks, codes)
+
+
+def _q6_k(blocks: Blocks) -> list[Integers]:
+    codes = _fields(blocks["low"], 4, run=64) + 16 * _fields(blocks["high"], 2, run=32)
+    return [blocks["scales"].repeat(16, axis=1) * (codes - 32)]
+
+
+def _scale_and_shift(blocks: Blocks, codes: Integers) -> list[Integers]:
+    """Each 32 weights have a scale and a minimum of six bits. The last four of each are split."""
+    first, second, rest = np.hsplit(blocks["scales"].astype(np.int32), 3)
+    scales = np.hstack([first & 63, (rest & 15) + 16 * (first >> 6)])
+    minima = np.hstack([second & 63, (rest >> 4) + 16 * (second >> 6)])
+    return [scales.repeat(32, axis=1) * codes, -minima.repeat(32, axis=1)]
+
+
+def _layout(**fields: str) -> np.dtype[Any]:
+    return np.dtype(list(fields.items()))
+
+
+_ONE: Final = "(1,)<f2"
+_TWO: Final = "(2,)<f2"
+_TYPES: Final = (
+    BlockType("Q4_0", 32, _layout(factors=_ONE, low="16u1"), _q4_0),
+    BlockType("Q5_0", 32, _layout(factors=_ONE, high="4u1", low="16u1"), _q5_0),
+    BlockType("Q5_1", 32, _layout(factors=_TWO, high="4u1", low="16u1"), _q5_1),
+    BlockType("Q8_0", 32, _layout(factors=_ONE, codes="32i1"), _q8_0),
+    BlockType("Q4_K", 256, _layout(factors=_TWO, scales="12u1", low="128u1"), _q4_k),
+    BlockType("Q5_K", 256, _layout(factors=_TWO, scales="12u1", high="32u1", low="128u1"), _q5_k),
+    BlockType("Q6_K", 256, _layout(low="128u1", high="64u1", scales="16i1", factors=_ONE), _q6_k),
+)
+BLOCK_TYPES: Final = {kind.name: kind for kind in _TYPES}
