@@ -18,12 +18,15 @@ TABLES_ONLY: Final = "tables"
 """In place of a model's name, it allows the batches of models without a pretrained base."""
 FILE_UNSUPPORTED: Final = (
     "the format of this file is not supported: AIOS reads no models of ONNX, joblib, pickle or "
-    "XGBoost. Name a whole folder, which AIOS has trained or which has a transformer's config.json"
+    "XGBoost. Name a whole folder, which AIOS has trained or which has a transformer's "
+    "config.json, or for chats a .gguf file"
 )
 """For whoever names a file in place of a model."""
 HUB_PART: Final = r"(?!.*(?:--|\.\.))\w[\w.-]{0,95}"
 """An owner, a name or a revision on Hugging Face."""
-_PINNED: Final = re.compile(rf"{HUB_PART}/{HUB_PART}@[0-9a-f]{{40}}", re.ASCII)
+GGUF_TYPE: Final = r"\w[\w-]{0,31}"
+"""What chooses a GGUF file of a repository, such as Q4_K_M."""
+_PINNED: Final = re.compile(rf"{HUB_PART}/{HUB_PART}(?::{GGUF_TYPE})?@[0-9a-f]{{40}}", re.ASCII)
 _OWNER: Final = re.compile(rf"({HUB_PART})/\*", re.ASCII)
 ParameterCount = Annotated[int, Range(0, 2**48)]
 
@@ -33,7 +36,7 @@ class PretrainedBase:
     TAG = "PretrainedBase"
 
     name: Annotated[str, Size(0, 240)]
-    """Where Hugging Face has it: OWNER/NAME@COMMIT. Empty if it comes from a folder."""
+    """Where Hugging Face has it: OWNER/NAME[:TYPE]@COMMIT. Empty for a local folder or file."""
     id: Hash
     """Covers the hashes of its weights, its configuration and its tokenizer."""
     parameters: ParameterCount
@@ -41,6 +44,11 @@ class PretrainedBase:
     @property
     def title(self) -> str:
         return self.name.partition("@")[0] or f"the base {self.id.hex()[:16]}"
+
+    @property
+    def names_gguf(self) -> bool:
+        """Whether its name has a TYPE. Of a base without a name, only the files tell the format."""
+        return ":" in self.name
 
 
 class Pooling(IntEnum):
@@ -84,7 +92,7 @@ class AllowedBases:
     """The same as an operator says it. It stays on the operator's machines."""
 
     names: Annotated[tuple[Annotated[str, Size(1, 4096)], ...], Size(0, 64)] = ()
-    """Each is a folder, OWNER/NAME, OWNER/NAME@REVISION, or OWNER/* for all models of an owner."""
+    """Each is a folder, a GGUF file, OWNER/NAME[:TYPE][@REVISION], or OWNER/* for a whole owner."""
     parameters_max: ParameterCount = OWNER_PARAMETERS
 
     @property
@@ -107,7 +115,7 @@ class AllowedBases:
         elif not all(name.isprintable() and 0 < len(name) <= 1024 for name in self.names) or any(
             "*" in name for name in self.models
         ):
-            why = "a base is a folder, OWNER/NAME, or OWNER/* for all models of an owner"
+            why = "a base is a folder, a GGUF file, OWNER/NAME[:TYPE], or OWNER/* for a whole owner"
         else:
             return
         raise Invalid("bases_malformed", why)
@@ -123,7 +131,11 @@ class AcceptBases(Action, tag=44, since=2):
     bases: AcceptedBases
 
 
-def check_pretrained(base: PretrainedBase) -> None:
-    """Raises Invalid(`model_malformed`)."""
-    if base.name and not _PINNED.fullmatch(base.name):
-        raise Invalid("model_malformed", "a pretrained base is named OWNER/NAME@COMMIT")
+def check_pretrained(base: PretrainedBase, *, may_be_gguf: bool = False) -> None:
+    """Check the name of a base. Raises Invalid(`model_malformed`).
+
+    may_be_gguf: whether it may have a TYPE. The rules of AIOS 0.13 refuse that.
+    """
+    if (base.name and not _PINNED.fullmatch(base.name)) or (base.names_gguf and not may_be_gguf):
+        form = "OWNER/NAME[:TYPE]@COMMIT" if may_be_gguf else "OWNER/NAME@COMMIT"
+        raise Invalid("model_malformed", f"a pretrained base is named {form}")

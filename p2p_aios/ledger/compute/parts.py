@@ -91,7 +91,7 @@ def check_part(state: State, order: SubmitJob) -> None:
     spec = part_of(order).spec
     check_engines((spec.engine,))
     if spec.base is not None:
-        check_pretrained(spec.base)
+        check_pretrained(spec.base, may_be_gguf=True)
     if not order.inputs or order.inputs[1:] != spec.blobs:
         raise Invalid("job_inputs", "a part needs its rows, and then the blobs of its model")
 

@@ -139,6 +139,23 @@ def test_older_versions_refuse_engines_as_their_programs_do(version):
             world.do((ALICE, action))
 
 
+def test_only_a_part_with_an_engine_may_name_a_gguf_file():
+    def typed(kind):
+        return replace(BASE, name=BASE.name.replace("@", f":{kind}@"))
+
+    spec = EngineSpec(EngineId("chat/gguf", 3, 3), RELEASED.settings, (), typed("Q4_K_M"))
+    for version, code in (3, "arguments_malformed"), (4, "arguments_malformed"), (5, "ok"):
+        world = world_of_one(version=version)
+        assert world.do((ALICE, engine_order(spec))) == (code,)
+        released = part_order(replace(CHAT, pretrained=spec.base))
+        assert world.do((ALICE, released)) == ("model_malformed",)
+    for kind in "", "../x", "a:b", "x.gguf", "Q" * 33:
+        order = engine_order(replace(spec, base=typed(kind)))
+        assert world.do((ALICE, order)) == ("model_malformed",)
+    assert encode_part(part_of(engine_order(spec))) == engine_order(spec).arguments
+    assert worker_for(batch_world(arithmetic=3), engine_order(spec)) is None
+
+
 def test_released_work_in_the_new_form_goes_only_to_a_worker_that_lists_it():
     world = batch_world(arithmetic=2)
     assert worker_for(world, engine_order(RELEASED)) is None

@@ -177,6 +177,10 @@ def test_bad_orders_are_refused(monkeypatch):
         ({"window_blocks": 2**32}, "window_too_long"),
         ({"work": replace(WORK, recipe=bytes(36))}, "cid_malformed"),
         ({"work": replace(WORK, base=replace(BASE, name="../x"))}, "model_malformed"),
+        (
+            {"work": replace(WORK, base=replace(BASE, name="a/b:F16@" + "0" * 40))},
+            "model_malformed",
+        ),
         ({"payment": world.balance(ALICE.address)}, "funds_insufficient"),
         ({}, "ok"),
         ({"payment": 1}, "training_exists"),

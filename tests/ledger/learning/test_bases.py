@@ -72,7 +72,7 @@ def test_frozen_layers_are_paid_once_and_all_rows_are_valued():
         (ModelSpec(ModelKind.LINEAR, (8, 1), objective=Objective.CHAT), "model_malformed"),
         *(
             (replace(MODEL, recipe=replace(TERMS, pretrained=replace(BASE, name=name))), "model_m")
-            for name in ("/etc", "acme/small", "../x@" + "0" * 40)
+            for name in ("/etc", "acme/small", "../x@" + "0" * 40, "acme/small:Q8_0@" + "0" * 40)
         ),
     ],
 )
