@@ -140,6 +140,8 @@ async def try_register(
         await require_chapter(client, COMPUTE_2.name, 3, "--allow-batch")
         action = replace(action, batches=offer.batches)
     models = _name_models(action)
+    if any(base.names_gguf for base in models) and not await _follows(client, COMPUTE_5):
+        models = tuple(base for base in models if not base.names_gguf)
     if (models or offer.machines) and await _follows(client, COMPUTE_4):
         action = replace(action, models=models, machines=offer.machines, cores=offer.cores)
     action = await _state_arithmetic(client, action)
