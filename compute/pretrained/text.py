@@ -41,10 +41,10 @@ TOOL_TEMPLATE: Final = "additional_chat_templates/tool_use.jinja"
 TOKENIZER_BYTES_MAX: Final = 64 << 20
 TEXT_CHARS_MAX: Final = 1 << 20
 """Of one text, or of one chat. It is far more than any context holds."""
-_BREAK: Final = "\ufdd0"
+BREAK: Final = "\ufdd0"
 """Unicode keeps this character for a program's own use. No token reaches across it."""
 _VISIBLE: Final = (*range(33, 127), *range(161, 173), *range(174, 256))
-_BYTE_OF: Final = {chr(byte): byte for byte in _VISIBLE} | {
+BYTE_OF: Final = {chr(byte): byte for byte in _VISIBLE} | {
     chr(256 + place): byte for place, byte in enumerate(sorted({*range(256)} - {*_VISIBLE}))
 }
 """A byte-level vocabulary writes each byte as a visible character."""
@@ -96,18 +96,23 @@ class TextCoder:
             raise malformed(f"{TOKENIZER} does not fit the model's {vocabulary} tokens")
         self.is_as_first = not (is_new or self._splits_prompts) and self._template == first
         """Whether version 1 gives the same tokens."""
+        self._turn = threading.Lock()
+        self.stops = self._stops(files)
+        """The tokens that end an answer."""
+        described = self._tokenizer.get_added_tokens_decoder()
+        self._prepare_chats(model_type, {n for n, token in described.items() if token.special})
+
+    def _prepare_chats(self, model_type: object, special: Collection[int]) -> None:
+        """Choose the templates, and find what messages must not bring into them."""
         self._direct_template = replace(self._template, skips_thinking=True)
         if model_type in _NEVER_THINKING:
             self._template = self._direct_template
         self.has_template = bool(self._template.source)
-        self.marks = self._marks()
+        self.marks = self._marks(special)
         """The tokens that no message can bring, by their names."""
-        names = "|".join(map(re.escape, sorted(self.marks, key=len, reverse=True))) or "(?!)"
+        names = any_name(self.marks)
         self._name = re.compile(f"({names})")
         self._first_of_name = re.compile(f"(?=({names})).", re.DOTALL)
-        self._turn = threading.Lock()
-        self.stops = self._stops(files)
-        """The tokens that end an answer."""
 
     @property
     def added_tokens(self) -> dict[int, str]:
@@ -124,7 +129,7 @@ class TextCoder:
         tokenizer = self._tokenizer
         sequences, cut = [], 0
         for text in texts:
-            _check_text(text)
+            check_text(text)
             with self._turn, _tokenizing():
                 tokenizer.encode_special_tokens = self._splits_names or not reads_names
                 room = max(0, context - tokenizer.num_special_tokens_to_add(False))
@@ -143,8 +148,8 @@ class TextCoder:
         reads_names: bool = False,
     ) -> EncodedPair:
         """Two texts as one sequence. Raises Invalid(`text_malformed`)."""
-        _check_text(first)
-        _check_text(second)
+        check_text(first)
+        check_text(second)
         with self._turn, _tokenizing():
             self._tokenizer.encode_special_tokens = self._splits_names or not reads_names
             return join_pair(self._tokenizer, first, second, context, second_max, self._cut_side)
@@ -177,12 +182,12 @@ class TextCoder:
         """Say what of a chat is not learned as it is written. Raises as `encode_chat`."""
         _check_chat(messages)
         kept = [self._protect(message, keeps_thoughts=True) for message in messages]
-        is_broken = any(_BREAK in text for message in kept for text in message.values())
+        is_broken = any(BREAK in text for message in kept for text in message.values())
         return [*describe_dropped(self._template, kept), *([_NAMES_NOTE] if is_broken else [])]
 
     def encode_prompt(self, text: str) -> list[int]:
         """The tokens that transformers gives. Raises Invalid(`text_malformed`)."""
-        _check_text(text)
+        check_text(text)
         with self._turn, _tokenizing():
             self._tokenizer.encode_special_tokens = self._splits_prompts
             return list(self._tokenizer.encode(text).ids)
@@ -271,7 +276,7 @@ class TextCoder:
 
     @staticmethod
     def _break_unless_tag(first: re.Match[str]) -> str:
-        return first[0] if THOUGHT_TAG.fullmatch(first[1]) else first[0] + _BREAK
+        return first[0] if THOUGHT_TAG.fullmatch(first[1]) else first[0] + BREAK
 
     def _break_names(self, value: Any) -> Any:
         """A JSON value, with a break in each name of a mark that its texts and keys have."""
@@ -280,12 +285,12 @@ class TextCoder:
         if isinstance(value, list):
             return list(map(self._break_names, value))
         if isinstance(value, str):
-            _check_text(value)
-            return self._first_of_name.sub(rf"\g<0>{_BREAK}", value)
+            check_text(value)
+            return self._first_of_name.sub(rf"\g<0>{BREAK}", value)
         return value
 
     def _encode_rendered(self, text: str) -> list[int]:
-        parts = text.split(_BREAK)
+        parts = text.split(BREAK)
         with self._turn, _tokenizing():
             self._tokenizer.encode_special_tokens = False
             encodings = [self._tokenizer.encode(part, add_special_tokens=False) for part in parts]
@@ -313,8 +318,7 @@ class TextCoder:
         """What it adds inside a text, perhaps a part of a character; of a special one, its name."""
         name: str = self._tokenizer.id_to_token(token) or ""
         if "ByteLevel" in self._decoding:
-            is_spelled = _BYTE_OF.keys() >= set(name)
-            return bytes(_BYTE_OF[letter] for letter in name) if is_spelled else name.encode()
+            return spell_byte_level(name)
         if "ByteFallback" in self._decoding and re.fullmatch("<0x[0-9A-Fa-f]{2}>", name):
             return bytes.fromhex(name[3:5])
         return name.replace("▁", " ").encode()
@@ -326,15 +330,15 @@ class TextCoder:
         state = "" if decoder is None else decoder.__getstate__().decode()
         return re.findall(r'"type": ?"(\w+)"', state)
 
-    def _marks(self) -> dict[str, int]:
+    def _marks(self, special: Collection[int]) -> dict[str, int]:
         """Some models do not mark the tokens of their template as special."""
         template = self._template
         sources = filter(None, [template.tool_source])
         used = " ".join([template.source, *template.names.values(), *sources])
         return {
-            token.content: number
-            for number, token in self._tokenizer.get_added_tokens_decoder().items()
-            if token.special or (token.content.strip() and token.content in used)
+            name: number
+            for number, name in self.added_tokens.items()
+            if number in special or (name.strip() and name in used)
         }
 
     def _stops(self, files: Mapping[str, Path]) -> frozenset[int]:
@@ -343,6 +347,18 @@ class TextCoder:
             given = read_settings(files.get(name)).get("eos_token_id")
             stops += given if isinstance(given, list) else [given]
         return frozenset(token for token in stops if type(token) is int)
+
+
+def any_name(names: Iterable[str]) -> str:
+    """A regular expression for the longest of these names that begins at a place."""
+    return "|".join(map(re.escape, sorted(names, key=len, reverse=True))) or "(?!)"
+
+
+def spell_byte_level(name: str) -> bytes:
+    """The bytes for which a token of a byte-level vocabulary stands."""
+    if BYTE_OF.keys() >= set(name):
+        return bytes(BYTE_OF[letter] for letter in name)
+    return name.encode(errors="surrogateescape")
 
 
 def _read_templates(files: Mapping[str, Path], settings: Mapping[str, Any]) -> ChatTemplate:
@@ -389,11 +405,12 @@ def _check_chat(messages: Sequence[ChatMessage]) -> None:
                 "chat_malformed",
                 f"message {number} needs a role under the key `role`, one of {', '.join(ROLES)}",
             )
-        _check_text(message.get("content"))
-    _check_text("".join(message["content"] for message in messages))
+        check_text(message.get("content"))
+    check_text("".join(message["content"] for message in messages))
 
 
-def _check_text(text: object) -> None:
+def check_text(text: object) -> None:
+    """Raises Invalid(`text_malformed`)."""
     if not isinstance(text, str):
         raise Invalid("text_malformed", f"a text is needed, not {type(text).__name__}")
     if len(text) > TEXT_CHARS_MAX:

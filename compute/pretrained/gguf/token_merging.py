@@ -1,0 +1,140 @@
+"""The two ways from plain text to tokens: byte-level BPE, and SentencePiece's BPE.
+
+Both join the best pair of neighbours again and again, and of equally good pairs the first. The
+library `tokenizers` has no equally good pairs, so it cannot give llama.cpp's tokens for the scores
+of a file. It only splits words here, because its tables of Unicode are pinned, unlike Python's.
+
+Receipts depend on these tokens: a pre-tokenizer may be added, but none may change.
+"""
+
+import heapq
+import re
+from collections.abc import Callable, Mapping, Sequence
+from dataclasses import dataclass
+from typing import Final
+
+from tokenizers import Regex, pre_tokenizers
+
+from compute.pretrained.config import malformed
+from compute.pretrained.text import BYTE_OF
+
+SPACE: Final = "▁"
+"""How SentencePiece writes a space."""
+_LETTER_OF: Final = {byte: letter for letter, byte in BYTE_OF.items()}
+
+
+@dataclass(frozen=True, slots=True)
+class PreTokenizer:
+    """What a name in `tokenizer.ggml.pre` stands for."""
+
+    patterns: tuple[str, ...]
+    """Each splits the words of the one before it."""
+    ignores_merges: bool = False
+    """Whether a word that is a token stays whole."""
+    adds_bos: bool = False
+    """Unless the file says otherwise."""
+
+
+_LEAD: Final = r"[^\r\n\p{L}\p{N}]?"
+_SIGNS: Final = r" ?[^\s\p{L}\p{N}]+"
+_SPACES: Final = r"\s*[\r\n]+|\s+(?!\S)|\s+"
+_WORD: Final = rf"'(?:[sStTmMdD]|[rRvV][eE]|[lL][lL])|{_LEAD}\p{{L}}+"
+_GPT2: Final = rf"'(?:[stmd]|re|ve|ll)| ?\p{{L}}+| ?\p{{N}}+|{_SIGNS}|\s+(?!\S)|\s+"
+_LLAMA3: Final = rf"{_WORD}|\p{{N}}{{1,3}}|{_SIGNS}[\r\n]*|{_SPACES}"
+_QWEN2: Final = rf"{_WORD}|\p{{N}}|{_SIGNS}[\r\n]*|{_SPACES}"
+# llama.cpp knows only the case of ASCII's letters. All others count as both.
+_UPPER: Final = r"[\p{L}\p{M}&&[^a-z]]"
+_LOWER: Final = r"[\p{L}\p{M}&&[^A-Z]]"
+_CASED: Final = f"{_LEAD}{_UPPER}*{_LOWER}+|{_LEAD}{_UPPER}+{_LOWER}*"
+_TEKKEN: Final = rf"{_CASED}|\p{{N}}|{_SIGNS}[\r\n/]*|{_SPACES}"
+_EASTERN: Final = r"[\u0800-\u9fa5\uac00-\ud7ff&&\S]+"
+PRE_TOKENIZERS: Final = {
+    name: rule
+    for names, rule in {
+        "llama-bpe llama3 llama-v3 falcon3": PreTokenizer((_LLAMA3,), True, True),
+        "smaug-bpe dbrx": PreTokenizer((_LLAMA3,)),
+        "qwen2 deepseek-r1-qwen megrez": PreTokenizer((_QWEN2,)),
+        "smollm starcoder refact": PreTokenizer((r"\p{N}", _GPT2)),
+        "tekken": PreTokenizer((_TEKKEN,), True, True),
+        "gpt-2 mpt olmo": PreTokenizer((_GPT2,)),
+        "deepseek-coder": PreTokenizer((r"[\r\n]", r"\s?\p{L}+", r"\s?\p{P}+", _EASTERN, r"\p{N}")),
+    }.items()
+    for name in names.split()
+}
+
+
+class BytePairs:
+    """Joins the bytes of each word in the order of a list of merges."""
+
+    def __init__(
+        self, numbers: Mapping[str, int], merges: Sequence[str], rule: PreTokenizer
+    ) -> None:
+        self._numbers, self._ignores_merges = numbers, rule.ignores_merges
+        # Of a merge that is listed twice, the first counts.
+        self._ranks = dict(zip(reversed(merges), range(len(merges), 0, -1), strict=True))
+        steps = [pre_tokenizers.Split(Regex(pattern), "isolated") for pattern in rule.patterns]
+        self._splitter = pre_tokenizers.Sequence(steps)
+
+    def split_words(self, text: str) -> list[str]:
+        return [word for word, _ in self._splitter.pre_tokenize_str(text)]
+
+    def encode_word(self, word: str) -> list[int]:
+        """The tokens of a word. A byte for which there is none is left out, as in llama.cpp."""
+        numbers, letters = self._numbers, word.encode().decode("latin-1").translate(_LETTER_OF)
+        if self._ignores_merges and letters in numbers:
+            return [numbers[letters]]
+        tokens = []
+        for piece in _merge(letters, self._ranks.get, " "):
+            if piece in numbers:
+                tokens.append(numbers[piece])
+            else:
+                tokens += [numbers[letter] for letter in piece if letter in numbers]
+        return tokens
+
+
+class SentencePieces:
+    """Joins characters to the tokens with the highest scores. Unknown ones become bytes."""
+
+    def __init__(self, numbers: Mapping[str, int], scores: Sequence[float]) -> None:
+        self._numbers = numbers
+        self._ranks = {name: -scores[number] for name, number in numbers.items()}
+        self._joins_words = any(SPACE in name.lstrip(SPACE) for name in numbers)
+        try:
+            self._bytes = [numbers[f"<0x{byte:02X}>"] for byte in range(256)]
+        except KeyError as missing:
+            raise malformed(f"its tokenizer lacks the byte token {missing}") from None
+
+    def split_words(self, text: str) -> list[str]:
+        text = text.replace(" ", SPACE)
+        return [text] if self._joins_words else re.split(f"(?<=[^{SPACE}])(?={SPACE})", text)
+
+    def encode_word(self, word: str) -> list[int]:
+        tokens = []
+        for piece in _merge(word, self._ranks.get, ""):
+            if piece in self._numbers:
+                tokens.append(self._numbers[piece])
+            else:
+                tokens += [self._bytes[byte] for byte in piece.encode()]
+        return tokens
+
+
+def _merge(word: str, rank_of: Callable[[str], float | None], between: str) -> list[str]:
+    """Join neighbours, the lowest rank first. between: parts the two in a key of `rank_of`."""
+    pieces = [*word, ""]  # Each stays at the place of its first character.
+    before = list(range(-1, len(word)))
+    queue: list[tuple[float, int, int, int]] = []
+
+    def offer(left: int, right: int) -> None:
+        first, second = pieces[left], pieces[right]
+        if first and second and (rank := rank_of(first + between + second)) is not None:
+            heapq.heappush(queue, (rank, left, right, right + len(second)))
+
+    for place in range(1, len(word)):
+        offer(place - 1, place)
+    while queue:
+        _, left, right, end = heapq.heappop(queue)
+        if pieces[left] and right + len(pieces[right]) == end:
+            pieces[left], pieces[right], before[end] = word[left:end], "", left
+            offer(before[left], left)
+            offer(left, end)
+    return list(filter(None, pieces))
